@@ -125,6 +125,8 @@ async function attack(
 /** Sends one call after the other for some time, and until several were answered. */
 async function serve(): Promise<void> {
   const client = new RawClient(port)
+  // The first window of a connection has room for only 6,553 of these answers.
+  client.send(frame(FrameType.windowUpdate, 0, 0, uint32(2 ** 30)))
   const end = performance.now() + 1000
   for (let id = 1; id < 20 || performance.now() < end; id += 2) {
     client.call(id, path, 'hello')
@@ -133,20 +135,16 @@ async function serve(): Promise<void> {
   }
 }
 
-test.each(attacks)(
-  '%s: other clients are served, with bounded memory',
-  async (...given) => {
-    let isDone = false
-    const attacked = attack(given, () => isDone)
-    await serve()
-    server.send('memory')
-    const bytes = await answerOf(server)
-    isDone = true
-    await attacked
-    expect(bytes).toBeLessThan(400 * megabyte)
-  },
-  30_000,
-)
+test.each(attacks)('%s: other clients are served, with bounded memory', async (...given) => {
+  let isDone = false
+  const attacked = attack(given, () => isDone)
+  await serve()
+  server.send('memory')
+  const bytes = await answerOf(server)
+  isDone = true
+  await attacked
+  expect(bytes).toBeLessThan(400 * megabyte)
+})
 
 test('a hundred clients receive all answers', async () => {
   const clients = Array.from({ length: 100 }, () => new RawClient(port))
