@@ -227,7 +227,9 @@ class StoreProcess {
 
   /** Starts the process. Resolves when the server listens, or is killed. */
   async start(): Promise<void> {
-    const program = new Program(this.#command, {
+    // The server starts after a line of input, when the warden has its process id. Otherwise it
+    // would be left running if this process were killed in between.
+    const program = new Program(['sh', '-c', 'read _ && exec "$@"', 'sh', ...this.#command], {
       name: this.#id,
       hasGroup: true,
       onLine: (line) => this.#note(line),
@@ -236,6 +238,7 @@ class StoreProcess {
     this.#isKilled = this.isPaused = false
     const { pid } = program.child
     if (pid !== undefined) this.#warden.watch(pid)
+    program.type('start')
     void program.ended.then(() => {
       if (pid !== undefined) this.#warden.forget(pid)
       this.#note(`ended ${program.death ?? 'by order'}`)

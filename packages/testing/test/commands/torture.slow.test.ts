@@ -171,9 +171,9 @@ describe('the end of a torture', () => {
   test('by SIGKILL leaves nothing behind either, not even suspended servers', async () => {
     const run = await startedWith(endless)
     const folder = join(workplace.folder, foldersLeft()[0] as string)
+    // A new process shows the command of its parent, and then that of a shell.
     const servers = () =>
-      workplace.processes().filter(({ command }) => command.includes('--data-dir'))
-    // A new process still shows the command of its parent.
+      workplace.processes().filter(({ command }) => /^(?!sh ).*--data-dir/.test(command))
     await waitFor('three servers run', () => servers().length === 3)
     for (const { pid } of servers()) process.kill(pid, 'SIGSTOP')
     run.child.kill('SIGKILL')
