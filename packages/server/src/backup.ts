@@ -1,5 +1,6 @@
 /** `kontiki backup` copies a running cluster, and `kontiki restore` creates a new one from it. */
 import { createHash } from 'node:crypto'
+import { readSync } from 'node:fs'
 import { type FileHandle, open, rename, rm, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { Command, Option } from 'commander'
@@ -14,6 +15,7 @@ import {
 import { markStore } from 'kontiki/internal/library/open-store.js'
 import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/raft'
 import { addressList, serverName, serversOption } from './arguments.ts'
+import { bumpRevisionOption, withBumpedRevision } from './bump-revision.ts'
 import { createDirectory, saveSnapshot } from './new-directory.ts'
 import { complain, systemReason } from './program.ts'
 import { sizeText } from './terminal.ts'
@@ -98,6 +100,7 @@ async function syncDirectory(path: string): Promise<void> {
 interface RestoreGiven {
   readonly id: string
   readonly dataDir: string
+  readonly bumpRevision: number
 }
 
 export function restoreCommand(): Command {
@@ -114,15 +117,17 @@ export function restoreCommand(): Command {
         .makeOptionMandatory(),
     )
     .addOption(new Option('--data-dir <dir>', 'the directory to create').makeOptionMandatory())
+    .addOption(bumpRevisionOption())
     .action((file: string, given: RestoreGiven) => restore(file, given))
 }
 
-async function restore(file: string, { id, dataDir }: RestoreGiven): Promise<void> {
+async function restore(file: string, given: RestoreGiven): Promise<void> {
+  const { id, dataDir } = given
   const input = await reading(file, () => open(file))
   try {
     const found = await checkBackup(file, input)
     const { clusterId, createdAt, size } = found.header
-    await writeDirectory(file, input, found, { id, dataDir })
+    await writeDirectory(file, input, found, given)
     const lines = [
       `${dataDir} is server ${id} with the data of cluster ${clusterId} from ${createdAt} ` +
         `(${sizeText(size)}).`,
@@ -217,7 +222,7 @@ async function writeDirectory(
   file: string,
   input: FileHandle,
   { header, start, hash }: CheckedBackup,
-  { id, dataDir }: RestoreGiven,
+  { id, dataDir, bumpRevision }: RestoreGiven,
 ): Promise<void> {
   const { lastIndex, lastTerm, size, isStore } = header
   const point = {
@@ -226,15 +231,21 @@ async function writeDirectory(
     // The servers that are started with the directories become the members.
     configuration: encodeConfiguration(emptyConfiguration),
   }
-  async function* content(): AsyncGenerator<Uint8Array> {
-    for (let at = 0; at < size; at += readBytes) {
-      yield await readAt(file, input, start + at, Math.min(readBytes, size - at))
+  function* content(): Generator<Uint8Array> {
+    for (let at = 0; at < size; ) {
+      const buffer = Buffer.alloc(Math.min(readBytes, size - at))
+      const length = readSync(input.fd, buffer, { position: start + at })
+      if (length === 0) throw new Error(`${file} became shorter while it was read`)
+      yield buffer.subarray(0, length)
+      at += length
     }
   }
+  const bump = isStore ? bumpRevision : 0
   await createDirectory({ flag: '--data-dir', path: dataDir, serverId: id }, async (log) => {
     const state = { currentTerm: lastTerm, votedFor: null, truncateFrom: null }
-    await saveSnapshot(log, state, point, content())
-    return { clusterId: '', founders: null, backup: hash }
+    await saveSnapshot(log, state, point, withBumpedRevision(content(), bump))
+    // Servers with different revisions must not create a cluster either.
+    return { clusterId: '', founders: null, backup: bump === 0 ? hash : `${hash}+${bump}` }
   })
   if (isStore) markStore(dataDir)
 }

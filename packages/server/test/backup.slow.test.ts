@@ -53,8 +53,8 @@ function backup(servers: Readonly<Record<string, string>>, file: string): Promis
   return workplace.run(['backup', file, '--servers', Object.values(servers).join(',')])
 }
 
-function restore(file: string, id: string, dataDir = dataDirOf(id)): Promise<Ended> {
-  return workplace.run(['restore', file, '--id', id, '--data-dir', dataDir])
+function restore(file: string, id: string, ...flags: string[]): Promise<Ended> {
+  return workplace.run(['restore', file, '--id', id, '--data-dir', dataDirOf(id), ...flags])
 }
 
 test('a backup of three servers becomes a cluster of two, which can grow', async () => {
@@ -77,7 +77,7 @@ test('a backup of three servers becomes a cluster of two, which can grow', async
   await x.ready()
   expect(await x.get('color')).toMatchObject({ value: 'green', modRevision: revision })
   expect((await x.get('key 99'))?.value).toBe(value)
-  expect(await x.put('new', 1)).toEqual({ revision: revision + 1 })
+  expect(await x.put('new', 1)).toEqual({ revision: revision + 1e12 + 1 })
   expect(x.server.status().lastApplied).toBeGreaterThan(1e12 + oldIndex)
   expect(x.server.status().cluster?.clusterId).not.toBe(a.server.status().cluster?.clusterId)
 
@@ -89,6 +89,61 @@ test('a backup of three servers becomes a cluster of two, which can grow', async
   expect((await newcomer.get('new'))?.value).toBe(1)
   const again = await open('x', servers)
   expect((await again.get('color'))?.value).toBe('green')
+})
+
+/** Takes the backup `good` of one server, with two changes of a key, and returns the server. */
+async function backUpColors(): Promise<MemberStore> {
+  const servers = await addressesOf('a')
+  const a = await open('a', servers, { bootstrap: true })
+  await a.ready()
+  await a.put('color', 'red')
+  await a.put('color', 'green')
+  expect(await backup(servers, 'good')).toMatchObject({ status: 0 })
+  return a
+}
+
+test('after a restore, fencing tokens are higher, and old watches fail', async () => {
+  const a = await backUpColors()
+  const oldToken = await a.lock('ledger', ({ fencingToken }) => fencingToken)
+  expect(await restore('good', 'x')).toMatchObject({ status: 0, stderr: '' })
+  const servers = await addressesOf('x')
+  const x = await open('x', servers)
+  await x.ready()
+  expect(x.server.status().machine).toMatchObject({ keys: 1, historyBytes: 0 })
+  // A snapshot before the first change has no key with the present revision.
+  expect(await backup(servers, 'second')).toMatchObject({ status: 0 })
+  await x.close()
+  const again = await open('x', servers)
+  await again.ready()
+  const changes = again.watch('color')
+  expect(await again.lock('ledger', ({ fencingToken }) => fencingToken)).toBeGreaterThan(oldToken)
+  await again.put('color', 'blue')
+  expect((await changes.next()).value).toMatchObject({ entry: { value: 'blue', version: 3 } })
+  const resumed = again.watch('color', { fromRevision: oldToken })
+  await expect(resumed.next()).rejects.toMatchObject({ code: 'compacted' })
+})
+
+test('--bump-revision 0 restores the revision and the history exactly', async () => {
+  await backUpColors()
+  expect(await restore('good', 'x', '--bump-revision', '-1')).toMatchObject({ status: 2 })
+  expect(await restore('good', 'x', '--bump-revision', '0')).toMatchObject({ status: 0 })
+  const x = await open('x', await addressesOf('x'))
+  await x.ready()
+  const { value } = await x.watch('color', { fromRevision: 2 }).next()
+  expect(value).toMatchObject({ entry: { value: 'red' } })
+  expect(await x.put('color', 'blue')).toEqual({ revision: 4 })
+})
+
+test('servers that were restored with different revisions create no cluster', async () => {
+  await backUpColors()
+  await restore('good', 'x')
+  await restore('good', 'y', '--bump-revision', '1000')
+  const [x] = (await openAll(await addressesOf('x', 'y'))) as [MemberStore]
+  const outcome = await waitFor('a refusal or a leader', () => {
+    const { cluster, leaderId } = x.server.status()
+    return cluster?.refusals[0] ?? leaderId
+  })
+  expect(outcome).toMatch(/from backup \w+\+1000\b/)
 })
 
 test('files that are not a whole backup, and used directories, are refused', async () => {

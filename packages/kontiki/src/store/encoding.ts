@@ -629,7 +629,7 @@ export function readStoreSnapshot(chunks: Iterable<Uint8Array>): {
 /** Reads the records, and checks that they are in order and that the last one is there. */
 function* snapshotEntries(
   chunks: Iterable<Uint8Array>,
-  { revision }: SnapshotHeader,
+  { revision, compactRevision }: SnapshotHeader,
 ): Generator<KeyValue> {
   let lastRevision = firstRevision
   for (const chunk of chunks) {
@@ -642,7 +642,9 @@ function* snapshotEntries(
     }
     if (!reader.isComplete) throw damaged()
   }
-  if (lastRevision !== revision) throw damaged()
+  // A restored backup can continue at a compacted revision that has no change.
+  const isSkipped = lastRevision < revision && compactRevision === revision
+  if (lastRevision !== revision && !isSkipped) throw damaged()
 }
 
 function readHeader(reader: ByteReader): SnapshotHeader {
