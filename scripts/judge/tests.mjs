@@ -36,7 +36,7 @@ export const leftOut = [
   { tests: /V2|Migrate|ReleaseUpgrade/, why: 'older versions of etcd' },
   { tests: /Member(Add|Remove|Update|Promote)|Learner/, why: 'changes of members' },
   { tests: /(V3|Maintenance)Snapshot|Issue6361|CorruptHash/, why: "files in etcd's format" },
-  { tests: /V3Curl|DialWithHTTPScheme/, why: 'requests with JSON' },
+  { tests: /DialWithHTTPScheme/, why: 'encryption' },
   { tests: /Gateway|Grpcproxy|ExampleConfig|UnixPeers/, why: 'other programs and files of etcd' },
   { tests: /NetworkPartition|V3LeaseFailover/, why: 'the harness cannot separate members' },
 ]
@@ -49,6 +49,8 @@ export const differences = {
   TestCtlV3LeaseTestTimeToLiveExpiredNoTLS: 'expects the end of a lease within a second',
   TestV3MetricsInsecure: 'compares the version of etcd',
   TestKVLargeRequests: 'sends 10 MiB in a request; Kontiki accepts 2 MB',
+  TestV3Curl_MaxStreams_ReachLimit_NoTLS_Small: 'expects that watches block other JSON clients',
+  TestV3Curl_MaxStreams_ReachLimit_NoTLS_Medium: 'expects that watches block other JSON clients',
   TestV3StorageQuotaAPI: 'gives one server another quota',
   TestWatchFragmentDisable: 'expects many revisions in a message of 10 MiB',
   TestWatchFragmentDisableWithGRPCLimit: 'expects a message that is too large for its client',

@@ -1,5 +1,6 @@
 /** The HTTP paths of etcd for operators: version, health, probes for containers, and metrics. */
 import type { RequestListener } from 'node:http'
+import type { Gateway } from './gateway.ts'
 import { type EtcdMember, etcdErrorOf } from './member.ts'
 import { minorVersion, version } from './status.ts'
 
@@ -23,9 +24,11 @@ function plain(status: number, text: string): Page {
   return { status, type: 'text/plain; charset=utf-8', text }
 }
 
-export function httpListener(member: EtcdMember): RequestListener {
+/** The addresses for metrics have no gateway. */
+export function httpListener(member: EtcdMember, gateway?: Gateway): RequestListener {
   return async (request, response) => {
     const [path = '', query] = (request.url ?? '').split('?')
+    if (gateway?.serves(path)) return gateway.answer(path, request, response)
     const { status, type, text } = await pageAt(member, path, new URLSearchParams(query))
     response.writeHead(status, { ...sharedHeaders, 'content-type': type }).end(text)
   }

@@ -4,6 +4,7 @@ import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import type { ByteServer, StoreMember } from 'kontiki/internal/library/open-store.js'
 import * as store from 'kontiki/internal/library/store-connection.js'
 import { electionMethods } from './elections.ts'
+import { Gateway } from './gateway.ts'
 import { httpListener } from './http.ts'
 import { keyValueMethods } from './key-values.ts'
 import { leaseMethods } from './leases.ts'
@@ -75,6 +76,7 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
     limits: { messageBytesMax: requestBytesMax + messageBytesMore },
     onError,
   }
+  const http = httpListener(etcd, new Gateway(methods, { ...common.limits, onError }))
   const listeners: GrpcServer[] = []
   server.on('closed', () => {
     for (const listener of listeners) void listener.close(0)
@@ -82,7 +84,7 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
   try {
     const listeningUrls: string[] = []
     for (const address of clients) {
-      const listener = await openGrpcServer({ ...common, ...address, methods })
+      const listener = await openGrpcServer({ ...common, ...address, methods, http })
       listeners.push(listener)
       listeningUrls.push(urlOf({ ...address, port: listener.port }, server))
     }

@@ -378,7 +378,7 @@ export type Given<Name extends MessageName> = {
 
 type Fields = Record<string, unknown>
 
-interface Field {
+export interface Field {
   readonly name: string
   readonly type: string
   /** The field's number and how it is encoded, as it precedes each value. */
@@ -402,7 +402,7 @@ const nothing: Readonly<Fields> = { bytes: noBytes, text: '', flag: false, numbe
 const noItems: readonly unknown[] = []
 
 /** A message can contain others up to this depth: 128 nested transactions have two each. */
-const depthMax = 300
+export const depthMax = 300
 
 const plans: ReadonlyMap<string, Plan> = new Map(
   Object.entries(messages).map(([name, fields]) => [name, planOf(fields)]),
@@ -543,6 +543,24 @@ function readInteger(reader: ByteReader): number | bigint {
     if (byte < 0x80) return BigInt.asIntN(64, value)
   }
   return reader.fail()
+}
+
+export function isMessageName(name: string): name is MessageName {
+  return plans.has(name)
+}
+
+export function fieldsOf(name: MessageName): readonly Field[] {
+  return (plans.get(name) as Plan).fields
+}
+
+/** Yields the values in a message of this server one by one. Messages among them remain bytes. */
+export function* fieldsIn(name: MessageName, bytes: Uint8Array): Iterable<[Field, unknown]> {
+  const reader = new ByteReader(bytes)
+  const { byTag } = plans.get(name) as Plan
+  while (reader.remaining > 0) {
+    const field = byTag.get(reader.number()) as Field
+    yield [field, isMessageName(field.type) ? reader.bytes() : readField(reader, field, 0)]
+  }
 }
 
 /** Skips a field of a newer version of the API. */
