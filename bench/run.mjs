@@ -26,6 +26,7 @@ const benchmarks = {
   storage: './storage.mjs',
   core: './core.mjs',
   store: './store.mjs',
+  size: './size.mjs',
   wire: './wire.mjs',
   grpc: './grpc.mjs',
   failover: './failover.mjs',
