@@ -20,7 +20,7 @@ export interface SnapshotWriter {
   readonly checksum: number
   /** Returns the CRC-32 that would result from appending these bytes. */
   checksumWith(bytes: Uint8Array): number
-  /** Appends bytes. Calls `done` afterwards, never during this call. */
+  /** Appends a copy of the bytes. Calls `done` afterwards, never during this call. */
   append(bytes: Uint8Array, done: (error: Error | null) => void): void
   /** Completes the snapshot. It can then be read and published, but is not durable yet. */
   finish(done: (error: Error | null) => void): void

@@ -4,7 +4,7 @@
  * enough.
  */
 import { assert } from '../base/assert.ts'
-import { concatBytes, noBytes } from '../base/bytes.ts'
+import { noBytes } from '../base/bytes.ts'
 import type {
   SnapshotChunk,
   SnapshotReader,
@@ -213,8 +213,14 @@ class SnapshotDownloads {
 /** Approximate size of a log entry without its command. */
 const entryBytes = 32
 
-/** Approximate size of the part that is read and written in one turn. Entries wait meanwhile. */
-const turnBytes = 64 * 1024
+/**
+ * Size of the part that is read and written in one turn. Entries wait meanwhile. With smaller
+ * parts, the log of a busy server would grow faster than the snapshot.
+ */
+const turnBytes = 512 * 1024
+
+/** The memory for that part. All snapshots use the same, because their writers copy it at once. */
+const turnMemory = new Uint8Array(turnBytes)
 
 interface Taking {
   readonly writer: SnapshotWriter
@@ -264,18 +270,12 @@ class SnapshotTaker {
     this.#entries = 0
   }
 
-  /**
-   * Whether the log has grown enough for a snapshot. That is the case when it is as large as the
-   * last snapshot (times `logGrowth`), so that snapshots cost no more writing than the log did. A
-   * small log does not count, and a log with very many entries always does.
-   */
+  /** Whether the log has grown enough for a snapshot, in bytes or in entries. */
   get isDue(): boolean {
     const { store, options } = this.#parts
     if (this.#taking !== null || this.#entries === 0) return false
-    const { logBytesMin, logBytesMax, logGrowth, logEntriesMax } = options
-    const size = store.latest?.size ?? 0
-    const bytesMax = Math.min(Math.max(logBytesMin, logGrowth * size), logBytesMax)
-    return this.#bytes >= bytesMax || this.#entries >= logEntriesMax
+    const bytesMax = logBytesAfter(store.latest?.size ?? 0, options)
+    return this.#bytes >= bytesMax || this.#entries >= options.logEntriesMax
   }
 
   /** Starts a snapshot of the present state. */
@@ -377,12 +377,24 @@ class SnapshotTaker {
   }
 }
 
+const largeSnapshotBytes = 64 * 1024 * 1024
+
+/**
+ * Returns how far the log grows after a snapshot of this size: to the same size (times
+ * `logGrowth`), so that snapshots cost no more writing than the log did. Of a large snapshot only a
+ * quarter counts, because such a log would double the memory of the server.
+ */
+export function logBytesAfter(size: number, options: SnapshotOptions): number {
+  const { logBytesMin, logBytesMax, logGrowth } = options
+  const counted = Math.min(size, Math.max(largeSnapshotBytes, size / 4))
+  return Math.min(Math.max(logBytesMin, logGrowth * counted), logBytesMax)
+}
+
 /**
  * Returns the bytes for one turn: several small pieces, or a part of a large one. Returns null at
  * the end.
  */
 function pull(taking: Taking): Uint8Array | null {
-  const parts: Uint8Array[] = []
   let bytes = 0
   while (bytes < turnBytes) {
     if (taking.rest.length === 0) {
@@ -392,11 +404,10 @@ function pull(taking: Taking): Uint8Array | null {
     }
     const part = taking.rest.subarray(0, turnBytes - bytes)
     taking.rest = taking.rest.subarray(part.length)
-    parts.push(part)
+    turnMemory.set(part, bytes)
     bytes += part.length
   }
-  if (parts.length === 0) return null
-  return parts.length === 1 ? (parts[0] as Uint8Array) : concatBytes(parts)
+  return bytes === 0 ? null : turnMemory.subarray(0, bytes)
 }
 
 /*
@@ -415,7 +426,7 @@ export interface SnapshotOptions {
   readonly logBytesMax: number
   /**
    * Between these two limits, a snapshot is due when the log is this many times as large as the
-   * last snapshot. With 1, snapshots cost no more writing than the log did.
+   * last snapshot. A snapshot above 64 MiB counts as 64 MiB, or as a quarter of its size.
    */
   readonly logGrowth: number
   /** Number of entries above which a snapshot is always due. Even a small entry uses memory. */

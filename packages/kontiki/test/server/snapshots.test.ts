@@ -4,6 +4,7 @@
  */
 import { describe, expect, test } from 'vitest'
 import { defaultSnapshotOptions, snapshotOptions } from '../../src/server/index.ts'
+import { logBytesAfter } from '../../src/server/snapshots.ts'
 import { requestOf } from '../../src/wire/index.ts'
 import { ReplicaWorld, resultOf, type TestServer, type WorldSetup } from './replicas.ts'
 
@@ -109,6 +110,11 @@ describe('a snapshot is taken', () => {
       world.run(1000)
     }
     for (const server of world.all) expect(covered(server)).toBeGreaterThan(0)
+  })
+
+  test('earlier for a large state, whose log would need much memory', () => {
+    const after = (size: number) => logBytesAfter(size * 2 ** 20, defaultSnapshotOptions) / 2 ** 20
+    expect([1, 30, 200, 400, 2000].map(after)).toEqual([4, 30, 64, 100, 256])
   })
 
   test('in proportion to the state, and at the latest at the maximum length of the log', () => {
