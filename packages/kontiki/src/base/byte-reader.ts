@@ -7,6 +7,8 @@ import { noBytes, utf8Decode } from './bytes.ts'
 
 export class ByteReader {
   readonly #bytes: Uint8Array
+  /** The buffer of the bytes. Reading that property is a call into the engine. */
+  #memory: ArrayBufferLike | null = null
   #at = 0
   #hasFailed = false
 
@@ -36,14 +38,16 @@ export class ByteReader {
 
   /** Reads an integer from 0 to 2^53 - 1. */
   number(): number {
-    let value = 0
-    let factor = 1
+    const first = this.byte()
+    if (first < 0x80) return first
+    let value = first & 0x7f
+    let factor = 0x80
     for (;;) {
       const byte = this.byte()
       if (this.#hasFailed) return 0
       value += (byte & 0x7f) * factor
       if (!Number.isSafeInteger(value)) return this.fail()
-      if (byte < 0x80) return byte === 0 && factor > 1 ? this.fail() : value
+      if (byte < 0x80) return byte === 0 ? this.fail() : value
       factor *= 0x80
     }
   }
@@ -59,10 +63,10 @@ export class ByteReader {
   bytes(length: number = this.number()): Uint8Array {
     if (length > this.remaining) this.fail()
     if (this.#hasFailed) return noBytes
-    const { buffer, byteOffset } = this.#bytes
-    const start = byteOffset + this.#at
+    this.#memory ??= this.#bytes.buffer
+    const start = this.#bytes.byteOffset + this.#at
     this.#at += length
-    return new Uint8Array(buffer, start, length)
+    return new Uint8Array(this.#memory, start, length)
   }
 
   /** Reads a UTF-8 string with a length prefix. */

@@ -48,11 +48,10 @@ export class ByteWriter {
     if (!Number.isSafeInteger(value) || value < 0) broken(`${value} is a whole number from 0 up`)
     const bytes = this.#reserve(8)
     let rest = value
-    while (rest >= 0x80) {
-      bytes[this.#length++] = (rest % 0x80) | 0x80
-      rest = Math.floor(rest / 0x80)
-    }
-    bytes[this.#length++] = rest
+    let at = this.#length
+    for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) bytes[at++] = (rest & 0x7f) | 0x80
+    bytes[at] = rest
+    this.#length = at + 1
     return this
   }
 

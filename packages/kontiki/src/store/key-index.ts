@@ -163,13 +163,10 @@ export class KeyIndex {
     // Find a key that has the most bytes in common with this one, without reading any of them. If
     // this key is below a branch, it is below all keys there, which have more bytes in common.
     let nearest = 0
-    let branchAt = Infinity
-    for (let at = 1; at < count; at++) {
+    for (let at = 1; at < count; ) {
       const common = commons[at] as number
-      if (common > branchAt) continue
-      const isInBranch = byteAt(key, common) >= (branches[at] as number)
-      if (isInBranch) nearest = at
-      branchAt = isInBranch ? Infinity : common
+      if (byteAt(key, common) >= (branches[at] as number)) nearest = at++
+      else while (at < count && (commons[at] as number) >= common) at++
     }
     const address = addresses[nearest] as number
     const common = this.#records.commonKeyLength(address, key)

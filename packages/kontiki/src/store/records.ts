@@ -59,6 +59,7 @@ const copiedMax = 4
 class Block {
   readonly id: number
   readonly units: number
+  readonly memory: ArrayBuffer
   readonly bytes: Uint8Array
   readonly numbers: Float64Array
   readonly words: Uint32Array
@@ -74,6 +75,7 @@ class Block {
     const memory = new ArrayBuffer(8 * units)
     this.id = id
     this.units = units
+    this.memory = memory
     this.bytes = new Uint8Array(memory)
     this.numbers = new Float64Array(memory)
     this.words = new Uint32Array(memory)
@@ -94,13 +96,13 @@ class Block {
   }
 
   entryAt(place: number): KeyValue {
-    const { bytes, numbers, words } = this
-    const keyStart = 8 * (place + headerUnits)
-    const valueStart = keyStart + (words[2 * place + keyLengthAt] as number)
-    const valueEnd = valueStart + (words[2 * place + valueLengthAt] as number)
+    const { memory, numbers, words } = this
+    const start = 8 * (place + headerUnits)
+    const keyLength = words[2 * place + keyLengthAt] as number
+    const valueLength = words[2 * place + valueLengthAt] as number
     return {
-      key: bytes.subarray(keyStart, valueStart),
-      value: valueEnd === valueStart ? noBytes : bytes.subarray(valueStart, valueEnd),
+      key: new Uint8Array(memory, start, keyLength),
+      value: valueLength === 0 ? noBytes : new Uint8Array(memory, start + keyLength, valueLength),
       createRevision: numbers[place + createRevisionAt] as number,
       modRevision: numbers[place + modRevisionAt] as number,
       version: numbers[place + versionAt] as number,
