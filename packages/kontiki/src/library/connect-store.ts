@@ -110,6 +110,7 @@ export class StoreClient extends StoreConnection {
 
   protected override answered(revision: number, nextRevision: number): void {
     super.answered(revision, nextRevision)
+    if (this.#beginnings.length === 0) return
     for (const begin of this.#beginnings.splice(0)) begin(nextRevision)
   }
 }

@@ -66,7 +66,7 @@ async function acquire(
     const lease = await connection.lease(ttl)
     try {
       const key = bytesOf(`${name}/${lease.id.toString(16)}`)
-      const fencingToken = await connection.put(putOf(key, value, lease.id))
+      const { revision: fencingToken } = await connection.put(putOf(key, value, lease.id))
       const ended = signal === undefined ? lease.signal : firstOf(lease.signal, signal)
       await waitForEarlier(connection, bytesOf(`${name}/`), fencingToken, ended)
       return { fencingToken, lease }

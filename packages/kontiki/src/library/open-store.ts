@@ -243,6 +243,11 @@ export class StoreMember extends StoreConnection {
     return this.server.close()
   }
 
+  /** Waits until all sockets are read, so that the puts of different clients share a batch. */
+  protected override soon(send: () => void): void {
+    setImmediate(send)
+  }
+
   #tick(upkeep: StoreUpkeep): void {
     const commands = upkeep.tick(performance.now(), this.server.status().role === 'leader')
     for (const command of commands) this.propose(command).catch(() => {})

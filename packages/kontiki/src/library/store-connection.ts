@@ -10,6 +10,7 @@ import {
   encodeStoreRequest,
   type KeyRange,
   type KeyValue,
+  type PutOutcome,
   type PutRequest,
   problemOf,
   type RangeRequest,
@@ -20,6 +21,7 @@ import {
   type StoreResult,
 } from '../store/index.ts'
 import type { ByteClient, ProposeSettings, QuerySettings } from './operations.ts'
+import { PutBatches } from './put-batches.ts'
 
 /**
  * The store rejected an operation, and changed nothing. `code` is the reason. `compacted` means
@@ -63,6 +65,13 @@ export abstract class StoreConnection {
   operationsMax: number = defaultOperationsMax
   readonly #client: ByteClient
   readonly #closed = new AbortController()
+  readonly #batches = new PutBatches({
+    soon: (send) => this.soon(send),
+    propose: async (command, settings) => {
+      const result = resultOf(await this.#client.propose(command, settings), 'unknown')
+      return result.kind === 'batch' ? result.outcomes : unexpected(result)
+    },
+  })
   #seenRevision = 0
 
   constructor(client: ByteClient) {
@@ -100,6 +109,7 @@ export abstract class StoreConnection {
 
   /** Throws if the command is invalid. Each `async` function on this path takes much memory. */
   propose(command: StoreCommand, settings?: ProposeSettings): Promise<StoreResult> {
+    this.#batches.send()
     const proposed = this.#client.propose(encoded(command, this.operationsMax), settings)
     return proposed.then((response) => {
       const result = resultOf(response, 'unknown')
@@ -147,10 +157,19 @@ export abstract class StoreConnection {
     }
   }
 
-  /** Resolves with the revision of the change. */
-  async put(put: PutRequest, settings?: ProposeSettings): Promise<number> {
-    const result = await this.propose(put, settings)
-    return result.kind === 'put' ? result.revision : unexpected(result)
+  /** Resolves with the revision of the change. Puts at the same time share a command. */
+  put(put: PutRequest, settings: ProposeSettings = {}): Promise<{ revision: number }> {
+    return new Promise((resolve, reject) => {
+      const problem = problemOf(put)
+      if (problem !== null) throw new StoreError(problem)
+      const answer = (outcome: PutOutcome): void => {
+        if (typeof outcome === 'number') {
+          this.answered(outcome, outcome)
+          resolve({ revision: outcome })
+        } else reject(new StoreError(outcome))
+      }
+      this.#batches.add(put, settings, { answer, reject })
+    })
   }
 
   /** Resolves when the cluster has a leader that answers. */
@@ -186,6 +205,11 @@ export abstract class StoreConnection {
     }
   }
 
+  /** Sends a batch of puts after the callbacks of promises that are already resolved. */
+  protected soon(send: () => void): void {
+    void Promise.resolve().then(send)
+  }
+
   /** Returns the result of a command that is too large for a message. */
   protected async largeResult(_index: LogIndex): Promise<StoreResult> {
     const problem = 'the command was executed, but its result is too large for a message'
@@ -199,6 +223,7 @@ export abstract class StoreConnection {
 
   /** Ends all watches and leases. */
   protected ended(problem: string): void {
+    this.#batches.send()
     this.#closed.abort(new KontikiError('CLOSED', 'notApplied', problem))
   }
 }

@@ -190,9 +190,8 @@ export class Keyspace<Value = unknown> {
    * ```
    */
   async put(key: string, value: Value, settings: PutSettings = {}): Promise<{ revision: number }> {
-    const { lease, ...proposeSettings } = settings
-    const put = putOf(this.#bytesOf(key), this.#values.encode(value), lease?.id ?? 0n)
-    return { revision: await this.#connection.put(put, proposeSettings) }
+    const put = putOf(this.#bytesOf(key), this.#values.encode(value), settings.lease?.id ?? 0n)
+    return await this.#connection.put(put, settings)
   }
 
   /**

@@ -16,6 +16,8 @@ import {
   type KeyRange,
   type KeyValue,
   type Operation,
+  type PutOutcome,
+  type PutRequest,
   type RangeRequest,
   type StoreCommand,
   type StoreQuery,
@@ -52,19 +54,49 @@ const codes = {
   publish: 13,
   setQuota: 14,
   setAlarm: 15,
+  batch: 16,
 } as const
 
 type Request = StoreCommand | StoreQuery
 
 /** Encodes a command or a query that `problemOf` has accepted. */
 export function encodeStoreRequest(request: Request): Uint8Array {
-  const bytes =
-    request.kind === 'put'
-      ? request.key.length + (request.value?.length ?? 0) + besideKeyAndValue
-      : 64
+  const bytes = request.kind === 'put' ? roomFor(request) : 64
   const writer = new ByteWriter(bytes).byte(formatVersion)
   writeRequest(writer, request)
   return writer.finishIn(slab)
+}
+
+function roomFor({ key, value }: PutRequest | KeyValue): number {
+  return key.length + (value?.length ?? 0) + besideKeyAndValue
+}
+
+/** Maximum size of a batch with more than one put. Larger ones would save little more time. */
+const batchBytesMax = 4096
+
+/** The puts of a batch are not counted, so that they can be written as they arrive. */
+const endOfBatch = 0
+
+/** Encodes a batch, one put at a time. */
+export class BatchWriter {
+  readonly #writer: ByteWriter
+
+  constructor(first: PutRequest) {
+    this.#writer = new ByteWriter(roomFor(first)).byte(formatVersion).byte(codes.batch)
+    this.add(first)
+  }
+
+  hasRoomFor(put: PutRequest): boolean {
+    return this.#writer.length + roomFor(put) <= batchBytesMax
+  }
+
+  add(put: PutRequest): void {
+    writeRequest(this.#writer, put)
+  }
+
+  finish(): Uint8Array {
+    return this.#writer.byte(endOfBatch).finishIn(slab)
+  }
 }
 
 /** Decodes a command. Returns null if the bytes are invalid. Keys and values are views of them. */
@@ -139,6 +171,10 @@ function writeRequest(writer: ByteWriter, request: Request): void {
         for (const operation of operations) writeRequest(writer, operation)
       }
       break
+    case 'batch':
+      for (const put of request.puts) writeRequest(writer, put)
+      writer.byte(endOfBatch)
+      break
     case 'compact':
       writer.number(request.revision)
       break
@@ -178,6 +214,8 @@ function writeRequest(writer: ByteWriter, request: Request): void {
 function readRequest(reader: ByteReader, depthLeft: number): Request | null {
   const code = reader.byte()
   switch (code) {
+    case codes.batch:
+      return { kind: 'batch', puts: readBatch(reader) }
     case codes.compact:
       return { kind: 'compact', revision: reader.number() }
     case codes.grantLease:
@@ -210,13 +248,7 @@ function readRequest(reader: ByteReader, depthLeft: number): Request | null {
 function readOperation(reader: ByteReader, code: number, depthLeft: number): Operation | null {
   switch (code) {
     case codes.put:
-      return {
-        kind: 'put',
-        key: reader.bytes(),
-        value: readFlag(reader) ? reader.bytes() : null,
-        leaseId: readFlag(reader) ? readLeaseId(reader) : null,
-        withPrevious: readFlag(reader),
-      }
+      return readPut(reader)
     case codes.range:
       return readRange(reader)
     case codes.delete:
@@ -231,6 +263,27 @@ function readOperation(reader: ByteReader, code: number, depthLeft: number): Ope
   }
   reader.fail()
   return null
+}
+
+function readPut(reader: ByteReader): PutRequest {
+  return {
+    kind: 'put',
+    key: reader.bytes(),
+    value: readFlag(reader) ? reader.bytes() : null,
+    leaseId: readFlag(reader) ? readLeaseId(reader) : null,
+    withPrevious: readFlag(reader),
+  }
+}
+
+function readBatch(reader: ByteReader): PutRequest[] {
+  const puts: PutRequest[] = []
+  const length = reader.remaining
+  let code = reader.byte()
+  for (; code === codes.put; code = reader.byte()) {
+    if (puts.push(readPut(reader)) > 1 && length > batchBytesMax) reader.fail()
+  }
+  if (code !== endOfBatch) reader.fail()
+  return puts
 }
 
 function readPosition(reader: ByteReader): HistoryPosition {
@@ -409,6 +462,7 @@ const resultCodes = {
   stats: 8,
   large: 9,
   changes: 10,
+  batch: 11,
 } as const
 
 /** Encodes the result of a command. Sessions keep it for repeated requests. */
@@ -460,6 +514,10 @@ function writeResult(writer: ByteWriter, result: StoreResult): void {
       writer.number(result.results.length)
       for (const one of result.results) writeResult(writer, one)
       break
+    case 'batch':
+      writer.number(result.outcomes.length)
+      for (const outcome of result.outcomes) writePutOutcome(writer, outcome)
+      break
     case 'done':
       break
     case 'lease':
@@ -508,6 +566,8 @@ function readResult(reader: ByteReader, depthLeft: number): StoreResult | null {
       const results = readList(reader, () => readResult(reader, depthLeft - 1))
       return { kind: 'transaction', revision, succeeded, results }
     }
+    case resultCodes.batch:
+      return { kind: 'batch', revision, outcomes: readList(reader, () => readPutOutcome(reader)) }
     case resultCodes.done:
       return { kind: 'done', revision }
     case resultCodes.lease: {
@@ -532,6 +592,16 @@ function readResult(reader: ByteReader, depthLeft: number): StoreResult | null {
   }
   reader.fail()
   return null
+}
+
+/** Writes a revision, or 0 and an error. */
+function writePutOutcome(writer: ByteWriter, outcome: PutOutcome): void {
+  if (typeof outcome === 'number') writer.number(outcome)
+  else writer.number(0).byte(storeErrorCodes.indexOf(outcome))
+}
+
+function readPutOutcome(reader: ByteReader): PutOutcome {
+  return reader.number() || readName(reader, storeErrorCodes)
 }
 
 function writeEntries(writer: ByteWriter, entries: readonly KeyValue[]): void {
@@ -601,10 +671,11 @@ export function* writeStoreSnapshot(
   yield header.finish()
   let writer = new ByteWriter(chunkBytes)
   for (const entry of entries) {
+    if (writer.length > 0 && writer.length + roomFor(entry) > chunkBytes) {
+      yield writer.finish()
+      writer = new ByteWriter(chunkBytes)
+    }
     writeEntry(writer, entry)
-    if (writer.length < chunkBytes) continue
-    yield writer.finish()
-    writer = new ByteWriter(chunkBytes)
   }
   if (writer.length > 0) yield writer.finish()
 }

@@ -1,5 +1,6 @@
 /** The store: its state machine, its requests and their encoding. */
 export {
+  BatchWriter,
   decodeStoreCommand,
   decodeStoreQuery,
   decodeStoreResult,
@@ -16,6 +17,7 @@ export type {
   KeyRange,
   KeyValue,
   Operation,
+  PutOutcome,
   PutRequest,
   RangeRequest,
   RangeResult,

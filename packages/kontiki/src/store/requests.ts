@@ -144,6 +144,8 @@ export type Operation = RangeRequest | PutRequest | DeleteRequest | TransactionR
 /** The commands in the log. */
 export type StoreCommand =
   | Operation
+  /** Independent puts, each with its own revision. They do not return the previous values. */
+  | { readonly kind: 'batch'; readonly puts: readonly PutRequest[] }
   /** Deletes the history before a revision. The keys as of that revision can still be read. */
   | { readonly kind: 'compact'; readonly revision: number }
   /** Creates a lease. The leader has chosen the id, which is not 0n, and the time to live. */
@@ -214,6 +216,7 @@ export type StoreResult =
       /** One result for each operation. */
       readonly results: readonly StoreResult[]
     }
+  | { readonly kind: 'batch'; readonly revision: number; readonly outcomes: readonly PutOutcome[] }
   /** The result of a compaction, and of granting or revoking a lease. */
   | { readonly kind: 'done'; readonly revision: number }
   | {
@@ -235,6 +238,9 @@ export type StoreResult =
   | ChangesResult
   /** The request has changed nothing. */
   | { readonly kind: 'error'; readonly code: StoreErrorCode }
+
+/** The revision of a put in a batch, or why the put has changed nothing. */
+export type PutOutcome = number | StoreErrorCode
 
 export interface RangeResult {
   readonly kind: 'range'

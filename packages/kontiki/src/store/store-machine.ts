@@ -271,6 +271,13 @@ export class StoreMachine implements ByteMachine {
 
   #execute(command: StoreCommand, term: Term): StoreResult {
     switch (command.kind) {
+      case 'batch': {
+        const outcomes = command.puts.map((put) => {
+          const result = this.execute(put, term)
+          return result.kind === 'error' ? result.code : result.revision
+        })
+        return { kind: 'batch', revision: this.#revision, outcomes }
+      }
       case 'compact':
         if (command.revision <= this.#compactRevision) return refusal('compacted')
         if (command.revision > this.#revision) return refusal('futureRevision')

@@ -63,6 +63,49 @@ describe.each(['openStore', 'connectStore'])('%s:', (kind) => {
       expect(await store.delete('plain')).toEqual({ revision: revision + 2, deleted: 0 })
     })
 
+    test('sends puts at the same time as one entry, and answers each by itself', async () => {
+      const ended = await store.lease('10s')
+      await ended.close()
+      const { revision } = await store.put('batch/0', 0)
+      const results = await Promise.allSettled([
+        store.put('batch/1', 1),
+        store.put('batch/2', 2, { lease: ended }),
+        store.put('batch/1', 3),
+        store.put('batch/3', 4, { signal: AbortSignal.abort() }),
+      ])
+      expect(results).toMatchObject([
+        { value: { revision: revision + 1 } },
+        { reason: { code: 'leaseNotFound' } },
+        { value: { revision: revision + 2 } },
+        { reason: { code: 'ABORTED', outcome: 'notApplied' } },
+      ])
+      const before = member.server.status().commitIndex
+      await Promise.all(Array.from({ length: 1000 }, (_, at) => store.put('batch/many', at)))
+      expect(await store.get('batch/many')).toMatchObject({ value: 999, version: 1000 })
+      expect(member.server.status().commitIndex - before).toBeLessThan(20)
+    })
+
+    test('keeps the order of puts and other changes that do not wait for each other', async () => {
+      const [, { deleted }] = await Promise.all([
+        store.put('ordered', 1),
+        store.delete('ordered'),
+        store.put('ordered', 2),
+      ])
+      expect(deleted).toBe(1)
+      expect(await store.get('ordered')).toMatchObject({ value: 2, version: 1 })
+    })
+
+    test('puts the bytes as they were at the call, whatever their length', async () => {
+      const raw = store.typed('copied/', bytesCodec)
+      const bytes = new Uint8Array(5000).fill(1)
+      const lengths = [1, 5000, 4030, 1, 2000, 2000, 2000]
+      const puts = lengths.map((length, at) => raw.put(`${at}`, bytes.subarray(0, length)))
+      bytes.fill(2)
+      await Promise.all(puts)
+      const values = (await all(raw.entries({ prefix: '' }))).map(({ value }) => value)
+      expect(values).toEqual(lengths.map((length) => new Uint8Array(length).fill(1)))
+    })
+
     test('lists keys as of one revision, whatever changes meanwhile', async () => {
       for (const name of ['b', 'a', 'c']) await store.put(`list/${name}`, name)
       const found: StoreEntry<unknown>[] = []

@@ -80,6 +80,7 @@ export const operation: fc.Arbitrary<Operation> = fc.letrec<{ operation: Operati
 export const command: fc.Arbitrary<StoreCommand> = fc.oneof(
   { weight: 6, arbitrary: put },
   { weight: 6, arbitrary: operation },
+  fc.record({ kind: fc.constant('batch' as const), puts: fc.array(put, { maxLength: 4 }) }),
   fc.record({ kind: fc.constant('compact' as const), revision }),
   fc.record({ kind: fc.constant('grantLease' as const), leaseId, ttlSeconds: fc.nat() }),
   fc.record({

@@ -37,7 +37,11 @@ export function keyValueMethods(member: EtcdMember, requestBytesMax: number): Me
     '/etcdserverpb.KV/Put': member.unary(
       'PutRequest',
       async (request) => {
-        const result = await member.propose(putOf(request), 'put')
+        const put = putOf(request)
+        if (!put.withPrevious) {
+          return encode('PutResponse', { header: member.header((await member.put(put)).revision) })
+        }
+        const result = await member.propose(put, 'put')
         return encode('PutResponse', putResponse(result, member.header(result.revision)))
       },
       requestBytesMax,

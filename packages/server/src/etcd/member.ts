@@ -15,6 +15,7 @@ import { KontikiError, type KontikiErrorCode, StoreError } from 'kontiki'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
 import type { ByteServer, StoreMember } from 'kontiki/internal/library/open-store.js'
 import {
+  type PutRequest,
   problemOf,
   type StoreCommand,
   type StoreErrorCode,
@@ -37,6 +38,9 @@ export type ResultOf<K extends Kind> = Extract<Success, { readonly kind: K }>
 
 /** The time after which a request fails if the cluster does not answer: etcd's default. */
 const timeoutMs = 7000
+
+/** A session would send a command again whose answer was lost. Clients of etcd decide that. */
+const proposeSettings = { timeoutMs, session: false }
 
 /** An error with a text of etcd, which has a prefix on the wire. */
 export function etcdError(code: Status, text: string): GrpcError {
@@ -222,9 +226,12 @@ export class EtcdMember {
 
   /** Replicates a command. Throws if it is invalid. */
   propose<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
-    // A session would send a command again whose answer was lost. Clients of etcd decide that.
-    const proposed = this.#member.propose(command, { timeoutMs, session: false })
-    return proposed.then((result) => checked(result, kind))
+    return this.#member.propose(command, proposeSettings).then((result) => checked(result, kind))
+  }
+
+  /** Replicates a put without returning the previous value, which is faster. */
+  put(put: PutRequest): Promise<{ revision: number }> {
+    return this.#member.put(put, proposeSettings)
   }
 
   /** Asks the leader. */

@@ -76,6 +76,7 @@ export function executeInModel(
   request: StoreCommand | StoreQuery,
   term: Term,
 ): { readonly state: StoreState; readonly result: StoreResult } {
+  if (request.kind === 'batch') return executeEach(state, request.puts, term)
   const draft = new Draft(state)
   try {
     const result = draft.execute(request, term)
@@ -86,6 +87,20 @@ export function executeInModel(
     const after = isFilled ? { ...state, isFull: true } : state
     return { state: after, result: { kind: 'error', code: error.code } }
   }
+}
+
+function executeEach(
+  before: StoreState,
+  puts: readonly PutRequest[],
+  term: Term,
+): ReturnType<typeof executeInModel> {
+  let state = before
+  const outcomes = puts.map((put) => {
+    const { state: after, result } = executeInModel(state, put, term)
+    state = after
+    return result.kind === 'error' ? result.code : result.revision
+  })
+  return { state, result: { kind: 'batch', revision: state.revision, outcomes } }
 }
 
 /** Returns the store as it was at an earlier revision. */
@@ -160,7 +175,7 @@ class Draft {
     }
   }
 
-  execute(request: StoreCommand | StoreQuery, term: Term): StoreResult {
+  execute(request: Exclude<StoreCommand | StoreQuery, { kind: 'batch' }>, term: Term): StoreResult {
     const revision = this.#revision
     switch (request.kind) {
       case 'compact':
@@ -589,6 +604,8 @@ export function requestText(input: StoreInput): string {
       return `delete ${keysText(input.keys)}`
     case 'transaction':
       return transactionText(input)
+    case 'batch':
+      return input.puts.map(requestText).join(', then ')
     case 'compact':
       return `compact at ${input.revision}`
     case 'setQuota':

@@ -26,8 +26,9 @@ export class StoreHistory {
     return this.#states.slice(1).map(({ changes }) => changes)
   }
 
-  /** Adds a state after the last one. It may have the same revision. */
+  /** Adds a state after the last one. It may have the same revision, or be several ahead. */
   add(state: StoreState): void {
+    if (state.before !== null && state.before.revision > this.last.revision) this.add(state.before)
     this.#states[state.revision - emptyStore.revision] = state
   }
 

@@ -1,0 +1,75 @@
+/**
+ * Sends puts that begin at the same time as one command. They share a request, a log entry and a
+ * response, which cost more than the puts themselves. Each put still has its own revision, and
+ * succeeds or fails by itself. docs/decisions/0017-puts-share-a-log-entry.md has the reasons.
+ */
+import { BatchWriter, type PutOutcome, type PutRequest } from '../store/index.ts'
+import type { ProposeSettings } from './operations.ts'
+
+/** What the batches need from the connection of their store. */
+export interface BatchSender {
+  /** Calls `send` when the puts that are about to begin have begun. */
+  soon(send: () => void): void
+  /** Resolves with the outcome of each put. */
+  propose(command: Uint8Array, settings: ProposeSettings): Promise<readonly PutOutcome[]>
+}
+
+/** Settles the promise of one put. */
+export interface PutCaller {
+  answer(outcome: PutOutcome): void
+  reject(error: unknown): void
+}
+
+interface Batch {
+  readonly writer: BatchWriter
+  readonly settings: ProposeSettings
+  readonly callers: PutCaller[]
+}
+
+export class PutBatches {
+  readonly #sender: BatchSender
+  #open: Batch | null = null
+  #isScheduled = false
+
+  constructor(sender: BatchSender) {
+    this.#sender = sender
+  }
+
+  /** Adds a valid put. Its bytes and settings are copied. */
+  add(put: PutRequest, settings: ProposeSettings, caller: PutCaller): void {
+    if (this.#open !== null && !accepts(this.#open, put, settings)) this.send()
+    if (this.#open !== null) this.#open.writer.add(put)
+    else this.#open = { writer: new BatchWriter(put), settings: { ...settings }, callers: [] }
+    this.#open.callers.push(caller)
+    if (this.#isScheduled) return
+    this.#isScheduled = true
+    this.#sender.soon(() => {
+      this.#isScheduled = false
+      this.send()
+    })
+  }
+
+  /** Sends the waiting puts. Call it before any other command, so that they keep their order. */
+  send(): void {
+    if (this.#open === null) return
+    const { writer, settings, callers } = this.#open
+    this.#open = null
+    this.#sender.propose(writer.finish(), settings).then(
+      (outcomes) => {
+        for (let at = 0; at < callers.length; at++) callers[at]?.answer(outcomes[at] ?? 'malformed')
+      },
+      (error) => {
+        for (const caller of callers) caller.reject(error)
+      },
+    )
+  }
+}
+
+function accepts({ writer, settings }: Batch, put: PutRequest, wanted: ProposeSettings): boolean {
+  return (
+    writer.hasRoomFor(put) &&
+    settings.timeoutMs === wanted.timeoutMs &&
+    settings.signal === wanted.signal &&
+    settings.session === wanted.session
+  )
+}
