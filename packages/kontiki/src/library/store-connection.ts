@@ -50,6 +50,7 @@ const messages: { readonly [Code in StoreErrorCode]: string } = {
   compacted: 'the history of this revision is deleted: read the keys again',
   futureRevision: 'this revision does not exist yet',
   tooManyOperations: 'the transaction has too many operations',
+  tooManyKeys: 'the transaction reads too many keys: use fewer or smaller ranges',
   duplicateKey: 'the transaction changes a key twice',
   noSpace: 'the store has reached its quota: delete keys, or start the servers with a higher one',
 }

@@ -299,6 +299,8 @@ export const storeErrorCodes = [
   'duplicateKey',
   /** The change does not fit into the quota. */
   'noSpace',
+  /** The ranges of a transaction contain the same keys too often. */
+  'tooManyKeys',
 ] as const
 
 export type StoreErrorCode = (typeof storeErrorCodes)[number]

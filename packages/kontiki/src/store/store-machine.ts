@@ -34,6 +34,7 @@ import {
   firstRevision,
   type KeyRange,
   type KeyValue,
+  type Operation,
   type PutRequest,
   type RangeRequest,
   type RangeResult,
@@ -72,6 +73,9 @@ export interface StoreSizes {
  * would accept a small change now and then.
  */
 const freeShare = 0.1
+
+/** The ranges of a transaction can contain so many keys more than the store has. */
+const repeatedKeysMax = 100_000
 
 const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeysMax }
 
@@ -319,11 +323,35 @@ export class StoreMachine implements ByteMachine {
   }
 
   /** Everything that can fail is checked before the first change. */
-  #operate(operation: RangeRequest | PutRequest | DeleteRequest | TransactionRequest): StoreResult {
+  #operate(operation: Operation): StoreResult {
+    if (operation.kind === 'transaction' && this.#readsTooMuch(operation)) {
+      return refusal('tooManyKeys')
+    }
     const step = operation.kind === 'transaction' ? this.#decide(operation) : operation
     const problem = this.#problemOf(step)
     if (problem !== null) return refusal(problem)
     return this.#hasSpaceFor(this.#sizeOf(step)) ? this.#carryOut(step) : refusal('noSpace')
+  }
+
+  /**
+   * Whether the ranges of a transaction contain many more keys than the store. Otherwise a short
+   * command could exhaust the memory of all servers, and again after each restart.
+   */
+  #readsTooMuch(transaction: TransactionRequest): boolean {
+    let left = this.#keys + repeatedKeysMax
+    const isTooMuch = (keys: KeyRange, wanted: number): boolean => {
+      if (keys.kind === 'key') return false
+      const isKept = wanted !== 0 && wanted >= this.#compactRevision
+      left -= this.#select(keys, isKept ? wanted : this.#revision, 0).count
+      return left < 0
+    }
+    const exceeds = (operation: Operation): boolean => {
+      if (operation.kind === 'range') return isTooMuch(operation.keys, operation.revision)
+      if (operation.kind !== 'transaction') return false
+      if (operation.conditions.some(({ keys }) => isTooMuch(keys, 0))) return true
+      return operation.success.some(exceeds) || operation.failure.some(exceeds)
+    }
+    return exceeds(transaction)
   }
 
   /** Size of the keys, the values and their history. */
@@ -568,17 +596,20 @@ function sizeOfEntries(entries: readonly KeyValue[]): number {
 /** Large results are kept for this number of ticks, which is about ten seconds. */
 const largeResultTicks = 20
 
-/** Number of large results that are kept at most. They keep deleted keys in memory. */
-const largeResultsMax = 100
+/** Size of all large results that are kept, unless it is only one. */
+const largeResultsBytesMax = 128 * 1024 * 1024
 
 /** The results that are too large for a message, by the indexes of their commands. */
 class LargeResults {
-  readonly #results = new Map<LogIndex, { readonly result: StoreResult; readonly tick: number }>()
+  readonly #results = new Map<LogIndex, { result: StoreResult; tick: number; bytes: number }>()
+  #bytes = 0
   #ticks = 0
 
   add(index: LogIndex, result: StoreResult): void {
-    this.#results.set(index, { result, tick: this.#ticks })
-    if (this.#results.size > largeResultsMax) this.#removeFirst()
+    const bytes = sizeOf(result)
+    this.#results.set(index, { result, tick: this.#ticks, bytes })
+    this.#bytes += bytes
+    while (this.#bytes > largeResultsBytesMax && this.#results.size > 1) this.#removeFirst()
   }
 
   at(index: LogIndex): StoreResult | null {
@@ -594,8 +625,11 @@ class LargeResults {
   }
 
   #removeFirst(): void {
-    const [first] = this.#results.keys()
-    if (first !== undefined) this.#results.delete(first)
+    const [first] = this.#results
+    if (first === undefined) return
+    const [index, { bytes }] = first
+    this.#results.delete(index)
+    this.#bytes -= bytes
   }
 }
 

@@ -71,7 +71,27 @@ test('a result that is too large for a message is kept for some time', () => {
   expect(machine.largeResult(2)).toBeNull()
 })
 
+test('large results are kept only up to a total size', () => {
+  const machine = new StoreMachine()
+  run(machine, put('a', 'x'.repeat(1_000_000)))
+  const command = encodeStoreRequest(transaction(Array(50).fill(range(key('a')))))
+  for (const index of [1, 2, 3]) machine.apply(command, { term: 1, index })
+  expect([1, 2, 3].map((index) => machine.largeResult(index) !== null)).toEqual([false, true, true])
+})
+
 describe('transactions', () => {
+  test('are refused if their ranges repeat too many keys, also deleted ones', () => {
+    const machine = new StoreMachine()
+    for (let at = 0; at < 2000; at++) run(machine, put(`key/${at}`))
+    const reads = (count: number, revision = 0) =>
+      transaction([put('a'), transaction(Array(count).fill(range(prefix(''), { revision })))])
+    expect(run(machine, reads(52))).toEqual({ kind: 'error', code: 'tooManyKeys' })
+    expect(read(machine, key('a'))).toBe('')
+    expect(run(machine, reads(51)).kind).toBe('transaction')
+    run(machine, remove(prefix('')))
+    expect(run(machine, reads(52, 2001))).toEqual({ kind: 'error', code: 'tooManyKeys' })
+  })
+
   test('change nothing if a later operation cannot be carried out', () => {
     const machine = new StoreMachine()
     const missingLease = put('b', '', { leaseId: 7n })

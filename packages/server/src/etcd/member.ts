@@ -60,6 +60,7 @@ const storeErrors: Readonly<Record<StoreErrorCode, readonly [Status, string]>> =
   compacted: [Status.OUT_OF_RANGE, 'mvcc: required revision has been compacted'],
   futureRevision: [Status.OUT_OF_RANGE, 'mvcc: required revision is a future revision'],
   tooManyOperations: [Status.INVALID_ARGUMENT, 'too many operations in txn request'],
+  tooManyKeys: [Status.INVALID_ARGUMENT, 'too many keys in txn request'],
   duplicateKey: [Status.INVALID_ARGUMENT, 'duplicate key given in txn request'],
   noSpace,
 }
