@@ -6,7 +6,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { type Call, GrpcError, type ServerStreamingCall, Status } from '@kontiki/grpc'
 import { StoreError } from 'kontiki'
-import { noBytes } from 'kontiki/internal/base/bytes.js'
+import { concatBytes, noBytes } from 'kontiki/internal/base/bytes.js'
 import { isPlainRange, type KeyValue, type RangeRequest } from 'kontiki/internal/store'
 import { keyValueOf, rangeResponse } from './key-values.ts'
 import type { EtcdMember, ResultOf } from './member.ts'
@@ -84,7 +84,7 @@ export class Ranges {
       const last = entries.at(-1)
       if (range.keys.kind === 'key' || last === undefined || isLast(range, first, read)) break
       if (revision < machine.watches.compactRevision) throw new StoreError('compacted')
-      const rest = { ...range.keys, first: Uint8Array.of(...last.key, 0) }
+      const rest = { ...range.keys, first: concatBytes([last.key, Uint8Array.of(0)]) }
       const wanted = range.limit === 0 ? keysMax : Math.min(range.limit - read, keysMax)
       entries = machine.page(rest, revision, wanted)
       if (range.keysOnly) entries = entries.map((entry) => ({ ...entry, value: noBytes }))
