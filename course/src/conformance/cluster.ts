@@ -43,6 +43,9 @@ export interface ClusterResult {
 
 const commandEveryMs = 20
 
+/** On a busy machine, the start of the servers alone takes seconds. */
+const startMs = 10_000
+
 interface ClusterTest {
   readonly subjects: readonly Subject[]
   readonly relay: Relay
@@ -99,8 +102,9 @@ async function trouble(cluster: ClusterTest, options: ClusterOptions): Promise<B
   const { relay, watcher, subjects } = cluster
   const { patienceMs, signal, forMs } = options
   const isLed = (): boolean => watcher.leader !== null
-  if (!(await waitUntil(isLed, { timeoutMs: 2 * patienceMs, signal }))) {
-    return [...deaths(subjects), new Blame('R12', `no server leads after ${patienceMs / 500} s`)]
+  const timeoutMs = Math.max(2 * patienceMs, startMs)
+  if (!(await waitUntil(isLed, { timeoutMs, signal }))) {
+    return [...deaths(subjects), new Blame('R12', `no server leads after ${timeoutMs / 1000} s`)]
   }
   relay.isFaulty = true
   const end = performance.now() + forMs

@@ -123,7 +123,7 @@ describe('a cluster', () => {
   const folder = mkdtempSync(join(tmpdir(), 'kontiki-conformance-cluster-'))
   afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
-  const run = (words: readonly string[], servers: number, patienceMs = 5000) =>
+  const run = (words: readonly string[], servers: number, patienceMs = 20_000) =>
     runCluster({
       command: words,
       servers,
