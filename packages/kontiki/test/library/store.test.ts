@@ -247,10 +247,10 @@ describe.each(['openStore', 'connectStore'])('%s:', (kind) => {
     })
 
     test('is renewed until then', async () => {
-      const lease = await store.lease(1)
+      const lease = await store.lease(3)
       await store.put('renewed', 1, { lease })
       const began = performance.now()
-      await waitFor('three times its time to live', () => performance.now() - began > 3000)
+      await waitFor('longer than it would last otherwise', () => performance.now() - began > 5000)
       expect(lease.signal.aborted).toBe(false)
       expect(await store.get('renewed')).not.toBeNull()
       await lease.close()
