@@ -35,7 +35,7 @@ export const leftOut = [
   { tests: /Auth|Role|User|JWT/, why: 'authentication' },
   { tests: /V2|Migrate|ReleaseUpgrade/, why: 'older versions of etcd' },
   { tests: /Member(Add|Remove|Update|Promote)|Learner/, why: 'changes of members' },
-  { tests: /(V3|Maintenance)Snapshot|Issue6361|CorruptHash/, why: "files in etcd's format" },
+  { tests: /SnapshotErrorInflight|Issue6361|CorruptHash/, why: "etcd's data directories" },
   { tests: /DialWithHTTPScheme/, why: 'encryption' },
   { tests: /Gateway|Grpcproxy|ExampleConfig|UnixPeers/, why: 'other programs and files of etcd' },
   { tests: /NetworkPartition|V3LeaseFailover/, why: 'the harness cannot separate members' },
@@ -69,6 +69,7 @@ export const quick = `
   TestQueueManyReaderManyWriter TestDoubleBarrierFailover TestTxnNested TestWatchReconnRunning
   TestWatchResumeCompacted TestWatchStressResumeClose TestLeaseKeepAlive
   TestLeasingTxnRandIfThenOrElse TestNamespaceWatch TestMirrorSync TestKVCompact
+  TestV3CurlTxn TestCtlV3Snapshot
 `
   .trim()
   .split(/\s+/)

@@ -1,7 +1,6 @@
 /** `kontiki backup` copies a running cluster, and `kontiki restore` creates a new one from it. */
-import { createHash } from 'node:crypto'
-import { readSync } from 'node:fs'
-import { type FileHandle, open, rename, rm, stat } from 'node:fs/promises'
+import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
+import { open, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { Command, Option } from 'commander'
 import { type Admin, openAdmin } from 'kontiki'
@@ -12,10 +11,17 @@ import {
   backupUnit,
   paddingAfter,
 } from 'kontiki/internal/library/backup.js'
+import {
+  checkedDigest,
+  damaged,
+  partsOf,
+  type ReadableFile,
+} from 'kontiki/internal/library/backup-file.js'
 import { markStore } from 'kontiki/internal/library/open-store.js'
 import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/raft'
 import { addressList, serverName, serversOption } from './arguments.ts'
 import { bumpRevisionOption, withBumpedRevision } from './bump-revision.ts'
+import { EtcdSnapshot, isBolt } from './etcd/index.ts'
 import { createDirectory, saveSnapshot } from './new-directory.ts'
 import { complain, systemReason } from './program.ts'
 import { sizeText } from './terminal.ts'
@@ -101,6 +107,7 @@ interface RestoreGiven {
   readonly id: string
   readonly dataDir: string
   readonly bumpRevision: number
+  readonly dropUsers?: true
 }
 
 export function restoreCommand(): Command {
@@ -110,7 +117,7 @@ export function restoreCommand(): Command {
         'with the same file. Then start the servers together: they create a cluster with the ' +
         'data. Their number, names and addresses can differ from those of the old cluster.',
     )
-    .argument('<file>', 'a file that `kontiki backup` has written')
+    .argument('<file>', 'a file that `kontiki backup` or `etcdctl snapshot save` has written')
     .addOption(
       new Option('--id <name>', 'name of the server that will use the directory')
         .argParser(serverName)
@@ -118,70 +125,100 @@ export function restoreCommand(): Command {
     )
     .addOption(new Option('--data-dir <dir>', 'the directory to create').makeOptionMandatory())
     .addOption(bumpRevisionOption())
+    .option('--drop-users', 'restores a snapshot of etcd without its users and roles')
     .action((file: string, given: RestoreGiven) => restore(file, given))
 }
 
-async function restore(file: string, given: RestoreGiven): Promise<void> {
+async function restore(name: string, given: RestoreGiven): Promise<void> {
   const { id, dataDir } = given
-  const input = await reading(file, () => open(file))
+  const file = openBackupFile(name)
   try {
-    const found = await checkBackup(file, input)
-    const { clusterId, createdAt, size } = found.header
-    await writeDirectory(file, input, found, given)
+    const found = isBolt(file) ? checkEtcdSnapshot(file, given) : checkBackup(file)
+    await writeDirectory(found, given)
+    if (found.warning !== undefined) complain('kontiki restore', found.warning)
     const lines = [
-      `${dataDir} is server ${id} with the data of cluster ${clusterId} from ${createdAt} ` +
-        `(${sizeText(size)}).`,
+      `${dataDir} is server ${id} with the data of ${found.origin}.`,
       'Restore the same file for each server of the new cluster. Then start all of them:',
       `  kontiki serve --id ${id} --servers ${id}=<host:port>,... --data-dir ${dataDir}`,
     ]
     process.stdout.write(`${lines.join('\n')}\n`)
   } finally {
-    await input.close()
+    file.close()
   }
 }
 
-async function reading<Result>(file: string, action: () => Promise<Result>): Promise<Result> {
+function reading<Result>(file: string, action: () => Result): Result {
   try {
-    return await action()
+    return action()
   } catch (error) {
     throw new Error(`cannot read ${file}: ${systemReason(error)}`)
   }
 }
 
-interface CheckedBackup {
-  readonly header: BackupHeader
-  /** Position of the snapshot in the file. */
-  readonly start: number
-  /** The beginning of its SHA-256. Servers with different backups cannot create a cluster. */
-  readonly hash: string
+function openBackupFile(name: string): ReadableFile & { close(): void } {
+  const descriptor = reading(name, () => openSync(name, 'r'))
+  const read = (position: number, length: number): Buffer => {
+    const buffer = Buffer.alloc(length)
+    for (let filled = 0; filled < length; ) {
+      const rest = length - filled
+      const bytes = reading(name, () =>
+        readSync(descriptor, buffer, filled, rest, position + filled),
+      )
+      if (bytes === 0) throw new Error(`${name} became shorter while it was read`)
+      filled += bytes
+    }
+    return buffer
+  }
+  return {
+    name,
+    size: reading(name, () => fstatSync(descriptor).size),
+    read,
+    close: () => closeSync(descriptor),
+  }
+}
+
+interface CheckedBackup extends Pick<BackupHeader, 'lastIndex' | 'lastTerm' | 'isStore'> {
+  /** Describes the source of the data. */
+  readonly origin: string
+  readonly warning?: string
+  /** The snapshot for the server. */
+  readonly content: Iterable<Uint8Array>
+  /** The SHA-256 of the file. Servers with different backups cannot create a cluster. */
+  readonly digest: Buffer
+}
+
+function checkEtcdSnapshot(file: ReadableFile, { dropUsers }: RestoreGiven): CheckedBackup {
+  const snapshot = new EtcdSnapshot(file)
+  const { header, lastIndex, digest, users, roles } = snapshot
+  const origin = `etcd at revision ${header.revision} (${sizeText(file.size)})`
+  const content = snapshot.content()
+  const found = { origin, lastIndex, lastTerm: 1, isStore: true, content, digest }
+  if (users + roles === 0) return found
+  const lost = `${users} user${users === 1 ? '' : 's'} and ${roles} role${roles === 1 ? '' : 's'}`
+  const effect = 'every client can read and change all keys'
+  if (dropUsers) return { ...found, warning: `left out ${lost}: ${effect}` }
+  throw new Error(
+    `${file.name} has ${lost}, but Kontiki has no authentication; with --drop-users they are ` +
+      `left out, and ${effect}`,
+  )
 }
 
 /** Longer than any header. */
 const headerBytesMax = 16 * backupUnit
 
-const readBytes = 1024 * 1024
-
 /** Reads the whole file, and throws if it is not a complete and correct backup. */
-async function checkBackup(file: string, input: FileHandle): Promise<CheckedBackup> {
-  const { size: fileSize } = await reading(file, () => stat(file))
-  const beginning = await readAt(file, input, 0, Math.min(fileSize, headerBytesMax))
+function checkBackup(file: ReadableFile): CheckedBackup {
+  const beginning = file.read(0, Math.min(file.size, headerBytesMax))
   const start = beginning.indexOf('\n') + 1
   const header = headerIn(beginning.subarray(0, start))
-  if (header === null) throw new Error(`${file} is not a backup of kontiki`)
-  const hashedBytes = start + header.size + paddingAfter(header.size)
-  const expected = hashedBytes + backupHashBytes
-  if (fileSize !== expected) {
-    throw new Error(`${file} is damaged: it has ${fileSize} bytes instead of ${expected}`)
-  }
-  const hash = createHash('sha256')
-  for (let at = 0; at < hashedBytes; at += readBytes) {
-    hash.update(await readAt(file, input, at, Math.min(readBytes, hashedBytes - at)))
-  }
-  const digest = hash.digest()
-  if (!digest.equals(await readAt(file, input, hashedBytes, backupHashBytes))) {
-    throw new Error(`${file} is damaged: its checksum is wrong`)
-  }
-  return { header, start, hash: digest.toString('hex').slice(0, 16) }
+  if (header === null) throw new Error(`${file.name} is not a backup of kontiki or etcd`)
+  const { clusterId, createdAt, size, lastIndex, lastTerm, isStore } = header
+  const expected = start + size + paddingAfter(size) + backupHashBytes
+  if (file.size !== expected)
+    throw damaged(file, `it has ${file.size} bytes instead of ${expected}`)
+  const origin = `cluster ${clusterId} from ${createdAt} (${sizeText(size)})`
+  const content = partsOf(file, start, start + size)
+  return { origin, lastIndex, lastTerm, isStore, content, digest: checkedDigest(file) }
 }
 
 function headerIn(line: Buffer): BackupHeader | null {
@@ -193,24 +230,6 @@ function headerIn(line: Buffer): BackupHeader | null {
   }
 }
 
-async function readAt(
-  file: string,
-  input: FileHandle,
-  position: number,
-  length: number,
-): Promise<Buffer> {
-  const buffer = Buffer.alloc(length)
-  for (let filled = 0; filled < length; ) {
-    const rest = length - filled
-    const { bytesRead } = await reading(file, () => {
-      return input.read(buffer, filled, rest, position + filled)
-    })
-    if (bytesRead === 0) throw new Error(`${file} became shorter while it was read`)
-    filled += bytesRead
-  }
-  return buffer
-}
-
 /**
  * The log of the new cluster continues so far behind the backup that no entry gets an index that
  * the old cluster has used. Clients of the old cluster could otherwise use the sessions of others,
@@ -219,31 +238,20 @@ async function readAt(
 const skippedEntries = 1e12
 
 async function writeDirectory(
-  file: string,
-  input: FileHandle,
-  { header, start, hash }: CheckedBackup,
+  { lastIndex, lastTerm, isStore, content, digest }: CheckedBackup,
   { id, dataDir, bumpRevision }: RestoreGiven,
 ): Promise<void> {
-  const { lastIndex, lastTerm, size, isStore } = header
+  const hash = digest.toString('hex').slice(0, 16)
   const point = {
     lastIndex: lastIndex + skippedEntries,
     lastTerm,
     // The servers that are started with the directories become the members.
     configuration: encodeConfiguration(emptyConfiguration),
   }
-  function* content(): Generator<Uint8Array> {
-    for (let at = 0; at < size; ) {
-      const buffer = Buffer.alloc(Math.min(readBytes, size - at))
-      const length = readSync(input.fd, buffer, { position: start + at })
-      if (length === 0) throw new Error(`${file} became shorter while it was read`)
-      yield buffer.subarray(0, length)
-      at += length
-    }
-  }
   const bump = isStore ? bumpRevision : 0
   await createDirectory({ flag: '--data-dir', path: dataDir, serverId: id }, async (log) => {
     const state = { currentTerm: lastTerm, votedFor: null, truncateFrom: null }
-    await saveSnapshot(log, state, point, withBumpedRevision(content(), bump))
+    await saveSnapshot(log, state, point, withBumpedRevision(content, bump))
     // Servers with different revisions must not create a cluster either.
     return { clusterId: '', founders: null, backup: bump === 0 ? hash : `${hash}+${bump}` }
   })

@@ -161,10 +161,10 @@ test('files that are not a whole backup, and used directories, are refused', asy
   }
   for (const [name, bytes] of Object.entries(files)) writeFileSync(path(name), bytes)
   const problems = {
-    shorter: /^kontiki restore: shorter is damaged: it has \d+ bytes instead of \d+\n$/,
-    changed: /^kontiki restore: changed is damaged: its checksum is wrong\n$/,
-    other: /^kontiki restore: other is not a backup of kontiki\n$/,
-    empty: /^kontiki restore: empty is not a backup of kontiki\n$/,
+    shorter: /^kontiki restore: shorter is damaged: it has \d+ bytes instead of \d+; .*\n$/,
+    changed: /^kontiki restore: changed is damaged: its checksum is wrong; use another backup\n$/,
+    other: /^kontiki restore: other is not a backup of kontiki or etcd\n$/,
+    empty: /^kontiki restore: empty is not a backup of kontiki or etcd\n$/,
     missing: /^kontiki restore: cannot read missing: ENOENT: no such file or directory\n$/,
   }
   for (const [name, problem] of Object.entries(problems)) {

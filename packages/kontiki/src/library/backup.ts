@@ -1,8 +1,7 @@
 /**
  * Backups: the state machine and the sessions of a running cluster, as a stream of bytes. It begins
  * with a line of JSON that is filled with spaces, then follow the server's snapshot, zeros, and the
- * SHA-256 of everything before. All parts but the last have a multiple of 512 bytes, so that
- * `etcdctl snapshot save` accepts the stream.
+ * SHA-256 of everything before. All parts but the last have a multiple of 512 bytes.
  */
 import { createHash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'

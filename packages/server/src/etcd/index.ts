@@ -12,6 +12,8 @@ import { EtcdMember } from './member.ts'
 import { statusMethods } from './status.ts'
 import { watchMethods } from './watches.ts'
 
+export { isBolt } from './bbolt.ts'
+export { EtcdSnapshot } from './snapshots.ts'
 export { minorVersion, version as etcdVersion } from './status.ts'
 
 /** Options with the defaults of etcd. The last two are also those of the member. */

@@ -299,7 +299,11 @@ const messages = {
   SnapshotResponse: {
     remaining_bytes: [2, 'number'],
     blob: [3, 'bytes'],
-    version: [4, 'text'],
+  },
+  /** A lease in the file of a snapshot. */
+  StoredLease: {
+    ID: [1, 'id'],
+    TTL: [2, 'number'],
   },
   MoveLeaderRequest: {
     targetID: [1, 'id'],

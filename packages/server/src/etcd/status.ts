@@ -7,6 +7,7 @@ import { openAdmin, StoreError } from 'kontiki'
 import { keyValueOf } from './key-values.ts'
 import { type EtcdMember, etcdError, idOf, type Methods } from './member.ts'
 import { encode } from './messages.ts'
+import { sendSnapshot } from './snapshots.ts'
 
 /** The version of etcd whose API this is. Clients use it to select features. */
 export const version = '3.6.14'
@@ -108,21 +109,10 @@ export function statusMethods(member: EtcdMember): Methods {
   }
 }
 
-/** Sends a backup as `kontiki backup` writes it. `kontiki restore` reads it, and etcd cannot. */
-async function sendBackup({ server }: EtcdMember, call: ServerStreamingCall): Promise<void> {
-  const admin = openAdmin({ servers: server.address, signal: call.signal })
-  let remaining_bytes = 0
-  const onProgress = (bytes: number, total: number): void => {
-    remaining_bytes = total - bytes
-  }
-  try {
-    for await (const blob of admin.backup({ signal: call.signal, onProgress })) {
-      const response = encode('SnapshotResponse', { remaining_bytes, blob, version: minorVersion })
-      if (!call.write(response)) await call.drained()
-    }
-  } finally {
-    await admin.close()
-  }
+/** Without a majority, a snapshot has the data of this member. etcd's recovery relies on that. */
+async function sendBackup(member: EtcdMember, call: ServerStreamingCall): Promise<void> {
+  if (member.leaderId !== null) await member.confirm().catch(() => {})
+  await sendSnapshot(member.machine, member.server.status().lastApplied, call)
 }
 
 /** Resolves when the server with this id is the leader. */

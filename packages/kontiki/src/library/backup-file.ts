@@ -1,0 +1,30 @@
+/** Reads the files of backups and of etcd's snapshots. Both end with the same checksum. */
+import { createHash } from 'node:crypto'
+import { backupHashBytes } from './backup.ts'
+
+/** A file of which parts can be read. */
+export interface ReadableFile {
+  readonly name: string
+  readonly size: number
+  read(position: number, length: number): Buffer
+}
+
+export function damaged({ name }: ReadableFile, problem: string): Error {
+  return new Error(`${name} is damaged: ${problem}; use another backup`)
+}
+
+const readBytes = 1024 * 1024
+
+export function* partsOf(file: ReadableFile, start: number, end: number): Generator<Buffer> {
+  for (let at = start; at < end; at += readBytes) yield file.read(at, Math.min(readBytes, end - at))
+}
+
+/** Returns the SHA-256 at the end of a file. Throws if it is not that of the rest. */
+export function checkedDigest(file: ReadableFile): Buffer {
+  const hash = createHash('sha256')
+  const end = file.size - backupHashBytes
+  for (const part of partsOf(file, 0, end)) hash.update(part)
+  const digest = hash.digest()
+  if (!digest.equals(file.read(end, backupHashBytes))) throw damaged(file, 'its checksum is wrong')
+  return digest
+}
