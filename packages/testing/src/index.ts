@@ -12,3 +12,4 @@ export type {
 } from './open-cluster.ts'
 export { ClusterError, openCluster } from './open-cluster.ts'
 export { startEtcd, type TestEtcd, type TestEtcdSettings } from './start-etcd.ts'
+export type { SimulatedStore, StoreCluster, StoreClusterSettings } from './store-cluster.ts'

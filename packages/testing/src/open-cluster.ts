@@ -34,7 +34,8 @@ import type {
   ServerStatus,
 } from 'kontiki/internal/server'
 import type { StateMachine } from 'kontiki/internal/state-machine'
-import { clientHost, TestCluster, type TestClusterOptions, Unrest } from './sim/index.ts'
+import { TestCluster, type TestClusterOptions, Unrest } from './sim/index.ts'
+import { type StoreCluster, type StoreClusterSettings, StoreSimulation } from './store-cluster.ts'
 
 /**
  * Creates a simulated cluster of 1 to 9 servers to test a state machine, in one process and without
@@ -58,6 +59,20 @@ export function openCluster<Commands, Queries>(
   servers: number,
   settings: MachineClusterSettings<Commands, Queries>,
 ): MachineCluster<Commands, Queries>
+/**
+ * Creates a simulated cluster with the store, to test programs that use it.
+ *
+ * @example
+ * ```ts
+ * const cluster = openCluster(3, { store: true, faults: true })
+ * const [ada, bob] = [cluster.connect('ada'), cluster.connect('bob')]
+ * await ada.election('scheduler').campaign()
+ * ada.crash()
+ * await bob.election('scheduler').campaign() // after ten simulated seconds
+ * await cluster.close()
+ * ```
+ */
+export function openCluster(servers: number, settings: StoreClusterSettings): StoreCluster
 /** Creates a simulated cluster with a `StateMachine`, an interface without versions. */
 export function openCluster<Command = unknown, Query = unknown, Result = unknown, Answer = Result>(
   servers: number,
@@ -65,8 +80,9 @@ export function openCluster<Command = unknown, Query = unknown, Result = unknown
 ): SimulatedCluster<Command, Query, Result, Answer>
 export function openCluster(
   servers: number,
-  settings: ClusterSettings | MachineClusterSettings<unknown, unknown>,
+  settings: ClusterSettings | MachineClusterSettings<unknown, unknown> | StoreClusterSettings,
 ): unknown {
+  if (hasStore(settings)) return openStoreCluster(servers, settings)
   if (!hasMachine(settings)) return new Cluster(servers, settings)
   const { machine, machineOn = () => machine, ...others } = settings
   const stateMachine = (id: ServerId) => machineOf(machineOn(id)).create()
@@ -75,6 +91,16 @@ export function openCluster(
   const { timeoutMs = clusterTimeoutMs } = settings
   const time = { timeoutMs, now: () => cluster.nowMs, pause: (ms: number) => cluster.run(ms) }
   return Object.assign(cluster, machineOf(machine).callsOf(cluster, time))
+}
+
+function hasStore(settings: unknown): settings is StoreClusterSettings {
+  return (settings as Partial<StoreClusterSettings> | null)?.store !== undefined
+}
+
+function openStoreCluster(servers: number, settings: StoreClusterSettings): StoreCluster {
+  const store = new StoreSimulation(settings)
+  const cluster = new Cluster(servers, store.clusterSettings)
+  return Object.assign(cluster, { connect: cluster.runStore(store) })
 }
 
 class Cluster<Command, Query, Result, Answer>
@@ -159,7 +185,7 @@ class Cluster<Command, Query, Result, Answer>
 
   partition(...groups: readonly (readonly string[])[]): void {
     const names = groups.flat()
-    for (const name of names) if (name !== clientHost) this.#server(name)
+    for (const name of names) if (!this.#world.clientHosts.includes(name)) this.#server(name)
     if (new Set(names).size < names.length) {
       throw new OptionError('partition', 'must have each server in one group at most')
     }
@@ -220,6 +246,12 @@ class Cluster<Command, Query, Result, Answer>
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close()
+  }
+
+  /** Runs a store until the cluster is closed or fails. Returns the function that adds clients. */
+  runStore(store: StoreSimulation): StoreCluster['connect'] {
+    this.#waits.add((error) => store.end(error))
+    return store.start(this.#world, this.#time, this.#machines)
   }
 
   /** Activates new features of the state machines from time to time, as real leaders do. */
@@ -361,7 +393,7 @@ export type MachineClusterSettings<Commands, Queries> = Omit<
   readonly machineOn?: (id: ServerId) => Machine<unknown, unknown>
 }
 
-interface UncheckedClusterSettings<Command, Query, Result, Answer> {
+export interface UncheckedClusterSettings<Command, Query, Result, Answer> {
   /**
    * Creates a new, empty state machine. It is called for each start of a server, and for some
    * additional machines that check snapshots.
@@ -543,7 +575,7 @@ export interface SimulatedCluster<
   /**
    * Splits the network: only servers in the same group reach each other. Servers that are in no
    * group form one more group. The client reaches every server, unless a group contains the name
-   * `client`.
+   * `client`. The same holds for the clients of a store, by their names.
    */
   partition(...groups: readonly (readonly string[])[]): void
   /** Ends all partitions. */
@@ -588,7 +620,7 @@ function whereabouts(seed: number | string, atMs: number): string {
  */
 const eventsAtOnceMax = 5000
 
-class SimulatedTime {
+export class SimulatedTime {
   readonly #step: () => void
   readonly #lookers = new Set<() => void>()
   #waiting = 0

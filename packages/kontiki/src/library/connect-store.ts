@@ -3,7 +3,7 @@ import { hostname } from 'node:os'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
 import type { HistoryPosition, KeyRange, KeyValue } from '../store/index.ts'
 import { type ClientSettings, TcpClient } from './open-client.ts'
-import { bytesCodecs } from './operations.ts'
+import { type ByteClient, bytesCodecs } from './operations.ts'
 import { Store } from './store.ts'
 import {
   encoded,
@@ -43,22 +43,21 @@ export function connectStore<Value = unknown>(
   return new Store(new StoreClient(others), values)
 }
 
+/** A client of a cluster that can also wait for changes. */
+export interface WatchingClient extends ByteClient {
+  watch(query: Uint8Array, signal: AbortSignal): Promise<Uint8Array>
+  close(): Promise<void>
+}
+
 /** The connection of a store that is on other servers. */
-export class StoreClient extends StoreConnection {
-  readonly name: string = `${hostname()}:${process.pid}`
-  readonly #client: TcpClient<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
+export abstract class RemoteConnection extends StoreConnection {
+  readonly #client: WatchingClient
   /** Called with the revision from which a watch reports changes, at the next answer. */
   #beginnings: ((revision: number) => void)[] = []
 
-  constructor(settings: Omit<ByteClientSettings, 'codecs' | 'session'>) {
-    const limits = { requestBytesMax, ...settings.limits }
-    const client = new TcpClient({ ...settings, limits, codecs: bytesCodecs } as ByteClientSettings)
+  constructor(client: WatchingClient) {
     super(client)
     this.#client = client
-    const { signal } = settings
-    const end = (): void => this.ended('the store was closed')
-    if (signal?.aborted === true) end()
-    else signal?.addEventListener('abort', end, { once: true })
   }
 
   /**
@@ -112,5 +111,19 @@ export class StoreClient extends StoreConnection {
     super.answered(revision, nextRevision)
     if (this.#beginnings.length === 0) return
     for (const begin of this.#beginnings.splice(0)) begin(nextRevision)
+  }
+}
+
+/** The connection of `connectStore`, over TCP. */
+export class StoreClient extends RemoteConnection {
+  readonly name: string = `${hostname()}:${process.pid}`
+
+  constructor(settings: Omit<ByteClientSettings, 'codecs' | 'session'>) {
+    const limits = { requestBytesMax, ...settings.limits }
+    super(new TcpClient({ ...settings, limits, codecs: bytesCodecs } as ByteClientSettings))
+    const { signal } = settings
+    const end = (): void => this.ended('the store was closed')
+    if (signal?.aborted === true) end()
+    else signal?.addEventListener('abort', end, { once: true })
   }
 }

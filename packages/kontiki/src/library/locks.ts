@@ -4,7 +4,6 @@
  * are deleted. In an election, the value of the key is the name of the candidate. The keys are
  * those of etcd's Go package `concurrency`, so programs in both languages can share them.
  */
-import { setTimeout as delay } from 'node:timers/promises'
 import { noBytes, utf8Encode } from '../base/bytes.ts'
 import { KontikiError, type KontikiErrorCode } from '../client/index.ts'
 import { keysWithPrefix, wholeRange } from '../store/index.ts'
@@ -275,7 +274,7 @@ export async function runEvery(
 ): Promise<void> {
   const ended = connection.endOf(stopped)
   const runOnce = async (lock: HeldLock): Promise<void> => {
-    const now = Date.now()
+    const now = connection.runtime.date()
     const time = new Date(now - (now % intervalMs))
     const last = await slots.get(name)
     const lastMs = last === null ? Number.NaN : Date.parse(last.value)
@@ -298,7 +297,7 @@ export async function runEvery(
       await patiently(connection, stopped, () => {
         return holdLock(connection, `every/${name}`, runOnce, { signal: ended })
       })
-      await delay(intervalMs - (Date.now() % intervalMs), undefined, { signal: ended })
+      await connection.sleep(intervalMs - (connection.runtime.date() % intervalMs), ended)
     } catch (error) {
       if (!ended.aborted) throw error
     }
@@ -344,6 +343,6 @@ async function patiently<Result>(
           : error instanceof KontikiError && temporary.has(error.code)
       if (!isTemporary) throw error
     }
-    await delay(retryMs)
+    await connection.sleep(retryMs, ended)
   }
 }

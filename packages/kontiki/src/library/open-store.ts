@@ -98,7 +98,7 @@ export class MemberStore<Value = unknown> extends Store<Value> {
   }
 }
 
-const defaultHistoryMs = 5 * 60 * 1000
+export const defaultHistoryMs: number = 5 * 60 * 1000
 
 /**
  * A snapshot of a store contains its history. So it is taken after more changes than by default:

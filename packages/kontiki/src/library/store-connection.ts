@@ -58,10 +58,32 @@ const messages: { readonly [Code in StoreErrorCode]: string } = {
 /** The longest request: a value of 1.5 MiB with its key, as in etcd. */
 export const requestBytesMax: number = 1.5 * 1024 * 1024
 
+/** The clocks and random numbers of a store's client. Simulated clusters have their own. */
+export interface StoreRuntime {
+  /** Milliseconds of a clock that is never set back. */
+  now(): number
+  /** Milliseconds since 1970. */
+  date(): number
+  /** Starts a timer, and returns the function that cancels it. */
+  after(ms: number, action: () => void): () => void
+  leaseId(): bigint
+}
+
+const nodeRuntime: StoreRuntime = {
+  now: () => performance.now(),
+  date: () => Date.now(),
+  after: (ms, action) => {
+    const timer = setTimeout(action, ms)
+    return () => clearTimeout(timer)
+  },
+  leaseId: randomLeaseId,
+}
+
 /** How a store reaches its cluster: through a member in this process, or as a client. */
 export abstract class StoreConnection {
   /** The name of this client in elections, unless it chooses another one. */
   abstract readonly name: string
+  readonly runtime: StoreRuntime = nodeRuntime
   /** Maximum number of conditions, and of operations in each branch, of a transaction. */
   operationsMax: number = defaultOperationsMax
   readonly #client: ByteClient
@@ -178,13 +200,30 @@ export abstract class StoreConnection {
     await this.ask({ kind: 'stats' }, { timeoutMs: Infinity, ...settings })
   }
 
+  /** Resolves after some time, or rejects with the reason of the signal. */
+  sleep(ms: number, signal: AbortSignal): Promise<void> {
+    return new Promise((resolve, reject) => {
+      signal.throwIfAborted()
+      const abort = (): void => {
+        cancel()
+        reject(signal.reason)
+      }
+      const cancel = this.runtime.after(ms, () => {
+        signal.removeEventListener('abort', abort)
+        resolve()
+      })
+      signal.addEventListener('abort', abort, { once: true })
+    })
+  }
+
   /** Grants a lease, and keeps it until it is closed. */
   async lease(ttl: number | string): Promise<Lease> {
     const ttlSeconds = secondsOf('ttl', ttl)
-    const id = randomLeaseId()
-    const grantedAt = performance.now()
+    const id = this.runtime.leaseId()
+    const grantedAt = this.runtime.now()
     await this.propose({ kind: 'grantLease', leaseId: id, ttlSeconds })
     return new Lease(id, ttlSeconds * 1000, grantedAt, this.#closed.signal, {
+      runtime: this.runtime,
       renew: async (timeoutMs) => {
         await this.ask({ kind: 'renewLease', leaseId: id }, { timeoutMs })
       },
@@ -308,6 +347,7 @@ export function randomLeaseId(): bigint {
 }
 
 interface LeaseActions {
+  readonly runtime: StoreRuntime
   /** Rejects if the lease was not renewed. */
   renew(timeoutMs: number): Promise<void>
   revoke(): Promise<void>
@@ -326,8 +366,8 @@ export class Lease {
   readonly #end = (): void => this.#stop(this.#storeClosed.reason)
   /** By the clock of this process, the lease cannot end before this time. */
   #validUntil = 0
-  #deadline: NodeJS.Timeout | undefined
-  #renewal: NodeJS.Timeout | undefined
+  #cancelDeadline = (): void => {}
+  #cancelRenewal = (): void => {}
 
   /** Use `store.lease`. */
   constructor(
@@ -362,29 +402,34 @@ export class Lease {
   }
 
   async #renew(): Promise<void> {
-    const sentAt = performance.now()
+    const sentAt = this.#actions.runtime.now()
     try {
       await this.#actions.renew(Math.max(1, this.#validUntil - sentAt))
       if (!this.signal.aborted) this.#extend(sentAt)
     } catch (error) {
       if (this.signal.aborted) return
       if (error instanceof StoreError && error.code === 'leaseNotFound') this.#stop(error)
-      else this.#renewal = setTimeout(() => void this.#renew(), this.#ttlMs / 20)
+      else this.#renewAfter(this.#ttlMs / 20)
     }
   }
 
   /** The lease was renewed after this time, so it lasts for its time to live from then on. */
   #extend(renewedAt: number): void {
     this.#validUntil = renewedAt + this.#ttlMs
-    clearTimeout(this.#deadline)
+    this.#cancelDeadline()
+    const { runtime } = this.#actions
     const lost = (): void => this.#stop(new StoreError('leaseNotFound'))
-    this.#deadline = setTimeout(lost, Math.max(0, this.#validUntil - performance.now()))
-    this.#renewal = setTimeout(() => void this.#renew(), this.#ttlMs / 3)
+    this.#cancelDeadline = runtime.after(Math.max(0, this.#validUntil - runtime.now()), lost)
+    this.#renewAfter(this.#ttlMs / 3)
+  }
+
+  #renewAfter(ms: number): void {
+    this.#cancelRenewal = this.#actions.runtime.after(ms, () => void this.#renew())
   }
 
   #stop(reason: unknown): void {
-    clearTimeout(this.#deadline)
-    clearTimeout(this.#renewal)
+    this.#cancelDeadline()
+    this.#cancelRenewal()
     this.#storeClosed.removeEventListener('abort', this.#end)
     this.#ended.abort(reason)
   }

@@ -6,7 +6,12 @@
 import { assert } from 'kontiki/internal/base/assert.js'
 import { crc32 } from 'kontiki/internal/base/crc32.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import { ClientCore, type ClientOptions, channelsOver } from 'kontiki/internal/client'
+import {
+  ClientCore,
+  type ClientOptions,
+  channelsOver,
+  type OpenChannel,
+} from 'kontiki/internal/client'
 import {
   type Configuration,
   type Milliseconds,
@@ -52,6 +57,9 @@ export interface TestClusterOptions {
 /** The client's host name. */
 export const clientHost = 'client'
 
+/** As for the TCP connections of a client. */
+const silenceMaxMs = 15_000
+
 interface Packet {
   readonly from: ServerId
   readonly bytes: Uint8Array
@@ -66,6 +74,10 @@ export class TestCluster extends Simulation {
   readonly options: TestClusterOptions
   /** The first failure. */
   failure: { readonly problem: string; readonly cause: Error | null } | null = null
+  /** The hosts of the clients, which a partition can name. */
+  readonly clientHosts: string[] = [clientHost]
+  /** Called with the term of a server that becomes leader, and with null for its other roles. */
+  onLead: (id: ServerId, term: number | null) => void = () => {}
   readonly #network: SimNetwork<Packet>
   readonly #agreement: Agreement
   readonly #places = new Map<ServerId, number>()
@@ -85,7 +97,7 @@ export class TestCluster extends Simulation {
     this.connections = this.#makeConnections(isLossy)
     this.#agreement = new Agreement((problem) => this.problem(problem))
     this.servers = ids.map((id) => new TestServer(this, id, this.random.fork(id)))
-    this.client = this.#makeClient(addresses)
+    this.client = this.makeClient(this.makeProcess(clientHost))
     for (const server of this.servers) server.start()
   }
 
@@ -105,7 +117,7 @@ export class TestCluster extends Simulation {
   }
 
   /**
-   * Splits the cluster into groups that cannot reach each other. The client may be in one group; if
+   * Splits the cluster into groups that cannot reach each other. A client may be in one group; if
    * it is in none, it reaches all servers.
    */
   partition(groups: readonly (readonly string[])[]): void {
@@ -115,9 +127,10 @@ export class TestCluster extends Simulation {
       for (const other of this.servers) {
         if (groupOf(id) !== groupOf(other.id)) this.#cutLinks.push(this.#link(id, other.id))
       }
-      const clientsGroup = groupOf(clientHost)
-      if (clientsGroup < 0 || clientsGroup === groupOf(id)) continue
-      this.#blocked.push([clientHost, id], [id, clientHost])
+      for (const host of this.clientHosts) {
+        if (groupOf(host) < 0 || groupOf(host) === groupOf(id)) continue
+        this.#blocked.push([host, id], [id, host])
+      }
     }
     this.#network.cut(this.#cutLinks)
     for (const [from, to] of this.#blocked) this.connections.block(from, to)
@@ -125,12 +138,27 @@ export class TestCluster extends Simulation {
   }
 
   heal(): void {
-    if (this.#cutLinks.length === 0) return
+    if (this.#cutLinks.length === 0 && this.#blocked.length === 0) return
     this.#network.mend(this.#cutLinks)
     for (const [from, to] of this.#blocked) this.connections.unblock(from, to)
     this.#cutLinks = []
     this.#blocked = []
     this.told('healed')
+  }
+
+  /** Creates the process of a client. */
+  makeProcess(host: string): ClusterProcess {
+    return new ClusterProcess(this, host, 1)
+  }
+
+  makeClient(process: ClusterProcess, limits: Partial<ClientOptions> = {}): ClientCore {
+    return new ClientCore({
+      openChannel: this.#channelsOf(process),
+      clock: process,
+      random: this.random.fork(process.host),
+      servers: [...this.configuration.addresses].map(([id, address]) => ({ id, address })),
+      options: { ...this.options.client, ...limits },
+    })
   }
 
   /** Creates the checks of a server that starts. */
@@ -188,15 +216,31 @@ export class TestCluster extends Simulation {
     return new SimConnections(options, random, this)
   }
 
-  #makeClient(addresses: ReadonlyMap<ServerId, string>): ClientCore {
-    const process = new ClusterProcess(this, clientHost, 1)
-    return new ClientCore({
-      openChannel: channelsOver(this.connections.dialer(process)),
-      clock: process,
-      random: this.random.fork('client'),
-      servers: [...addresses].map(([id, address]) => ({ id, address })),
-      options: this.options.client,
-    })
+  /**
+   * Real connections detect a dead server with pings, and watches depend on that. Simulated ones
+   * have no pings, so they end after the same time of silence, and the client connects again.
+   */
+  #channelsOf(process: ClusterProcess): OpenChannel {
+    const open = channelsOver(this.connections.dialer(process))
+    return (address, events) => {
+      let endsAt = this.now + silenceMaxMs
+      const channel = open(address, {
+        ...events,
+        message: (message) => {
+          endsAt = this.now + silenceMaxMs
+          events.message(message)
+        },
+      })
+      const check = (): void => {
+        if (this.now < endsAt) process.at(endsAt, check)
+        else {
+          events.closed(null)
+          channel.close()
+        }
+      }
+      check()
+      return channel
+    }
   }
 
   #link(from: ServerId, to: ServerId): Link {
@@ -340,7 +384,10 @@ export class TestServer {
           world.told(`${id} restores a snapshot through index ${lastIndex}`)
           examiner.restored()
         },
-        roleChanged: (role, term) => world.told(`${id} is ${role} in term ${term}`),
+        roleChanged: (role, term) => {
+          world.told(`${id} is ${role} in term ${term}`)
+          world.onLead(id, role === 'leader' ? term : null)
+        },
         stopped: (error) => world.problem(`${id} has stopped: ${error.message}`, error),
       },
     })

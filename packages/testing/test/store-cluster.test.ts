@@ -1,0 +1,80 @@
+/** The store's API on a simulated cluster, with programs that crash, pause or are cut off. */
+import { expect, onTestFinished, test } from 'vitest'
+import { openCluster, type StoreClusterSettings } from '../src/index.ts'
+
+function open(settings: Partial<StoreClusterSettings> = {}) {
+  const cluster = openCluster(3, { ...settings, store: true })
+  onTestFinished(() => cluster.close())
+  return { cluster, ada: cluster.connect('ada'), bob: cluster.connect('bob') }
+}
+
+test('a leader remains while its program runs, and is replaced after a crash', async () => {
+  const { cluster, ada, bob } = open()
+  await ada.election('job').campaign({ ttl: '3s' })
+  const next = bob.election('job').campaign()
+  await cluster.run(8000)
+  expect(await bob.election('job').leader()).toMatchObject({ candidate: 'ada' })
+  ada.crash()
+  const crashedAt = cluster.nowMs
+  await next
+  expect(cluster.nowMs - crashedAt).toBeGreaterThan(2000)
+  expect(cluster.nowMs - crashedAt).toBeLessThan(6000)
+})
+
+test('a paused program notices the loss of its lease when it continues', async () => {
+  const { ada, bob } = open()
+  const lease = await ada.lease('1s')
+  await ada.put('worker', 1, { lease })
+  ada.pause()
+  expect((await bob.watch('worker').next()).value).toMatchObject({ kind: 'delete' })
+  expect(lease.signal.aborted).toBe(false)
+  ada.resume()
+  await ada.sleep(1)
+  expect(lease.signal.aborted).toBe(true)
+})
+
+test('a partition cuts off one program until it is healed', async () => {
+  const { cluster, ada, bob } = open()
+  cluster.partition(['ada'])
+  await bob.put('color', 'green')
+  await expect(ada.get('color', { timeoutMs: 1000 })).rejects.toMatchObject({ code: 'TIMEOUT' })
+  cluster.heal()
+  expect(await ada.get('color')).toMatchObject({ value: 'green' })
+})
+
+test('a watch continues after all servers have lost their power', async () => {
+  const { cluster, ada, bob } = open()
+  const next = ada.watch('color', { fromRevision: 1 }).next()
+  await bob.ready()
+  for (const id of cluster.serverIds) cluster.restart(id)
+  await bob.put('color', 'green')
+  expect((await next).value).toMatchObject({ entry: { value: 'green' } })
+})
+
+test('the same seed repeats a run with faults', async () => {
+  const run = async (seed: number) => {
+    const { cluster, ada, bob } = open({ seed, faults: true })
+    const runs: unknown[] = []
+    for (const [at, store] of [ada, bob].entries()) {
+      void store.every('tick', '1s', ({ time }) => runs.push([at, time, cluster.nowMs]))
+    }
+    await cluster.until(() => runs.length === 5)
+    runs.push((await ada.lease('1s')).id)
+    await cluster.close()
+    return runs
+  }
+  const first = await run(1)
+  expect(await run(1)).toEqual(first)
+  expect(await run(2)).not.toEqual(first)
+})
+
+test('closing the cluster ends watches and leases, and names are used once', async () => {
+  const { cluster, ada } = open()
+  expect(() => cluster.connect('ada')).toThrow('must differ')
+  const ended = expect(ada.watch('color').next()).rejects.toMatchObject({ code: 'CLOSED' })
+  const lease = await ada.lease('1m')
+  await cluster.close()
+  await ended
+  expect(lease.signal.aborted).toBe(true)
+  expect(() => cluster.connect('eve')).toThrow('closed')
+})
