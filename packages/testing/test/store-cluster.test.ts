@@ -78,3 +78,26 @@ test('closing the cluster ends watches and leases, and names are used once', asy
   expect(lease.signal.aborted).toBe(true)
   expect(() => cluster.connect('eve')).toThrow('closed')
 })
+
+test('`every` leaves out no interval after a run that ends in the next one', async () => {
+  const { cluster, ada } = open()
+  const times: number[] = []
+  void ada.every('slow', '2s', async ({ time }) => {
+    if (times.push(time.getTime()) === 2) await ada.sleep(2100)
+  })
+  await cluster.until(() => times.length === 4)
+  expect(times).toEqual([0, 2000, 4000, 6000])
+})
+
+test('`every` reports a full store, and continues when there is space', async () => {
+  const { cluster, ada } = open({ quotaBytes: 10_000 })
+  await cluster.until(() => cluster.status('s1')?.machine.quotaBytes === 10_000)
+  await ada.put('large', 'x'.repeat(9500))
+  await expect(ada.put('more', 'x'.repeat(1000))).rejects.toMatchObject({ code: 'noSpace' })
+  const events: unknown[] = []
+  void ada.every('task', '1s', () => events.push('run'), { onError: (error) => events.push(error) })
+  await cluster.until(() => events.length > 0)
+  expect(events).toMatchObject([{ code: 'noSpace' }])
+  await ada.delete('large')
+  await cluster.until(() => events.includes('run'))
+})

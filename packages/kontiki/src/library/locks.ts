@@ -273,9 +273,13 @@ export async function runEvery(
   { signal: stopped, onError = warn }: EverySettings,
 ): Promise<void> {
   const ended = connection.endOf(stopped)
+  const slotAt = (ms: number): number => ms - (ms % intervalMs)
+  /** The beginning of the last slot that this client has tried to get. */
+  let triedMs = 0
   const runOnce = async (lock: HeldLock): Promise<void> => {
     const now = connection.runtime.date()
-    const time = new Date(now - (now % intervalMs))
+    triedMs = slotAt(now)
+    const time = new Date(triedMs)
     const last = await slots.get(name)
     const lastMs = last === null ? Number.NaN : Date.parse(last.value)
     if (lastMs >= time.getTime() && lastMs <= now + clockErrorMaxMs) return
@@ -293,14 +297,19 @@ export async function runEvery(
     }
   }
   while (!ended.aborted) {
+    triedMs = slotAt(connection.runtime.date())
     try {
       await patiently(connection, stopped, () => {
         return holdLock(connection, `every/${name}`, runOnce, { signal: ended })
       })
-      await connection.sleep(intervalMs - (connection.runtime.date() % intervalMs), ended)
     } catch (error) {
-      if (!ended.aborted) throw error
+      // A full store can have space again in the next slot.
+      if (!ended.aborted) onError(error)
     }
+    // If another slot has begun in the meantime, it is not left out.
+    const now = connection.runtime.date()
+    if (slotAt(now) !== triedMs) continue
+    await connection.sleep(triedMs + intervalMs - now, ended).catch(() => {})
   }
 }
 
