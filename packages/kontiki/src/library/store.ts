@@ -2,6 +2,7 @@
  * The replicated store, as programs use it: keys with revisions and history, watches, leases, locks
  * and elections. `openStore` and `connectStore` return it.
  */
+import { checkNames, OptionError } from '../raft/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
 import {
   type Condition,
@@ -258,6 +259,7 @@ export class Keyspace<Value = unknown> {
     transaction: StoreTransaction<Value>,
     settings?: ProposeSettings,
   ): Promise<TransactionOutcome<Value>> {
+    checkNames('transaction', transaction, ['if', 'do', 'else'])
     const operations = (given: readonly StoreOperation<Value>[] = []) => {
       return given.map((one) => this.#operationOf(one))
     }
@@ -311,6 +313,13 @@ export class Keyspace<Value = unknown> {
   }
 
   #conditionOf(condition: StoreCondition<Value>): Condition {
+    checkNames('a condition', condition, ['key', 'version', 'modRevision', 'value'])
+    if (Object.keys(condition).length !== 2) {
+      throw new OptionError(
+        'a condition',
+        'must have a key, and one of version, modRevision, value',
+      )
+    }
     const keys = this.#rangeOf(condition.key)
     const comparison = 'equal'
     if ('version' in condition) {
@@ -323,6 +332,7 @@ export class Keyspace<Value = unknown> {
   }
 
   #operationOf(operation: StoreOperation<Value>): Operation {
+    checkNames('an operation', operation, ['get', 'delete', 'put', 'value', 'lease'])
     if ('get' in operation) return { ...wholeRange, keys: this.#rangeOf(operation.get) }
     if ('delete' in operation) {
       return { kind: 'delete', keys: this.#rangeOf(operation.delete), withPrevious: false }

@@ -155,6 +155,15 @@ describe.each(['openStore', 'connectStore'])('%s:', (kind) => {
       expect(await store.get('seat/12A')).toBeNull()
     })
 
+    test.each([
+      [{ success: [{ put: 'typo', value: 1 }] }, 'which are if, do, else'],
+      [{ if: [{ key: 'typo', createRevision: 0 }] }, 'createRevision is no option'],
+      [{ if: [{ key: 'typo', version: 0, value: 1 }] }, 'one of version, modRevision, value'],
+      [{ do: [{ put: 'typo', values: 1 }] }, 'values is no option'],
+    ])('refuses the transaction %j, instead of ignoring a part', async (transaction, problem) => {
+      await expect(store.transaction(transaction as never)).rejects.toThrow(problem)
+    })
+
     test('deletes its history after some time', async () => {
       const settings = { id: 'b', servers: { b: '127.0.0.1:0' }, storage: 'memory' } as const
       const brief = await openStore({ ...settings, historyMs: 100 })
