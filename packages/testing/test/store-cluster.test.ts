@@ -101,3 +101,40 @@ test('`every` reports a full store, and continues when there is space', async ()
   await ada.delete('large')
   await cluster.until(() => events.includes('run'))
 })
+
+test('`observe` reports whole states, also after the history is compacted', async () => {
+  const { cluster, ada, bob } = open({ historyMs: 500 })
+  const states = ada.observe({ prefix: 'pair/' })
+  const next = async () => (await states.next()).value?.map(({ value }) => value)
+  expect(await next()).toEqual([])
+  const both = next()
+  await cluster.run(100)
+  await bob.transaction({ do: [1, 2].map((value) => ({ put: `pair/${value}`, value })) })
+  expect(await both).toEqual([1, 2])
+  await bob.delete('pair/1')
+  const { revision } = await bob.put('other', 0)
+  await cluster.until(() => cluster.status('s1')?.machine.compactRevision === revision)
+  await cluster.settle()
+  expect(await next()).toEqual([2])
+})
+
+test('`retry` repeats an action after an outage, but not after other errors', async () => {
+  const { cluster, ada } = open()
+  let attempts = 0
+  await ada.retry(async () => {
+    if (++attempts === 1) cluster.partition(['ada'])
+    await ada.put('color', 'green', { timeoutMs: 500 }).finally(() => cluster.heal())
+  })
+  expect(attempts).toBe(2)
+  await expect(ada.retry(() => ada.put('', 1))).rejects.toMatchObject({ code: 'keyEmpty' })
+})
+
+test('the signal of a lock ends the wait while the cluster does not answer', async () => {
+  const { cluster, ada } = open()
+  cluster.partition(['ada'])
+  const abort = new AbortController()
+  const waiting = ada.lock('job', () => {}, { signal: abort.signal })
+  await cluster.run(100)
+  abort.abort()
+  await expect(waiting).rejects.toMatchObject({ code: 'ABORTED' })
+})

@@ -62,7 +62,7 @@ async function acquire(
 ): Promise<{ readonly fencingToken: number; readonly lease: Lease }> {
   for (;;) {
     signal?.throwIfAborted()
-    const lease = await connection.lease(ttl)
+    const lease = await connection.lease(ttl, signal === undefined ? {} : { signal })
     try {
       const key = bytesOf(`${name}/${lease.id.toString(16)}`)
       const { revision: fencingToken } = await connection.put(putOf(key, value, lease.id))
@@ -331,10 +331,10 @@ const temporary: ReadonlySet<KontikiErrorCode> = new Set([
 const retryMs = 100
 
 /**
- * Repeats an attempt while the cluster has no leader, or after a lease has ended because of that.
- * Throws the reason of the signal if it aborts.
+ * Repeats an attempt while the cluster has no leader, or after a lease or the history has ended
+ * because of that. Throws the reason of the signal if it aborts.
  */
-async function patiently<Result>(
+export async function patiently<Result>(
   connection: StoreConnection,
   signal: AbortSignal | undefined,
   attempt: () => Promise<Result>,
@@ -346,9 +346,10 @@ async function patiently<Result>(
       await connection.ready({ signal: ended })
       return await attempt()
     } catch (error) {
+      ended.throwIfAborted()
       const isTemporary =
         error instanceof StoreError
-          ? error.code === 'leaseNotFound'
+          ? error.code === 'leaseNotFound' || error.code === 'compacted'
           : error instanceof KontikiError && temporary.has(error.code)
       if (!isTemporary) throw error
     }

@@ -20,7 +20,7 @@ import {
   type StoreQuery,
   type StoreResult,
 } from '../store/index.ts'
-import type { ByteClient, ProposeSettings, QuerySettings } from './operations.ts'
+import type { ByteClient, OperationSettings, ProposeSettings, QuerySettings } from './operations.ts'
 import { PutBatches } from './put-batches.ts'
 
 /**
@@ -217,11 +217,11 @@ export abstract class StoreConnection {
   }
 
   /** Grants a lease, and keeps it until it is closed. */
-  async lease(ttl: number | string): Promise<Lease> {
+  async lease(ttl: number | string, settings?: OperationSettings): Promise<Lease> {
     const ttlSeconds = secondsOf('ttl', ttl)
     const id = this.runtime.leaseId()
     const grantedAt = this.runtime.now()
-    await this.propose({ kind: 'grantLease', leaseId: id, ttlSeconds })
+    await this.propose({ kind: 'grantLease', leaseId: id, ttlSeconds }, settings)
     return new Lease(id, ttlSeconds * 1000, grantedAt, this.#closed.signal, {
       runtime: this.runtime,
       renew: async (timeoutMs) => {

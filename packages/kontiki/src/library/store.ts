@@ -19,10 +19,11 @@ import {
   type HeldLock,
   holdLock,
   type LockSettings,
+  patiently,
   runEvery,
   type Slot,
 } from './locks.ts'
-import type { ProposeSettings, QuerySettings } from './operations.ts'
+import type { OperationSettings, ProposeSettings, QuerySettings } from './operations.ts'
 import {
   bytesOf,
   type Lease,
@@ -109,6 +110,8 @@ export interface TransactionOutcome<Value> {
   readonly entries: readonly (StoreEntry<Value> | null)[]
 }
 
+const defaultPageSize = 100
+
 /** All keys of a store, or those with a prefix, with values of one type. */
 export class Keyspace<Value = unknown> {
   readonly #connection: StoreConnection
@@ -174,7 +177,7 @@ export class Keyspace<Value = unknown> {
    * ```
    */
   async *entries(keys: Keys, settings: EntriesSettings = {}): AsyncGenerator<StoreEntry<Value>> {
-    const { pageSize: limit = 100, ...querySettings } = settings
+    const { pageSize: limit = defaultPageSize, ...querySettings } = settings
     const range = { ...wholeRange, keys: this.#rangeOf(keys), limit }
     for await (const entry of this.#connection.entries(range, () => querySettings)) {
       yield this.#entryOf(entry)
@@ -300,6 +303,40 @@ export class Keyspace<Value = unknown> {
     })
   }
 
+  /**
+   * Reports the present entries, and all of them again after each change. If they change quickly,
+   * some states are left out, but never the last one. It continues after any outage. Each report
+   * reads all entries, so use `watch` for many keys.
+   *
+   * @example
+   * ```ts
+   * for await (const entries of store.observe({ prefix: 'workers/' }, { signal })) {
+   *   addresses = entries.map(({ value }) => value)
+   * }
+   * ```
+   */
+  async *observe(
+    keys: Keys,
+    settings: { readonly signal?: AbortSignal } = {},
+  ): AsyncGenerator<StoreEntry<Value>[], void> {
+    const connection = this.#connection
+    const signal = connection.endOf(settings.signal)
+    const range = { ...wholeRange, keys: this.#rangeOf(keys), limit: defaultPageSize }
+    const read = async () => {
+      const { revision } = await connection.range({ ...range, countOnly: true }, { signal })
+      const entries: StoreEntry<Value>[] = []
+      for await (const entry of connection.entries({ ...range, revision }, () => ({ signal }))) {
+        entries.push(this.#entryOf(entry))
+      }
+      return { revision, entries }
+    }
+    for (;;) {
+      const { revision, entries } = await patiently(connection, settings.signal, read)
+      yield entries
+      await connection.changed(range.keys, revision, signal)
+    }
+  }
+
   async #transact(
     conditions: readonly StoreCondition<Value>[],
     success: readonly Operation[],
@@ -385,6 +422,23 @@ export class Store<Value = unknown> extends Keyspace<Value> {
   }
 
   /**
+   * Runs an action again while it fails because of an outage: after a timeout, a lost lease, or a
+   * compacted revision. The failed attempt may have had effects, so the action must be safe to
+   * repeat. Rejects with other errors, with the reason of the signal, and when the store is closed.
+   *
+   * @example
+   * ```ts
+   * await store.retry(() => store.put('config/theme', 'dark'), { signal })
+   * ```
+   */
+  retry<Result>(
+    action: () => Promise<Result>,
+    settings: { readonly signal?: AbortSignal } = {},
+  ): Promise<Result> {
+    return patiently(this.#connection, settings.signal, action)
+  }
+
+  /**
    * Grants a lease, and keeps it until it is closed. If this process fails, the lease ends after
    * its time to live, and its keys are deleted. `ttl` is in seconds, or a text such as `10s`.
    *
@@ -394,8 +448,8 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    * await store.put('workers/7', address, { lease })
    * ```
    */
-  lease(ttl: number | string): Promise<Lease> {
-    return this.#connection.lease(ttl)
+  lease(ttl: number | string, settings?: OperationSettings): Promise<Lease> {
+    return this.#connection.lease(ttl, settings)
   }
 
   /**
