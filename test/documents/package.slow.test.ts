@@ -5,6 +5,7 @@
  */
 import { execFile, execFileSync } from 'node:child_process'
 import {
+  cpSync,
   existsSync,
   mkdirSync,
   mkdtempSync,
@@ -18,6 +19,8 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { Program } from '../harness/running.ts'
+import { freePorts } from '../harness/waiting.ts'
 import { root } from '../tidy/tree.ts'
 
 const run = promisify(execFile)
@@ -133,6 +136,26 @@ test('the installed programs run', async () => {
   expect(help.stdout).toContain('  serve ')
   const seed = ['kontiki-testing.js', 'sim', '--seeds', '1', '--minutes', '0.05']
   expect((await program('@kontiki/testing', seed)).stdout).toMatch(/passed\n$/)
+})
+
+describe('the examples, copied beside the installed tarball,', () => {
+  const readme = readFileSync(join(root, 'examples/README.md'), 'utf8')
+  const printed = [...readme.matchAll(/^## \[(\S+)\].*?^```\n(.*?)^```$/gms)]
+
+  beforeAll(() => {
+    cpSync(join(root, 'examples'), join(folder, 'user/examples'), { recursive: true })
+    symlinkSync(join(root, 'node_modules/fastify'), join(modules, 'fastify'), 'dir')
+  })
+
+  test.each(printed.map(([, file, stdout]) => [file, stdout]))(
+    'print what their README shows: %s',
+    async (file, stdout) => {
+      const env = { PORTS: (await freePorts(6)).join(',') }
+      const options = { cwd: join(folder, 'user'), env, hasGroup: true }
+      const ended = await new Program([process.execPath, `examples/${file}`], options).end(170_000)
+      expect(ended).toMatchObject({ status: 0, stdout, stderr: '' })
+    },
+  )
 })
 
 /** Returns the first code block in the language `kind` below the heading. */

@@ -1,0 +1,23 @@
+// A periodic task that runs on one instance at a time, and leaves out no period. `store.every`
+// alone does not repeat a run that fails. So a key records the first period that is not finished,
+// and each run continues there.
+
+/**
+ * Calls `task` after the end of each period, in order. Call this on all instances. If one fails
+ * during a period, `task` is called for it again. Resolves after the signal has aborted.
+ */
+export function runCron(store, name, periodSeconds, task, { signal, onError } = {}) {
+  const key = `cron/${name}`
+
+  async function catchUp({ time, fencingToken, signal }) {
+    let from = await store.update(key, (stored = time.getTime()) => stored, { signal })
+    while (from < time.getTime()) {
+      const to = Math.min(from + periodSeconds * 1000, time.getTime())
+      await task({ from: new Date(from), to: new Date(to), fencingToken, signal })
+      // After a long pause, another instance may be further ahead. The key must not move back.
+      from = await store.update(key, (stored = to) => Math.max(stored, to), { signal })
+    }
+  }
+
+  return store.every(name, periodSeconds, catchUp, { signal, onError })
+}

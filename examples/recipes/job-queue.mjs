@@ -1,0 +1,85 @@
+// A queue whose jobs take effect exactly once. A worker claims a job with a lease, so the job is
+// free again if the worker fails. A job can therefore begin several times. But its changes are in
+// the transaction that finishes it, and that succeeds only for the worker with the present claim.
+
+export class JobQueue {
+  #store
+  #prefix
+
+  constructor(store, name) {
+    this.#store = store
+    this.#prefix = `queues/${encodeURIComponent(name)}/`
+  }
+
+  /** Adds a job, unless this id was added before. So it is safe to repeat after a timeout. */
+  async add(id, input) {
+    const { job, outcome } = this.#keysOf(id)
+    const { succeeded } = await this.#store.transaction({
+      if: [job, outcome].map((key) => ({ key, version: 0 })),
+      do: [{ put: job, value: { id, input } }],
+    })
+    return succeeded
+  }
+
+  /** Resolves with `{ error }`, which is null after a success; or with null before the end. */
+  async outcome(id) {
+    return (await this.#store.get(this.#keysOf(id).outcome))?.value ?? null
+  }
+
+  /**
+   * Runs one job after another, oldest first. `handle` returns the changes of a job, as operations
+   * of a transaction. If it throws, the job has failed for good. Rejects when the signal aborts.
+   */
+  work(handle, { signal, ttl = '10s' } = {}) {
+    const workWithOneLease = async () => {
+      const lease = await this.#store.lease(ttl, { signal })
+      const ended = signal ? AbortSignal.any([signal, lease.signal]) : lease.signal
+      try {
+        for await (const job of this.#freeJobs(ended)) await this.#run(job, handle, lease, ended)
+      } finally {
+        await lease.close()
+      }
+    }
+    return this.#store.retry(workWithOneLease, { signal })
+  }
+
+  async *#freeJobs(signal) {
+    const prefix = `${this.#prefix}open/`
+    for await (const entries of this.#store.observe({ prefix }, { signal })) {
+      const keys = new Set(entries.map(({ key }) => key))
+      // Jobs and claims both contain the id.
+      const free = entries.filter(({ value }) => !keys.has(this.#keysOf(value.id).claim))
+      yield* free.sort((a, b) => a.createRevision - b.createRevision)
+    }
+  }
+
+  async #run({ value: { id, input }, modRevision }, handle, lease, signal) {
+    const { job, claim, outcome } = this.#keysOf(id)
+    signal.throwIfAborted()
+    const claimed = await this.#store.transaction({
+      if: [
+        { key: job, modRevision },
+        { key: claim, version: 0 },
+      ],
+      do: [{ put: claim, value: { id }, lease }],
+    })
+    if (!claimed.succeeded) return
+    let changes = []
+    let error = null
+    try {
+      changes = (await handle(input, { id, signal })) ?? []
+    } catch (cause) {
+      signal.throwIfAborted() // an interrupted job remains for another worker
+      error = String(cause)
+    }
+    await this.#store.transaction({
+      if: [{ key: claim, modRevision: claimed.revision }],
+      do: [...changes, { put: outcome, value: { error } }, { delete: job }, { delete: claim }],
+    })
+  }
+
+  #keysOf(id) {
+    const key = (folder) => `${this.#prefix}${folder}/${id}`
+    return { job: key('open/jobs'), claim: key('open/claims'), outcome: key('outcomes') }
+  }
+}

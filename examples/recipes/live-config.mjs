@@ -1,0 +1,29 @@
+// A configuration that all instances reload when it changes. It is one JSON document, so settings
+// that belong together change together. Reading it needs no request, and works during an outage.
+import { bytesCodec } from 'kontiki'
+
+/**
+ * Resolves with an object whose `current` is the latest valid configuration. `parse` checks a
+ * document, adds the defaults, and returns it. Rejects if the first one is invalid.
+ */
+export async function followConfig(store, key, parse, { signal, onError = console.error } = {}) {
+  // Bytes, because a value that is not JSON must not end the observation.
+  const states = store.typed('', bytesCodec).observe(key, { signal })
+  const read = ([entry]) => parse(entry ? JSON.parse(new TextDecoder().decode(entry.value)) : {})
+  const config = { current: read((await states.next()).value) }
+
+  async function follow() {
+    for await (const entries of states) {
+      try {
+        config.current = read(entries)
+      } catch (error) {
+        onError(error)
+      }
+    }
+  }
+
+  follow().catch((error) => {
+    if (!signal?.aborted && error.code !== 'CLOSED') onError(error)
+  })
+  return config
+}
