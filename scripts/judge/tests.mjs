@@ -45,8 +45,6 @@ export const leftOut = [
 export const differences = {
   TestCtlV3GetFormat: 'compares ids that etcd derives from URLs',
   TestCtlV3Alarm: 'expects the state without a reason, as before version 3.5',
-  TestCtlV3LeaseTestTimeToLiveExpired: 'expects the end of a lease within a second',
-  TestCtlV3LeaseTestTimeToLiveExpiredNoTLS: 'expects the end of a lease within a second',
   TestV3MetricsInsecure: 'compares the version of etcd',
   TestKVLargeRequests: 'sends 10 MiB in a request; Kontiki accepts 2 MB',
   TestV3Curl_MaxStreams_ReachLimit_NoTLS_Small: 'expects that watches block other JSON clients',

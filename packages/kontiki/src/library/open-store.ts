@@ -172,7 +172,7 @@ function requireStore(dataDir: string): void {
 const largeResultMs = 5000
 
 /** How often the leader looks for leases and history whose time is over. */
-const tickMs = 500
+const tickMs = 250
 
 /** A member of a store in this process. */
 export class StoreMember extends StoreConnection {

@@ -2,13 +2,17 @@
  * The time of leases, on the leader. The log contains when a lease is granted and when it ends, but
  * not its renewals: only the leader needs them. A new leader gives every lease its full time again.
  *
- * A lease can last up to two seconds longer than its time to live, but never less. If the leader's
- * process was paused, it could not receive renewals. Therefore a long pause counts as a second.
+ * A lease can last up to a second longer than its time to live, but never less. If the leader's
+ * process was paused, it could not receive renewals. Therefore a long pause counts as half a
+ * second.
  */
 import type { Milliseconds, Term } from '../raft/index.ts'
 
 /** The most time that passes for leases between two calls of `tick`. */
-const stepMaxMs: Milliseconds = 1000
+const stepMaxMs: Milliseconds = 500
+
+/** Timers whose deadlines are in the same slot of this length are examined together. */
+const slotMs: Milliseconds = 100
 
 /** Number of leases that `tick` returns, so that many of them do not end in a single moment. */
 const expiredMax = 500
@@ -29,11 +33,11 @@ export class LeaseClock {
   #lastTickMs: Milliseconds | null = null
   readonly #timers = new Map<bigint, Timer>()
   /**
-   * By the second in which each timer must be examined. A renewal does not move its timer here, so
+   * By the slot in which each timer must be examined. A renewal does not move its timer here, so
    * that it takes little time.
    */
-  readonly #seconds = new Map<number, Timer[]>()
-  #examinedSecond = 0
+  readonly #slots = new Map<number, Timer[]>()
+  #examinedSlot = 0
   #expired: Timer[] = []
 
   get term(): Term | null {
@@ -44,7 +48,7 @@ export class LeaseClock {
   lead(term: Term | null, leases: Iterable<readonly [bigint, Milliseconds]>): void {
     this.#term = term
     this.#timers.clear()
-    this.#seconds.clear()
+    this.#slots.clear()
     this.#expired = []
     if (term === null) return
     for (const [leaseId, ttlMs] of leases) this.granted(leaseId, ttlMs)
@@ -76,17 +80,17 @@ export class LeaseClock {
     return Math.max(0, timer.deadlineMs - stepMaxMs - this.#timeMs)
   }
 
-  /** Returns the leases whose time is over. Call it about twice a second. */
+  /** Returns the leases whose time is over. Call it four times a second. */
   tick(nowMs: Milliseconds): bigint[] {
     // Whole milliseconds, because the remaining time is sent to clients.
     const now = Math.floor(nowMs)
     const elapsedMs = now - (this.#lastTickMs ?? now)
     this.#lastTickMs = now
     this.#timeMs += Math.min(Math.max(elapsedMs, 0), stepMaxMs)
-    while (this.#examinedSecond < Math.floor(this.#timeMs / 1000)) {
-      this.#examinedSecond += 1
-      const timers = this.#seconds.get(this.#examinedSecond) ?? []
-      this.#seconds.delete(this.#examinedSecond)
+    while (this.#examinedSlot < Math.floor(this.#timeMs / slotMs)) {
+      this.#examinedSlot += 1
+      const timers = this.#slots.get(this.#examinedSlot) ?? []
+      this.#slots.delete(this.#examinedSlot)
       for (const timer of timers) this.#examine(timer)
     }
     const expired = this.#expired.splice(0, expiredMax).filter((timer) => this.#isCurrent(timer))
@@ -101,9 +105,9 @@ export class LeaseClock {
   }
 
   #examineAt(timer: Timer, timeMs: Milliseconds): void {
-    const second = Math.ceil(timeMs / 1000)
-    const timers = this.#seconds.get(second)
-    if (timers === undefined) this.#seconds.set(second, [timer])
+    const slot = Math.ceil(timeMs / slotMs)
+    const timers = this.#slots.get(slot)
+    if (timers === undefined) this.#slots.set(slot, [timer])
     else timers.push(timer)
   }
 

@@ -231,7 +231,7 @@ export class StoreMachine implements ByteMachine {
   }
 
   /**
-   * Returns the commands that end leases whose time is over. On the leader, call it about twice a
+   * Returns the commands that end leases whose time is over. On the leader, call it four times a
    * second and propose the commands.
    */
   tick(nowMs: Milliseconds): StoreCommand[] {
@@ -594,7 +594,7 @@ function sizeOfEntries(entries: readonly KeyValue[]): number {
 }
 
 /** Large results are kept for this number of ticks, which is about ten seconds. */
-const largeResultTicks = 20
+const largeResultTicks = 40
 
 /** Size of all large results that are kept, unless it is only one. */
 const largeResultsBytesMax = 128 * 1024 * 1024

@@ -23,7 +23,7 @@ export class StoreUpkeep {
   }
 
   /**
-   * Returns the commands to propose now. Call it about twice a second on every server. If a command
+   * Returns the commands to propose now. Call it four times a second on every server. If a command
    * fails, it is returned again later, or another one has the same effect.
    */
   tick(nowMs: Milliseconds, isLeader: boolean): StoreCommand[] {

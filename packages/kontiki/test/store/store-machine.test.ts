@@ -67,7 +67,7 @@ test('a result that is too large for a message is kept for some time', () => {
   expect(large).toEqual({ kind: 'large', revision: 3, index: 2 })
   expect(machine.largeResult(1)).toBeNull()
   expect(machine.largeResult(2)).toMatchObject({ kind: 'delete', revision: 3, deleted: 2 })
-  for (let tick = 0; tick < 30; tick++) machine.tick(500 * tick)
+  for (let tick = 0; tick < 60; tick++) machine.tick(250 * tick)
   expect(machine.largeResult(2)).toBeNull()
 })
 
@@ -156,7 +156,7 @@ describe('the time of leases', () => {
     expect(pass(machine, 100.0003, 104)).toEqual([])
     const renewal = encodeStoreRequest({ kind: 'renewLease', leaseId: 2n })
     expect(decodeStoreResult(machine.query(renewal))).toMatchObject({ remainingMs: 5000 })
-    expect(pass(machine, 104, 120)).toEqual(['1 at 106', '2 at 110'])
+    expect(pass(machine, 104, 120)).toEqual(['1 at 105.5', '2 at 109'])
     expect(machine.answer({ kind: 'leases' })).toMatchObject({ leaseIds: [] })
   })
 
@@ -176,7 +176,7 @@ describe('the time of leases', () => {
     expect(pass(machine, 100, 200)).toEqual([])
     expect(machine.answer({ kind: 'renewLease', leaseId: 1n })).toMatchObject({ code: 'notLeader' })
     machine.lead(1)
-    expect(pass(machine, 200, 220)).toEqual(['1 at 206'])
+    expect(pass(machine, 200, 220)).toEqual(['1 at 205.5'])
   })
 
   test('an earlier leader cannot end a lease', () => {
@@ -195,8 +195,25 @@ describe('the time of leases', () => {
     const machine = new StoreMachine()
     machine.lead(1)
     run(machine, grant(1n, 1))
-    const ends = Array.from({ length: 15 }, (_, seconds) => machine.tick(seconds * 1000).length)
-    expect(ends).toEqual([0, 0, 1, 0, 0, 0, 0, 1, 0, 0, 0, 0, 1, 0, 0])
+    const times = Array.from({ length: 30 }, (_, tick) => tick * 500)
+    expect(times.filter((ms) => machine.tick(ms).length > 0)).toEqual([1500, 6500, 11_500])
+  })
+
+  test('a lease never ends early, and less than a second late', () => {
+    const random = new Random('leases')
+    const machine = new StoreMachine()
+    machine.lead(1)
+    let nowMs = 0
+    machine.tick(nowMs)
+    for (let leaseId = 1n; leaseId <= 200n; leaseId++) {
+      const grantedMs = nowMs + 250 * random.float()
+      run(machine, grant(leaseId, 3))
+      do nowMs += 250 + 20 * random.float()
+      while (machine.tick(nowMs).length === 0)
+      expect(nowMs - grantedMs).toBeGreaterThanOrEqual(3000)
+      expect(nowMs - grantedMs).toBeLessThan(3900)
+      run(machine, { kind: 'revokeLease', leaseId, term: 1 })
+    }
   })
 
   test('does not pass while the leader is paused', () => {
