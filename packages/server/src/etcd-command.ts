@@ -3,12 +3,12 @@
  * runs the same server as `kontiki serve`. So it can replace the program `etcd` in scripts,
  * containers and tests. See docs/guide/etcd.md.
  */
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { type EtcdOptions, etcdVersion } from './etcd/index.ts'
 import { version } from './kontiki.ts'
-import { complain, reasonFor } from './program.ts'
+import { complain, reasonFor, systemReason } from './program.ts'
 import { type LogFormat, ServerLog, type ServeSettings, serve } from './serve.ts'
 
 const program = 'kontiki-etcd'
@@ -35,6 +35,7 @@ environment variables, such as ETCD_DATA_DIR for --data-dir. A flag takes preced
   --listen-metrics-urls URL,...   further addresses for metrics and health checks
   --watch-progress-notify-interval TIME  how often idle watches report their progress (10m)
   --log-format FORMAT             console or json (console)
+  --config-file PATH              a file in YAML, in place of all other flags and variables
   --version                       print the version
 
 All other flags of etcd are accepted, with a warning if they have no effect. Flags that ask for
@@ -72,7 +73,6 @@ type UsedFlag = keyof typeof defaults
 
 /** Flags that ask for something that this program cannot do, and what to do instead. */
 const unsupported: Readonly<Record<string, string>> = {
-  'config-file': 'is not supported; use flags or environment variables',
   'force-new-cluster': 'is not supported; see kontiki recover --help',
   proxy: 'is not supported',
   discovery: 'is not supported; list the servers in --initial-cluster',
@@ -129,6 +129,7 @@ function words(text: string): string[] {
 }
 
 const known = new Set([
+  'config-file',
   ...Object.keys(defaults),
   ...Object.keys(unsupported),
   ...withoutEffect,
@@ -146,7 +147,8 @@ export async function main(args: readonly string[]): Promise<void> {
     } else if (isOn('help') || isOn('h')) {
       process.stdout.write(help)
     } else {
-      await start(flags)
+      const path = flags.get('config-file')
+      await start(path ? await flagsInFile(path) : flags)
     }
   } catch (error) {
     fail(error)
@@ -208,6 +210,41 @@ function variables(environment: NodeJS.ProcessEnv): Map<string, string> {
     if (known.has(name)) flags.set(name, value)
   }
   return flags
+}
+
+/** The sections of a configuration file, and how the names of their flags begin. */
+const sections: ReadonlyMap<string, string> = new Map([
+  ['client-transport-security', ''],
+  ['peer-transport-security', 'peer-'],
+])
+
+/** Returns the flags in a configuration file. As in etcd, unknown names are no error. */
+export async function flagsInFile(path: string): Promise<ReadonlyMap<string, string>> {
+  const yaml = await import('yaml')
+  let content: unknown
+  try {
+    content = yaml.parse(readFileSync(path, 'utf8'), { mapAsMap: true, logLevel: 'error' })
+  } catch (error) {
+    const reason =
+      error instanceof yaml.YAMLError ? error.message.split(':\n')[0] : systemReason(error)
+    throw new Error(`cannot read --config-file ${path}: ${reason}`)
+  }
+  if (content instanceof Map) return new Map(flagsInSection(content, null))
+  throw new Error(`--config-file ${path} must have lines such as 'name: a'`)
+}
+
+/** `prefix` is null for the whole file. */
+function flagsInSection(section: Map<unknown, unknown>, prefix: string | null): [string, string][] {
+  return [...section].flatMap(([key, value]): [string, string][] => {
+    const name = presentName(`${prefix ?? ''}${key}`)
+    if (value instanceof Map) {
+      const inner = prefix === null ? sections.get(name) : undefined
+      if (inner !== undefined) return flagsInSection(value, inner)
+      if (name in defaults) throw new Error(`${name} in --config-file must be a single value`)
+    }
+    const isNanoseconds = name === 'watch-progress-notify-interval' && typeof value === 'number'
+    return value === null ? [] : [[name, `${value}${isNanoseconds ? 'ns' : ''}`]]
+  })
 }
 
 /** Returns what an operator should know about the flags. */

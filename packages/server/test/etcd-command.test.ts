@@ -1,9 +1,9 @@
 /** etcd's flags, as settings of `kontiki serve`. */
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { flagsFrom, settingsFrom, warnings } from '../src/etcd-command.ts'
+import { flagsFrom, flagsInFile, settingsFrom, warnings } from '../src/etcd-command.ts'
 
 const settingsOf = (text: string, environment: Record<string, string> = {}) =>
   settingsFrom(flagsFrom(text === '' ? [] : text.split(' '), environment))
@@ -74,6 +74,39 @@ describe('an error names the flag', () => {
     ['--auto-compaction-retention soon', '--auto-compaction-retention must be a time'],
   ])('%s', (flags, problem) => {
     expect(() => settingsOf(flags)).toThrow(problem)
+  })
+})
+
+describe('a configuration file', () => {
+  function flagsOf(...lines: string[]): Promise<ReadonlyMap<string, string>> {
+    const folder = mkdtempSync(join(tmpdir(), 'etcd-command-'))
+    onTestFinished(() => rmSync(folder, { recursive: true }))
+    writeFileSync(join(folder, 'etcd.yml'), lines.join('\n'))
+    return flagsInFile(join(folder, 'etcd.yml'))
+  }
+
+  test('has flags, and sections for encryption', async () => {
+    const flags = await flagsOf(
+      "name: 'b' # the second",
+      'data-dir:',
+      'election-timeout: 2000',
+      'experimental-watch-progress-notify-interval: 5000000000',
+      'colour: [red]',
+      'client-transport-security:',
+      '  auto-tls: false',
+    )
+    const expected = { dataDir: 'b.etcd', electionTimeoutMs: 2000, etcd: { progressMs: 5000 } }
+    expect(settingsFrom(flags)).toMatchObject(expected)
+    expect(warnings(flags)).toEqual(['without an effect: --colour'])
+  })
+
+  test.each([
+    ['peer-transport-security: { cert-file: a.crt }', /^--peer-cert-file is not supported/],
+    ['name: [a', /^cannot read --config-file .* line 1, column \d+$/],
+    ['name: { a: 1 }', /must be a single value/],
+    ['ETCD_NAME=a', /must have lines such as/],
+  ])('is refused with %s', async (line, problem) => {
+    await expect(flagsOf(line).then(settingsFrom)).rejects.toThrow(problem)
   })
 })
 
