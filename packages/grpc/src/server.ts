@@ -14,6 +14,8 @@ export interface GrpcServerOptions {
   readonly port: number
   /** The address to listen on (all). */
   readonly host?: string
+  /** A Unix socket to listen on, in place of the port. */
+  readonly path?: string
   /** Answers requests over HTTP/1.1. Without it, they receive the status 404. */
   readonly http?: RequestListener
   /**
@@ -70,7 +72,7 @@ const http2Start = 'PRI'
  */
 export async function openGrpcServer(options: GrpcServerOptions): Promise<GrpcServer> {
   const server = new NodeGrpcServer(options)
-  await server.listen(options.port, options.host)
+  await server.listen(options)
   return server
 }
 
@@ -117,16 +119,16 @@ class NodeGrpcServer implements GrpcServer, Service {
     return this.#connections.size
   }
 
-  listen(port: number, host: string | undefined): Promise<void> {
+  listen({ port, host, path }: GrpcServerOptions): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#server.once('error', (error) => {
         clearInterval(this.#ticks)
         reject(error)
       })
-      this.#server.listen({ port, host }, () => {
+      this.#server.listen(path === undefined ? { port, host } : { path }, () => {
         this.#server.removeAllListeners('error')
         this.#server.on('error', (error) => this.report(error, null))
-        this.port = (this.#server.address() as AddressInfo).port
+        if (path === undefined) this.port = (this.#server.address() as AddressInfo).port
         resolve()
       })
     })

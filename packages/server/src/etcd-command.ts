@@ -20,7 +20,7 @@ environment variables, such as ETCD_DATA_DIR for --data-dir. A flag takes preced
 
   --name default                  name of this server in --initial-cluster
   --data-dir NAME.etcd            directory for the data of this server alone
-  --listen-client-urls URL,...    where clients connect (http://localhost:2379)
+  --listen-client-urls URL,...    where clients connect, also unix://PATH (http://localhost:2379)
   --advertise-client-urls URL,... how clients reach this server (the same)
   --listen-peer-urls URL          where the other servers connect (http://localhost:2380)
   --initial-advertise-peer-urls URL  how the other servers reach this one (http://localhost:2380)
@@ -279,7 +279,10 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
   }
   const addresses = (name: UsedFlag): string[] => {
     const isEncrypted = name.includes('peer') && !off.includes(flags.get('peer-auto-tls') ?? '')
-    return listOf(given(name)).map((url) => addressOf(name, url, isEncrypted))
+    const isTcp = (url: string): boolean => name !== 'listen-client-urls' || socketOf(url) === null
+    return listOf(given(name))
+      .filter(isTcp)
+      .map((url) => addressOf(name, url, isEncrypted))
   }
   const id = given('name')
   const dataDir = given('data-dir') || `${id}.etcd`
@@ -324,6 +327,7 @@ function optionsFrom(
   const numberFrom = (name: UsedFlag): number => numberOf(name, given(name))
   return {
     clientUrls: listOf(given('advertise-client-urls') || given('listen-client-urls')),
+    sockets: listOf(given('listen-client-urls')).flatMap((url) => socketOf(url) ?? []),
     metrics: addresses('listen-metrics-urls').map((address) => partsOf(listeningAddress(address))),
     ...(isPeriodic ? { historyMs: historyOf(given('auto-compaction-retention')) } : {}),
     ...(quota === '0' ? {} : { quotaBytes: numberFrom('quota-backend-bytes') }),
@@ -362,6 +366,16 @@ function listOf(text: string): string[] {
     .split(',')
     .map((one) => one.trim())
     .filter((one) => one !== '')
+}
+
+/** The longest path of a Unix socket on all systems. Node.js would truncate a longer one. */
+const socketPathBytesMax = 103
+
+/** Returns the path in the URL of a Unix socket; null for another URL. */
+function socketOf(url: string): string | null {
+  const path = /^unix:\/\/(.+)$/.exec(url)?.[1] ?? null
+  if (path === null || Buffer.byteLength(path) <= socketPathBytesMax) return path
+  throw new Error(`the path of a socket must have at most ${socketPathBytesMax} bytes: ${url}`)
 }
 
 /** Returns the `host:port` of a URL. */

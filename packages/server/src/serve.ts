@@ -356,7 +356,7 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<ByteServer
     },
   })
   if (settings.etcdListen !== undefined) {
-    const addresses = settings.etcdListen.split(',')
+    const addresses = settings.etcdListen.split(',').filter((address) => address !== '')
     const clients = addresses.map((address) => hostAndPort(address, 0) as HostAndPort)
     const onError = (error: unknown): void => log.write('warn', 'etcd', reasonFor(error))
     const onReady = (urls: readonly string[]): void => readyForEtcd(log, urls.join(','))

@@ -56,8 +56,10 @@ function metadataOf(headers: Readonly<Record<string, string>>): Metadata {
 export class EtcdClient {
   readonly #client: Client
 
-  constructor(port: number) {
-    this.#client = new Client(`127.0.0.1:${port}`, credentials.createInsecure())
+  /** Connects to a local port, or to the URL of a Unix socket. */
+  constructor(at: number | string) {
+    const target = typeof at === 'number' ? `127.0.0.1:${at}` : at
+    this.#client = new Client(target, credentials.createInsecure())
   }
 
   close(): void {

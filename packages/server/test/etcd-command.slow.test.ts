@@ -1,5 +1,5 @@
 /** The program `bin/etcd.js` in place of `etcd`. */
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -38,4 +38,20 @@ test('a server that starts again with the same flags continues with its data', a
   const health = await fetch(`http://127.0.0.1:${metricsPort}/health`)
   expect(await health.json()).toMatchObject({ health: 'true' })
   await second.kill()
+})
+
+test('a configuration file can name a Unix socket, also after a crash', async () => {
+  const cwd = mkdtempSync(join(tmpdir(), 'etcd-command-'))
+  onTestFinished(() => rmSync(cwd, { recursive: true }))
+  const peerUrl = `http://127.0.0.1:${(await freePorts(1))[0]}`
+  const lines = [`listen-peer-urls: ${peerUrl}`, `initial-advertise-peer-urls: ${peerUrl}`]
+  writeFileSync(join(cwd, 'etcd.yml'), [...lines, 'listen-client-urls: unix://s'].join('\n'))
+  for (const revision of [2, 3]) {
+    const run = new Program([process.execPath, path, '--config-file', 'etcd.yml'], { cwd })
+    await run.says(/ready to serve client requests/)
+    const client = new EtcdClient(`unix://${cwd}/s`)
+    expect((await client.put('color', 'green')).header?.revision).toBe(revision)
+    client.close()
+    await run.kill()
+  }
 })

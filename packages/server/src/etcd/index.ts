@@ -1,4 +1,7 @@
 /** etcd's API: the clients of etcd can use a member of a replicated store. */
+import { once } from 'node:events'
+import { lstatSync, rmSync } from 'node:fs'
+import { connect } from 'node:net'
 import { type GrpcServer, openGrpcServer } from '@kontiki/grpc'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import type { ByteServer, StoreMember } from 'kontiki/internal/library/open-store.js'
@@ -20,6 +23,8 @@ export { minorVersion, version as etcdVersion } from './status.ts'
 export interface EtcdOptions {
   /** The URLs at which clients reach this member. Default: the addresses for clients. */
   readonly clientUrls?: readonly string[]
+  /** The paths of Unix sockets for clients. */
+  readonly sockets?: readonly string[]
   /** Further addresses, which serve only metrics and the state of this member. */
   readonly metrics?: readonly HostAndPort[]
   /** Interval at which idle watches report their progress. Default: 10 minutes. */
@@ -90,6 +95,10 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
       listeners.push(listener)
       listeningUrls.push(urlOf({ ...address, port: listener.port }, server))
     }
+    for (const path of settings.sockets ?? []) {
+      await removeDeadSocket(path)
+      listeners.push(await openGrpcServer({ ...common, port: 0, path, methods }))
+    }
     for (const address of metrics) {
       listeners.push(await openGrpcServer({ ...common, ...address, methods: {} }))
     }
@@ -100,6 +109,16 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
     await server.close()
     throw error
   }
+}
+
+/** Removes the socket that a killed server has left. A socket in use and any other file stay. */
+async function removeDeadSocket(path: string): Promise<void> {
+  if (lstatSync(path, { throwIfNoEntry: false })?.isSocket() !== true) return
+  const socket = connect({ path })
+  await once(socket, 'connect').catch(({ code }: NodeJS.ErrnoException) => {
+    if (code === 'ECONNREFUSED') rmSync(path)
+  })
+  socket.destroy()
 }
 
 /** Returns where clients reach this member. It can listen on all addresses of its machine. */
