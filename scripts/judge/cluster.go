@@ -17,6 +17,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -111,6 +112,11 @@ type member struct {
 	flags   []string
 	process *exec.Cmd
 	*gate
+	cluster *cluster
+	// The gate for the other members; nil in tests without partitions.
+	peerGate *gate
+	// The ids of the processes whose connections to this member are held.
+	separated sync.Map
 }
 
 type serverConfig struct{ PeerURLs types.URLs }
@@ -132,16 +138,31 @@ func freeAddress() string {
 	return fmt.Sprint("127.0.0.1:", lastPort)
 }
 
-func newMember(cfg *ClusterConfig, folder, name, peer string) *member {
-	m := &member{cfg: cfg, name: name, address: freeAddress(), ElectionTicks: electionTicks}
-	m.gate = openGate(m.address)
-	m.DataDir = filepath.Join(folder, name)
-	m.QuotaBackendBytes = cfg.QuotaBackendBytes
-	m.ServerConfig.PeerURLs, _ = types.NewURLs([]string{"http://" + peer})
-	m.flags = append(cfg.flags(), "--name", name, "--data-dir", m.DataDir,
+// newMember prepares a member that the others reach at peer, or through a gate before it.
+func (c *cluster) newMember(peer string, hasPeerGate bool) *member {
+	name := fmt.Sprint("m", len(c.Members))
+	m := &member{cluster: c, cfg: c.cfg, name: name, address: freeAddress(), ElectionTicks: electionTicks}
+	m.gate = openGate(m.address, nil)
+	advertised := "http://" + peer
+	if hasPeerGate {
+		m.peerGate = openGate(peer, m.isSeparatedFrom)
+		advertised = "http://" + m.peerGate.GRPCAddr()
+	}
+	m.DataDir = filepath.Join(c.folder, name)
+	m.QuotaBackendBytes = c.cfg.QuotaBackendBytes
+	m.ServerConfig.PeerURLs, _ = types.NewURLs([]string{advertised})
+	m.flags = append(c.cfg.flags(), "--name", name, "--data-dir", m.DataDir,
 		"--listen-client-urls", "http://"+m.address, "--advertise-client-urls", m.URL(),
-		"--listen-peer-urls", "http://"+peer, "--initial-advertise-peer-urls", "http://"+peer)
+		"--listen-peer-urls", "http://"+peer, "--initial-advertise-peer-urls", advertised)
 	return m
+}
+
+func initialCluster(members []*member) string {
+	entries := []string{}
+	for _, m := range members {
+		entries = append(entries, m.name+"="+m.ServerConfig.PeerURLs.String())
+	}
+	return "--initial-cluster=" + strings.Join(entries, ",")
 }
 
 // Launch starts the process. Its output is in a file beside its data.
@@ -187,12 +208,13 @@ func (m *member) Stop(testing.TB) {
 func (m *member) Terminate(t testing.TB) {
 	m.Stop(t)
 	m.gate.close()
+	if m.peerGate != nil {
+		m.peerGate.close()
+	}
 	os.RemoveAll(m.DataDir)
 }
 
 func (m *member) Close()       { m.Stop(nil) }
-func (m *member) Pause()       { m.process.Process.Signal(syscall.SIGSTOP) }
-func (m *member) Resume()      { m.process.Process.Signal(syscall.SIGCONT) }
 func (m *member) URL() string  { return "http://" + m.GRPCAddr() }
 func (m *member) ID() types.ID { return types.ID(m.status().Header.MemberId) }
 
@@ -259,6 +281,67 @@ func until(what string, isTrue func() bool) error {
 	return fmt.Errorf("waited %v for %s", patience, what)
 }
 
+// Only these tests have gates between their members. A gate accepts connections for a member that
+// is stopped, which no network does.
+var withPartitions = regexp.MustCompile("Partition|LeaseFailover|SwitchSetEndpoints")
+
+func (m *member) InjectPartition(t testing.TB, others ...*member) {
+	if m.peerGate == nil {
+		t.Fatal("add this test to withPartitions")
+	}
+	m.separate(others, true)
+}
+func (m *member) RecoverPartition(_ testing.TB, others ...*member) { m.separate(others, false) }
+
+func (m *member) separate(others []*member, isSeparated bool) {
+	for _, other := range others {
+		if other != m {
+			m.separated.Store(other.process.Process.Pid, isSeparated)
+			other.separated.Store(m.process.Process.Pid, isSeparated)
+		}
+	}
+}
+
+// Pause separates a member from all others. In a test without partitions, it pauses the process.
+func (m *member) Pause()  { m.pause(true, syscall.SIGSTOP) }
+func (m *member) Resume() { m.pause(false, syscall.SIGCONT) }
+
+func (m *member) pause(isPaused bool, signal syscall.Signal) {
+	if m.peerGate == nil {
+		m.process.Process.Signal(signal)
+	} else {
+		m.separate(m.cluster.Members, isPaused)
+	}
+}
+
+// isSeparatedFrom reports whether a socket belongs to a process on the other side of a partition.
+func (m *member) isSeparatedFrom(socket string) (isFound bool) {
+	m.separated.Range(func(pid, isSeparated interface{}) bool {
+		files, _ := filepath.Glob(fmt.Sprint("/proc/", pid, "/fd/*"))
+		for _, file := range files {
+			if target, _ := os.Readlink(file); target == socket {
+				isFound = isSeparated.(bool)
+			}
+		}
+		return !isFound
+	})
+	return isFound
+}
+
+// remoteSocket returns the name that Linux has for the other end of a local connection.
+func remoteSocket(connection net.Conn) string {
+	port := func(address net.Addr) string { return fmt.Sprintf(":%04X", address.(*net.TCPAddr).Port) }
+	from, to := port(connection.RemoteAddr()), port(connection.LocalAddr())
+	table, _ := ioutil.ReadFile("/proc/net/tcp")
+	for _, line := range strings.Split(string(table), "\n") {
+		fields := strings.Fields(line)
+		if len(fields) > 9 && strings.HasSuffix(fields[1], from) && strings.HasSuffix(fields[2], to) {
+			return "socket:[" + fields[9] + "]"
+		}
+	}
+	return "closed"
+}
+
 // A gate stands between a member and its clients. Tests cut and hold connections there.
 type gate struct {
 	listener    net.Listener
@@ -266,14 +349,16 @@ type gate struct {
 	connections map[net.Conn]bool
 	isPaused    bool
 	isBlackhole bool
+	// Whether the bytes from and to a socket have to wait. It can be nil.
+	holds func(socket string) bool
 }
 
-func openGate(target string) *gate {
+func openGate(target string, holds func(socket string) bool) *gate {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		panic(err)
 	}
-	g := &gate{listener: listener, connections: map[net.Conn]bool{}}
+	g := &gate{listener: listener, connections: map[net.Conn]bool{}, holds: holds}
 	go func() {
 		for {
 			client, err := listener.Accept()
@@ -299,9 +384,14 @@ func (g *gate) connect(client net.Conn, target string) {
 	g.mu.Lock()
 	g.connections[client], g.connections[server] = true, true
 	g.mu.Unlock()
+	isHeld := func() bool { return false }
+	if g.holds != nil {
+		socket := remoteSocket(client)
+		isHeld = func() bool { return g.holds(socket) }
+	}
 	ended := make(chan bool, 2)
-	go func() { g.forward(server, client); ended <- true }()
-	go func() { g.forward(client, server); ended <- true }()
+	go func() { g.forward(server, client, isHeld); ended <- true }()
+	go func() { g.forward(client, server, isHeld); ended <- true }()
 	<-ended
 	g.mu.Lock()
 	delete(g.connections, client)
@@ -309,10 +399,13 @@ func (g *gate) connect(client net.Conn, target string) {
 	g.mu.Unlock()
 }
 
-func (g *gate) forward(to io.Writer, from io.Reader) {
+func (g *gate) forward(to io.Writer, from io.Reader, isHeld func() bool) {
 	buffer := make([]byte, 64*1024)
 	for {
 		length, err := from.Read(buffer)
+		for isHeld() {
+			time.Sleep(100 * time.Millisecond)
+		}
 		if err == nil && !g.is(&g.isBlackhole) {
 			_, err = to.Write(buffer[:length])
 		}
@@ -343,6 +436,7 @@ func (g *gate) DropConnections() {
 type cluster struct {
 	Members []*member
 	folder  string
+	cfg     *ClusterConfig
 }
 
 // ClusterV3 is a cluster with a client for each member.
@@ -360,15 +454,12 @@ func NewClusterV3(t testing.TB, cfg *ClusterConfig) *ClusterV3 {
 	if err != nil {
 		t.Fatal(err)
 	}
-	clus := &ClusterV3{cluster: &cluster{folder: folder}}
-	initial := []string{}
+	clus := &ClusterV3{cluster: &cluster{folder: folder, cfg: cfg}}
 	for i := 0; i < cfg.Size; i++ {
-		name, peer := fmt.Sprintf("m%d", i), freeAddress()
-		initial = append(initial, name+"=http://"+peer)
-		clus.Members = append(clus.Members, newMember(cfg, folder, name, peer))
+		clus.Members = append(clus.Members, clus.newMember(freeAddress(), withPartitions.MatchString(t.Name())))
 	}
 	for _, m := range clus.Members {
-		m.flags = append(m.flags, "--initial-cluster", strings.Join(initial, ","))
+		m.flags = append(m.flags, initialCluster(clus.Members))
 		if err := m.Launch(); err != nil {
 			t.Fatal(err)
 		}
@@ -385,6 +476,39 @@ func NewClusterV3(t testing.TB, cfg *ClusterConfig) *ClusterV3 {
 		clus.clients = append(clus.clients, client)
 	}
 	return clus
+}
+
+// MustNewMember prepares the process of a member that was added.
+func (c *ClusterV3) MustNewMember(_ testing.TB, added *clientv3.MemberAddResponse) *member {
+	m := c.newMember(strings.TrimPrefix(added.Member.PeerURLs[0], "http://"), false)
+	m.flags = append(m.flags, "--initial-cluster-state=existing", initialCluster(append([]*member{m}, c.Members...)))
+	return m
+}
+
+func (c *ClusterV3) AddAndLaunchLearnerMember(t testing.TB) {
+	added, err := c.Client(0).MemberAddAsLearner(context.Background(), []string{"http://" + freeAddress()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := c.MustNewMember(t, added)
+	c.Members = append(c.Members, m)
+	if err := m.Launch(); err != nil {
+		t.Fatal(err)
+	}
+	m.WaitStarted(t)
+}
+
+func (c *ClusterV3) GetLearnerMembers() (learners []*pb.Member, err error) {
+	list, err := c.Client(0).MemberList(context.Background())
+	if err != nil {
+		return nil, err
+	}
+	for _, one := range list.Members {
+		if one.IsLearner {
+			learners = append(learners, one)
+		}
+	}
+	return learners, nil
 }
 
 func (c *ClusterV3) Terminate(t testing.TB) {
@@ -478,8 +602,6 @@ type grpcAPI struct {
 
 // What follows is only compiled: tests that call it are skipped.
 
-const noMembers = "new members are not judged"
-
 var testTLSInfo, testTLSInfoExpired, testTLSInfoIP, testTLSInfoExpiredIP transport.TLSInfo
 
 const defaultTokenJWT = "jwt,pub-key=./fixtures/server.crt,priv-key=./fixtures/server.key.insecure,sign-method=RS256,ttl=1s"
@@ -491,12 +613,3 @@ func NewClusterByConfig(t testing.TB, _ *ClusterConfig) *cluster {
 	return nil
 }
 func (c *cluster) Launch(testing.TB) {}
-
-func (m *member) InjectPartition(t testing.TB, _ ...*member)  { t.Skip("partitions are not judged") }
-func (m *member) RecoverPartition(testing.TB, ...*member)     {}
-func (c *ClusterV3) AddAndLaunchLearnerMember(t testing.TB)   { t.Skip(noMembers) }
-func (c *ClusterV3) GetLearnerMembers() ([]*pb.Member, error) { return nil, nil }
-func (c *ClusterV3) MustNewMember(t testing.TB, _ *clientv3.MemberAddResponse) *member {
-	t.Skip(noMembers)
-	return nil
-}
