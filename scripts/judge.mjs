@@ -30,7 +30,11 @@ helpIfAsked(import.meta.url)
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)))
 const built = join(root, 'dist/judge')
-const harness = join(root, 'scripts/judge/cluster.go')
+/** Our files, by their names in etcd's package `integration`. */
+const harness = {
+  'cluster.go': join(root, 'scripts/judge/cluster.go'),
+  'leaders_test.go': join(root, 'scripts/judge/leader-changes.go'),
+}
 const recordPath = join(root, 'scripts', 'judge', 'etcd.json')
 const goPath = '/usr/share/gocode'
 const etcdSource = join(goPath, 'src', 'go.etcd.io', 'etcd')
@@ -49,8 +53,8 @@ const servers = { kontiki: join(root, 'bin/etcd.js'), etcd: '/usr/bin/etcd' }
 const firstPort = 21_000
 const portsOfLane = 1000
 
-/** The slowest test takes a minute with etcd, and two on a busy machine. */
-const testTimeoutMs = 240_000
+/** The slowest test takes a minute, and several on a busy machine. */
+const testTimeoutMs = 480_000
 
 function options() {
   const { values, positionals } = parseArgs({
@@ -79,7 +83,7 @@ function requirePackages(isOptional) {
 function compile(name) {
   const program = join(built, `${name}.test`)
   const modified = (path) => statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0
-  if (modified(program) > modified(harness)) return program
+  if (modified(program) > Math.max(...Object.values(harness).map(modified))) return program
   console.error(`judge: compiling etcd's tests: ${name}`)
   mkdirSync(built, { recursive: true })
   const overlay = join(built, 'overlay.json')
@@ -95,7 +99,8 @@ function compile(name) {
 function replacements() {
   const folder = join(etcdSource, 'integration')
   const removed = suites.integration.removed.map((name) => [join(folder, name), ''])
-  return Object.fromEntries([[join(folder, 'cluster.go'), harness], ...removed])
+  const ours = Object.entries(harness).map(([name, path]) => [join(folder, name), path])
+  return Object.fromEntries([...ours, ...removed])
 }
 
 /** Selects the tests to run. */
@@ -176,6 +181,7 @@ async function judge(tests, { on, jobs }) {
       results[test.name] = result
       console.log(`${result.padEnd(7)} ${test.name} (${seconds.toFixed(1)} s)`)
       if (result === 'failed') explain(test.name, output)
+      else for (const [, line] of output.matchAll(/^result: (.*)/gm)) console.log(`        ${line}`)
     }
   }
   try {
