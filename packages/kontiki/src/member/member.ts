@@ -380,9 +380,12 @@ export class ClusterMember {
     const unusable = unusableIn(newest)
     const usable = [...newest.addresses].filter(([id]) => !unusable.has(id))
     this.#addresses.configured(new Map(usable))
+    const taken = new Set(newest.addresses.values())
     for (const { id } of this.transport.status) {
       if (members.has(id)) continue
-      if (former.has(id)) this.transport.setIncarnation(id, 0)
+      // The member that has its address now would refuse every connection.
+      const isReplaced = taken.has(this.#addresses.addressOf(id))
+      if (former.has(id) && !isReplaced) this.transport.setIncarnation(id, 0)
       else this.transport.removePeer(id)
     }
     for (const id of members) {
