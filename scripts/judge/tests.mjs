@@ -34,7 +34,6 @@ export const leftOut = [
   },
   { tests: /Auth|Role|User|JWT/, why: 'authentication' },
   { tests: /V2|Migrate|ReleaseUpgrade/, why: 'older versions of etcd' },
-  { tests: /Member(Add|Remove|Update|Promote)|Learner/, why: 'changes of members' },
   { tests: /SnapshotErrorInflight|Issue6361|CorruptHash/, why: "etcd's data directories" },
   { tests: /DialWithHTTPScheme/, why: 'encryption' },
   { tests: /Gateway|Grpcproxy|ExampleConfig|UnixPeers/, why: 'other programs and files of etcd' },

@@ -7,9 +7,10 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { type EtcdOptions, etcdVersion } from './etcd/index.ts'
+import { startMember } from './etcd-start.ts'
 import { version } from './kontiki.ts'
 import { complain, reasonFor, systemReason } from './program.ts'
-import { type LogFormat, ServerLog, type ServeSettings, serve } from './serve.ts'
+import { type LogFormat, ServerLog, type ServeSettings } from './serve.ts'
 
 const program = 'kontiki-etcd'
 
@@ -24,8 +25,10 @@ environment variables, such as ETCD_DATA_DIR for --data-dir. A flag takes preced
   --advertise-client-urls URL,... how clients reach this server (the same)
   --listen-peer-urls URL          where the other servers connect (http://localhost:2380)
   --initial-advertise-peer-urls URL  how the other servers reach this one (http://localhost:2380)
-  --initial-cluster NAME=URL,...  all servers; give it at every start (this server alone)
-  --initial-cluster-state STATE   new, or existing for a server that joins a cluster (new)
+  --initial-cluster NAME=URL,...  all servers, for the first start (this server alone)
+  --initial-cluster-state STATE   new, or existing after etcdctl member add (new)
+  --strict-reconfig-check=BOOL    refuse changes of the members while too few run (true)
+  --max-learners NUMBER           the largest number of learners (1)
   --heartbeat-interval MS         interval between heartbeats of the leader (100)
   --election-timeout MS           time without a leader until an election (1000)
   --auto-compaction-retention TIME  how long the history is kept; 0 keeps all (5m)
@@ -57,6 +60,8 @@ const defaults = {
   'initial-advertise-peer-urls': 'http://localhost:2380',
   'initial-cluster': '',
   'initial-cluster-state': 'new',
+  'strict-reconfig-check': 'true',
+  'max-learners': '1',
   'heartbeat-interval': '100',
   'election-timeout': '1000',
   'auto-compaction-mode': 'periodic',
@@ -109,7 +114,7 @@ const withoutEffect = words(`
   distributed-tracing-sampling-rate proxy-failure-wait proxy-refresh-interval proxy-dial-timeout
   proxy-write-timeout proxy-read-timeout corrupt-check-time compact-hash-check-time enable-v2v3
   compaction-batch-limit compaction-sleep-interval downgrade-check-time warning-apply-duration
-  warning-unary-request-duration bootstrap-defrag-threshold-megabytes max-learners
+  warning-unary-request-duration bootstrap-defrag-threshold-megabytes
   snapshot-catchup-entries feature-gates peer-local-addr
 `)
 
@@ -166,7 +171,9 @@ async function start(flags: ReadonlyMap<string, string>): Promise<void> {
   const format: LogFormat = flags.get('log-format') === 'json' ? 'json' : 'text'
   const log = new ServerLog(format, settings.id)
   for (const line of warnings(flags)) log.write('warn', 'flags', line)
-  await serve(settings, format)
+  const [url] = listOf(flags.get('initial-advertise-peer-urls') ?? '')
+  const advertised = url === undefined ? null : addressOf('initial-advertise-peer-urls', url, true)
+  await startMember(settings, advertised, format)
 }
 
 /** Returns the given flags by their names. */
@@ -336,6 +343,8 @@ function optionsFrom(
       given('watch-progress-notify-interval'),
     ),
     requestBytesMax: Math.min(numberFrom('max-request-bytes'), largestRequestBytes),
+    checksChanges: !off.includes(given('strict-reconfig-check')),
+    learnersMax: numberFrom('max-learners'),
     operationsMax: numberFrom('max-txn-ops'),
   }
 }
@@ -352,6 +361,8 @@ function serversFrom(
   const servers = new Map<string, string>()
   for (const entry of listOf(cluster)) {
     const [name = '', url = ''] = entry.split(/=(.*)/s)
+    // etcdctl also lists the members that have not started, without a name.
+    if (name === '') continue
     // A server can have several URLs. One of them is enough.
     if (!servers.has(name)) servers.set(name, addressOf('initial-cluster', url, isEncrypted))
   }

@@ -62,7 +62,7 @@ export function serveCommand(): Command {
   const starting = switches.map(({ option }) => option)
   for (const option of [...placeOptions(), ...starting, ...tuningOptions()])
     command.addOption(option)
-  return command.action(() => {
+  return command.action(async () => {
     readSwitches(command, switches)
     refuseBoth(command, bootstrap, join)
     const options = command.opts<Given>()
@@ -70,7 +70,7 @@ export function serveCommand(): Command {
     if (settings.heartbeatMs >= settings.electionTimeoutMs) {
       command.error('error: --heartbeat must be below --election-timeout')
     }
-    return serve(settings, options.log)
+    await serve(settings, options.log)
   })
 }
 
@@ -246,6 +246,8 @@ export interface ServeSettings {
   readonly etcdListen?: string
   /** Options of etcd's API that only the program `kontiki-etcd` has. */
   readonly etcd?: EtcdOptions
+  /** Called when the cluster serves the clients of etcd. */
+  readonly onReady?: () => void
   readonly page?: string
   readonly bootstrap?: boolean
   readonly join?: boolean
@@ -288,7 +290,7 @@ const engineFlags = [
 ]
 
 /** Starts the server, and resolves when it runs. The process ends on a signal or a failure. */
-export async function serve(settings: ServeSettings, format: LogFormat): Promise<void> {
+export async function serve(settings: ServeSettings, format: LogFormat): Promise<ByteServer> {
   const log = new ServerLog(format, settings.id)
   const shutdown = new Shutdown(log)
   for (const flag of engineFlags) setFlagsFromString(flag)
@@ -300,8 +302,9 @@ export async function serve(settings: ServeSettings, format: LogFormat): Promise
       address: settings.listen ?? server.address,
     })
     if (settings.page !== undefined) await openPage(settings.page, settings, server, log)
+    return server
   } catch (error) {
-    shutdown.failed(inFlags(error, settings))
+    return shutdown.failed(inFlags(error, settings))
   }
 }
 
@@ -359,7 +362,10 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<ByteServer
     const addresses = settings.etcdListen.split(',').filter((address) => address !== '')
     const clients = addresses.map((address) => hostAndPort(address, 0) as HostAndPort)
     const onError = (error: unknown): void => log.write('warn', 'etcd', reasonFor(error))
-    const onReady = (urls: readonly string[]): void => readyForEtcd(log, urls.join(','))
+    const onReady = (urls: readonly string[]): void => {
+      settings.onReady?.()
+      readyForEtcd(log, urls.join(','))
+    }
     await serveEtcd(member, { ...settings.etcd, clients, onError, onReady })
   }
   return member.server
@@ -486,7 +492,7 @@ class Shutdown {
     if (this.#isStopping) void this.#close()
   }
 
-  failed(error: unknown): void {
+  failed(error: unknown): never {
     const cause = error instanceof ApplyError ? error.cause : error
     this.#log.write('error', 'failed', reasonFor(cause))
     process.exit(1)

@@ -121,6 +121,27 @@ export class EtcdClient {
     return this.call('KV/Txn', ['TxnRequest', 'TxnResponse'], request)
   }
 
+  async members(): Promise<readonly Message<'Member'>[]> {
+    const types = ['MemberListRequest', 'MemberListResponse'] as const
+    return (await this.call('Cluster/MemberList', types, {})).members
+  }
+
+  /** Returns the id of the new member. */
+  async addMember(url: string, isLearner = false): Promise<bigint> {
+    const types = ['MemberAddRequest', 'MemberAddResponse'] as const
+    const { member } = await this.call('Cluster/MemberAdd', types, { peerURLs: [url], isLearner })
+    return member?.ID ?? 0n
+  }
+
+  changeMember(
+    change: 'Remove' | 'Update' | 'Promote',
+    ID: bigint,
+    peerURLs: readonly string[] = [],
+  ): Promise<Message<'MemberListResponse'>> {
+    const types = ['MemberUpdateRequest', 'MemberListResponse'] as const
+    return this.call(`Cluster/Member${change}`, types, { ID, peerURLs })
+  }
+
   /** Returns the checksum of the history up to a revision. */
   async hash(revision: number): Promise<number> {
     const types = ['HashKVRequest', 'HashKVResponse'] as const

@@ -54,7 +54,7 @@ test('flags without an effect are accepted with a warning', () => {
   const flags = flagsFrom([...args, '--peer-auto-tls', '--cert-file='], {})
   expect(settingsFrom(flags).id).toBe('a')
   expect(warnings(flags)).toEqual([
-    'without an effect: --snapshot-count, --strict-reconfig-check, --pre-vote',
+    'without an effect: --snapshot-count, --pre-vote',
     'the connections between the servers are not encrypted, despite --peer-auto-tls',
   ])
   expect(warnings(flagsFrom(['--name', 'a'], {}))).toEqual([])

@@ -140,6 +140,20 @@ export function openAdmin(settings: AdminSettings): Admin {
   return new TcpAdmin(settings)
 }
 
+/** Carries out a membership change whose steps the caller plans. Returns the resulting members. */
+export async function takeSteps(
+  servers: ServerList,
+  next: NextStep,
+  settings: GuideSettings,
+): Promise<MembersAnswer> {
+  const admin = new TcpAdmin({ servers })
+  try {
+    return await admin.guide(next, settings)
+  } finally {
+    await admin.close()
+  }
+}
+
 class TcpAdmin implements Admin {
   readonly #core: ClientCore
   readonly #timeoutMs: number
@@ -181,7 +195,7 @@ class TcpAdmin implements Admin {
   async removeServer(id: ServerId, settings: RemoveSettings = {}): Promise<MembersAnswer> {
     const goal = { kind: 'remove', id: checkText('id', id) } as const
     let isKnown = settings.known !== true
-    return this.#guide((view) => {
+    return this.guide((view) => {
       isKnown ||= view.members.some((member) => member.id === id)
       if (isKnown) return nextMembershipStep(goal, view, settings.force === true)
       const names = view.members.map((member) => member.id).join(', ')
@@ -196,7 +210,7 @@ class TcpAdmin implements Admin {
   ): Promise<MembersAnswer> {
     const goal = { kind: 'update', id: checkText('id', id), address: checkAddress(at) } as const
     const { force = false } = settings
-    return this.#guide(async (view) => {
+    return this.guide(async (view) => {
       const step = nextMembershipStep(goal, view, force)
       const why = step.kind === 'change' && !force ? await this.#absence(id, goal.address) : null
       return why === null ? step : { kind: 'refuse', why }
@@ -219,7 +233,7 @@ class TcpAdmin implements Admin {
     settings: GuideSettings = {},
   ): Promise<MembersAnswer> {
     if (to !== null) checkName('to', to)
-    return this.#guide(transferTo(to), settings)
+    return this.guide(transferTo(to), settings)
   }
 
   async takeSnapshot(at: string, settings: OperationSettings = {}): Promise<SnapshotAnswer> {
@@ -263,7 +277,7 @@ class TcpAdmin implements Admin {
 
   #reach(goal: MembershipGoal, settings: ChangeSettings = {}): Promise<MembersAnswer> {
     const { force = false } = settings
-    return this.#guide((view) => nextMembershipStep(goal, view, force), settings)
+    return this.guide((view) => nextMembershipStep(goal, view, force), settings)
   }
 
   /**
@@ -281,7 +295,7 @@ class TcpAdmin implements Admin {
     return `${who} at ${address}; ${remedy}`
   }
 
-  #guide(next: NextStep, settings: GuideSettings): Promise<MembersAnswer> {
+  guide(next: NextStep, settings: GuideSettings): Promise<MembersAnswer> {
     for (const name of ['timeoutMs', 'stallTimeoutMs'] as const) {
       const given = settings[name]
       if (given !== undefined) checkTime(name, given)
@@ -392,7 +406,7 @@ const askTimeoutMs = 5000
 const stallTimeoutDefaultMs = 30_000
 
 /** Returns the next step for the members that the leader reported. */
-type NextStep = (view: MembersAnswer) => MembershipStep | Promise<MembershipStep>
+export type NextStep = (view: MembersAnswer) => MembershipStep | Promise<MembershipStep>
 
 /** Takes steps until the goal is reached, and returns the resulting members. */
 function guide(core: ClientCore, next: NextStep, settings: GuideSettings): Promise<MembersAnswer> {

@@ -99,8 +99,8 @@ async function probe(
 /** Returns why a check fails, or an empty text. A server that answers can read its own data. */
 async function problemOf(member: EtcdMember, check: string): Promise<string> {
   if (check === 'linearizable_read') return illness(member)
-  const isLearner = check === 'non_learner' && member.server.status().part === 'learner'
-  return isLearner ? 'this server is a learner' : ''
+  const isLearner = check === 'non_learner' && member.server.status().part !== 'voter'
+  return isLearner ? 'this server has no vote' : ''
 }
 
 /* Metrics in the format of Prometheus. Those of etcd have its names, for its dashboards. */

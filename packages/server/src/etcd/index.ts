@@ -6,6 +6,7 @@ import { type GrpcServer, openGrpcServer } from '@kontiki/grpc'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import type { ByteServer, StoreMember } from 'kontiki/internal/library/open-store.js'
 import * as store from 'kontiki/internal/library/store-connection.js'
+import { clusterMethods } from './cluster.ts'
 import { electionMethods } from './elections.ts'
 import { Gateway } from './gateway.ts'
 import { httpListener } from './http.ts'
@@ -16,6 +17,7 @@ import { statusMethods } from './status.ts'
 import { watchMethods } from './watches.ts'
 
 export { isBolt } from './bbolt.ts'
+export { nameOf, wantsVote } from './member.ts'
 export { EtcdSnapshot } from './snapshots.ts'
 export { minorVersion, version as etcdVersion } from './status.ts'
 
@@ -33,6 +35,10 @@ export interface EtcdOptions {
   readonly historyMs?: number
   /** Maximum size of the store. Default: 2 GiB, or a quarter of the memory. */
   readonly quotaBytes?: number
+  /** Whether a change of the members needs enough members that run. Default: true. */
+  readonly checksChanges?: boolean
+  /** Maximum number of learners. Default: 1. */
+  readonly learnersMax?: number
   /** The longest request that may change something. Default: 1.5 MiB. */
   readonly requestBytesMax?: number
   /** Maximum number of operations in a transaction. Default: 128. */
@@ -67,6 +73,8 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
     progressMs = defaultProgressMs,
     requestBytesMax = store.requestBytesMax,
     operationsMax = member.operationsMax,
+    checksChanges = true,
+    learnersMax = 1,
   } = settings
   member.operationsMax = operationsMax
   const { server } = member
@@ -77,6 +85,7 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
     ...leaseMethods(etcd),
     ...electionMethods(etcd, member),
     ...statusMethods(etcd),
+    ...clusterMethods(etcd, { checksChanges, learnersMax }),
   }
   const common = {
     http: httpListener(etcd),
@@ -97,13 +106,16 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
     }
     for (const path of settings.sockets ?? []) {
       await removeDeadSocket(path)
-      listeners.push(await openGrpcServer({ ...common, port: 0, path, methods }))
+      listeners.push(await openGrpcServer({ ...common, port: 0, path, methods, http }))
     }
     for (const address of metrics) {
       listeners.push(await openGrpcServer({ ...common, ...address, methods: {} }))
     }
     const urls = clientUrls ?? listeningUrls
-    etcd.publish(urls).then(() => onReady(urls), onError)
+    etcd
+      .publish(urls)
+      .then((isStored) => isStored && onReady(urls))
+      .catch(onError)
     return listeners[0]?.port ?? 0
   } catch (error) {
     await server.close()

@@ -23,14 +23,20 @@ export function keyValueMethods(member: EtcdMember, requestBytesMax: number): Me
   return {
     '/etcdserverpb.KV/Range': member.unary('RangeRequest', async (request, call) => {
       const range = rangeOf(request)
-      if (!request.serializable) await member.confirm()
+      if (!request.serializable) {
+        member.requireVoter(call)
+        await member.confirm()
+      }
       return ranges.read(range, call)
     }),
     '/etcdserverpb.KV/RangeStream': member.serverStreaming(
       'RangeRequest',
       async (request, call) => {
         const range = rangeOf(request)
-        if (!request.serializable) await member.confirm()
+        if (!request.serializable) {
+          member.requireVoter(call)
+          await member.confirm()
+        }
         await ranges.send(range, call)
       },
     ),

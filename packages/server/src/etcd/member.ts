@@ -11,7 +11,7 @@ import {
   type ServerStreamingCall,
   Status,
 } from '@kontiki/grpc'
-import { KontikiError, type KontikiErrorCode, StoreError } from 'kontiki'
+import { KontikiError, type KontikiErrorCode, type ProposeSettings, StoreError } from 'kontiki'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
 import type { ByteServer, StoreMember } from 'kontiki/internal/library/open-store.js'
 import {
@@ -36,11 +36,8 @@ type Kind = Success['kind']
 /** A result of the store that is not an error. */
 export type ResultOf<K extends Kind> = Extract<Success, { readonly kind: K }>
 
-/** The time after which a request fails if the cluster does not answer: etcd's default. */
-const timeoutMs = 7000
-
-/** A session would send a command again whose answer was lost. Clients of etcd decide that. */
-const proposeSettings = { timeoutMs, session: false }
+/** As in etcd, a request waits for the cluster for this time and two election timeouts. */
+const waitingMs = 5000
 
 /** An error with a text of etcd, which has a prefix on the wire. */
 export function etcdError(code: Status, text: string): GrpcError {
@@ -91,10 +88,32 @@ function throwEtcdError(error: unknown): never {
   throw etcdErrorOf(error)
 }
 
-/** Returns the id of a member or a cluster, which has 64 bits in etcd, from its name. */
+/** The end of the id of a server that `MemberAdd` has added: voter or learner, and etcd's id. */
+const tagPattern = /\.([vl])([0-9a-f]{16})$/
+
+export function tagOf(hexId: string, votes: boolean): string {
+  return `.${votes ? 'v' : 'l'}${hexId}`
+}
+
+/** Returns the name of a member. It is empty until its server has started. */
+export function nameOf(serverId: string): string {
+  return serverId.replace(tagPattern, '')
+}
+
+/** Whether a server was added as a voter. Clients never see it as a learner. */
+export function wantsVote(serverId: string): boolean {
+  return tagPattern.exec(serverId)?.[1] === 'v'
+}
+
+/** Returns etcd's id of a server or a cluster, which has 64 bits. */
 export function idOf(name: string): bigint {
+  const hexId = tagPattern.exec(name)?.[2]
+  if (hexId !== undefined) return BigInt(`0x${hexId}`)
   return createHash('sha256').update(name).digest().readBigUInt64BE()
 }
+
+/** The methods that a learner serves. Ranges must also be serializable. */
+const learnerMethods = /\/(Range|RangeStream|Status|Snapshot)$/
 
 /** The result is of the right kind, unless another state machine has answered. */
 function checked<K extends Kind>(result: StoreResult, kind: K): ResultOf<K> {
@@ -117,12 +136,17 @@ const electionTimeouts = 3
 export class EtcdMember {
   readonly server: ByteServer
   readonly machine: StoreMachine
+  /** The time after which a request fails if the cluster does not answer. */
+  readonly timeoutMs: number
+  readonly #proposeSettings: ProposeSettings
   readonly #member: StoreMember
   /** How often this member has got to know a new leader. */
   leaderChanges = 0
   #clientUrls: readonly string[] = []
   #leaderId: string | null
   #term: number
+  /** A voter stays one. Remembering that saves each request a look at the status. */
+  #isVoter = false
   /** Ends the streams whose clients need a leader, after some time without one. */
   #leaderless: NodeJS.Timeout | undefined
   readonly #ledCalls = new Set<(error: GrpcError) => void>()
@@ -136,10 +160,16 @@ export class EtcdMember {
     this.server = server
     this.machine = machine
     this.#member = member
-    const { leaderId, term } = server.status()
+    const { leaderId, term, electionTimeoutMs } = server.status()
+    this.timeoutMs = waitingMs + 2 * electionTimeoutMs[0]
+    // A session would send a command again whose answer was lost. Clients of etcd decide that.
+    this.#proposeSettings = { timeoutMs: this.timeoutMs, session: false }
     this.#leaderId = leaderId
     this.#term = term
     server.on('leader', (event) => this.#leaderChanged(event.leaderId))
+    server.on('added', () => {
+      this.#isVoter = false
+    })
     server.on('term', (event) => {
       this.#term = event.term
       this.#headerStart = null
@@ -148,6 +178,14 @@ export class EtcdMember {
 
   get leaderId(): string | null {
     return this.#leaderId
+  }
+
+  get isLearner(): boolean {
+    if (this.#isVoter) return false
+    const { id, part } = this.server.status()
+    this.#isVoter = part === 'voter' || wantsVote(id)
+    // A server with a tag was added, even if its log does not contain that yet.
+    return !this.#isVoter && (part === 'learner' || (part === 'joining' && nameOf(id) !== id))
   }
 
   /** The store's revision, as far as this member knows it. */
@@ -169,15 +207,17 @@ export class EtcdMember {
     return (isOwn ? this.#clientUrls : this.machine.clientUrls.get(serverId)) ?? []
   }
 
-  /** Stores in the cluster where clients reach this member. Resolves when that has happened. */
-  async publish(urls: readonly string[]): Promise<void> {
+  /** Stores in the cluster where clients reach this member. Returns false if it closes first. */
+  async publish(urls: readonly string[]): Promise<boolean> {
     this.#clientUrls = urls
     const publication = { kind: 'publish', serverId: this.server.id, urls } as const
     try {
       await this.#member.propose(publication, { timeoutMs: Infinity })
+      return true
     } catch (error) {
       // The other members learn the URLs at the next start.
       if (!(error instanceof KontikiError && error.code === 'CLOSED')) throw error
+      return false
     }
   }
 
@@ -190,7 +230,7 @@ export class EtcdMember {
     return {
       unary: (bytes, call) => {
         if (bytes.length > bytesMax) throw etcdError(...tooLarge)
-        this.requireLeader(call)
+        this.#admit(call)
         return handle(decode(name, bytes), call).catch(throwEtcdError)
       },
     }
@@ -203,7 +243,7 @@ export class EtcdMember {
   ): Method {
     return {
       serverStreaming: async (bytes, call) => {
-        this.requireLeader(call)
+        this.#admit(call)
         await handle(decode(name, bytes), call).catch(throwEtcdError)
       },
     }
@@ -213,10 +253,23 @@ export class EtcdMember {
   bidirectional(handle: (call: BidirectionalCall) => Promise<void>): Method {
     return {
       bidirectional: (call) => {
-        this.requireLeader(call)
+        this.#admit(call)
         return this.#whileLed(call, handle(call)).catch(throwEtcdError)
       },
     }
+  }
+
+  #admit(call: Call): void {
+    if (!this.#isVoter && !learnerMethods.test(call.path)) this.requireVoter(call)
+    this.requireLeader(call)
+  }
+
+  /** Throws on a learner. Clients then try another member, if the code is that of their version. */
+  requireVoter(call: Call): void {
+    if (!this.isLearner) return
+    const isOld = /^3\.[45](\.|$)/.test(call.header('client-api-version') ?? '')
+    const code = isOld ? Status.UNAVAILABLE : Status.FAILED_PRECONDITION
+    throw etcdError(code, 'rpc not supported for learner')
   }
 
   /** Throws if there is no leader, and the client does not want to wait for one. */
@@ -227,17 +280,19 @@ export class EtcdMember {
 
   /** Replicates a command. Throws if it is invalid. */
   propose<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
-    return this.#member.propose(command, proposeSettings).then((result) => checked(result, kind))
+    return this.#member
+      .propose(command, this.#proposeSettings)
+      .then((result) => checked(result, kind))
   }
 
   /** Replicates a put without returning the previous value, which is faster. */
   put(put: PutRequest): Promise<{ revision: number }> {
-    return this.#member.put(put, proposeSettings)
+    return this.#member.put(put, this.#proposeSettings)
   }
 
   /** Asks the leader. */
   async ask<K extends Kind>(query: StoreQuery, kind: K): Promise<ResultOf<K>> {
-    return checked(await this.#member.ask(query, { timeoutMs }), kind)
+    return checked(await this.#member.ask(query, { timeoutMs: this.timeoutMs }), kind)
   }
 
   /** Reads this member's store as it is. The result contains views of the store's memory. */
@@ -299,7 +354,7 @@ export class EtcdMember {
     const timer = setTimeout(() => {
       const problem = 'request timed out, waiting for the applied index took too long'
       reject(etcdError(Status.UNAVAILABLE, problem))
-    }, timeoutMs)
+    }, this.timeoutMs)
     try {
       await promise
     } finally {

@@ -215,10 +215,30 @@ const messages = {
   MemberListRequest: {
     linearizable: [1, 'flag'],
   },
-  MemberListResponse: {
-    header: [1, 'ResponseHeader'],
-    members: [2, 'Member', 'repeated'],
+  MemberAddRequest: {
+    peerURLs: [1, 'text', 'repeated'],
+    isLearner: [2, 'flag'],
   },
+  MemberAddResponse: {
+    header: [1, 'ResponseHeader'],
+    member: [2, 'Member'],
+    members: [3, 'Member', 'repeated'],
+  },
+  MemberRemoveRequest: { ID: [1, 'id'] },
+  MemberPromoteRequest: { ID: [1, 'id'] },
+  MemberUpdateRequest: {
+    ID: [1, 'id'],
+    peerURLs: [2, 'text', 'repeated'],
+  },
+  MemberListResponse: { header: [1, 'ResponseHeader'], members: [2, 'Member', 'repeated'] },
+  MemberRemoveResponse: { header: [1, 'ResponseHeader'], members: [2, 'Member', 'repeated'] },
+  MemberUpdateResponse: { header: [1, 'ResponseHeader'], members: [2, 'Member', 'repeated'] },
+  MemberPromoteResponse: { header: [1, 'ResponseHeader'], members: [2, 'Member', 'repeated'] },
+  DowngradeRequest: {
+    action: [1, 'number'],
+    version: [2, 'text'],
+  },
+  DowngradeResponse: {},
   StatusRequest: {},
   StatusResponse: {
     header: [1, 'ResponseHeader'],

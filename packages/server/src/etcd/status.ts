@@ -1,4 +1,4 @@
-/** The state of the cluster: etcd's services `Maintenance` and `Cluster`, and that of gRPC. */
+/** The state of the cluster: etcd's service `Maintenance`, and that of gRPC. */
 import { once } from 'node:events'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { crc32 } from 'node:zlib'
@@ -6,7 +6,7 @@ import { type ServerStreamingCall, Status } from '@kontiki/grpc'
 import { openAdmin, StoreError } from 'kontiki'
 import { keyValueOf } from './key-values.ts'
 import { type EtcdMember, etcdError, idOf, type Methods } from './member.ts'
-import { encode } from './messages.ts'
+import { encode, type Message } from './messages.ts'
 import { sendSnapshot } from './snapshots.ts'
 
 /** The version of etcd whose API this is. Clients use it to select features. */
@@ -42,7 +42,7 @@ export function statusMethods(member: EtcdMember): Methods {
   return {
     ...connectionMethods(member),
     '/etcdserverpb.Maintenance/Status': member.unary('StatusRequest', async () => {
-      const { term, leaderId, commitIndex, lastApplied, part } = member.server.status()
+      const { term, leaderId, commitIndex, lastApplied } = member.server.status()
       const { heldBytes, bytes, quotaBytes, isFull, revision } = member.machine.describe()
       const errors = leaderId === null ? ['etcdserver: no leader'] : []
       if (isFull) errors.push(`memberID:${alarmOf(member).memberID} alarm:NOSPACE `)
@@ -57,7 +57,7 @@ export function statusMethods(member: EtcdMember): Methods {
         raftTerm: term,
         raftAppliedIndex: lastApplied,
         errors,
-        isLearner: part === 'learner',
+        isLearner: member.isLearner,
         storageVersion: minorVersion,
       })
     }),
@@ -94,18 +94,7 @@ export function statusMethods(member: EtcdMember): Methods {
       const alarms = isFull || isActivated ? [alarmOf(member)] : []
       return encode('AlarmResponse', { header: member.header(revision), alarms })
     }),
-    '/etcdserverpb.Cluster/MemberList': member.unary('MemberListRequest', async (request) => {
-      if (request.linearizable) await member.confirm()
-      const { voters, learners, addresses } = member.server.status()
-      const members = [...voters, ...learners].map((name) => ({
-        ID: idOf(name),
-        name,
-        peerURLs: [`http://${addresses[name]}`],
-        clientURLs: member.clientUrlsOf(name),
-        isLearner: learners.includes(name),
-      }))
-      return encode('MemberListResponse', { header: member.header(0), members })
-    }),
+    '/etcdserverpb.Maintenance/Downgrade': member.unary('DowngradeRequest', refuseDowngrade),
   }
 }
 
@@ -132,6 +121,20 @@ async function moveLeader(
   } finally {
     await admin.close()
   }
+}
+
+const cancelDowngrade = 2
+
+/** No version of etcd can continue with the data of these servers. */
+async function refuseDowngrade(request: Message<'DowngradeRequest'>): Promise<never> {
+  if (request.action === cancelDowngrade) {
+    throw etcdError(Status.FAILED_PRECONDITION, 'no inflight downgrade job')
+  }
+  const isVersion = /^\d+\.\d+(\.\d+)?$/.test(request.version)
+  const problem = isVersion
+    ? 'invalid downgrade target version'
+    : 'wrong downgrade target version format'
+  throw etcdError(Status.INVALID_ARGUMENT, problem)
 }
 
 const alarmActions = { get: 0, activate: 1 } as const

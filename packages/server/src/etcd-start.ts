@@ -1,0 +1,143 @@
+/**
+ * How `kontiki-etcd` finds its place in a cluster. As in etcd, the flags `--initial-…` are needed
+ * only at the first start. Later, the server's id and address are in a file of the data directory,
+ * and the other members are in the log.
+ */
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import type { MembersAnswer } from 'kontiki'
+import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client'
+import { type NextStep, takeSteps } from 'kontiki/internal/library/admin.js'
+import type { ByteServer } from 'kontiki/internal/library/open-store.js'
+import { findStoreServer, readServers } from './arguments.ts'
+import { nameOf, wantsVote } from './etcd/index.ts'
+import { reasonFor, systemReason } from './program.ts'
+import { type LogFormat, ServerLog, type ServeSettings, serve } from './serve.ts'
+
+/** The id of a server in the configuration of Raft, and where the other servers reach it. */
+interface OwnPlace {
+  readonly id: string
+  readonly address: string
+}
+
+const fileName = 'etcd-member.json'
+
+/** How long a new server looks for the leader of its cluster. */
+const joinTimeoutMs = 30_000
+
+/** The pause after a failed attempt to take the vote. */
+const voteRetryMs = 1000
+
+/** A removed server has this time to answer the request that has removed it. */
+const removedMs = 2000
+
+/** Runs the server. `advertised` replaces the stored address of a server that has moved. */
+export async function startMember(
+  settings: ServeSettings,
+  advertised: string | null,
+  format: LogFormat,
+): Promise<void> {
+  const { id: name, dataDir } = settings
+  const { address } = findStoreServer(readServers(settings.servers), name)
+  let known = readPlace(dataDir, name)
+  if (known === null && settings.join === true && !existsSync(join(dataDir, 'cluster.json'))) {
+    known = { id: await claimMember(settings, address), address }
+    writePlace(dataDir, known)
+  }
+  const place =
+    known === null ? { id: name, address } : { ...known, address: advertised ?? known.address }
+  const alone = {
+    id: place.id,
+    servers: `${place.id}=${place.address}`,
+    bootstrap: false,
+    join: true,
+  }
+  // Until the cluster exists, a founder needs the list of the others.
+  const onReady = (): void => {
+    if (known?.address !== place.address) writePlace(dataDir, place)
+  }
+  const server = await serve({ ...settings, ...(known === null ? {} : alone), onReady }, format)
+  server.on('removed', () => setTimeout(() => process.kill(process.pid, 'SIGTERM'), removedMs))
+  if (wantsVote(place.id)) await takeVote(server, new ServerLog(format, place.id))
+}
+
+function readPlace(dataDir: string, name: string): OwnPlace | null {
+  const path = join(dataDir, fileName)
+  if (!existsSync(path)) return null
+  let place: Partial<OwnPlace> | null = null
+  try {
+    place = JSON.parse(readFileSync(path, 'utf8')) as Partial<OwnPlace> | null
+  } catch {
+    // The error is reported below.
+  }
+  const { id, address } = place ?? {}
+  if (typeof id !== 'string' || typeof address !== 'string') {
+    throw new Error(`cannot read ${path}; it needs the "id" and "address" of kontiki member list`)
+  }
+  if (nameOf(id) === name || id === name) return { id, address }
+  throw new Error(`${dataDir} belongs to another server; use --name ${nameOf(id)}`)
+}
+
+function writePlace(dataDir: string, place: OwnPlace): void {
+  const path = join(dataDir, fileName)
+  try {
+    mkdirSync(dataDir, { recursive: true, mode: 0o700 })
+    writeFileSync(`${path}.new`, `${JSON.stringify(place)}\n`, { mode: 0o600, flush: true })
+    renameSync(`${path}.new`, path)
+  } catch (error) {
+    throw new Error(`cannot write ${path}: ${systemReason(error)}`)
+  }
+}
+
+/** Gives this server's name to the member that was added with its address. Returns its id. */
+async function claimMember({ id: name, servers }: ServeSettings, address: string): Promise<string> {
+  const others = readServers(servers).flatMap((one) => (one.id === name ? [] : [one.address]))
+  if (others.length === 0) {
+    throw new Error('--initial-cluster must contain the other members, to join their cluster')
+  }
+  try {
+    const next: NextStep = (view) => namingStep(view, name, address)
+    const { members } = await takeSteps(others, next, { timeoutMs: joinTimeoutMs })
+    return members.find((one) => one.address === address)?.id ?? name
+  } catch (error) {
+    throw new Error(`cannot join the cluster of --initial-cluster: ${reasonFor(error)}`)
+  }
+}
+
+function namingStep(view: MembersAnswer, name: string, address: string): MembershipStep {
+  if (!view.isSettled) return { kind: 'wait', why: 'the members are changing', hint: 'try again' }
+  const add = `etcdctl member add ${name} --peer-urls http://${address}`
+  const own = view.members.find((one) => one.address === address)
+  if (own === undefined) throw new Error(`no member has the address ${address}; run: ${add}`)
+  if (own.part === 'learner' && nameOf(own.id) === name) return { kind: 'done' }
+  if (nameOf(own.id) !== '') {
+    throw new Error(
+      `the member at ${address} has started with other data; remove it, and run: ${add}`,
+    )
+  }
+  // Throws if the name is too long with its tag.
+  readServers(`${name}${own.id}=${address}`)
+  const members = view.members.map((one) => (one === own ? { ...one, id: name + one.id } : one))
+  const question = {
+    kind: 'change',
+    basedOn: view.index,
+    voters: members.filter(({ part }) => part === 'voter').map(({ id }) => id),
+    learners: members.filter(({ part }) => part === 'learner').map(({ id }) => id),
+    addresses: Object.fromEntries(members.map((one) => [one.id, one.address])),
+    force: false,
+  } as const
+  return { kind: 'change', what: `names the member at ${address}`, question }
+}
+
+/** Resolves when the server is a voter, or is removed. After a crash, the next start continues. */
+async function takeVote(server: ByteServer, log: ServerLog): Promise<void> {
+  const next: NextStep = (view) =>
+    nextMembershipStep({ kind: 'promote', id: server.id }, view, false)
+  while (['joining', 'learner'].includes(server.status().part)) {
+    await takeSteps(server.address, next, {}).catch((error) => {
+      log.write('warn', 'vote', `this server has no vote yet: ${reasonFor(error)}`)
+    })
+    await delay(voteRetryMs)
+  }
+}

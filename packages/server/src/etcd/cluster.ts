@@ -1,0 +1,237 @@
+/**
+ * etcd's service `Cluster`, on the membership changes of Raft.
+ *
+ * etcd adds a member before it has a name. Such a member is a learner whose server id is only a
+ * tag, such as `.v1f…`. Its server puts its name before the tag when it starts, and takes its vote
+ * when it has caught up. See docs/decisions/0019-members-of-etcd-have-tags.md.
+ */
+import { randomBytes } from 'node:crypto'
+import { setTimeout as delay } from 'node:timers/promises'
+import { type GrpcError, Status } from '@kontiki/grpc'
+import { KontikiError, type Member, type MembersAnswer } from 'kontiki'
+import { hostAndPort } from 'kontiki/internal/base/server-address.js'
+import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client'
+import { type NextStep, takeSteps } from 'kontiki/internal/library/admin.js'
+import {
+  type EtcdMember,
+  etcdError,
+  idOf,
+  type Methods,
+  nameOf,
+  tagOf,
+  wantsVote,
+} from './member.ts'
+import { encode, type Given } from './messages.ts'
+
+export interface MembershipRules {
+  /** Whether a change needs enough members that have started, and that answer. */
+  readonly checksChanges: boolean
+  readonly learnersMax: number
+}
+
+const refusals = {
+  invalidUrls: [Status.INVALID_ARGUMENT, 'given member URLs are invalid'],
+  urlExists: [Status.FAILED_PRECONDITION, 'Peer URLs already exists'],
+  notFound: [Status.NOT_FOUND, 'member not found'],
+  tooManyLearners: [Status.FAILED_PRECONDITION, 'too many learner members in cluster'],
+  notLearner: [Status.FAILED_PRECONDITION, 'can only promote a learner member'],
+  behind: [
+    Status.FAILED_PRECONDITION,
+    'can only promote a learner member which is in sync with leader',
+  ],
+  tooFewStarted: [Status.UNKNOWN, 're-configuration failed due to not enough started members'],
+  unhealthy: [Status.UNAVAILABLE, 'unhealthy cluster'],
+} as const
+
+function refusal(name: keyof typeof refusals): GrpcError {
+  const [code, text] = refusals[name]
+  return etcdError(code, text)
+}
+
+export function clusterMethods(member: EtcdMember, rules: MembershipRules): Methods {
+  const answer = async (next: NextStep, signal: AbortSignal): Promise<Uint8Array> => {
+    return encode('MemberListResponse', listOf(member, await change(member, next, signal)))
+  }
+  return {
+    '/etcdserverpb.Cluster/MemberList': member.unary('MemberListRequest', async (request, call) => {
+      if (!request.linearizable) {
+        return encode('MemberListResponse', listOf(member, knownMembers(member)))
+      }
+      await member.confirm()
+      return answer(() => ({ kind: 'done' }), call.signal)
+    }),
+    '/etcdserverpb.Cluster/MemberAdd': member.unary('MemberAddRequest', async (request, call) => {
+      const id = tagOf(randomBytes(8).toString('hex'), !request.isLearner)
+      const added = { id, address: addressOf(request.peerURLs), part: 'learner' } as const
+      const list = listOf(member, await change(member, addition(added, rules), call.signal))
+      return encode('MemberAddResponse', { ...list, member: describe(member, added) })
+    }),
+    '/etcdserverpb.Cluster/MemberRemove': member.unary('MemberRemoveRequest', ({ ID }, call) => {
+      return answer(removal(ID, rules), call.signal)
+    }),
+    '/etcdserverpb.Cluster/MemberUpdate': member.unary(
+      'MemberUpdateRequest',
+      async (request, call) => {
+        return answer(update(request.ID, addressOf(request.peerURLs)), call.signal)
+      },
+    ),
+    '/etcdserverpb.Cluster/MemberPromote': member.unary('MemberPromoteRequest', ({ ID }, call) => {
+      return answer(promotion(ID), call.signal)
+    }),
+  }
+}
+
+type ListedMember = Pick<Member, 'id' | 'address' | 'part'>
+
+/** Returns the members in the log of this server. */
+function knownMembers({ server }: EtcdMember): ListedMember[] {
+  const { voters, learners, addresses } = server.status()
+  return [...voters, ...learners].map((id) => {
+    return { id, address: addresses[id] ?? '', part: voters.includes(id) ? 'voter' : 'learner' }
+  })
+}
+
+function listOf(member: EtcdMember, listed: readonly ListedMember[]): Given<'MemberListResponse'> {
+  return { header: member.header(0), members: listed.map((one) => describe(member, one)) }
+}
+
+function describe(member: EtcdMember, listed: ListedMember): Given<'Member'> {
+  return {
+    ID: idOf(listed.id),
+    name: nameOf(listed.id),
+    peerURLs: [`http://${listed.address}`],
+    clientURLs: member.clientUrlsOf(listed.id),
+    isLearner: isLearner(listed),
+  }
+}
+
+function isLearner({ id, part }: ListedMember): boolean {
+  return part === 'learner' && !wantsVote(id)
+}
+
+/** Returns the address in the first URL, because a server has only one. All must be valid. */
+function addressOf(urls: readonly string[]): string {
+  const addresses = urls.map((url) => /^https?:\/\/([^/?#@]+)$/.exec(url.trim())?.[1] ?? '')
+  const [first] = addresses
+  if (first !== undefined && addresses.every((one) => hostAndPort(one) !== null)) return first
+  throw refusal('invalidUrls')
+}
+
+/** How long an answer waits for the change to arrive at this server, which may be cut off by it. */
+const arrivalMs = 1000
+
+/** Carries out a change. Returns the members after it. */
+async function change(
+  { server, timeoutMs }: EtcdMember,
+  next: NextStep,
+  signal: AbortSignal,
+): Promise<readonly Member[]> {
+  const servers = [...new Set([server.address, ...Object.values(server.status().addresses)])]
+  try {
+    const { members, index } = await takeSteps(servers, next, { timeoutMs, signal })
+    // The client may list the members next.
+    const deadline = performance.now() + arrivalMs
+    while (server.status().lastLogIndex < index && performance.now() < deadline) await delay(5)
+    return members
+  } catch (error) {
+    if (!(error instanceof KontikiError)) throw error
+    if (error.code === 'REFUSED') throw etcdError(Status.FAILED_PRECONDITION, error.message)
+    throw signal.aborted ? etcdError(Status.CANCELLED, 'request canceled') : error
+  }
+}
+
+/*
+ * The changes, with the checks of etcd. The leader takes a step only if the members are still those
+ * for which it was planned. So the checks also hold for requests that arrive at the same time.
+ */
+
+function addition(added: ListedMember, rules: MembershipRules): NextStep {
+  const { id, address } = added
+  return (view): MembershipStep => {
+    const known = find(view, idOf(id))
+    // Its server may have started already, and changed the id.
+    if (known !== undefined && view.isSettled) return { kind: 'done' }
+    if (view.isSettled) checkAddition(view, added, rules)
+    return nextMembershipStep({ kind: 'add', id, address, votes: false }, view, false)
+  }
+}
+
+function checkAddition(view: MembersAnswer, added: ListedMember, rules: MembershipRules): void {
+  const { members } = view
+  const voters = members.filter((one) => !isLearner(one))
+  if (members.some(({ address }) => address === added.address)) throw refusal('urlExists')
+  if (isLearner(added) && members.length - voters.length >= rules.learnersMax) {
+    throw refusal('tooManyLearners')
+  }
+  if (!rules.checksChanges) return
+  // A single voter can always get a second one.
+  if (!isLearner(added) && voters.length > 1 && !isMajority([...voters, added], hasStarted)) {
+    throw refusal('tooFewStarted')
+  }
+  if (!voters.every((one) => answers(view, one))) throw refusal('unhealthy')
+}
+
+function removal(memberId: bigint, rules: MembershipRules): NextStep {
+  let id: string | undefined
+  return (view) => {
+    const leaving = find(view, memberId)
+    id = leaving?.id ?? id
+    if (id === undefined) throw refusal('notFound')
+    if (leaving?.part === 'voter' && view.isSettled) checkRemoval(view, leaving, rules)
+    return nextMembershipStep({ kind: 'remove', id }, view, false)
+  }
+}
+
+/** A removal that would stop the cluster is refused even without `checksChanges`. */
+function checkRemoval(view: MembersAnswer, leaving: Member, rules: MembershipRules): void {
+  const staying = view.members.filter((one) => one !== leaving && !isLearner(one))
+  const voters = staying.filter(({ part }) => part === 'voter')
+  if (voters.length === 0 || (rules.checksChanges && !isMajority(staying, hasStarted))) {
+    throw refusal('tooFewStarted')
+  }
+  if (!isMajority(voters, (one) => answers(view, one))) throw refusal('unhealthy')
+}
+
+/** The server need not answer at the address: operators of etcd move it after the update. */
+function update(memberId: bigint, address: string): NextStep {
+  return (view) => {
+    const { id } = required(view, memberId)
+    if (view.members.some((one) => one.id !== id && one.address === address)) {
+      throw refusal('urlExists')
+    }
+    return nextMembershipStep({ kind: 'update', id, address }, view, false)
+  }
+}
+
+function promotion(memberId: bigint): NextStep {
+  let wasLearner = false
+  return (view) => {
+    const learner = required(view, memberId)
+    wasLearner ||= isLearner(learner)
+    if (!wasLearner) throw refusal('notLearner')
+    if (learner.catchUp?.isCaughtUp === false) throw refusal('behind')
+    return nextMembershipStep({ kind: 'promote', id: learner.id }, view, false)
+  }
+}
+
+function find({ members }: MembersAnswer, memberId: bigint): Member | undefined {
+  return members.find(({ id }) => idOf(id) === BigInt.asUintN(64, memberId))
+}
+
+function required(view: MembersAnswer, memberId: bigint): Member {
+  const found = find(view, memberId)
+  if (found === undefined) throw refusal('notFound')
+  return found
+}
+
+function hasStarted({ id }: ListedMember): boolean {
+  return nameOf(id) !== ''
+}
+
+function answers({ electionTimeoutMaxMs }: MembersAnswer, { silentMs }: Member): boolean {
+  return silentMs !== null && silentMs < electionTimeoutMaxMs
+}
+
+function isMajority<One>(all: readonly One[], counts: (one: One) => boolean): boolean {
+  return 2 * all.filter(counts).length > all.length
+}
