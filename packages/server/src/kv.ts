@@ -495,7 +495,7 @@ async function increment(context: OperationContext, key: string, by: number): Pr
 }
 
 /** `incr` cannot change this value. */
-export class NumberError extends Error {
+class NumberError extends Error {
   override readonly name = 'NumberError'
   readonly code: 'notANumber' | 'outOfRange'
   readonly outcome = 'notApplied'
@@ -507,7 +507,7 @@ export class NumberError extends Error {
 }
 
 /** Adds to a whole number in decimal digits. A missing value counts as 0. */
-export function sumOf(value: Uint8Array | null, by: number): number {
+function sumOf(value: Uint8Array | null, by: number): number {
   const text = value === null ? '0' : Buffer.from(value).toString('latin1')
   const before = Number(text)
   if (String(before) !== text) {
@@ -529,13 +529,8 @@ async function remove(
   return result.entry === null ? absent(key) : done('deleted\n', { kind: 'deleted', key })
 }
 
-/** The parts of a context that single operations need. */
-export type ChangeContext = Pick<OperationContext, 'connection'> & {
-  readonly settings: () => { readonly timeoutMs: number }
-}
-
 /** The result of a change: the key after a put, but before a deletion; null if it did not exist. */
-export interface Changed {
+interface Changed {
   readonly succeeded: boolean
   readonly entry: StoreEntry<Uint8Array> | null
 }
@@ -543,8 +538,8 @@ export interface Changed {
 /**
  * Makes a change if the conditions hold. The returned entry has its value only if they do not hold.
  */
-export async function changeIf(
-  { connection, settings }: ChangeContext,
+async function changeIf(
+  { connection, settings }: OperationContext,
   key: string,
   conditions: readonly Condition[],
   change: Operation,
@@ -564,12 +559,12 @@ export async function changeIf(
  * Changes a value depending on the present one, which is null if the key does not exist. The key
  * keeps its lease.
  */
-export async function update(
-  context: ChangeContext,
+async function update(
+  context: OperationContext,
   key: string,
   changeOf: (before: Uint8Array | null) => Uint8Array,
 ): Promise<StoreEntry<Uint8Array>> {
-  let before = await read(context, key)
+  let before = await context.store.get(key, context.settings())
   for (;;) {
     const value = changeOf(before?.value ?? null)
     const isUnchanged = conditionsOf(key, { expectIndex: before?.modRevision ?? 0 })
@@ -580,24 +575,11 @@ export async function update(
   }
 }
 
-/** Reads a key, with the value. */
-export async function read(
-  { connection, settings }: ChangeContext,
-  key: string,
-): Promise<StoreEntry<Uint8Array> | null> {
-  const query = { ...wholeRange, keys: keyRange(key) }
-  const [entry] = (await connection.range(query, settings())).entries
-  return entry === undefined ? null : entryOf(entry)
-}
-
-export function keyRange(key: string): KeyRange & { readonly kind: 'key' } {
+function keyRange(key: string): KeyRange {
   return { kind: 'key', key: bytesOf(key) }
 }
 
-export function conditionsOf(
-  key: string,
-  { expectVersion, expectIndex }: Expectation,
-): Condition[] {
+function conditionsOf(key: string, { expectVersion, expectIndex }: Expectation): Condition[] {
   const common = { keys: keyRange(key), comparison: 'equal' } as const
   if (expectVersion !== undefined) {
     return [{ ...common, target: 'version', operand: expectVersion }]

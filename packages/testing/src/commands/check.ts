@@ -30,9 +30,9 @@ import {
   parseKvLines,
   registerCodec,
   registerModel,
+  storeCodec,
+  storeModel,
   type Verdict,
-  versionedKvCodec,
-  versionedKvModel,
 } from '../linearizability/index.ts'
 
 /** Exit statuses. For several files the worst verdict counts; illegal is worse than unknown. */
@@ -283,16 +283,14 @@ function writePage(path: string, page: string): void {
 const formatNames = ['json', 'jepsen', 'kv'] as const
 type FormatName = (typeof formatNames)[number]
 
-type ModelName =
-  | ('register' | 'cas-register' | 'kv' | 'versioned-kv')
-  | ('command-log' | 'growing-command-log')
+type ModelName = keyof typeof readers
 
 /** Readers of the format `json`. */
-const readers: Readonly<Record<ModelName, (text: string) => RecordedHistory>> = {
+const readers = {
   register: readerOf(registerModel, registerCodec),
   'cas-register': readerOf(casRegisterModel, casRegisterCodec),
   kv: readerOf(keyValueModel, keyValueCodec),
-  'versioned-kv': readerOf(versionedKvModel, versionedKvCodec),
+  store: readerOf(storeModel, storeCodec),
   'command-log': readerOf(commandLogModel('dense'), commandLogCodec),
   'growing-command-log': readerOf(commandLogModel('growing'), commandLogCodec),
 }

@@ -28,6 +28,7 @@ export { HistoryBuilder, HistoryError, historyFromIntervals } from './history.ts
 export {
   formatJsonLines,
   HistoryFormatError,
+  jsonLinesHeader,
   jsonLinesModel,
   parseJsonLines,
 } from './line-formats.ts'
@@ -39,7 +40,7 @@ export {
   commandLogCodec,
   keyValueCodec,
   registerCodec,
-  versionedKvCodec,
+  storeCodec,
 } from './operation-codecs.ts'
 export type { PictureSubject } from './picture.ts'
 export { drawPicture, partitionsDrawnMax } from './picture.ts'
@@ -63,6 +64,4 @@ export {
   requestText,
   storeModel,
 } from './store-model.ts'
-export type { VersionedKvInput, VersionedKvOutput, VersionedValue } from './versioned-kv-model.ts'
-export { versionedKvModel } from './versioned-kv-model.ts'
-export { StoreHistory, WatchCheck } from './watch-rules.ts'
+export { byRevision, StoreHistory, WatchCheck } from './watch-rules.ts'

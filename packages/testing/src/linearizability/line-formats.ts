@@ -101,7 +101,7 @@ export function formatJsonLines<Input, Output>(
   codec: OperationCodec<Input, Output>,
   history: History<Input, Output>,
 ): string {
-  const lines = [JSON.stringify({ history: formatName, version: formatVersion, model })]
+  const lines = [jsonLinesHeader(model)]
   const names = processNames(history.operations)
   const events: { position: number; fields: object }[] = []
   for (const { id, input, output, callPosition, returnPosition } of history.operations) {
@@ -115,6 +115,15 @@ export function formatJsonLines<Input, Output>(
   events.sort((a, b) => a.position - b.position)
   for (const { fields } of events) lines.push(JSON.stringify(fields))
   return `${lines.join('\n')}\n`
+}
+
+/**
+ * Returns the first line of a history.
+ *
+ * @internal
+ */
+export function jsonLinesHeader(model: string): string {
+  return JSON.stringify({ history: formatName, version: formatVersion, model })
 }
 
 function processNames<Input, Output>(

@@ -2,6 +2,14 @@
  * The operations of each model in JSON Lines: the fields of a call and of a return, in addition to
  * `event` and `process`. docs/guide/linearizability.md lists them for users.
  */
+
+import {
+  decodeStoreCommand,
+  decodeStoreQuery,
+  decodeStoreResult,
+  encodeStoreRequest,
+  encodeStoreResult,
+} from 'kontiki/internal/store'
 import type { CommandLogInput, CommandLogOutput } from './command-log-model.ts'
 import { type Fields, quoted } from './line-formats.ts'
 import type {
@@ -12,7 +20,8 @@ import type {
   RegisterInput,
   RegisterOutput,
 } from './register-models.ts'
-import type { VersionedKvInput, VersionedKvOutput } from './versioned-kv-model.ts'
+import { requestText, type StoreInput, type StoreOutput } from './store-model.ts'
+import { byRevision } from './watch-rules.ts'
 
 /** The fields to write. Undefined ones are left out. */
 type JsonFields = Readonly<Record<string, unknown>>
@@ -120,87 +129,39 @@ export const commandLogCodec: OperationCodec<CommandLogInput, CommandLogOutput> 
   },
 }
 
-/* The versioned key-value store. */
-
-export const versionedKvCodec: OperationCodec<VersionedKvInput, VersionedKvOutput> = {
-  readCall,
-  readReturn,
-  writeCall: ({ key, ...input }) => {
-    const { kind: operation, ...fields } = input
-    if (!('expectedVersion' in fields)) return { operation, key, ...fields }
-    const { expectedVersion, ...others } = fields
-    return { operation, key, ...others, expected: expectedVersion ?? undefined }
+/** Requests and results have the store's own encoding. `operation` describes them for people. */
+export const storeCodec: OperationCodec<StoreInput, StoreOutput> = {
+  readCall: (fields) => {
+    if (fields.text('operation') === 'history') return { kind: 'history' }
+    const bytes = fromHex(fields.text('request'))
+    const request = decodeStoreCommand(bytes) ?? decodeStoreQuery(bytes)
+    return request ?? fields.fail('field "request" is not a request to the store')
   },
-  writeReturn,
+  readReturn: (fields, { kind }) => {
+    const result = decodeStoreResult(fromHex(fields.text('result')))
+    if (result === null) return fields.fail('field "result" is not a result of the store')
+    if (kind !== 'history') return result
+    if (result.kind !== 'changes') return fields.fail('field "result" is not a list of changes')
+    return { kind, revisions: byRevision(result.changes).map(([, changes]) => changes) }
+  },
+  writeCall: (input) => {
+    if (input.kind === 'history') return { operation: 'history' }
+    return { operation: requestText(input), request: toHex(encodeStoreRequest(input)) }
+  },
+  writeReturn: (output) => {
+    if (output.kind !== 'history') return { result: toHex(encodeStoreResult(output)) }
+    const [revision, changes] = [output.revisions.length + 1, output.revisions.flat()]
+    const next = { revision: revision + 1, skip: 0 }
+    return { result: toHex(encodeStoreResult({ kind: 'changes', revision, changes, next })) }
+  },
 }
 
-function readCall(fields: Fields): VersionedKvInput {
-  const kind = fields.text('operation')
-  const key = fields.name('key')
-  switch (kind) {
-    case 'get':
-      return { kind, key }
-    case 'put':
-      return { kind, key, value: fields.text('value'), expectedVersion: expected(fields) }
-    case 'delete':
-      return { kind, key, expectedVersion: expected(fields) }
-    case 'cas':
-      return { kind, key, from: textOrNull(fields, 'from'), to: fields.text('to') }
-    case 'increment':
-      return { kind, key, by: fields.integer('by', Number.MIN_SAFE_INTEGER) }
-    case 'append':
-      return { kind, key, value: fields.text('value') }
-    default:
-      return fields.fail(
-        `operation ${quoted(kind)} is not get, put, delete, cas, increment or append`,
-      )
-  }
+function toHex(bytes: Uint8Array): string {
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('')
 }
 
-function expected(fields: Fields): number | null {
-  return fields.has('expected') ? fields.integer('expected', 0) : null
-}
-
-function readReturn(fields: Fields, input: VersionedKvInput): VersionedKvOutput {
-  if (input.kind === 'get') {
-    return { kind: 'value', value: textOrNull(fields, 'value'), version: version(fields) }
-  }
-  if (input.kind === 'increment') {
-    if (!fields.has('sum')) return fields.boolean('applied') ? sumMissing(fields) : refused
-    const sum = fields.integer('sum', Number.MIN_SAFE_INTEGER)
-    return { kind: 'incremented', sum, version: version(fields) }
-  }
-  if (fields.has('existed')) return { kind: 'deleted', existed: fields.boolean('existed') }
-  return { kind: fields.boolean('applied') ? 'changed' : 'conflict', version: version(fields) }
-}
-
-const refused: VersionedKvOutput = { kind: 'refused' }
-
-function sumMissing(fields: Fields): never {
-  return fields.fail('an increment that was applied has a "sum"')
-}
-
-function version(fields: Fields): number | null {
-  return fields.has('version') ? fields.integer('version', 0) : null
-}
-
-function textOrNull(fields: Fields, name: string): string | null {
-  const value = fields.registerValue(name)
-  if (value === null || typeof value === 'string') return value
-  return fields.fail(`field ${quoted(name)} is not a text or null`)
-}
-
-function writeReturn(output: VersionedKvOutput): JsonFields {
-  switch (output.kind) {
-    case 'value':
-      return { value: output.value, version: output.version ?? undefined }
-    case 'incremented':
-      return { sum: output.sum, version: output.version ?? undefined }
-    case 'deleted':
-      return { existed: output.existed }
-    case 'refused':
-      return { applied: false }
-    default:
-      return { applied: output.kind === 'changed', version: output.version ?? undefined }
-  }
+/** Returns no bytes for an invalid text. */
+function fromHex(text: string): Uint8Array {
+  const length = text.length % 2 === 0 && !/[^0-9a-f]/.test(text) ? text.length / 2 : 0
+  return new Uint8Array(length).map((_, i) => Number.parseInt(text.slice(2 * i, 2 * i + 2), 16))
 }

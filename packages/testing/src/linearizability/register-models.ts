@@ -3,8 +3,8 @@
  * use many registers; each one is a partition with its key as name.
  */
 import { unreachable } from 'kontiki/internal/base/assert.js'
+import type { Operation } from './history.ts'
 import type { Model } from './model.ts'
-import { narrowKeyValue, narrowRegister } from './versioned-kv-model.ts'
 
 /** The value of a register; `null` before the first write. */
 export type RegisterValue = string | number | boolean | null
@@ -187,4 +187,125 @@ function keyValueDescribe(input: KeyValueInput, output: KeyValueOutput | undefin
 function keyValueLabel(input: KeyValueInput, output: KeyValueOutput | undefined): string {
   if (input.kind !== 'get') return `${input.kind} ${JSON.stringify(input.value)}`
   return output?.kind === 'value' ? `get ${JSON.stringify(output.value)}` : 'get'
+}
+
+/*
+ * The narrowed model of a simple key-value store. It uses all operations on a key in advance: a
+ * text only matters if it can still become one that a client read. Otherwise, appends whose order
+ * no client observed would have to be tried in every order.
+ */
+
+/** Narrows the model to the operations on one key. */
+function narrowKeyValue(
+  model: Model<string, KeyValueInput, KeyValueOutput>,
+  operations: readonly Operation<KeyValueInput, KeyValueOutput>[],
+): Model<string, KeyValueInput, KeyValueOutput> {
+  const texts = new ReadTexts(operations)
+  const unseen = unseenValues(operations)
+  return {
+    ...model,
+    init: () => texts.simplest(model.init()),
+    step: (state, input, output) => {
+      if (output === undefined && input.kind !== 'get' && unseen.has(input.value)) return state
+      const next = model.step(state, input, output)
+      return next === undefined ? undefined : texts.simplest(next)
+    },
+  }
+}
+
+/**
+ * Returns the values of unanswered puts and appends that are in none of the texts that clients
+ * read. No get can have come between such an operation and the next put, so it does not matter
+ * whether the operation took effect.
+ */
+function unseenValues(
+  operations: readonly Operation<KeyValueInput, KeyValueOutput>[],
+): ReadonlySet<string> {
+  const unseen = new Set<string>()
+  for (const { input, output } of operations) {
+    if (output === undefined && input.kind !== 'get') unseen.add(input.value)
+  }
+  for (const { output } of operations) {
+    if (output?.kind !== 'value') continue
+    for (const value of unseen) if (output.value.includes(value)) unseen.delete(value)
+  }
+  return unseen
+}
+
+/**
+ * All texts that clients read. If none of them starts with a given text, that text will never be
+ * read, with or without further appends. All such texts are equivalent.
+ */
+class ReadTexts {
+  /** Sorted by UTF-16 units, so that texts with the same start are adjacent. */
+  readonly #sorted: readonly string[]
+  readonly #unreadable: string
+
+  constructor(operations: readonly Operation<KeyValueInput, KeyValueOutput>[]) {
+    const texts = new Set<string>()
+    for (const { output } of operations) if (output?.kind === 'value') texts.add(output.value)
+    this.#sorted = [...texts].sort()
+    let unreadable = '?'
+    while (this.#isBeginning(unreadable)) unreadable += '?'
+    this.#unreadable = unreadable
+  }
+
+  /**
+   * Returns the text if it may still be read, and otherwise one text that stands for all others.
+   */
+  simplest(text: string): string {
+    return this.#isBeginning(text) ? text : this.#unreadable
+  }
+
+  #isBeginning(text: string): boolean {
+    let low = 0
+    let high = this.#sorted.length
+    while (low < high) {
+      const middle = (low + high) >> 1
+      if ((this.#sorted[middle] as string) < text) low = middle + 1
+      else high = middle
+    }
+    return this.#sorted[low]?.startsWith(text) ?? false
+  }
+}
+
+/*
+ * Narrowed models of registers. Values that no client read or expected cannot be distinguished, so
+ * they all are one state. An unanswered operation that sets such a value makes no difference,
+ * unless a compare-and-set was refused: that may require some value other than the expected one.
+ */
+
+/** Stands for all values that are in no read and no expectation. It is equal to nothing. */
+const unseenValue = Number.NaN
+
+/** Narrows the register model to the operations on one register. */
+function narrowRegister(
+  model: Model<RegisterValue, CasRegisterInput, CasRegisterOutput>,
+  operations: readonly Operation<CasRegisterInput, CasRegisterOutput>[],
+): typeof model {
+  const seen = new Set<RegisterValue>()
+  let hasRefused = false
+  for (const { input, output } of operations) {
+    if (output?.kind === 'value') seen.add(output.value)
+    if (output?.kind === 'refused') hasRefused = true
+    if (input.kind === 'cas') seen.add(input.from)
+  }
+  const setsUnseen = (input: CasRegisterInput): boolean => {
+    if (input.kind === 'write') return !seen.has(input.value)
+    return input.kind === 'cas' && !seen.has(input.to)
+  }
+  return {
+    ...model,
+    init: () => (seen.has(model.init()) ? model.init() : unseenValue),
+    step: (state, input, output) => {
+      const isUnseen = setsUnseen(input)
+      if (isUnseen && output === undefined && !hasRefused) return state
+      const next = model.step(state, input, output)
+      return isUnseen && next !== undefined && next !== state ? unseenValue : next
+    },
+    alike: (input) => {
+      if (!setsUnseen(input)) return model.alike?.(input)
+      return input.kind === 'cas' ? `unseen from ${JSON.stringify(input.from)}` : 'unseen'
+    },
+  }
 }

@@ -87,6 +87,16 @@ export class WatchCheck {
     return `it reports ${textOf(changes)} as revision ${revision}, which is ${textOf(expected)}`
   }
 
+  /** Checks the changes of several complete revisions, as a client receives them. */
+  received(entries: readonly KeyValue[]): string | null {
+    for (const [revision, own] of byRevision(entries)) {
+      const changes = own.map((entry) => ({ kind: kindOf(entry), entry, previous: null }))
+      const problem = this.reported(revision, changes)
+      if (problem !== null) return problem
+    }
+    return null
+  }
+
   /** Checks the message that everything up to a revision was reported. */
   progressed(revision: number): string | null {
     for (let next = this.nextRevision; next <= revision; next++) {
@@ -107,13 +117,32 @@ export class WatchCheck {
     const { keys, withPrevious, withoutPuts, withoutDeletions } = this.#request
     const state = this.#history.at(revision)
     return (state?.changes ?? []).flatMap((entry) => {
-      const kind = entry.createRevision === 0 ? 'delete' : 'put'
+      const kind = kindOf(entry)
       const isFiltered = kind === 'put' ? withoutPuts : withoutDeletions
       if (isFiltered || !isInRange(keys, entry.key)) return []
       const before = state?.before?.entries.find(({ key }) => bytesEqual(key, entry.key))
       return [{ kind, entry, previous: (withPrevious && before) || null }]
     })
   }
+}
+
+/**
+ * Groups adjacent changes that have the same revision.
+ *
+ * @internal
+ */
+export function byRevision(changes: readonly KeyValue[]): (readonly [number, KeyValue[]])[] {
+  const groups: [number, KeyValue[]][] = []
+  for (const change of changes) {
+    const last = groups.at(-1)
+    if (last?.[0] === change.modRevision) last[1].push(change)
+    else groups.push([change.modRevision, [change]])
+  }
+  return groups
+}
+
+function kindOf({ createRevision }: KeyValue): Change['kind'] {
+  return createRevision === 0 ? 'delete' : 'put'
 }
 
 function isSameChange(expected: Change, change: Change, mayLackPrevious: boolean): boolean {

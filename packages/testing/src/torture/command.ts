@@ -13,7 +13,6 @@ import { interruption } from '@kontiki/server/internal/waiting.js'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { keepWatch, serversMax } from './cluster.ts'
 import { faultKinds, type TortureFaultKind } from './faults.ts'
-import type { Count, OperationCounts } from './judgement.ts'
 import { type TortureOptions, type TortureResult, torture } from './torture.ts'
 
 interface Given {
@@ -136,24 +135,34 @@ const columns: readonly Column[] = [
 ]
 
 export function reportLines(result: TortureResult, paint: Paint): string[] {
+  const rows = Object.entries(countOperations(result)).map(([kind, counts]) => {
+    return [kind, ...Object.values(counts).map(String)]
+  })
   return [
-    ...tableLines(columns, operationRows(result), paint),
+    ...tableLines(columns, rows, paint),
     '',
     ...countLines(result),
     ...verdictLines(result, paint),
   ]
 }
 
-function operationRows({ judgement }: TortureResult): string[][] {
-  const rows = Object.entries(judgement.operations).sort(([a], [b]) => (a < b ? -1 : 1))
-  const total = { acknowledged: 0, conflicts: 0, notApplied: 0, unknown: 0 }
-  for (const [, counts] of rows) {
-    for (const name of Object.keys(total) as (keyof OperationCounts)[]) total[name] += counts[name]
-  }
-  return [...rows, ['all', total] as const].map(([name, counts]) => {
-    const { acknowledged, conflicts, notApplied, unknown } = counts
-    return [name, ...[acknowledged - conflicts, conflicts, notApplied, unknown].map(String)]
+/** Counts the requests of each kind, and all of them, by their outcomes. */
+function countOperations({ attempts }: TortureResult): Record<string, Record<string, number>> {
+  const rows = ['delete', 'put', 'range', 'transaction', 'all'].map((kind) => {
+    const counts = { done: 0, conflict: 0, notApplied: 0, unknown: 0 }
+    for (const { request, ending } of attempts) {
+      const isSent = request.kind !== 'revokeLease' && request.kind !== 'history'
+      if (kind === 'all' ? !isSent : request.kind !== kind) continue
+      if (typeof ending === 'string') counts[ending] += 1
+      else counts[ending.kind === 'transaction' && !ending.succeeded ? 'conflict' : 'done'] += 1
+    }
+    return [kind, counts]
   })
+  return Object.fromEntries(rows)
+}
+
+function countLeases({ attempts }: TortureResult): number {
+  return attempts.filter(({ request }) => request.kind === 'revokeLease').length
 }
 
 function countLines(result: TortureResult): string[] {
@@ -163,22 +172,14 @@ function countLines(result: TortureResult): string[] {
   const list = struck.map(([kind, count]) => `${kind} ${count}`).join(', ')
   const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`
   return [
-    `${seconds(workedMs)}, ${judgement.keys} keys, ${options.clients} clients ` +
+    `${seconds(workedMs)}, ${countLeases(result)} leases, ${options.clients} clients ` +
       `(${clientLives} with replacements)`,
     `${total} faults: ${list === '' ? 'none' : list}`,
     ...churnLines(result),
     `longest time without a successful write: ${seconds(longestGapMs)}`,
-    `increments: ${countText(judgement.increments)}`,
-    `serial numbers: ${countText(judgement.serials)}`,
-    ...storeLines(result),
+    `changes with unknown outcome that took effect: ${judgement.unknownApplied}`,
     `linearizable: ${judgement.linearizable}`,
   ]
-}
-
-function storeLines({ store }: TortureResult): string[] {
-  if (store === null) return []
-  const { answers, changes, leases } = store
-  return [`store: ${answers} answers, ${changes} changes in each watch, ${leases} leases`]
 }
 
 function churnLines({ churn, sights }: TortureResult): string[] {
@@ -194,14 +195,6 @@ function churnLines({ churn, sights }: TortureResult): string[] {
   ]
 }
 
-function countText(count: Count): string {
-  const { acknowledged, unknownApplied, unknownNotApplied, notApplied } = count
-  return (
-    `${acknowledged} acknowledged, ${unknownApplied + unknownNotApplied} unknown ` +
-    `(${unknownApplied} took effect), ${notApplied} not applied`
-  )
-}
-
 function verdictLines({ problems, folder }: TortureResult, paint: Paint): string[] {
   const lines =
     problems.length === 0
@@ -213,15 +206,15 @@ function verdictLines({ problems, folder }: TortureResult, paint: Paint): string
 
 /** Returns the report as one JSON value. */
 export function reportJson(result: TortureResult): string {
-  const { options, judgement, faults, churn, sights, store } = result
+  const { options, judgement, faults, churn, sights } = result
   const { workedMs, longestGapMs, clientLives } = result
-  const { operations, keys, linearizable, increments, serials } = judgement
+  const { linearizable, unknownApplied } = judgement
   return JSON.stringify({
     verdict: result.problems.length === 0 ? 'passed' : 'failed',
     problems: result.problems,
     seed: options.seed,
-    ...{ workedMs, longestGapMs, clientLives, faults, churn, sights, store },
-    ...{ operations, keys, linearizable, increments, serials },
+    ...{ workedMs, longestGapMs, clientLives, faults, churn, sights },
+    ...{ operations: countOperations(result), linearizable, unknownApplied },
     folder: result.folder,
   })
 }

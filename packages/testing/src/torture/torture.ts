@@ -7,20 +7,23 @@ import { setMaxListeners } from 'node:events'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { orAborted, waitUntil } from '@kontiki/server/internal/waiting.js'
+import { reasonFor } from '@kontiki/server/internal/program.js'
+import { orAborted, waitFor, waitUntil } from '@kontiki/server/internal/waiting.js'
 import type { ServerStatus } from 'kontiki'
 import { Random } from 'kontiki/internal/base/random.js'
 import { StoreClient } from 'kontiki/internal/library/connect-store.js'
-import { Churn, type ChurnCounts, churnSpares, idleChurnProblems } from './churn.ts'
+import { putOf } from 'kontiki/internal/library/store-connection.js'
+import { everyKey, wholeRange } from 'kontiki/internal/store'
 import {
-  type ClientSurroundings,
-  KeyRing,
-  perform,
-  Recorder,
-  TortureClient,
-  temperOf,
-  Workload,
-} from './client.ts'
+  byRevision,
+  check,
+  diagnose,
+  drawPicture,
+  explain,
+  storeModel,
+} from '../linearizability/index.ts'
+import { Churn, type ChurnCounts, churnSpares, idleChurnProblems } from './churn.ts'
+import { holdLeases, TortureClient } from './client.ts'
 import {
   ClusterObservation,
   type LogBounds,
@@ -29,8 +32,9 @@ import {
   Warden,
 } from './cluster.ts'
 import { type FaultCounts, plannedFaults, strike, type TortureFaultKind } from './faults.ts'
-import { type FinalValues, type Judgement, judge } from './judgement.ts'
-import { type StoreResults, StoreTrial } from './store-trial.ts'
+import { type Judgement, judge } from './judgement.ts'
+import { type Attempt, Recorder } from './recorder.ts'
+import { lastKey, type WatchReport, watchStore } from './watches.ts'
 
 export interface TortureOptions {
   readonly seconds: number
@@ -57,8 +61,7 @@ export interface TortureResult {
   /** The longest time during that work without an acknowledged change. */
   readonly longestGapMs: number
   readonly sights: Sights
-  /** Transactions, watches and leases; null after an early end. */
-  readonly store: StoreResults | null
+  readonly attempts: readonly Attempt[]
   /** Null without `churn`. */
   readonly churn: ChurnCounts | null
   /** Number of clients, including replacements: hasty clients are often closed and opened again. */
@@ -92,7 +95,7 @@ export async function torture(options: TortureOptions, run: TortureRun): Promise
     // cause.
     if (run.signal.aborted) throw run.signal.reason
     isKept = true
-    throw new Error(`${reasonOf(error)}; all files are kept in ${folder}`, { cause: error })
+    throw new Error(`${reasonFor(error)}; all files are kept in ${folder}`, { cause: error })
   } finally {
     if (!isKept) await rm(folder, { recursive: true, force: true, maxRetries: 10 })
     warden.dismiss()
@@ -102,8 +105,8 @@ export async function torture(options: TortureOptions, run: TortureRun): Promise
 /** With `churn`, there is a snapshot about every second, so that new servers receive one. */
 const shortLog: LogBounds = { snapshotLogBytes: 16 * 1024, segmentBytes: 32 * 1024 }
 
-/** Number of concurrent reads when all keys are read at the end. */
-const finalReadersMax = 16
+/** Time limit of the search for the answers that contradict each other in a failed run. */
+const searchMostMs = 5000
 
 class Torture {
   readonly #folder: string
@@ -111,10 +114,10 @@ class Torture {
   readonly #run: TortureRun
   readonly #warden: Warden
   readonly #recorder: Recorder
-  readonly #ring = new KeyRing()
   readonly #problems: string[] = []
   /** Aborted when the time is over or a problem was found. Continuing would show nothing new. */
   readonly #over = new AbortController()
+  readonly #watchesOver = new AbortController()
 
   constructor(folder: string, options: TortureOptions, run: TortureRun, warden: Warden) {
     this.#folder = folder
@@ -138,34 +141,26 @@ class Torture {
     })
     const watching = new AbortController()
     const watch = observation.watch(AbortSignal.any([watching.signal, signal]))
-    const random = new Random(`${this.#options.seed}/store`)
-    const trial = new StoreTrial(cluster.addresses, random)
+    const watches = watchStore(cluster.addresses, this.#watchesOver.signal)
+    // Its error is reported at the end.
+    watches.catch(() => {})
     try {
       await orAborted(cluster.startAll(), signal)
       await this.#settle(observation, 'after the start')
-      const worked = await orAborted(this.#work(cluster, trial), signal)
+      const worked = await orAborted(this.#work(cluster), signal)
       // Checked before all servers are killed, which causes an additional change of leader.
       const idle = idleChurnProblems(worked.churn, observation.sights, worked.workedMs)
-      const finals = await this.#comeToRest(cluster, observation)
-      const store =
-        this.#problems.length > 0
-          ? null
-          : await orAborted(trial.finish(this.#options.recoveryMs), signal)
-      await this.#recorder.close()
-      const judgement = judge(this.#recorder, this.#ring.all, finals)
-      const { picture } = judgement
-      if (picture !== null) await writeFile(join(this.#folder, 'history.html'), picture)
-      const problems = [
-        ...this.#problems,
-        ...idle,
-        ...judgement.problems,
-        ...(store?.problems ?? []),
-      ]
+      await this.#comeToRest(cluster, observation)
+      const reports = await orAborted(this.#finish(cluster, watches), signal)
+      const { attempts } = this.#recorder
+      const judgement = judge(attempts, reports)
+      const words = judgement.linearizable === 'illegal' ? await this.#explain() : []
+      const problems = [...this.#problems, ...idle, ...judgement.problems, ...words]
       const { sights } = observation
-      return { options: this.#options, judgement, problems, sights, store, ...worked }
+      return { options: this.#options, judgement, problems, sights, attempts, ...worked }
     } finally {
       watching.abort()
-      trial.close()
+      this.#watchesOver.abort()
       await cluster.close()
       await watch
       await observation.close()
@@ -187,12 +182,7 @@ class Torture {
   }
 
   /** Runs the clients and the faults until the time is over and all faults have ended. */
-  async #work(
-    cluster: TortureCluster,
-    trial: StoreTrial,
-  ): Promise<
-    Omit<TortureResult, 'options' | 'judgement' | 'problems' | 'sights' | 'store' | 'folder'>
-  > {
+  async #work(cluster: TortureCluster) {
     const { seed, seconds, faults, churn, recoveryMs } = this.#options
     const { signal } = this.#run
     const over = AbortSignal.any([this.#over.signal, signal])
@@ -200,11 +190,18 @@ class Torture {
     setMaxListeners(0, over)
     const timer = setTimeout(() => this.#over.abort(), seconds * 1000)
     const startedMs = this.#recorder.nowMs
-    const clients = this.#makeClients(cluster)
-    this.#run.onWorking?.(() => this.#progress())
-    const work = [...clients, trial].map((client) => client.run(over))
+    const random = new Random(`${seed}/clients`)
+    const report = (problem: string): void => this.#report(problem)
+    const surroundings = { servers: cluster.addresses, recorder: this.#recorder, report }
+    const clients = Array.from(
+      { length: this.#options.clients },
+      (_, place) => new TortureClient(place, random, surroundings),
+    )
+    this.#run.onWorking?.(() => `${this.#recorder.attempts.length} operations`)
+    const work = clients.map((client) => client.run(over))
+    work.push(holdLeases(surroundings, random.fork('leases'), over))
     const members = churn ? new Churn(cluster, new Random(`${seed}/churn`), recoveryMs) : null
-    const churning = members?.run(over).catch((error) => this.#report(reasonOf(error)))
+    const churning = members?.run(over).catch((error) => this.#report(reasonFor(error)))
     try {
       const plan = plannedFaults(new Random(`${seed}/faults`), cluster.size, faults)
       const counts = await strike(plan, cluster, over)
@@ -222,41 +219,15 @@ class Torture {
     }
   }
 
-  #makeClients(cluster: TortureCluster): TortureClient[] {
-    const random = new Random(`${this.#options.seed}/clients`)
-    const workload = new Workload(this.#ring)
-    return Array.from({ length: this.#options.clients }, (_, i) => {
-      const name = `c${i + 1}`
-      const surroundings: ClientSurroundings = {
-        ...{ servers: cluster.addresses, workload, recorder: this.#recorder },
-        random: random.fork(name),
-        report: (problem) => this.#report(problem),
-      }
-      return new TortureClient(name, temperOf(i), surroundings)
-    })
-  }
-
-  #progress(): string {
-    const { attempts } = this.#recorder
-    return `${attempts.length} operations, ${this.#ring.all.length} keys`
-  }
-
-  /**
-   * Restarts all servers, so that only data on disk remains. Reads all keys once the servers agree.
-   */
-  async #comeToRest(
-    cluster: TortureCluster,
-    observation: ClusterObservation,
-  ): Promise<FinalValues> {
-    if (this.#problems.length > 0) return new Map()
+  /** Restarts all servers, so that only data on disk remains, and waits until they agree. */
+  async #comeToRest(cluster: TortureCluster, observation: ClusterObservation): Promise<void> {
+    if (this.#problems.length > 0) return
     await this.#settle(observation, 'after all faults had ended')
     const places = cluster.taken
     cluster.note('killing and restarting all servers')
     await Promise.all(places.map((place) => cluster.kill(place)))
     await orAborted(Promise.all(places.map((place) => cluster.start(place))), this.#run.signal)
     await this.#settle(observation, 'after all servers were killed and restarted')
-    if (this.#problems.length > 0) return new Map()
-    return orAborted(this.#readAll(cluster), this.#run.signal)
   }
 
   async #settle(observation: ClusterObservation, when: string): Promise<void> {
@@ -273,33 +244,44 @@ class Torture {
     this.#report(`the servers did not agree within ${recoveryMs / 1000} s ${when}: ${reason}`)
   }
 
-  async #readAll(cluster: TortureCluster): Promise<FinalValues> {
+  /** Waits for the end of all leases, reads all keys, and ends the watches by a last change. */
+  async #finish(cluster: TortureCluster, watches: Promise<WatchReport[]>): Promise<WatchReport[]> {
+    if (this.#problems.length > 0) return []
+    const timeoutMs = this.#options.recoveryMs
     const client = new StoreClient({ servers: cluster.addresses })
-    const finals = new Map<string, string | null>()
-    const keys = [...this.#ring.all]
-    const read = async (process: string): Promise<void> => {
-      for (let key = keys.pop(); key !== undefined; key = keys.pop()) {
-        const input = { kind: 'get', key: key.name } as const
-        const open = this.#recorder.call(process, input)
-        const ending = await perform(client, input, this.#options.recoveryMs)
-        this.#recorder.end(open, ending)
-        if (ending.kind === 'acknowledged' && ending.output.kind === 'value') {
-          finals.set(key.name, ending.output.value)
-        } else this.#report(`${key.name} could not be read at the end`)
-      }
-    }
+    const all = { ...wholeRange, keys: everyKey }
+    const haveEnded = async (): Promise<boolean> =>
+      (await client.range(all, { timeoutMs })).entries.every(({ leaseId }) => leaseId === 0n)
     try {
-      const readers = Array.from({ length: finalReadersMax }, (_, i) => read(`final.${i + 1}`))
-      await Promise.all(readers)
-      return finals
+      await waitFor('keys are deleted if their leases are not renewed', haveEnded, timeoutMs)
+      for (const request of [all, putOf(lastKey, lastKey, 0n)]) {
+        const error = await this.#recorder.perform('final', client, request, timeoutMs)
+        if (error !== null) throw error
+      }
+      setTimeout(() => this.#watchesOver.abort(), timeoutMs).unref()
+      const reports = await watches
+      const revisions = byRevision(reports[0]?.changes ?? []).map(([, changes]) => changes)
+      this.#recorder.call('watch', { kind: 'history' })({ kind: 'history', revisions })
+      return reports
+    } catch (error) {
+      this.#report(`at the end: ${reasonFor(error)}`)
+      return []
     } finally {
       await client.close()
     }
   }
-}
 
-function reasonOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error)
+  /** Lets the checker draw the history, and returns its description of the contradiction. */
+  async #explain(): Promise<readonly string[]> {
+    const history = this.#recorder.history.build()
+    const end = performance.now() + searchMostMs
+    const limit = { shouldStop: () => performance.now() >= end }
+    const result = check(storeModel, history, limit)
+    const diagnosis = diagnose(storeModel, result, limit)
+    const picture = drawPicture({ title: 'torture', model: storeModel, history, result, diagnosis })
+    await writeFile(join(this.#folder, 'history.html'), picture)
+    return diagnosis === null ? [] : explain(storeModel, history, result, diagnosis)
+  }
 }
 
 /*

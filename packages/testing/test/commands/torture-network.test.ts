@@ -8,7 +8,6 @@ import { noBoot } from 'kontiki/internal/ports'
 import { encodeHello } from 'kontiki/internal/transport/handshake.js'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
-import { KeyRing } from '../../src/torture/client.ts'
 import { faultKinds, plannedFaults, type Victim } from '../../src/torture/faults.ts'
 import {
   deafness,
@@ -242,20 +241,5 @@ describe('the plan of the faults', () => {
         expect(victims.length).toBeLessThanOrEqual(most)
       }
     }
-  })
-})
-
-describe('the keys in use', () => {
-  test('are replaced after a number of operations, or of unknown outcomes', () => {
-    const ring = new KeyRing()
-    const random = new Random('keys')
-    const first = ring.draw(random, 'journal')
-    for (let i = 1; i < 200; i++) expect(ring.draw(random, 'journal')).toBe(first)
-    const second = ring.draw(random, 'journal')
-    expect(second.name).not.toBe(first.name)
-    second.unknowns = 4
-    const third = ring.draw(random, 'journal')
-    expect(third.name).not.toBe(second.name)
-    for (const key of [first, second, third]) expect(ring.all).toContain(key)
   })
 })

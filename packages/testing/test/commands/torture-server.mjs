@@ -30,8 +30,10 @@ switch (process.env.DEFECT) {
     data = { storage: 'memory' }
     break
   case 'drops': // Answers some changes without executing them.
-    changeThirtiethAppend((machine, command, term) => {
-      const success = command.success.map((one) => (one.kind === 'put' ? keeping(one) : one))
+    changeSomeUpdates((machine, command, term) => {
+      const success = command.success.map((one) =>
+        one === command.success[0] ? keeping(one) : one,
+      )
       return machine.execute({ ...command, success }, term)
     })
     break
@@ -50,7 +52,7 @@ switch (process.env.DEFECT) {
   }
   case 'parts': // One server differs from the others.
     if (id !== 'b') break
-    changeThirtiethAppend((_, command, term) => new StoreMachine().execute(command, term))
+    changeSomeUpdates((_, command, term) => new StoreMachine().execute(command, term))
     break
   case 'hoards': // Stores more than it needs.
     mkdirSync(dataDir, { recursive: true })
@@ -66,17 +68,17 @@ function keeping(put) {
 }
 
 /**
- * Replaces the execution of every thirtieth append or increment: a put on the condition that an
- * existing key has not changed.
+ * Replaces the execution of every tenth update: a put on the condition that an existing key
+ * has not changed.
  */
-function changeThirtiethAppend(replacement) {
+function changeSomeUpdates(replacement) {
   const { execute } = StoreMachine.prototype
   let count = 0
   StoreMachine.prototype.execute = function (command, term) {
     const [condition] = command.conditions ?? []
-    const isAppend = condition?.target === 'modRevision' && condition.operand > 0
-    if (isAppend) count += 1
-    if (!isAppend || count % 30 !== 0) return execute.call(this, command, term)
+    const isUpdate = condition?.target === 'modRevision' && condition.comparison === 'equal'
+    if (isUpdate) count += 1
+    if (!isUpdate || count % 10 !== 0) return execute.call(this, command, term)
     count += 1
     return replacement(this, command, term)
   }

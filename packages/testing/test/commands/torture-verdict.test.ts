@@ -4,149 +4,87 @@
  */
 
 import type { ServerStatus } from 'kontiki'
+import { utf8Encode } from 'kontiki/internal/base/bytes.js'
+import { putOf } from 'kontiki/internal/library/store-connection.js'
+import { everyKey, type KeyValue, type Operation, wholeRange } from 'kontiki/internal/store'
 import { describe, expect, test } from 'vitest'
+import { emptyStore, executeInModel, StoreHistory } from '../../src/linearizability/index.ts'
 import { idleChurnProblems } from '../../src/torture/churn.ts'
-import type { Attempt, Ending } from '../../src/torture/client.ts'
-import { countExactlyOnce, logOrderProblems } from '../../src/torture/judgement.ts'
+import { judge } from '../../src/torture/judgement.ts'
+import type { Attempt } from '../../src/torture/recorder.ts'
 import { unrest } from '../../src/torture/torture.ts'
 
-const unknown: Ending = { kind: 'unknown', code: 'TIMEOUT' }
-const notApplied: Ending = { kind: 'notApplied', code: 'TIMEOUT' }
+describe('answers and changes', () => {
+  const key = utf8Encode('k')
+  const put = (serial: string) => putOf(key, utf8Encode(serial), 0n)
+  const remove = { kind: 'delete', keys: { kind: 'key', key }, withPrevious: false } as const
+  const read = { ...wholeRange, keys: everyKey }
 
-function reached(sum: number): Ending {
-  const output = { kind: 'incremented', sum, version: sum } as const
-  return { kind: 'acknowledged', output, modificationIndex: sum }
-}
-
-function changed(version: number, modificationIndex: number = version): Ending {
-  return { kind: 'acknowledged', output: { kind: 'changed', version }, modificationIndex }
-}
-
-function increment(ending: Ending, key = 'n'): Attempt {
-  return { input: { kind: 'increment', key, by: 1 }, ending, callMs: 0, returnMs: 1 }
-}
-
-function append(serial: number, ending: Ending, key = 'j'): Attempt {
-  const input = { kind: 'append', key, value: `${serial};` } as const
-  return { input, ending, callMs: 0, returnMs: 1 }
-}
-
-function count(attempts: readonly Attempt[], finals: Record<string, string | null>) {
-  return countExactlyOnce(attempts, new Map(Object.entries(finals)), {
-    counters: Object.keys(finals).filter((key) => key.startsWith('n')),
-    journals: Object.keys(finals).filter((key) => key.startsWith('j')),
-  })
-}
-
-describe('increments', () => {
-  const attempts = [increment(reached(1)), increment(reached(2)), increment(unknown)]
-
-  test('were executed once if acknowledged, and at most once if unknown', () => {
-    for (const [value, happened] of [
-      ['2', 0],
-      ['3', 1],
-    ] as const) {
-      const { problems, increments } = count(attempts, { n: value })
-      expect(problems).toEqual([])
-      expect(increments).toEqual({
-        acknowledged: 2,
-        unknownApplied: happened,
-        unknownNotApplied: 1 - happened,
-        notApplied: 0,
-      })
-    }
-  })
-
-  test.each([
-    ['lost', attempts, '1'],
-    ['repeated', attempts, '4'],
-    ['made without a request', [], '1'],
-    ['not a number', attempts, '2 or so'],
-    ['made though it was reported as not applied', [increment(notApplied)], '1'],
-  ])('are reported if one was %s', (_, given, value) => {
-    const [problem] = count(given, { n: value }).problems
-    expect(problem).toContain(
-      `n is ${value} after ${given.length && 2 * Number(given === attempts)}`,
-    )
-  })
-
-  test('of a key that is absent at the end count as none', () => {
-    expect(count([increment(unknown)], { n: null }).problems).toEqual([])
-    expect(count([increment(reached(1))], { n: null }).problems[0]).toContain('n is 0 after 1')
-  })
-
-  test('are distinguished by their sums, none of which is above the last', () => {
-    const twice = [increment(reached(1)), increment(reached(1))]
-    expect(count(twice, { n: '2' }).problems).toEqual(['two increments of n both returned 1'])
-    const above = [increment(reached(1)), increment(reached(3)), increment(unknown)]
-    expect(count(above, { n: '2' }).problems).toEqual(['n is 2, but an increment returned 3'])
-  })
-
-  test('are counted separately for each key', () => {
-    const two = [increment(reached(1), 'n1'), increment(reached(1), 'n2')]
-    expect(count(two, { n1: '1', n2: '1' }).problems).toEqual([])
-    expect(count(two, { n1: '2', n2: '0' }).problems).toHaveLength(3)
-  })
-})
-
-describe('serial numbers', () => {
-  const attempts = [append(1, changed(1)), append(2, unknown), append(3, notApplied)]
-
-  test.each([
-    ['1;', 0],
-    ['1;2;', 1],
-    ['2;1;', 1],
-  ])('are all correct in %s', (value, happened) => {
-    const { problems, serials } = count(attempts, { j: value })
-    expect(problems).toEqual([])
-    expect(serials).toEqual({
-      acknowledged: 1,
-      unknownApplied: happened,
-      unknownNotApplied: 1 - happened,
-      notApplied: 1,
+  /** Executes the requests one after the other, and judges the run after `falsify`. */
+  function judged(
+    requests: readonly Operation[],
+    falsify: (attempts: Attempt[], second: KeyValue[]) => void = () => {},
+  ) {
+    let state = emptyStore
+    const attempts = requests.map((request): Attempt => {
+      const floor = state.revision
+      const next = executeInModel(state, request, 1)
+      state = next.state
+      return { request, floor, ending: next.result }
     })
-  })
-
-  test.each([
-    [null, 'j: serial numbers 1 were acknowledged, but are missing'],
-    ['2;', 'j: serial numbers 1 were acknowledged, but are missing'],
-    ['1;2;1;', 'j: serial numbers 1 occur more than once'],
-    ['1;2;2;', 'j: serial numbers 2 occur more than once'],
-    ['1;3;', 'j: serial numbers 3 were reported as not applied, but are there'],
-    ['1;9;', 'j: serial numbers 9 are there, but no client sent them'],
-  ])('are wrong in %s', (value, problem) => {
-    expect(count(attempts, { j: value }).problems).toEqual([problem])
-  })
-
-  test('that are missing in great number are not all listed', () => {
-    const many = Array.from({ length: 12 }, (_, i) => append(i, changed(i)))
-    expect(count(many, { j: null }).problems).toEqual([
-      'j: serial numbers 0, 1, 2, 3, 4 and 7 more were acknowledged, but are missing',
-    ])
-  })
-})
-
-describe('the order of changes in the log', () => {
-  const at = (index: number, callMs: number, returnMs: number): Attempt => {
-    return { ...append(index, changed(1, index), `k${index}`), callMs, returnMs }
+    const changes = new StoreHistory(state).revisions.flat()
+    const second = [...changes]
+    falsify(attempts, second)
+    return judge(
+      attempts,
+      [changes, second].map((own) => ({ keys: everyKey, changes: own })),
+    )
   }
 
-  test('may be any for overlapping ones', () => {
-    expect(logOrderProblems([at(2, 0, 10), at(1, 5, 15)])).toEqual([])
-    expect(logOrderProblems([at(2, 0, 10), at(1, 10, 15)])).toEqual([])
-    expect(logOrderProblems([at(1, 0, 10), at(2, 11, 15)])).toEqual([])
+  const withLast = (fields: Partial<Attempt>) => (attempts: Attempt[]) =>
+    Object.assign(attempts.at(-1) as Attempt, fields)
+
+  test('pass if unknown requests took effect once or never', () => {
+    const judgement = judged([put('1'), read, remove, put('2'), remove], (attempts) => {
+      for (const attempt of attempts.slice(2)) attempt.ending = 'unknown'
+      attempts.push({ request: put('3'), floor: 1, ending: 'unknown' })
+    })
+    expect(judgement).toEqual({ linearizable: 'ok', unknownApplied: 3, problems: [] })
   })
 
-  test('follows the time for others', () => {
-    expect(logOrderProblems([at(2, 0, 10), at(3, 0, 1), at(1, 11, 15)])).toEqual([
-      'append k1 at 11 ms has index 1, after append k3 at 0 ms was acknowledged with 3',
-    ])
+  const answer = (revision: number) => ({ kind: 'put', revision, previous: null }) as const
+  const nothing = { kind: 'range', revision: 2, entries: [], count: 0, more: false } as const
+
+  test.each<[string, Operation, Partial<Attempt>, string]>([
+    ['an old read', read, { floor: 3 }, 'but 3 was in an answer before'],
+    ['a change before its request', put('2'), { floor: 3 }, 'but 3 was in an answer before'],
+    ['a wrong read', read, { ending: nothing }, 'its answer is wrong'],
+    ['a lost change', put('2'), { ending: answer(4) }, 'which no watch has reported'],
+    ['another change', put('2'), { request: put('3') }, 'a watch reports other changes'],
+    ['a revision that is used twice', put('2'), { ending: answer(2) }, 'like another change'],
+    ['a change that was denied', put('2'), { ending: 'notApplied' }, 'revision 3 puts 2 to k'],
+    ['a deletion that was denied', remove, { ending: 'notApplied' }, 'revision 3 deletes k'],
+    ['an early unknown change', put('2'), { ending: 'unknown', floor: 3 }, 'revision 3 puts 2'],
+  ])('fail with %s', (_, request, fields, problem) => {
+    const { linearizable, problems } = judged([put('1'), request], withLast(fields))
+    expect([linearizable, problems[0]]).toEqual(['illegal', expect.stringContaining(problem)])
   })
 
-  test('has one place for each', () => {
-    expect(logOrderProblems([at(4, 0, 10), at(4, 0, 10)])).toEqual([
-      'append k4 at 0 ms and append k4 at 0 ms both have index 4',
-    ])
+  test.each([{}, { ending: 'unknown' as const }])('fail with a second execution: %j', (fields) => {
+    const { problems } = judged([put('1'), put('1')], (attempts) => {
+      attempts.pop()
+      withLast(fields)(attempts)
+    })
+    expect(problems).toEqual([expect.stringContaining('revision 3 puts 1 to k')])
+  })
+
+  test('fail if a watch misses a change', () => {
+    const { problems } = judged([put('1'), put('2')], (_, second) => second.shift())
+    expect(problems).toEqual([expect.stringContaining('a watch is wrong: revision 2 is missing')])
+  })
+
+  test('have no verdict without watches', () => {
+    expect(judge([], []).linearizable).toBe('unknown')
   })
 })
 

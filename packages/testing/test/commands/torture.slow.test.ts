@@ -23,8 +23,6 @@ interface Result {
   readonly problems: readonly string[]
   readonly faults: Readonly<Record<string, number>>
   readonly linearizable: string
-  readonly increments: { readonly acknowledged: number }
-  readonly serials: { readonly acknowledged: number }
   readonly folder: string
 }
 
@@ -48,9 +46,9 @@ describe('a torture', () => {
     const { status, stdout, stderr } = await workplace.run(['torture', ...args])
     expect(stderr).toBe('')
     expect(stdout).toMatch(/^4 s, 3 servers, 4 clients; seed one\nfolder \S+\n\n/)
-    expect(stdout).toMatch(/^append +\d+ +0 +\d+ +\d+$/m)
-    expect(stdout).toMatch(/^increments: [1-9]\d* acknowledged, \d+ unknown \(\d+ took effect\)/m)
-    expect(stdout).toMatch(/^serial numbers: [1-9]\d* acknowledged/m)
+    expect(stdout).toMatch(/^put +[1-9]\d* +0 +\d+ +\d+$/m)
+    expect(stdout).toMatch(/^transaction +[1-9]\d* +\d+ +\d+ +\d+$/m)
+    expect(stdout).toMatch(/^changes with unknown outcome that took effect: \d+$/m)
     expect(stdout).toMatch(/^[1-9]\d* faults: .*\b[a-z]+ [1-9]/m)
     expect(stdout).toMatch(/^longest time without a successful write: \d+\.\d s$/m)
     expect(stdout).toMatch(/\nlinearizable: ok\nverdict: passed\n$/)
@@ -104,7 +102,7 @@ describe('it detects servers that', () => {
     const result = await tortured('forgets', args)
     expect(result).toMatchObject({ status: 1, verdict: 'failed' })
     expect(result.problems.join('\n')).toMatch(
-      /is not linearizable|SESSION_EXPIRED|acknowledged, but are missing|in an answer before/,
+      /like another change|got no valid answer|in an answer before|has not reported|was deleted/,
     )
     expect(existsSync(join(result.folder, 'history.jsonl'))).toBe(true)
   })
@@ -112,25 +110,18 @@ describe('it detects servers that', () => {
   test('answer changes that they do not execute', async () => {
     const { problems, linearizable, folder } = await tortured('drops', ['--faults', 'reset'])
     expect(linearizable).toBe('illegal')
-    // Every 30th append is dropped. Timing decides which key it concerns and which check detects
-    // it.
-    expect(problems.join('\n')).toMatch(/is not linearizable|acknowledged, but are missing/)
-    expect(problems.join('\n')).not.toContain('more than once')
-    const page = readFileSync(join(folder, 'history.html'), 'utf8')
-    expect(page.includes('cannot be put in any order')).toBe(true)
+    expect(problems.join('\n')).toMatch(/a watch reports other changes|revision \d+ puts/)
+    expect(readFileSync(join(folder, 'history.html'), 'utf8')).toContain('for the model store')
   })
 
   test('execute repeated requests again', async () => {
     const { problems } = await tortured('repeats', ['--faults', 'unanswer,reset'])
-    // Most changes have a condition. The second execution then returns a conflict.
-    expect(problems.join('\n')).toMatch(/is not linearizable|was executed at \d+ and at \d+/)
-    expect(problems.join('\n')).not.toContain('are missing')
+    expect(problems.join('\n')).toContain('the request was executed twice')
   })
 
   test('read old values', async () => {
     const { problems } = await tortured('stale', ['--faults', 'isolate,deafen'])
-    expect(problems.join('\n')).toMatch(/ asked to get |in an answer before/)
-    expect(problems.join('\n')).not.toContain('serial numbers')
+    expect(problems.join('\n')).toMatch(/^get .* in an answer before|was deleted while/m)
   })
 
   test('have diverged from the others', async () => {

@@ -17,14 +17,12 @@ import {
   possibleStatesMax,
   powerSet,
   registerModel,
-  versionedKvModel,
 } from '../../src/linearizability/index.ts'
 import {
   casRegisterHistories,
   commandLogHistories,
   keyValueHistories,
   registerHistories,
-  versionedKvHistories,
 } from './arbitrary-histories.ts'
 import { isEveryPartitionLinearizable, isLinearizable, shortestFailingPrefix } from './naive.ts'
 
@@ -34,7 +32,6 @@ const runs = { numRuns: 1000 }
 describe('register', () => agreesWithDefinition(registerModel, registerHistories))
 describe('cas-register', () => agreesWithDefinition(casRegisterModel, casRegisterHistories))
 describe('kv', () => agreesWithDefinition(keyValueModel, keyValueHistories))
-describe('versioned-kv', () => agreesWithDefinition(versionedKvModel, versionedKvHistories))
 describe('command-log', () => agreesWithDefinition(commandLogModel('dense'), commandLogHistories))
 describe('growing-command-log', () =>
   agreesWithDefinition(commandLogModel('growing'), commandLogHistories))

@@ -1,9 +1,12 @@
 /** What the readers of recorded histories accept, and what they refuse, line by line. */
 import fc from 'fast-check'
+import { putOf } from 'kontiki/internal/library/store-connection.js'
 import { describe, expect, test } from 'vitest'
 import {
   casRegisterCodec,
   commandLogCodec,
+  emptyStore,
+  executeInModel,
   formatJsonLines,
   type History,
   HistoryBuilder,
@@ -17,14 +20,15 @@ import {
   type RegisterInput,
   type RegisterOutput,
   registerCodec,
-  versionedKvCodec,
+  type StoreInput,
+  type StoreOutput,
+  storeCodec,
 } from '../../src/linearizability/index.ts'
 import {
   casRegisterHistories,
   commandLogHistories,
   keyValueHistories,
   registerHistories,
-  versionedKvHistories,
 } from './arbitrary-histories.ts'
 
 function problemOf(read: () => unknown): string {
@@ -163,8 +167,6 @@ describe('JSON Lines', () => {
   describe('cas-register', () =>
     isReadAsWritten('cas-register', casRegisterCodec, casRegisterHistories))
   describe('kv', () => isReadAsWritten('kv', keyValueCodec, keyValueHistories))
-  describe('versioned-kv', () =>
-    isReadAsWritten('versioned-kv', versionedKvCodec, versionedKvHistories))
   describe('command-log', () =>
     isReadAsWritten('command-log', commandLogCodec, commandLogHistories))
 
@@ -284,4 +286,22 @@ describe('JSON Lines', () => {
     const problem = problemOf(() => parseJsonLines('x'.repeat(1000), registerCodec))
     expect(problem.length).toBeLessThan(100)
   })
+})
+
+test('a history of the store is read as it was written, and damage is reported', () => {
+  const put = putOf(Uint8Array.of(0, 255), Uint8Array.of(1), 0n)
+  const { state, result } = executeInModel(emptyStore, put, 1)
+  const changes = { kind: 'history', revisions: [state.changes] } as const
+  const builder = new HistoryBuilder<StoreInput, StoreOutput>()
+  builder.return(builder.call('a', put), result)
+  builder.return(builder.call('a', { kind: 'history' }), changes)
+  const text = formatJsonLines('store', storeCodec, builder.build())
+  expect(parseJsonLines(text, storeCodec).operations).toMatchObject([
+    { input: put, output: result },
+    { input: { kind: 'history' }, output: changes },
+  ])
+  for (const field of ['request', 'result']) {
+    const damaged = text.replace(`"${field}":"`, '$&x')
+    expect(() => parseJsonLines(damaged, storeCodec)).toThrow(`field "${field}" is not`)
+  }
 })

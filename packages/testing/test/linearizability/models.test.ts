@@ -18,21 +18,18 @@ import {
   logCommands,
   type Model,
   registerModel,
-  versionedKvModel,
 } from '../../src/linearizability/index.ts'
 import {
   casRegisterHistories,
   commandLogHistories,
   keyValueHistories,
   registerHistories,
-  versionedKvHistories,
 } from './arbitrary-histories.ts'
 import { isLinearizable } from './naive.ts'
 
 describe('register', () => hasRequiredProperties(registerModel, registerHistories))
 describe('cas-register', () => hasRequiredProperties(casRegisterModel, casRegisterHistories))
 describe('kv', () => hasRequiredProperties(keyValueModel, keyValueHistories))
-describe('versioned-kv', () => hasRequiredProperties(versionedKvModel, versionedKvHistories))
 describe('command-log', () => hasRequiredProperties(commandLogModel('dense'), commandLogHistories))
 describe('growing-command-log', () =>
   hasRequiredProperties(commandLogModel('growing'), commandLogHistories))

@@ -15,7 +15,6 @@ import {
   type RegisterInput,
   type RegisterOutput,
   registerModel,
-  versionedKvModel,
 } from '../../src/linearizability/index.ts'
 import { Search } from '../../src/linearizability/search.ts'
 import { SortedOperations } from '../../src/linearizability/search-order.ts'
@@ -24,14 +23,12 @@ import {
   commandLogHistories,
   keyValueHistories,
   registerHistories,
-  versionedKvHistories,
 } from './arbitrary-histories.ts'
 import { isLinearizable } from './naive.ts'
 
 describe('register', () => findsLinearizations(registerModel, registerHistories))
 describe('cas-register', () => findsLinearizations(casRegisterModel, casRegisterHistories))
 describe('kv', () => findsLinearizations(keyValueModel, keyValueHistories))
-describe('versioned-kv', () => findsLinearizations(versionedKvModel, versionedKvHistories))
 describe('command-log', () => findsLinearizations(commandLogModel(), commandLogHistories))
 describe('growing-command-log', () =>
   findsLinearizations(commandLogModel('growing'), commandLogHistories))

@@ -44,7 +44,7 @@ export class SimClient {
   #lives = 0
   #process: ClusterProcess
   #core: ClientCore
-  #sight = new Sight()
+  #sight = new SeenStore()
   /** The leases that this client renews. */
   #leases = new Set<bigint>()
 
@@ -165,7 +165,7 @@ export class SimClient {
     this.#lives += 1
     const random = this.#random.fork(`life ${this.#lives}`)
     this.#process = clientProcess(this.#world, this.name)
-    this.#sight = new Sight()
+    this.#sight = new SeenStore()
     this.#leases = new Set()
     const servers = serverIds.map((id) => ({ id, address: addressOf(id) }))
     const { client } = this.#options
@@ -193,13 +193,20 @@ export function addressOf(id: string): string {
  * What a client has seen of the store. The conditions of its transactions and its reads of old
  * revisions refer to this.
  */
-class Sight {
+export class SeenStore {
   revision = 1
   /** By their keys as text. They may be outdated. */
   readonly #entries = new Map<string, KeyValue>()
 
-  entry(key: Uint8Array): KeyValue | undefined {
-    return this.#entries.get(latin1Decode(key))
+  /** Draws the condition that a key is as the client has seen it, or does not exist. */
+  condition(key: Uint8Array, random: Random): Condition {
+    const keys = keyRange(key)
+    const comparison = random.chance(0.9) ? 'equal' : 'notEqual'
+    const entry = this.#entries.get(latin1Decode(key))
+    if (entry === undefined) return { keys, comparison, target: 'createRevision', operand: 0 }
+    const target = random.pick(['modRevision', 'modRevision', 'version', 'value'] as const)
+    if (target === 'value') return { keys, comparison, target, operand: entry.value }
+    return { keys, comparison, target, operand: entry[target] }
   }
 
   learn(result: StoreResult): void {
@@ -233,7 +240,7 @@ class Requests {
   }
 
   /** Draws a command. `leases` are those of the client. */
-  command(serial: number, sight: Sight, leases: readonly bigint[]): StoreCommand {
+  command(serial: number, sight: SeenStore, leases: readonly bigint[]): StoreCommand {
     const random = this.#random
     switch (random.pick(commandKinds)) {
       case 'put':
@@ -254,7 +261,7 @@ class Requests {
     }
   }
 
-  query(sight: Sight): StoreQuery {
+  query(sight: SeenStore): StoreQuery {
     const random = this.#random
     if (random.chance(0.05)) return { kind: 'leases' }
     const keys = random.chance(0.7) ? keyRange(random.pick(this.#keys)) : everything
@@ -269,7 +276,7 @@ class Requests {
       countOnly: random.chance(0.1),
     }
     if (random.chance(0.9)) return range
-    const conditions = [this.#condition(random.pick(this.#keys), sight)]
+    const conditions = [sight.condition(random.pick(this.#keys), random)]
     return { kind: 'transaction', conditions, success: [range], failure: [] }
   }
 
@@ -291,7 +298,7 @@ class Requests {
   }
 
   /** Changes keys if the client knows their latest version, as most users of etcd do. */
-  #transaction(serial: number, sight: Sight, leases: readonly bigint[]): TransactionRequest {
+  #transaction(serial: number, sight: SeenStore, leases: readonly bigint[]): TransactionRequest {
     const random = this.#random
     const [first, second] = random.shuffle(this.#keys) as [Uint8Array, Uint8Array?]
     const success: Operation[] = [this.#put(first, `${serial},`, leases)]
@@ -302,24 +309,11 @@ class Requests {
     }
     if (random.chance(0.2)) success.push({ ...wholeRange, keys: everything })
     const failure: Operation[] = [{ ...wholeRange, keys: keyRange(first) }]
-    const conditions = [this.#condition(first, sight)]
-    if (random.chance(0.2)) conditions.push(this.#condition(random.pick(this.#keys), sight))
+    const conditions = [sight.condition(first, random)]
+    if (random.chance(0.2)) conditions.push(sight.condition(random.pick(this.#keys), random))
     if (random.chance(0.9)) return { kind: 'transaction', conditions, success, failure }
     const inner: TransactionRequest = { kind: 'transaction', conditions, success, failure }
     return { kind: 'transaction', conditions: [], success: [inner], failure: [] }
-  }
-
-  /** The condition that a key is as the client has seen it, or does not exist. */
-  #condition(key: Uint8Array, sight: Sight): Condition {
-    const [keys, comparison] = [
-      keyRange(key),
-      this.#random.chance(0.9) ? 'equal' : 'notEqual',
-    ] as const
-    const entry = sight.entry(key)
-    if (entry === undefined) return { keys, comparison, target: 'createRevision', operand: 0 }
-    const target = this.#random.pick(['modRevision', 'modRevision', 'version', 'value'] as const)
-    if (target === 'value') return { keys, comparison, target, operand: entry.value }
-    return { keys, comparison, target, operand: entry[target] }
   }
 
   /** Sometimes the command becomes too large and must be refused. */

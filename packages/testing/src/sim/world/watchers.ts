@@ -8,12 +8,10 @@ import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore } from 'kontiki/internal/client'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import {
-  type Change,
   decodeStoreResult,
   encodeStoreRequest,
   encodeStoreResult,
   type KeyRange,
-  type KeyValue,
   keysWithPrefix,
   type StoreMachine,
   type StoreResult,
@@ -235,17 +233,8 @@ export class RemoteWatcher {
     const whole = changes.filter(
       ({ modRevision }) => next.skip === 0 || modRevision < next.revision,
     )
-    for (const revision of new Set(whole.map(({ modRevision }) => modRevision))) {
-      const own = whole.filter(({ modRevision }) => modRevision === revision)
-      const problem = this.#check.reported(revision, own.map(changeOf))
-      if (problem !== null) return problem
-    }
-    return this.#check.progressed(next.revision - 1)
+    return this.#check.received(whole) ?? this.#check.progressed(next.revision - 1)
   }
-}
-
-function changeOf(entry: KeyValue): Change {
-  return { kind: entry.createRevision === 0 ? 'delete' : 'put', entry, previous: null }
 }
 
 function drawKeys(random: Random): KeyRange {

@@ -1,0 +1,64 @@
+/** The watches of a torture run, which follow the changes of the store to the last one. */
+import { restUntil } from '@kontiki/server/internal/waiting.js'
+import { StoreError } from 'kontiki'
+import { bytesEqual, utf8Encode } from 'kontiki/internal/base/bytes.js'
+import { StoreClient } from 'kontiki/internal/library/connect-store.js'
+import { everyKey, type KeyRange, type KeyValue, keysWithPrefix } from 'kontiki/internal/store'
+
+/** The revision of the first change. */
+export const firstChange = 2
+/** The key of the last change. */
+export const lastKey: Uint8Array = utf8Encode('store/last')
+/** How long a watch stays with its client, if it does not stay to the end. */
+const shortVisitMs = 3000
+
+export interface WatchReport {
+  readonly keys: KeyRange
+  readonly changes: KeyValue[]
+}
+
+/** Resolves to what several watches have reported. The first one has all keys. */
+export function watchStore(
+  servers: readonly string[],
+  signal: AbortSignal,
+): Promise<WatchReport[]> {
+  const follow = async (keys: KeyRange, visitMs: number | null): Promise<WatchReport> => {
+    const report = { keys, changes: [] }
+    while (!(await visit(servers, report, visitMs, signal))) {
+      if (signal.aborted) throw new Error('a watch has not reported the last change')
+      await restUntil(signal, 50)
+    }
+    return report
+  }
+  const moving = [everyKey, keysWithPrefix(utf8Encode('store/'))]
+  return Promise.all([follow(everyKey, null), ...moving.map((keys) => follow(keys, shortVisitMs))])
+}
+
+/** Continues a watch with a new client. Returns whether it has received the last change. */
+async function visit(
+  servers: readonly string[],
+  { keys, changes }: WatchReport,
+  visitMs: number | null,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const client = new StoreClient({ servers })
+  const end = new AbortController()
+  const timer = visitMs === null ? undefined : setTimeout(() => end.abort(), visitMs)
+  // Some changes of the last revision may be missing, so all of them are received again.
+  const from = changes.at(-1)?.modRevision ?? firstChange
+  while (changes.at(-1)?.modRevision === from) changes.pop()
+  try {
+    const ended = AbortSignal.any([signal, end.signal])
+    for await (const change of client.changes(keys, from, ended, (one) => one)) {
+      changes.push(change)
+      if (bytesEqual(change.key, lastKey)) return true
+    }
+  } catch (error) {
+    // After any other error the next client continues.
+    if (error instanceof StoreError) throw new Error(`a watch ended: ${error.message}`)
+  } finally {
+    clearTimeout(timer)
+    await client.close()
+  }
+  return false
+}
