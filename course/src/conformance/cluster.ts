@@ -21,7 +21,7 @@ import { Subject, sendCommand } from './stage.ts'
 interface ClusterOptions {
   readonly command: readonly string[]
   readonly servers: number
-  readonly forMs: number
+  readonly seconds: number
   readonly seed: string
   readonly folder: string
   readonly patienceMs: number
@@ -100,14 +100,14 @@ async function open({ command, servers, seed, folder }: ClusterOptions): Promise
 /** Runs the cluster, and returns the violations that only a whole cluster shows. */
 async function trouble(cluster: ClusterTest, options: ClusterOptions): Promise<Blame[]> {
   const { relay, watcher, subjects } = cluster
-  const { patienceMs, signal, forMs } = options
+  const { patienceMs, signal, seconds } = options
   const isLed = (): boolean => watcher.leader !== null
   const timeoutMs = Math.max(2 * patienceMs, startMs)
   if (!(await waitUntil(isLed, { timeoutMs, signal }))) {
     return [...deaths(subjects), new Blame('R12', `no server leads after ${timeoutMs / 1000} s`)]
   }
   relay.isFaulty = true
-  const end = performance.now() + forMs
+  const end = performance.now() + 1000 * seconds
   await Promise.all([work(cluster, end, signal), suspend(cluster, end, signal)])
   relay.isFaulty = false
   for (const server of cluster.suspended) subjects[server]?.type('resume')

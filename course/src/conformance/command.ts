@@ -2,29 +2,26 @@
  * `kontiki conformance`: tests an implementation of the course project, and reports the rules that
  * it breaks.
  */
-import { randomInt } from 'node:crypto'
 import { mkdtempSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { wholeNumber } from '@kontiki/server/internal/arguments.js'
+import { seedOption, wholeNumber } from '@kontiki/server/internal/arguments.js'
 import { type Paint, paintFor } from '@kontiki/server/internal/terminal.js'
 import { interruption } from '@kontiki/server/internal/waiting.js'
-import { Command, InvalidArgumentError, Option } from 'commander'
+import type { FolderFlags } from '@kontiki/testing/internal/torture/folder-test.js'
+import { Command, InvalidArgumentError } from 'commander'
 import { type Check, checks } from './checks.ts'
 import { type ClusterResult, runCluster } from './cluster.ts'
 import { Blame, Inconclusive, type Rule, readRules } from './rules.ts'
 import { type Patience, Stage } from './stage.ts'
 
-interface Given {
+interface Given extends FolderFlags {
   readonly servers: number
   readonly seconds: number
-  readonly seed?: string
   readonly only?: readonly Rule[]
   readonly patienceSeconds: number
   readonly quietMs: number
-  readonly keep?: true
-  readonly json?: true
 }
 
 export function conformanceCommand(): Command {
@@ -38,30 +35,30 @@ export function conformanceCommand(): Command {
     .usage('[options] -- COMMAND...')
     .argument('<command...>', 'the server and its arguments')
     .option('--only <rules>', 'run only the tests for these rules, and no cluster', rulesOf)
-    .addOption(
-      new Option('--servers <number>', 'number of servers in the cluster, 3 to 10')
-        .argParser(wholeNumber(3, 10))
-        .default(5),
+    .option(
+      '--servers <number>',
+      'number of servers in the cluster, 3 to 10',
+      wholeNumber(3, 10),
+      5,
     )
-    .addOption(
-      new Option('--seconds <number>', 'duration of the faults in the cluster; 0: no cluster')
-        .argParser(wholeNumber(0, 3600))
-        .default(5),
+    .option(
+      '--seconds <number>',
+      'duration of the faults in the cluster; 0: no cluster',
+      wholeNumber(0, 3600),
+      5,
     )
-    .option('--seed <text>', 'repeat the random choices of another run')
-    .addOption(
-      new Option('--patience-seconds <number>', 'time limit for everything that must happen')
-        .argParser(wholeNumber(1, 600))
-        .default(5),
+    .addOption(seedOption())
+    .option(
+      '--patience-seconds <number>',
+      'time limit for everything that must happen',
+      wholeNumber(1, 600),
+      5,
     )
-    .addOption(
-      new Option(
-        '--quiet-ms <number>',
-        'how long to watch that something does not happen; set it above the longest election ' +
-          'timeout',
-      )
-        .argParser(wholeNumber(50, 600_000))
-        .default(400),
+    .option(
+      '--quiet-ms <number>',
+      'how long to watch that something does not happen; set it above the longest election timeout',
+      wholeNumber(50, 600_000),
+      400,
     )
     .option('--keep', 'keep the folder with the files of the servers')
     .option('--json', 'print the results as JSON')
@@ -94,7 +91,9 @@ async function judge(command: readonly string[], given: Given): Promise<void> {
     }
     const verdicts = await askAll(chosen(given.only), asking)
     const hasCluster = given.only === undefined && given.seconds > 0
-    const cluster = hasCluster ? await clusterOf(asking, given) : null
+    const cluster = hasCluster
+      ? await runCluster({ ...asking, ...given, folder: join(folder, 'cluster') })
+      : null
     if (given.json) console.log(JSON.stringify({ command, verdicts, cluster: asJson(cluster) }))
     else {
       if (cluster !== null) for (const line of clusterLines(cluster, paint)) console.log(line)
@@ -105,18 +104,6 @@ async function judge(command: readonly string[], given: Given): Promise<void> {
   } finally {
     if (given.keep !== true) await rm(folder, { recursive: true, force: true })
   }
-}
-
-function clusterOf(
-  { command, folder, patienceMs, signal }: Asking,
-  { servers, seconds, seed }: Given,
-): Promise<ClusterResult> {
-  return runCluster({
-    ...{ command, servers, patienceMs, signal },
-    forMs: 1000 * seconds,
-    seed: seed ?? String(randomInt(1_000_000_000)),
-    folder: join(folder, 'cluster'),
-  })
 }
 
 function asJson(cluster: ClusterResult | null): object | null {

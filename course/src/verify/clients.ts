@@ -108,10 +108,6 @@ export class Pacer {
     return this.#sent
   }
 
-  get committed(): number {
-    return this.#committed
-  }
-
   /** Resolves when the next command may be sent, and counts it as sent. */
   async permit(): Promise<void> {
     for (;;) {

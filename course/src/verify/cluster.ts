@@ -2,49 +2,35 @@
  * The servers of a verification run, with a journal of the run and a list of its problems, and the
  * wait for their agreement.
  */
-import { appendFileSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { sleep } from '@kontiki/server/internal/waiting.js'
-import { fieldsOf, prepareFolder, ServerCluster } from '../programs/child-server.ts'
+import type { FolderRun } from '@kontiki/testing/internal/torture/folder-test.js'
+import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
+import { fieldsOf, ServerCluster } from '../programs/child-server.ts'
 import type { LogFile } from './comparison.ts'
 
 /** Diagnostics that a correct server never prints, even if other servers crash. */
 const alarming = /contradicts Raft|has lost entries|a bug in kontiki/
 
-/** The file for all outages of the run and all diagnostics of the servers, with times. */
-const journalName = 'journal.txt'
-
 export class VerifiedCluster extends ServerCluster {
   /** All problems so far. */
   readonly problems: string[] = []
-  readonly #startedAt = performance.now()
+  readonly note: FolderRun['note']
 
-  /** Writes the list of servers. Starts none. */
-  static async prepare(folder: string, servers: number): Promise<VerifiedCluster> {
-    const cluster: VerifiedCluster = new VerifiedCluster(
-      folder,
-      await prepareFolder(folder, servers),
-      {
-        said: ({ id }, line) => {
-          cluster.note(`${id}: ${line}`)
-          if (alarming.test(line)) cluster.problems.push(`${id}: ${line}`)
-        },
-        died: ({ id }, how) => cluster.report(`${id} ended unexpectedly ${how}`),
+  constructor({ folder, note }: FolderRun, addresses: readonly ServerAddress[]) {
+    super(folder, addresses, {
+      said: ({ id }, line) => {
+        note(`${id}: ${line}`)
+        if (alarming.test(line)) this.problems.push(`${id}: ${line}`)
       },
-    )
-    return cluster
+      died: ({ id }, how) => this.report(`${id} ended unexpectedly ${how}`),
+    })
+    this.note = note
   }
 
   report(problem: string): void {
     this.problems.push(problem)
     this.note(problem)
-  }
-
-  /** Writes a line to the journal, which helps to analyse the folder of a failed run. */
-  note(text: string): void {
-    const seconds = ((performance.now() - this.#startedAt) / 1000).toFixed(3)
-    appendFileSync(join(this.folder, journalName), `${seconds} ${text}\n`)
   }
 
   /** Returns the number of complete lines in each log file. */

@@ -26,7 +26,7 @@ export function reportLines(result: VerifyResult, paint: Paint): string[] {
     ...tableLines(columns, rows, paint),
     '',
     ...accountLines(result),
-    ...verdict(result, paint),
+    ...differenceLines(result),
   ]
 }
 
@@ -46,32 +46,19 @@ function accountLines({ account, outages, options, sendingMs }: VerifyResult): s
   return lines
 }
 
-function verdict({ comparison, problems, folder }: VerifyResult, paint: Paint): string[] {
-  const lines: string[] = []
-  const { difference } = comparison
-  if (difference !== null) {
-    const position = commonLength(difference)
-    lines.push(`the files first differ at line ${difference.line}:`)
-    for (const { server, text } of difference.found) {
-      lines.push(`  ${server}  ${text === null ? '(the file has ended)' : quoted(text, position)}`)
-    }
-  }
-  if (problems.length === 0) {
-    lines.push(`verdict: ${paint('green', 'equal')}`)
-  } else {
-    lines.push(`verdict: ${paint('red', 'FAILED')}`, ...problems.map((what) => `  ${what}`))
-  }
-  if (folder !== null) lines.push(`all files are kept in ${folder}`)
-  return lines
+function differenceLines({ comparison: { difference } }: VerifyResult): string[] {
+  if (difference === null) return []
+  const position = commonLength(difference)
+  const lines = difference.found.map(({ server, text }) => {
+    return `  ${server}  ${text === null ? '(the file has ended)' : quoted(text, position)}`
+  })
+  return [`the files first differ at line ${difference.line}:`, ...lines]
 }
 
-/** Returns the report as one JSON value. */
-export function reportJson(result: VerifyResult): string {
-  const { options, comparison, account, outages, problems, folder } = result
-  return JSON.stringify({
-    verdict: problems.length === 0 ? 'equal' : 'failed',
-    problems,
-    seed: options.seed,
+/** Returns the report for JSON. */
+export function reportFields(result: VerifyResult): object {
+  const { comparison, account, outages } = result
+  return {
     servers: comparison.summaries,
     firstDifference: comparison.difference,
     sent: account.sent,
@@ -79,8 +66,6 @@ export function reportJson(result: VerifyResult): string {
     committed: account.committed,
     committedPercent: account.committedPercent,
     repeated: account.repeated,
-    suspensions: outages.suspensions,
-    kills: outages.kills,
-    folder,
-  })
+    ...outages,
+  }
 }

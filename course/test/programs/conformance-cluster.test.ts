@@ -127,7 +127,7 @@ describe('a cluster', () => {
     runCluster({
       command: words,
       servers,
-      forMs: 2500,
+      seconds: 2.5,
       seed: '1',
       folder: join(folder, String(servers)),
       patienceMs,

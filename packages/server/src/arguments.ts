@@ -1,4 +1,6 @@
 /** Parsers for command-line arguments: numbers, times, lists of servers, and switches. */
+
+import { randomInt } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import {
@@ -18,6 +20,17 @@ export function wholeNumber(low: number, high: number): (text: string) => number
     if (value >= low && value <= high) return value
     throw new InvalidArgumentError(`It must be a whole number from ${low} to ${high}.`)
   }
+}
+
+/** Creates an option for a whole number, whose help names its limits. */
+export function numberOption(flags: string, what: string, low: number, high: number): Option {
+  return new Option(flags, `${what}, ${low} to ${high}`).argParser(wholeNumber(low, high))
+}
+
+/** Creates the option `--seed` of the tests with real processes. */
+export function seedOption(): Option {
+  const option = new Option('--seed <text>', 'repeat the plan of another run')
+  return option.default(String(randomInt(1_000_000_000)), 'a random one')
 }
 
 /* Times: `5s`, `250ms`, `2m`, or a number of seconds. */

@@ -10,12 +10,11 @@ import { fileURLToPath } from 'node:url'
 import { Program } from '@kontiki/server/internal/processes.js'
 import { freePorts } from '@kontiki/server/internal/waiting.js'
 import { openClient, type ServerStatus } from 'kontiki'
-import type { StrikeTarget, TortureFault } from './faults.ts'
+import type { TortureFault } from './faults.ts'
+import type { FolderRun } from './folder-test.ts'
 import { LinkProxy, Network } from './network.ts'
 
-interface ClusterPlan {
-  /** The folder for logs and data. */
-  readonly folder: string
+interface ClusterPlan extends FolderRun {
   /** The number of servers that create the cluster. */
   readonly servers: number
   /** Additional places, for servers that are added later. */
@@ -34,11 +33,11 @@ function nameOf(number: number): string {
   return number < 26 ? letter : `${letter}${Math.floor(number / 26)}`
 }
 
-export class TortureCluster implements StrikeTarget {
+export class TortureCluster {
   readonly network: Network
   readonly places: readonly Place[]
+  readonly note: FolderRun['note']
   readonly #plan: ClusterPlan
-  readonly #startedAt = performance.now()
   #named = 0
   #isClosed = false
   /** Returns the place of the server that last reported itself as leader. */
@@ -46,6 +45,7 @@ export class TortureCluster implements StrikeTarget {
 
   private constructor(plan: ClusterPlan, ports: readonly number[]) {
     this.#plan = plan
+    this.note = plan.note
     this.network = new Network(() => {
       for (const { proxy } of this.places) proxy.flush()
     })
@@ -79,22 +79,9 @@ export class TortureCluster implements StrikeTarget {
     return [...this.places.keys()].filter((place) => this.#place(place).occupant !== null)
   }
 
-  #newServer(place: Place, servers: (id: string) => readonly string[]): Occupant {
-    const { folder, program, warden, report } = this.#plan
+  #newServer(place: Place, servers: (id: string) => readonly string[]): StoreProcess {
     const id = nameOf(this.#named++)
-    const dataDir = join(folder, id)
-    const where = ['--listen', place.ownAddress, '--data-dir', dataDir]
-    const command = [process.execPath, ...program, '--id', id, ...servers(id), ...where]
-    const server = new StoreProcess(id, command, join(folder, `${id}.log`), warden, (how) => {
-      report(`server ${id} ended unexpectedly ${how}`)
-    })
-    return { id, process: server, dataDir, status: null }
-  }
-
-  /** Writes a line to the journal, which helps to analyse the folder of a failed run. */
-  note(text: string): void {
-    const seconds = ((performance.now() - this.#startedAt) / 1000).toFixed(3)
-    appendFileSync(join(this.#plan.folder, 'journal.txt'), `${seconds} ${text}\n`)
+    return new StoreProcess(id, [...servers(id), '--listen', place.ownAddress], this.#plan)
   }
 
   async startAll(): Promise<void> {
@@ -118,7 +105,7 @@ export class TortureCluster implements StrikeTarget {
   /** Stops a server that is no longer a member, and frees its place. */
   async retire(id: string): Promise<void> {
     const place = this.places.find(({ occupant }) => occupant?.id === id)
-    const process = place?.occupant?.process
+    const process = place?.occupant
     place?.leave()
     this.note(`${id} was removed, and is stopped`)
     await process?.kill()
@@ -129,36 +116,34 @@ export class TortureCluster implements StrikeTarget {
   }
 
   isUp(place: number): boolean {
-    return this.#process(place)?.isUp ?? false
+    return this.#place(place).occupant?.isUp ?? false
   }
 
   isPaused(place: number): boolean {
-    return this.#process(place)?.isPaused ?? false
+    return this.#place(place).occupant?.isPaused ?? false
   }
 
   async kill(place: number): Promise<void> {
-    const { occupant } = this.#place(place)
-    if (occupant === null) return
-    occupant.status = null
-    await occupant.process.kill()
+    await this.#place(place).occupant?.kill()
   }
 
   /** Starts the server at the place, unless it already runs or has been removed. */
   async start(place: number): Promise<void> {
-    const process = this.#process(place)
+    const process = this.#place(place).occupant
     if (this.#isClosed || process === null || process.isRunning) return
     this.note(`${this.idAt(place)} starts`)
     await process.start()
   }
 
   pause(place: number): void {
-    this.#process(place)?.pause()
+    this.#place(place).occupant?.pause()
   }
 
   resume(place: number): void {
-    this.#process(place)?.resume()
+    this.#place(place).occupant?.resume()
   }
 
+  /** Closes all connections to and from the server. */
   reset(place: number): void {
     const id = this.idAt(place)
     for (const { proxy } of this.places) {
@@ -166,6 +151,7 @@ export class TortureCluster implements StrikeTarget {
     }
   }
 
+  /** Notes the beginning of a fault. */
   struck(fault: TortureFault, places: readonly number[]): void {
     const leader = this.leader()
     const who = places.map((place) => `${this.idAt(place)}${place === leader ? '*' : ''}`)
@@ -175,12 +161,8 @@ export class TortureCluster implements StrikeTarget {
   /** Stops all servers and proxies. No server can be started afterwards. */
   async close(): Promise<void> {
     this.#isClosed = true
-    await Promise.all(this.places.map(({ occupant }) => occupant?.process.kill()))
+    await Promise.all(this.places.map(({ occupant }) => occupant?.kill()))
     for (const { proxy } of this.places) proxy.close()
-  }
-
-  #process(place: number): StoreProcess | null {
-    return this.#place(place).occupant?.process ?? null
   }
 
   #place(place: number): Place {
@@ -195,29 +177,24 @@ export class TortureCluster implements StrikeTarget {
  * written to a file.
  */
 class StoreProcess {
-  readonly #id: string
+  readonly id: string
+  readonly dataDir: string
+  /** The server's last status, or null if it did not answer the last request. */
+  status: ServerStatus | null = null
   readonly #command: readonly string[]
-  readonly #logPath: string
-  readonly #warden: Warden
-  readonly #died: (how: string) => void
+  readonly #plan: ClusterPlan
   #program: Program | null = null
   #isKilled = false
   /** True if the server listens. It may be paused. */
   isUp = false
   isPaused = false
 
-  constructor(
-    id: string,
-    command: readonly string[],
-    logPath: string,
-    warden: Warden,
-    died: (how: string) => void,
-  ) {
-    this.#id = id
-    this.#command = command
-    this.#logPath = logPath
-    this.#warden = warden
-    this.#died = died
+  constructor(id: string, args: readonly string[], plan: ClusterPlan) {
+    this.id = id
+    this.dataDir = join(plan.folder, id)
+    const own = ['--id', id, ...args, '--data-dir', this.dataDir]
+    this.#command = [process.execPath, ...plan.program, ...own]
+    this.#plan = plan
   }
 
   /** True if the process exists. It may not listen yet. */
@@ -230,20 +207,22 @@ class StoreProcess {
     // The server starts after a line of input, when the warden has its process id. Otherwise it
     // would be left running if this process were killed in between.
     const program = new Program(['sh', '-c', 'read _ && exec "$@"', 'sh', ...this.#command], {
-      name: this.#id,
+      name: this.id,
       hasGroup: true,
       onLine: (line) => this.#note(line),
     })
     this.#program = program
     this.#isKilled = this.isPaused = false
     const { pid } = program.child
-    if (pid !== undefined) this.#warden.watch(pid)
+    if (pid !== undefined) this.#plan.warden.watch(pid)
     program.type('start')
     void program.ended.then(() => {
-      if (pid !== undefined) this.#warden.forget(pid)
+      if (pid !== undefined) this.#plan.warden.forget(pid)
       this.#note(`ended ${program.death ?? 'by order'}`)
       // If the server ends before it listens, the error below reports that.
-      if (this.isUp && program.death !== null) this.#died(program.death)
+      if (this.isUp && program.death !== null) {
+        this.#plan.report(`server ${this.id} ended unexpectedly ${program.death}`)
+      }
       this.isUp = false
     })
     try {
@@ -255,11 +234,12 @@ class StoreProcess {
   }
 
   #note(line: string): void {
-    appendFileSync(this.#logPath, `${new Date().toISOString()} ${line}\n`)
+    appendFileSync(`${this.dataDir}.log`, `${new Date().toISOString()} ${line}\n`)
   }
 
   /** Sends SIGKILL, so that only data already handed to the system survives. */
   async kill(): Promise<void> {
+    this.status = null
     this.#isKilled = true
     this.isUp = false
     await this.#program?.kill()
@@ -282,15 +262,6 @@ class StoreProcess {
  * when members change: the next server at the place has another name.
  */
 
-/** The server at a place. */
-interface Occupant {
-  readonly id: string
-  readonly process: StoreProcess
-  readonly dataDir: string
-  /** The server's last status, or null if it did not answer the last request. */
-  status: ServerStatus | null
-}
-
 class Place {
   /** The public address, with the proxy. */
   readonly address: string
@@ -298,7 +269,7 @@ class Place {
   readonly ownAddress: string
   readonly proxy: LinkProxy
   readonly #port: number
-  occupant: Occupant | null = null
+  occupant: StoreProcess | null = null
 
   constructor(port: number, ownPort: number, network: Network) {
     this.#port = port
@@ -311,7 +282,7 @@ class Place {
     return this.proxy.listen(this.#port)
   }
 
-  take(occupant: Occupant): void {
+  take(occupant: StoreProcess): void {
     this.occupant = occupant
     this.proxy.callee = occupant.id
   }
@@ -531,7 +502,7 @@ export class ClusterObservation {
     this.#snapshotIndexes.set(id, snapshotIndex)
   }
 
-  #weigh({ id, dataDir }: Occupant): void {
+  #weigh({ id, dataDir }: StoreProcess): void {
     const bytes = directoryBytes(dataDir)
     this.#directoryBytes = Math.max(this.#directoryBytes, bytes)
     const most = this.#directoryBytesMax
@@ -556,7 +527,7 @@ export class ClusterObservation {
     let term = 0
     for (const [place, { occupant }] of this.#cluster.places.entries()) {
       const status = occupant?.status
-      if (occupant?.process.isUp !== true || status?.role !== 'leader') continue
+      if (occupant?.isUp !== true || status?.role !== 'leader') continue
       if (status.term <= term) continue
       leader = place
       term = status.term

@@ -1,32 +1,11 @@
 /** `kontiki torture`: its options, and its output during and after the run. */
-import { randomInt } from 'node:crypto'
-import { wholeNumber } from '@kontiki/server/internal/arguments.js'
-import { kontikiPath } from '@kontiki/server/internal/program.js'
-import {
-  type Column,
-  type Paint,
-  paintFor,
-  showProgress,
-  tableLines,
-} from '@kontiki/server/internal/terminal.js'
-import { interruption } from '@kontiki/server/internal/waiting.js'
-import { Command, InvalidArgumentError, Option } from 'commander'
+import { numberOption, seedOption } from '@kontiki/server/internal/arguments.js'
+import { type Column, type Paint, tableLines } from '@kontiki/server/internal/terminal.js'
+import { Command, InvalidArgumentError } from 'commander'
 import { keepWatch, serversMax } from './cluster.ts'
 import { faultKinds, type TortureFaultKind } from './faults.ts'
-import { type TortureOptions, type TortureResult, torture } from './torture.ts'
-
-interface Given {
-  readonly seconds: number
-  readonly servers: number
-  readonly clients: number
-  readonly seed?: string
-  readonly faults: readonly TortureFaultKind[]
-  readonly churn?: true
-  readonly recoverySeconds: number
-  readonly program?: string
-  readonly keep?: true
-  readonly json?: true
-}
+import { type FolderRun, runInFolder } from './folder-test.ts'
+import { Torture, type TortureOptions, type TortureResult } from './torture.ts'
 
 /** The history of one hour has several million operations, which is the limit of the memory. */
 const secondsMax = 3600
@@ -37,18 +16,16 @@ const secondsMax = 3600
 const clientsMax = 50
 
 export function tortureCommand(): Command {
-  const number = (flags: string, what: string, low: number, high: number): Option =>
-    new Option(flags, `${what}, ${low} to ${high}`).argParser(wholeNumber(low, high))
   return new Command('torture')
     .description(
       'Runs real servers of the key-value store and real clients. Meanwhile it kills, pauses, ' +
         'disconnects and slows down servers. Then it checks every answer that the clients ' +
         'received. Exit status: 0 if all were correct, 1 if not.',
     )
-    .addOption(number('--seconds <number>', 'duration', 1, secondsMax).default(60))
-    .addOption(number('--servers <number>', 'number of servers', 1, serversMax).default(3))
-    .addOption(number('--clients <number>', 'number of clients', 1, clientsMax).default(4))
-    .option('--seed <text>', 'repeat the plan of another run (default: a random one)')
+    .addOption(numberOption('--seconds <number>', 'duration', 1, secondsMax).default(60))
+    .addOption(numberOption('--servers <number>', 'number of servers', 1, serversMax).default(3))
+    .addOption(numberOption('--clients <number>', 'number of clients', 1, clientsMax).default(4))
+    .addOption(seedOption())
     .option(
       '--faults <list>',
       `kinds of faults, from ${faultKinds.join(',')}`,
@@ -57,7 +34,7 @@ export function tortureCommand(): Command {
     )
     .option('--churn', 'also add, remove and replace members, with short logs')
     .addOption(
-      number(
+      numberOption(
         '--recovery-seconds <number>',
         'time limit for the servers to agree after all faults have ended',
         1,
@@ -71,7 +48,7 @@ export function tortureCommand(): Command {
     )
     .option('--keep', 'keep the folder even if the test passes')
     .option('--json', 'print the result as JSON')
-    .action((given: Given) => runTorture(given))
+    .action(runTorture)
     .addCommand(wardenCommand(), { hidden: true })
 }
 
@@ -88,41 +65,15 @@ function faultList(text: string): readonly TortureFaultKind[] {
   })
 }
 
-async function runTorture(given: Given): Promise<void> {
-  const options = optionsFrom(given)
-  const signal = interruption()
-  if (!given.json) announce(options)
-  let stopProgress = (): void => {}
-  const result = await torture(options, {
-    signal,
-    onFolder: (folder) => {
-      if (!given.json) console.log(`folder ${folder}\n`)
-    },
-    onWorking: (progress) => {
-      stopProgress = showProgress(progress)
-    },
-  }).finally(() => stopProgress())
-  const paint = paintFor(process.stdout)
-  console.log(given.json ? reportJson(result) : reportLines(result, paint).join('\n'))
+async function runTorture(options: TortureOptions): Promise<void> {
+  const { seconds, servers, clients, churn } = options
+  const size = `${seconds} s, ${servers} servers, ${clients} clients`
+  const heading = churn ? `${size}, with churn` : size
+  const run = (place: FolderRun) => new Torture(options, place).run()
+  const report = { passed: 'passed', lines: reportLines, fields: reportFields }
+  await runInFolder({ name: 'torture', heading, run, ...report }, options)
   // The output and cleanup are complete. A connection that was reset may keep the process alive.
-  process.exitCode = result.problems.length === 0 ? 0 : 1
   process.stdout.write('', () => process.exit())
-}
-
-function optionsFrom(given: Given): TortureOptions {
-  const { seconds, servers, clients, faults, recoverySeconds } = given
-  const { churn = false, keep = false } = given
-  return {
-    ...{ seconds, servers, clients, faults, churn, keep },
-    seed: given.seed ?? String(randomInt(1_000_000_000)),
-    program: given.program === undefined ? [kontikiPath, 'serve'] : [given.program],
-    recoveryMs: recoverySeconds * 1000,
-  }
-}
-
-function announce({ seed, seconds, servers, clients, churn }: TortureOptions): void {
-  const what = `${seconds} s, ${servers} servers, ${clients} clients`
-  console.log(`${what}${churn ? ', with churn' : ''}; seed ${seed}`)
 }
 
 /* The final report: a table and a verdict, or JSON. */
@@ -134,16 +85,11 @@ const columns: readonly Column[] = [
   }),
 ]
 
-export function reportLines(result: TortureResult, paint: Paint): string[] {
+function reportLines(result: TortureResult, paint: Paint): string[] {
   const rows = Object.entries(countOperations(result)).map(([kind, counts]) => {
     return [kind, ...Object.values(counts).map(String)]
   })
-  return [
-    ...tableLines(columns, rows, paint),
-    '',
-    ...countLines(result),
-    ...verdictLines(result, paint),
-  ]
+  return [...tableLines(columns, rows, paint), '', ...countLines(result)]
 }
 
 /** Counts the requests of each kind, and all of them, by their outcomes. */
@@ -195,26 +141,10 @@ function churnLines({ churn, sights }: TortureResult): string[] {
   ]
 }
 
-function verdictLines({ problems, folder }: TortureResult, paint: Paint): string[] {
-  const lines =
-    problems.length === 0
-      ? [`verdict: ${paint('green', 'passed')}`]
-      : [`verdict: ${paint('red', 'FAILED')}`, ...problems.map((what) => `  ${what}`)]
-  if (folder !== null) lines.push(`all files are kept in ${folder}`)
-  return lines
-}
-
-/** Returns the report as one JSON value. */
-export function reportJson(result: TortureResult): string {
-  const { options, judgement, faults, churn, sights } = result
-  const { workedMs, longestGapMs, clientLives } = result
-  const { linearizable, unknownApplied } = judgement
-  return JSON.stringify({
-    verdict: result.problems.length === 0 ? 'passed' : 'failed',
-    problems: result.problems,
-    seed: options.seed,
-    ...{ workedMs, longestGapMs, clientLives, faults, churn, sights },
-    ...{ operations: countOperations(result), linearizable, unknownApplied },
-    folder: result.folder,
-  })
+/** Returns the report for JSON. */
+function reportFields(result: TortureResult): object {
+  const { workedMs, longestGapMs, clientLives, faults, churn, sights } = result
+  const { linearizable, unknownApplied } = result.judgement
+  const ofClients = { operations: countOperations(result), linearizable, unknownApplied }
+  return { workedMs, longestGapMs, clientLives, faults, churn, sights, ...ofClients }
 }

@@ -5,11 +5,11 @@
  */
 import { restUntil } from '@kontiki/server/internal/waiting.js'
 import type { Random } from 'kontiki/internal/base/random.js'
+import type { TortureCluster } from './cluster.ts'
 import {
   type Breakage,
   deafness,
   muteness,
-  type Network,
   partition,
   seclusion,
   slowness,
@@ -33,39 +33,17 @@ export interface TortureFault {
   readonly delayMs: number
 }
 
-/** The parts of the cluster that the faults need. */
-export interface StrikeTarget {
-  /** Number of places for servers. A place may be empty. */
-  readonly size: number
-  readonly network: Network
-  /** Returns the name of the server at the place, or null if the place is empty. */
-  idAt(place: number): string | null
-  /** Returns the place of the current leader, or null if it is unknown. */
-  leader(): number | null
-  /** Returns whether the server at the place listens. It may be paused. */
-  isUp(place: number): boolean
-  isPaused(place: number): boolean
-  kill(place: number): Promise<void>
-  start(place: number): Promise<void>
-  pause(place: number): void
-  resume(place: number): void
-  /** Closes all connections to and from the server. */
-  reset(place: number): void
-  /** Called for each fault when it begins, with the affected places. */
-  struck(fault: TortureFault, places: readonly number[]): void
-}
-
 interface FaultType {
   readonly draw: (random: Random, servers: number) => readonly Victim[]
   readonly mostMs?: number
   /** The possible delays of a slow network. */
   readonly delaysMs?: readonly number[]
   /** Whether the server at the place can be struck. By default it must be up. */
-  readonly hits?: (target: StrikeTarget, place: number) => boolean
+  readonly hits?: (target: TortureCluster, place: number) => boolean
   /** What happens to the links between the servers with these names, and to those of clients. */
   readonly breaks?: (ids: readonly string[], delayMs: number) => Breakage
-  readonly begin?: (target: StrikeTarget, place: number) => Promise<void> | void
-  readonly end?: (target: StrikeTarget, place: number) => Promise<void> | void
+  readonly begin?: (target: TortureCluster, place: number) => Promise<void> | void
+  readonly end?: (target: TortureCluster, place: number) => Promise<void> | void
 }
 
 const killed: Pick<FaultType, 'begin' | 'end'> = {
@@ -73,7 +51,7 @@ const killed: Pick<FaultType, 'begin' | 'end'> = {
   end: (target, place) => target.start(place),
 }
 
-const isTaken = (target: StrikeTarget, place: number): boolean => target.idAt(place) !== null
+const isTaken = (target: TortureCluster, place: number): boolean => target.idAt(place) !== null
 
 const faultTypes: Readonly<Record<TortureFaultKind, FaultType>> = {
   /** Kills servers with SIGKILL, and restarts them afterwards. */
@@ -168,7 +146,7 @@ export type FaultCounts = Readonly<Record<TortureFaultKind, number>>
  */
 export async function strike(
   plan: Iterable<PlannedFault>,
-  target: StrikeTarget,
+  target: TortureCluster,
   over: AbortSignal,
 ): Promise<FaultCounts> {
   const counts = Object.fromEntries(faultKinds.map((kind) => [kind, 0])) as Record<
@@ -197,7 +175,7 @@ export async function strike(
 }
 
 /** Returns the places that the fault affects now: none if the intended servers are already down. */
-function placesOf({ kind, victims }: TortureFault, target: StrikeTarget): number[] {
+function placesOf({ kind, victims }: TortureFault, target: TortureCluster): number[] {
   const { hits } = faultTypes[kind]
   const meant = new Set(victims.map((victim) => (victim === 'leader' ? target.leader() : victim)))
   const isHit = (place: number): boolean => hits?.(target, place) ?? target.isUp(place)
@@ -207,7 +185,7 @@ function placesOf({ kind, victims }: TortureFault, target: StrikeTarget): number
 async function hold(
   { kind, forMs, delayMs }: TortureFault,
   places: readonly number[],
-  target: StrikeTarget,
+  target: TortureCluster,
   over: AbortSignal,
 ): Promise<void> {
   const { breaks, begin, end } = faultTypes[kind]

@@ -4,10 +4,9 @@
  * remains, waits until the servers agree, reads all keys, and judges the results.
  */
 import { setMaxListeners } from 'node:events'
-import { mkdtemp, rm, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { reasonFor } from '@kontiki/server/internal/program.js'
+import { kontikiPath, reasonFor } from '@kontiki/server/internal/program.js'
 import { orAborted, waitFor, waitUntil } from '@kontiki/server/internal/waiting.js'
 import type { ServerStatus } from 'kontiki'
 import { Random } from 'kontiki/internal/base/random.js'
@@ -32,24 +31,22 @@ import {
   Warden,
 } from './cluster.ts'
 import { type FaultCounts, plannedFaults, strike, type TortureFaultKind } from './faults.ts'
+import type { FolderFlags, FolderRun } from './folder-test.ts'
 import { type Judgement, judge } from './judgement.ts'
 import { type Attempt, Recorder } from './recorder.ts'
 import { lastKey, type WatchReport, watchStore } from './watches.ts'
 
-export interface TortureOptions {
+export interface TortureOptions extends FolderFlags {
   readonly seconds: number
   readonly servers: number
   readonly clients: number
-  readonly seed: string
   readonly faults: readonly TortureFaultKind[]
   /** Add and remove members during the run, and keep logs short. */
-  readonly churn: boolean
-  /** The server program for Node, with the arguments that precede its options. */
-  readonly program: readonly string[]
+  readonly churn?: true
+  /** A server program for Node, instead of `kontiki serve`. */
+  readonly program?: string
   /** How long the cluster may take to recover after the last fault has ended. */
-  readonly recoveryMs: number
-  /** Keep the folder, whatever the result. */
-  readonly keep: boolean
+  readonly recoverySeconds: number
 }
 
 export interface TortureResult {
@@ -68,38 +65,6 @@ export interface TortureResult {
   readonly clientLives: number
   /** The reasons for a failure; empty if the run passed. */
   readonly problems: readonly string[]
-  /** The folder with all files; null if it was deleted. */
-  readonly folder: string | null
-}
-
-interface TortureRun {
-  readonly signal: AbortSignal
-  /** Called with the path of the folder as soon as it exists. */
-  readonly onFolder?: (folder: string) => void
-  /** Called when the clients start, with a function that returns the progress. */
-  readonly onWorking?: (progress: () => string) => void
-}
-
-export async function torture(options: TortureOptions, run: TortureRun): Promise<TortureResult> {
-  const folder = await mkdtemp(join(tmpdir(), 'kontiki-torture-'))
-  run.onFolder?.(folder)
-  const warden = new Warden()
-  if (!options.keep) warden.sweep(folder)
-  let isKept = options.keep
-  try {
-    const result = await new Torture(folder, options, run, warden).run()
-    isKept ||= result.problems.length > 0
-    return { ...result, folder: isKept ? folder : null }
-  } catch (error) {
-    // After an interruption the folder is not needed. After any other error it helps to find the
-    // cause.
-    if (run.signal.aborted) throw run.signal.reason
-    isKept = true
-    throw new Error(`${reasonFor(error)}; all files are kept in ${folder}`, { cause: error })
-  } finally {
-    if (!isKept) await rm(folder, { recursive: true, force: true, maxRetries: 10 })
-    warden.dismiss()
-  }
 }
 
 /** With `churn`, there is a snapshot about every second, so that new servers receive one. */
@@ -108,31 +73,33 @@ const shortLog: LogBounds = { snapshotLogBytes: 16 * 1024, segmentBytes: 32 * 10
 /** Time limit of the search for the answers that contradict each other in a failed run. */
 const searchMostMs = 5000
 
-class Torture {
-  readonly #folder: string
+export class Torture {
   readonly #options: TortureOptions
-  readonly #run: TortureRun
-  readonly #warden: Warden
+  readonly #run: FolderRun
+  readonly #warden = new Warden()
   readonly #recorder: Recorder
   readonly #problems: string[] = []
   /** Aborted when the time is over or a problem was found. Continuing would show nothing new. */
   readonly #over = new AbortController()
   readonly #watchesOver = new AbortController()
 
-  constructor(folder: string, options: TortureOptions, run: TortureRun, warden: Warden) {
-    this.#folder = folder
+  constructor(options: TortureOptions, run: FolderRun) {
     this.#options = options
     this.#run = run
-    this.#warden = warden
-    this.#recorder = new Recorder(join(folder, 'history.jsonl'))
+    if (!options.keep) this.#warden.sweep(run.folder)
+    this.#recorder = new Recorder(join(run.folder, 'history.jsonl'))
   }
 
-  async run(): Promise<Omit<TortureResult, 'folder'>> {
+  run(): Promise<TortureResult> {
+    return this.#runCluster().finally(() => this.#warden.dismiss())
+  }
+
+  async #runCluster(): Promise<TortureResult> {
     const { servers, churn } = this.#options
     const { signal } = this.#run
-    await writeFile(join(this.#folder, 'options.json'), JSON.stringify(this.#options, null, 2))
+    await writeFile(join(this.#run.folder, 'options.json'), JSON.stringify(this.#options, null, 2))
     const cluster = await TortureCluster.prepare({
-      ...{ folder: this.#folder, servers, program: this.#program(), warden: this.#warden },
+      ...{ ...this.#run, servers, program: this.#program(), warden: this.#warden },
       spares: churn ? churnSpares : 0,
       report: (problem) => this.#report(problem),
     })
@@ -169,7 +136,8 @@ class Torture {
   }
 
   #program(): readonly string[] {
-    const { program, churn } = this.#options
+    const { program: path, churn } = this.#options
+    const program = path === undefined ? [kontikiPath, 'serve'] : [path]
     if (!churn) return program
     const { snapshotLogBytes, segmentBytes } = shortLog
     const bounds = { '--snapshot-log-bytes': snapshotLogBytes, '--segment-bytes': segmentBytes }
@@ -183,7 +151,7 @@ class Torture {
 
   /** Runs the clients and the faults until the time is over and all faults have ended. */
   async #work(cluster: TortureCluster) {
-    const { seed, seconds, faults, churn, recoveryMs } = this.#options
+    const { seed, seconds, faults, churn, recoverySeconds } = this.#options
     const { signal } = this.#run
     const over = AbortSignal.any([this.#over.signal, signal])
     // Each waiting operation adds a listener, and removes it afterwards.
@@ -197,10 +165,12 @@ class Torture {
       { length: this.#options.clients },
       (_, place) => new TortureClient(place, random, surroundings),
     )
-    this.#run.onWorking?.(() => `${this.#recorder.attempts.length} operations`)
+    this.#run.show(() => `${this.#recorder.attempts.length} operations`)
     const work = clients.map((client) => client.run(over))
     work.push(holdLeases(surroundings, random.fork('leases'), over))
-    const members = churn ? new Churn(cluster, new Random(`${seed}/churn`), recoveryMs) : null
+    const members = churn
+      ? new Churn(cluster, new Random(`${seed}/churn`), recoverySeconds * 1000)
+      : null
     const churning = members?.run(over).catch((error) => this.#report(reasonFor(error)))
     try {
       const plan = plannedFaults(new Random(`${seed}/faults`), cluster.size, faults)
@@ -231,7 +201,7 @@ class Torture {
   }
 
   async #settle(observation: ClusterObservation, when: string): Promise<void> {
-    const { recoveryMs } = this.#options
+    const recoveryMs = this.#options.recoverySeconds * 1000
     let reason: string | null = null
     const hasSettled = await waitUntil(
       async () => {
@@ -247,7 +217,7 @@ class Torture {
   /** Waits for the end of all leases, reads all keys, and ends the watches by a last change. */
   async #finish(cluster: TortureCluster, watches: Promise<WatchReport[]>): Promise<WatchReport[]> {
     if (this.#problems.length > 0) return []
-    const timeoutMs = this.#options.recoveryMs
+    const timeoutMs = this.#options.recoverySeconds * 1000
     const client = new StoreClient({ servers: cluster.addresses })
     const all = { ...wholeRange, keys: everyKey }
     const haveEnded = async (): Promise<boolean> =>
@@ -279,7 +249,7 @@ class Torture {
     const result = check(storeModel, history, limit)
     const diagnosis = diagnose(storeModel, result, limit)
     const picture = drawPicture({ title: 'torture', model: storeModel, history, result, diagnosis })
-    await writeFile(join(this.#folder, 'history.html'), picture)
+    await writeFile(join(this.#run.folder, 'history.html'), picture)
     return diagnosis === null ? [] : explain(storeModel, history, result, diagnosis)
   }
 }
