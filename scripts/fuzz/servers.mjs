@@ -5,8 +5,8 @@
  */
 import { crc32 } from 'node:zlib'
 import { CourseServer, defaultCourseOptions } from '@kontiki/course/internal/server'
-import { EventQueue } from '@kontiki/testing/internal/sim/time/event-queue.js'
 import { ClusterProcess } from '@kontiki/testing/internal/sim/time/process.js'
+import { Simulation } from '@kontiki/testing/internal/sim/time/simulation.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import { ClusterMember } from 'kontiki/internal/member'
 import { clientListener } from 'kontiki/internal/server'
@@ -28,30 +28,11 @@ const trimming = { trailingEntriesMax: 2, snapshotChunkBytesMax: 100 }
 /** Delivers a frame unchanged. */
 const honest = (bytes) => [bytes]
 
-export class World {
-  queue = new EventQueue()
-
-  get now() {
-    return this.queue.time
-  }
-
-  later(ms, action) {
-    this.queue.push(this.now + ms, this, 0, action)
-  }
-
-  happen(_what, action) {
-    action()
-  }
-
+export class World extends Simulation {
   run(ms) {
-    const { queue } = this
-    const until = this.now + ms
-    for (let events = 0; queue.nextTime <= until; events++) {
-      if (events > eventsMax) throw new Error(`more than ${eventsMax} events within ${ms} ms`)
-      queue.next()
-      queue.target.happen(queue.what, queue.payload)
-    }
-    queue.time = until
+    const limit = this.events + eventsMax
+    const isEndless = this.runUntil(this.now + ms, () => this.events > limit)
+    if (isEndless) throw new Error(`more than ${eventsMax} events within ${ms} ms`)
   }
 
   until(isSo, what) {

@@ -78,7 +78,7 @@ export class AlpoWorld extends Simulation {
 
   /** Adds an event to the trace. `server` is -1 if it concerns all of them. */
   tell(server: number, what: string | TracedMessage): void {
-    this.trace.add('fault', server, what, null)
+    this.trace.add('fault', server, what)
   }
 
   fail(invariant: string, detail: string): void {

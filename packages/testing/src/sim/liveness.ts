@@ -135,9 +135,7 @@ function watch(world: World, random: Random, core: readonly SimServer[]): Millis
     world.now < Math.min(end, progressAt + livenessTimeouts * timeoutMs)
   ) {
     if (wantsProbe(probes, world.now - probeTimeouts * timeoutMs)) {
-      probes.push(
-        world.clients?.probe() ?? world.propose(presentLeader(world) ?? random.pick(core)),
-      )
+      probes.push(world.clients?.probe() ?? (presentLeader(world) ?? random.pick(core)).propose())
     }
     world.run(world.now + timeoutMs / 4)
     if (hasGoneOn(world, core, probes)) return world.now - began
@@ -163,7 +161,7 @@ function progressOf(core: readonly SimServer[]): number {
 
 function breakForGood(world: World, random: Random, server: SimServer): string {
   const way = server.isUp ? random.pick(Object.keys(brokenWays)) : 'down'
-  world.trace.add('fault', server.place, `stays faulty: ${way}`, null)
+  world.trace.add('fault', server.place, `stays faulty: ${way}`)
   brokenWays[way]?.(world, server, random)
   return way
 }
@@ -172,7 +170,7 @@ function heal(world: World, core: readonly SimServer[]): void {
   world.network.calm(among(core.map(({ place }) => place)))
   world.connections.calm()
   for (const server of core) {
-    world.trace.add('fault', server.place, 'is healed for good', null)
+    world.trace.add('fault', server.place, 'is healed for good')
     server.disk.repair()
     server.clock.setRate(1)
     server.unpause()

@@ -123,7 +123,7 @@ function propose(world: World): void {
   world.later(workload.pauseMs(), () => {
     if (world.now >= options.safetyMs) return
     for (let count = workload.burst(); count > 0; count--) {
-      world.propose(workload.choose(servers, world.leader))
+      workload.choose(servers, world.leader).propose()
     }
     propose(world)
   })

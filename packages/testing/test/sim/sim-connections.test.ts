@@ -3,19 +3,19 @@
 import { Random } from 'kontiki/internal/base/random.js'
 import type { Connection, Listener } from 'kontiki/internal/ports'
 import { describe, expect, test } from 'vitest'
-import { World } from '../../../kontiki/test/client/world.ts'
 import {
   type ConnectionOptions,
   SimConnections,
   type SimProcess,
 } from '../../src/sim/network/connections.ts'
+import { Simulation } from '../../src/sim/time/simulation.ts'
 
 class TestProcess implements SimProcess {
   readonly host: string
-  readonly #world: World
+  readonly #world: Simulation
   isGone = false
 
-  constructor(world: World, host: string) {
+  constructor(world: Simulation, host: string) {
     this.host = host
     this.#world = world
   }
@@ -29,7 +29,7 @@ class TestProcess implements SimProcess {
 
 /** A client and a server, and what each of them receives. */
 class Pair {
-  readonly world: World
+  readonly world: Simulation
   readonly connections: SimConnections
   readonly client: TestProcess
   server: TestProcess
@@ -38,8 +38,8 @@ class Pair {
   readonly taken: Connection[] = []
 
   constructor(options: Partial<ConnectionOptions> = {}, seed = 1) {
-    this.world = new World(seed)
-    const later = (delayMs: number, action: () => void): void => this.world.after(delayMs, action)
+    this.world = new Simulation()
+    const later = (delayMs: number, action: () => void): void => this.world.later(delayMs, action)
     const { world } = this
     const network = {
       get now(): number {
@@ -88,7 +88,7 @@ class Pair {
   }
 
   run(): this {
-    this.world.run(1000)
+    this.world.runUntil(this.world.now + 1000)
     return this
   }
 }
@@ -105,7 +105,7 @@ describe('without faults', () => {
       const pair = new Pair({}, seed)
       const connection = pair.connect()
       frames(connection, 1, 2, 3)
-      pair.world.run(30)
+      pair.world.runUntil(pair.world.now + 30)
       frames(connection, 4, 5)
       pair.run()
       expect(pair.heard).toEqual(['opened', '1', '2', '3', '4', '5'])
@@ -137,7 +137,7 @@ describe('without faults', () => {
     expect(pair.asked).toEqual([])
     const other = new Pair()
     const connection = other.connect()
-    while (other.taken.length === 0) other.world.run(0.1)
+    while (other.taken.length === 0) other.world.runUntil(other.world.now + 0.1)
     connection.close()
     other.run()
     expect(other.heard).toEqual(['closed'])

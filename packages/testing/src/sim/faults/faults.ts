@@ -332,7 +332,7 @@ function clog(nemesis: Nemesis, forMs: Milliseconds): void {
       network.clog(links)
     })
     nemesis.later(to, () => {
-      trace.add('fault', place, 'its links recover', null)
+      trace.add('fault', place, 'its links recover')
       network.unclog(links)
     })
   }

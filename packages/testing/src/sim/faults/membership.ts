@@ -14,7 +14,6 @@ import {
   serversOf,
 } from 'kontiki/internal/raft'
 import type { SimServer } from '../world/machine.ts'
-import type { Change } from '../world/world.ts'
 import type { RaftNemesis } from './nemesis.ts'
 
 /** Requests a membership change from a server, based on the configuration that it has. */
@@ -30,10 +29,10 @@ export function changeMembers(nemesis: RaftNemesis): void {
   for (const id of [...voters, ...wanted.learners]) {
     if (random.chance(0.3)) addresses.set(id, `${id}:${random.integer(1, 9)}`)
   }
-  const change: Change = { ...wanted, voters, addresses, force: random.chance(0.5) }
+  const change = { ...wanted, voters, addresses, force: random.chance(0.5) }
   const learners = wanted.learners.length === 0 ? '' : ` and learners ${wanted.learners.join(' ')}`
   nemesis.note('churn', server.place, `is asked for voters ${voters.join(' ')}${learners}`)
-  world.change(server, change)
+  server.change(change)
 }
 
 /** Requests a leadership transfer, usually from the leader, to a given server or to any. */
@@ -47,7 +46,7 @@ export function transferLeadership(nemesis: RaftNemesis): void {
     server.place,
     `is asked to transfer its leadership to ${to ?? 'any server'}`,
   )
-  world.transfer(server, to)
+  server.transfer(to)
 }
 
 interface Wanted {
@@ -152,6 +151,6 @@ function ask(
   if (voters.length === 0 || !isReliable(nemesis, voters)) return
   const kept = [...addresses].filter(([one]) => voters.includes(one) || learners.includes(one))
   const what = `is asked for voters ${voters.join(' ')} and learners ${learners.join(' ')}`
-  world.trace.add('fault', leader.place, `${what}, because ${id} was emptied`, null)
-  world.change(leader, { voters, learners, addresses: new Map(kept), force: false })
+  world.trace.add('fault', leader.place, `${what}, because ${id} was emptied`)
+  leader.change({ voters, learners, addresses: new Map(kept), force: false })
 }

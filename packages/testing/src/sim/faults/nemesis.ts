@@ -7,6 +7,7 @@ import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
 import type { CrashKind } from '../disk/disk.ts'
 import type { Link, SimNetwork } from '../network/messages.ts'
 import { bothWays, oneAndRest, twoGroups } from '../network/topology.ts'
+import type { Trace } from '../trace/trace.ts'
 import type { SimServer } from '../world/machine.ts'
 import type { FaultKind, RunOptions } from '../world/options.ts'
 import type { Director, World } from '../world/world.ts'
@@ -36,7 +37,7 @@ interface StruckWorld<S extends Struck> {
   /** The server that most recently became leader. */
   readonly leader: S | null
   readonly network: Pick<SimNetwork, 'cut' | 'mend' | 'clog' | 'unclog'>
-  readonly trace: { add(kind: 'fault', server: number, what: string, detail: null): void }
+  readonly trace: Trace
   director: Director<S> | null
   later(delayMs: Milliseconds, action: () => void): void
 }
@@ -101,7 +102,7 @@ export class Nemesis<S extends Struck = Struck> implements Director<S> {
   /** Counts a fault, and adds it to the trace. `server` is -1 if it concerns several servers. */
   note(kind: FaultKind, server: number, what: string): void {
     this.#counts.set(kind, this.count(kind) + 1)
-    this.world.trace.add('fault', server, what, null)
+    this.world.trace.add('fault', server, what)
   }
 
   wentDown(server: S): void {
@@ -157,7 +158,7 @@ export class Nemesis<S extends Struck = Struck> implements Director<S> {
     this.note(kind, -1, `links cut for ${forMs.toFixed(0)} ms: ${names}`)
     network.cut(links)
     this.later(forMs, () => {
-      trace.add('fault', -1, `links restored: ${names}`, null)
+      trace.add('fault', -1, `links restored: ${names}`)
       network.mend(links)
     })
   }

@@ -142,7 +142,7 @@ export class MembersServer implements CheckedServer {
       record === null ? `no cluster yet, started to ${this.startsBy}` : record.clusterId
     world.tell(`${this.host} starts (${start?.start}): ${cluster}`)
     member.start()
-    world.afterEvent(this.id)
+    world.afterTurn(this.id)
   }
 
   /** Ends the process at once. If the power fails, unsynced data is lost too. */
@@ -156,7 +156,7 @@ export class MembersServer implements CheckedServer {
     this.#world.connections.ended(process, 'kill')
     this.disk.crash(kind)
     this.#world.tell(`${this.host} ${kind === 'kill' ? 'is killed' : 'loses power'}`)
-    this.#world.afterEvent(this.id)
+    this.#world.afterTurn(this.id)
   }
 
   /** Delivers a message that its sender has not sent. */

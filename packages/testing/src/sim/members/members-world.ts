@@ -164,13 +164,6 @@ export class MembersWorld extends Simulation {
     this.#guard(() => this.runUntil(until, () => this.failure !== null))
   }
 
-  override step(): boolean {
-    const isRun = super.step()
-    const { target } = this.queue
-    if (target instanceof ClusterProcess) this.afterEvent(target.host)
-    return isRun
-  }
-
   fail(broken: Broken, detail: string): void {
     this.failure ??= { broken, detail, atMs: this.now, stack: null }
   }
@@ -180,7 +173,7 @@ export class MembersWorld extends Simulation {
     if (this.told.length > linesMax) this.told.shift()
   }
 
-  afterEvent(host: string): void {
+  override afterTurn(host: string): void {
     if (this.checkers === null || this.failure !== null) return
     const server = this.#server(host)
     if (server === null) return

@@ -5,17 +5,13 @@
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
-
-/** The simulated world's time. */
-interface TrueTime {
-  readonly now: Milliseconds
-}
+import type { Simulation } from './simulation.ts'
 
 /** How late every alarm rings at least, in milliseconds, so that rounding never makes it early. */
 const latenessMs = 0.001
 
 export class SimClock {
-  readonly #world: TrueTime
+  readonly #world: Simulation
   /** Schedules a call of `ring(at)` at world time `at`. */
   readonly #ringAt: (at: Milliseconds) => void
   /** Milliseconds of this clock per millisecond of the world. */
@@ -31,7 +27,7 @@ export class SimClock {
   #ringsAt: Milliseconds = Number.POSITIVE_INFINITY
 
   constructor(
-    world: TrueTime,
+    world: Simulation,
     ringAt: (at: Milliseconds) => void,
     start: Milliseconds,
     rate: number,

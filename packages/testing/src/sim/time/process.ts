@@ -5,24 +5,15 @@
 import type { Clock } from 'kontiki/internal/ports'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import { SimClock } from './clock.ts'
-import type { EventQueue, Target } from './event-queue.ts'
+import type { Simulation } from './simulation.ts'
 
-/** The parts of a world that a process needs. */
-export interface Surroundings {
-  readonly now: Milliseconds
-  readonly queue: EventQueue
-}
-
-const call = 0
-const alarm = 1
-
-export class ClusterProcess implements Clock, Target {
+export class ClusterProcess implements Clock {
   readonly host: string
-  readonly #world: Surroundings
+  readonly #world: Simulation
   readonly clock: SimClock
   readonly #turnMs: Milliseconds
   isGone = false
-  #isPaused = false
+  isPaused = false
   #waiting: (() => void)[] = []
 
   /**
@@ -30,7 +21,7 @@ export class ClusterProcess implements Clock, Target {
    * of its event loop, and `startMs` the first time that its clock shows.
    */
   constructor(
-    world: Surroundings,
+    world: Simulation,
     host: string,
     rate: number,
     turnMs: Milliseconds = 0.01,
@@ -39,12 +30,8 @@ export class ClusterProcess implements Clock, Target {
     this.#turnMs = turnMs
     this.host = host
     this.#world = world
-    const ringAt = (at: Milliseconds): void => world.queue.push(at, this, alarm, at)
+    const ringAt = (at: Milliseconds): void => this.at(at, () => this.clock.ring(at))
     this.clock = new SimClock(world, ringAt, startMs, rate)
-  }
-
-  get isPaused(): boolean {
-    return this.#isPaused
   }
 
   now(): Milliseconds {
@@ -64,34 +51,28 @@ export class ClusterProcess implements Clock, Target {
   }
 
   at(time: Milliseconds, callback: () => void): void {
-    this.#world.queue.push(time, this, call, callback)
-  }
-
-  happen(what: number, payload: unknown): void {
-    if (this.isGone) return
-    const action =
-      what === alarm
-        ? (): void => void this.clock.ring(payload as Milliseconds)
-        : (payload as () => void)
-    if (this.#isPaused) this.#waiting.push(action)
-    else action()
+    this.#world.at(time, () => {
+      if (this.isPaused && !this.isGone) this.#waiting.push(callback)
+      else if (!this.isGone) callback()
+      this.#world.afterTurn(this.host)
+    })
   }
 
   pause(): void {
-    this.#isPaused = true
+    this.isPaused = true
   }
 
   /** Begins a new process in the place of this one, on the same clock. */
   restart(): void {
-    this.#isPaused = false
+    this.isPaused = false
     this.#waiting = []
     this.clock.forget()
   }
 
   /** Resumes the process. Events that arrived during the pause are handled in order. */
   resume(): void {
-    if (!this.#isPaused) return
-    this.#isPaused = false
+    if (!this.isPaused) return
+    this.isPaused = false
     for (const action of this.#waiting.splice(0)) this.at(this.#world.now, action)
   }
 }

@@ -1,39 +1,44 @@
 /** A world in simulated time. Time passes only from one event to the next. */
-import type { Milliseconds } from 'kontiki/internal/raft'
-import { EventQueue, type Target } from './event-queue.ts'
 
-export class Simulation implements Target {
-  readonly queue: EventQueue = new EventQueue()
+import { broken } from 'kontiki/internal/base/assert.js'
+import type { Milliseconds } from 'kontiki/internal/raft'
+import { EventQueue } from './event-queue.ts'
+
+export class Simulation {
+  readonly #queue = new EventQueue()
   /** Number of events so far. */
   events = 0
 
-  get now(): Milliseconds {
-    return this.queue.time
+  now: Milliseconds = 0
+
+  at(time: Milliseconds, action: () => void): void {
+    if (!(time >= this.now)) broken(`something happens in the past: at ${time}, after ${this.now}`)
+    this.#queue.push(time, action)
   }
 
-  /** Schedules an action of the world itself. */
+  /** Schedules an action of the world itself, which also runs while processes are paused. */
   later(delayMs: Milliseconds, action: () => void): void {
-    this.queue.push(this.now + delayMs, this, 0, action)
+    this.at(this.now + delayMs, action)
   }
 
-  happen(_what: number, payload: unknown): void {
-    ;(payload as () => void)()
-  }
+  /** Called after each event of a process on this machine. */
+  afterTurn(_host: string): void {}
 
   /** Runs the next event. Returns false if there is none. */
   step(): boolean {
-    const { queue } = this
-    if (!queue.next()) return false
+    const event = this.#queue.pop()
+    if (event === undefined) return false
+    this.now = event.time
     this.events += 1
-    ;(queue.target as Target).happen(queue.what, queue.payload)
+    event.action()
     return true
   }
 
   /** Runs all events up to this time, or until `isOver` returns true, which is the result. */
-  runUntil(until: Milliseconds, isOver: () => boolean): boolean {
+  runUntil(until: Milliseconds, isOver: () => boolean = () => false): boolean {
     while (!isOver()) {
-      if (this.queue.nextTime > until) {
-        this.queue.time = until
+      if (this.#queue.nextTime > until) {
+        this.now = until
         return isOver()
       }
       this.step()

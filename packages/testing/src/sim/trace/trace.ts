@@ -49,11 +49,8 @@ const codes = new Map(kinds.map((kind, code) => [kind, code]))
 export class Trace {
   readonly #now: () => Milliseconds
   readonly #sink: ((event: TraceEvent) => void) | null
-  readonly #times = new Float64Array(keptMax)
-  readonly #codes = new Uint8Array(keptMax)
-  readonly #servers = new Int8Array(keptMax)
-  readonly #whats: unknown[] = new Array(keptMax).fill(null)
-  readonly #details: unknown[] = new Array(keptMax).fill(null)
+  /** A ring of the last events. */
+  readonly #kept: TraceEvent[] = []
   readonly #bits = new DataView(new ArrayBuffer(8))
   #count = 0
   #hash = 0
@@ -67,39 +64,24 @@ export class Trace {
     return `${this.#count}-${(this.#hash >>> 0).toString(16).padStart(8, '0')}`
   }
 
-  add(kind: TraceKind, server: number, what: unknown, detail: unknown): void {
-    const at = this.#count % keptMax
+  add(kind: TraceKind, server: number, what: unknown, detail: unknown = null): void {
     const time = this.#now()
     const code = codes.get(kind) as number
-    this.#times[at] = time
-    this.#codes[at] = code
-    this.#servers[at] = server
-    this.#whats[at] = what
-    this.#details[at] = detail
+    const event = { time, kind, server, what, detail }
+    this.#kept[this.#count % keptMax] = event
     this.#count += 1
     this.#bits.setFloat64(0, time)
     this.#fold(this.#bits.getInt32(0))
     this.#fold(this.#bits.getInt32(4))
     this.#fold(code * 64 + server)
     if (kind === 'send' || kind === 'arrive') this.#fold((what as Message).term)
-    this.#sink?.({ time, kind, server, what, detail })
+    this.#sink?.(event)
   }
 
   /** Returns the last events, oldest first, as far as they are kept. */
   last(count: number): TraceEvent[] {
-    const first = Math.max(0, this.#count - Math.min(count, keptMax))
-    const events: TraceEvent[] = []
-    for (let i = first; i < this.#count; i++) {
-      const at = i % keptMax
-      events.push({
-        time: this.#times[at] as number,
-        kind: kinds[this.#codes[at] as number] as TraceKind,
-        server: this.#servers[at] as number,
-        what: this.#whats[at],
-        detail: this.#details[at],
-      })
-    }
-    return events
+    const oldest = this.#count % keptMax
+    return [...this.#kept.slice(oldest), ...this.#kept.slice(0, oldest)].slice(-count)
   }
 
   #fold(value: number): void {
@@ -183,10 +165,7 @@ function messageText(message: Message): string {
       return `timeout now t${term}`
     case 'appendEntriesRequest': {
       const { prevLogIndex, prevLogTerm, entries, leaderCommit } = message
-      const carries = entries.map((entry) => `${entry.index}@${entry.term}`)
-      const first = carries[0] ?? ''
-      const last = carries[carries.length - 1] ?? ''
-      const range = carries.length > 1 ? `+${first}..${last}` : first === '' ? '' : `+${first}`
+      const range = rangeText(entries)
       return `append t${term} ${prevLogIndex}@${prevLogTerm}${range} commit ${leaderCommit}`
     }
     case 'appendEntriesResponse':
@@ -238,13 +217,13 @@ function batchesText(batches: readonly SaveBatch[]): string {
 
 function batchText({ currentTerm, votedFor, truncateFrom, entries }: SaveBatch): string {
   const cut = truncateFrom === null ? '' : ` cut from ${truncateFrom}`
-  const [first] = entries
-  const last = entries[entries.length - 1]
-  const range =
-    first === undefined || last === undefined
-      ? ''
-      : ` +${first.index}@${first.term}${first === last ? '' : `..${last.index}@${last.term}`}`
-  return `t${currentTerm} vote ${votedFor ?? '-'}${cut}${range}`
+  return `t${currentTerm} vote ${votedFor ?? '-'}${cut} ${rangeText(entries)}`.trimEnd()
+}
+
+/** Formats the first and the last entry: `+4@1..7@2`. */
+function rangeText(entries: readonly Entry[]): string {
+  const ends = entries.filter((_, i) => i === 0 || i === entries.length - 1)
+  return ends.map(({ index, term }, i) => `${i === 0 ? '+' : '..'}${index}@${term}`).join('')
 }
 
 const entryWidthMax = 28

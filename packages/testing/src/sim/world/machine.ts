@@ -7,6 +7,7 @@ import { assert } from 'kontiki/internal/base/assert.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Recovered } from 'kontiki/internal/ports'
 import {
+  type ChangeMembership,
   isVoter,
   type Message,
   type Milliseconds,
@@ -17,20 +18,24 @@ import { StorageError } from 'kontiki/internal/storage'
 import type { CheckedServer } from '../checkers/index.ts'
 import type { CrashKind, SimDisk } from '../disk/disk.ts'
 import { SimClock } from '../time/clock.ts'
-import type { Target } from '../time/event-queue.ts'
 import { Life, type StartFailure } from './process.ts'
 import type { Proposal } from './workload.ts'
-import { type Change, type ProcessCall, serverEvent, type World } from './world.ts'
+import type { World } from './world.ts'
 
-interface Waiting {
-  readonly what: number
-  readonly payload: unknown
+/** The kinds of events, in the order in which a process takes them after a pause. */
+const eventKinds = ['input', 'call', 'alarm'] as const
+
+interface ServerEvent {
+  readonly kind: (typeof eventKinds)[number]
+  readonly take: (life: Life) => void
+  /** Called if the server is down or paused when the event is due. */
+  readonly missed?: () => void
 }
 
 /** Most events that wait for a paused process. More are dropped, as by a full socket. */
 const waitingMax = 4096
 
-export class SimServer implements Target, CheckedServer {
+export class SimServer implements CheckedServer {
   readonly id: ServerId
   /** Index among the servers. */
   readonly place: number
@@ -48,7 +53,7 @@ export class SimServer implements Target, CheckedServer {
   incarnation: number
   /** Its data directory was emptied, and it waits to be added to the cluster again. */
   isEmptied = false
-  #waiting: Waiting[] = []
+  #waiting: ServerEvent[] = []
 
   constructor(world: World, id: ServerId, place: number, disk: SimDisk, random: Random) {
     this.id = id
@@ -59,7 +64,7 @@ export class SimServer implements Target, CheckedServer {
     this.#random = random
     const { driftMax } = world.options.clocks
     const ringAt = (at: Milliseconds): void => {
-      world.queue.push(at, this, serverEvent.alarm, at)
+      this.at(at, { kind: 'alarm', take: () => this.clock.ring(at) })
     }
     const rate = 1 + random.between(-driftMax, driftMax)
     this.clock = new SimClock(world, ringAt, random.between(0, 1e6), rate)
@@ -78,60 +83,58 @@ export class SimServer implements Target, CheckedServer {
     return this.life !== null && !this.isPaused
   }
 
-  happen(what: number, payload: unknown): void {
-    const { life } = this
-    if (life === null) {
-      if (what === serverEvent.message) this.#world.wasDown(this, payload as Message)
-      if (what === serverEvent.propose) this.#world.workload.notHeard(payload as Proposal)
-    } else if (this.isPaused) {
-      this.#wait(what, payload)
-    } else {
-      this.#take(life, what, payload)
+  at(time: Milliseconds, event: ServerEvent): void {
+    this.#world.at(time, () => {
+      if (this.life === null || this.isPaused) {
+        if (this.isUp && this.#waiting.length < waitingMax) this.#waiting.push(event)
+        return event.missed?.()
+      }
+      event.take(this.life)
       this.#world.afterEvent(this)
-    }
+    })
   }
 
-  #wait(what: number, payload: unknown): void {
-    if (this.#waiting.length < waitingMax) this.#waiting.push({ what, payload })
-    if (what === serverEvent.message) this.#world.marks.hit('message met a paused server')
+  /** Sends a new proposal to the server, without delay. */
+  propose(): Proposal {
+    const { workload, trace, now } = this.#world
+    const proposal = workload.propose()
+    const take = ({ replica }: Life): void => {
+      trace.add('propose', this.place, proposal.id)
+      replica.driver.propose(proposal.id, proposal.command)
+    }
+    const missed = (): void => {
+      if (!this.isUp) proposal.status = 'refused'
+    }
+    this.at(now, { kind: 'input', take, missed })
+    return proposal
   }
 
-  #take(life: Life, what: number, payload: unknown): void {
-    switch (what) {
-      case serverEvent.message:
-        this.#receive(life, payload as Message)
-        break
-      case serverEvent.alarm:
-        this.clock.ring(payload as Milliseconds)
-        break
-      case serverEvent.call: {
-        const { process, callback } = payload as ProcessCall
-        if (!process.isGone) callback()
-        break
-      }
-      case serverEvent.propose: {
-        const { id, command } = payload as Proposal
-        this.#world.trace.add('propose', this.place, id, null)
-        life.replica.driver.propose(id, command)
-        break
-      }
-      case serverEvent.change: {
-        const changeId = life.nextChangeId++
-        life.replica.driver.changeMembership({ ...(payload as Change), changeId })
-        break
-      }
-      case serverEvent.transfer:
-        life.replica.driver.transfer(life.nextChangeId++, payload as ServerId | null)
-        break
-      default:
-        assert(false, `a server knows no event ${what}`)
+  /** Requests a membership change, without delay. */
+  change(change: Omit<ChangeMembership, 'kind' | 'changeId'>): void {
+    const take = (life: Life): void =>
+      life.replica.driver.changeMembership({ ...change, changeId: life.nextChangeId++ })
+    this.at(this.#world.now, { kind: 'input', take })
+  }
+
+  /** Requests a leadership transfer, without delay. */
+  transfer(to: ServerId | null): void {
+    const take = (life: Life): void => life.replica.driver.transfer(life.nextChangeId++, to)
+    this.at(this.#world.now, { kind: 'input', take })
+  }
+
+  deliver(message: Message, delayMs: Milliseconds): void {
+    const { marks, trace, now } = this.#world
+    const missed = (): void => {
+      if (!this.isUp) trace.add('arrive', this.place, message, 'no server is running')
+      marks.hit(this.isUp ? 'message met a paused server' : 'message met a server that was down')
     }
+    this.at(now + delayMs, { kind: 'input', take: (life) => this.#receive(life, message), missed })
   }
 
   #receive(life: Life, message: Message): void {
     const { identities, marks, trace } = this.#world
     if (identities.admits(this, message)) {
-      trace.add('arrive', this.place, message, null)
+      trace.add('arrive', this.place, message)
       life.replica.receiveMessage(message)
       return
     }
@@ -159,14 +162,14 @@ export class SimServer implements Target, CheckedServer {
     if (typeof life === 'string') {
       if (life === 'retired') this.isRetired = true
       if (life !== 'ended') this.disk.crash('kill')
-      this.#world.trace.add('fault', this.place, `does not start (${life})`, null)
+      this.#world.trace.add('fault', this.place, `does not start (${life})`)
       return life
     }
     this.life = life
     life.replica.start()
     const { currentTerm, log } = life.state
     const what = `starts (${this.lives}): term ${currentTerm}, log to ${log.lastIndex}`
-    this.#world.trace.add('boot', this.place, what, null)
+    this.#world.trace.add('boot', this.place, what)
     this.#world.afterEvent(this)
     return 'started'
   }
@@ -181,7 +184,7 @@ export class SimServer implements Target, CheckedServer {
     if (lost > 0) this.#world.marks.hit('sectors lost')
     if (torn > 0) this.#world.marks.hit('sector torn')
     const what = kind === 'kill' ? 'is killed' : `loses power: ${lost} sectors lost, ${torn} torn`
-    this.#world.trace.add('end', this.place, what, null)
+    this.#world.trace.add('end', this.place, what)
     this.#world.afterEvent(this)
   }
 
@@ -197,17 +200,9 @@ export class SimServer implements Target, CheckedServer {
   unpause(): void {
     if (!this.isPaused) return
     this.isPaused = false
-    const waiting = this.#waiting
-    this.#waiting = []
-    const { queue, now } = this.#world
-    for (const kinds of [
-      [serverEvent.message, serverEvent.propose, serverEvent.change, serverEvent.transfer],
-      [serverEvent.call],
-      [serverEvent.alarm],
-    ]) {
-      for (const { what, payload } of waiting) {
-        if (kinds.some((kind) => kind === what)) queue.push(now, this, what, payload)
-      }
+    const waiting = this.#waiting.splice(0)
+    for (const kind of eventKinds) {
+      for (const event of waiting) if (event.kind === kind) this.at(this.#world.now, event)
     }
   }
 }
@@ -239,7 +234,6 @@ export function openAsOperator<Log>(
       'fault',
       owner.place,
       `discards its log and copies it from the others: ${error.message}`,
-      null,
     )
     marks.hit('damaged log discarded')
     return open(true)
@@ -254,7 +248,7 @@ export function bootFailed(world: World, owner: SimServer, error: unknown): Star
     return 'ended'
   }
   if (!(error instanceof StorageError)) throw error
-  trace.add('fault', owner.place, error.message, null)
+  trace.add('fault', owner.place, error.message)
   // Only a server that never started before may fail for lack of space.
   const mustStart = owner.disk.files.has(identityName) && !damagePolicy.isDamaged(owner.place)
   if (error.code === 'FULL' && mustStart) {
@@ -280,7 +274,7 @@ export function mayBegin(
   recovered: Recovered,
   notes: readonly string[],
 ): boolean {
-  for (const note of notes) trace.add('fault', owner.place, note, null)
+  for (const note of notes) trace.add('fault', owner.place, note)
   if (notes.length > 0) marks.hit('restart truncated an unfinished write')
   if (!damagePolicy.isDamaged(owner.place)) {
     checkers.restarted(owner.id, recovered)
@@ -294,7 +288,7 @@ export function mayBegin(
     return true
   }
   marks.hit('damage removed acknowledged entries')
-  trace.add('fault', owner.place, wrong, null)
+  trace.add('fault', owner.place, wrong)
   return false
 }
 

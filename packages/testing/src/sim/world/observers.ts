@@ -70,7 +70,7 @@ export class Observer {
   }
 
   noticed(owner: SimServer, notice: Notice): void {
-    this.#trace.add('notice', owner.place, notice, null)
+    this.#trace.add('notice', owner.place, notice)
     if (notice.kind === 'diskSpace') this.#space(notice.isFull)
     if (notice.kind !== 'roleChanged') return
     const wasLeader = this.#leading.delete(owner)
@@ -95,12 +95,12 @@ export class Observer {
   }
 
   saving(owner: SimServer, batches: readonly SaveBatch[]): void {
-    this.#trace.add('save', owner.place, batches, null)
+    this.#trace.add('save', owner.place, batches)
     if (batches.length > 1) this.#marks.hit('several saves at once')
   }
 
   saved(owner: SimServer, batches: readonly SaveBatch[]): void {
-    this.#trace.add('saved', owner.place, batches, null)
+    this.#trace.add('saved', owner.place, batches)
     const { state } = owner
     const last = batches[batches.length - 1]?.entries.at(-1)
     if (state === null || last === undefined) return
@@ -111,7 +111,7 @@ export class Observer {
   }
 
   applied(owner: SimServer, entry: Entry): void {
-    this.#trace.add('apply', owner.place, entry, null)
+    this.#trace.add('apply', owner.place, entry)
     const isFirst = entry.index > this.#appliedTo
     this.#appliedTo = Math.max(this.#appliedTo, entry.index)
     const { state } = owner
@@ -271,7 +271,7 @@ class SnapshotObserver {
 
   /** Records that a state machine has loaded a snapshot, at its start or later. */
   restored(owner: SimServer, { lastIndex }: Snapshot): void {
-    this.#trace.add('fault', owner.place, `restores the state after entry ${lastIndex}`, null)
+    this.#trace.add('fault', owner.place, `restores the state after entry ${lastIndex}`)
     const seen = this.#seen.get(owner)
     if (seen === undefined || seen.state !== owner.state) {
       this.#marks.hit('restart from a snapshot')

@@ -17,7 +17,7 @@ import type { SimProcess } from '../network/connections.ts'
 import { asListingOne, messageIn } from '../network/wire-format.ts'
 import { bootFailed, mayBegin, openAsOperator, type SimServer } from './machine.ts'
 import type { Proposal } from './workload.ts'
-import { serverEvent, type World } from './world.ts'
+import type { World } from './world.ts'
 
 /**
  * Why a process did not start: it ended during the start, its disk refused, or its disk has lost
@@ -190,7 +190,9 @@ function processOf(world: World, owner: SimServer): Process {
       if (!process.isGone) owner.clock.cancel()
     },
     soon: (callback) => process.at(world.now + world.options.turnMs, callback),
-    at: (time, callback) => world.queue.push(time, owner, serverEvent.call, { process, callback }),
+    at: (time, callback) => {
+      owner.at(time, { kind: 'call', take: () => (process.isGone ? undefined : callback()) })
+    },
   }
   return process
 }

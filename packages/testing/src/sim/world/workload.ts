@@ -98,11 +98,6 @@ export class Workload {
     return proposal
   }
 
-  /** No server was up to take the proposal. */
-  notHeard(proposal: Proposal): void {
-    proposal.status = 'refused'
-  }
-
   answered(life: Life, answer: ProposalAnswer): void {
     const proposal = this.proposals[answer.proposalId] as Proposal
     if (proposal.status !== 'asked') {

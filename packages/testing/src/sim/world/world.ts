@@ -7,7 +7,6 @@ import { Random } from 'kontiki/internal/base/random.js'
 import type { SaveBatch } from 'kontiki/internal/ports'
 import {
   type Answer,
-  type ChangeMembership,
   type Configuration,
   describeNotice,
   type Entry,
@@ -89,7 +88,7 @@ export class World extends Simulation {
       network,
       networkRandom,
       servers - foreign,
-      (to, message, delayMs) => this.#deliver(to, message, delayMs),
+      (to, message, delayMs) => this.servers[to]?.deliver(message, delayMs),
     )
     this.connections = connectionsOf(this)
     this.clients = clientsOf(this)
@@ -127,23 +126,6 @@ export class World extends Simulation {
 
   fail(broken: Broken, detail: string): void {
     this.failure ??= { broken, detail, atMs: this.now, stack: null }
-  }
-
-  /** Sends a new proposal to a server, without delay. */
-  propose(server: SimServer): Proposal {
-    const proposal = this.workload.propose()
-    this.queue.push(this.now, server, serverEvent.propose, proposal)
-    return proposal
-  }
-
-  /** Requests a membership change from a server, without delay. */
-  change(server: SimServer, change: Change): void {
-    this.queue.push(this.now, server, serverEvent.change, change)
-  }
-
-  /** Requests a leadership transfer from a server, without delay. */
-  transfer(server: SimServer, to: ServerId | null): void {
-    this.queue.push(this.now, server, serverEvent.transfer, to)
   }
 
   // Called when a server sends, saves, applies or reports something.
@@ -189,7 +171,7 @@ export class World extends Simulation {
   }
 
   answered(owner: SimServer, life: Life, answer: Answer): void {
-    this.trace.add('answer', owner.place, answer, null)
+    this.trace.add('answer', owner.place, answer)
     if ('changeId' in answer || 'transferId' in answer) {
       this.membership.answered(answer)
       return
@@ -223,12 +205,12 @@ export class World extends Simulation {
       this.fail('a full disk stops no server', `${owner.id} stops: ${error.message}`)
     } else if (error instanceof StorageError && owner.disk.errorsGiven > 0) {
       this.marks.hit('storage stopped the server')
-      this.trace.add('fault', owner.place, `stops: ${error.message}`, null)
+      this.trace.add('fault', owner.place, `stops: ${error.message}`)
       owner.crash('kill')
       this.director?.wentDown(owner)
     } else if (hasLostItsSnapshot(this, owner, error)) {
       this.marks.hit('snapshot file damaged while it was read')
-      this.trace.add('fault', owner.place, error.message, null)
+      this.trace.add('fault', owner.place, error.message)
       owner.isRetired = true
       owner.crash('kill')
     } else {
@@ -240,11 +222,6 @@ export class World extends Simulation {
   emptied(owner: SimServer): void {
     this.identities.emptied()
     this.checkers.emptied(owner.id, owner.incarnation)
-  }
-
-  wasDown(owner: SimServer, message: Message): void {
-    this.trace.add('arrive', owner.place, message, 'no server is running')
-    this.marks.hit('message met a server that was down')
   }
 
   afterEvent(owner: SimServer): void {
@@ -264,27 +241,6 @@ export class World extends Simulation {
     const disk = new SimDisk(`disk of ${id}`, this.options.disk, random.fork('disk'))
     return new SimServer(this, id, place, disk, random)
   }
-
-  #deliver(to: number, message: Message, delayMs: Milliseconds): void {
-    const server = this.servers[to] as SimServer
-    this.queue.push(this.now + delayMs, server, serverEvent.message, message)
-  }
-}
-
-/** The events of a simulated server, as numbers for the event queue. */
-export const serverEvent = {
-  message: 0,
-  alarm: 1,
-  call: 2,
-  propose: 3,
-  change: 4,
-  transfer: 5,
-} as const
-
-/** A callback into a process. It is ignored once that process has ended. */
-export interface ProcessCall {
-  readonly process: { readonly isGone: boolean }
-  readonly callback: () => void
 }
 
 /** Causes faults and repairs them. The world reports events that are an opportunity for a fault. */
@@ -296,6 +252,3 @@ export interface Director<S = SimServer> {
   /** The server has accepted a proposal. */
   accepted(server: S): void
 }
-
-/** A membership change that the world requests from a server. */
-export type Change = Omit<ChangeMembership, 'kind' | 'changeId'>
