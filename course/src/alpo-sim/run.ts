@@ -6,6 +6,7 @@
 
 import type { Breach } from '@kontiki/testing/internal/sim/checkers/invariant-error.js'
 import { Nemesis } from '@kontiki/testing/internal/sim/faults/nemesis.js'
+import { replayCommand } from '@kontiki/testing/internal/sim/story.js'
 import { drawOptions, type Overrides } from '@kontiki/testing/internal/sim/swarm.js'
 import { traceHeading, traceLine } from '@kontiki/testing/internal/sim/trace/trace.js'
 import type { FaultKind, RunOptions } from '@kontiki/testing/internal/sim/world/options.js'
@@ -143,7 +144,7 @@ export class AlpoSurvey {
       return
     }
     const { invariant, detail, atMs } = breach
-    const replay = alpoReplay(result)
+    const replay = replayCommand(result).replace(' --seed', ' --protocol alpo --seed')
     if (kind === null) {
       this.unknown.push({ seed, invariant, detail, replay })
       return
@@ -168,15 +169,6 @@ export class AlpoSurvey {
   get isAsKnown(): boolean {
     return this.unknown.length === 0 && expectedBreaches.every((kind) => this.#findings.has(kind))
   }
-}
-
-/** Returns the command that repeats the run. */
-function alpoReplay({ seed, overrides }: AlpoResult): string {
-  const words = ['bin/kontiki.js sim --protocol alpo', `--seed ${seed}`]
-  if (overrides.servers !== null) words.push(`--servers ${overrides.servers}`)
-  words.push(`--minutes ${overrides.safetyMs / 60_000}`)
-  if (overrides.faults !== null) words.push(`--faults ${overrides.faults.join(',') || 'none'}`)
-  return words.join(' ')
 }
 
 /** The last events of a run in columns by server, without heartbeats and their responses. */

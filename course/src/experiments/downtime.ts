@@ -64,7 +64,7 @@ function tryDowntime(seed: string, options: DowntimeOptions): Downtime | null {
   const short = options.short(others, lab.random)
   if (!shorten(lab, leader, short, heartbeatIntervalMs)) return null
 
-  lab.run(lab.now + lab.random.between(0, heartbeatIntervalMs))
+  lab.runUntil(lab.now + lab.random.between(0, heartbeatIntervalMs))
   if (leader.role !== 'leader') return null
   const crashedAt = lab.now
   const messagesBefore = lab.messages
@@ -106,16 +106,16 @@ function shorten(
 ): boolean {
   const places = short.map(({ place }) => place)
   // The responses of these servers are lost too. Otherwise the leader would send them the entry.
-  lab.cut(oneWay(places, [leader.place]))
-  lab.cut(oneWay([leader.place], places))
+  lab.network.cut(oneWay(places, [leader.place]))
+  lab.network.cut(oneWay([leader.place], places))
   leader.propose(utf8Encode('x'))
   const { role } = leader.state ?? {}
   if (role?.kind !== 'leader') return false
   const beatAt = role.heartbeatDeadline
   assert(beatAt - lab.now <= heartbeatIntervalMs, 'the next heartbeat is due')
-  lab.run(beatAt - heartbeatIntervalMs / 1000)
-  lab.mend(oneWay([leader.place], places))
-  lab.run(beatAt + heartbeatIntervalMs / 1000)
+  lab.runUntil(beatAt - heartbeatIntervalMs / 1000)
+  lab.network.mend(oneWay([leader.place], places))
+  lab.runUntil(beatAt + heartbeatIntervalMs / 1000)
   return leader.role === 'leader'
 }
 

@@ -6,7 +6,6 @@
  */
 import {
   faultless,
-  type Link,
   type NetworkOptions,
   SimNetwork,
 } from '@kontiki/testing/internal/sim/network/messages.js'
@@ -52,7 +51,7 @@ export class Lab extends Simulation {
   readonly random: Random
   readonly ids: readonly ServerId[]
   readonly servers: readonly LabServer[]
-  readonly #network: SimNetwork
+  readonly network: SimNetwork
   readonly #places: ReadonlyMap<ServerId, number>
   messages = 0
 
@@ -63,7 +62,7 @@ export class Lab extends Simulation {
     this.random = new Random(seed)
     this.ids = Array.from({ length: options.servers }, (_, place) => `s${place + 1}`)
     this.#places = new Map(this.ids.map((id, place) => [id, place]))
-    this.#network = new SimNetwork(
+    this.network = new SimNetwork(
       options.servers,
       { ...faultless, ...options.network },
       this.random.fork('network'),
@@ -91,24 +90,11 @@ export class Lab extends Simulation {
     }
   }
 
-  /** Runs all events up to this time. */
-  run(until: Milliseconds): void {
-    this.runUntil(until, () => false)
-  }
-
-  cut(links: readonly Link[]): void {
-    this.#network.cut(links)
-  }
-
-  mend(links: readonly Link[]): void {
-    this.#network.mend(links)
-  }
-
   send(from: LabServer, message: Message): void {
     const to = this.#places.get(message.to)
     assert(to !== undefined, 'messages go to servers of the lab')
     this.messages += 1
-    this.#network.send(from.place, to, message)
+    this.network.send(from.place, to, message)
   }
 }
 

@@ -190,11 +190,11 @@ function cutOff(lab: Lab, tell: (what: string) => void, changed: (isWhole: boole
     if (leader === null) return
     const links = bothWays(...oneAndRest(leader.place, lab.servers.length))
     tell(`${leader.id} is disconnected`)
-    lab.cut(links)
+    lab.network.cut(links)
     changed(false)
     lab.later(cutForMs, () => {
       tell(`${leader.id} is connected again`)
-      lab.mend(links)
+      lab.network.mend(links)
       changed(true)
     })
   }

@@ -4,8 +4,6 @@ export { InvariantError } from './checkers/index.ts'
 export { faultNames, isFaultKind } from './faults/faults.ts'
 export type {
   ConnectionOptions,
-  NetworkWorld,
-  ProcessEnd,
   SimProcess,
 } from './network/connections.ts'
 export { SimConnections } from './network/connections.ts'

@@ -79,7 +79,34 @@ export function runSeed(
       ? new MembersWorld(seed, world.marks)
       : null
   members?.play()
-  return resultOf(seed, overrides, { world, nemesis, healedMs, members })
+
+  const { network, connections, shortRequests, observer, marks } = world
+  for (let count = connections.broken; count > 0; count--) marks.hit('connection broke')
+  for (let count = connections.halfOpen; count > 0; count--) marks.hit('connection hung half-open')
+  if (network.repeated > 0) marks.hit('message repeated')
+  if (shortRequests.count > 0) marks.hit('request carried fewer entries')
+  if (network.detours > 0) marks.hit('message took a detour')
+  const counts = faultNames.map((kind) => {
+    return [kind, faultNamed(kind).count?.(world) ?? nemesis.count(kind)]
+  })
+  return {
+    seed,
+    overrides,
+    options: world.options,
+    failure: world.failure ?? members?.failure ?? null,
+    clusterMs: world.now + (members?.now ?? 0),
+    events: world.events + (members?.events ?? 0),
+    messages: observer.messages,
+    elections: observer.elections,
+    committed: world.checkers.ledger.lastIndex,
+    proposals: world.clients?.asked ?? world.workload.proposals.length,
+    faults: Object.fromEntries(counts),
+    marks,
+    healedMs,
+    fingerprint: world.trace.fingerprint,
+    world,
+    members,
+  }
 }
 
 /** Runs both phases; returns how long the healed majority took to recover, or null on failure. */
@@ -110,13 +137,6 @@ function playsMembers(
   return isPlain && seed % membersEverySeeds === 0
 }
 
-interface Played {
-  readonly world: World
-  readonly nemesis: RaftNemesis
-  readonly healedMs: Milliseconds | null
-  readonly members: MembersWorld | null
-}
-
 /** Sends the clients' proposals until the safety phase ends. */
 function propose(world: World): void {
   const { workload, options, servers } = world
@@ -127,40 +147,6 @@ function propose(world: World): void {
     }
     propose(world)
   })
-}
-
-function resultOf(
-  seed: number,
-  overrides: Overrides,
-  { world, nemesis, healedMs, members }: Played,
-): RunResult {
-  const { network, connections, shortRequests, observer, marks } = world
-  for (let count = connections.broken; count > 0; count--) marks.hit('connection broke')
-  for (let count = connections.halfOpen; count > 0; count--) marks.hit('connection hung half-open')
-  if (network.repeated > 0) marks.hit('message repeated')
-  if (shortRequests.count > 0) marks.hit('request carried fewer entries')
-  if (network.detours > 0) marks.hit('message took a detour')
-  const counts = faultNames.map((kind) => {
-    return [kind, faultNamed(kind).count?.(world) ?? nemesis.count(kind)]
-  })
-  return {
-    seed,
-    overrides,
-    options: world.options,
-    failure: world.failure ?? members?.failure ?? null,
-    clusterMs: world.now + (members?.now ?? 0),
-    events: world.events + (members?.events ?? 0),
-    messages: observer.messages,
-    elections: observer.elections,
-    committed: world.checkers.ledger.lastIndex,
-    proposals: world.clients?.asked ?? world.workload.proposals.length,
-    faults: Object.fromEntries(counts),
-    marks,
-    healedMs,
-    fingerprint: world.trace.fingerprint,
-    world,
-    members,
-  }
 }
 
 // The summary of many runs.

@@ -5,7 +5,6 @@
 import { faultNames } from './faults/faults.ts'
 import type { RunResult } from './run.ts'
 import { traceHeading, traceLine, withoutIdle } from './trace/trace.ts'
-import type { Failure } from './world/failure.ts'
 import type { SimServer } from './world/machine.ts'
 import type { FaultKind, RunOptions } from './world/options.ts'
 
@@ -23,7 +22,7 @@ const lookedAtMax = 2000
  * replayCommand(runSeed(7, overrides)) // 'bin/kontiki.js sim --seed 7 --minutes 0.5'
  * ```
  */
-export function replayCommand({ seed, overrides }: RunResult): string {
+export function replayCommand({ seed, overrides }: Pick<RunResult, 'seed' | 'overrides'>): string {
   const words = ['bin/kontiki.js sim', `--seed ${seed}`]
   if (overrides.servers !== null) words.push(`--servers ${overrides.servers}`)
   if (overrides.foreign !== null) words.push(`--foreign ${overrides.foreign}`)
@@ -44,17 +43,27 @@ export function replayCommand({ seed, overrides }: RunResult): string {
  * ```
  */
 export function tellStory(result: RunResult, commit: string | null): string {
-  const { failure, world, seed, members } = result
+  const { failure, seed, members, overrides } = result
   if (failure === null) return `seed ${seed} passed`
-  if (members?.failure != null) return tellOfMembers(result, failure, members.told, commit)
+  const isOfMembers = members?.failure != null
+  const replayed = isOfMembers ? { ...overrides, members: true } : overrides
+  const part = isOfMembers ? 'the test of members' : 'simulated time'
   const lines = [
-    `seed ${seed} failed after ${(failure.atMs / 1000).toFixed(3)} s of simulated time`,
+    `seed ${seed} failed after ${(failure.atMs / 1000).toFixed(3)} s of ${part}`,
     '',
     `  broken   ${failure.broken}`,
     `  seen     ${failure.detail}`,
     `  code     ${commit ?? 'unknown'}`,
-    `  replay   ${replayCommand(result)} --trace`,
-    ...worldLines(result.options).map((line) => `  ${line}`),
+    `  replay   ${replayCommand({ seed, overrides: replayed })} --trace`,
+    ...(isOfMembers ? ['', ...members.told.slice(-toldMax)] : clusterLines(result)),
+  ]
+  if (failure.stack !== null) lines.push('', failure.stack)
+  return lines.join('\n')
+}
+
+function clusterLines({ options, world }: RunResult): string[] {
+  return [
+    ...worldLines(options).map((line) => `  ${line}`),
     '',
     ...world.servers.map((server) => `  ${serverLine(server)}`),
     '',
@@ -62,30 +71,6 @@ export function tellStory(result: RunResult, commit: string | null): string {
     traceHeading(world.serverIds),
     ...withoutIdle(world.trace.last(lookedAtMax)).slice(-toldMax).map(traceLine),
   ]
-  if (failure.stack !== null) lines.push('', failure.stack)
-  return lines.join('\n')
-}
-
-/** Formats the report about a failure in the members' world. */
-function tellOfMembers(
-  result: RunResult,
-  { broken, detail, atMs, stack }: Failure,
-  told: readonly string[],
-  commit: string | null,
-): string {
-  const alone = { ...result, overrides: { ...result.overrides, members: true } }
-  const lines = [
-    `seed ${result.seed} failed after ${(atMs / 1000).toFixed(3)} s of the test of members`,
-    '',
-    `  broken   ${broken}`,
-    `  seen     ${detail}`,
-    `  code     ${commit ?? 'unknown'}`,
-    `  replay   ${replayCommand(alone)} --trace`,
-    '',
-    ...told.slice(-toldMax),
-  ]
-  if (stack !== null) lines.push('', stack)
-  return lines.join('\n')
 }
 
 /** Describes a server's state at the end of the run. */

@@ -39,20 +39,12 @@ class Pair {
 
   constructor(options: Partial<ConnectionOptions> = {}, seed = 1) {
     this.world = new Simulation()
-    const later = (delayMs: number, action: () => void): void => this.world.later(delayMs, action)
-    const { world } = this
-    const network = {
-      get now(): number {
-        return world.now
-      },
-      later,
-    }
     const random = new Random(seed)
     const delayMs = (): number => random.between(1, 20)
     this.connections = new SimConnections(
       { delayMs, breakChance: 0, halfOpenChance: 0, bufferBytesMax: 1000, ...options },
       random,
-      network,
+      this.world,
     )
     this.client = new TestProcess(this.world, 'client')
     this.server = this.restart()

@@ -73,7 +73,8 @@ class Search {
 
   run(): Exploration {
     const initial = this.#worlds.initial()
-    let frontier: Frontier = { numbers: [this.#visited.addFirst(initial)], worlds: [initial] }
+    this.#visited.add(initial, 0, 0, none)
+    let frontier: Frontier = { numbers: [0], worlds: [initial] }
     while (frontier.worlds.length > 0 && this.#breach === null && !this.#isFull()) {
       frontier = this.#expand(frontier)
       if (frontier.worlds.length > 0) this.#depth += 1
@@ -208,15 +209,13 @@ class Visited {
     return this.#fingerprints.collisionProbability
   }
 
-  /** Adds the first state and returns its number. */
-  addFirst(world: World): number {
-    this.#isNew(world)
-    return this.#arrived(0, 0, none)
-  }
-
   /** Adds a state. Returns its number, or null if it was found before. */
   add(world: World, from: number, at: number, what: LocalAction): number | null {
-    return this.#isNew(world) ? this.#arrived(from, at, what) : null
+    if (!this.#isNew(world)) return null
+    this.#from.push(from)
+    this.#at.push(at)
+    this.#what.push(what)
+    return this.#from.length - 1
   }
 
   /** Returns the actions on a shortest path from the first state to this one. */
@@ -229,13 +228,6 @@ class Visited {
       way.push({ at: this.#at[world] as number, what })
       world = this.#from[world] as number
     }
-  }
-
-  #arrived(from: number, at: number, what: number): number {
-    this.#from.push(from)
-    this.#at.push(at)
-    this.#what.push(what)
-    return this.#from.length - 1
   }
 
   #isNew(world: World): boolean {

@@ -6,6 +6,7 @@
 import { assert } from 'kontiki/internal/base/assert.js'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { Random } from 'kontiki/internal/base/random.js'
+import type { Recovered } from 'kontiki/internal/ports'
 import {
   describeMessage,
   type Effects,
@@ -270,9 +271,9 @@ export interface LocalState {
   readonly role: Role['kind']
   readonly log: readonly Entry[]
   readonly commitIndex: number
-  /** The data with which the server started, and its actions since then, latest first. */
-  readonly recovered: RecoveredState
-  readonly history: History | null
+  /** The data with which the server started, and its actions since then. */
+  readonly recovered: Recovered
+  readonly history: readonly LocalAction[]
   /** The transitions computed so far, by action. */
   readonly transitions: Map<LocalAction, Transition>
 }
@@ -281,17 +282,6 @@ interface Transition {
   readonly next: LocalState
   /** The numbers of the messages sent. */
   readonly sent: readonly number[]
-}
-
-interface RecoveredState {
-  readonly currentTerm: Term
-  readonly votedFor: ServerId | null
-  readonly entries: readonly Entry[]
-}
-
-interface History {
-  readonly action: LocalAction
-  readonly before: History | null
 }
 
 /**
@@ -318,7 +308,7 @@ class LocalStates {
   /** The state of a server that starts for the first time. */
   initial(server: ServerId): LocalState {
     const recovered = { currentTerm: 0, votedFor: null, entries: [] }
-    return this.#intern(server, this.#boot(server, recovered), recovered, null)
+    return this.#intern(server, this.#boot(server, recovered), recovered, [])
   }
 
   /** Returns the result of an action, which is computed only once. */
@@ -334,24 +324,21 @@ class LocalStates {
     const saves: Save[] = []
     this.#replay(state, saves)
     const recovered = saves.reduce(withSaved, state.recovered)
-    const next = this.#intern(state.server, this.#boot(state.server, recovered), recovered, null)
+    const next = this.#intern(state.server, this.#boot(state.server, recovered), recovered, [])
     return { next, sent: [] }
   }
 
   #happen(state: LocalState, action: LocalAction): Transition {
     const raft = this.#replay(state)
     const sent = this.#perform(raft, action).map((message) => this.#messages.idOf(message))
-    const history = { action, before: state.history }
+    const history = [...state.history, action]
     return { next: this.#intern(state.server, raft, state.recovered, history), sent }
   }
 
   /** Replays a server's history. Adds everything saved since its start to `saves`. */
   #replay(state: LocalState, saves: Save[] = []): Raft {
-    const actions: LocalAction[] = []
-    for (let at = state.history; at !== null; at = at.before) actions.push(at.action)
     const raft = this.#boot(state.server, state.recovered)
-    for (let i = actions.length - 1; i >= 0; i--)
-      this.#perform(raft, actions[i] as LocalAction, saves)
+    for (const action of state.history) this.#perform(raft, action, saves)
     return raft
   }
 
@@ -379,7 +366,7 @@ class LocalStates {
     return stepAll(raft, { kind: 'receive', message: this.#messages.get(action) }, state.now, saves)
   }
 
-  #boot(server: ServerId, recovered: RecoveredState): Raft {
+  #boot(server: ServerId, recovered: Recovered): Raft {
     return new Raft({
       id: server,
       voters: this.#roundFrom(server),
@@ -409,8 +396,8 @@ class LocalStates {
   #intern(
     server: ServerId,
     raft: Raft,
-    recovered: RecoveredState,
-    history: History | null,
+    recovered: Recovered,
+    history: readonly LocalAction[],
   ): LocalState {
     const key = `${server} ${stateKey(raft.state)}`
     const known = this.#byKey.get(key)
@@ -433,7 +420,7 @@ class LocalStates {
 }
 
 /** Applies a save to the content of the disk. */
-function withSaved(before: RecoveredState, save: Save): RecoveredState {
+function withSaved(before: Recovered, save: Save): Recovered {
   const { currentTerm, votedFor, truncateFrom, entries } = save
   const kept = truncateFrom === null ? before.entries : before.entries.slice(0, truncateFrom - 1)
   return { currentTerm, votedFor, entries: [...kept, ...entries] }

@@ -22,10 +22,9 @@ import { decodeDatagram, encodeMessage } from 'kontiki/internal/wire'
 import { Checkers } from '../checkers/index.ts'
 import { SimConnections } from '../network/connections.ts'
 import { ClusterProcess } from '../time/process.ts'
-import { Simulation } from '../time/simulation.ts'
 import type { Marks } from '../trace/coverage.ts'
 import { numbered } from '../world/client-checks.ts'
-import { type Broken, type Failure, failureOf } from '../world/failure.ts'
+import { CheckedSimulation, failureOf } from '../world/failure.ts'
 import { MembersServer } from './members-server.ts'
 import { Mishap } from './mishap.ts'
 import { Operator } from './operator.ts'
@@ -41,7 +40,7 @@ const healingMs: Milliseconds = 60_000
 
 const linesMax = 500
 
-export class MembersWorld extends Simulation {
+export class MembersWorld extends CheckedSimulation {
   readonly random: Random
   readonly marks: Marks
   readonly connections: SimConnections
@@ -59,7 +58,6 @@ export class MembersWorld extends Simulation {
    * cluster.
    */
   clusterId = ''
-  failure: Failure | null = null
   /** The last events, one line each. */
   readonly told: string[] = []
   readonly #founders: readonly MembersServer[]
@@ -79,11 +77,7 @@ export class MembersWorld extends Simulation {
     this.raft = drawRaft(random)
     this.snapshots = { logBytesMin: 1, logEntriesMax: random.pick([5, 50, 1000]) }
     this.connections = this.#makeConnections()
-    this.lines = new ServerLines(
-      this.connections,
-      () => this.now,
-      (from, to, bytes) => this.#sent(from, to, bytes),
-    )
+    this.lines = new ServerLines(this.connections, (from, to, bytes) => this.#sent(from, to, bytes))
     const founders = random.pick([1, 2, 3, 3, 3, 4])
     const all = Array.from({ length: founders + random.integer(1, 2) }, (_, place) => {
       const start = place < founders ? 'bootstrap' : 'join'
@@ -112,19 +106,19 @@ export class MembersWorld extends Simulation {
 
   /** Runs the world from beginning to end. */
   play(): void {
-    this.#guard(() => this.#found())
+    this.guard(() => this.#found())
     new Stranger(this, this.random.fork('stranger')).begin()
     this.#awaitFounded()
     this.#propose()
     this.#strike()
     this.#operate()
     this.run(this.now + troubleMs)
-    this.#guard(() => this.#heal())
+    this.guard(() => this.#heal())
     this.#awaitWhole('all faults had ended')
     const { frail } = this
     if (frail !== null && this.#mayForget(frail)) {
       this.#mishap = new Mishap(this, frail, this.random.fork('mishap'))
-      this.#guard(() => this.#mishap?.begin())
+      this.guard(() => this.#mishap?.begin())
       this.#awaitWhole(`an accident of ${frail.id}`)
     }
     if (this.failure === null) this.#checkAcknowledged()
@@ -158,14 +152,6 @@ export class MembersWorld extends Simulation {
       'liveness',
       `the cluster has not recovered ${healingMs} ms after ${after}: ${this.#standing()}`,
     )
-  }
-
-  run(until: Milliseconds): void {
-    this.#guard(() => this.runUntil(until, () => this.failure !== null))
-  }
-
-  fail(broken: Broken, detail: string): void {
-    this.failure ??= { broken, detail, atMs: this.now, stack: null }
   }
 
   tell(line: string): void {
@@ -205,14 +191,6 @@ export class MembersWorld extends Simulation {
     if (before === undefined) this.#executed.set(serial, index)
     else if (before !== index) {
       this.fail('exactly once', `command ${serial} is executed at ${before} and at ${index}`)
-    }
-  }
-
-  #guard(action: () => unknown): void {
-    try {
-      if (this.failure === null) action()
-    } catch (error) {
-      this.failure ??= failureOf(error, this.now, null)
     }
   }
 

@@ -17,7 +17,7 @@ import type {
   ServerListener,
   Welcome,
 } from 'kontiki/internal/ports'
-import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
+import type { ServerId } from 'kontiki/internal/raft'
 import type { SimConnections, SimProcess } from '../network/connections.ts'
 
 type Control = Hello | Welcome | Refusal
@@ -27,13 +27,11 @@ type SendWitness = (from: ServerId, to: ServerId, bytes: Uint8Array) => void
 
 export class ServerLines {
   readonly #connections: SimConnections
-  readonly #now: () => Milliseconds
   readonly #sent: SendWitness
   readonly #controls = new WeakMap<Uint8Array, Control>()
 
-  constructor(connections: SimConnections, now: () => Milliseconds, sent: SendWitness) {
+  constructor(connections: SimConnections, sent: SendWitness) {
     this.#connections = connections
-    this.#now = now
     this.#sent = sent
   }
 
@@ -42,7 +40,7 @@ export class ServerLines {
       connectToServer: (address, hello, events) => this.#connect(process, address, hello, events),
       later: (delayMs, callback) => {
         let isWanted = true
-        process.at(this.#now() + delayMs, () => {
+        process.at(this.#connections.world.now + delayMs, () => {
           if (isWanted) callback()
         })
         return () => {

@@ -14,6 +14,8 @@ import type {
   Listener,
 } from 'kontiki/internal/ports'
 import type { Milliseconds } from 'kontiki/internal/raft'
+import type { CrashKind } from '../disk/disk.ts'
+import type { Simulation } from '../time/simulation.ts'
 
 export interface ConnectionOptions {
   /** Returns the network delay. Called for each frame. */
@@ -26,13 +28,6 @@ export interface ConnectionOptions {
   readonly bufferBytesMax: number
 }
 
-/** The parts of a world that connections need. */
-export interface NetworkWorld {
-  readonly now: Milliseconds
-  /** Schedules an action of the network itself, which also runs while processes are paused. */
-  later(delayMs: Milliseconds, action: () => void): void
-}
-
 /** A process that accepts connections at an address, or that did so before it ended. */
 interface Listening {
   process: SimProcess
@@ -41,16 +36,10 @@ interface Listening {
   isSilent: boolean
 }
 
-/**
- * How a process ended. After `kill` its machine is still up and resets the connections; after
- * `power` it is down too.
- */
-export type ProcessEnd = 'kill' | 'power'
-
 export class SimConnections {
   readonly random: Random
-  readonly #world: NetworkWorld
-  #options: ConnectionOptions
+  readonly world: Simulation
+  options: ConnectionOptions
   readonly #listening = new Map<string, Listening>()
   readonly #streets = new Map<string, Street>()
   /** Connections that still have an open end. */
@@ -60,10 +49,10 @@ export class SimConnections {
   broken = 0
   halfOpen = 0
 
-  constructor(options: ConnectionOptions, random: Random, world: NetworkWorld) {
-    this.#options = options
+  constructor(options: ConnectionOptions, random: Random, world: Simulation) {
+    this.options = options
     this.random = random
-    this.#world = world
+    this.world = world
   }
 
   /** Accepts connections to `address` in this process from now on. */
@@ -76,17 +65,19 @@ export class SimConnections {
     return { connect: (address, events) => this.#connect(process, address, events) }
   }
 
-  /** Ends all connections of a process that has ended. */
-  ended(process: SimProcess, how: ProcessEnd): void {
+  /** Ends the connections of a process. After `kill` its machine is still up, and resets them. */
+  ended(process: SimProcess, how: CrashKind): void {
     for (const listening of this.#listening.values()) {
       if (listening.process === process) listening.isSilent = how === 'power'
     }
     for (const line of this.#lines) {
-      const end = line.endOf(process)
-      if (end === null) continue
+      const end = [line.dialled, line.listening].find(
+        (one) => one.process === process && !one.isOver,
+      )
+      if (end === undefined) continue
       end.vanish()
-      if (how === 'kill') end.other.learn(resetError, this.#delay())
-      this.#sweep(line)
+      if (how === 'kill') end.other.learn(resetError, this.delay())
+      this.sweep(line)
     }
   }
 
@@ -114,19 +105,19 @@ export class SimConnections {
     line.losesAll = this.random.chance(0.5)
     let told = 0
     for (const end of [line.dialled, line.listening]) {
-      if (this.random.chance(this.#options.halfOpenChance)) continue
+      if (this.random.chance(this.options.halfOpenChance)) continue
       told += 1
-      end.learn(resetError, this.#delay() * this.random.between(1, 10))
+      end.learn(resetError, this.delay() * this.random.between(1, 10))
     }
     if (told < 2) this.halfOpen += 1
-    this.#sweep(line)
+    this.sweep(line)
   }
 
   /** Ends all delays, blocks and new breaks. Connections that are already broken stay so. */
   calm(): void {
     this.isCalm = true
-    this.#options = {
-      ...this.#options,
+    this.options = {
+      ...this.options,
       delayMs: () => this.random.between(0.1, 2),
       breakChance: 0,
       halfOpenChance: 0,
@@ -149,20 +140,14 @@ export class SimConnections {
 
   #connect(process: SimProcess, address: string, events: ConnectionEvents): Connection {
     const host = this.#listening.get(address)?.process.host ?? address
-    const line: Line = new Line(this.street(process.host, host), this.street(host, process.host), {
-      now: () => this.#world.now,
-      delayMs: () => this.#delay(),
-      bufferBytesMax: this.#options.bufferBytesMax,
-      breaks: () => this.#breaks(line),
-      cameTooLate: (sender) => this.#cameTooLate(sender),
-      over: () => this.#sweep(line),
-    })
+    const streets = [this.street(process.host, host), this.street(host, process.host)] as const
+    const line = { isBroken: false, losesAll: false } as Line
+    line.dialled = new LineEnd(this, line, streets[0], process, address)
+    line.dialled.handlers = events
+    line.listening = new LineEnd(this, line, streets[1], noProcess, process.host)
     this.#lines.add(line)
-    const end: LineEnd = new LineEnd(line, process, address, events)
-    line.dialled = end
-    line.listening = new LineEnd(line, noProcess, process.host, null)
     this.#knock(line, address, events)
-    return end
+    return line.dialled
   }
 
   /**
@@ -184,18 +169,18 @@ export class SimConnections {
       if (dialled.isOver || line.isBroken) return
       const there = this.#listening.get(address)
       if (there === undefined || there.process.isGone) {
-        if (there?.isSilent !== true) dialled.learn(refusedError, this.#delay())
+        if (there?.isSilent !== true) dialled.learn(refusedError, this.delay())
         return
       }
       this.#accept(listening, there)
-      line.toDialled.pass(() => dialled.process.at(this.#world.now + this.#delay(), answer))
+      listening.street.pass(() => dialled.process.at(this.world.now + this.delay(), answer))
     }
-    line.toListening.pass(() => this.#world.later(this.#delay(), arrive))
+    dialled.street.pass(() => this.world.later(this.delay(), arrive))
   }
 
   #accept(end: LineEnd, { process, listener }: Listening): void {
     end.process = process
-    process.at(this.#world.now, () => {
+    process.at(this.world.now, () => {
       if (end.isOver) return
       end.handlers = listener(end)
       end.flush()
@@ -203,26 +188,28 @@ export class SimConnections {
   }
 
   /** Resets a connection whose other process has ended, if that process's machine is up. */
-  #cameTooLate(sender: LineEnd): void {
+  cameTooLate(sender: LineEnd): void {
     const { host } = sender.other.process
     for (const { process, isSilent } of this.#listening.values()) {
-      if (process.host === host && !isSilent) sender.learn(resetError, this.#delay())
+      if (process.host === host && !isSilent) sender.learn(resetError, this.delay())
     }
   }
 
-  #breaks(line: Line): boolean {
-    const { breakChance } = this.#options
+  /** Called for each frame. If it returns true, the connection has broken and the frame is lost. */
+  breaks(line: Line): boolean {
+    const { breakChance } = this.options
     if (breakChance === 0 || !this.random.chance(breakChance)) return false
     this.breakLine(line)
     return true
   }
 
-  #sweep(line: Line): void {
+  /** Forgets a connection if both ends are closed. */
+  sweep(line: Line): void {
     if (line.dialled.isOver && line.listening.isOver) this.#lines.delete(line)
   }
 
-  #delay(): Milliseconds {
-    const delayMs = this.#options.delayMs()
+  delay(): Milliseconds {
+    const delayMs = this.options.delayMs()
     assert(delayMs >= 0, 'nothing arrives before it was sent')
     return delayMs
   }
@@ -268,49 +255,23 @@ class Street {
   }
 }
 
-interface LineParts {
-  readonly now: () => Milliseconds
-  readonly delayMs: () => Milliseconds
-  readonly bufferBytesMax: number
-  /** Called for each frame. If it returns true, the connection has broken and the frame is lost. */
-  readonly breaks: () => boolean
-  /** Called when traffic reaches the machine of a process that has ended. */
-  readonly cameTooLate: (sender: LineEnd) => void
-  /** Called when an end has closed. */
-  readonly over: () => void
-}
-
-class Line {
-  readonly toListening: Street
-  readonly toDialled: Street
-  readonly parts: LineParts
-  dialled!: LineEnd
-  listening!: LineEnd
-  isBroken = false
+interface Line {
+  dialled: LineEnd
+  listening: LineEnd
+  isBroken: boolean
   /** Whether frames that were in flight when it broke are lost too. */
-  losesAll = false
-
-  constructor(toListening: Street, toDialled: Street, parts: LineParts) {
-    this.toListening = toListening
-    this.toDialled = toDialled
-    this.parts = parts
-  }
-
-  /** The open end in that process; null if there is none. */
-  endOf(process: SimProcess): LineEnd | null {
-    for (const end of [this.dialled, this.listening]) {
-      if (end.process === process && !end.isOver) return end
-    }
-    return null
-  }
+  losesAll: boolean
 }
 
 class LineEnd implements Connection {
   readonly remote: string
   readonly line: Line
+  /** The path to the other end. */
+  readonly street: Street
+  readonly #network: SimConnections
   process: SimProcess
   /** Null at the accepting end until the connection has been accepted. */
-  handlers: ConnectionHandlers | null
+  handlers: ConnectionHandlers | null = null
   /** Whether this end is closed and delivers no more frames. */
   isOver = false
   /** Whether the `closed` callback has been scheduled or called. */
@@ -323,15 +284,17 @@ class LineEnd implements Connection {
   #lastArrival: Milliseconds = 0
 
   constructor(
+    network: SimConnections,
     line: Line,
+    to: Street,
     process: SimProcess,
     remote: string,
-    handlers: ConnectionHandlers | null,
   ) {
+    this.#network = network
     this.line = line
+    this.street = to
     this.process = process
     this.remote = remote
-    this.handlers = handlers
   }
 
   get other(): LineEnd {
@@ -340,7 +303,7 @@ class LineEnd implements Connection {
   }
 
   send(frame: Uint8Array): boolean {
-    const { bufferBytesMax } = this.line.parts
+    const { bufferBytesMax } = this.#network.options
     if (this.isOver || this.#bytesOnTheirWay + frame.length > bufferBytesMax) return false
     this.#bytesOnTheirWay += frame.length
     this.#dispatch(() => this.#send(frame))
@@ -364,7 +327,7 @@ class LineEnd implements Connection {
   learn(error: Error | null, delayMs: Milliseconds): void {
     if (this.#hasLearned || this.process.isGone) return
     this.#hasLearned = true
-    this.process.at(this.line.parts.now() + delayMs, () => {
+    this.process.at(this.#network.world.now + delayMs, () => {
       this.#end()
       this.handlers?.closed(error)
     })
@@ -389,7 +352,7 @@ class LineEnd implements Connection {
   #send(frame: Uint8Array): void {
     const { line } = this
     // The sender is not notified that the frame is lost.
-    if (line.isBroken || line.parts.breaks()) return
+    if (line.isBroken || this.#network.breaks(line)) return
     this.#travel(() => {
       this.#bytesOnTheirWay -= frame.length
       if (!this.other.isOver) this.other.handlers?.frame(frame)
@@ -399,14 +362,10 @@ class LineEnd implements Connection {
   /** Sends something to the other end, behind everything already in flight. */
   #travel(arrive: () => void): void {
     const { line, other } = this
-    const street = this === line.dialled ? line.toListening : line.toDialled
-    street.pass(() => {
-      if (other.process.isGone) {
-        line.parts.cameTooLate(this)
-        return
-      }
-      const { now, delayMs } = line.parts
-      this.#lastArrival = Math.max(this.#lastArrival, now() + delayMs())
+    const network = this.#network
+    this.street.pass(() => {
+      if (other.process.isGone) return network.cameTooLate(this)
+      this.#lastArrival = Math.max(this.#lastArrival, network.world.now + network.delay())
       other.process.at(this.#lastArrival, () => {
         if (!line.isBroken || !line.losesAll) arrive()
       })
@@ -416,6 +375,6 @@ class LineEnd implements Connection {
   #end(): void {
     if (this.isOver) return
     this.isOver = true
-    this.line.parts.over()
+    this.#network.sweep(this.line)
   }
 }

@@ -266,12 +266,6 @@ function placeOf({ lastIndex, lastTerm }: Snapshot): string {
 // command. By default the observer is the checkers, so every scenario is checked against all of
 // Raft's invariants.
 
-/** An observer's view of a server. */
-export interface TranscriptServer extends CheckedServer {
-  /** Returns what the disk holds, even if the server has not been notified yet. */
-  durable(): Recovered
-}
-
 /**
  * Is called for every event, as the checkers are. A message counts as sent even if it is lost
  * later. Forged messages are not reported.
@@ -289,10 +283,7 @@ export type Observer = Pick<
 >
 
 /** Creates an observer before the first server starts. `founders` are the first voters. */
-export type Observe = (
-  views: readonly TranscriptServer[],
-  founders: readonly ServerId[],
-) => Observer
+export type Observe = (views: readonly CheckedServer[], founders: readonly ServerId[]) => Observer
 
 export const underAllInvariants: Observe = (views, founders) =>
   new Checkers(views, { founding: configuration(founders) })

@@ -19,7 +19,7 @@ import {
   storeModel,
 } from '../../linearizability/index.ts'
 import type { Mark, Marks } from '../trace/coverage.ts'
-import type { Complain } from './client-checks.ts'
+import type { World } from './world.ts'
 
 /** The state of a running server that this observer needs. */
 export interface Serving {
@@ -38,29 +38,25 @@ const outcomeMarks: Readonly<Partial<Record<Outcome['kind'], Mark>>> = {
 
 export class ServiceObserver {
   readonly #marks: Marks
-  readonly #now: () => Milliseconds
-  readonly #turnMs: Milliseconds
-  readonly #complain: Complain
+  readonly #world: World
   /** The highest index that any server has applied. */
   #appliedTo: LogIndex = 0
 
-  constructor(marks: Marks, now: () => Milliseconds, turnMs: Milliseconds, complain: Complain) {
-    this.#marks = marks
-    this.#now = now
-    this.#turnMs = turnMs
-    this.#complain = complain
+  constructor(world: World) {
+    this.#marks = world.marks
+    this.#world = world
   }
 
   /** Handles a request. Returns the reply callback to use for it. */
   asked(serving: Serving, request: ClientRequestMessage, reply: Reply): Reply {
     if (request.kind === 'clientQueryRequest') return this.#query(serving, request, reply)
-    const askedAt = this.#now()
+    const askedAt = this.#world.now
     return (response) => {
       const { status } = response
       if (status === 'unknown') this.#marks.hit('request lost with its leader')
       else if (status === 'overloaded') this.#marks.hit('request refused by a busy service')
       else if (status === 'diskFull') this.#marks.hit('proposal refused because a disk is full')
-      else if (status === 'notLeader' && this.#now() > askedAt) {
+      else if (status === 'notLeader' && this.#world.now > askedAt) {
         this.#marks.hit('another entry took the place of a request')
       }
       reply(response)
@@ -101,7 +97,7 @@ export class ServiceObserver {
 
   #query(serving: Serving, request: RequestOf<'query'>, reply: Reply): Reply {
     const { role, commitIndex } = serving.state
-    const askedAt = this.#now()
+    const askedAt = this.#world.now
     const isEarly = role.kind === 'leader' && commitIndex < role.firstIndexOfTerm
     return (response) => {
       if (response.kind === 'clientQueryResponse') {
@@ -110,7 +106,7 @@ export class ServiceObserver {
           if (isEarly && request.consistency !== 'stale') {
             this.#marks.hit('read waited for the no-op')
           }
-        } else if (this.#now() > askedAt + this.#turnMs) {
+        } else if (this.#world.now > askedAt + this.#world.options.turnMs) {
           this.#marks.hit('waiting read cancelled')
         }
       }
@@ -126,7 +122,8 @@ export class ServiceObserver {
   ): void {
     const { role, options, configuration } = serving.state
     if (index < serving.answeredTo) {
-      this.#complain(
+      this.#world.fail(
+        'exactly once',
         `${serving.owner.id} reads at ${index}, but has already read at ${serving.answeredTo}`,
       )
     }
@@ -136,7 +133,7 @@ export class ServiceObserver {
     } else if (role.kind !== 'leader') {
       this.#marks.hit('read answered by a follower')
     } else if (consistency === 'lease' && options.leaseClockDriftMax !== null) {
-      const isAtOnce = this.#now() <= askedAt + 2 * this.#turnMs
+      const isAtOnce = this.#world.now <= askedAt + 2 * this.#world.options.turnMs
       if (isAtOnce && configuration.voters.length > 1) this.#marks.hit('read answered by a lease')
     } else {
       this.#marks.hit('read answered by the leader')
@@ -149,9 +146,6 @@ export class ServiceObserver {
 
 /** Budget of the checker, about a tenth of a second. Beyond it the verdict is unknown. */
 const stepsMax = 300_000
-
-/** `hard` means that the budget was not enough for a verdict. */
-type HistoryVerdict = { readonly kind: 'ok' | 'hard' } | { kind: 'illegal'; words: string }
 
 export class HistoryRecorder {
   readonly #builder = new HistoryBuilder<StoreInput, StoreOutput>()
@@ -174,15 +168,15 @@ export class HistoryRecorder {
   }
 
   /** `changes` shows which commands without an answer took effect. */
-  check(changes: StoreHistory): HistoryVerdict {
+  check(world: World, changes: StoreHistory): void {
     const id = this.#builder.call('history', { kind: 'history' })
     this.#builder.return(id, { kind: 'history', revisions: changes.revisions })
     const history = this.#builder.build()
     const result = check(storeModel, history, { stepsMax })
-    if (result.verdict === 'ok') return { kind: 'ok' }
-    if (result.verdict === 'unknown') return { kind: 'hard' }
+    if (result.verdict === 'unknown') world.marks.hit('history too hard to check')
+    if (result.verdict !== 'illegal') return
     const diagnosis = diagnose(storeModel, result, { stepsMax })
     const words = explain(storeModel, history, result, diagnosis).join('\n           ')
-    return { kind: 'illegal', words }
+    world.fail('linearizability', words)
   }
 }

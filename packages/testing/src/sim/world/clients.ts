@@ -7,7 +7,6 @@ import { noBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import {
   ClientCore,
-  type ClientEvent,
   type ClientOptions,
   channelsOver,
   clientOptions,
@@ -26,7 +25,7 @@ import {
 } from 'kontiki/internal/store'
 import { type Consistency, clientRequest } from 'kontiki/internal/wire'
 import { requestText } from '../../linearizability/index.ts'
-import { type ProcessEnd, SimConnections, type SimProcess } from '../network/connections.ts'
+import { SimConnections, type SimProcess } from '../network/connections.ts'
 import { ClusterProcess } from '../time/process.ts'
 import {
   LeaseTimes,
@@ -61,10 +60,11 @@ export class Clients {
   readonly #clients: SimClient[] = []
   readonly #outcomes = new OutcomeLedger()
   readonly #history = new HistoryRecorder()
-  readonly #observer: ServiceObserver
+  readonly observer: ServiceObserver
   /** The running servers, by their ids. */
   readonly #hosts = new Map<string, StoreHost>()
-  #prober: Prober | null = null
+  #prober: ClientCore | null = null
+  #probes = 0
 
   constructor(world: World, options: ClientsOptions, random: Random) {
     this.#world = world
@@ -76,7 +76,7 @@ export class Clients {
     const rateMax = faults.includes('clockJumps') ? null : 1 + clocks.driftMax
     this.leases = new LeaseTimes(now, rateMax, (what) => world.fail('leases last', what))
     this.oracle = new SerialOracle(this.leases, complain)
-    this.#observer = new ServiceObserver(world.marks, now, world.options.turnMs, complain)
+    this.observer = new ServiceObserver(world)
   }
 
   /** Number of operations so far. */
@@ -110,17 +110,13 @@ export class Clients {
           return
         }
         const takes = request.kind === 'clientRequest' && life.state.role.kind === 'leader'
-        life.replica.handleClient(request, this.#observer.asked(serving, request, reply))
+        life.replica.handleClient(request, this.observer.asked(serving, request, reply))
         if (takes) this.#world.director?.accepted(owner)
       },
     }))
     for (let port = 1; port <= portMax; port++) {
       this.#world.connections.listen(`${id}:${port}`, process, listener)
     }
-  }
-
-  ended(process: SimProcess, how: ProcessEnd): void {
-    this.#world.connections.ended(process, how)
   }
 
   /** Reports to a server's store whether the server leads. */
@@ -132,7 +128,7 @@ export class Clients {
   }
 
   applied(owner: SimServer, entry: Entry, outcome: Outcome): void {
-    if (this.#outcomes.isFirst(entry)) this.#observer.applied(entry, outcome)
+    if (this.#outcomes.isFirst(entry)) this.observer.applied(entry, outcome)
     const wrong = this.#outcomes.applied(owner.id, entry, outcome)
     if (wrong !== null) this.#world.fail('one outcome on all servers', wrong)
   }
@@ -158,20 +154,29 @@ export class Clients {
 
   /** Sends a command that must succeed, from a client used only for this. */
   probe(): Probe {
-    this.#prober ??= new Prober(this.#world, this, this.#random.fork('prober'))
-    return this.#prober.probe()
+    this.#prober ??= patientClient(this.#world, 'prober', this.#random.fork('prober'))
+    this.#probes += 1
+    const key = utf8Encode(`probe${this.#probes}`)
+    const probe = { askedAt: this.#world.now, status: 'accepted' as ProposalStatus, index: 0 }
+    const put = { kind: 'put', key, leaseId: 0n, withPrevious: false } as const
+    const draw = (serial: number) => ({ ...put, value: utf8Encode(`${serial},`) })
+    const { command, done } = this.write('prober', draw, true)
+    this.#prober.request(command, { timeoutMs: Number.POSITIVE_INFINITY }, (result) => {
+      done(result)
+      probe.status = result.error === null ? 'committed' : 'lost'
+      probe.index = result.error === null ? result.index : 0
+    })
+    return probe
   }
 
   /** Checks the whole history of all clients. */
   check(): void {
-    const verdict = this.#history.check(this.oracle.history)
-    if (verdict.kind === 'hard') this.#world.marks.hit('history too hard to check')
-    if (verdict.kind === 'illegal') this.#world.fail('linearizability', verdict.words)
+    this.#history.check(this.#world, this.oracle.history)
   }
 
   /** Records a write of a client. `done` records its result, and returns the answer if any. */
   write(
-    client: { readonly name: string },
+    client: string,
     draw: (serial: number) => StoreCommand,
     hasSession: boolean,
   ): {
@@ -181,14 +186,14 @@ export class Clients {
   } {
     const { oracle } = this
     const request = draw(oracle.nextSerial)
-    const throws = oracle.nextSerial % throwsEvery === 0 && client !== this.#prober
+    const throws = oracle.nextSerial % throwsEvery === 0 && client !== 'prober'
     const { write, command } = oracle.ask(request, this.#world.now, throws)
     const what = `write ${write.serial}`
-    this.#tell(client.name, `${what}: ${requestText(request)}${hasSession ? '' : ', no session'}`)
-    const recorded = this.#history.call(client.name, request, this.#where())
+    this.#tell(client, `${what}: ${requestText(request)}${hasSession ? '' : ', no session'}`)
+    const recorded = this.#history.call(client, request, this.#where())
     const done = (result: RequestResult): StoreResult | null => {
-      this.#tell(client.name, `${what}: ${wordsFor(result)}`)
-      this.#observer.settled(result)
+      this.#tell(client, `${what}: ${wordsFor(result)}`)
+      this.observer.settled(result)
       const outcome = result.error?.outcome ?? 'applied'
       if (result.error === null) oracle.acknowledged(write, result.index, result.response)
       else if (outcome === 'applied') oracle.failed(write)
@@ -205,18 +210,18 @@ export class Clients {
 
   /** Records a read of a client. `done` records its result, and returns the answer if any. */
   read(
-    client: { readonly name: string },
+    client: string,
     query: StoreQuery,
     consistency: Consistency,
   ): { readonly done: (result: RequestResult) => StoreResult | null } {
     const { oracle } = this
     const read: Read = { query, consistency, floor: oracle.acknowledgedTo }
     const what = `${consistency} read`
-    this.#tell(client.name, `${what}: ${requestText(query)}`)
+    this.#tell(client, `${what}: ${requestText(query)}`)
     const recorded =
-      consistency === 'stale' ? null : this.#history.call(client.name, query, this.#where())
+      consistency === 'stale' ? null : this.#history.call(client, query, this.#where())
     const done = (result: RequestResult): StoreResult | null => {
-      this.#tell(client.name, `${what}: ${wordsFor(result)}`)
+      this.#tell(client, `${what}: ${wordsFor(result)}`)
       if (result.error === null) oracle.read(read, result.index, result.response)
       const answer = result.error === null ? decodeStoreResult(result.response) : null
       recorded?.(result, answer, this.#where())
@@ -226,13 +231,10 @@ export class Clients {
   }
 
   /** Records a renewal. `done` records its result, and returns whether the lease has ended. */
-  renew(
-    client: { readonly name: string },
-    leaseId: bigint,
-  ): { readonly done: (result: RequestResult) => boolean } {
+  renew(client: string, leaseId: bigint): { readonly done: (result: RequestResult) => boolean } {
     const askedAt = this.#world.now
     const done = (result: RequestResult): boolean => {
-      this.#tell(client.name, `renewal of lease ${leaseId}: ${wordsFor(result)}`)
+      this.#tell(client, `renewal of lease ${leaseId}: ${wordsFor(result)}`)
       const answer = result.error === null ? decodeStoreResult(result.response) : null
       if (answer?.kind === 'lease') {
         this.leases.renewed(leaseId, askedAt)
@@ -241,10 +243,6 @@ export class Clients {
       return answer?.kind === 'error' && answer.code === 'leaseNotFound'
     }
     return { done }
-  }
-
-  told(event: ClientEvent): void {
-    this.#observer.told(event)
   }
 
   /** Ends leases whose time is over, and compacts the history, as `openStore` does. */
@@ -450,11 +448,6 @@ export function connectionsOf(world: World): SimConnections {
   )
 }
 
-export function clientsOf(world: World): Clients | null {
-  const { clients } = world.options
-  return clients === null ? null : new Clients(world, clients, world.random.fork('clients'))
-}
-
 /** Creates the process of a client, whose clock is exact. */
 export function clientProcess(world: World, host: string): ClusterProcess {
   return new ClusterProcess(world, host, 1, 0, world.now)
@@ -480,8 +473,6 @@ export function patientClient(world: World, name: string, random: Random): Clien
   })
 }
 
-// The client that sends commands after a quorum was healed. They must succeed in the end.
-
 /** A command that shows whether the cluster makes progress. */
 export interface Probe {
   readonly askedAt: Milliseconds
@@ -490,37 +481,5 @@ export interface Probe {
   readonly index: LogIndex
 }
 
-const never = Number.POSITIVE_INFINITY
 /** So long that no keep-alive is ever sent. */
 const longestIntervalMs = 1e9
-
-class Prober {
-  readonly name = 'prober'
-  readonly #world: World
-  readonly #clients: Clients
-  readonly #core: ClientCore
-  #asked = 0
-
-  constructor(world: World, clients: Clients, random: Random) {
-    this.#world = world
-    this.#clients = clients
-    this.#core = patientClient(world, this.name, random)
-  }
-
-  probe(): Probe {
-    this.#asked += 1
-    const key = utf8Encode(`probe${this.#asked}`)
-    const probe = { askedAt: this.#world.now, status: 'accepted' as ProposalStatus, index: 0 }
-    const draw = (serial: number) => {
-      const value = utf8Encode(`${serial},`)
-      return { kind: 'put', key, value, leaseId: 0n, withPrevious: false } as const
-    }
-    const { command, done } = this.#clients.write(this, draw, true)
-    this.#core.request(command, { timeoutMs: never }, (result) => {
-      done(result)
-      probe.status = result.error === null ? 'committed' : 'lost'
-      probe.index = result.error === null ? result.index : 0
-    })
-    return probe
-  }
-}

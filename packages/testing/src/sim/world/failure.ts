@@ -5,6 +5,7 @@
 import { AssertionError } from 'kontiki/internal/base/assert.js'
 import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
 import { type Invariant, InvariantError } from '../checkers/index.ts'
+import { Simulation } from '../time/simulation.ts'
 
 export type Broken =
   | Invariant
@@ -40,6 +41,28 @@ export interface Failure {
   readonly atMs: Milliseconds
   /** Stack trace, for assertions and unexpected errors. */
   readonly stack: string | null
+}
+
+/** A simulation that stops at its first failure. */
+export class CheckedSimulation extends Simulation {
+  failure: Failure | null = null
+
+  /** Runs all events up to this time, or until the run fails. */
+  run(until: Milliseconds): void {
+    this.guard(() => this.runUntil(until, () => this.failure !== null))
+  }
+
+  fail(broken: Broken, detail: string): void {
+    this.failure ??= { broken, detail, atMs: this.now, stack: null }
+  }
+
+  protected guard(action: () => unknown): void {
+    try {
+      if (this.failure === null) action()
+    } catch (error) {
+      this.failure ??= failureOf(error, this.now, null)
+    }
+  }
 }
 
 /** Converts an exception thrown during an event into a failure. */

@@ -146,7 +146,9 @@ export class SimServer implements CheckedServer {
   empty(): void {
     if (this.life !== null) this.crash('power')
     this.disk.wipe()
-    this.#world.emptied(this)
+    // The server's promises are gone with its data, and do not bind its next incarnation.
+    this.#world.identities.emptied()
+    this.#world.checkers.emptied(this.id, this.incarnation)
     this.incarnation += this.#world.servers.length
     this.isEmptied = true
     this.isRetired = false

@@ -32,14 +32,16 @@ export class Observer {
   readonly #granted = new Set<string>()
   /** The highest index that any server has applied. */
   #appliedTo: LogIndex = 0
-  readonly snapshots: SnapshotObserver
+  readonly #adopted = new Map<SimServer, Adopted>()
+  readonly #seen = new Map<SimServer, SnapshotProgress>()
+  /** For each link, the offset of the last chunk. */
+  readonly #offsets = new Map<string, number>()
   elections = 0
   messages = 0
 
   constructor(trace: Trace, marks: Marks) {
     this.#trace = trace
     this.#marks = marks
-    this.snapshots = new SnapshotObserver(trace, marks)
   }
 
   sent(owner: SimServer, message: Message, fate: Fate): void {
@@ -59,7 +61,7 @@ export class Observer {
         if (message.entries.length > 0) this.#window(state, message.to)
         break
       case 'installSnapshotRequest':
-        this.snapshots.sent(message)
+        this.#chunkSent(message)
         break
       case 'appendEntriesResponse':
         if (!message.success) this.#refused(state, message.hintIndex)
@@ -71,6 +73,7 @@ export class Observer {
 
   noticed(owner: SimServer, notice: Notice): void {
     this.#trace.add('notice', owner.place, notice)
+    this.#membersNoticed(owner, notice)
     if (notice.kind === 'diskSpace') this.#space(notice.isFull)
     if (notice.kind !== 'roleChanged') return
     const wasLeader = this.#leading.delete(owner)
@@ -153,36 +156,8 @@ export class Observer {
       this.#marks.hit('conflicting term skipped')
     }
   }
-}
 
-function segmentsOn({ disk }: SimServer): number {
-  let count = 0
-  for (const name of disk.files.keys()) if (name.startsWith('segment-')) count += 1
-  return count
-}
-
-// Membership changes.
-
-const refusalMarks: ReadonlyMap<ChangeRefusal, Mark> = new Map<ChangeRefusal, Mark>([
-  ['notReady', 'change refused before the new leader had committed anything'],
-  ['changeUnderWay', 'change refused while another is under way'],
-  ['notCaughtUp', 'change refused since a new voter is not caught up'],
-  ['wouldLoseQuorum', 'change refused since it would lose the quorum'],
-])
-
-interface Adopted {
-  readonly index: LogIndex
-  /** Term of the joint configuration in use; null if no change is in progress. */
-  readonly jointTerm: Term | null
-}
-
-export class MembershipObserver {
-  readonly #marks: Marks
-  readonly #adopted = new Map<SimServer, Adopted>()
-
-  constructor(marks: Marks) {
-    this.#marks = marks
-  }
+  // Membership changes.
 
   answered(answer: ChangeAnswer | TransferAnswer): void {
     if ('transferId' in answer) {
@@ -199,7 +174,7 @@ export class MembershipObserver {
     if (mark !== undefined) this.#marks.hit(mark)
   }
 
-  noticed(owner: SimServer, notice: Notice): void {
+  #membersNoticed(owner: SimServer, notice: Notice): void {
     switch (notice.kind) {
       case 'configurationAdopted':
         this.#adoptedBy(owner, notice)
@@ -238,31 +213,10 @@ export class MembershipObserver {
     if (isVoter(configuration, owner.id))
       this.#marks.hit('joint configuration left by another leader')
   }
-}
 
-// Snapshots.
+  // Snapshots.
 
-/** A server's state at the last check. */
-interface Seen {
-  state: RaftState
-  lastIndex: LogIndex
-  snapshotIndex: LogIndex
-  isReceiving: boolean
-}
-
-class SnapshotObserver {
-  readonly #trace: Trace
-  readonly #marks: Marks
-  readonly #seen = new Map<SimServer, Seen>()
-  /** For each link, the offset of the last chunk. */
-  readonly #offsets = new Map<string, number>()
-
-  constructor(trace: Trace, marks: Marks) {
-    this.#trace = trace
-    this.#marks = marks
-  }
-
-  sent({ from, to, offset, snapshot }: InstallSnapshotRequest): void {
+  #chunkSent({ from, to, offset, snapshot }: InstallSnapshotRequest): void {
     const link = `${from} ${to} ${snapshot.lastIndex}`
     if (offset > 0) this.#marks.hit('snapshot sent in several chunks')
     if (this.#offsets.get(link) === offset) this.#marks.hit('chunk sent again')
@@ -289,20 +243,39 @@ class SnapshotObserver {
     const snapshotIndex = state.snapshot?.lastIndex ?? 0
     const isReceiving = state.receiving !== null
     const seen = this.#seen.get(owner)
-    if (seen === undefined) {
-      this.#seen.set(owner, { state, lastIndex, snapshotIndex, isReceiving })
-      return
-    }
-    if (seen.state === state) {
-      const isNew = snapshotIndex > seen.snapshotIndex
-      if (isNew && baseIndex < snapshotIndex) this.#marks.hit('log trimmed but for a window')
-      if (isNew) this.#marks.hit('snapshot taken')
-      else if (seen.isReceiving && !isReceiving)
-        this.#marks.hit('snapshot made unnecessary by entries')
-    }
-    seen.state = state
-    seen.lastIndex = lastIndex
-    seen.snapshotIndex = snapshotIndex
-    seen.isReceiving = isReceiving
+    this.#seen.set(owner, { state, lastIndex, snapshotIndex, isReceiving })
+    if (seen?.state !== state) return
+    const isNew = snapshotIndex > seen.snapshotIndex
+    if (isNew && baseIndex < snapshotIndex) this.#marks.hit('log trimmed but for a window')
+    if (isNew) this.#marks.hit('snapshot taken')
+    else if (seen.isReceiving && !isReceiving)
+      this.#marks.hit('snapshot made unnecessary by entries')
   }
+}
+
+function segmentsOn({ disk }: SimServer): number {
+  let count = 0
+  for (const name of disk.files.keys()) if (name.startsWith('segment-')) count += 1
+  return count
+}
+
+const refusalMarks: ReadonlyMap<ChangeRefusal, Mark> = new Map<ChangeRefusal, Mark>([
+  ['notReady', 'change refused before the new leader had committed anything'],
+  ['changeUnderWay', 'change refused while another is under way'],
+  ['notCaughtUp', 'change refused since a new voter is not caught up'],
+  ['wouldLoseQuorum', 'change refused since it would lose the quorum'],
+])
+
+interface Adopted {
+  readonly index: LogIndex
+  /** Term of the joint configuration in use; null if no change is in progress. */
+  readonly jointTerm: Term | null
+}
+
+/** A server's state at the last check. */
+interface SnapshotProgress {
+  state: RaftState
+  lastIndex: LogIndex
+  snapshotIndex: LogIndex
+  isReceiving: boolean
 }

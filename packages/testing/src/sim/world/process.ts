@@ -88,8 +88,14 @@ export class Life {
       machine: store ?? new CommandLog({ line: () => {} }),
       clock: process,
       storage: new WitnessedStorage(storage, recovered, {
-        saving: (batches) => world.saving(owner, batches),
-        saved: (batches) => world.saved(owner, batches),
+        saving: (batches) => {
+          world.observer.saving(owner, batches)
+          world.checkers.saving(owner.id, batches)
+        },
+        saved: (batches) => {
+          world.checkers.saved(owner.id)
+          world.observer.saved(owner, batches)
+        },
       }),
       transport: {
         send: (to, bytes) => {
@@ -151,7 +157,7 @@ export class Life {
   /** Ends the process. Its pending callbacks no longer run. */
   end(how: CrashKind): void {
     this.#process.isGone = true
-    this.#world.clients?.ended(this.#process, how)
+    this.#world.connections.ended(this.#process, how)
     for (const proposals of this.#promises.values()) this.#world.workload.ended(proposals)
     this.#promises.clear()
   }
@@ -163,17 +169,19 @@ export class Life {
       this.#world.workload.cut(proposals.filter(({ status }) => status === 'accepted'))
       this.#promises.delete(index)
     }
-    this.#world.restored(this.#owner, snapshot, this.replica.digest)
+    this.#world.checkers.restored(this.#owner.id, snapshot, this.replica.digest)
+    this.#world.observer.restored(this.#owner, snapshot)
   }
 
   #applied(entry: Entry, outcome: Outcome): void {
-    const promised = this.#promises.get(entry.index) ?? none
-    this.#world.applied(this.#owner, entry, outcome, promised, this.replica.digest)
-    if (promised !== none) this.#promises.delete(entry.index)
+    const { checkers, observer, clients, workload } = this.#world
+    checkers.applied(this.#owner.id, entry, this.replica.digest)
+    observer.applied(this.#owner, entry)
+    if (clients === null) workload.applied(entry, this.#promises.get(entry.index) ?? [])
+    else clients.applied(this.#owner, entry, outcome)
+    this.#promises.delete(entry.index)
   }
 }
-
-const none: readonly Proposal[] = []
 
 /** A process's event loop and its access to the machine's clock. */
 type Process = Clock & SimProcess & { isGone: boolean }

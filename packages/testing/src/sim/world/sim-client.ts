@@ -89,7 +89,7 @@ export class SimClient {
     const draw = (serial: number): StoreCommand => {
       return this.#requests.command(serial, sight, [...leases])
     }
-    const { request, command, done } = this.#clients.write(this, draw, session)
+    const { request, command, done } = this.#clients.write(this.name, draw, session)
     const process = this.#process
     const timeoutMs = this.#timeoutMs()
     const operation = this.#core.request(command, { timeoutMs, session }, (result) => {
@@ -110,7 +110,7 @@ export class SimClient {
     const consistency = this.#random.pick(this.#options.consistencies)
     const sight = this.#sight
     const request = this.#requests.query(sight)
-    const { done } = this.#clients.read(this, request, consistency)
+    const { done } = this.#clients.read(this.name, request, consistency)
     const timeoutMs = this.#timeoutMs()
     const query = encodeStoreRequest(request)
     const operation = this.#core.query(query, { consistency, timeoutMs }, (result) => {
@@ -126,7 +126,7 @@ export class SimClient {
     process.at(this.#world.now + ttlMs / 3, () => {
       const isOver = this.#world.now >= this.#world.options.safetyMs
       if (isOver || !leases.has(leaseId) || this.#random.chance(forgetChance)) return
-      const { done } = this.#clients.renew(this, leaseId)
+      const { done } = this.#clients.renew(this.name, leaseId)
       const query = encodeStoreRequest({ kind: 'renewLease', leaseId })
       core.query(query, { timeoutMs: ttlMs }, (result) => {
         const hasEnded = done(result)
@@ -179,7 +179,7 @@ export class SimClient {
         keepAliveIntervalMs: keepAliveIntervalMs(random, this.#options),
       }),
       preferred: random.chance(0.5) ? addressOf(random.pick(serverIds)) : null,
-      trace: (event) => this.#clients.told(event),
+      trace: (event) => this.#clients.observer.told(event),
     })
   }
 }

@@ -4,12 +4,10 @@
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import { Random } from 'kontiki/internal/base/random.js'
-import type { SaveBatch } from 'kontiki/internal/ports'
 import {
   type Answer,
   type Configuration,
   describeNotice,
-  type Entry,
   emptyConfiguration,
   isVoter,
   type LogIndex,
@@ -17,28 +15,25 @@ import {
   type Milliseconds,
   type Notice,
   type ServerId,
-  type Snapshot,
 } from 'kontiki/internal/raft'
-import type { Outcome } from 'kontiki/internal/state-machine'
 import { StorageError } from 'kontiki/internal/storage'
 import { Checkers } from '../checkers/index.ts'
 import { SimDisk } from '../disk/disk.ts'
 import type { SimConnections } from '../network/connections.ts'
 import { ShortRequests, SimNetwork } from '../network/messages.ts'
-import { Simulation } from '../time/simulation.ts'
 import { Marks } from '../trace/coverage.ts'
 import { Trace, type TraceEvent } from '../trace/trace.ts'
-import { type Clients, clientsOf, connectionsOf } from './clients.ts'
+import { Clients, connectionsOf } from './clients.ts'
 import { DamagePolicy } from './damage-policy.ts'
-import { type Broken, type Failure, failureOf } from './failure.ts'
+import { CheckedSimulation, failureOf } from './failure.ts'
 import { foundedBy, Identities } from './identities.ts'
 import { hasLostItsSnapshot, mayHaveForgotten, SimServer } from './machine.ts'
-import { MembershipObserver, Observer } from './observers.ts'
+import { Observer } from './observers.ts'
 import type { RunOptions } from './options.ts'
 import type { Life } from './process.ts'
-import { type Proposal, Workload } from './workload.ts'
+import { Workload } from './workload.ts'
 
-export class World extends Simulation {
+export class World extends CheckedSimulation {
   readonly options: RunOptions
   readonly random: Random
   readonly serverIds: readonly ServerId[]
@@ -51,14 +46,12 @@ export class World extends Simulation {
   readonly trace: Trace
   readonly marks: Marks = new Marks()
   readonly observer: Observer
-  readonly membership: MembershipObserver
   /** The course's clients, which send commands without sessions. */
   readonly workload: Workload
   /** Clients with sessions; null if the run has none. */
   readonly clients: Clients | null
   readonly connections: SimConnections
   director: Director | null = null
-  failure: Failure | null = null
   /** The server that most recently became leader. */
   leader: SimServer | null = null
   readonly #founding: Configuration
@@ -78,7 +71,6 @@ export class World extends Simulation {
     const now = (): Milliseconds => this.now
     this.trace = new Trace(now, sink)
     this.observer = new Observer(this.trace, this.marks)
-    this.membership = new MembershipObserver(this.marks)
     this.workload = new Workload(workload, this.random.fork('workload'), this.marks, now)
     this.damagePolicy = new DamagePolicy(founders, this.random.fork('atlas'))
     const networkRandom = this.random.fork('network')
@@ -91,7 +83,8 @@ export class World extends Simulation {
       (to, message, delayMs) => this.servers[to]?.deliver(message, delayMs),
     )
     this.connections = connectionsOf(this)
-    this.clients = clientsOf(this)
+    const { clients } = this.options
+    this.clients = clients === null ? null : new Clients(this, clients, this.random.fork('clients'))
     this.servers = this.serverIds.map((id, place) => this.#machine(id, place))
     this.#founding = foundedBy(this.servers.slice(0, founders), foreign)
     this.checkers = new Checkers(this.servers, {
@@ -115,20 +108,7 @@ export class World extends Simulation {
     return this.servers[this.#places.get(id) as number] as SimServer
   }
 
-  /** Runs all events up to this time, or until the run fails. */
-  run(until: Milliseconds): void {
-    try {
-      this.runUntil(until, () => this.failure !== null)
-    } catch (error) {
-      this.failure ??= failureOf(error, this.now, null)
-    }
-  }
-
-  fail(broken: Broken, detail: string): void {
-    this.failure ??= { broken, detail, atMs: this.now, stack: null }
-  }
-
-  // Called when a server sends, saves, applies or reports something.
+  // Called when a server sends or reports something.
 
   send(owner: SimServer, given: Message): void {
     const to = this.#places.get(given.to) as number
@@ -141,39 +121,10 @@ export class World extends Simulation {
     this.observer.sent(owner, message, fate)
   }
 
-  saving(owner: SimServer, batches: readonly SaveBatch[]): void {
-    this.observer.saving(owner, batches)
-    this.checkers.saving(owner.id, batches)
-  }
-
-  saved(owner: SimServer, batches: readonly SaveBatch[]): void {
-    this.checkers.saved(owner.id)
-    this.observer.saved(owner, batches)
-  }
-
-  applied(
-    owner: SimServer,
-    entry: Entry,
-    outcome: Outcome,
-    promised: readonly Proposal[],
-    machineDigest: number,
-  ): void {
-    this.checkers.applied(owner.id, entry, machineDigest)
-    this.observer.applied(owner, entry)
-    if (this.clients === null) this.workload.applied(entry, promised)
-    else this.clients.applied(owner, entry, outcome)
-  }
-
-  /** The server's state machine has loaded a snapshot, at its start or from a leader. */
-  restored(owner: SimServer, snapshot: Snapshot, machineDigest: number): void {
-    this.checkers.restored(owner.id, snapshot, machineDigest)
-    this.observer.snapshots.restored(owner, snapshot)
-  }
-
   answered(owner: SimServer, life: Life, answer: Answer): void {
     this.trace.add('answer', owner.place, answer)
     if ('changeId' in answer || 'transferId' in answer) {
-      this.membership.answered(answer)
+      this.observer.answered(answer)
       return
     }
     assert('proposalId' in answer, 'reads are answered by the service')
@@ -183,7 +134,6 @@ export class World extends Simulation {
 
   noticed(owner: SimServer, notice: Notice): void {
     this.observer.noticed(owner, notice)
-    this.membership.noticed(owner, notice)
     this.clients?.noticed(owner, notice)
     if (notice.kind === 'forgetfulPeer' && this.isForeignLink(owner.id, notice.peer)) {
       // The leader cannot send such a peer what it was rejecting, so this is only a guess, which
@@ -218,17 +168,11 @@ export class World extends Simulation {
     }
   }
 
-  /** The server's promises are gone with its data, and do not bind its next incarnation. */
-  emptied(owner: SimServer): void {
-    this.identities.emptied()
-    this.checkers.emptied(owner.id, owner.incarnation)
-  }
-
   afterEvent(owner: SimServer): void {
     if (this.failure !== null) return
     if (owner.life !== null) this.checkers.snapshotDurable(owner.id, owner.life.coveredIndex)
     this.checkers.afterEvent(owner.id)
-    this.observer.snapshots.afterEvent(owner)
+    this.observer.afterEvent(owner)
   }
 
   #logCut(id: ServerId, from: LogIndex): void {
