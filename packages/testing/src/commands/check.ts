@@ -8,7 +8,6 @@ import { wholeNumber } from '@kontiki/server/internal/arguments.js'
 import { systemReason } from '@kontiki/server/internal/program.js'
 import { Command, type CommanderError, InvalidArgumentError, Option } from 'commander'
 import {
-  type CheckOptions,
   casRegisterCodec,
   casRegisterModel,
   check,
@@ -206,17 +205,9 @@ function checkFiles(
 ): number {
   // All files are read before the first check, so that a wrong file name is reported at once.
   const histories = files.map((file) => readFile(file, options))
-  const budgets: Budgets = {
-    seconds: options.budgetSeconds,
-    steps: options.steps ?? Number.POSITIVE_INFINITY,
-    memoryBytes: options.budgetMegabytes * bytesPerMegabyte,
-  }
   const counts: Record<Verdict, number> = { ok: 0, illegal: 0, unknown: 0 }
   for (const [i, file] of files.entries()) {
-    const finding = checkFile(file, histories[i] as RecordedHistory, budgets)
-    counts[finding.verdict]++
-    world.write(findingText(file, finding))
-    if (options.html !== undefined) writePage(options.html, finding.draw(file))
+    counts[naming(file, () => checkFile(world, file, histories[i] as RecordedHistory, options))]++
   }
   if (files.length > 1) {
     const { ok, illegal, unknown } = counts
@@ -236,8 +227,30 @@ function readFile(file: string, options: CheckCommandOptions): RecordedHistory {
   return naming(file, () => readHistory(text, options.format, options.model ?? null))
 }
 
-function checkFile(file: string, history: RecordedHistory, budgets: Budgets): CheckedHistory {
-  return naming(file, () => history.check(budgets))
+/** Checks one history, and prints the verdict with its reasons. */
+function checkFile(
+  world: CheckWorld,
+  file: string,
+  { model, history }: RecordedHistory,
+  { steps, budgetSeconds, budgetMegabytes, html }: CheckCommandOptions,
+): Verdict {
+  const result = check(model, history, {
+    stepsMax: steps ?? Number.POSITIVE_INFINITY,
+    memoryBytesMax: budgetMegabytes * bytesPerMegabyte,
+    shouldStop: stopAfter(budgetSeconds),
+  })
+  // The diagnosis has the same time limit again: a verdict without its reason is of little use.
+  const diagnosis = diagnose(model, result, { shouldStop: stopAfter(budgetSeconds) })
+  const counts = [
+    counted(history.operations.length, 'operation'),
+    counted(result.partitions.length, 'partition'),
+    counted(result.steps, 'step'),
+  ].join(', ')
+  const reasons = result.verdict === 'ok' ? [] : explain(model, history, result, diagnosis)
+  world.write(`${[`${file}: ${result.verdict} (${counts})`, ...reasons].join('\n  ')}\n`)
+  const subject = { title: file, model, history, result, diagnosis }
+  if (html !== undefined) writePage(html, drawPicture(subject))
+  return result.verdict
 }
 
 /** Runs a function, and adds the file name to any error about its history. */
@@ -252,17 +265,6 @@ function naming<Result>(file: string, run: () => Result): Result {
   }
 }
 
-function findingText(file: string, finding: CheckedHistory): string {
-  const { verdict, words, operationCount, partitionCount, steps } = finding
-  const counts = [
-    counted(operationCount, 'operation'),
-    counted(partitionCount, 'partition'),
-    counted(steps, 'step'),
-  ].join(', ')
-  const reasons = verdict === 'ok' ? [] : words
-  return [`${file}: ${verdict} (${counts})`, ...reasons.map((line) => `  ${line}`), ''].join('\n')
-}
-
 function counted(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`
 }
@@ -275,10 +277,7 @@ function writePage(path: string, page: string): void {
   }
 }
 
-/*
- * Recorded histories, read in the format and model of the command line. The types of their
- * operations stay inside this section; the rest of the file only handles text and verdicts.
- */
+/* Recorded histories, read in the format and model of the command line. */
 
 const formatNames = ['json', 'jepsen', 'kv'] as const
 type FormatName = (typeof formatNames)[number]
@@ -301,7 +300,7 @@ function readerOf<State, Input, Output>(
   model: Model<State, Input, Output>,
   codec: OperationCodec<Input, Output>,
 ): (text: string) => RecordedHistory {
-  return (text) => ready(model, parseJsonLines(text, codec))
+  return (text) => ({ model, history: parseJsonLines(text, codec) })
 }
 
 /** The models that fit the operations of each format. */
@@ -311,26 +310,9 @@ const modelsOfFormat: Readonly<Record<FormatName, readonly ModelName[]>> = {
   kv: ['kv'],
 }
 
-/** The limits for checking one file. */
-interface Budgets {
-  readonly seconds: number
-  readonly steps: number
-  readonly memoryBytes: number
-}
-
-interface CheckedHistory {
-  readonly verdict: Verdict
-  /** The lines that explain the verdict. */
-  readonly words: readonly string[]
-  readonly operationCount: number
-  readonly partitionCount: number
-  readonly steps: number
-  /** Draws the page for `--html`. */
-  readonly draw: (title: string) => string
-}
-
 interface RecordedHistory {
-  readonly check: (budgets: Budgets) => CheckedHistory
+  readonly model: Model<unknown, unknown, unknown>
+  readonly history: History<unknown, unknown>
 }
 
 /**
@@ -342,7 +324,7 @@ function readHistory(text: string, format: FormatName, model: ModelName | null):
     case 'jepsen':
       return readJepsen(text, model)
     case 'kv':
-      return ready(keyValueModel, parseKvLines(text))
+      return { model: keyValueModel, history: parseKvLines(text) }
     default:
       return readers[model ?? namedModel(text)](text)
   }
@@ -357,7 +339,7 @@ function readJepsen(text: string, model: ModelName | null): RecordedHistory {
       `${cas.callWhere}: the model register has no cas; use cas-register`,
     )
   }
-  return ready(casRegisterModel, history)
+  return { model: casRegisterModel, history }
 }
 
 function namedModel(text: string): ModelName {
@@ -372,36 +354,6 @@ function namedModel(text: string): ModelName {
   if (model !== undefined) return model
   const problem = `the model ${JSON.stringify(named)} is not one of ${modelNames.join(', ')}`
   throw new HistoryFormatError(1, problem)
-}
-
-function ready<State, Input, Output>(
-  model: Model<State, Input, Output>,
-  history: History<Input, Output>,
-): RecordedHistory {
-  return { check: (budgets) => checkWithin(model, history, budgets) }
-}
-
-function checkWithin<State, Input, Output>(
-  model: Model<State, Input, Output>,
-  history: History<Input, Output>,
-  budgets: Budgets,
-): CheckedHistory {
-  const options: CheckOptions = {
-    stepsMax: budgets.steps,
-    memoryBytesMax: budgets.memoryBytes,
-    shouldStop: stopAfter(budgets.seconds),
-  }
-  const result = check(model, history, options)
-  // The diagnosis has the same time limit again: a verdict without its reason is of little use.
-  const diagnosis = diagnose(model, result, { shouldStop: stopAfter(budgets.seconds) })
-  return {
-    verdict: result.verdict,
-    words: explain(model, history, result, diagnosis),
-    operationCount: history.operations.length,
-    partitionCount: result.partitions.length,
-    steps: result.steps,
-    draw: (title) => drawPicture({ title, model, history, result, diagnosis }),
-  }
 }
 
 function stopAfter(seconds: number): () => boolean {

@@ -5,8 +5,9 @@
  */
 import { randomBytes } from 'node:crypto'
 import { wholeNumber } from '@kontiki/server/internal/arguments.js'
+import { complain } from '@kontiki/server/internal/program.js'
 import { linesOf } from '@kontiki/server/internal/terminal.js'
-import { Command, Option } from 'commander'
+import { Command } from 'commander'
 import { utf8Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import {
@@ -18,7 +19,7 @@ import {
   type RequestResult,
 } from 'kontiki/internal/client'
 import type { Clock } from 'kontiki/internal/ports'
-import { makeConfiguration, type RaftOptions } from 'kontiki/internal/raft'
+import { makeConfiguration } from 'kontiki/internal/raft'
 import { Replica } from 'kontiki/internal/server'
 import { MemoryStorage } from 'kontiki/internal/storage'
 import {
@@ -47,42 +48,32 @@ export function maelstromCommand(): Command {
       'Runs one node of a linearizable key-value store for Maelstrom: ' +
         'maelstrom test -w lin-kv --bin bin/maelstrom.js ... (see docs/internals/maelstrom.md).',
     )
-    .addOption(
-      new Option(
-        '--election-timeout-ms <number>',
-        'T: elections start after T to 2T without a leader; heartbeats are sent every T/5',
-      )
-        .argParser(wholeNumber(50, 60_000))
-        .default(500),
+    .option(
+      '--election-timeout-ms <number>',
+      'T: elections start after T to 2T without a leader; heartbeats are sent every T/5',
+      wholeNumber(50, 60_000),
+      500,
     )
-    .addOption(
-      new Option('--timeout-ms <number>', 'time limit for each operation')
-        .argParser(wholeNumber(50, 600_000))
-        .default(5000),
+    .option(
+      '--timeout-ms <number>',
+      'time limit for each operation',
+      wholeNumber(50, 600_000),
+      5000,
     )
     .action((given: Given) => runMaelstrom(given))
 }
 
-async function runMaelstrom({ electionTimeoutMs, timeoutMs }: Given): Promise<void> {
-  const say = (line: string): void => {
-    process.stderr.write(`kontiki maelstrom: ${line}\n`)
-  }
-  const node = new MaelstromNode({
-    random: new Random(randomBytes(16).toString('hex')),
-    makeClock: () => new NodeClock(),
-    raft: {
-      electionTimeoutMinMs: electionTimeoutMs,
-      electionTimeoutMaxMs: 2 * electionTimeoutMs,
-      heartbeatIntervalMs: electionTimeoutMs / 5,
-    },
-    timeoutMs,
-    write: (message) => process.stdout.write(`${JSON.stringify(message)}\n`),
-    say,
-    fatal: (error) => {
-      say(error.message)
-      process.exit(1)
-    },
-  })
+function say(line: string): void {
+  complain('kontiki maelstrom', line)
+}
+
+function fatal(error: Error): void {
+  say(error.message)
+  process.exit(1)
+}
+
+async function runMaelstrom(given: Given): Promise<void> {
+  const node = new MaelstromNode(given)
   for await (const line of linesOf(process.stdin)) {
     const message = readMessage(line)
     if (typeof message === 'string') say(`ignored an invalid line: ${message}`)
@@ -98,20 +89,6 @@ async function runMaelstrom({ electionTimeoutMs, timeoutMs }: Given): Promise<vo
  * between the nodes, and loses, delays and blocks them.
  */
 
-interface MaelstromParts {
-  readonly random: Random
-  /** Creates a clock with one alarm. The server and the client need one each. */
-  readonly makeClock: () => Clock
-  readonly raft: Partial<RaftOptions>
-  /**
-   * How long an operation may take before its client receives a timeout, with the outcome unknown.
-   */
-  readonly timeoutMs: number
-  readonly write: (message: MaelstromMessage) => void
-  readonly say: (line: string) => void
-  readonly fatal: (error: Error) => void
-}
-
 interface Running {
   readonly id: string
   readonly nodeIds: readonly string[]
@@ -121,12 +98,12 @@ interface Running {
 }
 
 class MaelstromNode {
-  readonly #parts: MaelstromParts
+  readonly #given: Given
   #running: Running | null = null
   #lastId = 0
 
-  constructor(parts: MaelstromParts) {
-    this.#parts = parts
+  constructor(given: Given) {
+    this.#given = given
   }
 
   receive(message: MaelstromMessage): void {
@@ -134,31 +111,35 @@ class MaelstromNode {
     const running = this.#running
     if (running === null) {
       if (body.type === 'init') this.#init(message)
-      else this.#refuse(message, 'temporarilyUnavailable', 'this node has not received init yet')
+      else
+        this.#reply(
+          message,
+          refused('temporarilyUnavailable', 'this node has not received init yet'),
+        )
     } else if (body.type === 'init') this.#reply(message, { type: 'init_ok' })
     else if (running.nodeIds.includes(src)) this.#receiveFromNode(running, message)
     else this.#serve(running, message)
   }
 
-  close(): void {
-    this.#running?.client.close()
-    this.#running?.replica.close()
-  }
-
   #init(message: MaelstromMessage): void {
     const { node_id: id, node_ids: nodeIds } = message.body
     if (typeof id !== 'string' || !isTexts(nodeIds) || !nodeIds.includes(id)) {
-      this.#refuse(message, 'malformedRequest', 'init needs node_id, and node_ids that contain it')
+      this.#reply(
+        message,
+        refused('malformedRequest', 'init needs node_id, and node_ids that contain it'),
+      )
       return
     }
     this.#running = this.#start(id, nodeIds)
-    this.#parts.say(`node ${id} of ${nodeIds.join(', ')}`)
+    say(`node ${id} of ${nodeIds.join(', ')}`)
     this.#reply(message, { type: 'init_ok' })
   }
 
   #start(id: string, nodeIds: readonly string[]): Running {
-    const { random, makeClock, raft, timeoutMs } = this.#parts
-    const clock = makeClock()
+    const { electionTimeoutMs, timeoutMs } = this.#given
+    const random = new Random(randomBytes(16).toString('hex'))
+    // A clock has one alarm, so the server and the client need one each.
+    const clock = new NodeClock()
     // The address of a node is its name.
     const addresses = new Map(nodeIds.map((node) => [node, node]))
     const replica = new Replica({
@@ -172,10 +153,14 @@ class MaelstromNode {
         send: (to, bytes) => this.#send(to, { type: 'raft', data: toBase64(bytes) }),
       },
       random: random.fork('server'),
-      raft,
-      events: { stopped: (error) => this.#parts.fatal(error) },
+      raft: {
+        electionTimeoutMinMs: electionTimeoutMs,
+        electionTimeoutMaxMs: 2 * electionTimeoutMs,
+        heartbeatIntervalMs: electionTimeoutMs / 5,
+      },
+      events: { stopped: fatal },
     })
-    const clientClock = makeClock()
+    const clientClock = new NodeClock()
     const channels = new NodeChannels({
       ownId: id,
       nodeIds,
@@ -214,34 +199,17 @@ class MaelstromNode {
         channels.answered(src, bytes)
         break
       default:
-        this.#parts.say(`${src} says something unknown: ${body.type}`)
+        say(`${src} says something unknown: ${body.type}`)
     }
   }
 
   #serve({ client }: Running, message: MaelstromMessage): void {
     const request = readRequest(message.body)
-    if (request.kind === 'refused') {
-      this.#refuse(message, request.error, request.why)
-    } else if (request.kind === 'query') {
-      client.query(request.bytes, {}, (result) => this.#answer(message, request, result))
-    } else {
-      client.request(request.bytes, {}, (result) => this.#answer(message, request, result))
-    }
-  }
-
-  #answer(message: MaelstromMessage, request: Request, result: RequestResult): void {
-    if (result.error === null) {
-      const reply = replyTo(request, result.response)
-      if (reply.kind === 'reply') this.#reply(message, reply.body)
-      else this.#refuse(message, reply.error, reply.why)
-    } else {
-      const { outcome, message: why } = result.error
-      this.#refuse(message, outcome === 'notApplied' ? 'temporarilyUnavailable' : 'timeout', why)
-    }
-  }
-
-  #refuse(message: MaelstromMessage, error: ErrorName, text: string): void {
-    this.#reply(message, { type: 'error', code: errorCodes[error], text })
+    const answer = (asked: Request) => (result: RequestResult) =>
+      this.#reply(message, replyTo(asked, result))
+    if (request.type === 'error') this.#reply(message, request)
+    else if (request.kind === 'query') client.query(request.bytes, {}, answer(request))
+    else client.request(request.bytes, {}, answer(request))
   }
 
   /** Replies to a message. A message without a number expects no reply. */
@@ -252,7 +220,7 @@ class MaelstromNode {
   #send(dest: string, body: Body): void {
     this.#lastId += 1
     const src = this.#running?.id ?? dest
-    this.#parts.write({ src, dest, body: { ...body, msg_id: this.#lastId } })
+    console.log(JSON.stringify({ src, dest, body: { ...body, msg_id: this.#lastId } }))
   }
 }
 
@@ -412,17 +380,6 @@ export interface Request {
   readonly bytes: Uint8Array
 }
 
-interface Refused {
-  readonly kind: 'refused'
-  readonly error: ErrorName
-  readonly why: string
-}
-
-export interface Reply {
-  readonly kind: 'reply'
-  readonly body: Body
-}
-
 export function readRequest(body: Body): Request | Refused {
   const { type } = body
   if (type !== 'read' && type !== 'write' && type !== 'cas') {
@@ -446,28 +403,28 @@ export function readRequest(body: Body): Request | Refused {
 }
 
 /** Translates the cluster's answer into Maelstrom's reply. */
-function replyTo({ type, key }: Request, response: Uint8Array): Reply | Refused {
-  const result = decodeStoreResult(response)
-  if (result?.kind === 'transaction' && result.succeeded) {
-    return { kind: 'reply', body: { type: `${type}_ok` } }
+function replyTo({ type, key }: Request, answer: RequestResult): Body {
+  if (answer.error !== null) {
+    const { outcome, message } = answer.error
+    return refused(outcome === 'notApplied' ? 'temporarilyUnavailable' : 'timeout', message)
   }
+  const result = decodeStoreResult(answer.response)
+  if (result?.kind === 'transaction' && result.succeeded) return { type: `${type}_ok` }
   const found = result?.kind === 'transaction' ? result.results[0] : result
   if (found?.kind !== 'range') return refused('malformedRequest', `the answer is ${found?.kind}`)
   const [entry] = found.entries
-  if (entry === undefined) return noSuchKey(key)
+  if (entry === undefined) return refused('keyDoesNotExist', `there is no key ${key}`)
   if (type !== 'read') {
     return refused('preconditionFailed', `the value of ${key} is not the expected one`)
   }
   const value: unknown = JSON.parse(utf8Decode(entry.value) ?? 'null')
-  return { kind: 'reply', body: { type: 'read_ok', value } }
+  return { type: 'read_ok', value }
 }
 
-function noSuchKey(key: string): Refused {
-  return refused('keyDoesNotExist', `there is no key ${key}`)
-}
+type Refused = Body & { readonly type: 'error' }
 
-function refused(error: ErrorName, why: string): Refused {
-  return { kind: 'refused', error, why }
+function refused(error: ErrorName, text: string): Refused {
+  return { type: 'error', code: errorCodes[error], text }
 }
 
 function json(value: unknown): Uint8Array {

@@ -106,7 +106,9 @@ describe('an input line', () => {
 
   test('may have null as a value, but not a missing one', () => {
     expect(readRequest({ type: 'write', key: 1, value: null }).kind).toBe('command')
-    expect(readRequest({ type: 'write', key: 1 })).toMatchObject({ error: 'malformedRequest' })
+    expect(readRequest({ type: 'write', key: 1 })).toMatchObject({
+      code: errorCodes.malformedRequest,
+    })
   })
 })
 
