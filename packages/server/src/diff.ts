@@ -128,42 +128,13 @@ export function compareLogs(one: ComparedLog, other: ComparedLog): Comparison {
   const from = Math.max(firstOf(one), firstOf(other))
   const to = Math.min(one.lastIndex, other.lastIndex)
   if (from > to) return { kind: 'apart' }
-  const different = firstDifference(one, other, from, to)
-  if (different === null) return { kind: 'same', from, to }
-  return {
-    kind: 'different',
-    index: different,
-    one: entryAt(one, different),
-    other: entryAt(other, different),
-    breaksMatching: breaksMatching(one, other, different, to),
-  }
-}
-
-function firstDifference(
-  one: ComparedLog,
-  other: ComparedLog,
-  from: LogIndex,
-  to: LogIndex,
-): LogIndex | null {
-  for (let index = from; index <= to; index++) {
-    if (!isSameEntry(entryAt(one, index), entryAt(other, index))) return index
-  }
-  return null
-}
-
-/**
- * Returns whether both logs have an entry of the same index and term after their first difference.
- */
-function breaksMatching(
-  one: ComparedLog,
-  other: ComparedLog,
-  from: LogIndex,
-  to: LogIndex,
-): boolean {
-  for (let index = from; index <= to; index++) {
-    if (entryAt(one, index).term === entryAt(other, index).term) return true
-  }
-  return false
+  const common = one.entries.filter(({ index }) => index >= from && index <= to)
+  const first = common.find((entry) => !isSameEntry(entry, entryAt(other, entry.index)))
+  if (first === undefined) return { kind: 'same', from, to }
+  const { index } = first
+  const rest = common.slice(index - from)
+  const breaksMatching = rest.some((entry) => entry.term === entryAt(other, entry.index).term)
+  return { kind: 'different', index, one: first, other: entryAt(other, index), breaksMatching }
 }
 
 function firstOf({ entries, lastIndex }: ComparedLog): LogIndex {

@@ -2,47 +2,34 @@
  * `kontiki explain` reports why a cluster has no leader, why a server is behind, and which votes
  * were refused recently. Its findings use only what the servers report about themselves.
  */
-import { Command, Option } from 'commander'
-import { bytesCodecs, openClient, type ServerStatus } from 'kontiki'
-import { addressList, duration, durationText, serversOption } from './arguments.ts'
+import type { Command } from 'commander'
+import type { ServerStatus } from 'kontiki'
+import { majorityOf } from 'kontiki/internal/raft'
+import { addressList } from './arguments.ts'
 import {
   answering,
   askAll,
+  askingCommand,
   type ClusterPart,
   type ClusterView,
   clustersIn,
   clustersLine,
   following,
+  open,
   type ReportedServer,
-  type StatusClient,
+  type StatusFlags,
   viewOf,
 } from './status.ts'
 import { type Paint, paintFor } from './terminal.ts'
 
-interface Given {
-  readonly servers: string
-  readonly timeout: number
-  readonly recent?: true
-  readonly json?: true
-}
-
-const defaultTimeoutMs = 2000
-
 export function explainCommand(): Command {
-  return new Command('explain')
+  return askingCommand('explain')
     .description(
       'Explains why a cluster has no leader, why a server is behind, and why votes were refused ' +
         'in the last minute. Exit status: 0 if there is no problem, 1 if there is one.',
     )
-    .addOption(serversOption().makeOptionMandatory())
-    .addOption(
-      new Option('--timeout <time>', 'how long to wait for the answer of a server')
-        .argParser(duration(1, 60_000))
-        .default(defaultTimeoutMs, durationText(defaultTimeoutMs)),
-    )
     .option('--recent', 'also list the recent events of each server')
-    .option('--json', 'print one JSON object')
-    .action(async (given: Given) => {
+    .action(async (given: StatusFlags & { readonly recent?: true }) => {
       const reports = await askAll(open, addressList(given.servers), given.timeout)
       const view = viewOf(reports)
       const found = findingsOf(clustersIn(reports), view)
@@ -61,10 +48,6 @@ export function findingsOf(clusters: readonly ClusterPart[], view: ClusterView):
   if (clusters.length === 0) return findings(view)
   const each = clusters.flatMap((cluster) => findings(cluster.view))
   return [{ server: null, weight: 'fault', text: clustersLine(clusters) }, ...each]
-}
-
-function open(servers: readonly string[]): StatusClient {
-  return openClient({ servers, codecs: bytesCodecs })
 }
 
 /** Formats the findings. Faults are marked with `!`, which is easy to see and to grep. */
@@ -289,10 +272,6 @@ function missingIn(view: ClusterView, group: readonly string[]): Finding[] {
   const list = `${there.length} of ${group.length} voters answer, and ${needed} are needed`
   const remedy = `start ${needed - there.length} of ${gone.join(', ')}`
   return [fault(null, `there is no leader: ${list}; ${remedy}`)]
-}
-
-function majorityOf(size: number): number {
-  return Math.floor(size / 2) + 1
 }
 
 /**

@@ -167,16 +167,6 @@ hold, the exit status is 3.`,
     )
 }
 
-export function run(
-  settings: KvSettings,
-  name: string,
-  key: string,
-  isChange: boolean,
-  operation: (context: OperationContext) => Promise<Reply>,
-): Promise<void> {
-  return runOperation(settings, { name, key, isChange }, operation)
-}
-
 function hint({ json }: Reply): void {
   const { next } = json as { readonly next: string | null }
   if (next === null) return
@@ -264,9 +254,11 @@ interface Naming {
 
 const notAsExpectedStatus = 3
 
-async function runOperation(
+export async function run(
   settings: KvSettings,
-  naming: Naming,
+  name: string,
+  key: string,
+  isChange: boolean,
   operation: (context: OperationContext) => Promise<Reply>,
 ): Promise<void> {
   const servers = addressList(settings.servers)
@@ -287,7 +279,7 @@ async function runOperation(
   try {
     answer(settings, await operation(context))
   } catch (error) {
-    process.exitCode = failed(settings, naming, error)
+    process.exitCode = failed(settings, { name, key, isChange }, error)
   } finally {
     await connection.close()
   }

@@ -16,6 +16,7 @@ import {
   encodeConfiguration,
   entry,
   incarnationOf,
+  majorityOf,
   makeConfiguration,
 } from 'kontiki/internal/raft'
 import {
@@ -296,10 +297,6 @@ function removalOf(members: readonly string[]): string {
 
 function byLog({ log: one }: Survivor, { log: other }: Survivor): number {
   return other.lastTerm - one.lastTerm || other.lastIndex - one.lastIndex
-}
-
-function majorityOf(size: number): number {
-  return Math.floor(size / 2) + 1
 }
 
 /*

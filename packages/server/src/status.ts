@@ -2,14 +2,13 @@
  * `kontiki status`: asks all servers of a cluster for their status, and prints it as a table or as
  * JSON.
  */
-import { setTimeout as delay } from 'node:timers/promises'
 import { Command, Option } from 'commander'
 import { bytesCodecs, type Client, openClient, type ServerReport, type ServerStatus } from 'kontiki'
 import { addressList, duration, durationText, serversOption } from './arguments.ts'
 import { type Column, type Paint, paintFor, sizeText, tableLines } from './terminal.ts'
-import { interruption } from './waiting.ts'
+import { interruption, sleep } from './waiting.ts'
 
-interface Given {
+export interface StatusFlags {
   readonly servers: string
   readonly timeout: number
   readonly json?: true
@@ -24,13 +23,9 @@ const defaultWatchMs = 1000
 /** Moves the cursor to the upper left corner and clears the screen. */
 const freshScreen = '\u001b[H\u001b[2J'
 
-export function statusCommand(): Command {
-  return new Command('status')
-    .description(
-      'Shows the state of all servers: those listed, and the members that they report. Exit ' +
-        'status: 0 if the leader answers, 1 if there is none or the servers belong to several ' +
-        'clusters.',
-    )
+/** Creates a command that asks all servers for their status. */
+export function askingCommand(name: string): Command {
+  return new Command(name)
     .addOption(serversOption().makeOptionMandatory())
     .addOption(
       new Option('--timeout <time>', 'how long to wait for the answer of a server')
@@ -38,14 +33,24 @@ export function statusCommand(): Command {
         .default(defaultTimeoutMs, durationText(defaultTimeoutMs)),
     )
     .option('--json', 'print one JSON object')
+}
+
+export function statusCommand(): Command {
+  return askingCommand('status')
+    .description(
+      'Shows the state of all servers: those listed, and the members that they report. Exit ' +
+        'status: 0 if the leader answers, 1 if there is none or the servers belong to several ' +
+        'clusters.',
+    )
+
     .addOption(
       new Option('--watch [time]', 'repeat at this interval, by default every second') //
         .argParser(duration(100, 3_600_000)),
     )
-    .action((given: Given) => status(given))
+    .action((given: StatusFlags) => status(given))
 }
 
-async function status(given: Given): Promise<void> {
+async function status(given: StatusFlags): Promise<void> {
   const servers = addressList(given.servers)
   const signal = interruption()
   for (;;) {
@@ -58,24 +63,19 @@ async function status(given: Given): Promise<void> {
       process.exitCode = view.leader === null || clusters.length > 0 ? 1 : 0
       return
     }
-    await pause(given.watch === true ? defaultWatchMs : given.watch, signal)
+    await sleep(given.watch === true ? defaultWatchMs : given.watch, signal)
   }
 }
 
-async function pause(ms: number, signal: AbortSignal): Promise<void> {
-  try {
-    await delay(ms, undefined, { signal })
-  } catch (error) {
-    signal.throwIfAborted()
-    throw error
-  }
-}
-
-function open(servers: readonly string[]): StatusClient {
+export function open(servers: readonly string[]): StatusClient {
   return openClient({ servers, codecs: bytesCodecs })
 }
 
-function show(view: ClusterView, clusters: readonly ClusterPart[], { json, watch }: Given): void {
+function show(
+  view: ClusterView,
+  clusters: readonly ClusterPart[],
+  { json, watch }: StatusFlags,
+): void {
   const { stdout } = process
   if (json) {
     const several = { clusters: clusters.map((one) => ({ ...one, view: jsonOf(one.view) })) }
