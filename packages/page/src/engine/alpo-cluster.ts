@@ -10,7 +10,8 @@ import {
 } from '@kontiki/course/internal/alpo'
 import { type AlpoCluster, openAlpoCluster } from '@kontiki/course/internal/alpo-sim'
 import type { SetupCommand } from '@kontiki/testing/internal/sim/scenario/commands.js'
-import { entryView, keptView } from './raft-cluster.ts'
+import type { Entry } from 'kontiki/internal/raft'
+import { entryView, keptView, stoppedView } from './raft-cluster.ts'
 import type { EntryView, PeerView, ServerView } from './recording.ts'
 import type { StoryMessage } from './story.ts'
 import type { Described, Subject } from './subject.ts'
@@ -30,8 +31,8 @@ export class AlpoSubject implements Subject {
     const log = keptLog(known?.log ?? [], entries.map(entryView))
     const disk = { id, baseIndex: 0, log, durableIndex: saved.length, leaderId: null }
     const left = Math.max(0, (state?.electionDeadline ?? 0) - clock.now())
-    const own = state === null ? stopped(log) : running(state, { at: now, left, isRunning })
-    const view = keptView(known, { ...disk, ...own })
+    const own = state === null ? stopped(id, saved) : running(state, { at: now, left, isRunning })
+    const view = keptView(known, { ...own, ...disk })
     this.#known.set(id, view)
     return view
   }
@@ -82,18 +83,8 @@ function running(
 }
 
 /** Only the log is on disk. The term of a server that starts is that of its last entry. */
-function stopped(log: readonly EntryView[]): OwnState {
-  return {
-    status: 'stopped',
-    role: 'follower',
-    currentTerm: log.at(-1)?.term ?? 0,
-    votedFor: null,
-    commitIndex: 0,
-    lastApplied: 0,
-    votes: [],
-    peers: [],
-    timer: null,
-  }
+function stopped(id: string, entries: readonly Entry[]): OwnState {
+  return stoppedView(id, { currentTerm: entries.at(-1)?.term ?? 0, votedFor: null, entries })
 }
 
 function keptLog(known: readonly EntryView[], log: readonly EntryView[]): readonly EntryView[] {

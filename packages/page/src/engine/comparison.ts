@@ -4,8 +4,10 @@
  * messages of each protocol have its name in their ids: see recording.ts.
  */
 import { Guarantees } from './guarantees.ts'
+import { RecordedRun } from './recorded-run.ts'
 import type { Breach, Flight, Moment, News, Protocol, ServerView } from './recording.ts'
-import { type Action, momentsMax, type Plan, pauseMs, Session } from './session.ts'
+import { type Action, type Plan, pauseMs, Session } from './session.ts'
+import { news } from './story.ts'
 
 /** One of the two clusters. */
 interface Side {
@@ -18,22 +20,20 @@ export function openRun(plan: Plan): Session | Comparison {
   return /^protocol alpo raft$/m.test(plan.script) ? new Comparison(plan) : new Session(plan)
 }
 
-export class Comparison {
+export class Comparison extends RecordedRun {
   plan: Plan
-  scriptEnd: number | null = null
-  readonly moments: Moment[] = []
   readonly #sides: readonly Side[]
   /** The line of the script that both clusters have reached. */
   #line = 0
   /** No event of that line happens before this time. */
   #earliest = 0
-  #acted = 0
   #chapter = ''
   /** ALPO goes on after it has broken a guarantee. Each one is reported once. */
   readonly #guarantees = new Guarantees(false)
   readonly #broken = new Set<string>()
 
   constructor(plan: Plan) {
+    super()
     this.plan = plan
     const script = { ...plan, actions: [] }
     this.#sides = (['alpo', 'raft'] as const).map((protocol) => {
@@ -41,14 +41,6 @@ export class Comparison {
     })
     const begin = { time: 0, what: 'The run begins', arrived: null, news: [], breach: null }
     this.moments.push({ ...begin, ...this.#state() })
-  }
-
-  get last(): Moment {
-    return this.moments.at(-1) as Moment
-  }
-
-  get isOver(): boolean {
-    return this.last.breach !== null || this.moments.length >= momentsMax
   }
 
   /** Expectations of the script that did not hold. */
@@ -60,37 +52,20 @@ export class Comparison {
   advance(): boolean {
     if (this.isOver) return false
     const next = this.#next()
-    const action = this.plan.actions[this.#acted]
-    if (action !== undefined && (next === null || next.time > action.time)) {
-      this.#acted += 1
-      for (const side of this.#sides) {
-        side.session.interrupt(action)
-        this.#record(side)
-      }
-      return true
-    }
+    if (this.actsBefore(next)) return true
     if (next === null) return false
     next.side.session.advance(next.time)
     this.#record(next.side)
     return true
   }
 
-  /** Adds an action. It must not be earlier than the last event. */
-  act(action: Action): void {
-    this.plan = { ...this.plan, actions: [...this.plan.actions, action] }
-    while (this.#acted < this.plan.actions.length && this.advance()) {
-      // Events before the action come first.
+  interrupt(action: Action): void {
+    for (const side of this.#sides) {
+      side.session.interrupt(action)
+      this.#record(side)
     }
   }
 
-  /** Runs until this time has passed, or nothing more happens. */
-  runTo(time: number): void {
-    while (this.last.time < time && this.advance()) {
-      // Each event is recorded.
-    }
-  }
-
-  /** Returns the messages that were sent or ended since the last call. */
   takeFlights(): Flight[] {
     return this.#sides.flatMap(({ protocol, session }, side) => {
       return session.takeFlights().map((flight) => ({
@@ -181,18 +156,8 @@ const noWinner: Breach = {
 }
 
 function newsOf({ guarantee, text, servers, index }: Breach): News {
-  return {
-    text: `${guarantee} is broken: ${text}`,
-    ofMany: null,
-    why: '',
-    rule: null,
-    servers,
-    index,
-    weight: 'headline',
-    label: 'broken',
-    term: null,
-    protocol: 'alpo',
-  }
+  const kind = { weight: 'headline', label: 'broken', protocol: 'alpo' } as const
+  return news(`${guarantee} is broken: ${text}`, { servers, index, ...kind })
 }
 
 /** The id of a message in the common recording. */

@@ -7,6 +7,7 @@ import {
 } from '@kontiki/testing/internal/sim/scenario'
 import type { SetupCommand } from '@kontiki/testing/internal/sim/scenario/commands.js'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
+import type { Recovered } from 'kontiki/internal/ports'
 import {
   describeEntry,
   describeMessage,
@@ -167,24 +168,28 @@ class ServerWatch {
       if (!isWiped) return this.#view
     }
     this.#source = null
-    const { currentTerm, votedFor, entries, snapshot } = this.#server.durable()
-    const baseIndex = snapshot?.lastIndex ?? 0
-    return {
-      id: this.#server.id,
-      status: 'stopped',
-      role: 'follower',
-      currentTerm,
-      votedFor,
-      leaderId: null,
-      commitIndex: baseIndex,
-      lastApplied: baseIndex,
-      durableIndex: baseIndex + entries.length,
-      baseIndex,
-      log: entries.map(entryView),
-      votes: [],
-      peers: [],
-      timer: null,
-    }
+    return stoppedView(this.#server.id, this.#server.durable())
+  }
+}
+
+export function stoppedView(id: string, disk: Recovered): ServerView {
+  const { currentTerm, votedFor, entries, snapshot } = disk
+  const baseIndex = snapshot?.lastIndex ?? 0
+  return {
+    id,
+    status: 'stopped',
+    role: 'follower',
+    currentTerm,
+    votedFor,
+    leaderId: null,
+    commitIndex: baseIndex,
+    lastApplied: baseIndex,
+    durableIndex: baseIndex + entries.length,
+    baseIndex,
+    log: entries.map(entryView),
+    votes: [],
+    peers: [],
+    timer: null,
   }
 }
 

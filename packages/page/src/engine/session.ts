@@ -20,15 +20,9 @@ import { Random } from 'kontiki/internal/base/random.js'
 import { AlpoSubject } from './alpo-cluster.ts'
 import { Guarantees } from './guarantees.ts'
 import { RaftSubject } from './raft-cluster.ts'
-import {
-  type Breach,
-  type Flight,
-  type Moment,
-  type News,
-  nameOf,
-  type Protocol,
-} from './recording.ts'
-import { type Cause, type StoryMessage, tell } from './story.ts'
+import { RecordedRun } from './recorded-run.ts'
+import { type Breach, type Flight, type News, nameOf, type Protocol } from './recording.ts'
+import { type Cause, news, type StoryMessage, tell } from './story.ts'
 import type { Subject } from './subject.ts'
 
 /** What a run depends on. */
@@ -59,9 +53,6 @@ interface Planned {
   readonly run: () => void
 }
 
-/** A recording ends after this number of events, to bound its memory. */
-export const momentsMax = 50_000
-
 /** Times are whole microseconds, so that a link repeats them exactly. */
 function round(time: number): number {
   return Math.round(time * 1000) / 1000
@@ -77,13 +68,10 @@ export const pauseMs = 8
 /** A message in flight. */
 type Letter = Datagram<Carried>
 
-export class Session {
+export class Session extends RecordedRun {
   plan: Plan
-  /** When the script has ended; null while it goes on. */
-  scriptEnd: number | null = null
   /** Expectations of the script that did not hold. With a mistake in the code, they need not. */
   readonly disappointed: string[] = []
-  readonly moments: Moment[] = []
   readonly flights: Flight[] = []
   readonly #protocol: Protocol
   readonly #subject: Subject
@@ -96,7 +84,6 @@ export class Session {
   #isFree = false
   #events: Iterator<Planned, void>
   #next: Planned | null = null
-  #acted = 0
   #pauseMs = pauseMs
   readonly #ids = new Map<Letter, number>()
   /** The message that is being delivered. */
@@ -106,6 +93,7 @@ export class Session {
   #cut: readonly string[] = []
 
   constructor(plan: Plan, protocol: Protocol = 'raft') {
+    super()
     this.plan = plan
     this.#protocol = protocol
     makeMistake(plan.mistake)
@@ -123,15 +111,6 @@ export class Session {
     this.#guarantees = protocol === 'raft' ? new Guarantees(plan.mistake !== null) : null
     this.#events = this.#play(script.parts)
     this.#record(0, 'The run begins', [], () => [])
-  }
-
-  get last(): Moment {
-    return this.moments.at(-1) as Moment
-  }
-
-  /** Whether nothing more can happen in this run. */
-  get isOver(): boolean {
-    return this.last.breach !== null || this.moments.length >= momentsMax
   }
 
   /** Whether the cluster can never make progress again. */
@@ -152,15 +131,10 @@ export class Session {
     if (this.isOver) return false
     this.peek()
     const event = this.#next
-    const action = this.plan.actions[this.#acted]
-    if (action !== undefined && (event === null || event.time > action.time)) {
-      this.#acted += 1
-      this.interrupt(action)
-      return true
-    }
+    if (this.actsBefore(event)) return true
     if (event === null) return false
     this.#next = null
-    const chapter = event.chapter === null ? [] : [chapterOf(event.chapter)]
+    const chapter = event.chapter === null ? [] : [news(event.chapter, { weight: 'chapter' })]
     this.#record(Math.max(event.time, earliest), event.what, chapter, () => {
       event.run()
       return [event.cause]
@@ -168,29 +142,12 @@ export class Session {
     return true
   }
 
-  /** Adds an action. It must not be earlier than the last event. */
-  act(action: Action): void {
-    this.plan = { ...this.plan, actions: [...this.plan.actions, action] }
-    while (this.#acted < this.plan.actions.length && this.advance()) {
-      // Events before the action come first.
-    }
-  }
-
-  /** Runs until this time has passed, or nothing more happens. */
-  runTo(time: number): void {
-    while (this.last.time < time && this.advance()) {
-      // Each event is recorded.
-    }
-  }
-
-  /** Returns the messages that were sent or ended since the last call. */
   takeFlights(): Flight[] {
     const changed = [...this.#changedFlights].map((id) => this.flights[id] as Flight)
     this.#changedFlights = new Set()
     return changed
   }
 
-  /** Carries out an action now, whatever was planned. */
   interrupt({ time, text }: Action): void {
     const { ids } = this.#cluster
     const at = this.#after(time)
@@ -571,21 +528,6 @@ function isAction(command: Command): command is ActionCommand {
 function commentAbove(lines: readonly string[], line: number, usedLines: number): string | null {
   const comments = lines.slice(usedLines, line - 1).filter((one) => one.startsWith('#'))
   return comments.length === 0 ? null : comments.map((one) => one.slice(1).trim()).join(' ')
-}
-
-function chapterOf(text: string): News {
-  return {
-    text,
-    ofMany: null,
-    why: '',
-    rule: null,
-    servers: [],
-    index: null,
-    weight: 'chapter',
-    label: null,
-    term: null,
-    protocol: null,
-  }
 }
 
 function parseAction(text: string, ids: readonly string[]): readonly Step[] {

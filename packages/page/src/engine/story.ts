@@ -36,7 +36,7 @@ export interface Change {
 
 type Details = Partial<Omit<News, 'text'>>
 
-function news(text: string, details: Details): News {
+export function news(text: string, details: Details): News {
   return {
     text,
     ofMany: null,

@@ -1,7 +1,8 @@
 /** Runs sessions in a thread of their own, so that the page stays smooth. */
-import { type Comparison, openRun } from './comparison.ts'
+import { openRun } from './comparison.ts'
+import type { RecordedRun } from './recorded-run.ts'
 import type { Flight, Moment } from './recording.ts'
-import type { Action, Plan, Session } from './session.ts'
+import type { Action, Plan } from './session.ts'
 
 export type Request =
   /** Starts a run, and plays its script to the end, or at least up to this time. */
@@ -31,14 +32,14 @@ export interface Problem {
 /** How much is sent at once, so that a long run begins to play before it is complete. */
 const extendedMax = 2000
 
-let session: Session | Comparison | null = null
+let session: RecordedRun | null = null
 
 function answer(request: Request): Progress {
   if (request.kind === 'open') {
-    session = openRun(request.plan)
-    while ((session.scriptEnd === null || session.last.time < request.until) && session.advance()) {
-      // Each event is recorded.
-    }
+    const run = openRun(request.plan)
+    session = run
+    run.runWhile(() => run.scriptEnd === null)
+    run.runTo(request.until)
     return progress(session, 0, request.kind)
   }
   if (session === null) throw new Error('a session is opened first')
@@ -50,7 +51,7 @@ function answer(request: Request): Progress {
   return progress(session, from, request.kind)
 }
 
-function act(current: Session | Comparison, action: Action): Progress {
+function act(current: RecordedRun, action: Action): Progress {
   const { plan, last, moments } = current
   if (action.time >= last.time) {
     const from = moments.length
@@ -60,15 +61,14 @@ function act(current: Session | Comparison, action: Action): Progress {
   const actions = plan.actions.filter(({ time }) => time <= action.time)
   const from = moments.findIndex(({ time }) => time > action.time)
   const branch = openRun({ ...plan, actions })
-  while (branch.moments.length < from && branch.advance()) {
-    // The run is the same up to here.
-  }
+  // The run is the same up to here.
+  branch.runWhile(() => branch.moments.length < from)
   branch.act(action)
   session = branch
   return progress(branch, from, 'act')
 }
 
-function progress(of: Session | Comparison, from: number, to: Request['kind']): Progress {
+function progress(of: RecordedRun, from: number, to: Request['kind']): Progress {
   return {
     plan: of.plan,
     from,

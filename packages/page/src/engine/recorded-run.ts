@@ -1,0 +1,54 @@
+/** A run that is recorded event by event: that of one cluster, or of two side by side. */
+import type { Flight, Moment } from './recording.ts'
+import type { Action, Plan } from './session.ts'
+
+/** A recording ends after this number of events, to bound its memory. */
+export const momentsMax = 50_000
+
+export abstract class RecordedRun {
+  abstract plan: Plan
+  /** When the script has ended; null while it goes on. */
+  scriptEnd: number | null = null
+  readonly moments: Moment[] = []
+  #acted = 0
+
+  /** Runs the next event. Returns false if there is none. */
+  abstract advance(): boolean
+  /** Carries out an action now, whatever was planned. */
+  abstract interrupt(action: Action): void
+  /** Returns the messages that were sent or ended since the last call. */
+  abstract takeFlights(): Flight[]
+
+  get last(): Moment {
+    return this.moments.at(-1) as Moment
+  }
+
+  /** Whether nothing more can happen in this run. */
+  get isOver(): boolean {
+    return this.last.breach !== null || this.moments.length >= momentsMax
+  }
+
+  /** Adds an action. It must not be earlier than the last event. */
+  act(action: Action): void {
+    this.plan = { ...this.plan, actions: [...this.plan.actions, action] }
+    this.runWhile(() => this.#acted < this.plan.actions.length)
+  }
+
+  /** Runs until this time has passed, or nothing more happens. */
+  runTo(time: number): void {
+    this.runWhile(() => this.last.time < time)
+  }
+
+  runWhile(condition: () => boolean): void {
+    while (condition()) if (!this.advance()) return
+  }
+
+  /** Carries out the user's next action if it comes before the event. Returns whether it did. */
+  protected actsBefore(event: { readonly time: number } | null): boolean {
+    const action = this.plan.actions[this.#acted]
+    if (action === undefined || (event !== null && event.time <= action.time)) return false
+    this.#acted += 1
+    this.interrupt(action)
+    return true
+  }
+}
