@@ -12,7 +12,7 @@ import { assert } from 'kontiki/internal/base/assert.js'
 import { Fifo } from 'kontiki/internal/base/fifo.js'
 import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
 import type { Receive, Source, Transport } from 'kontiki/internal/ports'
-import { TransportError } from 'kontiki/internal/transport'
+import type { TransportError } from 'kontiki/internal/transport'
 import { formatAddress, plainAddress } from 'kontiki/internal/transport/addresses.js'
 import { bindError, systemCode } from 'kontiki/internal/transport/errors.js'
 import {
@@ -59,12 +59,9 @@ export class UdpTransport implements Transport {
   #problems: ReadonlyMap<string, TransportError> = new Map()
   #retry: NodeJS.Timeout | undefined
 
-  /**
-   * `self` must be the name of one of `servers`. Throws {@link TransportError} if an option is
-   * invalid.
-   */
+  /** `self` must be the name of one of `servers`. */
   constructor(self: string, servers: readonly ServerAddress[], options: Partial<UdpOptions> = {}) {
-    this.#options = udpOptions(options)
+    this.#options = { ...defaultUdpOptions, ...options }
     this.#book = new AddressBook(self, servers, this.#options)
     const takeIn = (arrival: Arrival): void => this.#takeIn(arrival)
     const { serverDatagramsPerTurnMax, serverInboxDatagramsMax } = this.#options
@@ -383,36 +380,6 @@ export const defaultUdpOptions: UdpOptions = {
       (addresses ?? []).map(({ address }) => canonicalAddress(address)),
     ),
   warn: () => {},
-}
-
-const limits = {
-  datagramBytesMax: [1, udpPayloadBytesMax],
-  serverDatagramsPerTurnMax: [1, 65_536],
-  clientDatagramsPerTurnMax: [1, 65_536],
-  serverInboxDatagramsMax: [1, 1_048_576],
-  clientInboxDatagramsMax: [1, 1_048_576],
-  socketBufferBytes: [udpPayloadBytesMax, 2 ** 30],
-  sendQueueBytesMax: [udpPayloadBytesMax, 2 ** 30],
-  resolveIntervalMs: [0, 2 ** 31 - 1],
-} as const
-
-/**
- * Returns the defaults, overridden by `given`. Throws {@link TransportError} if a value is invalid.
- */
-function udpOptions(given: Partial<UdpOptions>): UdpOptions {
-  const options = { ...defaultUdpOptions, ...given }
-  for (const [name, [least, most]] of Object.entries(limits)) {
-    const value = options[name as keyof typeof limits]
-    if (!Number.isInteger(value) || value < least || value > most) {
-      const problem = `must be a whole number from ${least} to ${most}; it is ${String(value)}`
-      throw new TransportError('INVALID_OPTION', `${name} ${problem}`)
-    }
-  }
-  if (options.bindAddress !== null && !isAddress(options.bindAddress)) {
-    const problem = `must be an IP address; it is ${options.bindAddress}`
-    throw new TransportError('INVALID_OPTION', `bindAddress ${problem}`)
-  }
-  return options
 }
 
 /* Counters of datagrams, for operators and tests. */

@@ -3,7 +3,6 @@
  * acceptance suite tests what every transport does.
  */
 
-import { TransportError } from 'kontiki/internal/transport'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { freePorts, until } from '../../../test/harness/waiting.ts'
 import { UdpTransport } from '../../src/udp/udp-transport.ts'
@@ -249,19 +248,5 @@ describe('limits and counters', () => {
       made.transport(made.ids[0] as string).status?.receiveBufferBytes as number
     expect(given(small)).toBeGreaterThan(0)
     expect(given(large)).toBeGreaterThan(given(small))
-  })
-
-  test.each([
-    ['datagramBytesMax', 65_508],
-    ['datagramBytesMax', 0],
-    ['serverDatagramsPerTurnMax', 0],
-    ['clientInboxDatagramsMax', 1.5],
-    ['resolveIntervalMs', Number.NaN],
-    ['bindAddress', 'localhost'],
-  ])('an invalid option is refused: %s %s', (name, value) => {
-    const make = (): unknown =>
-      new UdpTransport('a:1', [server('a', 1)], { [name]: value } as object)
-    expect(make).toThrow(TransportError)
-    expect(make).toThrow(new RegExp(`^${name} must be .*it is ${value}$`))
   })
 })
