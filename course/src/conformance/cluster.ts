@@ -3,7 +3,7 @@
  * the network loses and delays datagrams, and servers are suspended and resumed. Then the faults
  * end, and the log files must become equal.
  */
-import { createSocket, type Socket } from 'node:dgram'
+import type { Socket } from 'node:dgram'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { freePorts, sleep, waitUntil } from '@kontiki/server/internal/waiting.js'
@@ -16,7 +16,7 @@ import { StrictReader } from 'kontiki/internal/wire/protobuf-reader.js'
 import { compareLogs } from '../verify/comparison.ts'
 import { minorityOf } from '../verify/plan.ts'
 import { Blame, type Rule } from './rules.ts'
-import { Subject, sendCommand } from './stage.ts'
+import { bindSocket, Subject, sendCommand } from './stage.ts'
 
 interface ClusterOptions {
   readonly command: readonly string[]
@@ -62,7 +62,6 @@ export async function runCluster(options: ClusterOptions): Promise<ClusterResult
   const { subjects, relay, watcher } = cluster
   try {
     const blames = await trouble(cluster, options)
-    const { datagrams, dropped, repeated, detours } = relay
     const { commands, suspensions } = cluster
     return {
       servers: options.servers,
@@ -70,7 +69,7 @@ export async function runCluster(options: ClusterOptions): Promise<ClusterResult
       commands,
       lines: Math.max(...subjects.map((subject) => subject.logLines().length)),
       suspensions,
-      ...{ datagrams, dropped, repeated, detours },
+      ...relay.counts,
       blames: [...watcher.blames, ...blames],
     }
   } finally {
@@ -81,12 +80,10 @@ export async function runCluster(options: ClusterOptions): Promise<ClusterResult
 
 async function open({ command, servers, seed, folder }: ClusterOptions): Promise<ClusterTest> {
   const random = new Random(`conformance/${seed}`)
-  const ports = await freePorts(servers * servers)
-  const ids = ports.splice(0, servers).map((port) => `127.0.0.1:${port}`)
+  const ids = (await freePorts(servers)).map((port) => `127.0.0.1:${port}`)
   const watcher = new Watcher(ids, () => performance.now())
-  const relay = await Relay.open(ids, ports, random.fork('network'), (...seen) =>
-    watcher.saw(...seen),
-  )
+  const relay = new Relay(ids, random.fork('network'), (...seen) => watcher.saw(...seen))
+  await relay.open()
   mkdirSync(folder, { recursive: true })
   const subjects = ids.map((id, server) => {
     const list = join(folder, `servers-of-${parseAddress(id).port}.txt`)
@@ -212,39 +209,26 @@ class Relay {
   readonly #watch: Watch
   /** By receiving server, and then by the server that the socket represents. */
   readonly #sockets: (Socket | null)[][] = []
-  readonly #ports: number[][] = []
-  #isFaulty = false
+  isFaulty = false
   #isClosed = false
-  datagrams = 0
-  dropped = 0
-  repeated = 0
-  detours = 0
+  readonly counts = { datagrams: 0, dropped: 0, repeated: 0, detours: 0 }
 
-  private constructor(ids: readonly string[], random: Random, watch: Watch) {
+  constructor(ids: readonly string[], random: Random, watch: Watch) {
     this.#ids = ids
     this.#random = random
     this.#watch = watch
   }
 
-  /** `ports`: free ports, one for each ordered pair of servers. */
-  static async open(
-    ids: readonly string[],
-    ports: readonly number[],
-    random: Random,
-    watch: Watch,
-  ): Promise<Relay> {
-    const relay = new Relay(ids, random, watch)
-    const free = [...ports]
-    for (const [hearer] of ids.entries()) {
-      const row = ids.map((_, played) => (played === hearer ? null : (free.pop() as number)))
-      relay.#ports.push(row.map((port) => port ?? 0))
-      relay.#sockets.push(
-        await Promise.all(
-          row.map((port, played) => (port === null ? null : relay.#bind(port, hearer, played))),
-        ),
-      )
+  /** Binds a socket for each ordered pair of servers. */
+  async open(): Promise<void> {
+    for (const hearer of this.#ids.keys()) {
+      const row = (await freePorts(this.#ids.length)).map(async (port, played) => {
+        if (played === hearer) return null
+        const socket = await bindSocket(port)
+        return socket.on('message', (bytes, from) => this.#carry(hearer, played, bytes, from.port))
+      })
+      this.#sockets.push(await Promise.all(row))
     }
-    return relay
   }
 
   /**
@@ -255,45 +239,32 @@ class Relay {
     return this.#ids.map((id, other) => (other === server ? id : this.#alias(server, other)))
   }
 
-  set isFaulty(isFaulty: boolean) {
-    this.#isFaulty = isFaulty
-  }
-
   close(): void {
     this.#isClosed = true
     for (const socket of this.#sockets.flat()) socket?.close()
   }
 
-  #bind(port: number, hearer: number, played: number): Promise<Socket> {
-    return new Promise((done, failed) => {
-      const socket = createSocket({ type: 'udp4', recvBufferSize: 1 << 20 })
-      socket.once('error', failed)
-      socket.on('message', (bytes, source) => this.#carry(hearer, played, bytes, source.port))
-      socket.bind(port, '127.0.0.1', () => done(socket))
-    })
-  }
-
   /** Returns the address under which `hearer` reaches `played`. */
   #alias(hearer: number, played: number): string {
-    return `127.0.0.1:${this.#ports[hearer]?.[played]}`
+    return `127.0.0.1:${this.#sockets[hearer]?.[played]?.address().port}`
   }
 
   #carry(from: number, to: number, bytes: Uint8Array, port: number): void {
-    this.datagrams += 1
+    this.counts.datagrams += 1
     const mayRepeat = this.#watch(from, to, bytes, port)
     const renamed = withSpeaker(bytes, this.#ids[from] as string, this.#alias(to, from))
-    if (!this.#isFaulty) {
+    if (!this.isFaulty) {
       this.#deliver(from, to, renamed)
       return
     }
     const random = this.#random
     if (random.chance(dropChance)) {
-      this.dropped += 1
+      this.counts.dropped += 1
       return
     }
     this.#later(from, to, renamed)
     if (mayRepeat && random.chance(repeatChance)) {
-      this.repeated += 1
+      this.counts.repeated += 1
       this.#later(from, to, renamed)
     }
   }
@@ -302,7 +273,7 @@ class Relay {
     const random = this.#random
     let ms = random.float() * delayMaxMs
     if (random.chance(detourChance)) {
-      this.detours += 1
+      this.counts.detours += 1
       ms += random.float() * detourMaxMs
     }
     setTimeout(() => this.#deliver(from, to, bytes), ms)

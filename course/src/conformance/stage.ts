@@ -3,6 +3,7 @@
  * this check alone. All other servers of the list are simulated peers.
  */
 import { createSocket, type Socket } from 'node:dgram'
+import { once } from 'node:events'
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { Program } from '@kontiki/server/internal/processes.js'
@@ -49,7 +50,8 @@ export class Stage {
   readonly isListed: boolean
   readonly peers: readonly Peer[]
   readonly server: Subject
-  readonly #patience: Patience
+  readonly patienceMs: number
+  readonly quietMs: number
   /** The latest term in which this check elected the server. */
   #ledTerm = 0
 
@@ -61,7 +63,8 @@ export class Stage {
   ) {
     this.rule = rule
     this.isListed = isListed
-    this.#patience = patience
+    this.patienceMs = patience.patienceMs
+    this.quietMs = patience.quietMs
     this.peers = peers
     this.server = server
   }
@@ -79,7 +82,9 @@ export class Stage {
     mkdirSync(folder, { recursive: true })
     const listFile = join(folder, 'servers.txt')
     writeFileSync(listFile, `${(isListed ? ids : others).join('\n')}\n`)
-    const peers = await Promise.all(others.map((id) => Peer.open(id, serverId)))
+    const peers = await Promise.all(
+      others.map(async (id) => new Peer(await bindSocket(parseAddress(id).port), id, serverId)),
+    )
     return new Stage(check, patience, peers, new Subject(command, serverId, listFile, folder))
   }
 
@@ -94,14 +99,6 @@ export class Stage {
 
   get second(): Peer {
     return this.peers[1] as Peer
-  }
-
-  get quietMs(): number {
-    return this.#patience.quietMs
-  }
-
-  get patienceMs(): number {
-    return this.#patience.patienceMs
   }
 
   /** Reports a violation if the condition does not hold. */
@@ -271,6 +268,12 @@ export class Stage {
   }
 }
 
+export async function bindSocket(port: number): Promise<Socket> {
+  const socket = createSocket({ type: 'udp4', recvBufferSize: 1 << 20 })
+  await once(socket.bind(port, '127.0.0.1'), 'listening')
+  return socket
+}
+
 export function sendCommand(command: string, to: string): Promise<void> {
   const { port } = parseAddress(to)
   const socket = createSocket('udp4')
@@ -343,13 +346,14 @@ export class Peer {
   readonly #socket: Socket
   readonly #serverPort: number
   readonly #serverId: string
-  readonly #messages: Message[] = []
-  readonly #commands: string[] = []
+  /** All received messages that have not been taken. */
+  readonly messages: Message[] = []
+  readonly commands: string[] = []
   #listeners: (() => void)[] = []
   /** The error of the first invalid datagram. */
   fault: Blame | null = null
 
-  private constructor(socket: Socket, id: string, serverId: string) {
+  constructor(socket: Socket, id: string, serverId: string) {
     this.id = id
     this.#socket = socket
     this.#serverId = serverId
@@ -357,32 +361,14 @@ export class Peer {
     socket.on('message', (bytes, source) => this.#hear(bytes, source.port))
   }
 
-  static open(id: string, serverId: string): Promise<Peer> {
-    const { port } = parseAddress(id)
-    return new Promise((done, failed) => {
-      const socket = createSocket({ type: 'udp4', recvBufferSize: 1 << 20 })
-      socket.once('error', failed)
-      socket.bind(port, '127.0.0.1', () => done(new Peer(socket, id, serverId)))
-    })
-  }
-
   close(): void {
     this.#socket.close()
   }
 
-  /** All received messages that have not been taken. */
-  get messages(): readonly Message[] {
-    return this.#messages
-  }
-
-  get commands(): readonly string[] {
-    return this.#commands
-  }
-
   /** Deletes all received messages and commands. */
   forget(): void {
-    this.#messages.length = 0
-    this.#commands.length = 0
+    this.messages.length = 0
+    this.commands.length = 0
   }
 
   /**
@@ -396,15 +382,15 @@ export class Peer {
   ): Promise<Extract<Message, { kind: K }> | null> {
     type Wanted = Extract<Message, { kind: K }>
     return this.#await(timeoutMs, () => {
-      const place = this.#messages.findIndex((one) => one.kind === kind && suits(one as Wanted))
-      return place === -1 ? null : (this.#messages.splice(place, 1)[0] as Wanted)
+      const place = this.messages.findIndex((one) => one.kind === kind && suits(one as Wanted))
+      return place === -1 ? null : (this.messages.splice(place, 1)[0] as Wanted)
     })
   }
 
   takeCommand(command: string, timeoutMs: number): Promise<string | null> {
     return this.#await(timeoutMs, () => {
-      const place = this.#commands.indexOf(command)
-      return place === -1 ? null : (this.#commands.splice(place, 1)[0] as string)
+      const place = this.commands.indexOf(command)
+      return place === -1 ? null : (this.commands.splice(place, 1)[0] as string)
     })
   }
 
@@ -497,8 +483,8 @@ export class Peer {
         `sends a datagram from port ${port} instead of ${this.#serverPort}`,
       )
     }
-    if (decoded.kind === 'message') this.#messages.push(decoded.message)
-    else if (decoded.kind === 'command') this.#commands.push(utf8Decode(decoded.command) ?? '')
+    if (decoded.kind === 'message') this.messages.push(decoded.message)
+    else if (decoded.kind === 'command') this.commands.push(utf8Decode(decoded.command) ?? '')
     else this.fault ??= new Blame('C6', `sends an invalid datagram (${decoded.reason})`)
     for (const listener of [...this.#listeners]) listener()
   }
