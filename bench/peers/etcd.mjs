@@ -1,11 +1,6 @@
-/**
- * Compares Kontiki with etcd. The same program, with etcd's own client for Go, creates the load for
- * both. The clusters run at the same time and are measured in turn, so that other load on the machine
- * affects both.
- */
-import { spawn } from 'node:child_process'
 import { readFileSync, rmSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
+import { Program } from '@kontiki/server/internal/processes.js'
 import { freePorts, waitFor } from '@kontiki/server/internal/waiting.js'
 import { makeDirectory } from '../load/group.mjs'
 import { summaryOf } from '../load/histogram.mjs'
@@ -47,7 +42,7 @@ export async function run({ kinds = ['put', 'get', 'mixed'], sizes = [3, 1], ...
       }
     } finally {
       for (const { client, stop } of systems) {
-        await client.stop()
+        await client.kill()
         await stop()
       }
     }
@@ -88,7 +83,7 @@ function findLeader(name, client) {
 }
 
 /** Starts servers with the flags of etcd. */
-async function startCluster(name, [program, ...parameters], size, driver) {
+async function startCluster(name, command, size, driver) {
   const directory = makeDirectory(name)
   const ports = await freePorts(2 * size)
   const urls = ports.map((port) => `http://127.0.0.1:${port}`)
@@ -108,20 +103,16 @@ async function startCluster(name, [program, ...parameters], size, driver) {
       logger: 'zap',
     }
     const given = Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`)
-    return new Promise((resolve, reject) => {
-      const server = spawn(program, [...parameters, ...given], { stdio: 'ignore' })
-      server.once('spawn', () => resolve(server))
-      server.once('error', () => {
-        const install = `apt-get install -y --no-install-recommends ${packages}`
-        reject(new MissingPeer(`there is no etcd; install it with: ${install}`))
-      })
-    })
+    const server = new Program([...command, ...given])
+    if (server.child.pid !== undefined) return server
+    const install = `apt-get install -y --no-install-recommends ${packages}`
+    throw new MissingPeer(`there is no etcd; install it with: ${install}`)
   }
-  const servers = await Promise.all(endpoints.map(start))
+  const servers = endpoints.map(start)
   return {
     name,
     client: new LineProcess(driver, [endpoints.join()]),
-    cpu: () => servers.reduce((sum, { pid }) => sum + cpuOf(pid), 0),
+    cpu: () => servers.reduce((sum, { child }) => sum + cpuOf(child.pid), 0),
     stop: async () => {
       await Promise.all(servers.map(stop))
       rmSync(directory, { recursive: true, force: true })
@@ -136,9 +127,7 @@ function cpuOf(pid) {
 }
 
 /** Stops a server. With a profile, it ends by itself, and writes the profile. */
-async function stop(server) {
-  if (server.exitCode !== null || server.signalCode !== null) return
-  const ended = new Promise((done) => server.once('exit', done))
-  server.kill(profiles === undefined ? 'SIGKILL' : 'SIGTERM')
-  await ended
+function stop(server) {
+  server.signal(profiles === undefined ? 'SIGKILL' : 'SIGTERM')
+  return server.ended
 }

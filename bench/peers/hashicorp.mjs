@@ -42,7 +42,7 @@ export async function run({ levels, payloadBytes, warmUpMs, measureMs }) {
     }
     return rows
   } finally {
-    await Promise.all(servers.map((server) => server.stop()))
+    await Promise.all(servers.map((server) => server.kill()))
     rmSync(directory, { recursive: true, force: true })
   }
 }

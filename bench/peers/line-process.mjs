@@ -1,13 +1,16 @@
 /** The driver programs for other systems. They answer each line of JSON with another one. */
-import { execFileSync, spawn } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
+import { Program } from '@kontiki/server/internal/processes.js'
 
 /** The folder in which Debian's packages install the Go sources. */
 const sources = process.env.GOPATH ?? '/usr/share/gocode'
+
+/** Longer than any measurement. */
+const answerTimeoutMs = 24 * 60 * 60_000
 
 /** The other system cannot be measured here. The message explains how to install it. */
 export class MissingPeer extends Error {}
@@ -41,36 +44,28 @@ export function buildDriver(name, { source, packages }) {
   return program
 }
 
-export class LineProcess {
-  #child
+export class LineProcess extends Program {
   #asked = 0
-  #waiting = new Map()
+  #answers = new Map()
 
   constructor(program, parameters) {
-    this.#child = spawn(program, parameters, { stdio: ['pipe', 'pipe', 'inherit'] })
-    createInterface({ input: this.#child.stdout }).on('line', (line) => {
-      const { id, answer } = JSON.parse(line)
-      this.#waiting.get(id)?.resolve(answer)
-      this.#waiting.delete(id)
-    })
-    this.#child.once('exit', (code, signal) => {
-      const problem = new Error(`${program} has ended: ${signal ?? code}`)
-      for (const { reject } of this.#waiting.values()) reject(problem)
+    super([program, ...parameters], { onLine: (line) => console.error(line) })
+    // An answer with its latencies can be longer than the output that a program keeps.
+    let rest = ''
+    this.child.stdout.prependListener('data', (text) => {
+      const lines = text.split('\n')
+      lines[0] = rest + lines[0]
+      rest = lines.pop()
+      for (const reply of lines.map((line) => JSON.parse(line))) this.#answers.set(reply.id, reply)
+      this.stdout = ''
     })
   }
 
-  ask(ask, more = {}) {
+  async ask(ask, more = {}) {
     const id = ++this.#asked
-    return new Promise((resolve, reject) => {
-      this.#waiting.set(id, { resolve, reject })
-      this.#child.stdin.write(`${JSON.stringify({ id, ask, ...more })}\n`)
-    })
-  }
-
-  async stop() {
-    if (this.#child.exitCode !== null || this.#child.signalCode !== null) return
-    const ended = new Promise((done) => this.#child.once('exit', done))
-    this.#child.kill('SIGKILL')
-    await ended
+    this.type(JSON.stringify({ id, ask, ...more }))
+    const { answer } = await this.find('an answer', () => this.#answers.get(id), answerTimeoutMs)
+    this.#answers.delete(id)
+    return answer
   }
 }
