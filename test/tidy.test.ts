@@ -7,7 +7,13 @@ import { describe, expect, test } from 'vitest'
 import * as rules from './tidy/code-rules.ts'
 import { documentPaths, linkViolations, pathViolations, ruleViolations } from './tidy/documents.ts'
 import { packageFile, packages, sourceFolders } from './tidy/folders.ts'
-import { circleViolations, deadFileViolations, entries, importViolations } from './tidy/imports.ts'
+import {
+  circleViolations,
+  deadFileViolations,
+  entries,
+  importViolations,
+  testImportViolations,
+} from './tidy/imports.ts'
 import { type Code, codeBelow, filesBelow, readText, type Violation } from './tidy/tree.ts'
 
 const source = packages.flatMap((folder) => codeBelow(`${folder}/src`))
@@ -31,6 +37,10 @@ describe('imports', () => {
 
   test('lead to declared dependencies, and into other folders through index.ts', () => {
     expectTidy(source, importViolations)
+  })
+
+  test('of tests do not lead to the tests of another package', () => {
+    expectTidy(tests, testImportViolations)
   })
 
   test('every source file is reached from a program or an export', () => {

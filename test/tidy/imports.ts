@@ -64,6 +64,17 @@ function hasIndex(folder: string): boolean {
   return exists(`${folder}/index.ts`) && !folder.endsWith('/src')
 }
 
+/** Checks that a test imports no tests of another package. */
+export function testImportViolations(code: Code): Violation[] {
+  const others = packages.filter((folder) => !code.path.startsWith(`${folder}/`))
+  return importsOf(code)
+    .filter(({ target }) => target.startsWith('.'))
+    .filter(({ target }) => others.some((one) => resolve(code, target)?.startsWith(`${one}/test/`)))
+    .map(
+      ({ node, target }) => `${code.at(node)} shared helpers belong in test/harness: '${target}'`,
+    )
+}
+
 /** Checks the imports of one source file. */
 export function importViolations(code: Code): Violation[] {
   const violations: Violation[] = []

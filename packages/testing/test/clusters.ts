@@ -1,6 +1,6 @@
 /** Clusters with a counter in simulated time. */
 import { expect } from 'vitest'
-import { Counter, type CounterCommand } from '../../kontiki/test/library/machines.ts'
+import { Counter, type CounterCommand } from '../../../test/harness/machines.ts'
 import { type ClusterSettings, openCluster, type SimulatedCluster } from '../src/index.ts'
 
 export type Settings = ClusterSettings<CounterCommand, { what: 'value' }, number, number>

@@ -2,7 +2,7 @@
 
 import { KontikiError } from 'kontiki'
 import { afterEach, describe, expect, test } from 'vitest'
-import { Counter, type CounterCommand, value } from '../../kontiki/test/library/machines.ts'
+import { Counter, type CounterCommand, value } from '../../../test/harness/machines.ts'
 import { ClusterError } from '../src/index.ts'
 import { closeClusters, failureOf, open } from './clusters.ts'
 

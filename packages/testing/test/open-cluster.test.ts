@@ -3,7 +3,7 @@
 import { bytesCodecs, KontikiError } from 'kontiki'
 import { decodeStoreResult, encodeStoreRequest, StoreMachine } from 'kontiki/internal/store'
 import { afterEach, describe, expect, test } from 'vitest'
-import { Counter, value } from '../../kontiki/test/library/machines.ts'
+import { Counter, value } from '../../../test/harness/machines.ts'
 import { OptionError, openCluster } from '../src/index.ts'
 import { closeClusters, failureOf, open, opened, type Settings } from './clusters.ts'
 

@@ -21,8 +21,8 @@ import {
   wholeWatch,
 } from 'kontiki/internal/store'
 import { describe, expect, test } from 'vitest'
-import { command, keys, long, nearby, query } from '../../kontiki/test/store/arbitrary.ts'
-import { put, remove } from '../../kontiki/test/store/store.ts'
+import { command, keys, long, nearby, query } from '../../../test/harness/arbitrary-requests.ts'
+import { put, remove } from '../../../test/harness/store-requests.ts'
 import {
   check,
   emptyStore,

@@ -3,14 +3,9 @@
  * and a change must wait for an entry of the leader's term, as the counter-example of 2015 shows.
  */
 import { describe, expect, test } from 'vitest'
+import { configurationEntry } from '../../../../test/harness/configurations.ts'
 import { emptyConfiguration } from '../../src/raft/index.ts'
-import {
-  beat,
-  configurationAt,
-  configurationEntry,
-  lastRefusal,
-  settled,
-} from '../raft/changing.ts'
+import { beat, configurationAt, lastRefusal, settled } from '../raft/changing.ts'
 import { Cluster } from '../raft/cluster.ts'
 import { Bench } from '../raft/harness.ts'
 import { appendEntries, requestVote, vote } from '../raft/messages.ts'

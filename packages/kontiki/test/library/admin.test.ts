@@ -1,8 +1,8 @@
 /** Adding, removing and replacing servers, over TCP and with logs on disk. */
 import { describe, expect, test } from 'vitest'
+import { value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { adminOf, brisk, failureOf, join, parts, start } from './administration.ts'
-import { value } from './machines.ts'
 import type { CounterServer } from './servers.ts'
 
 describe('a server that joins', () => {

@@ -7,6 +7,7 @@ import { cpSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } fr
 import { basename, join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { Random } from '../../src/base/random.ts'
 import { NodeDisk } from '../../src/disk/index.ts'
@@ -16,7 +17,6 @@ import {
   readClusterRecord,
   StorageError,
 } from '../../src/storage/index.ts'
-import { value } from './machines.ts'
 import { Cluster } from './servers.ts'
 
 const flips = 100

@@ -1,9 +1,9 @@
 /** Pauses of the event loop are measured and reported, by the watch alone and by a server. */
 import { afterEach, describe, expect, test } from 'vitest'
+import { Counter } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { EventLoopWatch } from '../../src/library/event-loop.ts'
 import { openServer } from '../../src/library/index.ts'
-import { Counter } from './machines.ts'
 
 let watch: EventLoopWatch | null = null
 afterEach(() => {

@@ -4,10 +4,10 @@ import { createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { Counter } from '../../../../test/harness/machines.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
 import { directoryProblem } from '../../src/disk/index.ts'
 import { type KontikiServer, openClient, openServer } from '../../src/library/index.ts'
-import { Counter } from './machines.ts'
 
 let directory: string
 let taken: Server

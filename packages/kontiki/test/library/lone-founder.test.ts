@@ -5,12 +5,12 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { openAdmin } from '../../src/library/index.ts'
 import { secondClusterError } from '../../src/member/refusals.ts'
 import { makeConfiguration } from '../../src/raft/index.ts'
 import { brisk, empty, identityOf, warningsOf } from './identities.ts'
-import { value } from './machines.ts'
 import { Cluster, type CounterServer } from './servers.ts'
 
 let cluster: Cluster

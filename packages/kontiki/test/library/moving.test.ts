@@ -3,12 +3,12 @@
 import { memberLines } from '@kontiki/server/internal/members.js'
 import { noPaint } from '@kontiki/server/internal/terminal.js'
 import { afterEach, describe, expect, test } from 'vitest'
+import { value } from '../../../../test/harness/machines.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { Random } from '../../src/base/random.ts'
 import { ClientCore, channelsOver, clientOptions } from '../../src/client/index.ts'
 import { openAdmin } from '../../src/library/index.ts'
 import { NodeClock, TcpDialer } from '../../src/transport/index.ts'
-import { value } from './machines.ts'
 import { Cluster, type CounterServer } from './servers.ts'
 
 let cluster: Cluster

@@ -5,10 +5,10 @@
 import { cpSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
+import { Counter } from '../../../../test/harness/machines.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { openServer } from '../../src/library/index.ts'
 import { brisk, identityOf, servers, warningsOf } from './identities.ts'
-import { Counter } from './machines.ts'
 import { Cluster, type CounterServer } from './servers.ts'
 
 const opened: { close(): Promise<void> }[] = []

@@ -1,8 +1,8 @@
 /** Three servers in one process, over TCP and with their logs on disk, as a program uses them. */
 import { afterEach, describe, expect, test } from 'vitest'
+import { type Counter, value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { KontikiError } from '../../src/library/index.ts'
-import { type Counter, value } from './machines.ts'
 import { Cluster, type CounterServer } from './servers.ts'
 
 let cluster: Cluster | null = null

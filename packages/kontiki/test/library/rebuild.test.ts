@@ -2,9 +2,9 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
+import { value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { brisk, identityOf, servers, warningsOf } from './identities.ts'
-import { value } from './machines.ts'
 import { Cluster, type CounterServer } from './servers.ts'
 
 const opened: Cluster[] = []

@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { Counter, type CounterCommand } from '../../../../test/harness/machines.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import {
   type Client,
@@ -11,7 +12,6 @@ import {
   openServer,
   type ServerSettings,
 } from '../../src/library/index.ts'
-import { Counter, type CounterCommand } from './machines.ts'
 
 export type CounterServer = KontikiServer<CounterCommand, { what: 'value' }, number, number>
 export type CounterClient = Client<CounterCommand, { what: 'value' }, number, number>

@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
+import { Counter, value } from '../../../../test/harness/machines.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
 import { OptionError, openAdmin, openClient, openServer } from '../../src/library/index.ts'
-import { Counter, value } from './machines.ts'
 
 const directories: string[] = []
 

@@ -2,9 +2,9 @@
 import { readdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
+import { Counter, value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { openServer } from '../../src/library/index.ts'
-import { Counter, value } from './machines.ts'
 import { Cluster } from './servers.ts'
 
 let cluster: Cluster | null = null

@@ -1,5 +1,4 @@
 /** Helpers for tests of configuration changes: a settled cluster, and the steps of a change. */
-import { type Entry, encodeConfiguration, entry, makeConfiguration } from '../../src/raft/index.ts'
 import { Cluster } from './cluster.ts'
 import type { Bench, BenchSetup } from './harness.ts'
 
@@ -24,18 +23,6 @@ export function beat(
   ...groups: readonly (readonly string[])[]
 ): Cluster {
   return cluster.at(id, (server) => server.wake()).settle(...groups)
-}
-
-/** The entry of a configuration. */
-export function configurationEntry(
-  index: number,
-  term: number,
-  voters: readonly string[],
-  votersOld: readonly string[] | null = null,
-  learners: readonly string[] = [],
-): Entry {
-  const made = makeConfiguration(voters, votersOld, learners, new Map())
-  return entry(index, term, 'configuration', encodeConfiguration(made))
 }
 
 /**

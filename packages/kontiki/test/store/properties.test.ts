@@ -4,6 +4,7 @@
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
+import { command, long, nearby, query } from '../../../../test/harness/arbitrary-requests.ts'
 import {
   decodeStoreCommand,
   decodeStoreQuery,
@@ -14,7 +15,6 @@ import {
   type StoreResult,
 } from '../../src/store/index.ts'
 import { bytesOf } from '../state-machine/recording-machine.ts'
-import { command, long, nearby, query } from './arbitrary.ts'
 
 /** So small that few commands fill several blocks and leaves. */
 const sizes = { blockUnits: 40, leafKeys: 4 }

@@ -1,12 +1,12 @@
 /** Invalid requests are recognized before they are proposed. */
 import { describe, expect, test } from 'vitest'
+import { key, prefix, put, range, remove } from '../../../../test/harness/store-requests.ts'
 import {
   type Operation,
   problemOf,
   type StoreCommand,
   type TransactionRequest,
 } from '../../src/store/index.ts'
-import { key, prefix, put, range, remove } from './store.ts'
 
 function transaction(success: Operation[], failure: Operation[] = []): TransactionRequest {
   return { kind: 'transaction', conditions: [], success, failure }

@@ -1,5 +1,14 @@
 /** The rules of the store that are easily broken: revisions, transactions, leases, compaction. */
 import { describe, expect, test } from 'vitest'
+import {
+  key,
+  prefix,
+  put,
+  range,
+  read,
+  remove,
+  run,
+} from '../../../../test/harness/store-requests.ts'
 import { utf8Encode } from '../../src/base/bytes.ts'
 import { Random } from '../../src/base/random.ts'
 import {
@@ -9,7 +18,6 @@ import {
   StoreMachine,
   type StoreStats,
 } from '../../src/store/index.ts'
-import { key, prefix, put, range, read, remove, run } from './store.ts'
 
 function transaction(success: Operation[], failure: Operation[] = []): Operation {
   return { kind: 'transaction', conditions: [], success, failure }

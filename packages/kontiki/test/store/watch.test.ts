@@ -3,6 +3,7 @@
  * packages/testing/test/store-model.test.ts.
  */
 import { describe, expect, test } from 'vitest'
+import { key, prefix, put, remove, run, text } from '../../../../test/harness/store-requests.ts'
 import {
   decodeStoreResult,
   encodeStoreRequest,
@@ -12,7 +13,6 @@ import {
   wholeWatch,
 } from '../../src/store/index.ts'
 import { firstRevision } from '../../src/store/requests.ts'
-import { key, prefix, put, remove, run, text } from './store.ts'
 
 /** A query for the changes of all keys, as a client sends it. */
 const changesFrom = (revision: number, skip = 0) => {

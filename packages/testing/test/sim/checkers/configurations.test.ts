@@ -6,7 +6,7 @@
 import { configuration, describeConfiguration, makeConfiguration } from 'kontiki/internal/raft'
 import { RelayedReads } from 'kontiki/internal/raft/reads.js'
 import { describe, expect, test } from 'vitest'
-import { configurationEntry } from '../../../../kontiki/test/raft/changing.ts'
+import { configurationEntry } from '../../../../../test/harness/configurations.ts'
 import { InvariantError } from '../../../src/sim/checkers/index.ts'
 import { disjointQuorums, isQuorum } from '../../../src/sim/checkers/membership.ts'
 import { FakeCluster } from './cluster.ts'

@@ -1,6 +1,6 @@
 /** Random requests over few keys, leases and revisions, so that they often concern each other. */
 import fc from 'fast-check'
-import { utf8Encode } from '../../src/base/bytes.ts'
+import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import {
   type Condition,
   type KeyRange,
@@ -8,7 +8,7 @@ import {
   type Operation,
   type StoreCommand,
   type StoreQuery,
-} from '../../src/store/index.ts'
+} from 'kontiki/internal/store'
 
 const byte = fc.constantFrom(0, 1, 97, 98, 255)
 /** Longer keys have many bytes in common, which the index makes use of. */

@@ -1,5 +1,5 @@
 /** Short forms of the store's requests, with keys and values as text. */
-import { utf8Decode, utf8Encode } from '../../src/base/bytes.ts'
+import { utf8Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import {
   type KeyRange,
   keysWithPrefix,
@@ -10,7 +10,7 @@ import {
   type StoreMachine,
   type StoreResult,
   wholeRange,
-} from '../../src/store/index.ts'
+} from 'kontiki/internal/store'
 
 export const text = (bytes: Uint8Array): string => utf8Decode(bytes) as string
 export const key = (name: string): KeyRange => ({ kind: 'key', key: utf8Encode(name) })

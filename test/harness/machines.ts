@@ -1,5 +1,5 @@
 /** State machines like those of users. */
-import type { StateMachine } from '../../src/library/index.ts'
+import type { StateMachine } from 'kontiki'
 
 export type CounterCommand =
   | { readonly add: number }
