@@ -3,7 +3,7 @@
 import { sleep } from '@kontiki/server/internal/waiting.js'
 import type { AppendEntriesRequest } from 'kontiki/internal/raft'
 import type { Rule } from './rules.ts'
-import { commandsIn, type Line, type Peer, type Stage } from './stage.ts'
+import { commandsIn, type FakePeer, type LogLine, type Stage } from './stage.ts'
 
 export interface Check {
   readonly rule: Rule
@@ -29,7 +29,7 @@ function check(rule: Rule, name: string, run: Run): Check {
 }
 
 /** Parses a log such as `9 a, 10 b`: the term and the command of each entry. */
-function logOf(text: string): Line[] {
+function logOf(text: string): LogLine[] {
   return text.split(', ').map((line) => {
     const [term, command = ''] = line.split(' ')
     return [Number(term), command]
@@ -62,7 +62,7 @@ async function leadsNot(stage: Stage, term: number, why: string): Promise<void> 
  */
 function upToDate(
   name: string,
-  log: readonly Line[],
+  log: readonly LogLine[],
   last: readonly [number, number],
   isGranted: boolean,
 ): Check {
@@ -207,7 +207,7 @@ const three = logOf('10 a, 10 b, 10 c')
 
 const followingChecks: readonly Check[] = [
   check('R7', 'entries that do not follow the log are refused', async (stage: Stage) => {
-    const [one] = three as [Line]
+    const [one] = three as [LogLine]
     await stage.follow(stage.first, term, [one])
     const response = await stage.answerTo(stage.first, term, three, 2)
     stage.must(!response.success, 'accepts entry 3 although it has no entry 2 (step 2)')
@@ -331,7 +331,7 @@ const followingChecks: readonly Check[] = [
   }),
 
   check('C9', 'a datagram of 60 000 bytes is read', async (stage: Stage) => {
-    const log: Line[] = Array.from({ length: 60 }, (_, i) => [10, `${i}-${'x'.repeat(990)}`])
+    const log: LogLine[] = Array.from({ length: 60 }, (_, i) => [10, `${i}-${'x'.repeat(990)}`])
     await stage.follow(stage.first, term, log.slice(0, 1))
     const response = await stage.first.append(term, log, 1, 0, 1000)
     const again = response ?? (await stage.first.append(term, log, 1, 0, 1000))
@@ -358,7 +358,7 @@ const followingChecks: readonly Check[] = [
  * Accepts the next AppendEntries to each peer, several times, so that the leader has no unanswered
  * requests.
  */
-async function satisfy(stage: Stage, peers: readonly Peer[], rounds = 3): Promise<void> {
+async function satisfy(stage: Stage, peers: readonly FakePeer[], rounds = 3): Promise<void> {
   for (let round = 0; round < rounds; round++) {
     for (const peer of peers) {
       const append = await stage.nextAppend(peer)
@@ -369,7 +369,11 @@ async function satisfy(stage: Stage, peers: readonly Peer[], rounds = 3): Promis
 }
 
 /** Returns the next AppendEntries with this command. */
-async function carrying(stage: Stage, peer: Peer, command: string): Promise<AppendEntriesRequest> {
+async function carrying(
+  stage: Stage,
+  peer: FakePeer,
+  command: string,
+): Promise<AppendEntriesRequest> {
   const append = await stage.nextAppend(peer, (one) => commandsIn(one).includes(command))
   stage.must(append !== null, `is the leader, but does not send the command ${command}`, 'C12')
   return append
@@ -439,7 +443,7 @@ const leadingChecks: readonly Check[] = [
 
   check('R13', 'entries of an earlier term are not committed by counting', async (stage: Stage) => {
     // The server has an entry of an earlier term that fills a datagram, and becomes leader.
-    const log: Line[] = [[10, long]]
+    const log: LogLine[] = [[10, long]]
     await stage.follow(stage.first, 10, log)
     const first = await stage.elect()
     stage.may(first.term > 10, 'its term was not later than that of the test')

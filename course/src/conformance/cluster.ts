@@ -16,7 +16,7 @@ import { StrictReader } from 'kontiki/internal/wire/protobuf-reader.js'
 import { compareLogs } from '../verify/comparison.ts'
 import { minorityOf } from '../verify/plan.ts'
 import { Blame, type Rule } from './rules.ts'
-import { bindSocket, Subject, sendCommand } from './stage.ts'
+import { bindSocket, sendCommand, TestedServer } from './stage.ts'
 
 interface ClusterOptions {
   readonly command: readonly string[]
@@ -47,7 +47,7 @@ const commandEveryMs = 20
 const startMs = 10_000
 
 interface ClusterTest {
-  readonly subjects: readonly Subject[]
+  readonly subjects: readonly TestedServer[]
   readonly relay: Relay
   readonly watcher: Watcher
   readonly random: Random
@@ -88,7 +88,7 @@ async function open({ command, servers, seed, folder }: ClusterOptions): Promise
   const subjects = ids.map((id, server) => {
     const list = join(folder, `servers-of-${parseAddress(id).port}.txt`)
     writeFileSync(list, `${relay.listFor(server).join('\n')}\n`)
-    return new Subject(command, id, list, folder)
+    return new TestedServer(command, id, list, folder)
   })
   const suspended = new Set<number>()
   return { subjects, relay, watcher, random, commands: 0, suspensions: 0, suspended }
@@ -162,13 +162,17 @@ async function agree(
   return false
 }
 
-function deaths(subjects: readonly Subject[]): Blame[] {
+function deaths(subjects: readonly TestedServer[]): Blame[] {
   return subjects.flatMap(({ id, death }) =>
     death === null ? [] : [new Blame('C20', `${id} has ended ${death}`)],
   )
 }
 
-function differences(subjects: readonly Subject[], isEqual: boolean, patienceMs: number): Blame[] {
+function differences(
+  subjects: readonly TestedServer[],
+  isEqual: boolean,
+  patienceMs: number,
+): Blame[] {
   const files = subjects.map((subject) => ({ server: subject.id, text: subject.logText() }))
   const { difference, faults } = compareLogs(files)
   const blames = faults.map((what) => new Blame('C14', what))

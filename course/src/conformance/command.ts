@@ -16,7 +16,7 @@ import { type ClusterResult, runCluster } from './cluster.ts'
 import { Blame, Inconclusive, type Rule, readRules } from './rules.ts'
 import { type Patience, Stage } from './stage.ts'
 
-interface Given extends FolderFlags {
+interface ConformanceFlags extends FolderFlags {
   readonly servers: number
   readonly seconds: number
   readonly only?: readonly Rule[]
@@ -62,7 +62,7 @@ export function conformanceCommand(): Command {
     )
     .option('--keep', 'keep the folder with the files of the servers')
     .option('--json', 'print the results as JSON')
-    .action((words: readonly string[], given: Given) => judge(words, given))
+    .action((words: readonly string[], given: ConformanceFlags) => judge(words, given))
 }
 
 function rulesOf(text: string): Rule[] {
@@ -76,7 +76,7 @@ function rulesOf(text: string): Rule[] {
   })
 }
 
-async function judge(command: readonly string[], given: Given): Promise<void> {
+async function judge(command: readonly string[], given: ConformanceFlags): Promise<void> {
   const signal = interruption()
   const folder = mkdtempSync(join(tmpdir(), 'kontiki-conformance-'))
   const paint = paintFor(process.stdout)

@@ -48,8 +48,8 @@ const heartbeatMs = 25
 export class Stage {
   readonly rule: Rule
   readonly isListed: boolean
-  readonly peers: readonly Peer[]
-  readonly server: Subject
+  readonly peers: readonly FakePeer[]
+  readonly server: TestedServer
   readonly patienceMs: number
   readonly quietMs: number
   /** The latest term in which this check elected the server. */
@@ -58,8 +58,8 @@ export class Stage {
   private constructor(
     { rule, isListed }: Pick<Check, 'rule' | 'isListed'>,
     patience: Patience,
-    peers: readonly Peer[],
-    server: Subject,
+    peers: readonly FakePeer[],
+    server: TestedServer,
   ) {
     this.rule = rule
     this.isListed = isListed
@@ -83,9 +83,9 @@ export class Stage {
     const listFile = join(folder, 'servers.txt')
     writeFileSync(listFile, `${(isListed ? ids : others).join('\n')}\n`)
     const peers = await Promise.all(
-      others.map(async (id) => new Peer(await bindSocket(parseAddress(id).port), id, serverId)),
+      others.map(async (id) => new FakePeer(await bindSocket(parseAddress(id).port), id, serverId)),
     )
-    return new Stage(check, patience, peers, new Subject(command, serverId, listFile, folder))
+    return new Stage(check, patience, peers, new TestedServer(command, serverId, listFile, folder))
   }
 
   async close(): Promise<void> {
@@ -93,12 +93,12 @@ export class Stage {
     for (const peer of this.peers) peer.close()
   }
 
-  get first(): Peer {
-    return this.peers[0] as Peer
+  get first(): FakePeer {
+    return this.peers[0] as FakePeer
   }
 
-  get second(): Peer {
-    return this.peers[1] as Peer
+  get second(): FakePeer {
+    return this.peers[1] as FakePeer
   }
 
   /** Reports a violation if the condition does not hold. */
@@ -136,7 +136,7 @@ export class Stage {
    * Sends the votes of these peers until the server leads. Returns its first AppendEntries of that
    * term.
    */
-  async elect(voters: readonly Peer[] = this.peers): Promise<AppendEntriesRequest> {
+  async elect(voters: readonly FakePeer[] = this.peers): Promise<AppendEntriesRequest> {
     const deadline = performance.now() + this.patienceMs
     for (let term = 0; performance.now() < deadline; ) {
       const request = await this.candidacy(term)
@@ -160,7 +160,7 @@ export class Stage {
    * leads.
    */
   async nextAppend(
-    peer: Peer,
+    peer: FakePeer,
     suits: (append: AppendEntriesRequest) => boolean = () => true,
   ): Promise<AppendEntriesRequest | null> {
     const append = await peer.take('appendEntriesRequest', this.patienceMs, suits)
@@ -175,7 +175,12 @@ export class Stage {
   // The server as a follower.
 
   /** Makes a peer the leader, and gives the server this log. Repeats that until the server runs. */
-  async follow(leader: Peer, term: number, log: readonly Line[], leaderCommit = 0): Promise<void> {
+  async follow(
+    leader: FakePeer,
+    term: number,
+    log: readonly LogLine[],
+    leaderCommit = 0,
+  ): Promise<void> {
     const deadline = performance.now() + this.patienceMs
     for (;;) {
       const response = await leader.append(term, log, 0, leaderCommit, 100)
@@ -193,7 +198,7 @@ export class Stage {
    * arrive in order, so the last one is the refusal of a request that no server can accept. If the
    * server accepts it, the check cannot continue.
    */
-  async #fence(leader: Peer, term: number): Promise<void> {
+  async #fence(leader: FakePeer, term: number): Promise<void> {
     leader.forget()
     leader.sendAppend(term, [], beyondAnyLog, 0)
     const refusal = await leader.take('appendEntriesResponse', answerMs, ({ success }) => !success)
@@ -205,9 +210,9 @@ export class Stage {
 
   /** Returns the answer to a request of the leader, which is repeated if there is no answer. */
   async answerTo(
-    leader: Peer,
+    leader: FakePeer,
     term: number,
-    log: readonly Line[],
+    log: readonly LogLine[],
     prev: number,
     commit = 0,
   ): Promise<AppendEntriesResponse> {
@@ -224,7 +229,7 @@ export class Stage {
 
   /** Returns the answer to a RequestVote. A server that does not answer violates `rule`. */
   async voteOf(
-    candidate: Peer,
+    candidate: FakePeer,
     term: number,
     last: readonly [number, number],
     rule: Rule = 'R4',
@@ -240,7 +245,12 @@ export class Stage {
   }
 
   /** Sends heartbeats of a leader for this time. Returns whether all were sent in time. */
-  async hold(leader: Peer, term: number, log: readonly Line[], forMs: number): Promise<boolean> {
+  async hold(
+    leader: FakePeer,
+    term: number,
+    log: readonly LogLine[],
+    forMs: number,
+  ): Promise<boolean> {
     const end = performance.now() + forMs
     let last = performance.now()
     let areInTime = true
@@ -290,7 +300,7 @@ export function sendCommand(command: string, to: string): Promise<void> {
  * by its datagrams and its log file. `go run` and similar tools start the server as their child,
  * which ends with them.
  */
-export class Subject extends Program {
+export class TestedServer extends Program {
   readonly id: string
   readonly #folder: string
 
@@ -339,9 +349,9 @@ function absolute(word: string, place: number): string {
 const noRequestId = 0
 
 /** One log entry: its term and command. An empty command is a no-op. */
-export type Line = readonly [term: number, command: string]
+export type LogLine = readonly [term: number, command: string]
 
-export class Peer {
+export class FakePeer {
   readonly id: string
   readonly #socket: Socket
   readonly #serverPort: number
@@ -449,7 +459,7 @@ export class Peer {
   /** Sends the entries of `log` after the first `prev`. Returns the answer, or null. */
   async append(
     term: number,
-    log: readonly Line[],
+    log: readonly LogLine[],
     prev: number,
     leaderCommit: number,
     timeoutMs: number,
@@ -458,7 +468,7 @@ export class Peer {
     return await this.take('appendEntriesResponse', timeoutMs)
   }
 
-  sendAppend(term: number, log: readonly Line[], prev: number, leaderCommit: number): void {
+  sendAppend(term: number, log: readonly LogLine[], prev: number, leaderCommit: number): void {
     const entries = log.slice(prev).map((line, i) => entryOf(line, prev + 1 + i))
     const prevTerm = prev === 0 ? 0 : (log[prev - 1]?.[0] ?? term)
     this.send(
@@ -490,7 +500,7 @@ export class Peer {
   }
 }
 
-function entryOf([term, command]: Line, index: number): Entry {
+function entryOf([term, command]: LogLine, index: number): Entry {
   return entry(index, term, command === '' ? 'noop' : 'command', utf8Encode(command))
 }
 

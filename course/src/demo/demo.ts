@@ -59,7 +59,7 @@ class Demo {
   readonly #paint: Paint
   readonly #cluster: DemoCluster
   readonly #bounds: InputBounds
-  readonly #sending: Sending
+  readonly #sending: DemoSender
   /** Created once the servers run; before that there is no input. */
   #terminal: Terminal | null = null
   readonly #hasPage: boolean
@@ -81,7 +81,7 @@ class Demo {
       },
       committed: (line) => this.#committed(line),
     })
-    this.#sending = new Sending(this.#cluster, signal)
+    this.#sending = new DemoSender(this.#cluster, signal)
   }
 
   get isOnTerminal(): boolean {
@@ -504,12 +504,12 @@ function field(print: readonly string[] | null, name: string): string | null {
 const logRowsMax = 20
 
 /** The answer of one server to `log`: `term,index,command` lines from index 1 on. */
-export interface ServerLog {
+export interface ShownLog {
   readonly server: number
   readonly lines: readonly string[]
 }
 
-export function logTableLines(views: readonly ServerLog[], paint: Paint): string[] {
+export function logTableLines(views: readonly ShownLog[], paint: Paint): string[] {
   const last = Math.max(0, ...views.map(({ lines }) => lines.length))
   if (last === 0) return ['all logs are empty']
   const first = Math.max(1, last - logRowsMax + 1)
@@ -578,7 +578,7 @@ const levelTimeoutMs = 3_000
 /** Maximum number of uncommitted commands, so that no socket buffer overflows. */
 const pendingMax = 100
 
-export class Sending {
+export class DemoSender {
   readonly #cluster: DemoCluster
   readonly #signal: AbortSignal
   readonly #socket: Socket = createSocket('udp4')

@@ -2,7 +2,7 @@
  * Experiment about the choice of the election timeout: question L5 by a sweep, L10 by Figure 16.
  */
 import { capMs, figure16, figure16Charts, figure16Table, type MeasuredRow } from './figure-16.ts'
-import { type ExperimentRun, type Measured, ms, percent, type Report } from './report.ts'
+import { type ExperimentReport, type ExperimentRun, type Measured, ms, percent } from './report.ts'
 import {
   broadcastMs,
   type SweepRow,
@@ -24,7 +24,7 @@ export const electionTimeout: Measured = {
   run,
 }
 
-function run({ seed, trials, progress }: ExperimentRun): Report {
+function run({ seed, trials, progress }: ExperimentRun): ExperimentReport {
   const swept = sweep(
     { seed, trials, progress: (share) => progress(sweepShare * share) },
     Math.min(trials, sweepTrials),

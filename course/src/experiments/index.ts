@@ -10,9 +10,9 @@ export type {
   Axis,
   Chart,
   Experiment,
+  ExperimentReport,
   Measured,
   Performed,
-  Report,
   Series,
   Table,
 } from './report.ts'

@@ -15,7 +15,7 @@ import {
 } from 'kontiki/internal/raft'
 import { surroundings } from './figure-16.ts'
 import { Lab, type LabServer } from './lab.ts'
-import { columns, type ExperimentRun, type Measured, type Report } from './report.ts'
+import { columns, type ExperimentReport, type ExperimentRun, type Measured } from './report.ts'
 
 /** How long a cluster runs, and how its leader is cut off and reconnected meanwhile. */
 const watchedMs = 10_000
@@ -56,7 +56,7 @@ export const noTerm: Measured = {
   run,
 }
 
-function run({ seed, trials, progress }: ExperimentRun): Report {
+function run({ seed, trials, progress }: ExperimentRun): ExperimentReport {
   const runsOf = (isRuleOn: boolean, done: number): Run[] =>
     Array.from({ length: trials }, (_, trial) => {
       progress((done + trial / trials) / 2)

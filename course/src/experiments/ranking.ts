@@ -16,11 +16,11 @@ import { surroundings } from './figure-16.ts'
 import type { LabHooks, LabServer } from './lab.ts'
 import {
   columns,
+  type ExperimentReport,
   type ExperimentRun,
   type Measured,
   ms,
   msUpTo,
-  type Report,
   statisticsOf,
 } from './report.ts'
 
@@ -92,7 +92,7 @@ export const ranking: Measured = {
   run,
 }
 
-function run({ seed, trials, progress }: ExperimentRun): Report {
+function run({ seed, trials, progress }: ExperimentRun): ExperimentReport {
   const kinds = cases.flatMap((which) => ways.map((way) => ({ way, which })))
   const measured = kinds.map(({ way, which }, i) => {
     const downtimes = Array.from({ length: trials }, (_, trial) => {

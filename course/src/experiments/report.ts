@@ -35,7 +35,7 @@ export interface Chart {
   readonly series: readonly Series[]
 }
 
-export interface Report {
+export interface ExperimentReport {
   /** The description of the setup, shown before the tables. `findings` are shown after them. */
   readonly setting: readonly string[]
   readonly tables: readonly Table[]
@@ -74,7 +74,7 @@ export type Experiment = Measured | Performed
 export interface Measured extends Question {
   readonly kind: 'measured'
   readonly trials: number
-  readonly run: (run: ExperimentRun) => Report
+  readonly run: (run: ExperimentRun) => ExperimentReport
 }
 
 /** Formats milliseconds. */

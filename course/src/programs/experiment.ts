@@ -18,14 +18,14 @@ import { Command, InvalidArgumentError, Option } from 'commander'
 import { addAlpo } from '../alpo-sim/index.ts'
 import {
   type Experiment,
+  type ExperimentReport,
   experiments,
   type Measured,
   type Performed,
-  type Report,
 } from '../experiments/index.ts'
 import { pageOf, picturesOf } from './plot.ts'
 
-interface Given {
+interface ExperimentFlags {
   readonly seed: string
   readonly trials?: number
   readonly folder: string
@@ -52,7 +52,7 @@ export function experimentCommand(): Command {
     .option('--folder <path>', 'directory for NAME.svg and NAME.html', '.')
     .option('--no-plot', 'write no files')
     .option('--json', 'print the figures as one JSON object')
-    .action((experiment: Experiment | 'list', given: Given, command: Command) => {
+    .action((experiment: Experiment | 'list', given: ExperimentFlags, command: Command) => {
       if (experiment === 'list' || experiment.kind !== 'measured') refuseFigures(command)
       if (experiment === 'list') list(given)
       else if (experiment.kind === 'measured') measure(experiment, given)
@@ -78,7 +78,7 @@ function nameOf(text: string): Experiment | 'list' {
   throw new InvalidArgumentError(`There is no experiment ${text}; see kontiki experiment list.`)
 }
 
-function list({ json }: Given): void {
+function list({ json }: ExperimentFlags): void {
   const rows = experiments.map((experiment) => {
     const { name, answers, question } = experiment
     const trials = experiment.kind === 'measured' ? experiment.trials : null
@@ -95,7 +95,10 @@ function list({ json }: Given): void {
   for (const line of tableLines(titles, cells, paintFor(process.stdout))) console.log(line)
 }
 
-function measure(experiment: Measured, { seed, trials, folder, plot, json }: Given): void {
+function measure(
+  experiment: Measured,
+  { seed, trials, folder, plot, json }: ExperimentFlags,
+): void {
   const count = trials ?? experiment.trials
   const report = experiment.run({ seed, trials: count, progress })
   if (process.stderr.isTTY) process.stderr.write('\r\u001b[K')
@@ -111,7 +114,7 @@ function measure(experiment: Measured, { seed, trials, folder, plot, json }: Giv
 }
 
 /** Shows the scenarios. The exit status is 1 if one did not end as expected. */
-function play({ name, scenarios }: Performed, { json }: Given): void {
+function play({ name, scenarios }: Performed, { json }: ExperimentFlags): void {
   const scenes = scenarios.map(perform)
   const paint = paintFor(process.stdout)
   if (json) console.log(JSON.stringify({ experiment: name, scenes }))
@@ -132,7 +135,7 @@ function progress(share: number): void {
   process.stderr.write(`\r${percent} %`)
 }
 
-function linesOf({ setting, tables, findings }: Report): string[] {
+function linesOf({ setting, tables, findings }: ExperimentReport): string[] {
   const paint = paintFor(process.stdout)
   const shownTables = tables.flatMap(({ title, columns, rows }) => [
     '',
@@ -146,7 +149,12 @@ function linesOf({ setting, tables, findings }: Report): string[] {
 }
 
 /** Writes the charts and the page, and returns their paths. */
-function write(experiment: Measured, report: Report, command: string, folder: string): string[] {
+function write(
+  experiment: Measured,
+  report: ExperimentReport,
+  command: string,
+  folder: string,
+): string[] {
   const pictures = join(folder, `${experiment.name}.svg`)
   const page = join(folder, `${experiment.name}.html`)
   try {

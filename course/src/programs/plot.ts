@@ -2,7 +2,14 @@
  * Charts as plain SVG, with axes, lines and a legend, and the HTML page of a report. There is no
  * library: the experiments need only a few shapes, and a self-contained file opens anywhere.
  */
-import type { Axis, Chart, Measured, Report, Series, Table } from '../experiments/index.ts'
+import type {
+  Axis,
+  Chart,
+  ExperimentReport,
+  Measured,
+  Series,
+  Table,
+} from '../experiments/index.ts'
 
 const width = 760
 const height = 420
@@ -181,7 +188,11 @@ pre { white-space: pre-wrap; }
 code { background: #f0f1ee; padding: .1rem .3rem; }
 `
 
-export function pageOf({ name, question }: Measured, report: Report, command: string): string {
+export function pageOf(
+  { name, question }: Measured,
+  report: ExperimentReport,
+  command: string,
+): string {
   return [
     '<!doctype html>',
     '<html lang="en"><head><meta charset="utf-8">',
@@ -213,7 +224,7 @@ function tableOf({ title, columns, rows }: Table): string {
 }
 
 /** Returns all charts in one SVG file, one below the other. */
-export function picturesOf({ charts }: Report): string {
+export function picturesOf({ charts }: ExperimentReport): string {
   const [width, height] = [760, 420]
   const shown = charts.map(
     (chart, i) => `<g transform="translate(0 ${i * height})">\n${svgOf(chart)}\n</g>`,

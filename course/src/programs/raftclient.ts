@@ -32,7 +32,7 @@ export async function main(args: readonly string[]): Promise<void> {
   })
 }
 
-async function sendLines({ server, datagramBytesMax }: Settings): Promise<void> {
+async function sendLines({ server, datagramBytesMax }: RaftclientSettings): Promise<void> {
   const terminal = new Terminal({
     input: process.stdin,
     output: process.stdout,
@@ -77,7 +77,7 @@ async function sendLines({ server, datagramBytesMax }: Settings): Promise<void> 
 
 /* The command line. */
 
-export interface Settings {
+export interface RaftclientSettings {
   readonly server: ServerAddress
   readonly datagramBytesMax: number
 }
@@ -96,7 +96,7 @@ Exit status: 1 if no server listened, so that commands were lost.
 `
 
 /** Returns the settings, or null if help is requested. Throws {@link UsageError}. */
-export function parseArguments(args: readonly string[]): Settings | null {
+export function parseArguments(args: readonly string[]): RaftclientSettings | null {
   const { values, positionals } = parseWords(args, {
     'datagram-bytes': { type: 'string' },
     help: { type: 'boolean' },

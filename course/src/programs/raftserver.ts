@@ -69,7 +69,7 @@ export async function main(args: readonly string[]): Promise<void> {
 }
 
 class RaftServer {
-  readonly #settings: Settings
+  readonly #settings: RaftserverSettings
   readonly #terminal: Terminal
   #isStopping = false
   /**
@@ -77,7 +77,7 @@ class RaftServer {
    */
   readonly #closing: (() => Promise<void> | void)[] = []
 
-  constructor(settings: Settings) {
+  constructor(settings: RaftserverSettings) {
     this.#settings = settings
     this.#terminal = new Terminal({
       input: process.stdin,
@@ -263,7 +263,7 @@ function closeStorage(data: Data): Promise<void> {
 
 /* The command line. An error prints one line and the usage. */
 
-export interface Settings {
+export interface RaftserverSettings {
   readonly identity: ServerAddress
   readonly listFile: string
   /** Null: the default name, made from the identity. */
@@ -307,7 +307,7 @@ const sectorBytes = 512
 const timeoutMsMost = 24 * 60 * 60 * 1000
 
 /** Returns the settings, or null if help is requested. Throws {@link UsageError}. */
-export function parseArguments(args: readonly string[]): Settings | null {
+export function parseArguments(args: readonly string[]): RaftserverSettings | null {
   const { values, positionals } = parseWords(args, {
     'log-file': { type: 'string' },
     'data-dir': { type: 'string' },
@@ -415,7 +415,7 @@ export interface Data {
 
 /** Opens the storage, and creates it if necessary. Throws an error with a one-line message. */
 export async function openData(
-  settings: Settings,
+  settings: RaftserverSettings,
   servers: readonly ServerAddress[],
   clock: Clock,
   failed: (error: Error) => void,
@@ -445,7 +445,7 @@ export async function openData(
 }
 
 /** Returns the path of the file with the committed commands (C14). */
-function logFileOf({ logFile, identity }: Settings): string {
+function logFileOf({ logFile, identity }: RaftserverSettings): string {
   return logFile ?? fileNameFor(identity, 'log')
 }
 

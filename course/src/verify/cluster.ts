@@ -7,7 +7,7 @@ import { sleep } from '@kontiki/server/internal/waiting.js'
 import type { FolderRun } from '@kontiki/testing/internal/torture/folder-test.js'
 import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
 import { fieldsOf, ServerCluster } from '../programs/child-server.ts'
-import type { LogFile } from './comparison.ts'
+import type { LogText } from './comparison.ts'
 
 /** Diagnostics that a correct server never prints, even if other servers crash. */
 const alarming = /contradicts Raft|has lost entries|a bug in kontiki/
@@ -42,7 +42,7 @@ export class VerifiedCluster extends ServerCluster {
   }
 
   /** Reads the log files. A missing file counts as empty. */
-  logFiles(): Promise<LogFile[]> {
+  logFiles(): Promise<LogText[]> {
     return Promise.all(
       this.servers.map(async ({ id, logPath }) => ({
         server: id,

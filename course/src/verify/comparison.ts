@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto'
 
 /** The complete log file of one server. */
-export interface LogFile {
+export interface LogText {
   readonly server: string
   readonly text: string
 }
@@ -28,7 +28,7 @@ export interface Difference {
   readonly found: readonly { readonly server: string; readonly text: string | null }[]
 }
 
-export interface Comparison {
+export interface FileComparison {
   readonly summaries: readonly LogSummary[]
   readonly difference: Difference | null
   /** The first error inside each file. */
@@ -43,7 +43,7 @@ interface Line {
   readonly command: string
 }
 
-export function compareLogs(files: readonly LogFile[]): Comparison {
+export function compareLogs(files: readonly LogText[]): FileComparison {
   const split = files.map((file) => ({ ...file, lines: linesOf(file.text) }))
   const longest = split.reduce<readonly string[]>(
     (best, { lines }) => (lines.length > best.length ? lines : best),
@@ -64,7 +64,7 @@ function linesOf(text: string): string[] {
   return lines
 }
 
-function summary(file: LogFile & { readonly lines: readonly string[] }): LogSummary {
+function summary(file: LogText & { readonly lines: readonly string[] }): LogSummary {
   const { server, text, lines } = file
   const indexOf = (line: string | undefined): number | null =>
     line === undefined ? null : (parseLine(line)?.index ?? null)
@@ -193,7 +193,7 @@ const shownNamesMax = 5
 
 /** Returns the reasons why a run has failed, if any. */
 export function problemsIn(
-  { difference, faults }: Comparison,
+  { difference, faults }: FileComparison,
   { committedPercent, invented }: Account,
   committedPercentMin: number,
 ): string[] {

@@ -6,7 +6,7 @@ import { restUntil } from '@kontiki/server/internal/waiting.js'
 import { minorityOf, type Outage } from './plan.ts'
 
 /** A server that can be taken down. Each call resolves when the action is complete. */
-export interface Victim {
+export interface OutageServer {
   readonly id: string
   suspend(): Promise<void>
   resume(): Promise<void>
@@ -15,10 +15,10 @@ export interface Victim {
 }
 
 export interface OutageTarget {
-  readonly servers: readonly Victim[]
+  readonly servers: readonly OutageServer[]
   /** Returns the servers that are running and not suspended. */
-  active(): readonly Victim[]
-  leader(): Victim | null
+  active(): readonly OutageServer[]
+  leader(): OutageServer | null
   /** Writes a line to the journal. */
   note(text: string): void
   /** Reports a problem. */
@@ -48,7 +48,7 @@ export async function runOutages(
 ): Promise<OutageCounts> {
   const over = AbortSignal.any([signals.over, signals.interrupted])
   const downMax = minorityOf(target.servers.length)
-  const down = new Map<Victim, Promise<void>>()
+  const down = new Map<OutageServer, Promise<void>>()
   const counts = { suspend: 0, kill: 0 }
   for (const outage of outages) {
     await restUntil(over, outage.afterMs)
@@ -76,8 +76,8 @@ export async function runOutages(
 function victimOf(
   { victim }: Outage,
   target: OutageTarget,
-  down: ReadonlyMap<Victim, unknown>,
-): Victim | null {
+  down: ReadonlyMap<OutageServer, unknown>,
+): OutageServer | null {
   const leader = target.leader() ?? target.servers[0]
   const wanted = victim === 'leader' ? leader : target.servers[victim]
   const candidates = target.active().filter((server) => !down.has(server))
@@ -87,7 +87,7 @@ function victimOf(
 
 async function holdDown(
   { kind, downMs }: Outage,
-  victim: Victim,
+  victim: OutageServer,
   target: OutageTarget,
   { over, interrupted }: OutageSignals,
 ): Promise<void> {

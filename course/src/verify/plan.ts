@@ -23,7 +23,7 @@ export interface Outage {
   readonly downMs: number
 }
 
-export interface Plan {
+export interface VerifyPlan {
   /** For each client, its processes in order. */
   readonly clients: readonly (readonly Sitting[])[]
   /** Number of commands whose name occurs only once. */
@@ -58,7 +58,7 @@ export function minorityOf(servers: number): number {
   return Math.floor((servers - 1) / 2)
 }
 
-export function planFor(size: PlanSize): Plan {
+export function planFor(size: PlanSize): VerifyPlan {
   const random = new Random(`verify/${size.seed}`)
   const words = commandWords(random.fork('words'))
   const commandRandom = random.fork('commands')

@@ -8,9 +8,15 @@ import type { FolderFlags, FolderRun } from '@kontiki/testing/internal/torture/f
 import { prepareFolder } from '../programs/child-server.ts'
 import { Pacer, runClients } from './clients.ts'
 import { awaitAgreement, VerifiedCluster } from './cluster.ts'
-import { type Account, accountFor, type Comparison, compareLogs, problemsIn } from './comparison.ts'
+import {
+  type Account,
+  accountFor,
+  compareLogs,
+  type FileComparison,
+  problemsIn,
+} from './comparison.ts'
 import { type OutageCounts, runOutages } from './outages.ts'
-import { type Plan, planFor } from './plan.ts'
+import { planFor, type VerifyPlan } from './plan.ts'
 
 export interface VerifyOptions extends FolderFlags {
   readonly servers: number
@@ -25,7 +31,7 @@ export interface VerifyOptions extends FolderFlags {
 
 export interface VerifyResult {
   readonly options: VerifyOptions
-  readonly comparison: Comparison
+  readonly comparison: FileComparison
   readonly account: Account
   readonly uniqueCommands: number
   readonly outages: OutageCounts
@@ -104,7 +110,7 @@ async function runOn(
 
 async function sendAll(
   cluster: VerifiedCluster,
-  plan: Plan,
+  plan: VerifyPlan,
   { commands, faults }: VerifyOptions,
   { signal, show }: FolderRun,
 ): Promise<{ sent: string[]; outages: OutageCounts }> {

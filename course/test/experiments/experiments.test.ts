@@ -1,10 +1,10 @@
 /** What the other experiments show, whatever their exact numbers. */
 import { describe, expect, test } from 'vitest'
-import { experiments, type Report } from '../../src/experiments/index.ts'
+import { type ExperimentReport, experiments } from '../../src/experiments/index.ts'
 import { cumulative, statisticsOf } from '../../src/experiments/report.ts'
 import { sweep } from '../../src/experiments/timeout-sweep.ts'
 
-function run(name: string, trials: number): Report {
+function run(name: string, trials: number): ExperimentReport {
   const experiment = experiments.find((one) => one.name === name)
   if (experiment?.kind !== 'measured') throw new Error(`there is no experiment ${name}`)
   return experiment.run({ seed: '1', trials, progress: () => {} })

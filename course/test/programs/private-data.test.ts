@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { NodeClock } from 'kontiki/internal/transport'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { modesOf } from '../../../test/harness/file-modes.ts'
-import { openData, type Settings } from '../../src/programs/raftserver.ts'
+import { openData, type RaftserverSettings } from '../../src/programs/raftserver.ts'
 
 let folder: string
 let umask: number
@@ -27,7 +27,7 @@ test('only its user can read a raftserver’s data, and an open directory is rep
   const open = async (): Promise<readonly string[]> => {
     const clock = new NodeClock()
     const { storage, notes, release } = await openData(
-      settings as unknown as Settings,
+      settings as unknown as RaftserverSettings,
       [{ id: 'x', host: 'x', port: 1 }],
       clock,
       (error) => expect.unreachable(error.message),

@@ -9,7 +9,7 @@ import {
   problemsIn,
   quoted,
 } from '../../src/verify/comparison.ts'
-import { type OutageTarget, runOutages, type Victim } from '../../src/verify/outages.ts'
+import { type OutageServer, type OutageTarget, runOutages } from '../../src/verify/outages.ts'
 import { minorityOf, type Outage, planFor } from '../../src/verify/plan.ts'
 
 const size = { seed: '7', servers: 5, clients: 4, commands: 1003 }
@@ -194,9 +194,9 @@ describe('agreement', () => {
 
 /** Servers that need a moment for each action. It counts how many are down. */
 class FakeServers implements OutageTarget {
-  readonly servers: readonly Victim[]
+  readonly servers: readonly OutageServer[]
   readonly problems: string[] = []
-  readonly #down = new Set<Victim>()
+  readonly #down = new Set<OutageServer>()
   mostDown = 0
   takenDown = 0
   failsToStart = false
@@ -222,7 +222,7 @@ class FakeServers implements OutageTarget {
     })
   }
 
-  active(): readonly Victim[] {
+  active(): readonly OutageServer[] {
     return this.servers.filter((server) => !this.#down.has(server))
   }
 
@@ -230,7 +230,7 @@ class FakeServers implements OutageTarget {
     return this.active().map(({ id }) => id)
   }
 
-  leader(): Victim | null {
+  leader(): OutageServer | null {
     return this.active()[0] ?? null
   }
 

@@ -1,18 +1,18 @@
 /** ALPO and Raft run the same script and the same actions, in one recording. */
 import { expect, test } from 'vitest'
-import { type Comparison, openRun } from '../src/engine/comparison.ts'
+import { type ComparedRun, openRun } from '../src/engine/comparison.ts'
 import type { Action } from '../src/engine/session.ts'
 import { alpoSituations } from '../src/lessons/alpo.ts'
 import { rules } from '../src/lessons/rules.ts'
 
-function play(id: string, actions: readonly Action[] = [], until = 1500): Comparison {
+function play(id: string, actions: readonly Action[] = [], until = 1500): ComparedRun {
   const { script = '' } = alpoSituations.find((one) => one.id === id) ?? {}
-  const run = openRun({ script, seed: 42, mistake: null, actions }) as Comparison
+  const run = openRun({ script, seed: 42, mistake: null, actions }) as ComparedRun
   run.runTo(until)
   return run
 }
 
-function storyOf({ moments }: Comparison) {
+function storyOf({ moments }: ComparedRun) {
   return moments.flatMap(({ news }) => news).filter(({ weight }) => weight !== 'chapter')
 }
 

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { build, defaultServerConditions } from 'vite'
 import { afterAll, describe, expect, test } from 'vitest'
-import type { Plan, Session } from '../src/engine/session.ts'
+import type { ClusterRun, Plan } from '../src/engine/session.ts'
 import { mistakes } from '../src/lessons/mistakes.ts'
 import { fromRepository } from '../vite/repository.ts'
 
@@ -13,7 +13,7 @@ const folder = mkdtempSync(join(tmpdir(), 'kontiki-page-'))
 afterAll(() => rmSync(folder, { recursive: true }))
 
 /** Builds the session with the mistakes in its code, as the page does. */
-async function buildSession(): Promise<new (plan: Plan) => Session> {
+async function buildSession(): Promise<new (plan: Plan) => ClusterRun> {
   await build({
     configFile: false,
     logLevel: 'error',
@@ -30,12 +30,12 @@ async function buildSession(): Promise<new (plan: Plan) => Session> {
     },
   })
   const module = await import(pathToFileURL(join(folder, 'session.mjs')).href)
-  return (module as { readonly Session: new (plan: Plan) => Session }).Session
+  return (module as { readonly ClusterRun: new (plan: Plan) => ClusterRun }).ClusterRun
 }
 
 const MistakenSession = await buildSession()
 
-function play(script: string, mistake: string | null): Session {
+function play(script: string, mistake: string | null): ClusterRun {
   const session = new MistakenSession({ script, seed: 42, mistake, actions: [] })
   session.runTo(3000)
   return session

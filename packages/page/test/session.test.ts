@@ -1,12 +1,12 @@
 /** A session repeats a run exactly, and takes actions at any time. */
 import { expect, test } from 'vitest'
 import type { Moment } from '../src/engine/recording.ts'
-import { type Action, type Plan, Session } from '../src/engine/session.ts'
+import { type Action, ClusterRun, type Plan } from '../src/engine/session.ts'
 
 const plan: Plan = { script: 'servers 1 2 3 4 5', seed: 42, mistake: null, actions: [] }
 
-function play(actions: readonly Action[], until = 700): Session {
-  const session = new Session({ ...plan, actions })
+function play(actions: readonly Action[], until = 700): ClusterRun {
+  const session = new ClusterRun({ ...plan, actions })
   session.runTo(until)
   return session
 }
@@ -34,7 +34,7 @@ test('the same plan gives the same moments', () => {
   const [one, other] = [play(actions), play(actions)]
   expect(one.moments).toEqual(other.moments)
   expect(one.flights).toEqual(other.flights)
-  expect(new Session({ ...plan, seed: 43 }).last).not.toEqual(one.moments[0])
+  expect(new ClusterRun({ ...plan, seed: 43 }).last).not.toEqual(one.moments[0])
 })
 
 test('an action at the end of a run has the same effect as one that was planned', () => {
@@ -75,7 +75,7 @@ test('a command that is not possible changes nothing', () => {
 
 test('an action ends a script, and the cluster goes on by itself', () => {
   const script = 'servers 1 2 3\ntimeout 1; deliver\npropose 1 "never"'
-  const session = new Session({ ...plan, script, actions: [{ time: 12, text: 'cut 1↔3' }] })
+  const session = new ClusterRun({ ...plan, script, actions: [{ time: 12, text: 'cut 1↔3' }] })
   session.runTo(600)
   expect(session.scriptEnd).toBeLessThan(12)
   expect(session.last.cut).toEqual(['1→3', '3→1'])

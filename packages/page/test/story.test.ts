@@ -1,12 +1,12 @@
 /** The story describes what happened, why, and by which rule. */
 import { expect, test } from 'vitest'
-import { Session } from '../src/engine/session.ts'
+import { ClusterRun } from '../src/engine/session.ts'
 import { rules } from '../src/lessons/rules.ts'
 import { situations } from '../src/lessons/situations.ts'
 
 function storyOf(id: string) {
   const { script } = situations.find((one) => one.id === id) ?? { script: '' }
-  const session = new Session({ script, seed: 42, mistake: null, actions: [] })
+  const session = new ClusterRun({ script, seed: 42, mistake: null, actions: [] })
   while (session.scriptEnd === null && session.advance()) {
     // To the end of the script.
   }

@@ -6,7 +6,7 @@ import { type Entry, isSameEntry, type LogIndex } from 'kontiki/internal/raft'
 import type { InspectedLog, Inspection } from 'kontiki/internal/storage'
 import { entryJson, inspect, noEntriesText, problemsOf } from './inspect.ts'
 
-interface Given {
+interface DiffFlags {
   readonly json?: true
   readonly live?: true
 }
@@ -22,7 +22,7 @@ export function diffCommand(): Command {
     .argument('<dir>', 'the data directory of another server')
     .option('--json', 'print one JSON object')
     .option('--live', 'also read directories in use; the last writes may look unfinished')
-    .action(async (one: string, other: string, given: Given) => {
+    .action(async (one: string, other: string, given: DiffFlags) => {
       const inUse = given.live ? 'show' : 'hint at --live'
       const [mine, theirs] = [await inspect(one, inUse), await inspect(other, inUse)]
       const logs = [logOf(one, mine), logOf(other, theirs)] as const
@@ -48,7 +48,7 @@ function logOf(path: string, inspection: Inspection): InspectedLog {
 type Pair<T> = readonly [T, T]
 
 function comparisonLines(
-  comparison: Comparison,
+  comparison: LogComparison,
   paths: Pair<string>,
   logs: Pair<InspectedLog>,
 ): string[] {
@@ -86,7 +86,7 @@ function rangeText(log: InspectedLog): string {
   return `${range}; in term ${currentTerm}`
 }
 
-function comparisonJson(comparison: Comparison, logs: Pair<InspectedLog>): object {
+function comparisonJson(comparison: LogComparison, logs: Pair<InspectedLog>): object {
   const ranges = logs.map(({ entries, lastIndex, lastTerm, currentTerm }) => {
     return { firstIndex: entries[0]?.index ?? null, lastIndex, lastTerm, currentTerm }
   })
@@ -104,7 +104,7 @@ function comparisonJson(comparison: Comparison, logs: Pair<InspectedLog>): objec
 /** The part of a log that is compared. */
 export type ComparedLog = Pick<InspectedLog, 'entries' | 'lastIndex' | 'lastTerm'>
 
-export type Comparison =
+export type LogComparison =
   /**
    * All entries that both logs have are the same. The logs may begin or end at different indexes.
    */
@@ -124,7 +124,7 @@ export type Comparison =
       readonly breaksMatching: boolean
     }
 
-export function compareLogs(one: ComparedLog, other: ComparedLog): Comparison {
+export function compareLogs(one: ComparedLog, other: ComparedLog): LogComparison {
   const from = Math.max(firstOf(one), firstOf(other))
   const to = Math.min(one.lastIndex, other.lastIndex)
   if (from > to) return { kind: 'apart' }

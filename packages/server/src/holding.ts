@@ -12,10 +12,10 @@ import { duration } from './arguments.ts'
 import {
   base,
   done,
+  type KvReply,
   type KvSettings,
   missing,
   type OperationContext,
-  type Reply,
   run,
 } from './kv.ts'
 import { Interrupted, sleep } from './waiting.ts'
@@ -68,7 +68,10 @@ export function leaseCommand(): Command {
   return command
 }
 
-async function grantLease({ connection, settings }: OperationContext, ttl: number): Promise<Reply> {
+async function grantLease(
+  { connection, settings }: OperationContext,
+  ttl: number,
+): Promise<KvReply> {
   const id = randomLeaseId()
   await connection.propose({ kind: 'grantLease', leaseId: id, ttlSeconds: ttl }, settings())
   return done(`${idText(id)}\n`, { kind: 'granted', lease: idText(id), ttlSeconds: ttl })
@@ -78,7 +81,7 @@ async function renewLease(
   { connection, settings, signal }: OperationContext,
   id: bigint,
   isOnce: boolean,
-): Promise<Reply> {
+): Promise<KvReply> {
   for (;;) {
     try {
       const lease = await connection.ask({ kind: 'renewLease', leaseId: id }, settings())
@@ -96,7 +99,10 @@ async function renewLease(
   }
 }
 
-async function revokeLease({ connection, settings }: OperationContext, id: bigint): Promise<Reply> {
+async function revokeLease(
+  { connection, settings }: OperationContext,
+  id: bigint,
+): Promise<KvReply> {
   try {
     await connection.propose({ kind: 'revokeLease', leaseId: id, term: null }, settings())
     return done('revoked\n', { kind: 'revoked', lease: idText(id) })
@@ -106,14 +112,14 @@ async function revokeLease({ connection, settings }: OperationContext, id: bigin
   }
 }
 
-async function listLeases({ connection, settings }: OperationContext): Promise<Reply> {
+async function listLeases({ connection, settings }: OperationContext): Promise<KvReply> {
   const result = await connection.ask({ kind: 'leases' }, settings())
   if (result.kind !== 'leases') return unexpected(result)
   const leases = result.leaseIds.map(idText)
   return done(leases.map((id) => `${id}\n`).join(''), { kind: 'leases', leases })
 }
 
-function noLease(id: bigint): Reply {
+function noLease(id: bigint): KvReply {
   return missing(`lease ${idText(id)}`, { kind: 'absent', lease: idText(id) })
 }
 
@@ -154,12 +160,12 @@ async function lock(
   name: string,
   command: readonly string[],
   { ttl, timeout }: HoldingSettings,
-): Promise<Reply> {
+): Promise<KvReply> {
   const ended = context.signal
   const limit = timeout === undefined ? null : AbortSignal.timeout(timeout)
   const signal = limit === null ? ended : firstOf(ended, limit)
   let isHeld = false
-  const action = (lock: HeldLock): Promise<Reply> => {
+  const action = (lock: HeldLock): Promise<KvReply> => {
     isHeld = true
     return hold(context, `the lock ${name}`, lock, command)
   }
@@ -213,7 +219,7 @@ async function hold(
   what: string,
   { fencingToken, signal: lost }: HeldLock,
   command: readonly string[],
-): Promise<Reply> {
+): Promise<KvReply> {
   const ended = firstOf(signal, lost)
   let status = 1
   if (command.length > 0) {

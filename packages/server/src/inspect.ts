@@ -23,7 +23,7 @@ import { wholeNumber } from './arguments.ts'
 import { systemReason } from './program.ts'
 import { unwritable } from './waiting.ts'
 
-interface Given {
+interface InspectFlags {
   readonly entries?: true
   readonly from: number
   readonly to: number
@@ -52,7 +52,7 @@ export function inspectCommand(): Command {
     )
     .option('--json', 'print one JSON object')
     .option('--live', 'also read a directory in use; the last write may look unfinished')
-    .action(async (dir: string, given: Given) => {
+    .action(async (dir: string, given: InspectFlags) => {
       const inspection = await inspect(dir, given.live ? 'show' : 'hint at --live')
       process.stdout.on('error', (error: NodeJS.ErrnoException) => {
         if (error.code === 'EPIPE') process.exit()
@@ -71,7 +71,7 @@ function print(lines: readonly string[]): boolean {
   return process.stdout.write(`${lines.join('\n')}\n`)
 }
 
-async function printEntries({ log }: Inspection, { from, to }: Given): Promise<void> {
+async function printEntries({ log }: Inspection, { from, to }: InspectFlags): Promise<void> {
   const wanted = (log.value?.entries ?? []).filter(({ index }) => index >= from && index <= to)
   for (let at = 0; at < wanted.length; at += linesAtOnce) {
     const lines = wanted

@@ -104,7 +104,7 @@ function changeCommands(): Command[] {
       .addOption(
         new Option('--lease <id>', 'delete the key when this lease ends').argParser(leaseId),
       )
-      .action((key, value, given: KvSettings & Expectation & { lease?: bigint }) =>
+      .action((key, value, given: KvSettings & KeyExpectation & { lease?: bigint }) =>
         run(given, 'put', key, true, async (context) => {
           return put(context, key, await readValue(value, given.encoding, process.stdin), given)
         }),
@@ -124,7 +124,7 @@ function changeCommands(): Command[] {
       }),
     expecting(base('delete', 'Removes a key.')) //
       .argument('<key>')
-      .action((key, given: KvSettings & Expectation) =>
+      .action((key, given: KvSettings & KeyExpectation) =>
         run(given, 'delete', key, true, (context) => remove(context, key, given)),
       ),
     base('incr', 'Adds to the number in a key, and prints the sum.')
@@ -167,7 +167,7 @@ hold, the exit status is 3.`,
     )
 }
 
-function hint({ json }: Reply): void {
+function hint({ json }: KvReply): void {
   const { next } = json as { readonly next: string | null }
   if (next === null) return
   process.stderr.write(
@@ -259,7 +259,7 @@ export async function run(
   name: string,
   key: string,
   isChange: boolean,
-  operation: (context: OperationContext) => Promise<Reply>,
+  operation: (context: OperationContext) => Promise<KvReply>,
 ): Promise<void> {
   const servers = addressList(settings.servers)
   const signal = interruption()
@@ -285,7 +285,7 @@ export async function run(
   }
 }
 
-function answer({ json }: KvSettings, { output, json: object, complaint, status }: Reply): void {
+function answer({ json }: KvSettings, { output, json: object, complaint, status }: KvReply): void {
   if (json && object !== null) process.stdout.write(`${JSON.stringify(object)}\n`)
   else if (!json) process.stdout.write(output)
   if (complaint !== null) say(complaint)
@@ -325,7 +325,7 @@ function say(line: string): void {
  */
 
 /** The result of an operation. */
-export interface Reply {
+export interface KvReply {
   /** For standard output: raw bytes, or lines. */
   readonly output: Uint8Array | string
   /** Null if there is nothing to print. */
@@ -349,7 +349,7 @@ export interface OperationContext {
   readonly settings: () => { readonly timeoutMs: number; readonly signal: AbortSignal }
 }
 
-export interface Expectation {
+export interface KeyExpectation {
   readonly expectVersion?: number
   readonly expectIndex?: number
 }
@@ -370,7 +370,7 @@ async function get(
   { store, encoding, settings }: OperationContext,
   key: string,
   options: { readonly consistency: Consistency; readonly raw: boolean },
-): Promise<Reply> {
+): Promise<KvReply> {
   const entry = await store.get(key, { ...settings(), consistency: options.consistency })
   if (entry === null) return absent(key)
   const value = encodeValue(entry.value, encoding)
@@ -384,7 +384,7 @@ async function list(
   { connection, encoding, settings }: OperationContext,
   prefix: string,
   { consistency, limit, after, keysOnly }: ListOptions,
-): Promise<Reply> {
+): Promise<KvReply> {
   const range = {
     ...wholeRange,
     keys: keysAfter(prefix, after),
@@ -452,8 +452,8 @@ async function put(
   context: OperationContext,
   key: string,
   value: Uint8Array,
-  { lease = 0n, ...expected }: Expectation & { readonly lease?: bigint },
-): Promise<Reply> {
+  { lease = 0n, ...expected }: KeyExpectation & { readonly lease?: bigint },
+): Promise<KvReply> {
   const change = putOf(bytesOf(key), value, lease)
   return changed(key, await changeIf(context, key, conditionsOf(key, expected), change))
 }
@@ -463,21 +463,21 @@ async function compareAndSet(
   key: string,
   expected: Uint8Array,
   value: Uint8Array,
-): Promise<Reply> {
+): Promise<KvReply> {
   const keys = keyRange(key)
   const isExpected = { keys, comparison: 'equal', target: 'value', operand: expected } as const
   const change = putOf(bytesOf(key), value, 0n)
   return changed(key, await changeIf(context, key, [isExpected], change))
 }
 
-async function append(context: OperationContext, key: string, value: Uint8Array): Promise<Reply> {
+async function append(context: OperationContext, key: string, value: Uint8Array): Promise<KvReply> {
   const entry = await update(context, key, (before) => {
     return before === null ? value : Buffer.concat([before, value])
   })
   return changed(key, { succeeded: true, entry })
 }
 
-async function increment(context: OperationContext, key: string, by: number): Promise<Reply> {
+async function increment(context: OperationContext, key: string, by: number): Promise<KvReply> {
   let sum = 0
   const entry = await update(context, key, (before) => {
     sum = sumOf(before, by)
@@ -513,8 +513,8 @@ function sumOf(value: Uint8Array | null, by: number): number {
 async function remove(
   context: OperationContext,
   key: string,
-  expected: Expectation,
-): Promise<Reply> {
+  expected: KeyExpectation,
+): Promise<KvReply> {
   const change = { kind: 'delete', keys: keyRange(key), withPrevious: false } as const
   const result = await changeIf(context, key, conditionsOf(key, expected), change)
   if (!result.succeeded) return conflict(key, result.entry)
@@ -571,7 +571,7 @@ function keyRange(key: string): KeyRange {
   return { kind: 'key', key: bytesOf(key) }
 }
 
-function conditionsOf(key: string, { expectVersion, expectIndex }: Expectation): Condition[] {
+function conditionsOf(key: string, { expectVersion, expectIndex }: KeyExpectation): Condition[] {
   const common = { keys: keyRange(key), comparison: 'equal' } as const
   if (expectVersion !== undefined) {
     return [{ ...common, target: 'version', operand: expectVersion }]
@@ -585,7 +585,7 @@ function entryOf({ key, ...entry }: KeyValue): StoreEntry<Uint8Array> {
   return { ...entry, key: textOf(key) }
 }
 
-function changed(key: string, { succeeded, entry }: Changed): Reply {
+function changed(key: string, { succeeded, entry }: Changed): KvReply {
   if (!succeeded || entry === null) return conflict(key, entry)
   return done(`${revisionText(entry)}\n`, { kind: 'changed', key, ...revisionsOf(entry) })
 }
@@ -594,23 +594,23 @@ function revisionText({ version, modRevision }: StoreEntry<Uint8Array>): string 
   return `version ${version} index ${modRevision}`
 }
 
-function conflict(key: string, entry: StoreEntry<Uint8Array> | null): Reply {
+function conflict(key: string, entry: StoreEntry<Uint8Array> | null): KvReply {
   const found = entry === null ? 'does not exist' : `has ${revisionText(entry)}`
   const complaint = `conflict: ${key} ${found}; nothing was changed`
   const current = entry === null ? null : revisionsOf(entry)
   return { output: '', json: { kind: 'conflict', key, current }, complaint }
 }
 
-function absent(key: string): Reply {
+function absent(key: string): KvReply {
   return missing(key, { kind: 'absent', key })
 }
 
 /** The reply if something does not exist. */
-export function missing(what: string, json: object): Reply {
+export function missing(what: string, json: object): KvReply {
   return { output: '', json, complaint: `${what} does not exist` }
 }
 
-export function done(output: Uint8Array | string, json: object): Reply {
+export function done(output: Uint8Array | string, json: object): KvReply {
   return { output, json, complaint: null }
 }
 
@@ -637,7 +637,7 @@ interface Transaction {
 async function transact(
   { store, encoding, settings }: OperationContext,
   transaction: Transaction,
-): Promise<Reply> {
+): Promise<KvReply> {
   const { succeeded, revision, entries } = await store.transaction(transaction, settings())
   const found = entries.filter((entry) => entry !== null)
   const json = entries.map((entry) => (entry === null ? null : entryJson(entry, encoding)))

@@ -17,7 +17,7 @@ import { complain } from './program.ts'
 import { type Column, type Paint, paintFor, tableLines } from './terminal.ts'
 import { interruption } from './waiting.ts'
 
-interface Given {
+interface MemberFlags {
   readonly servers: string
   readonly timeout?: number
   readonly stall?: number
@@ -56,7 +56,7 @@ export function memberCommand(): Command {
 export function transferCommand(): Command {
   return guided('transfer', 'moves the leadership to another server, without an outage')
     .argument('[server]', 'the new leader (default: the most up-to-date voter)')
-    .action((to: string | undefined, given: Given) => {
+    .action((to: string | undefined, given: MemberFlags) => {
       return run('transfer', given, (admin, settings) => {
         return admin.transferLeadership(to ?? null, settings)
       })
@@ -64,11 +64,13 @@ export function transferCommand(): Command {
 }
 
 function listCommand(): Command {
-  return command('list', 'shows the members, as reported by the leader').action((given: Given) => {
-    return run('member list', given, (admin) => {
-      return admin.members(given.timeout === undefined ? {} : { timeoutMs: given.timeout })
-    })
-  })
+  return command('list', 'shows the members, as reported by the leader').action(
+    (given: MemberFlags) => {
+      return run('member list', given, (admin) => {
+        return admin.members(given.timeout === undefined ? {} : { timeoutMs: given.timeout })
+      })
+    },
+  )
 }
 
 function addCommand(): Command {
@@ -76,7 +78,7 @@ function addCommand(): Command {
     .addArgument(newServer())
     .option('--learner', 'add it as a learner, without a vote (see promote)')
     .addOption(force())
-    .action(({ id, address }: Named, given: Given) => {
+    .action(({ id, address }: Named, given: MemberFlags) => {
       return run('member add', given, (admin, settings) => {
         return admin.addServer(id, address, { ...settings, votes: given.learner !== true })
       })
@@ -87,7 +89,7 @@ function promoteCommand(): Command {
   return guided('promote', 'makes a learner a voter, once it has caught up')
     .argument('<server>', 'the name of the server')
     .addOption(force())
-    .action((id: string, given: Given) => {
+    .action((id: string, given: MemberFlags) => {
       return run('member promote', given, (admin, settings) => admin.promoteServer(id, settings))
     })
 }
@@ -96,7 +98,7 @@ function removeCommand(): Command {
   return guided('remove', 'removes a server; a leader first hands over to another one')
     .argument('<server>', 'the name of the server')
     .addOption(force())
-    .action((id: string, given: Given) => {
+    .action((id: string, given: MemberFlags) => {
       return run('member remove', given, (admin, settings) => {
         return admin.removeServer(id, { ...settings, known: true })
       })
@@ -108,7 +110,7 @@ function updateCommand(): Command {
     .argument('<server>', 'the name of the server')
     .argument('<address>', 'its new address: host:port', addressText)
     .option('--force', 'also if the server does not answer at that address')
-    .action((id: string, address: string, given: Given) => {
+    .action((id: string, address: string, given: MemberFlags) => {
       return run('member update', given, (admin, settings) => {
         return admin.updateServer(id, address, settings)
       })
@@ -120,7 +122,7 @@ function replaceCommand(): Command {
     .argument('<old>', 'the name of the server to remove')
     .addArgument(newServer())
     .addOption(force())
-    .action((old: string, { id, address }: Named, given: Given) => {
+    .action((old: string, { id, address }: Named, given: MemberFlags) => {
       return run('member replace', given, (admin, settings) => {
         return admin.replaceServer(old, id, address, settings)
       })
@@ -168,7 +170,7 @@ function readServersOf(text: string): readonly Named[] {
   }
 }
 
-async function run(name: string, given: Given, act: Act): Promise<void> {
+async function run(name: string, given: MemberFlags, act: Act): Promise<void> {
   const servers = addressList(given.servers)
   const signal = interruption()
   const admin = openAdmin({ servers })

@@ -31,7 +31,7 @@ import { inspect, isBeingRebuilt, problemsOf } from './inspect.ts'
 import { createDirectory, save, saveSnapshot } from './new-directory.ts'
 import { tableLines } from './terminal.ts'
 
-interface Given {
+interface RecoverFlags {
   readonly into?: string
   readonly id?: string
   readonly address?: string
@@ -55,7 +55,7 @@ export function recoverCommand(): Command {
     )
     .option('--address <host:port>', 'the address of the new voter', addressText)
     .option('--confirm <text>', 'the text that the command prints without this option')
-    .action(async (directories: string[], given: Given) => {
+    .action(async (directories: string[], given: RecoverFlags) => {
       const survivors = []
       for (const path of directories)
         survivors.push(survivorOf(path, await inspect(path, 'refuse')))
@@ -112,7 +112,7 @@ function howLines({ confirmation, best }: RecoveryPlan, id: string): string[] {
   ]
 }
 
-async function carryOut(plan: RecoveryPlan, id: string, given: Given): Promise<string[]> {
+async function carryOut(plan: RecoveryPlan, id: string, given: RecoverFlags): Promise<string[]> {
   const { into, address, confirm } = given
   if (confirm !== plan.confirmation) {
     throw new RecoveryError(`--confirm must be ${plan.confirmation}; it is ${confirm}`)

@@ -31,7 +31,7 @@ import {
 import { type EtcdOptions, minorVersion, serveEtcd } from './etcd/index.ts'
 import { reasonFor } from './program.ts'
 
-interface Given
+interface ServeFlags
   extends Omit<ServeSettings, 'electionTimeoutMs' | 'heartbeatMs' | 'diskStallTimeoutMs'> {
   readonly electionTimeout: number
   readonly diskStallTimeout?: number
@@ -65,7 +65,7 @@ export function serveCommand(): Command {
   return command.action(async () => {
     readSwitches(command, switches)
     refuseBoth(command, bootstrap, join)
-    const options = command.opts<Given>()
+    const options = command.opts<ServeFlags>()
     const settings = settingsFrom(options)
     if (settings.heartbeatMs >= settings.electionTimeoutMs) {
       command.error('error: --heartbeat must be below --election-timeout')
@@ -211,7 +211,7 @@ function option(flags: string, what: string, variable: string): Option {
   return new Option(flags, what).env(variable)
 }
 
-function settingsFrom(given: Given): ServeSettings {
+function settingsFrom(given: ServeFlags): ServeSettings {
   const { electionTimeout, heartbeat, refill, diskSilence, ...same } = given
   const { diskStallTimeout = diskSilence, ...others } = same
   const heartbeatMs = heartbeat ?? electionTimeout / heartbeatsPerTimeout

@@ -13,7 +13,7 @@ import {
 } from '../../src/wire/index.ts'
 import type { FakeServer, Respond, World } from './world.ts'
 
-interface Session {
+interface FakeSession {
   lowestUnanswered: number
   readonly responses: Map<number, Uint8Array>
 }
@@ -23,7 +23,7 @@ export class FakeCluster {
   leader: FakeServer | null
   /** In the order of their execution. */
   readonly executed: string[] = []
-  readonly sessions = new Map<number, Session>()
+  readonly sessions = new Map<number, FakeSession>()
   #index = 0
   /** The leader's answer before it handles a request. Null to handle it. */
   refuse: (message: ClientRequestMessage) => Failure['status'] | null = () => null

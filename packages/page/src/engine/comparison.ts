@@ -6,21 +6,21 @@
 import { Guarantees } from './guarantees.ts'
 import { RecordedRun } from './recorded-run.ts'
 import type { Breach, Flight, Moment, News, Protocol, ServerView } from './recording.ts'
-import { type Action, type Plan, pauseMs, Session } from './session.ts'
+import { type Action, ClusterRun, type Plan, pauseMs } from './session.ts'
 import { news } from './story.ts'
 
 /** One of the two clusters. */
 interface Side {
   readonly protocol: Protocol
-  readonly session: Session
+  readonly session: ClusterRun
 }
 
 /** Starts the run of a plan. A script for both protocols compares them. */
-export function openRun(plan: Plan): Session | Comparison {
-  return /^protocol alpo raft$/m.test(plan.script) ? new Comparison(plan) : new Session(plan)
+export function openRun(plan: Plan): ClusterRun | ComparedRun {
+  return /^protocol alpo raft$/m.test(plan.script) ? new ComparedRun(plan) : new ClusterRun(plan)
 }
 
-export class Comparison extends RecordedRun {
+export class ComparedRun extends RecordedRun {
   plan: Plan
   readonly #sides: readonly Side[]
   /** The line of the script that both clusters have reached. */
@@ -37,7 +37,7 @@ export class Comparison extends RecordedRun {
     this.plan = plan
     const script = { ...plan, actions: [] }
     this.#sides = (['alpo', 'raft'] as const).map((protocol) => {
-      return { protocol, session: new Session(script, protocol) }
+      return { protocol, session: new ClusterRun(script, protocol) }
     })
     const begin = { time: 0, what: 'The run begins', arrived: null, news: [], breach: null }
     this.moments.push({ ...begin, ...this.#state() })
@@ -123,7 +123,7 @@ export class Comparison extends RecordedRun {
   }
 
   /** The guarantees that ALPO has just broken. */
-  #judge(session: Session, before: Moment['servers'], after: Moment['servers']): News[] {
+  #judge(session: ClusterRun, before: Moment['servers'], after: Moment['servers']): News[] {
     const own = (servers: Moment['servers']) => servers.slice(0, servers.length / 2)
     const found = this.#guarantees.check(own(before), own(after))
     const stuck = session.isStuck ? noWinner : null

@@ -68,7 +68,7 @@ export const pauseMs = 8
 /** A message in flight. */
 type Letter = Datagram<Carried>
 
-export class Session extends RecordedRun {
+export class ClusterRun extends RecordedRun {
   plan: Plan
   /** Expectations of the script that did not hold. With a mistake in the code, they need not. */
   readonly disappointed: string[] = []

@@ -26,7 +26,7 @@ export type StoryMessage =
   | Fields<'appendEntriesResponse', 'success'>
   | Fields<Exclude<Message['kind'], `${'requestVote' | 'appendEntries'}${string}`>, never>
 
-export interface Change {
+export interface StoryEvent {
   readonly cause: Cause
   readonly before: readonly ServerView[]
   readonly after: readonly ServerView[]
@@ -52,7 +52,7 @@ export function news(text: string, details: Details): News {
   }
 }
 
-export function tell(change: Change): News[] {
+export function tell(change: StoryEvent): News[] {
   const { cause, before, after } = change
   const sentences = cause.kind === 'commands' ? tellCommands(cause.commands, change) : []
   for (const [i, server] of after.entries()) {
@@ -69,7 +69,7 @@ export function tell(change: Change): News[] {
 
 // Elections.
 
-function tellRole(old: ServerView, server: ServerView, change: Change): News[] {
+function tellRole(old: ServerView, server: ServerView, change: StoryEvent): News[] {
   const { role, currentTerm } = server
   const isNewTerm = currentTerm > old.currentTerm
   if (role === 'leader' && old.role !== 'leader') return [tellVictory(old, server, change)]
@@ -80,7 +80,7 @@ function tellRole(old: ServerView, server: ServerView, change: Change): News[] {
   return [tellRetreat(old, server, change)]
 }
 
-function tellCandidacy(old: ServerView, { id, currentTerm }: ServerView, change: Change): News {
+function tellCandidacy(old: ServerView, { id, currentTerm }: ServerView, change: StoryEvent): News {
   const name = nameOf(id)
   const details: Details = { servers: [id], term: currentTerm, weight: 'headline' }
   const { cause } = change
@@ -102,7 +102,7 @@ function tellCandidacy(old: ServerView, { id, currentTerm }: ServerView, change:
   return news(text, { ...details, rule: 'campaign' })
 }
 
-function tellVictory(old: ServerView, server: ServerView, { cause, after }: Change): News {
+function tellVictory(old: ServerView, server: ServerView, { cause, after }: StoryEvent): News {
   const { id, currentTerm } = server
   const last = cause.kind === 'message' ? [cause.message.from] : [id]
   const voters = [...new Set([...old.votes, ...last])].sort()
@@ -122,7 +122,7 @@ function tellVictory(old: ServerView, server: ServerView, { cause, after }: Chan
 }
 
 /** A leader or candidate becomes a follower. */
-function tellRetreat(old: ServerView, server: ServerView, { cause }: Change): News {
+function tellRetreat(old: ServerView, server: ServerView, { cause }: StoryEvent): News {
   const { id, currentTerm } = server
   // A server of ALPO does not remember its leader.
   const leaderId = server.leaderId ?? (cause.kind === 'message' ? cause.message.from : null)
@@ -146,7 +146,7 @@ function tellRetreat(old: ServerView, server: ServerView, { cause }: Change): Ne
   return news(text, { ...details, rule: 'quorum', weight: 'headline' })
 }
 
-function tellVote(old: ServerView, server: ServerView, { cause }: Change): News[] {
+function tellVote(old: ServerView, server: ServerView, { cause }: StoryEvent): News[] {
   const { id, votedFor, currentTerm } = server
   if (votedFor === null || votedFor === id || cause.kind !== 'message') return []
   if (old.votedFor === votedFor && old.currentTerm === currentTerm) return []
@@ -167,7 +167,7 @@ function tellVote(old: ServerView, server: ServerView, { cause }: Change): News[
 }
 
 /** Votes and entries that were refused, as the answers show. */
-function tellRefusals({ cause, sent, after }: Change): News[] {
+function tellRefusals({ cause, sent, after }: StoryEvent): News[] {
   if (cause.kind !== 'message') return []
   const { message } = cause
   const answer = sent.find(({ from, to }) => from === message.to && to === message.from)
@@ -250,7 +250,7 @@ function agreement(old: ServerView, server: ServerView): number {
   }
 }
 
-function tellCommit(old: ServerView, server: ServerView, { after }: Change): News[] {
+function tellCommit(old: ServerView, server: ServerView, { after }: StoryEvent): News[] {
   const { id, commitIndex, role, log, baseIndex, currentTerm } = server
   if (commitIndex <= old.commitIndex) return []
   const name = nameOf(id)
@@ -303,7 +303,7 @@ function count(number: number, noun: string): string {
 
 // What the user or a script does.
 
-function tellCommands(commands: readonly ActionCommand[], change: Change): News[] {
+function tellCommands(commands: readonly ActionCommand[], change: StoryEvent): News[] {
   const cuts = commands.filter((one) => one.kind === 'cut')
   const id = cuts[0]?.links.from ?? null
   if (cuts.length < 2 || id === null || cuts.some(({ links }) => links.from !== id)) {
@@ -319,7 +319,7 @@ function tellCommands(commands: readonly ActionCommand[], change: Change): News[
 type Proposal = Extract<ActionCommand, { kind: 'propose' }>
 
 /** A client's command, and whether the server has taken it. */
-function tellProposal({ id, commands }: Proposal, { before, after }: Change): News {
+function tellProposal({ id, commands }: Proposal, { before, after }: StoryEvent): News {
   const lengthIn = (servers: readonly ServerView[]): number => {
     const server = servers.find((one) => one.id === id)
     return server === undefined ? 0 : server.baseIndex + server.log.length

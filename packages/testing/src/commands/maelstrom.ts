@@ -37,7 +37,7 @@ import {
   encodeClientMessage,
 } from 'kontiki/internal/wire'
 
-interface Given {
+interface MaelstromFlags {
   readonly electionTimeoutMs: number
   readonly timeoutMs: number
 }
@@ -60,7 +60,7 @@ export function maelstromCommand(): Command {
       wholeNumber(50, 600_000),
       5000,
     )
-    .action((given: Given) => runMaelstrom(given))
+    .action((given: MaelstromFlags) => runMaelstrom(given))
 }
 
 function say(line: string): void {
@@ -72,7 +72,7 @@ function fatal(error: Error): void {
   process.exit(1)
 }
 
-async function runMaelstrom(given: Given): Promise<void> {
+async function runMaelstrom(given: MaelstromFlags): Promise<void> {
   const node = new MaelstromNode(given)
   for await (const line of linesOf(process.stdin)) {
     const message = readMessage(line)
@@ -98,11 +98,11 @@ interface Running {
 }
 
 class MaelstromNode {
-  readonly #given: Given
+  readonly #given: MaelstromFlags
   #running: Running | null = null
   #lastId = 0
 
-  constructor(given: Given) {
+  constructor(given: MaelstromFlags) {
     this.#given = given
   }
 
@@ -205,7 +205,7 @@ class MaelstromNode {
 
   #serve({ client }: Running, message: MaelstromMessage): void {
     const request = readRequest(message.body)
-    const answer = (asked: Request) => (result: RequestResult) =>
+    const answer = (asked: LinKvRequest) => (result: RequestResult) =>
       this.#reply(message, replyTo(asked, result))
     if (request.type === 'error') this.#reply(message, request)
     else if (request.kind === 'query') client.query(request.bytes, {}, answer(request))
@@ -373,14 +373,14 @@ function fromBase64(field: unknown): Uint8Array | null {
  */
 
 /** A request to the cluster. */
-export interface Request {
+export interface LinKvRequest {
   readonly kind: 'query' | 'command'
   readonly type: 'read' | 'write' | 'cas'
   readonly key: string
   readonly bytes: Uint8Array
 }
 
-export function readRequest(body: Body): Request | Refused {
+export function readRequest(body: Body): LinKvRequest | Refused {
   const { type } = body
   if (type !== 'read' && type !== 'write' && type !== 'cas') {
     return refused('notSupported', `the lin-kv workload has no operation ${type}`)
@@ -403,7 +403,7 @@ export function readRequest(body: Body): Request | Refused {
 }
 
 /** Translates the cluster's answer into Maelstrom's reply. */
-function replyTo({ type, key }: Request, answer: RequestResult): Body {
+function replyTo({ type, key }: LinKvRequest, answer: RequestResult): Body {
   if (answer.error !== null) {
     const { outcome, message } = answer.error
     return refused(outcome === 'notApplied' ? 'temporarilyUnavailable' : 'timeout', message)

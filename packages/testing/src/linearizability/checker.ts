@@ -4,7 +4,7 @@
  * are hard.
  */
 import type { SearchFindings } from './diagnosis.ts'
-import { type History, type Operation, partitionOperations } from './history.ts'
+import { type History, partitionOperations, type RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
 import { type MemoryBudget, Search, type SearchStatus } from './search.ts'
 
@@ -46,7 +46,7 @@ export type Exhausted = 'steps' | 'memory' | 'stopped'
 export interface PartitionResult<State, Input, Output> {
   /** As returned by {@link Model.partition}. */
   readonly key: string
-  readonly operations: readonly Operation<Input, Output>[]
+  readonly operations: readonly RecordedOperation<Input, Output>[]
   /** `unchecked`: another partition was found illegal before this one was decided. */
   readonly verdict: Verdict | 'unchecked'
   /** The results of the search. Each call computes its answer again. */
@@ -88,7 +88,7 @@ const sliceMax = 16_384
 
 interface Task<State, Input, Output> {
   readonly key: string
-  readonly operations: readonly Operation<Input, Output>[]
+  readonly operations: readonly RecordedOperation<Input, Output>[]
   readonly search: Search<State, Input, Output>
   status: SearchStatus
 }

@@ -8,7 +8,7 @@
  * advance, and keep the search small.
  */
 import { assert, unreachable } from 'kontiki/internal/base/assert.js'
-import { HistoryError, type Operation } from './history.ts'
+import { HistoryError, type RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
 import { noAnswer } from './register-models.ts'
 
@@ -247,7 +247,7 @@ class CommandPlaces {
 
   /** Throws {@link HistoryError} `COMMAND_NOT_UNIQUE` if two appends have the same command. */
   constructor(
-    operations: readonly Operation<CommandLogInput, CommandLogOutput>[],
+    operations: readonly RecordedOperation<CommandLogInput, CommandLogOutput>[],
     indexes: CommandIndexes,
   ) {
     this.#unseen = unansweredCommands(operations)
@@ -298,7 +298,7 @@ class CommandPlaces {
 }
 
 function unansweredCommands(
-  operations: readonly Operation<CommandLogInput, CommandLogOutput>[],
+  operations: readonly RecordedOperation<CommandLogInput, CommandLogOutput>[],
 ): Set<string> {
   const all = new Set<string>()
   const unansweredOnes = new Set<string>()

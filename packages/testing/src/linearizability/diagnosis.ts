@@ -7,7 +7,7 @@
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import { type CheckResult, memoryBytesMaxDefault, type PartitionResult } from './checker.ts'
-import { type Operation, operationsBefore } from './history.ts'
+import { operationsBefore, type RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
 import { Search, type SearchStatus } from './search.ts'
 
@@ -17,7 +17,7 @@ export interface Diagnosis<State, Input, Output> {
   /** The length of the shortest prefix of the history's events that has no linearization. */
   readonly eventCount: number
   /** The operation whose return is the last event of that prefix. Its answer is impossible. */
-  readonly failure: Operation<Input, Output>
+  readonly failure: RecordedOperation<Input, Output>
   /** False if the budget ran out first. Then a shorter prefix may fail too. */
   readonly isShortest: boolean
   /**
@@ -41,7 +41,7 @@ export interface Diagnosis<State, Input, Output> {
    * operations of the partition answered, and whether or not they took effect, as long as each
    * keeps its time. Sorted by call; includes `failure`.
    */
-  readonly conflict: readonly Operation<Input, Output>[]
+  readonly conflict: readonly RecordedOperation<Input, Output>[]
   /**
    * True if no operation can be removed from `conflict` without removing the contradiction. False
    * if the budget ran out.
@@ -177,7 +177,7 @@ class Diagnosing<State, Input, Output> {
   /** Returns what was possible after all events before the failing return. */
   #lastPossible(
     partition: PartitionResult<State, Input, Output>,
-    operations: readonly Operation<Input, Output>[],
+    operations: readonly RecordedOperation<Input, Output>[],
     position: number,
   ): Pick<
     Diagnosis<State, Input, Output>,
@@ -224,8 +224,8 @@ class Diagnosing<State, Input, Output> {
    * Removes answers, first many at a time and then one by one, as long as a contradiction remains.
    */
   #conflict(
-    operations: readonly Operation<Input, Output>[],
-    failure: Operation<Input, Output>,
+    operations: readonly RecordedOperation<Input, Output>[],
+    failure: RecordedOperation<Input, Output>,
   ): Pick<Diagnosis<State, Input, Output>, 'conflict' | 'isConflictMinimal'> {
     const forgotten = new Set<number>()
     const answered = operations.filter((one) => one.output !== undefined && one.id !== failure.id)
@@ -248,9 +248,9 @@ class Diagnosing<State, Input, Output> {
   }
 
   #probeForgetting(
-    operations: readonly Operation<Input, Output>[],
+    operations: readonly RecordedOperation<Input, Output>[],
     forgotten: ReadonlySet<number>,
-    chunk: readonly Operation<Input, Output>[],
+    chunk: readonly RecordedOperation<Input, Output>[],
   ): SearchStatus {
     const more = new Set(chunk.map(({ id }) => id))
     const probe = this.#probe(
@@ -267,7 +267,7 @@ class Diagnosing<State, Input, Output> {
    * steps are left.
    */
   #probe(
-    operations: readonly Operation<Input, Output>[],
+    operations: readonly RecordedOperation<Input, Output>[],
     options: {
       readonly narrowed?: Model<State, Input, Output> | undefined
       readonly stepsMax?: number
@@ -302,7 +302,7 @@ export const possibleStatesMax = 16
 
 /** An operation of a linearization, and the state after it. */
 export interface LinearizedOperation<State, Input, Output> {
-  readonly operation: Operation<Input, Output>
+  readonly operation: RecordedOperation<Input, Output>
   readonly state: State
 }
 
@@ -358,13 +358,13 @@ export class FurthestOrders {
  */
 export function replay<State, Input, Output>(
   model: Model<State, Input, Output>,
-  operations: readonly Operation<Input, Output>[],
+  operations: readonly RecordedOperation<Input, Output>[],
   order: Int32Array,
 ): readonly LinearizedOperation<State, Input, Output>[] {
   const linearization: LinearizedOperation<State, Input, Output>[] = []
   let state = model.init()
   for (const index of order) {
-    const operation = operations[index] as Operation<Input, Output>
+    const operation = operations[index] as RecordedOperation<Input, Output>
     const next = model.step(state, operation.input, operation.output)
     assert(next !== undefined, 'an order that was found can be replayed')
     state = next

@@ -5,7 +5,7 @@
  */
 
 /** One operation of one client. Positions count the events of the history from 0. */
-export interface Operation<Input, Output> {
+export interface RecordedOperation<Input, Output> {
   /** The index in {@link History.operations}. */
   readonly id: number
   /** The client. A picture shows its operations in one row. The checker does not use it. */
@@ -29,7 +29,7 @@ export interface Operation<Input, Output> {
 
 /** All operations of the clients, sorted by call. */
 export interface History<Input, Output> {
-  readonly operations: readonly Operation<Input, Output>[]
+  readonly operations: readonly RecordedOperation<Input, Output>[]
   /** The number of recorded events. All positions are below it. */
   readonly eventCount: number
 }
@@ -51,7 +51,7 @@ export class HistoryError extends Error {
 export type OperationId = number
 
 type Draft<Input, Output> = {
-  -readonly [Field in Exclude<keyof Operation<Input, Output>, 'id'>]: Operation<
+  -readonly [Field in Exclude<keyof RecordedOperation<Input, Output>, 'id'>]: RecordedOperation<
     Input,
     Output
   >[Field]
@@ -112,7 +112,7 @@ export class HistoryBuilder<Input, Output> {
 
   /** Returns the history so far. Open operations have no answer in it. Recording can continue. */
   build(): History<Input, Output> {
-    const operations: Operation<Input, Output>[] = []
+    const operations: RecordedOperation<Input, Output>[] = []
     for (const { status, ...draft } of this.#drafts) {
       if (status !== 'failed') operations.push({ id: operations.length, ...draft })
     }
@@ -188,17 +188,17 @@ export function historyFromIntervals<Input, Output>(
 /** The operations of one partition, sorted by call. */
 interface Partition<Input, Output> {
   readonly key: string
-  readonly operations: readonly Operation<Input, Output>[]
+  readonly operations: readonly RecordedOperation<Input, Output>[]
 }
 
 /**
  * Groups the operations by partition. The partitions are in the order of their first operations.
  */
 export function partitionOperations<Input, Output>(
-  operations: readonly Operation<Input, Output>[],
+  operations: readonly RecordedOperation<Input, Output>[],
   partition: (input: Input) => string,
 ): readonly Partition<Input, Output>[] {
-  const groups = new Map<string, Operation<Input, Output>[]>()
+  const groups = new Map<string, RecordedOperation<Input, Output>[]>()
   for (const operation of operations) {
     const key = partition(operation.input)
     const group = groups.get(key)
@@ -213,9 +213,9 @@ export function partitionOperations<Input, Output>(
  * left out, and operations that return later have no answer.
  */
 export function operationsBefore<Input, Output>(
-  operations: readonly Operation<Input, Output>[],
+  operations: readonly RecordedOperation<Input, Output>[],
   cut: number,
-): readonly Operation<Input, Output>[] {
+): readonly RecordedOperation<Input, Output>[] {
   return operations
     .filter((operation) => operation.callPosition < cut)
     .map((operation) => (operation.returnPosition < cut ? operation : beforeReturn(operation)))
@@ -223,8 +223,8 @@ export function operationsBefore<Input, Output>(
 
 /** Returns the operation without its return. */
 function beforeReturn<Input, Output>(
-  operation: Operation<Input, Output>,
-): Operation<Input, Output> {
+  operation: RecordedOperation<Input, Output>,
+): RecordedOperation<Input, Output> {
   return {
     ...operation,
     output: undefined,

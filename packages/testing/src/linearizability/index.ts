@@ -23,7 +23,13 @@ export type {
   SearchFindings,
 } from './diagnosis.ts'
 export { diagnose, diagnosisStepsMaxDefault, possibleStatesMax } from './diagnosis.ts'
-export type { History, HistoryErrorCode, Interval, Operation, OperationId } from './history.ts'
+export type {
+  History,
+  HistoryErrorCode,
+  Interval,
+  OperationId,
+  RecordedOperation,
+} from './history.ts'
 export { HistoryBuilder, HistoryError, historyFromIntervals } from './history.ts'
 export {
   formatJsonLines,

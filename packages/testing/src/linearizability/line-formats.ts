@@ -3,7 +3,12 @@
  * order of the events. The first line may name the model. The fields are in
  * docs/guide/linearizability.md.
  */
-import { type History, HistoryBuilder, type Operation, type OperationId } from './history.ts'
+import {
+  type History,
+  HistoryBuilder,
+  type OperationId,
+  type RecordedOperation,
+} from './history.ts'
 import type { OperationCodec } from './operation-codecs.ts'
 import type { RegisterValue } from './register-models.ts'
 
@@ -127,7 +132,7 @@ export function jsonLinesHeader(model: string): string {
 }
 
 function processNames<Input, Output>(
-  operations: readonly Operation<Input, Output>[],
+  operations: readonly RecordedOperation<Input, Output>[],
 ): ReadonlyMap<number, string> {
   const names = new Map<number, string>()
   const freeFrom = new Map<string, number>()

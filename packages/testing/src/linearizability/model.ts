@@ -3,7 +3,7 @@
  * operation at a time. A history is linearizable if the model gives every answer that the clients
  * received, for some order of the operations that respects real time.
  */
-import type { Operation } from './history.ts'
+import type { RecordedOperation } from './history.ts'
 
 /**
  * A deterministic sequential model. All members are pure functions. States are immutable values.
@@ -63,7 +63,7 @@ export interface Model<State, Input, Output> {
    * cannot distinguish them. Optional: it saves time and changes no verdict. Throws {@link
    * HistoryError} for operations that the model does not allow.
    */
-  narrow?(operations: readonly Operation<Input, Output>[]): Model<State, Input, Output>
+  narrow?(operations: readonly RecordedOperation<Input, Output>[]): Model<State, Input, Output>
 
   /**
    * Describes what a client did, in the past tense: `read 3`, `tried to write 4, and got no

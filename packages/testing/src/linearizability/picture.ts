@@ -5,7 +5,7 @@
  */
 import type { CheckResult, PartitionResult } from './checker.ts'
 import type { Diagnosis, LinearizedOperation } from './diagnosis.ts'
-import type { History, Operation } from './history.ts'
+import type { History, RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
 import { describeOperation, explain, shorten } from './report.ts'
 
@@ -133,7 +133,7 @@ interface Point<State, Input, Output> extends LinearizedOperation<State, Input, 
 }
 
 interface Bar<Input, Output> {
-  readonly operation: Operation<Input, Output>
+  readonly operation: RecordedOperation<Input, Output>
   readonly left: number
   readonly width: number
   readonly top: number
@@ -170,12 +170,12 @@ const labelPadding = 18
 class Timeline<State, Input, Output> {
   readonly #model: Model<State, Input, Output>
   /** The operations to draw, sorted by call. */
-  readonly #operations: readonly Operation<Input, Output>[]
+  readonly #operations: readonly RecordedOperation<Input, Output>[]
   /** Number of operations that are not drawn. */
   readonly #hidden: number
   readonly #linearization: readonly LinearizedOperation<State, Input, Output>[]
   /** The operation that fits into no order; null if no failure is known. */
-  readonly #failure: Operation<Input, Output> | null
+  readonly #failure: RecordedOperation<Input, Output> | null
   /** The ids of the operations whose answers contradict each other. */
   readonly #conflict: ReadonlySet<number>
   /** The ids of the operations in the linearization. */
@@ -261,14 +261,14 @@ class Timeline<State, Input, Output> {
   }
 
   #rows(): readonly Row<Input, Output>[] {
-    const byProcess = new Map<string, Operation<Input, Output>[]>()
+    const byProcess = new Map<string, RecordedOperation<Input, Output>[]>()
     for (const operation of this.#operations) {
       const own = byProcess.get(operation.process)
       if (own === undefined) byProcess.set(operation.process, [operation])
       else own.push(operation)
     }
     // Clients with contradicting answers come first, since they explain the failure.
-    const rank = (operations: readonly Operation<Input, Output>[]): number =>
+    const rank = (operations: readonly RecordedOperation<Input, Output>[]): number =>
       operations.some(({ id }) => this.#conflict.has(id)) ? 0 : 1
     const sorted = [...byProcess].sort(
       ([a, ofA], [b, ofB]) => rank(ofA) - rank(ofB) || a.localeCompare(b, 'en', { numeric: true }),
@@ -283,7 +283,7 @@ class Timeline<State, Input, Output> {
 
   #row(
     process: string,
-    operations: readonly Operation<Input, Output>[],
+    operations: readonly RecordedOperation<Input, Output>[],
     top: number,
   ): Row<Input, Output> {
     const xOf = (position: number): number => this.#xOf.get(position) ?? this.#width - marginWidth
@@ -307,12 +307,12 @@ class Timeline<State, Input, Output> {
     return this.#stateText(state).length * characterWidth + statePadding
   }
 
-  #labelText({ id, input, output }: Operation<Input, Output>): string {
+  #labelText({ id, input, output }: RecordedOperation<Input, Output>): string {
     const label = shorten(this.#model.label(input, output), textMax)
     return id === this.#failure?.id ? `✗ ${label}` : label
   }
 
-  #labelWidth(operation: Operation<Input, Output>): number {
+  #labelWidth(operation: RecordedOperation<Input, Output>): number {
     return this.#labelText(operation).length * characterWidth + labelPadding
   }
 
@@ -358,7 +358,11 @@ class Timeline<State, Input, Output> {
   }
 
   #tableHtml(): string {
-    const cells = (number: string, operation: Operation<Input, Output>, state: string): string =>
+    const cells = (
+      number: string,
+      operation: RecordedOperation<Input, Output>,
+      state: string,
+    ): string =>
       [
         number,
         `client ${operation.process}`,
@@ -386,8 +390,8 @@ class Timeline<State, Input, Output> {
 
 /** Returns the calls and returns in the order of the history. */
 function eventsOf<Input, Output>(
-  operations: readonly Operation<Input, Output>[],
-): readonly { readonly position: number; readonly operation: Operation<Input, Output> }[] {
+  operations: readonly RecordedOperation<Input, Output>[],
+): readonly { readonly position: number; readonly operation: RecordedOperation<Input, Output> }[] {
   return operations
     .flatMap((operation) => [
       { position: operation.callPosition, operation },
@@ -430,10 +434,10 @@ const operationsDrawnAfter = 50
 
 /** Returns the operations around the failure, or the first ones if there is no failure. */
 function drawnOperations<Input, Output>(
-  operations: readonly Operation<Input, Output>[],
-  failure: Operation<Input, Output> | null,
+  operations: readonly RecordedOperation<Input, Output>[],
+  failure: RecordedOperation<Input, Output> | null,
   conflict: ReadonlySet<number>,
-): readonly Operation<Input, Output>[] {
+): readonly RecordedOperation<Input, Output>[] {
   if (operations.length <= operationsDrawnMax) return operations
   if (failure === null) return operations.slice(0, operationsDrawnMax)
   const end = operations.filter((one) => one.callPosition < failure.returnPosition).length

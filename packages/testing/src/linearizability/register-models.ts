@@ -3,7 +3,7 @@
  * use many registers; each one is a partition with its key as name.
  */
 import { unreachable } from 'kontiki/internal/base/assert.js'
-import type { Operation } from './history.ts'
+import type { RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
 
 /** The value of a register; `null` before the first write. */
@@ -198,7 +198,7 @@ function keyValueLabel(input: KeyValueInput, output: KeyValueOutput | undefined)
 /** Narrows the model to the operations on one key. */
 function narrowKeyValue(
   model: Model<string, KeyValueInput, KeyValueOutput>,
-  operations: readonly Operation<KeyValueInput, KeyValueOutput>[],
+  operations: readonly RecordedOperation<KeyValueInput, KeyValueOutput>[],
 ): Model<string, KeyValueInput, KeyValueOutput> {
   const texts = new ReadTexts(operations)
   const unseen = unseenValues(operations)
@@ -219,7 +219,7 @@ function narrowKeyValue(
  * whether the operation took effect.
  */
 function unseenValues(
-  operations: readonly Operation<KeyValueInput, KeyValueOutput>[],
+  operations: readonly RecordedOperation<KeyValueInput, KeyValueOutput>[],
 ): ReadonlySet<string> {
   const unseen = new Set<string>()
   for (const { input, output } of operations) {
@@ -241,7 +241,7 @@ class ReadTexts {
   readonly #sorted: readonly string[]
   readonly #unreadable: string
 
-  constructor(operations: readonly Operation<KeyValueInput, KeyValueOutput>[]) {
+  constructor(operations: readonly RecordedOperation<KeyValueInput, KeyValueOutput>[]) {
     const texts = new Set<string>()
     for (const { output } of operations) if (output?.kind === 'value') texts.add(output.value)
     this.#sorted = [...texts].sort()
@@ -281,7 +281,7 @@ const unseenValue = Number.NaN
 /** Narrows the register model to the operations on one register. */
 function narrowRegister(
   model: Model<RegisterValue, CasRegisterInput, CasRegisterOutput>,
-  operations: readonly Operation<CasRegisterInput, CasRegisterOutput>[],
+  operations: readonly RecordedOperation<CasRegisterInput, CasRegisterOutput>[],
 ): typeof model {
   const seen = new Set<RegisterValue>()
   let hasRefused = false

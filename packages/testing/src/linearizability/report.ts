@@ -4,7 +4,7 @@
  */
 import type { CheckResult, Exhausted } from './checker.ts'
 import type { Diagnosis } from './diagnosis.ts'
-import type { History, Operation } from './history.ts'
+import type { History, RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
 
 /**
@@ -100,7 +100,7 @@ function statesSentence<State, Input, Output>(
  */
 export function describeOperation<State, Input, Output>(
   model: Model<State, Input, Output>,
-  operation: Operation<Input, Output>,
+  operation: RecordedOperation<Input, Output>,
 ): string {
   const { process, input, output, callWhere, returnWhere } = operation
   const where =

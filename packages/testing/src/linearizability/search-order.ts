@@ -4,7 +4,7 @@
  * arrays. An operation is removed in O(1) when it is added to the order, and restored when that is
  * undone.
  */
-import type { Operation } from './history.ts'
+import type { RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
 
 export class SortedOperations<Input, Output> {
@@ -13,7 +13,7 @@ export class SortedOperations<Input, Output> {
    * so that those that can no longer take effect come first, and those without a return last.
    * Unanswered reads are left out: they explain nothing.
    */
-  readonly operations: readonly Operation<Input, Output>[]
+  readonly operations: readonly RecordedOperation<Input, Output>[]
   readonly answeredCount: number
   /** For each unanswered operation: the previous interchangeable one, or -1. */
   readonly earlierAlike: Int32Array
@@ -23,7 +23,7 @@ export class SortedOperations<Input, Output> {
 
   constructor(
     model: Pick<Model<unknown, Input, Output>, 'readOnly' | 'alike'>,
-    operations: readonly Operation<Input, Output>[],
+    operations: readonly RecordedOperation<Input, Output>[],
   ) {
     const byCall = [...operations].sort((a, b) => a.callPosition - b.callPosition)
     const answered = byCall.filter((operation) => operation.output !== undefined)

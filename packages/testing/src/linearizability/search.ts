@@ -18,7 +18,7 @@ import {
   replay,
   type SearchFindings,
 } from './diagnosis.ts'
-import type { Operation } from './history.ts'
+import type { RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
 import { EventList, SortedOperations } from './search-order.ts'
 
@@ -71,7 +71,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
   /** `narrowed` is the model, narrowed to all or some of the operations. */
   constructor(
     model: Model<State, Input, Output>,
-    operations: readonly Operation<Input, Output>[],
+    operations: readonly RecordedOperation<Input, Output>[],
     budget: MemoryBudget,
     narrowed: Model<State, Input, Output> = narrow(model, operations),
   ) {
@@ -278,14 +278,14 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
     this.#cursor = this.#events.after(this.#events.callNode(operation))
   }
 
-  #operation(index: number): Operation<Input, Output> {
-    return this.#sorted.operations[index] as Operation<Input, Output>
+  #operation(index: number): RecordedOperation<Input, Output> {
+    return this.#sorted.operations[index] as RecordedOperation<Input, Output>
   }
 }
 
 function narrow<State, Input, Output>(
   model: Model<State, Input, Output>,
-  operations: readonly Operation<Input, Output>[],
+  operations: readonly RecordedOperation<Input, Output>[],
 ): Model<State, Input, Output> {
   return model.narrow?.(operations) ?? model
 }

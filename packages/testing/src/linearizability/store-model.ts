@@ -24,7 +24,7 @@ import {
   type StoreResult,
   type TransactionRequest,
 } from 'kontiki/internal/store'
-import type { Operation } from './history.ts'
+import type { RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
 import { noAnswer } from './register-models.ts'
 
@@ -514,7 +514,7 @@ class StorePlaces {
   readonly #needless = new Set<StoreInput>()
   #lastRevision = 0
 
-  constructor(operations: readonly Operation<StoreInput, StoreOutput>[]) {
+  constructor(operations: readonly RecordedOperation<StoreInput, StoreOutput>[]) {
     let text: string | null = null
     for (const { output } of operations) {
       if (output === undefined) continue

@@ -13,9 +13,9 @@ import {
   keyValueModel,
   type LinearizedOperation,
   type Model,
-  type Operation,
   possibleStatesMax,
   powerSet,
+  type RecordedOperation,
   registerModel,
 } from '../../src/linearizability/index.ts'
 import {
@@ -138,7 +138,7 @@ function agreesWithDefinition<State, Input, Output>(
 function expectLinearization<State, Input, Output>(
   model: Model<State, Input, Output>,
   linearization: readonly LinearizedOperation<State, Input, Output>[],
-  required: readonly Operation<Input, Output>[],
+  required: readonly RecordedOperation<Input, Output>[],
 ): void {
   let state = model.init()
   let latestCall = -1
@@ -156,9 +156,9 @@ function expectLinearization<State, Input, Output>(
 }
 
 function before<Input, Output>(
-  operations: readonly Operation<Input, Output>[],
+  operations: readonly RecordedOperation<Input, Output>[],
   cut: number,
-): readonly Operation<Input, Output>[] {
+): readonly RecordedOperation<Input, Output>[] {
   return operations
     .filter(({ callPosition }) => callPosition < cut)
     .map((one) =>
@@ -170,8 +170,8 @@ function before<Input, Output>(
 
 /** Only the answers of `kept` are known. */
 function forgetting<Input, Output>(
-  operations: readonly Operation<Input, Output>[],
+  operations: readonly RecordedOperation<Input, Output>[],
   kept: ReadonlySet<number>,
-): readonly Operation<Input, Output>[] {
+): readonly RecordedOperation<Input, Output>[] {
   return operations.map((one) => (kept.has(one.id) ? one : { ...one, output: undefined }))
 }

@@ -3,7 +3,7 @@
  * which consists of the state and the open operations that have taken effect. It handles histories
  * of any length with few open operations at a time.
  */
-import type { Model, Operation } from '../../src/linearizability/index.ts'
+import type { Model, RecordedOperation } from '../../src/linearizability/index.ts'
 
 interface Configuration<State> {
   /** The ids of open operations that have taken effect. */
@@ -14,7 +14,7 @@ interface Configuration<State> {
 /** Whether some order explains the answers. All operations must belong to one partition. */
 export function isExplainedEventByEvent<State, Input, Output>(
   model: Model<State, Input, Output>,
-  operations: readonly Operation<Input, Output>[],
+  operations: readonly RecordedOperation<Input, Output>[],
 ): boolean {
   let possible: readonly Configuration<State>[] = [{ done: [], state: model.init() }]
   const returns = operations
@@ -36,7 +36,7 @@ export function isExplainedEventByEvent<State, Input, Output>(
 /** All configurations after any number of the open operations have taken effect. */
 function closure<State, Input, Output>(
   model: Model<State, Input, Output>,
-  open: readonly Operation<Input, Output>[],
+  open: readonly RecordedOperation<Input, Output>[],
   start: readonly Configuration<State>[],
 ): readonly Configuration<State>[] {
   const found = new Map<string, Configuration<State>>()

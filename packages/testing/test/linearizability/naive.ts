@@ -2,20 +2,20 @@
  * The simplest checker: it tries every order of every choice of operations, as in the definition.
  * For a few operations only.
  */
-import type { Model, Operation } from '../../src/linearizability/index.ts'
+import type { Model, RecordedOperation } from '../../src/linearizability/index.ts'
 
 /** Whether some order of all answered and some unanswered operations explains the answers. */
 export function isLinearizable<State, Input, Output>(
   model: Model<State, Input, Output>,
-  operations: readonly Operation<Input, Output>[],
+  operations: readonly RecordedOperation<Input, Output>[],
 ): boolean {
   return canGoOn(model, operations, [], model.init())
 }
 
 function canGoOn<State, Input, Output>(
   model: Model<State, Input, Output>,
-  left: readonly Operation<Input, Output>[],
-  placed: readonly Operation<Input, Output>[],
+  left: readonly RecordedOperation<Input, Output>[],
+  placed: readonly RecordedOperation<Input, Output>[],
   state: State,
 ): boolean {
   if (left.every(({ output }) => output === undefined)) return true
@@ -35,7 +35,7 @@ function canGoOn<State, Input, Output>(
 /** Like {@link isLinearizable}, for each partition. */
 export function isEveryPartitionLinearizable<State, Input, Output>(
   model: Model<State, Input, Output>,
-  operations: readonly Operation<Input, Output>[],
+  operations: readonly RecordedOperation<Input, Output>[],
 ): boolean {
   const keys = new Set(operations.map(({ input }) => model.partition(input)))
   return [...keys].every((key) =>
@@ -51,7 +51,7 @@ export function isEveryPartitionLinearizable<State, Input, Output>(
  */
 export function shortestFailingPrefix<State, Input, Output>(
   model: Model<State, Input, Output>,
-  operations: readonly Operation<Input, Output>[],
+  operations: readonly RecordedOperation<Input, Output>[],
   eventCount: number,
 ): number | null {
   for (let cut = 1; cut <= eventCount; cut++) {

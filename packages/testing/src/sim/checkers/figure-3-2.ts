@@ -19,7 +19,7 @@ import { InvariantError } from './invariant-error.ts'
 import { isQuorum } from './membership.ts'
 
 /** A won election, with the end of the winner's log at that moment, without its no-op. */
-export interface Election {
+export interface WonElection {
   readonly term: Term
   readonly leaderId: ServerId
   readonly lastIndex: LogIndex
@@ -32,12 +32,12 @@ export interface Election {
  * first time.
  */
 export class ElectionSafety {
-  readonly #elections = new Map<Term, Election>()
+  readonly #elections = new Map<Term, WonElection>()
   /** Oldest first. The terms are not always in order. */
-  readonly all: Election[] = []
+  readonly all: WonElection[] = []
   maxTerm: Term = 0
 
-  elected(election: Election): void {
+  elected(election: WonElection): void {
     const { term, leaderId } = election
     const before = this.#elections.get(term)
     if (before !== undefined) {
@@ -58,7 +58,7 @@ export class ElectionSafety {
  * as seen in the messages, and the leader itself.
  */
 export function requireQuorum(
-  { term, leaderId }: Election,
+  { term, leaderId }: WonElection,
   voters: ReadonlySet<ServerId>,
   configuration: Configuration,
 ): void {
@@ -127,7 +127,7 @@ export class LeaderCompleteness {
   /**
    * Checks a new leader's log. By log matching, the last committed entry stands for all before it.
    */
-  elected(election: Election): void {
+  elected(election: WonElection): void {
     this.#check(election, this.#ledger.lastIndexCommittedBefore(election.term))
   }
 
@@ -139,7 +139,7 @@ export class LeaderCompleteness {
     }
   }
 
-  #check(election: Election, index: number): void {
+  #check(election: WonElection, index: number): void {
     if (index === 0) return
     const { entry, commitTerm } = this.#ledger.at(index)
     const { term, leaderId, lastIndex, lastTerm } = election

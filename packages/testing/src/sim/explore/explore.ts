@@ -8,14 +8,14 @@
 import type { Breach } from '../checkers/index.ts'
 import { breachIn } from './guarantees.ts'
 import {
-  type Action,
+  type ClusterState,
   commandOf,
   crashAction,
   heartbeatAction,
   type LocalAction,
   proposeAction,
+  type ServerAction,
   timeoutAction,
-  type World,
   Worlds,
 } from './world.ts'
 
@@ -45,27 +45,27 @@ export interface FoundBreach extends Breach {
 }
 
 /** Called regularly with the number of states and the depth so far. */
-export type Progress = (states: number, depth: number) => void
+export type SearchProgress = (states: number, depth: number) => void
 
-export function explore(scope: Scope, progress: Progress = () => {}): Exploration {
+export function explore(scope: Scope, progress: SearchProgress = () => {}): Exploration {
   const search = new Search(scope, progress)
   return search.run()
 }
 
 interface Frontier {
   readonly numbers: number[]
-  readonly worlds: World[]
+  readonly worlds: ClusterState[]
 }
 
 class Search {
   readonly #scope: Scope
   readonly #worlds: Worlds
   readonly #visited = new Visited()
-  readonly #progress: Progress
+  readonly #progress: SearchProgress
   #depth = 0
   #breach: FoundBreach | null = null
 
-  constructor(scope: Scope, progress: Progress) {
+  constructor(scope: Scope, progress: SearchProgress) {
     this.#scope = scope
     this.#worlds = new Worlds(scope)
     this.#progress = progress
@@ -108,7 +108,7 @@ class Search {
     return frontier
   }
 
-  #act(world: World, from: number, at: number, frontier: Frontier): void {
+  #act(world: ClusterState, from: number, at: number, frontier: Frontier): void {
     try {
       this.#worlds.successors(world, at, (_, what, next) => {
         const number = this.#visited.add(next, from, at, what)
@@ -129,7 +129,7 @@ class Search {
     }
   }
 
-  #tell(way: readonly Action[]): string[] {
+  #tell(way: readonly ServerAction[]): string[] {
     return way.map(({ at, what }) => {
       const server = this.#worlds.voters[at] as string
       if (what === timeoutAction) return `timeout  ${server}`
@@ -210,7 +210,7 @@ class Visited {
   }
 
   /** Adds a state. Returns its number, or null if it was found before. */
-  add(world: World, from: number, at: number, what: LocalAction): number | null {
+  add(world: ClusterState, from: number, at: number, what: LocalAction): number | null {
     if (!this.#isNew(world)) return null
     this.#from.push(from)
     this.#at.push(at)
@@ -219,8 +219,8 @@ class Visited {
   }
 
   /** Returns the actions on a shortest path from the first state to this one. */
-  wayTo(number: number): Action[] {
-    const way: Action[] = []
+  wayTo(number: number): ServerAction[] {
+    const way: ServerAction[] = []
     let world = number
     for (;;) {
       const what = this.#what[world] as number
@@ -230,7 +230,7 @@ class Visited {
     }
   }
 
-  #isNew(world: World): boolean {
+  #isNew(world: ClusterState): boolean {
     const print = this.#fingerprint
     print.start()
     print.mix(world.commandsLeft)

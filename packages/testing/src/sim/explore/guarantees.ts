@@ -4,10 +4,14 @@
  */
 import type { Entry, Message } from 'kontiki/internal/raft'
 import type { Breach } from '../checkers/index.ts'
-import { heldByMajority, isSame, type LocalState, type World, type Worlds } from './world.ts'
+import { type ClusterState, heldByMajority, isSame, type LocalState, type Worlds } from './world.ts'
 
 /** Returns the first guarantee that `world` violates, or null. `before` is the state before it. */
-export function breachIn(worlds: Worlds, before: World | null, world: World): Breach | null {
+export function breachIn(
+  worlds: Worlds,
+  before: ClusterState | null,
+  world: ClusterState,
+): Breach | null {
   return (
     electionSafety(world) ??
     votes(worlds, before, world) ??
@@ -19,7 +23,7 @@ export function breachIn(worlds: Worlds, before: World | null, world: World): Br
   )
 }
 
-function electionSafety({ leaders }: World): Breach | null {
+function electionSafety({ leaders }: ClusterState): Breach | null {
   for (let i = 1; i < leaders.length; i++) {
     const a = leaders[i - 1]
     const b = leaders[i]
@@ -31,7 +35,7 @@ function electionSafety({ leaders }: World): Breach | null {
 }
 
 /** Checks that each server votes at most once in a term (§3.4), over all messages ever sent. */
-function votes(worlds: Worlds, before: World | null, world: World): Breach | null {
+function votes(worlds: Worlds, before: ClusterState | null, world: ClusterState): Breach | null {
   if (before !== null && before.messages === world.messages) return null
   const given = new Map<string, string>()
   for (const id of world.messages) {
@@ -59,7 +63,7 @@ function voteIn(message: Message): [string, string] | null {
   return null
 }
 
-function logMatching({ servers }: World): Breach | null {
+function logMatching({ servers }: ClusterState): Breach | null {
   for (const [i, a] of servers.entries()) {
     for (const b of servers.slice(i + 1)) {
       const index = mismatch(a, b)
@@ -79,7 +83,7 @@ function mismatch(a: LocalState, b: LocalState): number | null {
   return null
 }
 
-function leaderAppendOnly(before: World | null, world: World): Breach | null {
+function leaderAppendOnly(before: ClusterState | null, world: ClusterState): Breach | null {
   if (before === null) return null
   for (const [i, server] of world.servers.entries()) {
     const old = before.servers[i] as LocalState
@@ -91,7 +95,7 @@ function leaderAppendOnly(before: World | null, world: World): Breach | null {
   return null
 }
 
-function stateMachineSafety({ servers, committed }: World): Breach | null {
+function stateMachineSafety({ servers, committed }: ClusterState): Breach | null {
   for (const server of servers) {
     for (let i = 0; i < server.commitIndex; i++) {
       if (isSame(server.log[i], committed[i])) continue
@@ -102,7 +106,7 @@ function stateMachineSafety({ servers, committed }: World): Breach | null {
   return null
 }
 
-function leaderCompleteness({ servers, committed, leaders }: World): Breach | null {
+function leaderCompleteness({ servers, committed, leaders }: ClusterState): Breach | null {
   const latest = leaders.at(-1)
   for (const server of servers) {
     // A leader of an old term may lack entries that a later one has committed.
@@ -117,7 +121,7 @@ function leaderCompleteness({ servers, committed, leaders }: World): Breach | nu
 }
 
 /** Checks that a majority holds an entry when it is first committed. */
-function committedIsHeld(before: World | null, world: World): Breach | null {
+function committedIsHeld(before: ClusterState | null, world: ClusterState): Breach | null {
   const known = before?.committed.length ?? 0
   const fresh = world.committed.slice(known)
   const missing = fresh.find((entry: Entry) => !heldByMajority(world, entry))

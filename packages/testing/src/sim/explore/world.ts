@@ -26,7 +26,7 @@ import {
 } from 'kontiki/internal/raft'
 import type { Scope } from './explore.ts'
 
-export interface World {
+export interface ClusterState {
   readonly servers: readonly LocalState[]
   /** Ascending numbers of the messages sent. */
   readonly messages: readonly number[]
@@ -45,13 +45,13 @@ interface Leadership {
 }
 
 /** An action of one server. */
-export interface Action {
+export interface ServerAction {
   readonly at: number
   readonly what: LocalAction
 }
 
 /** Called with each action that changes a state, and the resulting state. */
-type Visit = (at: number, what: LocalAction, next: World) => void
+type Visit = (at: number, what: LocalAction, next: ClusterState) => void
 
 export class Worlds {
   readonly #scope: Scope
@@ -72,7 +72,7 @@ export class Worlds {
     return this.#locals.size
   }
 
-  initial(): World {
+  initial(): ClusterState {
     const { commands, crashes, heartbeats } = this.#scope
     return {
       servers: this.voters.map((voter) => this.#locals.initial(voter)),
@@ -86,7 +86,7 @@ export class Worlds {
   }
 
   /** Visits every state that one action of the server at `at` can lead to. */
-  successors(world: World, at: number, visit: Visit): void {
+  successors(world: ClusterState, at: number, visit: Visit): void {
     const server = world.servers[at] as LocalState
     const isLeader = server.role === 'leader'
     if (!isLeader && at < this.#scope.candidates && server.currentTerm < this.#scope.terms) {
@@ -107,7 +107,7 @@ export class Worlds {
     }
   }
 
-  #take(world: World, at: number, what: LocalAction, visit: Visit): void {
+  #take(world: ClusterState, at: number, what: LocalAction, visit: Visit): void {
     this.transitions += 1
     const before = world.servers[at] as LocalState
     const { next, sent } = this.#locals.transition(before, what)
@@ -116,7 +116,7 @@ export class Worlds {
   }
 
   /** Whether the state already has these messages, or no longer needs them. */
-  #isKnown(world: World, sent: readonly number[]): boolean {
+  #isKnown(world: ClusterState, sent: readonly number[]): boolean {
     for (const id of sent) {
       if (!world.messages.includes(id) && this.#isAlive(id, world.servers)) return false
     }
@@ -124,12 +124,12 @@ export class Worlds {
   }
 
   #after(
-    world: World,
+    world: ClusterState,
     at: number,
     what: LocalAction,
     next: LocalState,
     sent: readonly number[],
-  ): World {
+  ): ClusterState {
     const servers = world.servers.with(at, next)
     return {
       servers,
@@ -146,7 +146,7 @@ export class Worlds {
    * The messages that can still change something. Only a new term or role can make one obsolete.
    */
   #living(
-    world: World,
+    world: ClusterState,
     at: number,
     next: LocalState,
     servers: readonly LocalState[],
@@ -234,7 +234,7 @@ function withCommitted(committed: readonly Entry[], server: LocalState): readonl
 }
 
 /** Whether a majority of the servers has the entry. */
-export function heldByMajority(world: World, entry: Entry): boolean {
+export function heldByMajority(world: ClusterState, entry: Entry): boolean {
   const holders = world.servers.filter((server) => isSame(server.log[entry.index - 1], entry))
   return holders.length >= majorityOf(world.servers.length)
 }

@@ -18,7 +18,7 @@ import { type Actions, ManualCluster } from './manual-cluster.ts'
 import type { ClusterSetup } from './run.ts'
 import { impossible, Problem } from './scenario.ts'
 import { ScenarioServer } from './server.ts'
-import { describeForPlay, type Observer, unobserved } from './transcript.ts'
+import { describeForPlay, type ScenarioObserver, unobserved } from './transcript.ts'
 
 const nothingDurable: Recovered = { currentTerm: 0, votedFor: null, entries: [] }
 
@@ -53,7 +53,7 @@ const raftActions: Actions<ScenarioCluster> = {
 
 export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
   protected readonly ownActions: Actions<ScenarioCluster> = raftActions
-  #observer: Observer = unobserved
+  #observer: ScenarioObserver = unobserved
   #broken: Problem | null = null
   /**
    * False once a message was forged or a disk was wiped. Servers may then report contradictions.

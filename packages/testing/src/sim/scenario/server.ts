@@ -36,7 +36,7 @@ import {
   describeEntries,
   describeText,
   linesOf,
-  type Observer,
+  type ScenarioObserver,
   SnapshotTale,
   type Transcript,
 } from './transcript.ts'
@@ -55,7 +55,7 @@ export interface Surroundings {
   readonly options: Partial<RaftOptions>
   readonly tasks: Tasks
   readonly transcript: Transcript
-  readonly observer: () => Observer
+  readonly observer: () => ScenarioObserver
   readonly send: (to: ServerId, bytes: Uint8Array, afterSave: boolean) => void
   /** Called when the server has violated one of its own assertions. */
   readonly broken: (error: Error) => void
@@ -93,7 +93,7 @@ export class ScenarioServer implements PlayServer {
     })
   }
 
-  get #observer(): Observer {
+  get #observer(): ScenarioObserver {
     return this.#surroundings.observer()
   }
 

@@ -270,7 +270,7 @@ function placeOf({ lastIndex, lastTerm }: Snapshot): string {
  * Is called for every event, as the checkers are. A message counts as sent even if it is lost
  * later. Forged messages are not reported.
  */
-export type Observer = Pick<
+export type ScenarioObserver = Pick<
   Checkers,
   | 'saving'
   | 'saved'
@@ -283,7 +283,10 @@ export type Observer = Pick<
 >
 
 /** Creates an observer before the first server starts. `founders` are the first voters. */
-export type Observe = (views: readonly CheckedServer[], founders: readonly ServerId[]) => Observer
+export type Observe = (
+  views: readonly CheckedServer[],
+  founders: readonly ServerId[],
+) => ScenarioObserver
 
 export const underAllInvariants: Observe = (views, founders) =>
   new Checkers(views, { founding: configuration(founders) })
@@ -293,7 +296,7 @@ export const amongForgeries: Observe = (views, founders) =>
   new Checkers(views, { founding: configuration(founders), mayForge: true })
 
 /** An observer that checks nothing. */
-export const unobserved: Observer = {
+export const unobserved: ScenarioObserver = {
   saving: () => {},
   saved: () => {},
   restarted: () => {},

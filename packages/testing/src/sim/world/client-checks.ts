@@ -46,7 +46,7 @@ interface Write {
   response: Uint8Array | null
 }
 
-export interface Read {
+export interface ClientRead {
   readonly query: StoreQuery
   readonly consistency: Consistency
   /**
@@ -166,7 +166,7 @@ export class SerialOracle {
   }
 
   /** Checks the answer to a read. */
-  read({ query, consistency, floor }: Read, index: LogIndex, answer: Uint8Array): void {
+  read({ query, consistency, floor }: ClientRead, index: LogIndex, answer: Uint8Array): void {
     const { state } = this.#moments.findLast((moment) => moment.index <= index) as Moment
     const { result } = executeInModel(state, query, 0)
     if (!bytesEqual(encodeStoreResult(result), answer)) {

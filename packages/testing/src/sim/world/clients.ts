@@ -28,10 +28,10 @@ import { requestText } from '../../linearizability/index.ts'
 import { SimConnections, type SimProcess } from '../network/connections.ts'
 import { ClusterProcess } from '../time/process.ts'
 import {
+  type ClientRead,
   LeaseTimes,
   NumberedMachine,
   OutcomeLedger,
-  type Read,
   SerialOracle,
 } from './client-checks.ts'
 import { HistoryRecorder, ServiceObserver, type Serving } from './client-observers.ts'
@@ -215,7 +215,7 @@ export class Clients {
     consistency: Consistency,
   ): { readonly done: (result: RequestResult) => StoreResult | null } {
     const { oracle } = this
-    const read: Read = { query, consistency, floor: oracle.acknowledgedTo }
+    const read: ClientRead = { query, consistency, floor: oracle.acknowledgedTo }
     const what = `${consistency} read`
     this.#tell(client, `${what}: ${requestText(query)}`)
     const recorded =

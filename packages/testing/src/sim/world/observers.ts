@@ -23,7 +23,7 @@ import type { Mark, Marks } from '../trace/coverage.ts'
 import type { Trace } from '../trace/trace.ts'
 import type { SimServer } from './machine.ts'
 
-export class Observer {
+export class TrafficObserver {
   readonly #trace: Trace
   readonly #marks: Marks
   /** Servers whose last reported role was leader. */

@@ -28,7 +28,7 @@ import { DamagePolicy } from './damage-policy.ts'
 import { CheckedSimulation, failureOf } from './failure.ts'
 import { foundedBy, Identities } from './identities.ts'
 import { hasLostItsSnapshot, mayHaveForgotten, SimServer } from './machine.ts'
-import { Observer } from './observers.ts'
+import { TrafficObserver } from './observers.ts'
 import type { RunOptions } from './options.ts'
 import type { Life } from './process.ts'
 import { Workload } from './workload.ts'
@@ -45,7 +45,7 @@ export class World extends CheckedSimulation {
   readonly identities: Identities = new Identities()
   readonly trace: Trace
   readonly marks: Marks = new Marks()
-  readonly observer: Observer
+  readonly observer: TrafficObserver
   /** The course's clients, which send commands without sessions. */
   readonly workload: Workload
   /** Clients with sessions; null if the run has none. */
@@ -70,7 +70,7 @@ export class World extends CheckedSimulation {
     this.#places = new Map(this.serverIds.map((id, place) => [id, place]))
     const now = (): Milliseconds => this.now
     this.trace = new Trace(now, sink)
-    this.observer = new Observer(this.trace, this.marks)
+    this.observer = new TrafficObserver(this.trace, this.marks)
     this.workload = new Workload(workload, this.random.fork('workload'), this.marks, now)
     this.damagePolicy = new DamagePolicy(founders, this.random.fork('atlas'))
     const networkRandom = this.random.fork('network')
