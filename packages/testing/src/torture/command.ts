@@ -71,9 +71,13 @@ async function runTorture(options: TortureOptions): Promise<void> {
   const heading = churn ? `${size}, with churn` : size
   const run = (place: FolderRun) => new Torture(options, place).run()
   const report = { passed: 'passed', lines: reportLines, fields: reportFields }
-  await runInFolder({ name: 'torture', heading, run, ...report }, options)
-  // The output and cleanup are complete. A connection that was reset may keep the process alive.
-  process.stdout.write('', () => process.exit())
+  try {
+    await runInFolder({ name: 'torture', heading, run, ...report }, options)
+  } finally {
+    // A connection that was reset, or a client that still waits, may keep the process alive. In the
+    // next turn, an error has been reported too.
+    setImmediate(() => process.stdout.write('', () => process.exit()))
+  }
 }
 
 /* The final report: a table and a verdict, or JSON. */

@@ -149,10 +149,12 @@ describe('the end of a torture', () => {
     return run
   }
 
-  test('by Ctrl-C is immediate, and leaves nothing behind', async () => {
+  test.each(['start', 'work'])('by Ctrl-C in its %s leaves nothing behind', async (at) => {
     const run = await startedWith(endless)
+    const journal = join(workplace.folder, foldersLeft()[0] as string, 'journal.txt')
+    if (at === 'work') await waitFor('a fault', () => readFileSync(journal).includes('strikes'))
     run.child.kill('SIGINT')
-    const { status, stderr } = await run.ended
+    const { status, stderr } = await run.end()
     expect(stderr).toBe('')
     expect(status).toBe(130)
     expect(foldersLeft()).toEqual([])
