@@ -20,9 +20,10 @@ export interface GrpcServerOptions {
   readonly http?: RequestListener
   /**
    * Key and certificate, as for `node:tls`. Clients that offer both protocols, such as browsers and
-   * curl, use HTTP/1.1. gRPC clients offer only HTTP/2.
+   * curl, use HTTP/1.1. gRPC clients offer only HTTP/2. A function is called for each connection,
+   * and returns another object when the keys or certificates have changed.
    */
-  readonly tls?: TlsOptions
+  readonly tls?: TlsOptions | (() => TlsOptions)
   readonly limits?: Partial<Limits>
   /**
    * Receives errors that handlers throw, except for a {@link GrpcError}, and errors of the server.
@@ -105,9 +106,7 @@ class NodeGrpcServer implements GrpcServer, Service {
       })
     }
     // Node's servers for HTTP/1.1 listen themselves, so that their own time limits apply.
-    const alpn = { ALPNProtocols: ['http/1.1', 'h2'], handshakeTimeout: firstBytesMs }
-    this.#server =
-      tls === undefined ? createServer(answer) : createTlsServer({ ...alpn, ...tls }, answer)
+    this.#server = tls === undefined ? createServer(answer) : encryptedServer(tls, answer)
     this.#server.maxConnections = this.limits.connectionsMax
     this.#receiveSockets(tls === undefined ? 'connection' : 'secureConnection')
     this.#ticks = setInterval(() => {
@@ -241,6 +240,18 @@ class NodeGrpcServer implements GrpcServer, Service {
     clearInterval(this.#deadlineTimer)
     this.#deadlineTimer = null
   }
+}
+
+function encryptedServer(tls: TlsOptions | (() => TlsOptions), answer: RequestListener): Server {
+  const current = typeof tls === 'function' ? tls : () => tls
+  let options = current()
+  const alpn = { ALPNProtocols: ['http/1.1', 'h2'], handshakeTimeout: firstBytesMs }
+  const server = createTlsServer({ ...alpn, ...options }, answer)
+  return server.prependListener('connection', () => {
+    const before = options
+    options = current()
+    if (options !== before) server.setSecureContext(options)
+  })
 }
 
 const kinds = ['unary', 'serverStreaming', 'bidirectional']
