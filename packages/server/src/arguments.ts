@@ -119,6 +119,17 @@ export function findStoreServer(servers: readonly StoreServer[], id: string): St
   throw new ServerListError(`${id} is not one of the servers: ${names}`)
 }
 
+/**
+ * Requires a name for each server. An address may change but a name never does, so an address
+ * cannot serve as a name.
+ */
+export function requireNames(servers: readonly StoreServer[]): void {
+  const unnamed = servers.find(({ id, address }) => id === address)
+  if (unnamed === undefined) return
+  const { address } = unnamed
+  throw new ServerListError(`${address} has no name; give each server one, as in a=${address}`)
+}
+
 /** Creates the option `--servers`, which is the same in all commands. */
 export function serversOption(): Option {
   return new Option(
@@ -130,6 +141,22 @@ export function serversOption(): Option {
       if (isList(given)) understood(() => readServers(given))
       return given
     })
+}
+
+/** Creates the option `--tls`, for servers and for their clients. */
+export function tlsOption(): Option {
+  return new Option('--tls <dir>', 'use TLS, with this folder of kontiki certs')
+    .env('KONTIKI_TLS')
+    .argParser((given: string) => {
+      if (given === '') throw new InvalidArgumentError('It must be a folder of kontiki certs.')
+      return given
+    })
+}
+
+/** How a command reaches its cluster. */
+export interface ClusterFlags {
+  readonly servers: string
+  readonly tls?: string
 }
 
 /** Parses an option or argument that is an address. */

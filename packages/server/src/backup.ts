@@ -19,7 +19,13 @@ import {
 } from 'kontiki/internal/library/backup-file.js'
 import { markStore } from 'kontiki/internal/library/open-store.js'
 import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/raft'
-import { addressList, serverName, serversOption } from './arguments.ts'
+import {
+  addressList,
+  type ClusterFlags,
+  serverName,
+  serversOption,
+  tlsOption,
+} from './arguments.ts'
 import { bumpRevisionOption, withBumpedRevision } from './bump-revision.ts'
 import { EtcdSnapshot, isBolt } from './etcd/index.ts'
 import { createDirectory, saveSnapshot } from './new-directory.ts'
@@ -35,12 +41,13 @@ export function backupCommand(): Command {
     )
     .argument('<file>', 'the file to write; an existing one is replaced when the copy is complete')
     .addOption(serversOption().makeOptionMandatory())
-    .action((file: string, { servers }: { servers: string }) => backup(file, addressList(servers)))
+    .addOption(tlsOption())
+    .action(backup)
 }
 
-async function backup(file: string, servers: readonly string[]): Promise<void> {
+async function backup(file: string, { servers, tls }: ClusterFlags): Promise<void> {
   const signal = interruption()
-  const admin = openAdmin({ servers })
+  const admin = openAdmin({ servers: addressList(servers), tls })
   try {
     const bytes = await writeBackup(file, admin, signal)
     process.stdout.write(`${file}: ${sizeText(bytes)}\n`)

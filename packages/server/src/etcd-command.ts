@@ -89,7 +89,7 @@ const unsupported: Readonly<Record<string, string>> = {
       client-key-file client-cert-allowed-hostname peer-cert-file peer-key-file
       peer-client-cert-auth peer-trusted-ca-file peer-crl-file peer-client-cert-file
       peer-client-key-file peer-cert-allowed-cn peer-cert-allowed-hostname
-    `).map((name) => [name, 'is not supported: there is no encryption yet']),
+    `).map((name) => [name, 'is not supported: for encryption, use kontiki serve --tls']),
   ),
 }
 
@@ -316,6 +316,8 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
     servers: serversFrom(given('initial-cluster'), id, ownAddress, flags),
     dataDir,
     listen: listeningAddress(listen),
+    // As in etcd, URLs with http:// ask for that.
+    insecure: true,
     etcdListen: addresses('listen-client-urls').map(listeningAddress).join(','),
     etcd: optionsFrom(given, addresses),
     // With data, these have no effect.

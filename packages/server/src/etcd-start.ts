@@ -98,7 +98,7 @@ async function claimMember({ id: name, servers }: ServeSettings, address: string
   }
   try {
     const next: NextStep = (view) => namingStep(view, name, address)
-    const { members } = await takeSteps(others, next, { timeoutMs: joinTimeoutMs })
+    const { members } = await takeSteps({ servers: others }, next, { timeoutMs: joinTimeoutMs })
     return members.find((one) => one.address === address)?.id ?? name
   } catch (error) {
     throw new Error(`cannot join the cluster of --initial-cluster: ${reasonFor(error)}`)
@@ -135,7 +135,7 @@ async function takeVote(server: ByteServer, log: ServerLog): Promise<void> {
   const next: NextStep = (view) =>
     nextMembershipStep({ kind: 'promote', id: server.id }, view, false)
   while (['joining', 'learner'].includes(server.status().part)) {
-    await takeSteps(server.address, next, {}).catch((error) => {
+    await takeSteps({ servers: server.address }, next, {}).catch((error) => {
       log.write('warn', 'vote', `this server has no vote yet: ${reasonFor(error)}`)
     })
     await delay(voteRetryMs)

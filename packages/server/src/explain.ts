@@ -12,10 +12,10 @@ import {
   askingCommand,
   type ClusterPart,
   type ClusterView,
+  clientsFor,
   clustersIn,
   clustersLine,
   following,
-  open,
   type ReportedServer,
   type StatusFlags,
   viewOf,
@@ -30,7 +30,7 @@ export function explainCommand(): Command {
     )
     .option('--recent', 'also list the recent events of each server')
     .action(async (given: StatusFlags & { readonly recent?: true }) => {
-      const reports = await askAll(open, addressList(given.servers), given.timeout)
+      const reports = await askAll(clientsFor(given), addressList(given.servers), given.timeout)
       const view = viewOf(reports)
       const found = findingsOf(clustersIn(reports), view)
       const lines = given.json

@@ -69,6 +69,11 @@ export const serverCommands: CommandGroup = {
       load: async () => (await import('./members.ts')).snapshotCommand(),
     },
     {
+      name: 'certs',
+      summary: 'create certificates for the servers and clients of a cluster',
+      load: async () => (await import('./certs.ts')).certsCommand(),
+    },
+    {
       name: 'backup',
       summary: 'write a consistent copy of a running cluster to a file',
       load: async () => (await import('./backup.ts')).backupCommand(),

@@ -33,7 +33,15 @@ import {
   type Operation,
   wholeRange,
 } from 'kontiki/internal/store'
-import { addressList, duration, durationText, serversOption, wholeNumber } from './arguments.ts'
+import {
+  addressList,
+  type ClusterFlags,
+  duration,
+  durationText,
+  serversOption,
+  tlsOption,
+  wholeNumber,
+} from './arguments.ts'
 import { electCommand, leaseCommand, leaseId, lockCommand } from './holding.ts'
 import { reasonFor } from './program.ts'
 import { Interrupted, interruption } from './waiting.ts'
@@ -180,6 +188,7 @@ export function base(name: string, what: string, isBrief = true): Command {
   const command = new Command(name)
     .description(what)
     .addOption(serversOption().makeOptionMandatory())
+    .addOption(tlsOption())
   if (isBrief) {
     command.addOption(
       new Option('--timeout <time>', 'time limit for the operation')
@@ -236,8 +245,7 @@ function integer(text: string): number {
  * been changed.
  */
 
-export interface KvSettings {
-  readonly servers: string
+export interface KvSettings extends ClusterFlags {
   /** Undefined for an operation without a time limit. */
   readonly timeout?: number
   readonly encoding: Encoding
@@ -265,6 +273,7 @@ export async function run(
   const signal = interruption()
   const connection = new StoreClient({
     servers,
+    tls: settings.tls,
     ...(settings.verbose ? { trace: (event) => say(describeClientEvent(event)) } : {}),
   })
   const deadline = performance.now() + (settings.timeout ?? Number.POSITIVE_INFINITY)

@@ -7,18 +7,19 @@ import { type Admin, type GuideSettings, type Member, type MembersAnswer, openAd
 import {
   addressList,
   addressText,
+  type ClusterFlags,
   duration,
   durationText,
   findStoreServer,
   readServers,
   serversOption,
+  tlsOption,
 } from './arguments.ts'
 import { complain } from './program.ts'
 import { type Column, type Paint, paintFor, tableLines } from './terminal.ts'
 import { interruption } from './waiting.ts'
 
-interface MemberFlags {
-  readonly servers: string
+interface MemberFlags extends ClusterFlags {
   readonly timeout?: number
   readonly stall?: number
   readonly force?: true
@@ -133,6 +134,7 @@ function command(name: string, description: string): Command {
   return new Command(name)
     .description(`${(description[0] ?? '').toUpperCase()}${description.slice(1)}.`)
     .addOption(serversOption().makeOptionMandatory())
+    .addOption(tlsOption())
     .addOption(
       new Option('--timeout <time>', 'time limit for the whole command') //
         .argParser(duration(1, longestMs)),
@@ -173,7 +175,7 @@ function readServersOf(text: string): readonly Named[] {
 async function run(name: string, given: MemberFlags, act: Act): Promise<void> {
   const servers = addressList(given.servers)
   const signal = interruption()
-  const admin = openAdmin({ servers })
+  const admin = openAdmin({ servers, tls: given.tls })
   const { stdout } = process
   try {
     const members = await act(admin, {
@@ -238,8 +240,7 @@ function answered({ silentMs }: Member): string {
 
 /* `kontiki snapshot`: makes servers take a snapshot now, and prints what it covers. */
 
-interface CommandGiven {
-  readonly servers: string
+interface CommandGiven extends ClusterFlags {
   readonly timeout: number
   readonly json?: true
 }
@@ -254,6 +255,7 @@ export function snapshotCommand(): Command {
     )
     .argument('[servers...]', 'names of the servers (default: all of --servers)')
     .addOption(serversOption().makeOptionMandatory())
+    .addOption(tlsOption())
     .addOption(
       new Option('--timeout <time>', 'time limit for each server')
         .argParser(duration(1, 24 * 3_600_000))
@@ -267,7 +269,7 @@ async function snapshot(names: readonly string[], given: CommandGiven): Promise<
   const all = readServers(given.servers)
   const chosen = names.length === 0 ? all : names.map((name) => findStoreServer(all, name))
   const signal = interruption()
-  const admin = openAdmin({ servers: all.map(({ address }) => address) })
+  const admin = openAdmin({ servers: all.map(({ address }) => address), tls: given.tls })
   const { stdout } = process
   try {
     for (const { address } of chosen) {

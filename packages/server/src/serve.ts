@@ -5,11 +5,7 @@
 import { setFlagsFromString } from 'node:v8'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { ApplyError, OptionError, type ServerEvents, type ServerStatus } from 'kontiki'
-import {
-  type HostAndPort,
-  hostAndPort,
-  ServerListError,
-} from 'kontiki/internal/base/server-address.js'
+import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { type ByteServer, openStoreMember } from 'kontiki/internal/library/open-store.js'
 import { defaultOptions } from 'kontiki/internal/raft'
 import { defaultSnapshotOptions, type GivenSnapshotOptions } from 'kontiki/internal/server'
@@ -23,9 +19,10 @@ import {
   readServers,
   readSwitches,
   refuseBoth,
-  type StoreServer,
+  requireNames,
   type Switch,
   serversOption,
+  tlsOption,
   wholeNumber,
 } from './arguments.ts'
 import { type EtcdOptions, minorVersion, serveEtcd } from './etcd/index.ts'
@@ -58,7 +55,12 @@ export function serveCommand(): Command {
       'acknowledged change is on disk. See docs/guide/serve.md.',
   )
   const { bootstrap, join, rebuild, refill } = startSwitches()
-  const switches = [bootstrap, join, rebuild, refill]
+  const insecure = makeSwitch(
+    '--insecure',
+    'let other machines connect without TLS; each of them has full access',
+    'KONTIKI_INSECURE',
+  )
+  const switches = [insecure, bootstrap, join, rebuild, refill]
   const starting = switches.map(({ option }) => option)
   for (const option of [...placeOptions(), ...starting, ...tuningOptions()])
     command.addOption(option)
@@ -79,6 +81,7 @@ function placeOptions(): Option[] {
   return [
     option('--id <name>', 'name of this server in --servers', 'KONTIKI_ID').makeOptionMandatory(),
     serversOption().makeOptionMandatory(),
+    tlsOption(),
     option(
       '--data-dir <dir>',
       'directory for the data of this server alone',
@@ -242,6 +245,10 @@ export interface ServeSettings {
   readonly servers: string
   readonly dataDir: string
   readonly listen?: string
+  /** A folder with the files for TLS. */
+  readonly tls?: string
+  /** Allows other machines to connect without TLS. */
+  readonly insecure?: boolean
   /** One or more addresses, with commas between them. */
   readonly etcdListen?: string
   /** Options of etcd's API that only the program `kontiki-etcd` has. */
@@ -311,13 +318,13 @@ export async function serve(settings: ServeSettings, format: LogFormat): Promise
 /** Without its page, the server still works. */
 async function openPage(
   address: string,
-  { servers }: ServeSettings,
+  { servers, tls }: ServeSettings,
   server: ByteServer,
   log: ServerLog,
 ): Promise<void> {
   try {
     const { openStorePage } = await import('./store-page.ts')
-    const url = await openStorePage(address, server, readServers(servers))
+    const url = await openStorePage(address, server, readServers(servers), tls)
     log.write('info', 'page', `showing the cluster at ${url}`, { url })
   } catch (error) {
     log.write('warn', 'page', `there is no page: ${reasonFor(error)}`)
@@ -328,7 +335,7 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<ByteServer
   const { id, dataDir, electionTimeoutMs, heartbeatMs, leaseClockDrift } = settings
   const servers = readServers(settings.servers)
   requireNames(servers)
-  findStoreServer(servers, id)
+  requireEncryption(settings, findStoreServer(servers, id).address)
   const member = await openStoreMember({
     id,
     servers: Object.fromEntries(servers.map((server) => [server.id, server.address])),
@@ -347,6 +354,7 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<ByteServer
     ...given('join', settings.join),
     ...given('rebuild', settings.rebuildFromPeers),
     ...given('listen', settings.listen),
+    tls: settings.tls,
     ...given('clusterId', settings.clusterId),
     ...given('segmentBytes', settings.segmentBytes),
     ...given('reserveBytes', settings.reserveBytes),
@@ -366,9 +374,25 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<ByteServer
       settings.onReady?.()
       readyForEtcd(log, urls.join(','))
     }
-    await serveEtcd(member, { ...settings.etcd, clients, onError, onReady })
+    await serveEtcd(member, { ...settings.etcd, clients, tls: settings.tls, onError, onReady })
   }
   return member.server
+}
+
+/** Throws if other machines could connect without TLS, unless the operator has allowed that. */
+function requireEncryption(settings: ServeSettings, ownAddress: string): void {
+  const { listen = ownAddress, etcdListen, page, tls, insecure } = settings
+  if (insecure === true) return
+  const isPublic = (address: string) => !/^(localhost|127(\.\d+){3}|\[::1\]):\d+$/.test(address)
+  const exposed = [listen, ...(etcdListen?.split(',') ?? [])].find(isPublic)
+  const otherwise = 'or --insecure in a network that you trust'
+  if (tls === undefined && exposed !== undefined) {
+    const problem = `every machine that reaches ${exposed} would have full access`
+    throw new Error(`${problem}; use --tls (see kontiki certs), ${otherwise}`)
+  }
+  if (page !== undefined && isPublic(page)) {
+    throw new Error(`the page at ${page} would not be encrypted; use 127.0.0.1, ${otherwise}`)
+  }
 }
 
 /** Logs what programs that start etcd wait for: `published`, `ready to serve`, `enabled`. */
@@ -415,17 +439,6 @@ function trailing(logBytesMax: number | undefined): { trailingBytesMax?: number 
   if (logBytesMax === undefined) return {}
   const { trailingBytesMax } = defaultOptions
   return { trailingBytesMax: Math.min(trailingBytesMax, Math.floor(logBytesMax / 4)) }
-}
-
-/**
- * Requires a name for each server. An address may change but a name never does, so an address
- * cannot serve as a name.
- */
-function requireNames(servers: readonly StoreServer[]): void {
-  const unnamed = servers.find(({ id, address }) => id === address)
-  if (unnamed === undefined) return
-  const { address } = unnamed
-  throw new ServerListError(`${address} has no name; give each server one, as in a=${address}`)
 }
 
 function given<Name extends string, T>(name: Name, value: T | undefined): { [N in Name]?: T } {

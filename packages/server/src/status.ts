@@ -4,12 +4,18 @@
  */
 import { Command, Option } from 'commander'
 import { bytesCodecs, type Client, openClient, type ServerReport, type ServerStatus } from 'kontiki'
-import { addressList, duration, durationText, serversOption } from './arguments.ts'
+import {
+  addressList,
+  type ClusterFlags,
+  duration,
+  durationText,
+  serversOption,
+  tlsOption,
+} from './arguments.ts'
 import { type Column, type Paint, paintFor, sizeText, tableLines } from './terminal.ts'
 import { interruption, sleep } from './waiting.ts'
 
-export interface StatusFlags {
-  readonly servers: string
+export interface StatusFlags extends ClusterFlags {
   readonly timeout: number
   readonly json?: true
   readonly watch?: number | true
@@ -27,6 +33,7 @@ const freshScreen = '\u001b[H\u001b[2J'
 export function askingCommand(name: string): Command {
   return new Command(name)
     .addOption(serversOption().makeOptionMandatory())
+    .addOption(tlsOption())
     .addOption(
       new Option('--timeout <time>', 'how long to wait for the answer of a server')
         .argParser(duration(1, 60_000))
@@ -54,7 +61,7 @@ async function status(given: StatusFlags): Promise<void> {
   const servers = addressList(given.servers)
   const signal = interruption()
   for (;;) {
-    const reports = await askAll(open, servers, given.timeout)
+    const reports = await askAll(clientsFor(given), servers, given.timeout)
     signal.throwIfAborted()
     const clusters = clustersIn(reports)
     const view = viewOf(reports)
@@ -67,8 +74,8 @@ async function status(given: StatusFlags): Promise<void> {
   }
 }
 
-export function open(servers: readonly string[]): StatusClient {
-  return openClient({ servers, codecs: bytesCodecs })
+export function clientsFor({ tls }: ClusterFlags): (servers: readonly string[]) => StatusClient {
+  return (servers) => openClient({ servers, tls, codecs: bytesCodecs })
 }
 
 function show(

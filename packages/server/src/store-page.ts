@@ -21,8 +21,12 @@ export async function openStorePage(
   address: string,
   server: Pick<KontikiServer, 'status' | 'on'>,
   listed: readonly StoreServer[],
+  tls?: string,
 ): Promise<string> {
-  const client = new ObservingClient(listed.map(({ address }) => address))
+  const client = new ObservingClient(
+    listed.map(({ address }) => address),
+    tls,
+  )
   const addresses = (): Readonly<Record<string, string>> => {
     const members = Object.entries(server.status().addresses).filter(([, one]) => one !== '')
     const known = listed.map(({ id, address }) => [id, address])
@@ -38,7 +42,7 @@ export async function openStorePage(
     perform: async (line) => {
       const [word, id = ''] = line.split(' ')
       if (word !== 'transfer') throw new Error(`there is no command ${word}`)
-      const admin = openAdmin({ servers: Object.values(addresses()) })
+      const admin = openAdmin({ servers: Object.values(addresses()), tls })
       await admin.transferLeadership(id, { timeoutMs: 5000 }).finally(() => admin.close())
     },
     sortingMs,

@@ -8,7 +8,7 @@ import { freePorts } from '../../../test/harness/waiting.ts'
 import { Program } from '../src/processes.ts'
 import { JsonClient } from './etcd-json.ts'
 
-function isInstalled(program: string): boolean {
+export function isInstalled(program: string): boolean {
   return spawnSync(program, ['--help']).error === undefined
 }
 

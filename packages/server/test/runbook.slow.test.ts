@@ -6,9 +6,10 @@ import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, describe, expect, test } from 'vitest'
-import { type Ended, type Program, Workplace } from '../../../test/harness/running.ts'
+import { type Ended, Program, Workplace } from '../../../test/harness/running.ts'
 import { preloaded } from '../../../test/harness/small-disk.ts'
 import { freePorts } from '../../../test/harness/waiting.ts'
+import { isInstalled } from './real-etcd.ts'
 
 /** These commands may show a new state a moment later. */
 const retried: readonly string[] = ['status', 'explain']
@@ -49,6 +50,7 @@ class Site {
     const [kind, ...words] = this.#here(line).split(/\s+/)
     if (kind === '#') await this.#happen(words)
     else if (words[0] === 'export') this.#export(words[1] as string)
+    else if (words[0] === 'etcdctl') await this.#etcdctl(words, output)
     else if (words.at(-1) === '&') await this.#start(words.slice(1, -1))
     else await this.#run(words, output)
   }
@@ -58,8 +60,8 @@ class Site {
   }
 
   #here(line: string): string {
-    const here = line.replace(/10\.0\.0\.(\d):5001/g, (_, host) => {
-      return `127.0.0.1:${this.#ports[Number(host) - 1]}`
+    const here = line.replace(/10\.0\.0\.(\d):(5001|2379)/g, (_, host, port) => {
+      return `127.0.0.1:${this.#ports[port === '2379' ? 0 : Number(host)]}`
     })
     return here.replace(/\bTOKEN\b/, /--confirm (\S+)/.exec(this.#printed)?.[1] ?? 'TOKEN')
   }
@@ -115,6 +117,14 @@ class Site {
     writeFileSync(join(directory, name), bytes)
   }
 
+  /** This step is left out if etcdctl is not installed. */
+  async #etcdctl(words: readonly string[], output: readonly string[]): Promise<void> {
+    if (!isInstalled('etcdctl')) return
+    const patient = ['--dial-timeout=60s', '--command-timeout=60s']
+    const ended = await new Program([...words, ...patient], { cwd: this.#workplace.folder }).ended
+    for (const line of output) expect(whole(ended)).toMatch(asPattern(line))
+  }
+
   async #start(args: readonly string[]): Promise<void> {
     const run = this.#workplace.start(args, { ...this.#environment, ...preloaded })
     this.#servers.set(args[args.indexOf('--id') + 1] as string, run)
@@ -158,7 +168,7 @@ function asPattern(line: string): RegExp {
 }
 
 describe('the runbook', async () => {
-  const site = new Site(await freePorts(5))
+  const site = new Site(await freePorts(6))
   afterAll(() => site.remove())
 
   test('has commands in every section', () => {

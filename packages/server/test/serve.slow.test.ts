@@ -147,6 +147,12 @@ describe('bad input is one line and status 1:', () => {
     ['a file that is not there', ['--servers', 'none.txt'], /cannot read none\.txt: ENOENT: .*\n/],
     ['an address without a port', ['--servers', 'a=./x'], /cannot read a=\.\/x: .*\n/],
     ['a server without a name', ['--servers', 'a=x:1,x:2'], /x:2 has no name.*\n/],
+    ['a public address', ['--listen', '0.0.0.0:1'], /0:1 would have full access; use --tls .*\n/],
+    ['a host name', ['--servers', 'a=127.0.0.1.example:1'], /would have full access; .*\n/],
+    ['a public port for etcd', ['--etcd-listen', '[::]:1'], /would have full access; .*\n/],
+    ['a public page', ['--page', '0.0.0.0:0'], /would not be encrypted; .*\n/],
+    ['a foreign address', ['--insecure', '--listen', '192.0.2.1:1'], /does not have the .*\n/],
+    ['no certificates', ['--tls', 'none'], /cannot read .*ca\.crt .*\n/],
     ['no list', ['--servers', ''], /--servers is empty; give a file, or a list such as .*\n/],
     ['an empty list', ['--servers', 'empty.txt'], /empty\.txt lists no server\n/],
     [

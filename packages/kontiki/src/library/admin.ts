@@ -18,12 +18,22 @@ import { NodeClock, TcpDialer } from '../transport/index.ts'
 import type { AdminAnswer, AdminQuestion, MembersAnswer, SnapshotAnswer } from '../wire/index.ts'
 import { type BackupSettings, takeBackup } from './backup.ts'
 import { type CallSettings, call, checkSignal, type OperationSettings } from './operations.ts'
-import { checkName, makeRandom, parseAddress, parseServers, type ServerList } from './options.ts'
+import {
+  checkName,
+  credentialsOf,
+  makeRandom,
+  parseAddress,
+  parseServers,
+  type ServerList,
+  type TlsSetting,
+} from './options.ts'
 
 /** The settings of `openAdmin`. */
 export interface AdminSettings {
   /** The addresses of some or all servers. The others are learned from them. */
   readonly servers: ServerList
+  /** The certificate of this client, if the servers use TLS. */
+  readonly tls?: TlsSetting | undefined
   /** Closes the object when the signal is aborted. */
   readonly signal?: AbortSignal
 }
@@ -142,11 +152,11 @@ export function openAdmin(settings: AdminSettings): Admin {
 
 /** Carries out a membership change whose steps the caller plans. Returns the resulting members. */
 export async function takeSteps(
-  servers: ServerList,
+  cluster: AdminSettings,
   next: NextStep,
   settings: GuideSettings,
 ): Promise<MembersAnswer> {
-  const admin = new TcpAdmin({ servers })
+  const admin = new TcpAdmin(cluster)
   try {
     return await admin.guide(next, settings)
   } finally {
@@ -160,13 +170,13 @@ class TcpAdmin implements Admin {
   #closed: Promise<void> | null = null
 
   constructor(settings: AdminSettings) {
-    checkNames('openAdmin', settings, ['servers', 'signal'])
+    checkNames('openAdmin', settings, ['servers', 'tls', 'signal'])
     const { servers, signal } = settings
     checkSignal(signal)
     const options = clientOptions({ attemptTimeoutMs })
     this.#timeoutMs = options.timeoutMs
     this.#core = new ClientCore({
-      openChannel: channelsOver(new TcpDialer()),
+      openChannel: channelsOver(new TcpDialer({ tls: credentialsOf(settings.tls) })),
       clock: new NodeClock(),
       random: makeRandom(),
       servers: parseServers('servers', servers),

@@ -13,6 +13,7 @@ export type {
   MachineCodecs,
 } from '../state-machine/index.ts'
 export { bytesCodec, jsonCodec } from '../state-machine/index.ts'
+export type { TlsFiles } from '../transport/index.ts'
 export type { Consistency } from '../wire/index.ts'
 export type { ConnectedStoreSettings } from './connect-store.ts'
 export { connectStore } from './connect-store.ts'
@@ -50,7 +51,7 @@ export type {
   QuerySettings,
 } from './operations.ts'
 export { bytesCodecs } from './operations.ts'
-export type { ServerList } from './options.ts'
+export type { ServerList, TlsSetting } from './options.ts'
 export type {
   EntriesSettings,
   Keys,

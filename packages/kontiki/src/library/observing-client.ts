@@ -3,7 +3,13 @@ import { ClientCore, channelsOver, clientOptions } from '../client/index.ts'
 import { NodeClock, TcpDialer } from '../transport/index.ts'
 import type { ObservedAnswer } from '../wire/index.ts'
 import { ask } from './admin.ts'
-import { makeRandom, parseServers, type ServerList } from './options.ts'
+import {
+  credentialsOf,
+  makeRandom,
+  parseServers,
+  type ServerList,
+  type TlsSetting,
+} from './options.ts'
 
 /** A server that has not answered by then counts as stopped. */
 const timeoutMs = 1000
@@ -11,9 +17,9 @@ const timeoutMs = 1000
 export class ObservingClient {
   readonly #core: ClientCore
 
-  constructor(servers: ServerList) {
+  constructor(servers: ServerList, tls?: TlsSetting) {
     this.#core = new ClientCore({
-      openChannel: channelsOver(new TcpDialer()),
+      openChannel: channelsOver(new TcpDialer({ tls: credentialsOf(tls) })),
       clock: new NodeClock(),
       random: makeRandom(),
       servers: parseServers('servers', servers),

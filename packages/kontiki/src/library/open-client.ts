@@ -33,7 +33,14 @@ import {
   type ProposeSettings,
   type QuerySettings,
 } from './operations.ts'
-import { checkName, makeRandom, parseServers, type ServerList } from './options.ts'
+import {
+  checkName,
+  credentialsOf,
+  makeRandom,
+  parseServers,
+  type ServerList,
+  type TlsSetting,
+} from './options.ts'
 
 /**
  * The settings of `openClient`. `codecs` is required if the state machine uses `Uint8Array` for
@@ -59,6 +66,8 @@ export type MachineClientSettings<Commands, Queries> = Omit<
 interface UncheckedClientSettings<Command, Query, Result, Answer> {
   /** The addresses of some or all servers. The client learns the others from them. */
   readonly servers: ServerList
+  /** The certificate of this client, if the servers use TLS. */
+  readonly tls?: TlsSetting | undefined
   /**
    * Converts commands, queries, results and answers to bytes and back. Must match the servers'
    * codecs. Default: JSON.
@@ -166,7 +175,7 @@ export class TcpClient<Command, Query, Result, Answer>
     checkSignal(signal)
     this.#servers = servers
     this.#core = new ClientCore({
-      openChannel: channelsOver(new TcpDialer()),
+      openChannel: channelsOver(new TcpDialer({ tls: credentialsOf(settings.tls) })),
       clock: new NodeClock(),
       random: makeRandom(),
       servers,
@@ -221,6 +230,7 @@ export class TcpClient<Command, Query, Result, Answer>
 
 const settingNames = Object.keys({
   servers: 0,
+  tls: 0,
   codecs: 0,
   timeoutMs: 0,
   session: 0,

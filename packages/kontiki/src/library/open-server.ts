@@ -168,7 +168,7 @@ async function open<Command, Query, Result, Answer>(
   const plan = serverPlan(settings)
   settings.signal?.throwIfAborted()
   const place = await takePlace(plan)
-  const listener = new TcpListener(plan.connections)
+  const listener = new TcpListener({ ...plan.connections, tls: plan.tls })
   let server: TcpServer<Command, Query, Result, Answer> | null = null
   let data: Data | null = null
   try {
@@ -294,11 +294,12 @@ class TcpServer<Command, Query, Result, Answer>
     this.#listener = listener
     this.#data = data
     this.#eventLoop = watchEventLoop(plan.raft, (text) => this.#warn('EVENT_LOOP', text))
+    if (plan.tls !== null) plan.tls.warn = (text) => this.#warn('CERTIFICATE', text)
     this.member = new ClusterMember({
       plan,
       servers,
       clock,
-      dialer: TcpDialer.betweenServers(),
+      dialer: TcpDialer.betweenServers({ tls: plan.tls }),
       data,
       random: makeRandom(),
       checksum: crc32,
@@ -408,7 +409,7 @@ class TcpServer<Command, Query, Result, Answer>
   }
 
   #makeClient(plan: ServerPlan, servers: ReadonlyMap<string, string>): ClientCore {
-    const elsewhere = channelsOver(new TcpDialer())
+    const elsewhere = channelsOver(new TcpDialer({ tls: plan.tls }))
     return new ClientCore({
       openChannel: (address, events) => {
         return address === this.address

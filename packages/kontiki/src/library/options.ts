@@ -4,6 +4,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { isIP } from 'node:net'
+import { resolve } from 'node:path'
 import { Random } from '../base/random.ts'
 import {
   addressProblem,
@@ -34,7 +35,7 @@ import {
   snapshotOptions,
 } from '../server/index.ts'
 import { type ByteMachine, type StateMachine, withCodecs } from '../state-machine/index.ts'
-import { defaultTcpListenerOptions } from '../transport/index.ts'
+import { Credentials, defaultTcpListenerOptions, type TlsFiles } from '../transport/index.ts'
 import type { Machine } from './define-machine.ts'
 import {
   type CodecsForBytes,
@@ -128,6 +129,11 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> {
    */
   readonly listen?: string
   /**
+   * Encrypts all connections, and accepts only servers and clients with a certificate of the same
+   * authority. The certificate must be for the server `id`.
+   */
+  readonly tls?: TlsSetting | undefined
+  /**
    * The id of the cluster, identical on all servers. By default it is generated when the cluster is
    * created. Servers of another cluster are rejected, and so is a data directory of another
    * cluster.
@@ -178,6 +184,7 @@ export interface ServerPlan extends MemberPlan {
   readonly dataDir: string | null
   /** An empty host means all addresses of the machine. */
   readonly listen: HostAndPort
+  readonly tls: Credentials | null
   readonly client: ClientOptions
   readonly connections: Partial<ClientPlaces>
 }
@@ -241,6 +248,7 @@ export function serverPlan<Command, Query, Result, Answer>(
       settings.listen === undefined
         ? listenAddress(parseAddress('servers', address))
         : parseAddress('listen', settings.listen),
+    tls: credentialsOf(settings.tls, id),
     clusterId: settings.clusterId === undefined ? '' : checkName('clusterId', settings.clusterId),
     raft,
     service,
@@ -283,6 +291,33 @@ export function ownClientOptions(given: Partial<ClientOptions> = {}): ClientOpti
   return clientOptions({ inFlightMax: windowMax, sequenceSpanMax: windowMax, ...given })
 }
 
+/**
+ * The files for TLS, or a directory with `ca.crt`, `tls.crt` and `tls.key`, as `kontiki certs`
+ * creates it. New connections use the files as they are then, so a renewal needs no restart.
+ */
+export type TlsSetting = string | TlsFiles
+
+/** Returns the paths of the files for TLS in a directory. */
+export function tlsFilesIn(directory: string): TlsFiles {
+  const path = (name: string): string => resolve(directory, name)
+  return { caFile: path('ca.crt'), certFile: path('tls.crt'), keyFile: path('tls.key') }
+}
+
+/** Reads the files for TLS, of a server or else of a client. Returns null without TLS. */
+export function credentialsOf(
+  tls: TlsSetting | undefined,
+  serverId: string | null = null,
+): Credentials | null {
+  if (tls === undefined) return null
+  const files = (typeof tls === 'string' && tls !== '' ? tlsFilesIn(tls) : tls) as TlsFiles
+  const names = ['caFile', 'certFile', 'keyFile'] as const
+  if (names.some((name) => typeof files?.[name] !== 'string')) {
+    throw new OptionError('tls', `must be a directory, or have the paths ${names.join(', ')}`)
+  }
+  checkNames('tls', files, names)
+  return new Credentials(files, serverId)
+}
+
 /** Returns the default address to listen on. An empty host means all addresses of the machine. */
 function listenAddress({ host, port }: HostAndPort): HostAndPort {
   const isFixed = isIP(host) !== 0 || host === 'localhost'
@@ -318,6 +353,7 @@ const settingNames = Object.keys({
   stateMachine: 0,
   codecs: 0,
   listen: 0,
+  tls: 0,
   clusterId: 0,
   timeoutMs: 0,
   signal: 0,

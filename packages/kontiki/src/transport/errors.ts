@@ -8,6 +8,7 @@ import { formatAddress } from './addresses.ts'
 /** The reason of a {@link TransportError}. */
 export type TransportErrorCode =
   | 'INVALID_OPTION'
+  | 'INVALID_CERTIFICATE'
   | 'NAME_NOT_RESOLVED'
   | 'ADDRESS_NOT_USABLE'
   | 'SAME_ADDRESS'

@@ -86,8 +86,10 @@ export class FramedSocket implements ServerConnection, Swept {
     })
     socket.setNoDelay(true)
     socket.setKeepAlive(true, limits.keepAliveMs)
-    if (this.#state === 'connecting')
-      socket.once('connect', () => this.#guard(() => this.#connected()))
+    if (this.#state === 'connecting') {
+      const event = 'encrypted' in socket ? 'secureConnect' : 'connect'
+      socket.once(event, () => this.#guard(() => this.#connected()))
+    }
     socket.on('data', (chunk) => this.#guard(() => this.#read(chunk)))
     socket.on('end', () => this.#ended())
     socket.on('error', (error) => this.#failed(error))

@@ -15,3 +15,4 @@ export type {
   TcpListenerOptions,
 } from './tcp-options.ts'
 export { defaultTcpDialerOptions, defaultTcpListenerOptions } from './tcp-options.ts'
+export { Credentials, type TlsFiles } from './tls.ts'

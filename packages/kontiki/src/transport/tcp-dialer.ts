@@ -56,7 +56,7 @@ export class TcpDialer implements Dialer, ServerDialer {
   }
 
   connect(address: string, events: ConnectionEvents): ServerConnection {
-    const connection = this.#open(address, {
+    const connection = this.#open(address, '', {
       opened: () => events.opened(),
       frame: (bytes) => events.frame(bytes),
       control: (frame) => abandonFor(connection, frame),
@@ -66,7 +66,7 @@ export class TcpDialer implements Dialer, ServerDialer {
   }
 
   connectToServer(address: string, hello: Hello, events: ServerConnectionEvents): ServerConnection {
-    const connection = this.#open(address, {
+    const connection = this.#open(address, hello.to, {
       opened: () => undefined,
       frame: (bytes) => events.frame(bytes),
       control: (frame) => {
@@ -84,7 +84,7 @@ export class TcpDialer implements Dialer, ServerDialer {
     return () => clearTimeout(timer)
   }
 
-  #open(address: string, owner: FramedSocketOwner): ServerConnection {
+  #open(address: string, serverId: string, owner: FramedSocketOwner): ServerConnection {
     const target = hostAndPort(address)
     if (target === null) {
       const text = `'${address}' is not an address: host:port`
@@ -92,7 +92,9 @@ export class TcpDialer implements Dialer, ServerDialer {
     }
     let socket: Socket
     try {
-      socket = this.#options.connect(target.host, target.port)
+      const { connect, tls } = this.#options
+      const { host, port } = target
+      socket = tls === null ? connect(host, port) : tls.connect(host, port, serverId)
     } catch (error) {
       return failedConnection(address, error, owner)
     }

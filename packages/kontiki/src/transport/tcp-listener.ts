@@ -2,7 +2,7 @@
  * Accepts TCP connections. Clients and other servers use the same port, and the first frame
  * distinguishes them: a server's is a hello, anything else is a client's.
  */
-import type { AddressInfo, Server, Socket } from 'node:net'
+import { type AddressInfo, createServer, type Server, type Socket } from 'node:net'
 import { assert } from '../base/assert.ts'
 import type { ConnectionHandlers, Hello, Listener, ServerListener } from '../ports/index.ts'
 import { formatAddress, plainAddress } from './addresses.ts'
@@ -15,6 +15,7 @@ import {
   type TcpListenerOptions,
   withDefaults,
 } from './tcp-options.ts'
+import { type Credentials, identityProblem, TlsAcceptor } from './tls.ts'
 import { Turns } from './turns.ts'
 
 /** The listeners that receive the connections. */
@@ -68,6 +69,7 @@ export class TcpListener {
    * application.
    */
   readonly lowLimit: string | null
+  readonly #handshakes: Handshakes | null
   #server: Server | null = null
   #takeIn: TakeIn | null = null
   #onEmpty: (() => void) | null = null
@@ -90,6 +92,10 @@ export class TcpListener {
       client: new Places(clientsMax, clientsPerAddressMax ?? shareOf(clientsMax)),
       server: new Places(serversMax, serversMax),
     }
+    const { tls } = this.#options
+    const handshakesMax = Math.ceil(undecidedMax / 4)
+    const places = new Places<Handshake>(handshakesMax, shareOf(handshakesMax))
+    this.#handshakes = tls && new Handshakes(tls, places, (socket) => this.#accept(socket))
     this.lowLimit =
       clientsMax < this.#options.clientsMax
         ? lowLimitText(filesMax, clientsMax, this.#options.clientsMax)
@@ -103,7 +109,10 @@ export class TcpListener {
   async start(host: string, port: number, takeIn: TakeIn): Promise<void> {
     assert(this.#server === null && this.#takeIn === null, 'a listener is started once')
     this.#takeIn = takeIn
-    const server = this.#options.createServer((socket) => this.#accept(socket))
+    const server = createServer((socket) => {
+      if (this.#handshakes === null) this.#accept(socket)
+      else this.#handshakes.begin(socket)
+    })
     this.#server = server
     await new Promise<void>((resolve, reject) => {
       server.once('error', (error) => reject(bindError(error, 'TCP', port, host || 'any address')))
@@ -135,6 +144,7 @@ export class TcpListener {
     this.#server = null
     if (server === null) return
     const closed = new Promise<void>((resolve) => server.close(() => resolve()))
+    this.#handshakes?.stop()
     for (const guest of this.#all()) guest.socket.refuse('STOPPING', 'this server is stopping')
     if (this.#shared.sweeper.size > 0) {
       await new Promise<void>((resolve) => {
@@ -157,7 +167,12 @@ export class TcpListener {
     const framed = new FramedSocket(socket, remote, this.#options.clientLimits, this.#shared, {
       opened: () => undefined,
       frame: (bytes) => this.#frame(guest, bytes),
-      control: (frame) => this.#control(guest, frame),
+      control: (frame) => {
+        const isHello = frame?.kind === 'hello'
+        const problem = isHello ? identityProblem(socket, frame.from.serverId) : null
+        if (problem === null) this.#control(guest, frame)
+        else framed.refuse('OTHER_SERVER', problem)
+      },
       closed: (error) => this.#closed(guest, error),
     })
     const guest: Guest = { socket: framed, address, role: 'undecided', handlers: null }
@@ -280,6 +295,56 @@ function lowLimitText(filesMax: number, clientsMax: number, wanted: number): str
 }
 
 const noHandlers: ConnectionHandlers = { frame: () => undefined, closed: () => undefined }
+
+interface Handshake {
+  readonly address: string
+  readonly socket: Socket
+}
+
+/**
+ * The connections that have not completed the handshake of TLS. They have places of their own, so
+ * that strangers cannot take those of clients and servers.
+ */
+class Handshakes {
+  readonly #acceptor: TlsAcceptor
+  readonly #places: Places<Handshake>
+  readonly #byEnds = new Map<string, Handshake>()
+
+  constructor(tls: Credentials, places: Places<Handshake>, secured: (socket: Socket) => void) {
+    this.#places = places
+    this.#acceptor = new TlsAcceptor(tls, (socket) => {
+      const handshake = this.#byEnds.get(endsOf(socket))
+      if (handshake !== undefined) places.delete(handshake)
+      secured(socket)
+    })
+  }
+
+  begin(socket: Socket): void {
+    const handshake = { address: plainAddress(socket.remoteAddress ?? 'unknown'), socket }
+    const [oldest] = this.#places.inTheWayOf(handshake.address) ?? []
+    if (oldest !== undefined) {
+      oldest.socket.destroy()
+      this.#places.delete(oldest)
+    }
+    const ends = endsOf(socket)
+    this.#places.add(handshake)
+    this.#byEnds.set(ends, handshake)
+    socket.on('close', () => {
+      this.#places.delete(handshake)
+      if (this.#byEnds.get(ends) === handshake) this.#byEnds.delete(ends)
+    })
+    this.#acceptor.accept(socket)
+  }
+
+  stop(): void {
+    for (const { socket } of this.#places.all) socket.destroy()
+  }
+}
+
+/** Identifies a connection. It is the same for a socket and for the encrypted one around it. */
+function endsOf({ localAddress, remoteAddress, remotePort }: Socket): string {
+  return `${localAddress} ${remoteAddress} ${remotePort}`
+}
 
 /** Limits the number of connections of one kind, in total and per remote address. */
 export class Places<Guest extends { readonly address: string }> {

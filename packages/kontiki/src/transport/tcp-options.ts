@@ -4,8 +4,9 @@
  * sweeps.
  */
 import { readFileSync } from 'node:fs'
-import { createServer, connect as netConnect, type Server, type Socket } from 'node:net'
+import { connect as netConnect, type Socket } from 'node:net'
 import { TransportError } from './errors.ts'
+import type { Credentials } from './tls.ts'
 
 /** The limits of one end of one connection. */
 export interface ConnectionLimits {
@@ -127,8 +128,8 @@ export interface TcpListenerOptions {
    */
   readonly backlog: number
   readonly sweepMs: number
-  /** Creates the server. For TLS, pass a function that uses `createServer` of `node:tls`. */
-  readonly createServer: (accept: (socket: Socket) => void) => Server
+  /** Null without TLS. */
+  readonly tls: Credentials | null
   /** Returns the number of files that the process may open. */
   readonly openFilesMax: () => number
 }
@@ -147,7 +148,7 @@ export const defaultTcpListenerOptions: TcpListenerOptions = {
   serverBuffersBytesMax: 512 * mebi,
   backlog: 1024,
   sweepMs: 250,
-  createServer: (accept) => createServer(accept),
+  tls: null,
   openFilesMax,
 }
 
@@ -170,7 +171,7 @@ function openFilesMax(): number {
   return Number(soft) || assumedMax
 }
 
-/** Opens a connection. For TLS, pass a function that uses `connect` of `node:tls`. */
+/** Opens a connection without TLS. */
 type Connect = (host: string, port: number) => Socket
 
 export interface TcpDialerOptions {
@@ -179,6 +180,8 @@ export interface TcpDialerOptions {
   readonly buffersBytesMax: number
   readonly sweepMs: number
   readonly connect: Connect
+  /** Null without TLS. */
+  readonly tls: Credentials | null
 }
 
 export const defaultTcpDialerOptions: TcpDialerOptions = {
@@ -186,6 +189,7 @@ export const defaultTcpDialerOptions: TcpDialerOptions = {
   buffersBytesMax: 512 * mebi,
   sweepMs: 250,
   connect: (host, port) => netConnect({ host, port }),
+  tls: null,
 }
 
 /** Any subset of the options, and any subset of the limits in them. */

@@ -99,7 +99,7 @@ function describe(member: EtcdMember, listed: ListedMember): Given<'Member'> {
   return {
     ID: idOf(listed.id),
     name: nameOf(listed.id),
-    peerURLs: [`http://${listed.address}`],
+    peerURLs: [`${member.scheme}://${listed.address}`],
     clientURLs: member.clientUrlsOf(listed.id),
     isLearner: isLearner(listed),
   }
@@ -122,13 +122,13 @@ const arrivalMs = 1000
 
 /** Carries out a change. Returns the members after it. */
 async function change(
-  { server, timeoutMs }: EtcdMember,
+  { server, admin, timeoutMs }: EtcdMember,
   next: NextStep,
   signal: AbortSignal,
 ): Promise<readonly Member[]> {
   const servers = [...new Set([server.address, ...Object.values(server.status().addresses)])]
   try {
-    const { members, index } = await takeSteps(servers, next, { timeoutMs, signal })
+    const { members, index } = await takeSteps({ ...admin, servers }, next, { timeoutMs, signal })
     // The client may list the members next.
     const deadline = performance.now() + arrivalMs
     while (server.status().lastLogIndex < index && performance.now() < deadline) await delay(5)

@@ -4,7 +4,8 @@ import { lstatSync, rmSync } from 'node:fs'
 import { connect } from 'node:net'
 import { type GrpcServer, openGrpcServer } from '@kontiki/grpc'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
-import type { ByteServer, StoreMember } from 'kontiki/internal/library/open-store.js'
+import type { StoreMember } from 'kontiki/internal/library/open-store.js'
+import { credentialsOf, type TlsSetting } from 'kontiki/internal/library/options.js'
 import * as store from 'kontiki/internal/library/store-connection.js'
 import { clusterMethods } from './cluster.ts'
 import { electionMethods } from './elections.ts'
@@ -48,6 +49,8 @@ export interface EtcdOptions {
 export interface EtcdSettings extends EtcdOptions {
   /** The addresses for clients. Port 0 selects a free one. */
   readonly clients: readonly HostAndPort[]
+  /** The files for TLS with which the member was opened. Clients then need certificates. */
+  readonly tls?: TlsSetting | undefined
   /** Receives unexpected errors of the API. */
   readonly onError: (error: unknown) => void
   /** Called when the cluster serves requests, and has stored the URLs for clients. */
@@ -78,7 +81,8 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
   } = settings
   member.operationsMax = operationsMax
   const { server } = member
-  const etcd = new EtcdMember(member)
+  const etcd = new EtcdMember(member, settings.tls)
+  const credentials = credentialsOf(settings.tls, server.id)
   const methods = {
     ...keyValueMethods(etcd, requestBytesMax),
     ...watchMethods(etcd, progressMs),
@@ -88,6 +92,7 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
     ...clusterMethods(etcd, { checksChanges, learnersMax }),
   }
   const common = {
+    ...(credentials === null ? {} : { tls: () => credentials.serverOptions }),
     http: httpListener(etcd),
     limits: { messageBytesMax: requestBytesMax + messageBytesMore },
     onError,
@@ -102,7 +107,7 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
     for (const address of clients) {
       const listener = await openGrpcServer({ ...common, ...address, methods, http })
       listeners.push(listener)
-      listeningUrls.push(urlOf({ ...address, port: listener.port }, server))
+      listeningUrls.push(urlOf({ ...address, port: listener.port }, etcd))
     }
     for (const path of settings.sockets ?? []) {
       await removeDeadSocket(path)
@@ -134,8 +139,9 @@ async function removeDeadSocket(path: string): Promise<void> {
 }
 
 /** Returns where clients reach this member. It can listen on all addresses of its machine. */
-function urlOf({ host, port }: HostAndPort, { address }: ByteServer): string {
+function urlOf({ host, port }: HostAndPort, { scheme, server }: EtcdMember): string {
+  const { address } = server
   const isEverywhere = host === '0.0.0.0' || host === '::'
   const known = host.includes(':') ? `[${host}]` : host
-  return `http://${isEverywhere ? address.slice(0, address.lastIndexOf(':')) : known}:${port}`
+  return `${scheme}://${isEverywhere ? address.slice(0, address.lastIndexOf(':')) : known}:${port}`
 }

@@ -11,7 +11,14 @@ import {
   type ServerStreamingCall,
   Status,
 } from '@kontiki/grpc'
-import { KontikiError, type KontikiErrorCode, type ProposeSettings, StoreError } from 'kontiki'
+import {
+  type AdminSettings,
+  KontikiError,
+  type KontikiErrorCode,
+  type ProposeSettings,
+  StoreError,
+  type TlsSetting,
+} from 'kontiki'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
 import type { ByteServer, StoreMember } from 'kontiki/internal/library/open-store.js'
 import {
@@ -139,6 +146,9 @@ export class EtcdMember {
   /** The time after which a request fails if the cluster does not answer. */
   readonly timeoutMs: number
   readonly #proposeSettings: ProposeSettings
+  /** How requests for administration reach the cluster. */
+  readonly admin: AdminSettings
+  readonly scheme: 'http' | 'https'
   readonly #member: StoreMember
   /** How often this member has got to know a new leader. */
   leaderChanges = 0
@@ -155,8 +165,10 @@ export class EtcdMember {
   /** The query that reads wait for, until it is sent. */
   #confirmation: Promise<void> | null = null
 
-  constructor(member: StoreMember) {
+  constructor(member: StoreMember, tls?: TlsSetting) {
     const { server, machine } = member
+    this.admin = { servers: server.address, tls }
+    this.scheme = tls === undefined ? 'http' : 'https'
     this.server = server
     this.machine = machine
     this.#member = member

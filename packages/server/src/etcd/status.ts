@@ -106,7 +106,7 @@ async function sendBackup(member: EtcdMember, call: ServerStreamingCall): Promis
 
 /** Resolves when the server with this id is the leader. */
 async function moveLeader(
-  { server }: EtcdMember,
+  { server, admin: settings }: EtcdMember,
   id: bigint,
   signal: AbortSignal,
 ): Promise<Uint8Array> {
@@ -114,7 +114,7 @@ async function moveLeader(
   if (role !== 'leader') throw etcdError(Status.FAILED_PRECONDITION, 'not leader')
   const target = voters.find((name) => idOf(name) === BigInt.asUintN(64, id))
   if (target === undefined) throw etcdError(Status.FAILED_PRECONDITION, 'bad leader transferee')
-  const admin = openAdmin({ servers: server.address, signal })
+  const admin = openAdmin({ ...settings, signal })
   try {
     await admin.transferLeadership(target)
     return encode('MoveLeaderResponse', {})

@@ -1,0 +1,178 @@
+/**
+ * Encryption and identity of connections: TLS 1.3, with a certificate of the cluster's authority at
+ * both ends. docs/operations/tls.md describes it for operators.
+ *
+ * A certificate for servers (`serverAuth`) proves the name of a member, which is its common name.
+ * Host names are not checked, because a member keeps its name when it moves. Any other certificate
+ * is that of a client, which can neither send the messages of Raft nor answer other clients.
+ */
+import { X509Certificate } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import type { Socket } from 'node:net'
+import {
+  connect,
+  createSecureContext,
+  createServer,
+  type PeerCertificate,
+  type SecureContext,
+  type Server,
+  TLSSocket,
+  type TlsOptions,
+} from 'node:tls'
+import { systemCode, TransportError } from './errors.ts'
+
+/** The paths of the files for TLS, all in the format PEM. */
+export interface TlsFiles {
+  /** The certificates of the authorities that are trusted. */
+  readonly caFile: string
+  /** The certificate of this server or client. */
+  readonly certFile: string
+  /** Its private key. */
+  readonly keyFile: string
+}
+
+/** The files are read again for a new connection, but at most once in this time. */
+const reloadMs = 1000
+
+/** The purpose of a certificate for servers (RFC 5280, 4.2.1.12). */
+const serverAuth = '1.3.6.1.5.5.7.3.1'
+
+interface LoadedFiles {
+  readonly options: TlsOptions
+  readonly context: SecureContext
+}
+
+/** The certificate of a server or a client. It follows changes of its files. */
+export class Credentials {
+  /** Called once for each reason why changed files cannot be used. The former ones stay in use. */
+  warn: (text: string) => void = () => {}
+  readonly #files: TlsFiles
+  readonly #serverId: string | null
+  #loaded: LoadedFiles | null = null
+  #readAt: number = performance.now()
+  #problem = ''
+
+  /** `serverId` is null for a client. Throws a {@link TransportError} if a file is not usable. */
+  constructor(files: TlsFiles, serverId: string | null) {
+    this.#files = files
+    this.#serverId = serverId
+    this.#load()
+  }
+
+  /** Options for a server of `node:tls`. It is the same object until the files change. */
+  get serverOptions(): TlsOptions {
+    return this.#current.options
+  }
+
+  /** Connects to the member with this name; '' is any member. Others receive no data. */
+  connect(host: string, port: number, serverId: string): Socket {
+    const checkServerIdentity = (_: string, certificate: PeerCertificate): Error | undefined => {
+      const problem = memberProblem(certificate, serverId)
+      return problem === null ? undefined : new Error(`its certificate ${problem}`)
+    }
+    const secureContext = this.#current.context
+    return connect({ host, port, secureContext, checkServerIdentity, rejectUnauthorized: true })
+  }
+
+  get #current(): LoadedFiles {
+    if (performance.now() >= this.#readAt + reloadMs) this.#reload()
+    return this.#loaded as LoadedFiles
+  }
+
+  #reload(): void {
+    this.#readAt = performance.now()
+    try {
+      this.#load()
+      this.#problem = ''
+    } catch (error) {
+      const { message } = error as Error
+      if (message !== this.#problem) this.warn(`${message}; the files from before stay in use`)
+      this.#problem = message
+    }
+  }
+
+  #load(): void {
+    const { caFile, certFile, keyFile } = this.#files
+    const texts = { ca: read(caFile), cert: read(certFile), key: read(keyFile) }
+    const own = parse(certFile, texts.cert)
+    if (Date.parse(own.validTo) < Date.now()) {
+      throw unusable(`the certificate ${certFile} expired on ${own.validTo}; renew it`)
+    }
+    const { ca, cert, key } = this.#loaded?.options ?? {}
+    if (texts.ca === ca && texts.cert === cert && texts.key === key) return
+    parse(caFile, texts.ca)
+    const id = this.#serverId
+    const problem = id === null ? null : memberProblem(own.toLegacyObject(), id)
+    if (problem !== null) throw unusable(`the certificate ${certFile} ${problem}`)
+    const rules = { minVersion: 'TLSv1.3', requestCert: true, rejectUnauthorized: true } as const
+    const options = { ...texts, ...rules }
+    try {
+      this.#loaded = { options, context: createSecureContext(options) }
+    } catch (error) {
+      throw unusable(`${keyFile} must be the key of ${certFile} (${systemCode(error)})`)
+    }
+  }
+}
+
+function read(path: string): string {
+  try {
+    const text = readFileSync(path, 'utf8')
+    if (text === '') throw new Error('it is empty')
+    return text
+  } catch (error) {
+    throw unusable(`cannot read ${path} (${systemCode(error)}); kontiki certs creates such files`)
+  }
+}
+
+function parse(path: string, text: string): X509Certificate {
+  try {
+    return new X509Certificate(text)
+  } catch {
+    throw unusable(`${path} must contain a certificate in the format PEM`)
+  }
+}
+
+function unusable(problem: string): TransportError {
+  return new TransportError('INVALID_CERTIFICATE', problem)
+}
+
+/** Returns why a certificate is not that of a member ('' is any member); null if it is. */
+function memberProblem(certificate: Partial<PeerCertificate>, serverId: string): string | null {
+  if (certificate.ext_key_usage?.includes(serverAuth) !== true) {
+    return 'is for a client, not for a server'
+  }
+  const name = certificate.subject?.CN
+  if (serverId === '' || name === serverId) return null
+  return `is for the server ${JSON.stringify(name)}, not for ${JSON.stringify(serverId)}`
+}
+
+/** Returns why the other end is not this member; null if it is, or if there is no TLS. */
+export function identityProblem(socket: Socket, serverId: string): string | null {
+  if (!(socket instanceof TLSSocket)) return null
+  const problem = memberProblem(socket.getPeerCertificate() ?? {}, serverId)
+  return problem === null ? null : `the certificate ${problem}`
+}
+
+/** The time in which the other end must prove its identity. */
+const handshakeTimeout = 10_000
+
+/** Turns accepted connections into encrypted ones. Those without a valid certificate are closed. */
+export class TlsAcceptor {
+  readonly #credentials: Credentials
+  readonly #server: Server
+  #options: TlsOptions
+
+  constructor(credentials: Credentials, secured: (socket: Socket) => void) {
+    this.#credentials = credentials
+    this.#options = credentials.serverOptions
+    this.#server = createServer({ ...this.#options, handshakeTimeout }, secured)
+    this.#server.on('tlsClientError', (_, socket) => socket.destroy())
+  }
+
+  accept(socket: Socket): void {
+    const options = this.#credentials.serverOptions
+    if (options !== this.#options) this.#server.setSecureContext(options)
+    this.#options = options
+    this.#server.emit('connection', socket)
+  }
+}
