@@ -19,6 +19,7 @@ const benchmarks = {
   propose: './propose.mjs',
   hashicorp: './peers/hashicorp.mjs',
   kv: './kv.mjs',
+  tls: './tls.mjs',
   etcd: './peers/etcd.mjs',
   course: './course.mjs',
   open: './open.mjs',
