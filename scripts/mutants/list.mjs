@@ -8,6 +8,7 @@ import { mutantsOfDigests } from './digests.mjs'
 import { mutantsOfDisks } from './disks.mjs'
 import { mutantsOfLeadership } from './leadership.mjs'
 import { mutantsOfMembership } from './members.mjs'
+import { mutantsOfOperation } from './operation.mjs'
 import { mutantsOfReads } from './reads.mjs'
 import { mutantsOfRebuild } from './rebuild.mjs'
 import { mutantsOfSessions } from './sessions.mjs'
@@ -37,6 +38,7 @@ export const chapters = [
   { title: 'Sessions and the service:', mutants: mutantsOfSessions },
   { title: 'Reads, leases and the client:', mutants: mutantsOfReads },
   { title: 'The store, its watches and leases:', mutants: mutantsOfTheStore },
+  { title: 'Rolling deploys, the quota and backups:', mutants: mutantsOfOperation },
   { title: 'Servers whose states have parted:', mutants: mutantsOfDigests },
 ]
 

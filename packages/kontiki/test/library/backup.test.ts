@@ -1,6 +1,6 @@
 /** Backups of a running server, as a stream of bytes. */
 import { createHash } from 'node:crypto'
-import { afterEach, expect, test } from 'vitest'
+import { afterEach, expect, test, vi } from 'vitest'
 import type { BackupHeader } from '../../src/library/backup.ts'
 import { type Admin, defineMachine, openAdmin, openServer } from '../../src/library/index.ts'
 
@@ -59,4 +59,16 @@ test('a backup continues when the server takes a newer snapshot', async () => {
   expect(progress.length).toBeGreaterThan(2)
   const text = Buffer.concat(parts).toString('latin1')
   expect([text.includes('ddd'), text.includes('later')]).toEqual([true, false])
+})
+
+test('a backup waits for a server whose snapshot lacks completed changes', async () => {
+  const { server, admin } = await openNotes()
+  await server.commands.add('early')
+  const old = await admin.takeSnapshot(server.address)
+  await server.commands.add('completed')
+  // The answer of a follower that is behind.
+  vi.spyOn(admin, 'takeSnapshot').mockResolvedValueOnce(old)
+  const parts: Uint8Array[] = []
+  for await (const part of admin.backup()) parts.push(part)
+  expect(Buffer.concat(parts).toString('latin1')).toContain('"completed"')
 })

@@ -1,0 +1,182 @@
+// Mutants of what keeps a cluster safe in operation: the activation of features in a rolling
+// deploy, the quota, and backups. list.mjs describes the fields.
+
+const features = 'packages/kontiki/src/state-machine/features.ts'
+const defined = 'packages/kontiki/src/library/define-machine.ts'
+const machine = 'packages/kontiki/src/store/store-machine.ts'
+const upkeep = 'packages/kontiki/src/store/upkeep.ts'
+const backup = 'packages/kontiki/src/library/backup.ts'
+const restore = 'packages/server/src/backup.ts'
+const bump = 'packages/server/src/bump-revision.ts'
+
+const deploys = ['packages/testing/test/defined-machines.test.ts']
+const testsOfFeatures = ['packages/kontiki/test/state-machine/features.test.ts']
+const testsOfMachine = ['packages/kontiki/test/store/store-machine.test.ts']
+const restores = ['packages/server/test/backup.slow.test.ts']
+
+/** @type {import('./list.mjs').Mutant[]} */
+const activation = [
+  {
+    name: 'features-of-the-leader',
+    file: features,
+    replace: 'answers.map(({ known }) => known).reduce(commonOf, leader.known)',
+    by: 'leader.known',
+    bug: 'the leader activates its own features: members with the old program stop',
+    tests: testsOfFeatures,
+  },
+  {
+    name: 'features-without-a-member',
+    file: features,
+    replace: '  if (active !== null && answers.length < others.length) return null\n',
+    by: '',
+    bug: 'features are activated while a member is down, which cannot start again',
+    tests: deploys,
+  },
+  {
+    name: 'features-taken-back',
+    file: features,
+    replace: 'this.#active === null ? features : unionOf(this.#active, features)',
+    by: 'features',
+    bug: 'a late activation removes commands that are in use',
+    tests: testsOfFeatures,
+  },
+  {
+    name: 'outdated-program-continues',
+    file: features,
+    replace: 'active !== null && !includes(this.known, active)',
+    by: 'false',
+    bug: 'a server without the active features applies the log by its old rules',
+    tests: testsOfFeatures,
+  },
+  {
+    name: 'command-before-activation',
+    file: defined,
+    replace: 'if (!this.features.has(',
+    by: 'if (!this.features.known.names.includes(',
+    bug: 'servers with the new program execute a command that the others refuse',
+    tests: deploys,
+  },
+  {
+    name: 'rules-before-activation',
+    file: defined,
+    replace: 'const { version } = active',
+    by: 'const { version } = this.features.known',
+    bug: 'each server uses the rules of its own program',
+    tests: deploys,
+  },
+  {
+    name: 'features-not-restored',
+    file: defined,
+    replace: '    this.features.restore(active)\n',
+    by: '',
+    bug: 'a server that starts from a snapshot has no active features',
+    tests: deploys,
+  },
+]
+
+/** @type {import('./list.mjs').Mutant[]} */
+const quota = [
+  {
+    name: 'full-store-refuses-deletions',
+    file: machine,
+    replace: '    if (size === 0) return true\n',
+    by: '',
+    bug: 'a full store refuses reads and deletions, so it remains full',
+    tests: testsOfMachine,
+  },
+  {
+    name: 'transaction-beyond-the-quota',
+    file: machine,
+    replace: 'step.steps.reduce((size, one) => size + this.#sizeOf(one), 0)',
+    by: '0',
+    bug: 'the puts of a transaction are not checked against the quota',
+    tests: testsOfMachine,
+  },
+  {
+    name: 'compaction-frees-no-quota',
+    file: machine,
+    replace: 'this.#releasedSize = this.#records.sizeReleasedAt(command.revision)',
+    by: '',
+    bug: 'compacted history still counts for the quota',
+    tests: testsOfMachine,
+  },
+  {
+    name: 'alarm-ends-at-once',
+    file: machine,
+    replace: 'this.#isFull ? 1 - freeShare : 1',
+    by: '1',
+    bug: 'each small change ends the alarm of a full store',
+    tests: testsOfMachine,
+  },
+  {
+    name: 'alarm-not-restored',
+    file: machine,
+    replace: '    this.#isFull = header.isFull\n',
+    by: '',
+    bug: 'a server that starts from a snapshot accepts changes that the others refuse',
+    tests: testsOfMachine,
+  },
+  {
+    name: 'quota-not-restored',
+    file: machine,
+    replace: '    this.#quotaBytes = header.quotaBytes\n',
+    by: '',
+    bug: 'a server that starts from a snapshot has the default quota',
+    tests: testsOfMachine,
+  },
+  {
+    name: 'history-fills-the-quota',
+    file: upkeep,
+    replace: 'isShortOfSpace(stats) && this.#keptMs !== Infinity',
+    by: 'false',
+    bug: 'the history is kept for its whole time, although it fills the store',
+    tests: ['packages/kontiki/test/store/upkeep.test.ts'],
+  },
+]
+
+/** @type {import('./list.mjs').Mutant[]} */
+const backups = [
+  {
+    name: 'backup-of-a-late-follower',
+    file: backup,
+    replace: 'if (snapshotIndex >= index) return reached',
+    by: 'return reached',
+    bug: 'a backup from a follower that is behind lacks completed changes',
+    tests: ['packages/kontiki/test/library/backup.test.ts'],
+  },
+  {
+    name: 'damaged-backup-restored',
+    file: 'packages/kontiki/src/library/backup-file.ts',
+    replace: 'if (!digest.equals(',
+    by: 'if (false && !digest.equals(',
+    bug: 'the checksum of a backup is not compared',
+    tests: restores,
+  },
+  {
+    name: 'indexes-used-again',
+    file: restore,
+    replace: 'const skippedEntries = 1e12',
+    by: 'const skippedEntries = 0',
+    bug: 'a restored cluster gives the sessions of old clients to new ones',
+    tests: restores,
+  },
+  {
+    name: 'revisions-used-again',
+    file: bump,
+    replace: 'header.revision + bump',
+    by: 'header.revision',
+    bug: 'a restored store repeats the fencing tokens of the old cluster',
+    tests: restores,
+  },
+  {
+    name: 'founders-with-different-backups',
+    file: 'packages/kontiki/src/member/cluster-identity.ts',
+    replace: 'const text = this.#backup === null ?',
+    by: 'const text = true ?',
+    bug: 'servers with different data create one cluster',
+    tests: restores,
+  },
+]
+
+/** @type {import('./list.mjs').Mutant[]} */
+export const mutantsOfOperation = [...activation, ...quota, ...backups]
