@@ -12,7 +12,7 @@ export type {
   Codec,
   MachineCodecs,
 } from '../state-machine/index.ts'
-export { bytesCodec, jsonCodec } from '../state-machine/index.ts'
+export { bytesCodec, jsonCodec, textCodec } from '../state-machine/index.ts'
 export type { TlsFiles } from '../transport/index.ts'
 export type { Consistency } from '../wire/index.ts'
 export type { ConnectedStoreSettings } from './connect-store.ts'

@@ -34,6 +34,19 @@ export const bytesCodec: Codec<Uint8Array> = {
   decode: (bytes) => bytes,
 }
 
+/** Stores strings as UTF-8 without the quotes of JSON, as `kontiki kv` and `etcdctl` do. */
+export const textCodec: Codec<string> = {
+  encode: (value) => {
+    if (typeof value === 'string' && !/\p{Surrogate}/u.test(value)) return utf8Encode(value)
+    throw new TypeError('the value must be a string of whole characters (well-formed Unicode)')
+  },
+  decode: (bytes) => {
+    const text = utf8Decode(bytes)
+    if (text === null) throw new TypeError('the value is not UTF-8: read it with bytesCodec')
+    return text
+  },
+}
+
 /**
  * Turns a machine that works with values into one that works with bytes. Commands that cannot be
  * decoded are refused on every server, and never reach the machine. If a result cannot be encoded,

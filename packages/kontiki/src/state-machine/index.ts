@@ -7,6 +7,7 @@ export {
   jsonCodec,
   jsonDepthMax,
   synchronous,
+  textCodec,
   withCodecs,
 } from './codecs.ts'
 export type { LineSink } from './command-log.ts'

@@ -14,6 +14,7 @@ import {
   jsonDepthMax,
   SessionMachine,
   type StateMachine,
+  textCodec,
   withCodecs,
 } from '../../src/state-machine/index.ts'
 
@@ -185,4 +186,12 @@ describe('a state machine with codecs', () => {
       index: 1,
     })
   })
+})
+
+test('text is stored as plain UTF-8, and anything else is refused', () => {
+  expect(textCodec.encode('zwölf')).toEqual(utf8Encode('zwölf'))
+  expect(textCodec.decode(utf8Encode('"🌍"'))).toBe('"🌍"')
+  expect(() => textCodec.encode(12 as never)).toThrow('must be a string')
+  expect(() => textCodec.encode('\ud800')).toThrow('well-formed')
+  expect(() => textCodec.decode(Uint8Array.of(0xff))).toThrow('not UTF-8')
 })
