@@ -303,6 +303,8 @@ export async function runEvery(
         return holdLock(connection, `every/${name}`, runOnce, { signal: ended })
       })
     } catch (error) {
+      // A member refuses requests before it has finished closing.
+      if (error instanceof KontikiError && error.code === 'CLOSED') return
       // A full store can have space again in the next slot.
       if (!ended.aborted) onError(error)
     }

@@ -455,3 +455,12 @@ test('a combined signal keeps a timeout to which nothing else refers', async () 
   await Promise.race([aborted, delay(5000)])
   expect(signal.aborted).toBe(true)
 })
+
+test('a periodic task ends without an error if its member is closed while it waits', async () => {
+  const store = await openStore({ id: 'a', servers: { a: '127.0.0.1:0' }, storage: 'memory' })
+  const errors: unknown[] = []
+  const ended = store.every('task', '1h', () => {}, { onError: (error) => errors.push(error) })
+  await store.close()
+  await ended
+  expect(errors).toEqual([])
+})
