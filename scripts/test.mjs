@@ -58,17 +58,20 @@ class Reporter extends DefaultReporter {
   }
 }
 
-const { filter, options } = parseCLI(['vitest', 'run', ...process.argv.slice(2)])
-const { slow, ...others } = options
-if (slow) filter.push('.slow.test.ts')
-else if (!filter.some((name) => name.includes('.slow'))) others.cliExclude = ['**/*.slow.test.ts']
+const slow = process.argv.includes('--slow')
+const words = process.argv.slice(2).filter((word) => word !== '--slow')
+const { filter, options } = parseCLI(['vitest', 'run', ...words])
+if (slow && filter.length === 0) filter.push('.slow.test.ts')
+else if (!slow && !filter.some((name) => name.includes('.slow'))) {
+  options.cliExclude = ['**/*.slow.test.ts']
+}
 
 const compiler = join(root, 'node_modules/typescript-native/bin/tsc')
 const types = spawnSync(process.execPath, [compiler, '-p', 'test'], {
   cwd: root,
   stdio: ['ignore', 'inherit', 'inherit'],
 })
-await startVitest('test', filter, { ...others, root, reporters: [new Reporter()] })
+await startVitest('test', filter, { ...options, root, reporters: [new Reporter()] })
 if (types.status !== 0) {
   console.log('the tests do not pass the type check (tsc -p test)')
   failed += 1
