@@ -1,9 +1,22 @@
 /** `connectStore`: a replicated store on other servers, such as those of `kontiki serve`. */
 import { hostname } from 'node:os'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
-import type { HistoryPosition, KeyRange, KeyValue } from '../store/index.ts'
+import type {
+  HistoryPosition,
+  KeyRange,
+  KeyValue,
+  PutRequest,
+  StoreCommand,
+  StoreQuery,
+  StoreResult,
+} from '../store/index.ts'
 import { type ClientSettings, TcpClient } from './open-client.ts'
-import { type ByteClient, bytesCodecs } from './operations.ts'
+import {
+  type ByteClient,
+  bytesCodecs,
+  type ProposeSettings,
+  type QuerySettings,
+} from './operations.ts'
 import { Store } from './store.ts'
 import {
   encoded,
@@ -54,6 +67,8 @@ export abstract class RemoteConnection extends StoreConnection {
   readonly #client: WatchingClient
   /** Called with the revision from which a watch reports changes, at the next answer. */
   #beginnings: ((revision: number) => void)[] = []
+  /** The lowest beginning that the requests need which were started after these watches. */
+  #lowestNeeded = Promise.resolve(Infinity)
 
   constructor(client: WatchingClient) {
     super(client)
@@ -62,7 +77,8 @@ export abstract class RemoteConnection extends StoreConnection {
 
   /**
    * Only the servers know the present revision. The first answer to this client after the call
-   * decides. So a watch reports everything that answers after its beginning do not contain.
+   * decides, together with the requests that it has overtaken. So a watch reports the later changes
+   * of this client, and everything that its later reads do not contain.
    */
   nextRevision(signal?: AbortSignal): Promise<number> {
     const first = new Promise<number>((resolve, reject) => {
@@ -102,6 +118,18 @@ export abstract class RemoteConnection extends StoreConnection {
     }
   }
 
+  override put(put: PutRequest, settings?: ProposeSettings): Promise<{ revision: number }> {
+    return this.#followed(super.put(put, settings), 0)
+  }
+
+  override propose(command: StoreCommand, settings?: ProposeSettings): Promise<StoreResult> {
+    return this.#followed(super.propose(command, settings), 0)
+  }
+
+  override ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
+    return this.#followed(super.ask(query, settings), 1)
+  }
+
   async close(): Promise<void> {
     this.ended('the store was closed')
     await this.#client.close()
@@ -110,7 +138,25 @@ export abstract class RemoteConnection extends StoreConnection {
   protected override answered(revision: number, nextRevision: number): void {
     super.answered(revision, nextRevision)
     if (this.#beginnings.length === 0) return
-    for (const begin of this.#beginnings.splice(0)) begin(nextRevision)
+    const beginnings = this.#beginnings.splice(0)
+    void this.#lowestNeeded.then((lowest) => {
+      for (const begin of beginnings) begin(Math.min(lowest, nextRevision))
+    })
+    this.#lowestNeeded = Promise.resolve(Infinity)
+  }
+
+  /** Watches without a beginning begin at most `offset` after the revision of this request. */
+  #followed<Result extends StoreResult | { revision: number }>(
+    request: Promise<Result>,
+    offset: number,
+  ): Promise<Result> {
+    if (this.#beginnings.length === 0) return request
+    const needed = request.then(
+      (result) => ('revision' in result ? result.revision + offset : Infinity),
+      () => Infinity,
+    )
+    this.#lowestNeeded = Promise.all([this.#lowestNeeded, needed]).then((both) => Math.min(...both))
+    return request
   }
 }
 

@@ -1,0 +1,37 @@
+/** The beginning of a client's watch, if answers overtake each other. */
+
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { expect, test } from 'vitest'
+import { put, run } from '../../../../test/harness/store-requests.ts'
+import { RemoteConnection } from '../../src/library/connect-store.ts'
+import { jsonCodec, Store } from '../../src/library/index.ts'
+import { decodeStoreQuery, StoreMachine } from '../../src/store/index.ts'
+
+class Connection extends RemoteConnection {
+  readonly name = 'client'
+}
+
+test.each<[string, (store: Store) => Promise<unknown>, number]>([
+  ['put', (store) => store.put('key', 1), 1],
+  ['transaction', (store) => store.transaction({ do: [{ put: 'key', value: 1 }] }), 1],
+  ['get', (store) => store.get('key'), 2],
+])('a watch leaves no gap if the answer to a later %s is overtaken', async (_, act, value) => {
+  const machine = new StoreMachine()
+  const late = async (answer: Uint8Array) => nextTurn(await nextTurn(answer))
+  const connection = new Connection({
+    propose: (command) => late(machine.apply(command, { term: 1, index: 1 })),
+    query: async (query) => {
+      if (decodeStoreQuery(query)?.kind !== 'stats') return late(machine.query(query))
+      await nextTurn()
+      run(machine, put('key', '2'))
+      return machine.query(query)
+    },
+    watch: async (query) => machine.query(query),
+    close: async () => {},
+  })
+  const store = new Store(connection, jsonCodec())
+  const changes = store.watch('key')
+  await act(store)
+  run(machine, put('key', '3'))
+  expect((await changes.next()).value).toMatchObject({ entry: { value } })
+})
