@@ -54,11 +54,12 @@ export class Churn {
   }
 
   /** Makes changes until `over` is aborted, and completes the last one. Rejects if it fails. */
-  async run(over: AbortSignal): Promise<void> {
+  async run(over: AbortSignal, longestRestMs: number): Promise<void> {
     try {
       while (!over.aborted) {
         await this.#fulfil(this.#draw(), over)
-        await restUntil(over, this.#random.integer(0, 500))
+        if (this.#opening.length > 0) continue
+        await restUntil(over, this.#random.integer(0, longestRestMs))
       }
     } finally {
       await this.#admin.close()

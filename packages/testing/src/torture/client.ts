@@ -25,6 +25,10 @@ export interface ClientSurroundings {
   readonly servers: readonly string[]
   readonly recorder: Recorder
   readonly report: (problem: string) => void
+  /** The duration of the run. */
+  readonly seconds: number
+  /** The history can be compacted up to this revision. */
+  readonly watchedRevision: () => number
 }
 
 /** Number of concurrent operations of one client. */
@@ -38,6 +42,8 @@ const shortestLife = 50
 const longestLife = 600
 /** Maximum pause between two operations of a lane, for a few hundred operations per second. */
 const longestThoughtMs = 20
+/** Longer runs have longer pauses instead of more operations, which all stay in memory. */
+const fullSpeedSeconds = 240
 /** The keys are few, so that clients compete for them. */
 const keysInUse = Array.from({ length: 6 }, (_, number) => utf8Encode(`store/${number}`))
 
@@ -68,7 +74,8 @@ export class TortureClient {
   }
 
   async #runLane(lane: number, over: AbortSignal): Promise<void> {
-    const { recorder, report } = this.#surroundings
+    const { recorder, report, seconds } = this.#surroundings
+    const thoughtMs = Math.round(longestThoughtMs * Math.max(1, seconds / fullSpeedSeconds))
     const name = `${this.#name}.${lane}`
     const random = this.#random.fork(name)
     const isPatient = this.#temper === 'patient'
@@ -80,7 +87,7 @@ export class TortureClient {
       if (error !== null && (isPatient || !isLoss(error))) {
         report(`${name} got no valid answer to a ${request.kind}: ${error.message}`)
       }
-      await restUntil(over, random.integer(0, longestThoughtMs))
+      await restUntil(over, random.integer(0, thoughtMs))
     }
   }
 
@@ -121,6 +128,22 @@ export class TortureClient {
 function isLoss(error: Error): boolean {
   if (!(error instanceof KontikiError) || error.outcome === 'applied') return false
   return error.code !== 'BAD_ANSWER' && error.code !== 'REFUSED'
+}
+
+const compactEveryMs = 30_000
+
+/** Compacts the history. The servers rarely run for the five minutes after which they do that. */
+export async function compactHistory(
+  { servers, watchedRevision }: ClientSurroundings,
+  over: AbortSignal,
+): Promise<void> {
+  const client = new StoreClient({ servers })
+  for (;;) {
+    await restUntil(over, compactEveryMs)
+    if (over.aborted) return client.close()
+    // The next compaction makes up for one that fails.
+    await client.propose({ kind: 'compact', revision: watchedRevision() }).catch(() => {})
+  }
 }
 
 const leaseSeconds = 3

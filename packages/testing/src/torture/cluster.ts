@@ -19,6 +19,8 @@ interface ClusterPlan extends FolderRun {
   readonly servers: number
   /** Additional places, for servers that are added later. */
   readonly spares: number
+  /** Whether the servers also serve etcd's API. */
+  readonly etcd: boolean
   /** The server program for Node, with the arguments that precede the other options. */
   readonly program: readonly string[]
   readonly warden: Warden
@@ -47,10 +49,10 @@ export class TortureCluster {
     this.#plan = plan
     this.note = plan.note
     this.network = new Network(() => {
-      for (const { proxy } of this.places) proxy.flush()
+      for (const proxy of this.#proxies) proxy.flush()
     })
     this.places = Array.from({ length: plan.servers + plan.spares }, (_, i) => {
-      return new Place(ports[2 * i] as number, ports[2 * i + 1] as number, this.network)
+      return new Place(ports.slice(portsPerPlace * i), this.network)
     })
     const first = this.places.slice(0, plan.servers)
     const names = first.map((_, number) => nameOf(number))
@@ -61,8 +63,12 @@ export class TortureCluster {
 
   /** Reserves the ports. Starts no server. */
   static async prepare(plan: ClusterPlan): Promise<TortureCluster> {
-    const ports = await freePorts(2 * (plan.servers + plan.spares))
+    const ports = await freePorts(portsPerPlace * (plan.servers + plan.spares))
     return new TortureCluster(plan, ports)
+  }
+
+  get #proxies(): readonly LinkProxy[] {
+    return this.places.flatMap(({ proxies }) => [...proxies.values()])
   }
 
   get size(): number {
@@ -81,7 +87,8 @@ export class TortureCluster {
 
   #newServer(place: Place, servers: (id: string) => readonly string[]): StoreProcess {
     const id = nameOf(this.#named++)
-    return new StoreProcess(id, [...servers(id), '--listen', place.ownAddress], this.#plan)
+    const etcd = this.#plan.etcd ? ['--etcd-listen', place.ownEtcdAddress] : []
+    return new StoreProcess(id, [...servers(id), ...etcd, '--listen', place.ownAddress], this.#plan)
   }
 
   async startAll(): Promise<void> {
@@ -146,7 +153,7 @@ export class TortureCluster {
   /** Closes all connections to and from the server. */
   reset(place: number): void {
     const id = this.idAt(place)
-    for (const { proxy } of this.places) {
+    for (const proxy of this.#proxies) {
       proxy.reset((caller) => proxy.callee === id || caller === id)
     }
   }
@@ -162,7 +169,7 @@ export class TortureCluster {
   async close(): Promise<void> {
     this.#isClosed = true
     await Promise.all(this.places.map(({ occupant }) => occupant?.kill()))
-    for (const { proxy } of this.places) proxy.close()
+    for (const proxy of this.#proxies) proxy.close()
   }
 
   #place(place: number): Place {
@@ -262,34 +269,42 @@ class StoreProcess {
  * when members change: the next server at the place has another name.
  */
 
+const portsPerPlace = 4
+
 class Place {
   /** The public address, with the proxy. */
   readonly address: string
   /** The address on which the server itself listens. */
   readonly ownAddress: string
-  readonly proxy: LinkProxy
-  readonly #port: number
+  /** The same two for etcd's API. */
+  readonly etcdAddress: string
+  readonly ownEtcdAddress: string
+  /** By their ports. */
+  readonly proxies: Map<number, LinkProxy> = new Map()
   occupant: StoreProcess | null = null
 
-  constructor(port: number, ownPort: number, network: Network) {
-    this.#port = port
+  constructor(ports: readonly number[], network: Network) {
+    const [port = 0, ownPort = 0, etcdPort = 0, ownEtcdPort = 0] = ports
     this.address = `127.0.0.1:${port}`
     this.ownAddress = `127.0.0.1:${ownPort}`
-    this.proxy = new LinkProxy('', ownPort, network)
+    this.etcdAddress = `127.0.0.1:${etcdPort}`
+    this.ownEtcdAddress = `127.0.0.1:${ownEtcdPort}`
+    this.proxies.set(port, new LinkProxy('', ownPort, network))
+    this.proxies.set(etcdPort, new LinkProxy('', ownEtcdPort, network))
   }
 
-  listen(): Promise<void> {
-    return this.proxy.listen(this.#port)
+  async listen(): Promise<void> {
+    for (const [port, proxy] of this.proxies) await proxy.listen(port)
   }
 
   take(occupant: StoreProcess): void {
     this.occupant = occupant
-    this.proxy.callee = occupant.id
+    for (const proxy of this.proxies.values()) proxy.callee = occupant.id
   }
 
   leave(): void {
     this.occupant = null
-    this.proxy.callee = ''
+    for (const proxy of this.proxies.values()) proxy.callee = ''
   }
 }
 

@@ -7,7 +7,7 @@ import { faultKinds, type TortureFaultKind } from './faults.ts'
 import { type FolderRun, runInFolder } from './folder-test.ts'
 import { Torture, type TortureOptions, type TortureResult } from './torture.ts'
 
-/** The history of one hour has several million operations, which is the limit of the memory. */
+/** The whole history stays in memory until it is judged. */
 const secondsMax = 3600
 
 /**
@@ -33,6 +33,7 @@ export function tortureCommand(): Command {
       faultKinds,
     )
     .option('--churn', 'also add, remove and replace members, with short logs')
+    .option('--etcd', "the clients use etcd's API, as Kubernetes does")
     .addOption(
       numberOption(
         '--recovery-seconds <number>',
@@ -125,10 +126,19 @@ function countLines(result: TortureResult): string[] {
     `${seconds(workedMs)}, ${countLeases(result)} leases, ${options.clients} clients ` +
       `(${clientLives} with replacements)`,
     `${total} faults: ${list === '' ? 'none' : list}`,
+    ...etcdLines(result),
     ...churnLines(result),
     `longest time without a successful write: ${seconds(longestGapMs)}`,
     `changes with unknown outcome that took effect: ${judgement.unknownApplied}`,
     `linearizable: ${judgement.linearizable}`,
+  ]
+}
+
+function etcdLines({ etcd }: TortureResult): string[] {
+  if (etcd === null) return []
+  return [
+    `etcd's API: ${etcd.lists} lists, ${etcd.watches} watches with ${etcd.events} events; ` +
+      `${etcd.compactions} compactions ended ${etcd.overtaken} watches`,
   ]
 }
 
@@ -147,8 +157,8 @@ function churnLines({ churn, sights }: TortureResult): string[] {
 
 /** Returns the report for JSON. */
 function reportFields(result: TortureResult): object {
-  const { workedMs, longestGapMs, clientLives, faults, churn, sights } = result
+  const { workedMs, longestGapMs, clientLives, faults, churn, etcd, sights } = result
   const { linearizable, unknownApplied } = result.judgement
   const ofClients = { operations: countOperations(result), linearizable, unknownApplied }
-  return { workedMs, longestGapMs, clientLives, faults, churn, sights, ...ofClients }
+  return { workedMs, longestGapMs, clientLives, faults, churn, etcd, sights, ...ofClients }
 }

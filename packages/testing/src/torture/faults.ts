@@ -100,17 +100,21 @@ interface PlannedFault {
 const shortestMs = 50
 const longestMs = 2500
 
-/** Yields faults without end. The run uses as many as its time allows. */
+/**
+ * Yields faults without end. The run uses as many as its time allows. `calm` multiplies the times
+ * between them.
+ */
 export function* plannedFaults(
   random: Random,
   servers: number,
   kinds: readonly TortureFaultKind[] = faultKinds,
+  calm = 1,
 ): Generator<PlannedFault> {
   for (;;) {
     // All kinds in turn, in random order, so that even a short run has many of them.
     for (const kind of random.shuffle(kinds)) {
       const { draw, mostMs = longestMs, delaysMs = [0] } = faultTypes[kind]
-      const afterMs = random.integer(100, 1500)
+      const afterMs = calm * random.integer(100, 1500)
       const forMs = Math.min(mostMs, random.integer(shortestMs, Math.max(shortestMs, mostMs)))
       const fault = { kind, victims: draw(random, servers), forMs, delayMs: random.pick(delaysMs) }
       yield { afterMs, fault }

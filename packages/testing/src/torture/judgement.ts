@@ -20,7 +20,7 @@ import {
   WatchCheck,
 } from '../linearizability/index.ts'
 import type { Attempt } from './recorder.ts'
-import { firstChange, type WatchReport } from './watches.ts'
+import { firstChange, type Informer, type WatchReport } from './watches.ts'
 
 export interface Judgement {
   readonly linearizable: Verdict
@@ -33,7 +33,11 @@ export interface Judgement {
 const shownMax = 5
 
 /** After an early end there are no watches. Then only the order of the answers is checked. */
-export function judge(attempts: readonly Attempt[], watches: readonly WatchReport[]): Judgement {
+export function judge(
+  attempts: readonly Attempt[],
+  watches: readonly WatchReport[],
+  informers: readonly Informer[] = [],
+): Judgement {
   const history = new StoreHistory({ ...emptyStore, leases: null })
   for (const [, changes] of byRevision(watches[0]?.changes ?? [])) history.addChanges(changes)
   const ofWatches = watches.flatMap(({ keys, changes }) => {
@@ -42,6 +46,12 @@ export function judge(attempts: readonly Attempt[], watches: readonly WatchRepor
     return problem === null ? [] : [`a watch is wrong: ${problem}`]
   })
   const isComplete = watches.length > 0 && ofWatches.length === 0
+  for (const { keys, listed, checks } of isComplete ? informers : []) {
+    const rules = new WatchCheck({ ...wholeWatch, keys, withPrevious: true }, history, listed + 1)
+    const problem = checks.reduce<string | null>((found, check) => found ?? check(rules), null)
+    if (problem === null || ofWatches.length >= shownMax) continue
+    ofWatches.push(`the watch after the list at revision ${listed} is wrong: ${problem}`)
+  }
   const order = new RevisionOrder(isComplete ? history : null, attempts)
   const wrong = [order.checkAnswers(), order.checkChanges()].flatMap((problems) =>
     problems.slice(0, shownMax),

@@ -22,7 +22,7 @@ import {
   storeModel,
 } from '../linearizability/index.ts'
 import { Churn, type ChurnCounts, churnSpares, idleChurnProblems } from './churn.ts'
-import { holdLeases, TortureClient } from './client.ts'
+import { compactHistory, holdLeases, TortureClient } from './client.ts'
 import {
   ClusterObservation,
   type LogBounds,
@@ -33,8 +33,16 @@ import {
 import { type FaultCounts, plannedFaults, strike, type TortureFaultKind } from './faults.ts'
 import type { FolderFlags, FolderRun } from './folder-test.ts'
 import { type Judgement, judge } from './judgement.ts'
+import { KubernetesClients, type KubernetesCounts } from './kubernetes.ts'
 import { type Attempt, Recorder } from './recorder.ts'
-import { lastKey, type WatchReport, watchStore } from './watches.ts'
+import {
+  type Informer,
+  lastKey,
+  newWatches,
+  type WatchReport,
+  watchedRevision,
+  watchStore,
+} from './watches.ts'
 
 export interface TortureOptions extends FolderFlags {
   readonly seconds: number
@@ -43,6 +51,8 @@ export interface TortureOptions extends FolderFlags {
   readonly faults: readonly TortureFaultKind[]
   /** Add and remove members during the run, and keep logs short. */
   readonly churn?: true
+  /** The clients use etcd's API, as Kubernetes does. */
+  readonly etcd?: true
   /** A server program for Node, instead of `kontiki serve`. */
   readonly program?: string
   /** How long the cluster may take to recover after the last fault has ended. */
@@ -61,6 +71,8 @@ export interface TortureResult {
   readonly attempts: readonly Attempt[]
   /** Null without `churn`. */
   readonly churn: ChurnCounts | null
+  /** Null without `etcd`. */
+  readonly etcd: KubernetesCounts | null
   /** Number of clients, including replacements: hasty clients are often closed and opened again. */
   readonly clientLives: number
   /** The reasons for a failure; empty if the run passed. */
@@ -69,6 +81,12 @@ export interface TortureResult {
 
 /** With `churn`, there is a snapshot about every second, so that new servers receive one. */
 const shortLog: LogBounds = { snapshotLogBytes: 16 * 1024, segmentBytes: 32 * 1024 }
+
+/** Starts of servers take most of the CPU time. Runs with `etcd` are long, so they have fewer. */
+const paces = { store: { calm: 1, churnRestMs: 500 }, etcd: { calm: 3, churnRestMs: 15_000 } }
+
+/** From this duration on, a run with `etcd` fails if a part of its workload never happened. */
+const completeAfterSeconds = 300
 
 /** Time limit of the search for the answers that contradict each other in a failed run. */
 const searchMostMs = 5000
@@ -81,6 +99,8 @@ export class Torture {
   readonly #problems: string[] = []
   /** Aborted when the time is over or a problem was found. Continuing would show nothing new. */
   readonly #over = new AbortController()
+  readonly #watches = newWatches()
+  #informers: readonly Informer[] = []
   readonly #watchesOver = new AbortController()
 
   constructor(options: TortureOptions, run: FolderRun) {
@@ -100,6 +120,7 @@ export class Torture {
     await writeFile(join(this.#run.folder, 'options.json'), JSON.stringify(this.#options, null, 2))
     const cluster = await TortureCluster.prepare({
       ...{ ...this.#run, servers, program: this.#program(), warden: this.#warden },
+      etcd: this.#options.etcd === true,
       spares: churn ? churnSpares : 0,
       report: (problem) => this.#report(problem),
     })
@@ -108,7 +129,7 @@ export class Torture {
     })
     const watching = new AbortController()
     const watch = observation.watch(AbortSignal.any([watching.signal, signal]))
-    const watches = watchStore(cluster.addresses, this.#watchesOver.signal)
+    const watches = watchStore(cluster.addresses, this.#watches, this.#watchesOver.signal)
     // Its error is reported at the end.
     watches.catch(() => {})
     try {
@@ -120,7 +141,7 @@ export class Torture {
       await this.#comeToRest(cluster, observation)
       const reports = await orAborted(this.#finish(cluster, watches), signal)
       const { attempts } = this.#recorder
-      const judgement = judge(attempts, reports)
+      const judgement = judge(attempts, reports, this.#informers)
       const words = judgement.linearizable === 'illegal' ? await this.#explain() : []
       const problems = [...this.#problems, ...idle, ...judgement.problems, ...words]
       const { sights } = observation
@@ -158,35 +179,61 @@ export class Torture {
     setMaxListeners(0, over)
     const timer = setTimeout(() => this.#over.abort(), seconds * 1000)
     const startedMs = this.#recorder.nowMs
-    const random = new Random(`${seed}/clients`)
-    const report = (problem: string): void => this.#report(problem)
-    const surroundings = { servers: cluster.addresses, recorder: this.#recorder, report }
-    const clients = Array.from(
-      { length: this.#options.clients },
-      (_, place) => new TortureClient(place, random, surroundings),
-    )
+    const { calm, churnRestMs } = paces[this.#options.etcd ? 'etcd' : 'store']
     this.#run.show(() => `${this.#recorder.attempts.length} operations`)
-    const work = clients.map((client) => client.run(over))
-    work.push(holdLeases(surroundings, random.fork('leases'), over))
+    const work = this.#runClients(cluster, over)
     const members = churn
       ? new Churn(cluster, new Random(`${seed}/churn`), recoverySeconds * 1000)
       : null
-    const churning = members?.run(over).catch((error) => this.#report(reasonFor(error)))
+    const churning = members
+      ?.run(over, churnRestMs)
+      .catch((error) => this.#report(reasonFor(error)))
     try {
-      const plan = plannedFaults(new Random(`${seed}/faults`), cluster.size, faults)
+      const plan = plannedFaults(new Random(`${seed}/faults`), cluster.size, faults, calm)
       const counts = await strike(plan, cluster, over)
       const workedMs = this.#recorder.nowMs - startedMs
       const { longestGapMs } = this.#recorder
       await churning
       // Hasty clients end at once. Patient clients wait for their answers first.
-      await Promise.all(work)
-      const clientLives = clients.reduce((sum, { lives }) => sum + lives, 0)
+      const ofClients = await work
       const churnCounts = members?.counts ?? null
-      return { faults: counts, churn: churnCounts, workedMs, longestGapMs, clientLives }
+      return { faults: counts, churn: churnCounts, workedMs, longestGapMs, ...ofClients }
     } finally {
       clearTimeout(timer)
       this.#over.abort()
     }
+  }
+
+  async #runClients(cluster: TortureCluster, over: AbortSignal) {
+    const { seed, seconds, etcd, clients: count } = this.#options
+    const random = new Random(`${seed}/clients`)
+    const surroundings = {
+      servers: cluster.places.map((place) => (etcd ? place.etcdAddress : place.address)),
+      recorder: this.#recorder,
+      report: (problem: string) => this.#report(problem),
+      seconds,
+      watchedRevision: () => watchedRevision(this.#watches),
+    }
+    if (etcd) {
+      const clients = new KubernetesClients(surroundings, over)
+      this.#informers = clients.informers
+      await clients.run(count, random)
+      const isLong = seconds >= completeAfterSeconds && this.#problems.length === 0
+      if (isLong && Object.values(clients.counts).includes(0)) {
+        this.#report(`a part of the workload never happened: ${JSON.stringify(clients.counts)}`)
+      }
+      return { clientLives: count, etcd: clients.counts }
+    }
+    const clients = Array.from(
+      { length: count },
+      (_, place) => new TortureClient(place, random, surroundings),
+    )
+    await Promise.all([
+      ...clients.map((client) => client.run(over)),
+      holdLeases(surroundings, random.fork('leases'), over),
+      compactHistory(surroundings, over),
+    ])
+    return { clientLives: clients.reduce((sum, { lives }) => sum + lives, 0), etcd: null }
   }
 
   /** Restarts all servers, so that only data on disk remains, and waits until they agree. */

@@ -14,7 +14,7 @@ const text = { type: 'string' }
 const { values } = parseArgs({
   options: {
     ...{ id: text, servers: text, listen: text, 'data-dir': text },
-    ...{ 'snapshot-log-bytes': text, 'segment-bytes': text },
+    ...{ 'snapshot-log-bytes': text, 'segment-bytes': text, 'etcd-listen': text },
     bootstrap: { type: 'boolean', default: false },
     join: { type: 'boolean', default: false },
   },
@@ -54,6 +54,25 @@ switch (process.env.DEFECT) {
     if (id !== 'b') break
     changeSomeUpdates((_, command, term) => new StoreMachine().execute(command, term))
     break
+  case 'swaps': {
+    // The puts of a batch receive each other's revisions.
+    const { execute } = StoreMachine.prototype
+    StoreMachine.prototype.execute = function (command, term) {
+      const swapped = command.kind === 'batch' ? { puts: command.puts.toReversed() } : {}
+      return execute.call(this, { ...command, ...swapped }, term)
+    }
+    break
+  }
+  case 'skips': {
+    // Watches of etcd's clients begin one revision late.
+    const watches = Object.getPrototypeOf(new StoreMachine().watches)
+    const { open } = watches
+    watches.open = function (request, wake) {
+      const late = request.withPrevious ? { fromRevision: request.fromRevision + 1 } : {}
+      return open.call(this, { ...request, ...late }, wake)
+    }
+    break
+  }
   case 'hoards': // Stores more than it needs.
     mkdirSync(dataDir, { recursive: true })
     writeFileSync(`${dataDir}/hoard`, Buffer.alloc(8 * 1024 * 1024))
@@ -84,13 +103,18 @@ function changeSomeUpdates(replacement) {
   }
 }
 
-const { server } = await openStoreMember({
+const member = await openStoreMember({
   ...{ id, servers, listen, bootstrap, join, ...data },
   snapshots: { logBytesMax, logBytesMin: logBytesMax },
   raft: { preVote: true, trailingBytesMax: logBytesMax / 4 },
   segmentBytes: Number(values['segment-bytes'] ?? 1024 * 1024),
 })
-server.on('error', (error) => {
+if (values['etcd-listen'] !== undefined) {
+  const { serveEtcd } = await import('@kontiki/server/internal/etcd')
+  const [host, port] = values['etcd-listen'].split(':')
+  await serveEtcd(member, { clients: [{ host, port: Number(port) }], onError: () => {} })
+}
+member.server.on('error', (error) => {
   process.stderr.write(`${error.message}\n`)
   process.exit(1)
 })

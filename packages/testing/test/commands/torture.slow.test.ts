@@ -133,6 +133,22 @@ describe('it detects servers that', () => {
   })
 })
 
+describe('with --etcd', () => {
+  test('correct servers pass', async () => {
+    const { status, stdout } = await workplace.run(['torture', '--etcd', '--seconds', '8'])
+    expect(stdout).toMatch(/^etcd's API: \d+ lists.*\nverdict: passed\n$/ms)
+    expect(status).toBe(0)
+  })
+
+  test.each([
+    ['skips', /the watch after the list at revision \d+ is wrong: revision \d+ is missing/],
+    ['swaps', /at which a watch reports other changes/],
+  ])('it detects the defect %s', async (defect, problem) => {
+    const { problems } = await tortured(defect, ['--etcd', '--faults', 'reset'])
+    expect(problems.join('\n')).toMatch(problem)
+  })
+})
+
 test('store more than the limit', async () => {
   const { problems } = await tortured('hoards', ['--churn', '--faults', 'reset'])
   expect(problems[0]).toMatch(/^the directory of [abc] has \d+ bytes; the limit is \d+$/)

@@ -1,0 +1,250 @@
+/**
+ * The clients of `--etcd`, which use etcd's API as Kubernetes does. Controllers change keys by
+ * transactions on their revisions. Informers list keys in pages, and watch them from there.
+ */
+import type { Message } from '@kontiki/server/internal/etcd/messages.js'
+import { restUntil } from '@kontiki/server/internal/waiting.js'
+import { concatBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
+import type { Random } from 'kontiki/internal/base/random.js'
+import { putOf } from 'kontiki/internal/library/store-connection.js'
+import {
+  type Change,
+  everyKey,
+  type KeyRange,
+  keysWithPrefix,
+  type Operation,
+  type RangeResult,
+  type StoreResult,
+  wholeRange,
+} from 'kontiki/internal/store'
+import type { ClientSurroundings } from './client.ts'
+import { CallFailure, EtcdConnection, entryOf, rangeFields } from './etcd-connection.ts'
+import type { Informer } from './watches.ts'
+
+const keysInUse = Array.from({ length: 12 }, (_, number) => utf8Encode(`store/${number}`))
+const pageSize = 5
+const leaseSeconds = 3
+/** Maximum pause between two steps of a client, for some dozen operations per second in all. */
+const longestThoughtMs = 400
+/** Maximum pause between two compactions, and of an informer that they are to overtake. */
+const longestRestMs = 8000
+
+/** The failures that faults explain. As for any client of etcd, the texts tell them apart. */
+const losses = /^$|timed out|leader changed|server stopped|not supported for learner/
+const compacted = 'etcdserver: mvcc: required revision has been compacted'
+const leaseNotFound = 'etcdserver: requested lease not found'
+
+/** `overtaken`: watches that a compaction has ended. */
+export type KubernetesCounts = Record<
+  'lists' | 'watches' | 'events' | 'overtaken' | 'compactions',
+  number
+>
+
+interface Actor {
+  readonly name: string
+  readonly random: Random
+  readonly etcd: EtcdConnection
+}
+
+export class KubernetesClients {
+  readonly informers: Informer[] = []
+  readonly counts: KubernetesCounts = {
+    lists: 0,
+    watches: 0,
+    events: 0,
+    overtaken: 0,
+    compactions: 0,
+  }
+  readonly #surroundings: ClientSurroundings
+  readonly #over: AbortSignal
+  #serials = 0
+  /** The revisions of the last compaction that was sent, and the last that was acknowledged. */
+  readonly #compaction = { sent: 0, done: 0 }
+
+  constructor(surroundings: ClientSurroundings, over: AbortSignal) {
+    this.#surroundings = surroundings
+    this.#over = over
+  }
+
+  /** Runs so many controllers and informers, and waits for the operations in progress. */
+  async run(clients: number, seeds: Random): Promise<void> {
+    const { servers, report } = this.#surroundings
+    const repeat = async (name: string, step: (actor: Actor) => Promise<void>): Promise<void> => {
+      const random = seeds.fork(name)
+      const etcd = new EtcdConnection(servers, random.fork('servers'))
+      while (!this.#over.aborted) {
+        await step({ name, random, etcd })
+          .catch(unlessLost)
+          .catch((error: Error) => report(`${name} got no valid answer: ${error.message}`))
+        await restUntil(this.#over, random.integer(0, longestThoughtMs))
+      }
+      etcd.leave()
+    }
+    const pairs = Array.from({ length: clients }, (_, place) => [
+      repeat(`controller ${place + 1}`, (actor) => this.#change(actor)),
+      repeat(`informer ${place + 1}`, (actor) => this.#inform(actor)),
+    ])
+    await Promise.all([
+      ...pairs.flat(),
+      repeat('leases', (actor) => this.#holdLease(actor)),
+      repeat('compactor', (actor) => this.#compact(actor)),
+    ])
+  }
+
+  async #perform({ name, etcd }: Actor, request: Operation): Promise<StoreResult> {
+    const end = this.#surroundings.recorder.call(name, request)
+    try {
+      const result = await etcd.execute(request)
+      end(result)
+      return result
+    } catch (error) {
+      end([compacted, leaseNotFound].includes((error as Error).message) ? 'notApplied' : 'unknown')
+      throw error
+    }
+  }
+
+  /** Reads a page. Returns null if its revision is compacted. */
+  async #read(actor: Actor, keys: KeyRange, revision = 0): Promise<RangeResult | null> {
+    const isGone = revision > 0 && revision < this.#compaction.done
+    try {
+      const page = await this.#perform(actor, { ...wholeRange, keys, revision, limit: pageSize })
+      if (isGone) throw new Error(`revision ${revision} was read after its compaction`)
+      return page as RangeResult
+    } catch (error) {
+      const mayBeGone = revision > 0 && revision < this.#compaction.sent
+      if (mayBeGone && (error as Error).message === compacted) return null
+      throw error
+    }
+  }
+
+  /** Creates, updates or deletes a key that it has read, or sends puts that can share a batch. */
+  async #change(actor: Actor): Promise<void> {
+    const { name, random } = actor
+    const put = (key: Uint8Array) => putOf(key, utf8Encode(`${++this.#serials};`), 0n)
+    if (random.chance(0.25)) {
+      const puts = Array.from({ length: random.integer(2, 5) }, (_, lane) => {
+        return this.#perform({ ...actor, name: `${name}.${lane}` }, put(random.pick(keysInUse)))
+      })
+      await Promise.all(puts.map((one) => one.catch(unlessLost)))
+      return
+    }
+    const keys = { kind: 'key', key: random.pick(keysInUse) } as const
+    const operand = (await this.#read(actor, keys))?.entries[0]?.modRevision ?? 0
+    await restUntil(this.#over, random.integer(0, longestThoughtMs / 4))
+    await this.#perform(actor, {
+      kind: 'transaction',
+      conditions: [{ keys, comparison: 'equal', target: 'modRevision', operand }],
+      success: [random.chance(0.2) ? { kind: 'delete', keys, withPrevious: false } : put(keys.key)],
+      failure: [{ ...wholeRange, keys }],
+    })
+  }
+
+  /** Lists keys, and watches them on one server after another until a compaction overtakes it. */
+  async #inform(actor: Actor): Promise<void> {
+    const { random, etcd } = actor
+    const keys = random.pick([everyKey, keysWithPrefix(utf8Encode('store/'))])
+    let page = await this.#read(actor, keys)
+    const listed = page?.revision ?? 0
+    while (page?.more && keys.kind === 'range') {
+      await restUntil(this.#over, random.integer(0, longestThoughtMs))
+      const last = page.entries.slice(-1).map(({ key }) => key)
+      const first = concatBytes([...last, Uint8Array.of(0)])
+      page = await this.#read(actor, { ...keys, first }, listed)
+    }
+    if (page === null) return
+    const informer: Informer = { keys, listed, revision: listed, checks: [] }
+    this.counts.lists = this.informers.push(informer)
+    while (informer.revision !== null && !this.#over.aborted) {
+      const watch = { ...rangeFields(keys), start_revision: informer.revision + 1, prev_kv: true }
+      const requests = [{ create_request: watch }, { progress_request: {} }]
+      await etcd
+        .stream(['Watch', 'Watch'], requests, (response) => this.#receive(informer, response))
+        .catch(unlessLost)
+      const restMs = random.chance(0.2) ? longestRestMs : longestThoughtMs
+      await restUntil(this.#over, random.integer(0, restMs))
+    }
+  }
+
+  #receive(informer: Informer, response: Message<'WatchResponse'>): void {
+    const { checks } = informer
+    const { sent } = this.#compaction
+    if (informer.revision === null) return
+    if (response.canceled) {
+      const { compact_revision: at } = response
+      checks.push((rules) => (at > sent ? `${at} was not compacted` : rules.compacted(at)))
+      informer.revision = null
+      this.counts.overtaken += 1
+    } else if (response.created) this.counts.watches += 1
+    else if (response.events.length === 0) {
+      const at = response.header?.revision ?? 0
+      const isBack = at < informer.revision
+      checks.push((rules) => (isBack ? `its progress goes back to ${at}` : rules.progressed(at)))
+      informer.revision = at
+    }
+    this.counts.events += response.events.length
+    for (const [revision, changes] of revisionsIn(response)) {
+      checks.push((rules) => rules.reported(revision, changes, sent))
+      informer.revision = revision
+    }
+  }
+
+  /** Puts a key with a lease, and renews that. Then it is revoked, or ends by itself. */
+  async #holdLease(actor: Actor): Promise<void> {
+    const { random, etcd } = actor
+    let renewedAt = performance.now()
+    const mayHaveEnded = (): boolean => performance.now() >= renewedAt + leaseSeconds * 1000
+    const { ID } = await etcd.call(['Lease', 'LeaseGrant'], { TTL: leaseSeconds })
+    // The leader may end it at any time from now on.
+    const revocation = { kind: 'revokeLease', leaseId: ID, term: null } as const
+    this.#surroundings.recorder.call(`lease ${ID}`, revocation)
+    const keys = { kind: 'key', key: utf8Encode(`lease/${++this.#serials}`) } as const
+    try {
+      await this.#perform(actor, putOf(keys.key, keys.key, ID))
+      for (let left = random.integer(0, 8); left > 0; left--) {
+        await restUntil(this.#over, (leaseSeconds * 1000) / 3)
+        const sentAt = performance.now()
+        const renewal = await etcd.call(['Lease', 'LeaseKeepAlive'], { ID }).catch(unlessLost)
+        if (renewal?.TTL === 0) throw new Error(leaseNotFound)
+        if (renewal !== null) renewedAt = sentAt
+      }
+      if ((await this.#read(actor, keys))?.count === 0) throw new Error(leaseNotFound)
+      if (random.chance(0.5)) return
+      await etcd.call(['Lease', 'LeaseRevoke'], { ID })
+      if ((await this.#read(actor, keys))?.count !== 0) throw new Error('a key outlives its lease')
+    } catch (error) {
+      if ((error as Error).message !== leaseNotFound) throw error
+      if (!mayHaveEnded()) throw new Error(`lease ${ID} has ended before its time`)
+    }
+  }
+
+  /** Compacts the history, and reads at both sides of its new beginning. */
+  async #compact(actor: Actor): Promise<void> {
+    await restUntil(this.#over, actor.random.integer(0, longestRestMs))
+    const revision = this.#surroundings.watchedRevision()
+    if (revision <= this.#compaction.sent) return
+    this.#compaction.sent = revision
+    await actor.etcd.call(['KV', 'Compaction'], { revision })
+    this.#compaction.done = revision
+    this.counts.compactions += 1
+    for (const at of [revision - 1, revision]) await this.#read(actor, everyKey, at)
+  }
+}
+
+function unlessLost(error: unknown): null {
+  if (error instanceof CallFailure && losses.test(error.message)) return null
+  throw error
+}
+
+/** Groups adjacent events that have the same revision. */
+function revisionsIn({ events }: Message<'WatchResponse'>): [number, Change[]][] {
+  const groups: [number, Change[]][] = []
+  for (const { type, kv, prev_kv } of events) {
+    if (kv === null) continue
+    const kind = type === 0 ? 'put' : 'delete'
+    const change = { kind, entry: entryOf(kv), previous: prev_kv && entryOf(prev_kv) } as const
+    const last = groups.at(-1)
+    if (last?.[0] === kv.mod_revision) last[1].push(change)
+    else groups.push([kv.mod_revision, [change]])
+  }
+  return groups
+}
