@@ -32,6 +32,7 @@ environment variables, such as ETCD_DATA_DIR for --data-dir. A flag takes preced
   --heartbeat-interval MS         interval between heartbeats of the leader (100)
   --election-timeout MS           time without a leader until an election (1000)
   --auto-compaction-retention TIME  how long the history is kept; 0 keeps all (5m)
+  --auto-compaction-mode MODE     periodic, or revision if the retention counts those (periodic)
   --quota-backend-bytes NUMBER    the largest size of the store (2 GiB or a quarter of the memory)
   --max-request-bytes NUMBER      the longest request (1572864)
   --max-txn-ops NUMBER            the largest number of operations in a transaction (128)
@@ -272,9 +273,6 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
   if (Number(flags.get('max-request-bytes')) > largestRequestBytes) {
     lines.push(`requests have at most ${largestRequestBytes} bytes, despite --max-request-bytes`)
   }
-  if (flags.get('auto-compaction-mode') === 'revision') {
-    lines.push('the history is kept for 5 minutes, despite --auto-compaction-mode revision')
-  }
   return lines
 }
 
@@ -331,14 +329,13 @@ function optionsFrom(
   given: (name: UsedFlag) => string,
   addresses: (name: UsedFlag) => string[],
 ): EtcdOptions {
-  const isPeriodic = given('auto-compaction-mode') === 'periodic'
   const quota = given('quota-backend-bytes')
   const numberFrom = (name: UsedFlag): number => numberOf(name, given(name))
   return {
     clientUrls: listOf(given('advertise-client-urls') || given('listen-client-urls')),
     sockets: listOf(given('listen-client-urls')).flatMap((url) => socketOf(url) ?? []),
     metrics: addresses('listen-metrics-urls').map((address) => partsOf(listeningAddress(address))),
-    ...(isPeriodic ? { historyMs: historyOf(given('auto-compaction-retention')) } : {}),
+    ...historyOf(given('auto-compaction-mode'), given('auto-compaction-retention')),
     ...(quota === '0' ? {} : { quotaBytes: numberFrom('quota-backend-bytes') }),
     progressMs: durationOf(
       'watch-progress-notify-interval',
@@ -418,10 +415,16 @@ function numberOf(flag: UsedFlag, text: string): number {
   throw new Error(`--${flag} must be a whole number above 0; it is '${text}'`)
 }
 
-/** Returns how long the history is kept. A number without a unit has hours, and 0 keeps all. */
-function historyOf(text: string): number {
+/** Returns how much history is kept. A number counts hours or revisions, and 0 keeps all. */
+function historyOf(mode: string, text: string): EtcdOptions {
+  if (!['', 'periodic', 'revision'].includes(mode)) {
+    throw new Error(`--auto-compaction-mode must be periodic or revision; it is '${mode}'`)
+  }
+  if (mode === 'revision' && /^0*[1-9]\d*$/.test(text)) {
+    return { historyRevisions: numberOf('auto-compaction-retention', text) }
+  }
   const ms = durationOf('auto-compaction-retention', /^\d+$/.test(text) ? `${text}h` : text)
-  return ms === 0 ? Infinity : ms
+  return { historyMs: ms === 0 ? Infinity : ms }
 }
 
 const unitMs: Readonly<Record<string, number>> = {

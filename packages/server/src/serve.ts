@@ -359,6 +359,7 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<ByteServer
     ...given('segmentBytes', settings.segmentBytes),
     ...given('reserveBytes', settings.reserveBytes),
     ...given('historyMs', settings.etcd?.historyMs),
+    ...given('historyRevisions', settings.etcd?.historyRevisions),
     ...given('quotaBytes', settings.quotaBytes ?? settings.etcd?.quotaBytes),
     ...given('requestBytesMax', settings.etcd?.requestBytesMax),
     connections: {

@@ -44,6 +44,15 @@ test('a cluster is described by flags, with one or two dashes', () => {
   expect(settings.etcd).toMatchObject({ clientUrls: ['http://b:2379'], metrics, ...times })
 })
 
+test.each([
+  ['revision', '1000', { historyRevisions: 1000 }],
+  ['revision', '0', { historyMs: Infinity }],
+  ['periodic', '2', { historyMs: 7_200_000 }],
+])('compaction in the mode %s with the retention %s', (mode, retention, expected) => {
+  const flags = `--auto-compaction-mode ${mode} --auto-compaction-retention ${retention}`
+  expect(settingsOf(flags).etcd).toMatchObject(expected)
+})
+
 test('variables are read, and flags take precedence', () => {
   const environment = { ETCD_NAME: 'x', ETCD_DATA_DIR: 'y', ETCD_PORT: 'tcp://10.0.0.1' }
   expect(settingsOf('--name z', environment)).toMatchObject({ id: 'z', dataDir: 'y' })
@@ -71,6 +80,7 @@ describe('an error names the flag', () => {
     ['--name a --initial-cluster b=http://b:1', '--initial-cluster must contain this server'],
     ['--listen-peer-urls http://a:1,http://b:1', '--listen-peer-urls must be one URL'],
     ['--election-timeout 400', 'must be at least 5 times --heartbeat-interval'],
+    ['--auto-compaction-mode daily', '--auto-compaction-mode must be periodic or revision'],
     ['--auto-compaction-retention soon', '--auto-compaction-retention must be a time'],
   ])('%s', (flags, problem) => {
     expect(() => settingsOf(flags)).toThrow(problem)

@@ -42,6 +42,8 @@ export interface StoreLimits {
    * minutes. Infinity: forever, and the size grows with each change.
    */
   readonly historyMs?: number
+  /** So many of the last revisions are kept even after `historyMs`. Default: none. */
+  readonly historyRevisions?: number
   /**
    * Maximum size of all keys, values and their history, in bytes. Beyond it, changes that need
    * space are rejected with the code `noSpace`. Default: 2 GiB, or a quarter of the memory of the
@@ -110,6 +112,7 @@ const logEntriesMax = 500_000
 export async function openStoreMember(settings: StoreMemberSettings): Promise<StoreMember> {
   const {
     historyMs = defaultHistoryMs,
+    historyRevisions = 0,
     quotaBytes = defaultQuotaBytes(),
     requestBytesMax,
     dataDir,
@@ -118,6 +121,7 @@ export async function openStoreMember(settings: StoreMemberSettings): Promise<St
   // Commands of the members themselves must fit as well.
   const requestMax = Math.max(requestBytesMax ?? 0, defaultRequestBytesMax)
   checkTime('historyMs', historyMs)
+  if (historyRevisions !== 0) checkCount('historyRevisions', historyRevisions)
   checkCount('quotaBytes', quotaBytes)
   if (dataDir !== undefined) requireStore(dataDir)
   const machine = new StoreMachine()
@@ -140,7 +144,7 @@ export async function openStoreMember(settings: StoreMemberSettings): Promise<St
     await server.close()
     throw error
   }
-  return new StoreMember(server, machine, { historyMs, quotaBytes })
+  return new StoreMember(server, machine, { historyMs, historyRevisions, quotaBytes })
 }
 
 /*
@@ -183,7 +187,7 @@ export class StoreMember extends StoreConnection {
   constructor(
     server: ByteServer,
     machine: StoreMachine,
-    { historyMs, quotaBytes }: Required<Pick<StoreLimits, 'historyMs' | 'quotaBytes'>>,
+    { historyMs, historyRevisions, quotaBytes }: Required<Omit<StoreLimits, 'requestBytesMax'>>,
   ) {
     super(server)
     this.name = server.id
@@ -192,7 +196,7 @@ export class StoreMember extends StoreConnection {
     const { role, term } = server.status()
     if (role === 'leader') machine.lead(term)
     server.on('role', (event) => machine.lead(event.role === 'leader' ? event.term : null))
-    const upkeep = new StoreUpkeep(machine, historyMs, quotaBytes)
+    const upkeep = new StoreUpkeep(machine, historyMs, quotaBytes, historyRevisions)
     const ticks = setInterval(() => this.#tick(upkeep), tickMs).unref()
     server.on('closed', () => {
       clearInterval(ticks)

@@ -16,9 +16,14 @@ export class StoreUpkeep {
   readonly #compaction: PeriodicCompaction
   readonly #quotaBytes: number
 
-  constructor(machine: StoreMachine, historyMs: Milliseconds, quotaBytes: number) {
+  constructor(
+    machine: StoreMachine,
+    historyMs: Milliseconds,
+    quotaBytes: number,
+    historyRevisions = 0,
+  ) {
     this.#machine = machine
-    this.#compaction = new PeriodicCompaction(historyMs)
+    this.#compaction = new PeriodicCompaction(historyMs, historyRevisions)
     this.#quotaBytes = quotaBytes
   }
 
@@ -41,14 +46,16 @@ export class StoreUpkeep {
 
 export class PeriodicCompaction {
   readonly #keptMs: Milliseconds
+  readonly #keptRevisions: number
   /** Revisions of the store in the past, oldest first. */
   readonly #marks: { readonly timeMs: Milliseconds; readonly revision: number }[] = []
 
   /**
-   * Keeps all changes of the last `keptMs`, or fewer if the store would otherwise reach its quota.
-   * With Infinity, it never compacts.
+   * Keeps all changes of the last `keptMs` and of the last `keptRevisions`, or fewer if the store
+   * would otherwise reach its quota. With a time of Infinity, it never compacts.
    */
-  constructor(keptMs: Milliseconds) {
+  constructor(keptMs: Milliseconds, keptRevisions = 0) {
+    this.#keptRevisions = keptRevisions
     this.#keptMs = keptMs
   }
 
@@ -64,7 +71,8 @@ export class PeriodicCompaction {
     }
     const old = this.#marks.findIndex(({ timeMs }) => nowMs - timeMs < this.#keptMs)
     const olderHalf = isShort ? Math.ceil(this.#marks.length / 2) : 0
-    const due = this.#marks.splice(0, Math.max(old, olderHalf)).at(-1)?.revision ?? -1
+    const aged = this.#marks.splice(0, Math.max(old, olderHalf)).at(-1)?.revision ?? -1
+    const due = isShort ? aged : Math.min(aged, stats.revision - this.#keptRevisions)
     // An idle store must not fill the log with compactions.
     return due > stats.compactRevision ? due : null
   }

@@ -23,8 +23,8 @@ test('compacts at revisions that were current the given time ago', () => {
   ])
 })
 
-test('compacts earlier if the history uses up the quota', () => {
-  const compaction = new PeriodicCompaction(60_000)
+test.each([0, 1e6])('compacts earlier at the quota, with %d revisions to keep', (revisions) => {
+  const compaction = new PeriodicCompaction(60_000, revisions)
   const endless = new PeriodicCompaction(Infinity)
   let compactRevision = 0
   // Each second, a key of one kilobyte is changed a hundred times.

@@ -34,6 +34,8 @@ export interface EtcdOptions {
   readonly progressMs?: number
   /** How long changes can be read and watched. All of them are in memory. Default: 5 minutes. */
   readonly historyMs?: number
+  /** So many of the last revisions are kept even after that time. */
+  readonly historyRevisions?: number
   /** Maximum size of the store. Default: 2 GiB, or a quarter of the memory. */
   readonly quotaBytes?: number
   /** Whether a change of the members needs enough members that run. Default: true. */
