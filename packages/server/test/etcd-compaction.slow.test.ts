@@ -1,6 +1,7 @@
 /** Compactions under load: a watch reports every revision, or ends with the compacted one. */
+import { connect, createServer } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
-import { waitFor } from '../../../test/harness/waiting.ts'
+import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 import { bytesOf, EtcdClient, openMember } from './etcd-client.ts'
 
 const key = bytesOf('key')
@@ -65,4 +66,40 @@ test.each([
   expect(await errorAt(oldest)).toBe('')
   expect(await behind(lastRevision)).toBeNull()
   expect(await stalled(lastRevision)).toBe(oldest)
+})
+
+/** Forwards connections to another port, where their data arrives late. */
+function delayInput(port: number, targetPort: number): void {
+  const proxy = createServer((socket) => {
+    const target = connect(targetPort, '127.0.0.1').on('error', () => socket.destroy())
+    target.pipe(socket).on('error', () => target.destroy())
+    socket.on('data', (bytes) => setTimeout(() => target.write(bytes), 100))
+  }).listen(port, '127.0.0.1')
+  onTestFinished(() => void proxy.close())
+}
+
+test('no member reads a revision after its compaction was acknowledged', async () => {
+  const [hidden = 0, ...ports] = await freePorts(4)
+  // One member receives the entries late, but its own questions to the leader are fast.
+  delayInput(ports[2] as number, hidden)
+  const listening = (id: string) => (id === 's2' ? { listen: `127.0.0.1:${hidden}` } : {})
+  const servers = Object.fromEntries(ports.map((port, at) => [`s${at}`, `127.0.0.1:${port}`]))
+  const members = await Promise.all(
+    Object.keys(servers).map((id) => openMember({ id, servers, ...listening(id) })),
+  )
+  const clients = members.map(({ port }) => new EtcdClient(port))
+  onTestFinished(async () => {
+    for (const client of clients) client.close()
+    await Promise.all(members.map(({ server }) => server.close()))
+  })
+  for (let rounds = 0; rounds < 6; ) {
+    const client = clients[rounds % clients.length] as EtcdClient
+    // Any call can fail when the leader changes.
+    const revision = (await client.put('key', '').catch(() => null))?.header?.revision
+    await clients[2]?.range({ key }).catch(() => null)
+    if (revision === undefined || !(await client.compact(revision).catch(() => null))) continue
+    const reads = clients.map((one) => one.range({ key, revision: revision - 1 }))
+    await expect(Promise.any(reads)).rejects.toThrow()
+    rounds += 1
+  }
 })

@@ -263,11 +263,13 @@ export class Watches {
   /** Called when a snapshot has replaced the store. */
   restored(records: Records, revision: number, compactRevision: number): void {
     const before = this.#revision
+    const isCompacted = compactRevision > this.#compactRevision
     this.#records = records
     this.#revision = revision
     this.#compactRevision = compactRevision
     const watches = [...this.#ofKeys.watches(), ...this.#ofPrefixes.watches(), ...this.#others]
     for (const watch of watches) watch.restored(before)
+    if (isCompacted) this.compacted(compactRevision)
   }
 }
 

@@ -322,8 +322,10 @@ export class EtcdMember {
     // All reads that arrive in the same turn wait for one query.
     this.#confirmation ??= Promise.resolve().then(async () => {
       this.#confirmation = null
-      await this.ask({ kind: 'stats' }, 'stats')
+      const { compactRevision } = await this.ask({ kind: 'stats' }, 'stats')
       await this.catchUp()
+      // A compaction has no revision of its own.
+      while (this.machine.watches.compactRevision < compactRevision) await this.#compacted()
     })
     return this.#confirmation
   }
@@ -361,18 +363,24 @@ export class EtcdMember {
 
   /** Resolves when this member, which is a follower, has applied a change. */
   async #applied(revision: number): Promise<void> {
-    const { promise, resolve, reject } = promiseParts()
-    const watch = this.machine.watches.open({ ...wholeWatch, fromRevision: revision }, resolve)
+    const wait = promiseParts()
+    const watch = this.machine.watches.open({ ...wholeWatch, fromRevision: revision }, wait.resolve)
+    await this.#inTime(wait).finally(() => watch.close())
+  }
+
+  /** Resolves when this member has applied its next compaction. */
+  async #compacted(): Promise<void> {
+    const wait = promiseParts()
+    const listeners = this.machine.watches.onCompaction.add(wait.resolve)
+    await this.#inTime(wait).finally(() => listeners.delete(wait.resolve))
+  }
+
+  async #inTime({ promise, reject }: PromiseParts): Promise<void> {
     const timer = setTimeout(() => {
       const problem = 'request timed out, waiting for the applied index took too long'
       reject(etcdError(Status.UNAVAILABLE, problem))
     }, this.timeoutMs)
-    try {
-      await promise
-    } finally {
-      clearTimeout(timer)
-      watch.close()
-    }
+    await promise.finally(() => clearTimeout(timer))
   }
 
   #encodeHeaderStart(): Uint8Array {
