@@ -74,7 +74,7 @@ describe('an error names the flag', () => {
     ['--nmae a', 'unknown flag --nmae'],
     ['--name', '--name needs a value'],
     ['start', "'start' is not a flag"],
-    ['--client-cert-auth', '--client-cert-auth is not supported: there is no encryption yet'],
+    ['--client-cert-auth', '--client-cert-auth is not supported: for encryption, use'],
     ['--listen-client-urls https://a:1', '--listen-client-urls must have URLs with http://'],
     ['--listen-peer-urls localhost:1', '--listen-peer-urls must have URLs such as http://'],
     ['--name a --initial-cluster b=http://b:1', '--initial-cluster must contain this server'],
