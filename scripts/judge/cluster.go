@@ -404,7 +404,7 @@ func (g *gate) forward(to io.Writer, from io.Reader, isHeld func() bool) {
 	for {
 		length, err := from.Read(buffer)
 		for isHeld() {
-			time.Sleep(100 * time.Millisecond)
+			time.Sleep(20 * time.Millisecond)
 		}
 		if err == nil && !g.is(&g.isBlackhole) {
 			_, err = to.Write(buffer[:length])
@@ -518,6 +518,10 @@ func (c *ClusterV3) Terminate(t testing.TB) {
 		if client != nil {
 			client.Close()
 		}
+	}
+	// Held connections would outlast the test, and etcd waits for them when it stops.
+	for _, m := range c.Members {
+		m.separated.Range(func(pid, _ interface{}) bool { m.separated.Delete(pid); return true })
 	}
 	for _, m := range c.Members {
 		m.Terminate(t)

@@ -37,7 +37,7 @@ export const leftOut = [
   { tests: /SnapshotErrorInflight|Issue6361|CorruptHash/, why: "etcd's data directories" },
   { tests: /DialWithHTTPScheme/, why: 'encryption' },
   { tests: /Gateway|Grpcproxy|ExampleConfig|UnixPeers/, why: 'other programs and files of etcd' },
-  { tests: /NetworkPartition|V3LeaseFailover/, why: 'the harness cannot separate members' },
+  { tests: /V3LeaseFailover/, why: 'never ends unless a leader without a majority renews a lease' },
 ]
 
 /** Tests that etcd passes and Kontiki does not, with the reasons. */
@@ -48,6 +48,7 @@ export const differences = {
   TestKVLargeRequests: 'sends 10 MiB in a request; Kontiki accepts 2 MB',
   TestV3Curl_MaxStreams_ReachLimit_NoTLS_Small: 'expects that watches block other JSON clients',
   TestV3Curl_MaxStreams_ReachLimit_NoTLS_Medium: 'expects that watches block other JSON clients',
+  TestDropReadUnderNetworkPartition: 'expects that a read fails; Kontiki asks the next leader',
   TestV3StorageQuotaAPI: 'gives one server another quota',
   TestWatchFragmentDisable: 'expects many revisions in a message of 10 MiB',
   TestWatchFragmentDisableWithGRPCLimit: 'expects a message that is too large for its client',
