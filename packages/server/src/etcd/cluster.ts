@@ -3,7 +3,7 @@
  *
  * etcd adds a member before it has a name. Such a member is a learner whose server id is only a
  * tag, such as `.v1f…`. Its server puts its name before the tag when it starts, and takes its vote
- * when it has caught up. See docs/decisions/0019-members-of-etcd-have-tags.md.
+ * when it has caught up. See docs/decisions/0018-members-of-etcd-have-tags.md.
  */
 import { randomBytes } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
