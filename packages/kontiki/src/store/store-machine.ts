@@ -74,8 +74,11 @@ export interface StoreSizes {
  */
 const freeShare = 0.1
 
-/** The ranges of a transaction can contain so many keys more than the store has. */
+/** A transaction can read or delete each key of the store twice, and so many keys in addition. */
 const repeatedKeysMax = 100_000
+
+/** Maximum number of ranges in a transaction and its nested ones. Single keys do not count. */
+const rangesMax = 1024
 
 const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeysMax }
 
@@ -338,20 +341,32 @@ export class StoreMachine implements ByteMachine {
    * command could exhaust the memory of all servers, and again after each restart.
    */
   #readsTooMuch(transaction: TransactionRequest): boolean {
-    let left = this.#keys + repeatedKeysMax
-    const isTooMuch = (keys: KeyRange, wanted: number): boolean => {
-      if (keys.kind === 'key') return false
-      const isKept = wanted !== 0 && wanted >= this.#compactRevision
-      left -= this.#select(keys, isKept ? wanted : this.#revision, 0).count
-      return left < 0
+    let ranges = 0
+    let puts = 0
+    const countOf = (keys: KeyRange, revision = 0): number => {
+      if (keys.kind === 'key') return 0
+      if (++ranges > rangesMax) return Infinity
+      const isKept = revision !== 0 && revision >= this.#compactRevision
+      // Any earlier put of the transaction may be in the range.
+      return this.#select(keys, isKept ? revision : this.#revision, 0).count + puts
     }
-    const exceeds = (operation: Operation): boolean => {
-      if (operation.kind === 'range') return isTooMuch(operation.keys, operation.revision)
-      if (operation.kind !== 'transaction') return false
-      if (operation.conditions.some(({ keys }) => isTooMuch(keys, 0))) return true
-      return operation.success.some(exceeds) || operation.failure.some(exceeds)
+    const keysOf = (operation: Operation): number => {
+      switch (operation.kind) {
+        case 'put':
+          puts += 1
+          return 0
+        case 'delete':
+          return countOf(operation.keys)
+        case 'range':
+          return Math.min(countOf(operation.keys, operation.revision), keysWantedBy(operation))
+        default: {
+          const compared = operation.conditions.reduce((sum, { keys }) => sum + countOf(keys), 0)
+          return compared + Math.max(keysOfAll(operation.success), keysOfAll(operation.failure))
+        }
+      }
     }
-    return exceeds(transaction)
+    const keysOfAll = (all: readonly Operation[]) => all.reduce((sum, one) => sum + keysOf(one), 0)
+    return keysOf(transaction) > 2 * this.#keys + repeatedKeysMax || ranges > rangesMax
   }
 
   /** Size of the keys, the values and their history. */
@@ -452,8 +467,7 @@ export class StoreMachine implements ByteMachine {
     const revision = this.#visibleRevision
     const asOf = request.revision === 0 ? revision : request.revision
     const isPlain = !isSorted(request) && !isBounded(request)
-    const wanted = countOnly ? 0 : isPlain && limit > 0 ? limit : Infinity
-    const { addresses, count } = this.#select(request.keys, asOf, wanted)
+    const { addresses, count } = this.#select(request.keys, asOf, keysWantedBy(request))
     let entries = addresses.map((address) => this.#records.entry(address))
     if (isBounded(request)) entries = entries.filter((entry) => isWithinBounds(request, entry))
     if (isSorted(request)) entries.sort(orderOf(request))
@@ -683,6 +697,12 @@ function compare<T extends number | bigint>(a: T, b: T): number {
 /** Whether a range returns its first keys in their order, without filters. */
 export function isPlainRange(request: RangeRequest): boolean {
   return !isSorted(request) && !isBounded(request) && !request.countOnly
+}
+
+/** Returns how many keys of a range must be read at most. */
+function keysWantedBy(request: RangeRequest): number {
+  if (request.countOnly) return 0
+  return isPlainRange(request) && request.limit > 0 ? request.limit : Infinity
 }
 
 function isSorted({ sortBy, descending }: RangeRequest): boolean {

@@ -88,12 +88,25 @@ test('large results are kept only up to a total size', () => {
 })
 
 describe('transactions', () => {
+  test('count the keys that they put and delete, but not those beyond a limit', () => {
+    const machine = new StoreMachine()
+    const refused = { kind: 'error', code: 'tooManyKeys' }
+    const puts = Array.from({ length: 1000 }, (_, at) => put(`key/${at}`))
+    const times = (count: number, one: Operation) => Array<Operation>(count).fill(one)
+    const [all, first] = [range(prefix('')), range(prefix(''), { limit: 1 })]
+    expect(run(machine, transaction([...puts, ...times(101, all)]))).toEqual(refused)
+    expect(run(machine, transaction([...puts, ...times(1024, first)])).kind).toBe('transaction')
+    expect(run(machine, transaction(times(1025, first)))).toEqual(refused)
+    expect(run(machine, transaction(times(60, all), times(60, all))).kind).toBe('transaction')
+    expect(run(machine, transaction(times(103, remove(prefix('')))))).toEqual(refused)
+  })
+
   test('are refused if their ranges repeat too many keys, also deleted ones', () => {
     const machine = new StoreMachine()
     for (let at = 0; at < 2000; at++) run(machine, put(`key/${at}`))
     const reads = (count: number, revision = 0) =>
       transaction([put('a'), transaction(Array(count).fill(range(prefix(''), { revision })))])
-    expect(run(machine, reads(52))).toEqual({ kind: 'error', code: 'tooManyKeys' })
+    expect(run(machine, reads(53))).toEqual({ kind: 'error', code: 'tooManyKeys' })
     expect(read(machine, key('a'))).toBe('')
     expect(run(machine, reads(51)).kind).toBe('transaction')
     run(machine, remove(prefix('')))
