@@ -18,7 +18,7 @@ import { dirname, join } from 'node:path'
 import { Command } from 'commander'
 import { parseAddress } from 'kontiki/internal/base/server-address.js'
 import { tlsFilesIn } from 'kontiki/internal/library/options.js'
-import { readServers, requireNames, serverName, serversOption, wholeNumber } from './arguments.ts'
+import { readServers, requireNames, serverName, wholeNumber } from './arguments.ts'
 import { systemReason } from './program.ts'
 
 interface CertsOptions {
@@ -46,7 +46,7 @@ export function certsCommand(): Command {
         'certificates. See docs/operations/tls.md.',
     )
     .argument('<dir>', 'directory for the authority and the folders')
-    .addOption(serversOption())
+    .option('--servers <list>', 'servers: a=host:port,b=host:port,... or a file with one per line')
     .option('--clients <names>', 'names of clients, with commas between them', names)
     .option('--days <number>', 'how long the certificates are valid', wholeNumber(1, 3650), 365)
     .action((directory: string, options: CertsOptions, command: Command) => {
