@@ -61,6 +61,10 @@ export function clusterMethods(member: EtcdMember, rules: MembershipRules): Meth
       return answer(() => ({ kind: 'done' }), call.signal)
     }),
     '/etcdserverpb.Cluster/MemberAdd': member.unary('MemberAddRequest', async (request, call) => {
+      if (member.scheme === 'https') {
+        // The id of such a member is not the name in its certificate.
+        throw etcdError(Status.UNIMPLEMENTED, 'with TLS, add members by kontiki member add')
+      }
       const id = tagOf(randomBytes(8).toString('hex'), !request.isLearner)
       const added = { id, address: addressOf(request.peerURLs), part: 'learner' } as const
       const list = listOf(member, await change(member, addition(added, rules), call.signal))
