@@ -40,7 +40,7 @@ export class StoreError extends Error {
 }
 
 const messages: { readonly [Code in StoreErrorCode]: string } = {
-  malformed: 'a number is not an integer within its bounds',
+  malformed: 'a revision, version or limit is not an integer within its bounds',
   keyEmpty: 'a key must have at least one character',
   keyNotFound: 'the key does not exist',
   leaseNotFound: 'the lease does not exist: it has ended, or was never granted',
