@@ -32,8 +32,11 @@ const ours = authority()
 const theirs = authority()
 const keysOf = (path: string) => credentialsOf(path)?.serverOptions ?? {}
 
+/** With this quota, an idle server adds nothing to its log. */
+const limits = { timeoutMs: 60_000, quotaBytes: 2 ** 31 }
+
 async function member(id: string, tls: string, servers = `${id}=${host}:0`): Promise<MemberStore> {
-  const store = await openStore({ id, servers, storage: 'memory', tls, timeoutMs: 60_000 })
+  const store = await openStore({ id, servers, storage: 'memory', tls, ...limits })
   onTestFinished(() => store.close())
   return store
 }
@@ -93,13 +96,17 @@ test('traffic cannot be read, changed or replayed', async () => {
     void Promise.race([closed(from), closed(to)]).then(() => [from.destroy(), to.destroy()])
   })
   const tapped = client(await listen(tap), ours('app'))
-  await tapped.put('key', 'a secret', { session: false })
+  await tapped.put('key', 'a secret')
   flips = true
   await tapped.put('key', 'another secret')
-  const recorded = Buffer.concat(recordings[0] ?? [])
+  const recorded = Buffer.concat(recordings.flat())
+  await tapped.close()
+  await store.ready()
+  const { lastLogIndex } = store.server.status()
   expect(recorded.includes('secret')).toBe(false)
   await closed(connect(port, host).end(recorded))
   expect(await store.get('key')).toMatchObject({ value: 'another secret', version: 2 })
+  expect(store.server.status().lastLogIndex).toBe(lastLogIndex)
 })
 
 test("etcd's API needs a certificate too, and follows changes of the files", async () => {
@@ -122,6 +129,16 @@ test("etcd's API needs a certificate too, and follows changes of the files", asy
   await waitFor('the new authority', () => answers(keysOf(theirs('app'))))
   expect(await answers(keysOf(own('app')))).toBe(false)
   expect(await answers({})).toBe(false)
+})
+
+test('a server reports why it has refused a connection, but not each time', async () => {
+  const { server } = await member('a', ours('a'))
+  const warnings: string[] = []
+  server.on('warning', ({ code, text }) => code === 'CERTIFICATE' && warnings.push(text))
+  const keys: object = { ...keysOf(theirs('app')), rejectUnauthorized: false }
+  for (const _ of [1, 2, 3]) await closed(connectTls(portOf(server.address), host, keys))
+  await waitFor('the warning', () => warnings.length > 0)
+  expect(warnings).toEqual([expect.stringMatching(/^refused a connection \(.*CERT/)])
 })
 
 describe('a listener', () => {
@@ -227,6 +244,8 @@ describe('the files of a server', () => {
     await expect(member('a', own('b'))).rejects.toThrow('is for the server "b", not for "a"')
     await expect(member('app', own('app'))).rejects.toThrow('is for a client')
     await expect(member('a', '')).rejects.toMatchObject({ option: 'tls' })
+    cpSync(theirs('b/ca.crt'), own('b/ca.crt'))
+    await expect(member('b', own('b'))).rejects.toThrow('must be of an authority in')
     cpSync(own('b/tls.key'), own('a/tls.key'))
     await expect(member('a', own('a'))).rejects.toThrow('must be the key of')
     writeCertificates(own('.'), [{ name: 'c', host }], -0.5)

@@ -44,7 +44,7 @@ interface LoadedFiles {
 
 /** The certificate of a server or a client. It follows changes of its files. */
 export class Credentials {
-  /** Called once for each reason why changed files cannot be used. The former ones stay in use. */
+  /** Reports changed files that cannot be used, and refused connections. */
   warn: (text: string) => void = () => {}
   readonly #files: TlsFiles
   readonly #serverId: string | null
@@ -94,13 +94,19 @@ export class Credentials {
   #load(): void {
     const { caFile, certFile, keyFile } = this.#files
     const texts = { ca: read(caFile), cert: read(certFile), key: read(keyFile) }
-    const own = parse(certFile, texts.cert)
+    const chain = parse(certFile, texts.cert)
+    const own = chain[0] as X509Certificate
+    if (Date.parse(own.validFrom) > Date.now()) {
+      throw unusable(`the certificate ${certFile} is valid from ${own.validFrom}; check the clock`)
+    }
     if (Date.parse(own.validTo) < Date.now()) {
       throw unusable(`the certificate ${certFile} expired on ${own.validTo}; renew it`)
     }
     const { ca, cert, key } = this.#loaded?.options ?? {}
     if (texts.ca === ca && texts.cert === cert && texts.key === key) return
-    parse(caFile, texts.ca)
+    if (!parse(caFile, texts.ca).some((issuer) => chain.some((one) => one.checkIssued(issuer)))) {
+      throw unusable(`the certificate ${certFile} must be of an authority in ${caFile}`)
+    }
     const id = this.#serverId
     const problem = id === null ? null : memberProblem(own.toLegacyObject(), id)
     if (problem !== null) throw unusable(`the certificate ${certFile} ${problem}`)
@@ -124,9 +130,11 @@ function read(path: string): string {
   }
 }
 
-function parse(path: string, text: string): X509Certificate {
+/** Returns the certificates in a file, at least one. */
+function parse(path: string, text: string): X509Certificate[] {
+  const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? ['']
   try {
-    return new X509Certificate(text)
+    return blocks.map((block) => new X509Certificate(block))
   } catch {
     throw unusable(`${path} must contain a certificate in the format PEM`)
   }
@@ -156,17 +164,32 @@ export function identityProblem(socket: Socket, serverId: string): string | null
 /** The time in which the other end must prove its identity. */
 const handshakeTimeout = 10_000
 
+/** Refused connections are reported at most once in this time, because strangers cause them. */
+const quietMs = 60_000
+
 /** Turns accepted connections into encrypted ones. Those without a valid certificate are closed. */
 export class TlsAcceptor {
   readonly #credentials: Credentials
   readonly #server: Server
   #options: TlsOptions
+  #quietUntil = 0
 
   constructor(credentials: Credentials, secured: (socket: Socket) => void) {
     this.#credentials = credentials
     this.#options = credentials.serverOptions
     this.#server = createServer({ ...this.#options, handshakeTimeout }, secured)
-    this.#server.on('tlsClientError', (_, socket) => socket.destroy())
+    this.#server.on('tlsClientError', (error, socket) => {
+      socket.destroy()
+      this.#report(systemCode(socket.authorizationError ?? error))
+    })
+  }
+
+  #report(reason: string): void {
+    // Checks of a load balancer only open and close a connection.
+    if (reason === 'ECONNRESET' || performance.now() < this.#quietUntil) return
+    this.#quietUntil = performance.now() + quietMs
+    const rule = "clients and servers need TLS, and a certificate of this cluster's authority"
+    this.#credentials.warn(`refused a connection (${reason}): ${rule}`)
   }
 
   accept(socket: Socket): void {
