@@ -466,11 +466,11 @@ export class ClusterObservation {
     }
   }
 
-  /** Requests the status of all servers repeatedly, until `over` is aborted. */
-  async watch(over: AbortSignal): Promise<void> {
+  /** Requests the status of all servers until `over` is aborted. `calm` multiplies the pauses. */
+  async watch(over: AbortSignal, calm: number): Promise<void> {
     while (!over.aborted) {
       await this.look()
-      await new Promise((resolve) => setTimeout(resolve, lookEveryMs))
+      await new Promise((resolve) => setTimeout(resolve, calm * lookEveryMs))
     }
   }
 

@@ -24,8 +24,8 @@ import type { Informer } from './watches.ts'
 const keysInUse = Array.from({ length: 12 }, (_, number) => utf8Encode(`store/${number}`))
 const pageSize = 5
 const leaseSeconds = 3
-/** Maximum pause between two steps of a client, for some dozen operations per second in all. */
-const longestThoughtMs = 400
+/** Maximum pause between two steps of a client, for about twenty operations per second in all. */
+const longestThoughtMs = 600
 /** Maximum pause between two compactions, and of an informer that they are to overtake. */
 const longestRestMs = 8000
 

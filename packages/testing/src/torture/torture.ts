@@ -83,7 +83,7 @@ export interface TortureResult {
 const shortLog: LogBounds = { snapshotLogBytes: 16 * 1024, segmentBytes: 32 * 1024 }
 
 /** Starts of servers take most of the CPU time. Runs with `etcd` are long, so they have fewer. */
-const paces = { store: { calm: 1, churnRestMs: 500 }, etcd: { calm: 3, churnRestMs: 15_000 } }
+const paces = { store: { calm: 1, churnRestMs: 500 }, etcd: { calm: 7, churnRestMs: 40_000 } }
 
 /** From this duration on, a run with `etcd` fails if a part of its workload never happened. */
 const completeAfterSeconds = 300
@@ -128,7 +128,7 @@ export class Torture {
       this.#report(problem)
     })
     const watching = new AbortController()
-    const watch = observation.watch(AbortSignal.any([watching.signal, signal]))
+    const watch = observation.watch(AbortSignal.any([watching.signal, signal]), this.#pace.calm)
     const watches = watchStore(cluster.addresses, this.#watches, this.#watchesOver.signal)
     // Its error is reported at the end.
     watches.catch(() => {})
@@ -156,6 +156,10 @@ export class Torture {
     }
   }
 
+  get #pace() {
+    return paces[this.#options.etcd ? 'etcd' : 'store']
+  }
+
   #program(): readonly string[] {
     const { program: path, churn } = this.#options
     const program = path === undefined ? [kontikiPath, 'serve'] : [path]
@@ -179,7 +183,7 @@ export class Torture {
     setMaxListeners(0, over)
     const timer = setTimeout(() => this.#over.abort(), seconds * 1000)
     const startedMs = this.#recorder.nowMs
-    const { calm, churnRestMs } = paces[this.#options.etcd ? 'etcd' : 'store']
+    const { calm, churnRestMs } = this.#pace
     this.#run.show(() => `${this.#recorder.attempts.length} operations`)
     const work = this.#runClients(cluster, over)
     const members = churn
