@@ -52,7 +52,9 @@ export class SnapshotFileWriter implements SnapshotWriter {
   size = 0
   checksum = 0
   /** The block that is being filled, with room for its checksum. */
-  #block = new Uint8Array(blockBytes + blockChecksumBytes)
+  #block: Uint8Array = new Uint8Array(blockBytes + blockChecksumBytes)
+  /** Blocks that were written. New ones for a large snapshot would keep much memory in use. */
+  readonly #spareBlocks: Uint8Array[] = []
   #filled = 0
   #blocks = 0
   /** The position up to which the file was synced while it grew. */
@@ -96,8 +98,12 @@ export class SnapshotFileWriter implements SnapshotWriter {
       this.checksum = this.#shelf.checksum(part, this.checksum)
       if (this.#filled === blockBytes) pieces.push(this.#sealBlock())
     }
+    const written: Done = (error) => {
+      this.#spareBlocks.push(...pieces)
+      this.#syncSome(error, done)
+    }
     if (pieces.length === 0) this.#shelf.soon(() => this.#end(null, done))
-    else this.#write(pieces, position, (error) => this.#syncSome(error, done))
+    else this.#write(pieces, position, written)
   }
 
   finish(done: Done): void {
@@ -203,7 +209,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
   #sealBlock(): Uint8Array {
     const whole = this.#block.subarray(0, this.#filled + blockChecksumBytes)
     viewOf(whole).setUint32(this.#filled, this.checksum, true)
-    this.#block = new Uint8Array(blockBytes + blockChecksumBytes)
+    this.#block = this.#spareBlocks.pop() ?? new Uint8Array(blockBytes + blockChecksumBytes)
     this.#filled = 0
     this.#blocks += 1
     return whole
