@@ -456,7 +456,7 @@ func NewClusterV3(t testing.TB, cfg *ClusterConfig) *ClusterV3 {
 	}
 	clus := &ClusterV3{cluster: &cluster{folder: folder, cfg: cfg}}
 	for i := 0; i < cfg.Size; i++ {
-		clus.Members = append(clus.Members, clus.newMember(freeAddress(), withPartitions.MatchString(t.Name())))
+		clus.Members = append(clus.Members, clus.newMember(freeAddress(), t != nil && withPartitions.MatchString(t.Name())))
 	}
 	for _, m := range clus.Members {
 		m.flags = append(m.flags, initialCluster(clus.Members))
