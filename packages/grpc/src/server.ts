@@ -151,7 +151,8 @@ class NodeGrpcServer implements GrpcServer, Service {
     this.#heldBytes += bytes
     if (this.#heldBytes <= this.limits.waitingBytesMax || this.#isReleasing) return
     this.#isReleasing = true
-    setImmediate(() => {
+    // Before the next connection is read, which could ask for as much again.
+    process.nextTick(() => {
       this.#isReleasing = false
       this.#releaseMemory()
     })

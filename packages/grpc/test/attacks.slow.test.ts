@@ -100,6 +100,9 @@ const attacks: readonly [string, Buffer, Buffer, boolean][] = [
 
 const connectionCount = 10
 
+/** Includes garbage. Without the limits, the answers for these connections take 1,000 MB. */
+const memoryMax = 400 * megabyte
+
 /** Attacks with several connections until the test is done. Those that the server closes return. */
 async function attack(
   [, first, next, reads]: (typeof attacks)[number],
@@ -143,7 +146,18 @@ test.each(attacks)('%s: other clients are served, with bounded memory', async (.
   const bytes = await answerOf(server)
   isDone = true
   await attacked
-  expect(bytes).toBeLessThan(400 * megabyte)
+  expect(bytes).toBeLessThan(memoryMax)
+})
+
+test('large answers for connections that are read in one turn need bounded memory', async () => {
+  const clients = Array.from({ length: connectionCount }, () => new RawClient(port))
+  await Promise.all(clients.map((client) => client.next(() => true)))
+  server.kill('SIGSTOP')
+  for (const client of clients) client.send(noWindow, largeAnswers)
+  server.kill('SIGCONT')
+  await Promise.all(clients.map(({ closed }) => closed))
+  server.send('memory')
+  expect(await answerOf(server)).toBeLessThan(memoryMax)
 })
 
 test('a hundred clients receive all answers', async () => {
