@@ -9,8 +9,9 @@ import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { type EtcdOptions, etcdVersion } from './etcd/index.ts'
 import { startMember } from './etcd-start.ts'
 import { version } from './kontiki.ts'
+import { type LogFormat, ServerLog } from './log.ts'
 import { complain, reasonFor, systemReason } from './program.ts'
-import { type LogFormat, ServerLog, type ServeSettings } from './serve.ts'
+import type { ServeSettings } from './serve.ts'
 
 const program = 'kontiki-etcd'
 

@@ -12,8 +12,9 @@ import { type NextStep, takeSteps } from 'kontiki/internal/library/admin.js'
 import type { ByteServer } from 'kontiki/internal/library/open-store.js'
 import { findStoreServer, readServers } from './arguments.ts'
 import { nameOf, wantsVote } from './etcd/index.ts'
+import { type LogFormat, ServerLog } from './log.ts'
 import { reasonFor, systemReason } from './program.ts'
-import { type LogFormat, ServerLog, type ServeSettings, serve } from './serve.ts'
+import { type ServeSettings, serve } from './serve.ts'
 
 /** The id of a server in the configuration of Raft, and where the other servers reach it. */
 interface OwnPlace {

@@ -4,7 +4,7 @@
  */
 import { setFlagsFromString } from 'node:v8'
 import { Command, InvalidArgumentError, Option } from 'commander'
-import { ApplyError, OptionError, type ServerEvents, type ServerStatus } from 'kontiki'
+import { ApplyError, OptionError, type ServerStatus } from 'kontiki'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { type ByteServer, openStoreMember } from 'kontiki/internal/library/open-store.js'
 import { defaultOptions } from 'kontiki/internal/raft'
@@ -26,6 +26,14 @@ import {
   wholeNumber,
 } from './arguments.ts'
 import { type EtcdOptions, minorVersion, serveEtcd } from './etcd/index.ts'
+import {
+  ElectionLines,
+  type LogFormat,
+  type LogLevel,
+  logFormats,
+  logLevels,
+  ServerLog,
+} from './log.ts'
 import { reasonFor } from './program.ts'
 
 interface ServeFlags
@@ -62,7 +70,7 @@ export function serveCommand(): Command {
   )
   const switches = [insecure, bootstrap, join, rebuild, refill]
   const starting = switches.map(({ option }) => option)
-  for (const option of [...placeOptions(), ...starting, ...tuningOptions()])
+  for (const option of [...placeOptions(), ...starting, ...tuningOptions(), ...reportingOptions()])
     command.addOption(option)
   return command.action(async () => {
     readSwitches(command, switches)
@@ -204,9 +212,18 @@ function tuningOptions(): Option[] {
         'quarters of --clients-max)',
       'KONTIKI_CLIENTS_PER_ADDRESS',
     ).argParser(wholeNumber(1, 1_000_000)),
-    option('--log <format>', 'format of the log on standard error', 'KONTIKI_LOG')
+  ]
+}
+
+/** What the server reports about itself. */
+function reportingOptions(): Option[] {
+  return [
+    option('--log <format>', 'format of the log; auto is text only on a terminal', 'KONTIKI_LOG')
       .choices(logFormats)
       .default('text'),
+    option('--log-level <level>', 'lowest level that is logged', 'KONTIKI_LOG_LEVEL')
+      .choices(Object.keys(logLevels))
+      .default('info'),
   ]
 }
 
@@ -270,6 +287,7 @@ export interface ServeSettings {
   readonly quotaBytes?: number
   readonly clientsMax?: number
   readonly clientsPerAddress?: number
+  readonly logLevel?: LogLevel
 }
 
 /**
@@ -298,7 +316,7 @@ const engineFlags = [
 
 /** Starts the server, and resolves when it runs. The process ends on a signal or a failure. */
 export async function serve(settings: ServeSettings, format: LogFormat): Promise<ByteServer> {
-  const log = new ServerLog(format, settings.id)
+  const log = new ServerLog(format, settings.id, settings.logLevel)
   const shutdown = new Shutdown(log)
   for (const flag of engineFlags) setFlagsFromString(flag)
   try {
@@ -527,92 +545,5 @@ class Shutdown {
   async #close(): Promise<void> {
     await this.#server?.close()
     process.exit(0)
-  }
-}
-
-/*
- * The server's log on standard error: one line per event, as text or as JSON for log collectors.
- * Both have the time and a level.
- */
-
-export type LogFormat = 'text' | 'json'
-
-export const logFormats: readonly LogFormat[] = ['text', 'json']
-
-/** `warn`: an operator should look at it. `error`: the server stops. */
-export type LogLevel = 'info' | 'warn' | 'error'
-
-/** Fields of an event for JSON. A field has the same name in all events. */
-export type EventFields = Readonly<Record<string, string | number | boolean | null>>
-
-export class ServerLog {
-  readonly #format: LogFormat
-  readonly #server: string
-
-  constructor(format: LogFormat, server: string) {
-    this.#format = format
-    this.#server = server
-    // A closed pipe must not stop the server.
-    process.stderr.on('error', () => {})
-  }
-
-  /** Writes one line. `event` and `fields` are for programs, `line` is for people. */
-  write(level: LogLevel, event: string, line: string, fields: EventFields = {}): void {
-    const time = new Date().toISOString()
-    const message = line.replace(/\s*\n\s*/g, ' ')
-    const text =
-      this.#format === 'text'
-        ? `${time} ${level.padEnd(5)} ${message}`
-        : JSON.stringify({ time, level, server: this.#server, event, ...fields, message })
-    process.stderr.write(`${text}\n`)
-  }
-}
-
-/*
- * Log lines for elections. A server that cannot reach the others starts one election after another.
- * It logs the first few, and then only one from time to time, with the total number.
- */
-
-type RoleEvent = ServerEvents['role']
-
-/**
- * The first four candidacies are logged in full: a normal election has two lines, or four after a
- * split vote.
- */
-const saidInFull = 4
-
-const againAfterMs = 10_000
-
-export class ElectionLines {
-  /** Number of candidacies since a leader was last known. */
-  #count = 0
-  #firstAt = 0
-  #saidAt = 0
-
-  /** Resets the count: a leader is known, so the next election is logged in full. */
-  leaderIsKnown(): void {
-    this.#count = 0
-  }
-
-  /** True if several elections in a row have not produced a leader. */
-  get isStuck(): boolean {
-    return this.#count > saidInFull
-  }
-
-  /** Returns the log line for a change of role, or null if it would only repeat the last ones. */
-  line({ role, term, why }: RoleEvent, nowMs: number): string | null {
-    const line = `became ${role} in term ${term}: ${why}`
-    if (role === 'leader') this.leaderIsKnown()
-    if (role === 'leader' || role === 'follower') return line
-    this.#count += 1
-    if (this.#count === 1) this.#firstAt = nowMs
-    if (this.#count <= saidInFull) {
-      this.#saidAt = nowMs
-      return line
-    }
-    if (nowMs - this.#saidAt < againAfterMs) return null
-    this.#saidAt = nowMs
-    const seconds = Math.round((nowMs - this.#firstAt) / 1000)
-    return `${line} (no leader for ${seconds} s, ${this.#count} elections started)`
   }
 }

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { raftDefaults } from 'kontiki/internal/library/options.js'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { freePorts } from '../../../test/harness/waiting.ts'
-import { ElectionLines } from '../src/serve.ts'
+import { ElectionLines } from '../src/log.ts'
 import { EtcdClient, textOf } from './etcd-client.ts'
 import { Store } from './store.ts'
 
@@ -73,8 +73,8 @@ describe('a server', () => {
     for (const event of events) {
       expect(event).toMatchObject({
         server: 'only',
-        time: expect.stringMatching(/^\d{4}-.*Z$/),
-        level: expect.stringMatching(/^(info|warn)$/),
+        time: expect.any(Number),
+        level: expect.toBeOneOf([30, 40]),
       })
     }
     const address = store.addresses.get('only')
@@ -221,7 +221,7 @@ describe('wrong usage is status 2:', () => {
     [['--servers', 'a=x:1,a=x:2'], 'a is listed twice.'],
     [['--servers', 'a=x:1,b=x:1'], 'b and a have the same address.'],
     [['--listen', 'here'], 'here: an address has the form host:port.'],
-    [['--log', 'xml'], 'Allowed choices are text, json.'],
+    [['--log', 'xml'], 'Allowed choices are text, json, auto.'],
   ])('%j', async (args, complaint) => {
     const { status, stdout, stderr } = await store.workplace.run(['serve', ...args])
     expect(stderr).toMatch(/^kontiki: .*\nkontiki: see kontiki serve --help\n$/)

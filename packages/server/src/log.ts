@@ -1,0 +1,116 @@
+/**
+ * The server's log on standard error: one line per event, as text or as JSON in the format of pino.
+ * docs/operations/logs.md describes it for operators.
+ */
+import { hostname } from 'node:os'
+import type { ServerEvents } from 'kontiki'
+
+/** `auto` is text on a terminal, and JSON elsewhere. */
+export const logFormats = ['text', 'json', 'auto'] as const
+
+export type LogFormat = (typeof logFormats)[number]
+
+/** The numbers are those of pino. `warn`: an operator should look. `error`: the server stops. */
+export const logLevels = { info: 30, warn: 40, error: 50 } as const
+
+export type LogLevel = keyof typeof logLevels
+
+/**
+ * The names of the events. Programs select lines by them, so a name never changes. Each has a row
+ * in docs/operations/logs.md.
+ */
+export const logEvents = [
+  'added',
+  'etcd',
+  'failed',
+  'flags',
+  'listening',
+  'page',
+  'published',
+  'readyForEtcd',
+  'removed',
+  'role',
+  'stopping',
+  'vote',
+  'warning',
+] as const
+
+export type LogEvent = (typeof logEvents)[number]
+
+/** Fields of an event for JSON. A field has the same name in all events. */
+export type EventFields = Readonly<Record<string, string | number | boolean | null>>
+
+export class ServerLog {
+  readonly #isText: boolean
+  readonly #levelMin: number
+  readonly #source: EventFields
+
+  constructor(format: LogFormat, server: string, levelMin: LogLevel = 'info') {
+    this.#isText = format === 'text' || (format === 'auto' && process.stderr.isTTY === true)
+    this.#levelMin = logLevels[levelMin]
+    this.#source = { pid: process.pid, hostname: hostname(), server }
+    // A closed pipe must not stop the server.
+    process.stderr.on('error', () => {})
+  }
+
+  /** Writes one line. `event` and `fields` are for programs, `line` is for people. */
+  write(level: LogLevel, event: LogEvent, line: string, fields: EventFields = {}): void {
+    if (logLevels[level] < this.#levelMin) return
+    // A line can contain text from the network, which must not control a terminal.
+    const msg = line.replace(/\s*\n\s*/g, ' ').replace(/\p{Cc}/gu, ' ')
+    const head = { level: logLevels[level], time: Date.now(), ...this.#source, event }
+    const text = this.#isText
+      ? `${new Date(head.time).toISOString()} ${level.padEnd(5)} ${msg}`
+      : JSON.stringify({ ...head, ...fields, msg })
+    process.stderr.write(`${text}\n`)
+  }
+}
+
+/*
+ * Log lines for elections. A server that cannot reach the others starts one election after another.
+ * It logs the first few, and then only one from time to time, with the total number.
+ */
+
+type RoleEvent = ServerEvents['role']
+
+/**
+ * The first four candidacies are logged in full: a normal election has two lines, or four after a
+ * split vote.
+ */
+const saidInFull = 4
+
+const againAfterMs = 10_000
+
+export class ElectionLines {
+  /** Number of candidacies since a leader was last known. */
+  #count = 0
+  #firstAt = 0
+  #saidAt = 0
+
+  /** Resets the count: a leader is known, so the next election is logged in full. */
+  leaderIsKnown(): void {
+    this.#count = 0
+  }
+
+  /** True if several elections in a row have not produced a leader. */
+  get isStuck(): boolean {
+    return this.#count > saidInFull
+  }
+
+  /** Returns the log line for a change of role, or null if it would only repeat the last ones. */
+  line({ role, term, why }: RoleEvent, nowMs: number): string | null {
+    const line = `became ${role} in term ${term}: ${why}`
+    if (role === 'leader') this.leaderIsKnown()
+    if (role === 'leader' || role === 'follower') return line
+    this.#count += 1
+    if (this.#count === 1) this.#firstAt = nowMs
+    if (this.#count <= saidInFull) {
+      this.#saidAt = nowMs
+      return line
+    }
+    if (nowMs - this.#saidAt < againAfterMs) return null
+    this.#saidAt = nowMs
+    const seconds = Math.round((nowMs - this.#firstAt) / 1000)
+    return `${line} (no leader for ${seconds} s, ${this.#count} elections started)`
+  }
+}
