@@ -19,8 +19,10 @@ export {
   decodeSessionCommand,
   encodeSessionCommand,
   encodeSessionRequest,
+  readFeatures,
   requestOverheadMax,
   SnapshotError,
+  writeFeatures,
 } from './session-encoding.ts'
 export type { SessionRules } from './session-machine.ts'
 export {

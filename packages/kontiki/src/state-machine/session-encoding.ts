@@ -130,12 +130,12 @@ function readBody(reader: ByteReader, code: number, timeMs: Milliseconds): Sessi
   }
 }
 
-function writeFeatures(writer: ByteWriter, { version, names }: Features): void {
+export function writeFeatures(writer: ByteWriter, { version, names }: Features): void {
   writer.number(version).number(names.length)
   for (const name of names) writer.text(name)
 }
 
-function readFeatures(reader: ByteReader): Features {
+export function readFeatures(reader: ByteReader): Features {
   const version = reader.number()
   const names: string[] = []
   for (let count = reader.number(); count > 0 && !reader.hasFailed; count--) {

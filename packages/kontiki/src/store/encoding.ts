@@ -6,7 +6,12 @@ import { unreachable } from '../base/assert.ts'
 import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import { Slab } from '../base/slab.ts'
-import { SnapshotError } from '../state-machine/index.ts'
+import {
+  type Features,
+  readFeatures,
+  SnapshotError,
+  writeFeatures,
+} from '../state-machine/index.ts'
 import {
   type Condition,
   comparisons,
@@ -641,6 +646,8 @@ const chunkBytes = 64 * 1024
 
 /** What a snapshot contains beside the records. */
 export interface SnapshotHeader {
+  /** The active features. The log no longer has the entries that activated them. */
+  readonly features: Features
   readonly revision: number
   readonly compactRevision: number
   /** In the order in which they were granted. */
@@ -653,10 +660,11 @@ export interface SnapshotHeader {
 
 /** Writes a snapshot. `entries` must be as of the same moment as the header. */
 export function* writeStoreSnapshot(
-  { revision, compactRevision, leases, clientUrls, quotaBytes, isFull }: SnapshotHeader,
+  { features, revision, compactRevision, leases, clientUrls, quotaBytes, isFull }: SnapshotHeader,
   entries: Iterable<KeyValue>,
 ): Generator<Uint8Array> {
   const header = new ByteWriter().number(formatVersion)
+  writeFeatures(header, features)
   header
     .number(revision)
     .number(compactRevision + 1)
@@ -723,13 +731,22 @@ function readHeader(reader: ByteReader): SnapshotHeader {
   if (version !== formatVersion) {
     throw new SnapshotError(`version ${version} of the store's snapshot is not known`)
   }
+  const features = readFeatures(reader)
   const [revision, compactRevision] = [reader.number(), reader.number() - 1]
   const leases = readList(reader, () => {
     return { leaseId: readLeaseId(reader), ttlSeconds: reader.number() }
   })
   const clientUrls = new Map(readList(reader, () => readUrls(reader)))
   const quotaBytes = reader.number()
-  return { revision, compactRevision, leases, clientUrls, quotaBytes, isFull: readFlag(reader) }
+  return {
+    features,
+    revision,
+    compactRevision,
+    leases,
+    clientUrls,
+    quotaBytes,
+    isFull: readFlag(reader),
+  }
 }
 
 function damaged(): SnapshotError {

@@ -40,7 +40,7 @@ export {
   wholeRange,
 } from './requests.ts'
 export type { StoreSizes } from './store-machine.ts'
-export { isPlainRange, StoreMachine } from './store-machine.ts'
+export { firstFeatures, isPlainRange, StoreMachine } from './store-machine.ts'
 export { PeriodicCompaction, StoreUpkeep } from './upkeep.ts'
 export type { Change, WatchMessage, WatchRequest } from './watch.ts'
 export { Watch, Watches, wholeWatch } from './watch.ts'

@@ -86,10 +86,13 @@ const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeys
  * Servers of different versions can be in one cluster while it is upgraded. A new command or rule
  * needs a new version here, and has no effect until `features.active` has it.
  */
-const firstFeatures: Features = { version: 1, names: [] }
+const storeFeatures: Features = { version: 1, names: [] }
+
+/** The features that are active in an empty store. They never change. */
+export const firstFeatures: Features = { version: 1, names: [] }
 
 export class StoreMachine implements ByteMachine {
-  readonly features: ActiveFeatures = new ActiveFeatures(firstFeatures)
+  readonly features: ActiveFeatures = new ActiveFeatures(storeFeatures)
   readonly watches: Watches
   readonly #leaseClock = new LeaseClock()
   readonly #largeResults = new LargeResults()
@@ -247,6 +250,7 @@ export class StoreMachine implements ByteMachine {
   snapshot(): Iterable<Uint8Array> {
     const leases = [...this.#leases].map(([leaseId, { ttlSeconds }]) => ({ leaseId, ttlSeconds }))
     const header = {
+      features: this.features.active ?? firstFeatures,
       revision: this.#revision,
       compactRevision: this.#compactRevision,
       leases,
@@ -259,6 +263,7 @@ export class StoreMachine implements ByteMachine {
 
   restore(chunks: Iterable<Uint8Array>): void {
     const { header, entries } = readStoreSnapshot(chunks)
+    this.features.restore(header.features)
     this.#records = new Records(this.#sizes.blockUnits)
     this.#index = new KeyIndex(this.#records, this.#sizes.leafKeys)
     this.#leases = new Map(

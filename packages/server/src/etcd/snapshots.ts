@@ -14,7 +14,7 @@ import { backupHashBytes, backupUnit } from 'kontiki/internal/library/backup.js'
 import { checkedDigest, damaged, type ReadableFile } from 'kontiki/internal/library/backup-file.js'
 import { SessionMachine } from 'kontiki/internal/state-machine'
 import { SectionReader, writeSection } from 'kontiki/internal/state-machine/session-encoding.js'
-import { firstQuotaBytes, type KeyValue, StoreMachine } from 'kontiki/internal/store'
+import { firstFeatures, firstQuotaBytes, type KeyValue, StoreMachine } from 'kontiki/internal/store'
 import {
   readStoreSnapshot,
   type SnapshotHeader,
@@ -198,7 +198,13 @@ export class EtcdSnapshot {
     let revision = Math.max(firstRevision, compactRevision)
     for (const { modRevision } of this.#changes()) revision = Math.max(revision, modRevision)
     const others = { clientUrls: new Map(), quotaBytes: firstQuotaBytes, isFull: false }
-    this.header = { revision, compactRevision, leases: this.#leases(), ...others }
+    this.header = {
+      features: firstFeatures,
+      revision,
+      compactRevision,
+      leases: this.#leases(),
+      ...others,
+    }
   }
 
   /** Yields the snapshot of a server with this store, and without sessions. */
