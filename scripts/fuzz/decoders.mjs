@@ -93,6 +93,8 @@ function read(chunks, isPausing = false) {
 
 function control(bytes) {
   const frame = controls.decodeControlFrame(bytes)
+  // Most of a hello of another version is skipped.
+  if (frame?.otherVersion !== undefined) return
   const encoded = {
     hello: () => controls.encodeHello(frame),
     welcome: () => controls.encodeWelcome(frame.identity),

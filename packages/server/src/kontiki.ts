@@ -3,8 +3,8 @@
  * when it is called. Bad input prints one line on standard error and ends with status 1; wrong
  * usage prints one line and a hint and ends with status 2. There are no stack traces.
  */
-import { readFileSync } from 'node:fs'
 import { Command, CommanderError, type Option } from 'commander'
+import { releaseVersion } from 'kontiki/internal/base/versions.js'
 import { reasonFor } from './program.ts'
 import { Interrupted } from './waiting.ts'
 
@@ -162,8 +162,7 @@ function requireOptionsLast(command: Command): void {
 
 /** Returns the version of this package. */
 export function version(): string {
-  const text = readFileSync(new URL('../package.json', import.meta.url), 'utf8')
-  return (JSON.parse(text) as { version: string }).version
+  return releaseVersion
 }
 
 /** Formats commander's error as one line, with a second line that names the help. */

@@ -375,9 +375,21 @@ function remarks(view: ClusterView): string[] {
     ...servers.flatMap((server) => unwell(server)),
     ...servers.flatMap((server) => gone(server, leader)),
     ...servers.flatMap((server) => strangerIn(server)),
+    ...releases(view),
     ...deployment(view),
     ...change,
   ]
+}
+
+/** Reports the release of each server, if they differ. */
+function releases({ servers }: ClusterView): string[] {
+  const each = servers.flatMap(({ id, status }) => {
+    // Builds before 0.2.0 announce none.
+    return status === null ? [] : [{ id, release: status.versions?.release ?? '0.1.0' }]
+  })
+  if (new Set(each.map(({ release }) => release)).size < 2) return []
+  const list = each.map(({ id, release }) => `${id} has ${release}`).join(', ')
+  return [`the servers run different releases: ${list}`]
 }
 
 /** Reports that a new version of a program waits for members that still run an old one. */

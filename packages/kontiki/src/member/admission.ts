@@ -5,6 +5,7 @@
  * cluster.
  */
 import { isAccepted } from '../base/incarnation.ts'
+import { protocolVersion, releaseVersion } from '../base/versions.ts'
 import type { BootRecord, Hello, Objection, ServerIdentity } from '../ports/index.ts'
 import { type AcknowledgedState, missingAcknowledgements, type ServerId } from '../raft/index.ts'
 
@@ -13,11 +14,17 @@ import { type AcknowledgedState, missingAcknowledgements, type ServerId } from '
  * with the same name, if there is one.
  */
 export function refusalOf(
-  { from, to, toIncarnation }: Hello,
+  { from, to, toIncarnation, otherVersion }: Hello,
   us: ServerIdentity,
   expectedIncarnation: number,
   connectedAs: ServerIdentity | null,
 ): Objection | null {
+  if (otherVersion !== undefined) {
+    const text =
+      `${from.serverId} uses version ${otherVersion} of the protocol, and ${us.serverId} ` +
+      `(Kontiki ${releaseVersion}) version ${protocolVersion}; run the same release on both`
+    return ['OTHER_VERSION', text]
+  }
   if (differs(from.clusterId, us.clusterId)) {
     return otherCluster(from.serverId, from.clusterId, us)
   }
@@ -70,6 +77,7 @@ const aboutIdentity: readonly string[] = [
   'OTHER_COPY',
   'NAME_TAKEN',
   'NOT_MEMBER',
+  'OTHER_VERSION',
 ]
 
 /**

@@ -65,6 +65,11 @@ export interface Hello {
   /** The server that it wants to reach, and its data directory; 0 means any. */
   readonly to: ServerId
   readonly toIncarnation: number
+  /**
+   * The sender's version of the protocol, if it is not ours. Then only its cluster and its name
+   * could be read.
+   */
+  readonly otherVersion?: number
 }
 
 /** Why a connection is refused or closed. On the wire, a code is its position in this list. */
@@ -86,6 +91,7 @@ export const refusalCodes = [
   'NAME_TAKEN',
   'NOT_MEMBER',
   'NOT_ADDED',
+  'OTHER_VERSION',
 ] as const
 export type RefusalCode = (typeof refusalCodes)[number]
 

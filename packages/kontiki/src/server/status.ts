@@ -2,6 +2,7 @@
  * The status of a server, for operators and tools, as plain data for JSON. It shows this server's
  * own view at one moment. Other servers may have another view of everything that is not committed.
  */
+import { protocolVersion, releaseVersion } from '../base/versions.ts'
 import {
   describeNotice,
   diskStalledAt,
@@ -74,7 +75,9 @@ export interface ServerStatus {
    */
   readonly digest: string
   readonly machine: MachineStats
-  /** Null unless the state machine was created with `defineMachine`. */
+  /** The release of Kontiki that the server runs, and the version of its protocol. */
+  readonly versions: { readonly release: string; readonly protocol: number }
+  /** Null unless the state machine is the store, or was created with `defineMachine`. */
   readonly features: FeatureStatus | null
   /** Null if it is not measured. */
   readonly eventLoop: EventLoopStatus | null
@@ -194,6 +197,7 @@ export function statusOf(raft: RaftState, driver: DriverStatus): ServerStatus {
     disk: raft.diskIsFull ? 'full' : now >= diskStalledAt(raft) ? 'silent' : 'well',
     leaderContactMs: role.kind === 'leader' ? null : since(raft.leaderContactAt, now),
     electionTimeoutMs: [raft.options.electionTimeoutMinMs, raft.options.electionTimeoutMaxMs],
+    versions: { release: releaseVersion, protocol: protocolVersion },
     ...reported,
   }
 }

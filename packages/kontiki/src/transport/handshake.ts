@@ -8,6 +8,7 @@ import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import { utf8Encode } from '../base/bytes.ts'
 import { nameBytesMax } from '../base/server-address.ts'
+import { protocolVersion } from '../base/versions.ts'
 import {
   type Hello,
   type Lane,
@@ -40,23 +41,17 @@ const standings: readonly Standing[] = ['member', 'founding', 'joining']
 /** The numbers of a boot record, in their order on the wire. */
 const bootFields = ['start', 'startId', 'term', 'lastIndex', 'rebuildTerm'] as const
 
-/**
- * The protocol version, in the second byte of hello and welcome. A hello of another version is
- * refused.
- */
-const version = 2
-
 export const ping: Uint8Array = Uint8Array.of(kinds.indexOf('ping'))
 export const pong: Uint8Array = Uint8Array.of(kinds.indexOf('pong'))
 
 export function encodeHello({ lane, from, address, to, toIncarnation }: Hello): Uint8Array {
-  const writer = new ByteWriter().byte(kinds.indexOf('hello')).byte(version)
+  const writer = new ByteWriter().byte(kinds.indexOf('hello')).byte(protocolVersion)
   writeIdentity(writer.byte(lanes.indexOf(lane)), from)
   return writeName(writeName(writer, address), to).uint(toIncarnation, 8).finish()
 }
 
 export function encodeWelcome(identity: ServerIdentity): Uint8Array {
-  const writer = new ByteWriter().byte(kinds.indexOf('welcome')).byte(version)
+  const writer = new ByteWriter().byte(kinds.indexOf('welcome')).byte(protocolVersion)
   return writeIdentity(writer, identity).finish()
 }
 
@@ -94,19 +89,39 @@ function decode(reader: ByteReader): ControlFrame | null {
     case 'pong':
       return { kind }
     case 'hello': {
-      if (reader.byte() !== version) return null
+      const version = reader.byte()
+      if (version !== protocolVersion) return readOtherHello(reader, version)
       const lane = lanes[reader.byte()]
       const [from, address] = [readIdentity(reader), readName(reader)]
       const [to, toIncarnation] = [readName(reader), reader.uint(8)]
       return lane === undefined ? null : { kind, lane, from, address, to, toIncarnation }
     }
     case 'welcome':
-      return reader.byte() === version ? { kind, identity: readIdentity(reader) } : null
+      return reader.byte() === protocolVersion ? { kind, identity: readIdentity(reader) } : null
     case 'refusal': {
       const code = refusalCodes[reader.byte()]
       const text = readName(reader)
       return code === undefined ? null : { kind, code, text }
     }
+  }
+}
+
+/** Reads the beginning of a hello, which is the same in all versions, and skips the rest. */
+function readOtherHello(reader: ByteReader, otherVersion: number): Hello {
+  const [_lane, clusterId, serverId] = [reader.byte(), readName(reader), readName(reader)]
+  reader.bytes(reader.remaining)
+  const from: ServerIdentity = {
+    ...{ clusterId, serverId, incarnation: 0, standing: 'member' },
+    ...{ committedConfigurationIndex: 0, isCurrentMember: false, boot: noBoot },
+  }
+  return {
+    kind: 'hello',
+    lane: 'normal',
+    from,
+    address: '',
+    to: '',
+    toIncarnation: 0,
+    otherVersion,
   }
 }
 

@@ -100,6 +100,20 @@ describe('an unknown server', () => {
 })
 
 describe('a member', () => {
+  test('reports a member with another protocol, and sends it the reason', async () => {
+    const two = await start(2, 2)
+    await two.client().propose({ add: 1 })
+    await two.close('b')
+    const a = two.running.get('a') as CounterServer
+    const warnings = warningsOf(a)
+    const { socket } = await rawClient(Number(a.address.split(':')[1]))
+    socket.write(framed(Uint8Array.of(3, 99, 0, 0, 1, 0x62, 7, 7), controlBit))
+    const reason = expect.stringContaining('b uses version 99 of the protocol, and a (Kontiki ')
+    expect(String(await once(socket, 'data'))).toEqual(reason)
+    expect(warnings).toContainEqual(reason)
+    expect(identityOf(a).refusals).toEqual([reason])
+  })
+
   test('that was away while all others were replaced accepts the new ones', async () => {
     const five = await start(3, 5)
     await five.client().propose({ add: 1 })

@@ -236,7 +236,7 @@ describe('the control frames', () => {
     const toBytes = [0, 2, 0x73, 0x32, 0, 0, 0, 0, 0, 0, 0, 0]
     expect([...encodeHello(small)]).toEqual([
       3,
-      2,
+      3,
       1,
       ...fromBytes,
       ...settled,
@@ -280,18 +280,21 @@ describe('the control frames', () => {
     }
   })
 
-  test('that are cut short, too long, or of another version are refused', () => {
+  test('that are cut short or too long are refused', () => {
     for (const bytes of [encodeHello(hello), encodeWelcome(hello.from)]) {
       for (let length = 0; length < bytes.length; length++) {
         expect(decodeControlFrame(bytes.subarray(0, length))).toBeNull()
       }
       expect(decodeControlFrame(Uint8Array.of(...bytes, 0))).toBeNull()
-      expect(
-        decodeControlFrame(Uint8Array.of(bytes[0] as number, 3, ...bytes.subarray(2))),
-      ).toBeNull()
     }
     expect(decodeControlFrame(Uint8Array.of(9))).toBeNull()
     expect(decodeControlFrame(Uint8Array.of(5, refusalCodes.length, 0))).toBeNull()
+  })
+
+  test('of another version are not read, except for the name in a hello', () => {
+    const later = decodeControlFrame(Uint8Array.of(3, 9, 0, 1, 0x63, 1, 0x61, 7, 7, 7))
+    expect(later).toMatchObject({ otherVersion: 9, from: { serverId: 'a' } })
+    expect(decodeControlFrame(encodeWelcome(hello.from).with(1, 9))).toBeNull()
   })
 
   test('of random bytes never throw', () => {
