@@ -2,7 +2,7 @@
 import { createServer, type RequestListener, type Server } from 'node:http'
 import { createServer as createTlsServer } from 'node:https'
 import type { AddressInfo, Socket } from 'node:net'
-import type { TlsOptions } from 'node:tls'
+import type { TLSSocket, TlsOptions } from 'node:tls'
 import type { Method, ServerCall } from './call.ts'
 import { Connection, type Limits, type Service, tickMs } from './connection.ts'
 import { GrpcError, Status } from './status.ts'
@@ -24,6 +24,8 @@ export interface GrpcServerOptions {
    * and returns another object when the keys or certificates have changed.
    */
   readonly tls?: TlsOptions | (() => TlsOptions)
+  /** With `tls`: is called after each handshake. If it returns false, the connection is closed. */
+  readonly admits?: (socket: TLSSocket) => boolean
   readonly limits?: Partial<Limits>
   /**
    * Receives errors that handlers throw, except for a {@link GrpcError}, and errors of the server.
@@ -93,7 +95,7 @@ class NodeGrpcServer implements GrpcServer, Service {
   #heldBytes = 0
   #isReleasing = false
 
-  constructor({ methods, http = notFound, tls, limits, onError }: GrpcServerOptions) {
+  constructor({ methods, http = notFound, tls, admits, limits, onError }: GrpcServerOptions) {
     this.methods = checkedMethods(methods)
     this.limits = { ...defaultLimits, ...limits }
     this.#onError = onError ?? (() => undefined)
@@ -108,7 +110,8 @@ class NodeGrpcServer implements GrpcServer, Service {
     // Node's servers for HTTP/1.1 listen themselves, so that their own time limits apply.
     this.#server = tls === undefined ? createServer(answer) : encryptedServer(tls, answer)
     this.#server.maxConnections = this.limits.connectionsMax
-    this.#receiveSockets(tls === undefined ? 'connection' : 'secureConnection')
+    if (tls === undefined) this.#receiveSockets('connection')
+    else this.#receiveSockets('secureConnection', admits)
     this.#ticks = setInterval(() => {
       for (const connection of this.#connections) connection.tick()
     }, tickMs).unref()
@@ -173,11 +176,15 @@ class NodeGrpcServer implements GrpcServer, Service {
   }
 
   /** Replaces Node's listener for new sockets, which then receives only those with HTTP/1.1. */
-  #receiveSockets(event: 'connection' | 'secureConnection'): void {
+  #receiveSockets(
+    event: 'connection' | 'secureConnection',
+    admits?: GrpcServerOptions['admits'],
+  ): void {
     const [http] = this.#server.listeners(event)
     this.#server.removeAllListeners(event)
     this.#server.on(event, (socket: Socket) => {
-      this.#recognize(socket, () => http?.call(this.#server, socket))
+      if (admits?.(socket as TLSSocket) === false) socket.destroy()
+      else this.#recognize(socket, () => http?.call(this.#server, socket))
     })
   }
 

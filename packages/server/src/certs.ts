@@ -15,7 +15,9 @@ import {
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { isIP } from 'node:net'
 import { dirname, join } from 'node:path'
+import type { TlsOptions } from 'node:tls'
 import { Command } from 'commander'
+import type { TlsFiles } from 'kontiki'
 import { parseAddress } from 'kontiki/internal/base/server-address.js'
 import { tlsFilesIn } from 'kontiki/internal/library/options.js'
 import { readServers, requireNames, serverName, wholeNumber } from './arguments.ts'
@@ -81,6 +83,17 @@ export function writeCertificates(
     return `${folder}: for the ${kind} ${holder.name}, until ${until.toISOString().slice(0, 10)}`
   })
   return [...lines, `${join(directory, authorityFolder)}: signs certificates; keep it secret`]
+}
+
+/** Returns TLS with a new key that is only in memory. It encrypts, and proves nothing. */
+export function automaticTls(protocol: TlsOptions = {}): TlsFiles {
+  const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
+  const name = authorityName(privateKey)
+  const until = new Date(Date.now() + authorityDays * dayMs)
+  const purposes = purposesOf({ name, host: 'localhost' })
+  const cert = certificateOf(name, privateKey, until, purposes, privateKey)
+  const options = { ...protocol, cert, key: privateKey.export({ type: 'pkcs8', format: 'pem' }) }
+  return { caFile: '', certFile: '', keyFile: '', rules: { options, checksServers: false } }
 }
 
 /** Throws if a folder belongs to another holder, or to an authority that is not there. */

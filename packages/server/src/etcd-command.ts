@@ -5,9 +5,11 @@
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { type EtcdOptions, etcdVersion } from './etcd/index.ts'
 import { startMember } from './etcd-start.ts'
+import { isEncrypted, isOn, listOf, tlsFlags, tlsFrom, tlsWarnings } from './etcd-tls.ts'
 import { version } from './kontiki.ts'
 import { type LogFormat, ServerLog } from './log.ts'
 import { complain, reasonFor, systemReason } from './program.ts'
@@ -43,8 +45,21 @@ environment variables, such as ETCD_DATA_DIR for --data-dir. A flag takes preced
   --config-file PATH              a file in YAML, in place of all other flags and variables
   --version                       print the version
 
-All other flags of etcd are accepted, with a warning if they have no effect. Flags that ask for
-encryption are errors.
+For clients at URLs with https:// or unixs:// (see docs/operations/tls.md):
+
+  --cert-file PATH, --key-file PATH  the certificate of this server, and its key
+  --trusted-ca-file PATH          require a certificate of these authorities
+  --client-crl-file PATH          refuse these revoked certificates
+  --client-cert-allowed-cn NAME,...  require one of these common names
+  --client-cert-allowed-hostname HOST,...  require a certificate for one of these hosts
+  --auto-tls                      encrypt without files; this proves no identity
+  --cipher-suites NAME,...        the ciphers that are allowed
+  --tls-min-version, --tls-max-version VERSION  TLS1.2 or TLS1.3 (both)
+
+For the other servers: --peer-cert-file, --peer-key-file, --peer-trusted-ca-file, --peer-crl-file,
+--peer-cert-allowed-cn, --peer-cert-allowed-hostname and --peer-auto-tls.
+
+Most other flags of etcd are accepted, with a warning if they have no effect.
 `
 
 /** Wrong usage, which ends the program with status 2. */
@@ -85,14 +100,8 @@ const unsupported: Readonly<Record<string, string>> = {
   discovery: 'is not supported; list the servers in --initial-cluster',
   'discovery-srv': 'is not supported; list the servers in --initial-cluster',
   'discovery-token': 'is not supported; list the servers in --initial-cluster',
-  ...Object.fromEntries(
-    words(`
-      cert-file key-file client-cert-auth trusted-ca-file auto-tls client-crl-file client-cert-file
-      client-key-file client-cert-allowed-hostname peer-cert-file peer-key-file
-      peer-client-cert-auth peer-trusted-ca-file peer-crl-file peer-client-cert-file
-      peer-client-key-file peer-cert-allowed-cn peer-cert-allowed-hostname
-    `).map((name) => [name, 'is not supported: for encryption, use kontiki serve --tls']),
-  ),
+  'peer-client-cert-file': 'is not supported; use one --peer-cert-file for both directions',
+  'peer-client-key-file': 'is not supported; use one --peer-key-file for both directions',
 }
 
 /** A larger request does not fit into a message between the servers. */
@@ -109,7 +118,7 @@ const withoutEffect = words(`
   raft-write-timeout listen-client-http-urls initial-cluster-token discovery-fallback
   discovery-proxy discovery-srv-name discovery-endpoints discovery-dial-timeout
   discovery-request-timeout discovery-keepalive-time discovery-keepalive-timeout
-  v2-deprecation self-signed-cert-validity cipher-suites tls-min-version tls-max-version cors
+  v2-deprecation self-signed-cert-validity client-cert-file client-key-file cors
   host-whitelist auth-token bcrypt-cost auth-token-ttl metrics logger log-outputs log-level
   log-package-levels log-rotation-config-json distributed-tracing-address
   distributed-tracing-service-name distributed-tracing-instance-id
@@ -139,6 +148,7 @@ const known = new Set([
   'config-file',
   ...Object.keys(defaults),
   ...Object.keys(unsupported),
+  ...tlsFlags,
   ...withoutEffect,
   ...switches,
 ])
@@ -148,10 +158,9 @@ export async function main(args: readonly string[]): Promise<void> {
   process.on('uncaughtException', fail)
   try {
     const flags = flagsFrom(args, process.env)
-    const isOn = (name: string): boolean => !off.includes(flags.get(name) ?? '')
-    if (isOn('version')) {
+    if (isOn(flags, 'version')) {
       process.stdout.write(`etcd Version: ${etcdVersion}\nKontiki Version: ${version()}\n`)
-    } else if (isOn('help') || isOn('h')) {
+    } else if (isOn(flags, 'help') || isOn(flags, 'h')) {
       process.stdout.write(help)
     } else {
       const path = flags.get('config-file')
@@ -174,7 +183,7 @@ async function start(flags: ReadonlyMap<string, string>): Promise<void> {
   const log = new ServerLog(format, settings.id)
   for (const line of warnings(flags)) log.write('warn', 'flags', line)
   const [url] = listOf(flags.get('initial-advertise-peer-urls') ?? '')
-  const advertised = url === undefined ? null : addressOf('initial-advertise-peer-urls', url, true)
+  const advertised = url === undefined ? null : addressOf('initial-advertise-peer-urls', url)
   await startMember(settings, advertised, format)
 }
 
@@ -227,6 +236,14 @@ const sections: ReadonlyMap<string, string> = new Map([
   ['peer-transport-security', 'peer-'],
 ])
 
+/** Names in these sections that differ from their flags. */
+const flagOfKey: ReadonlyMap<string, string> = new Map([
+  ['allowed-cn', 'client-cert-allowed-cn'],
+  ['allowed-hostname', 'client-cert-allowed-hostname'],
+  ['peer-allowed-cn', 'peer-cert-allowed-cn'],
+  ['peer-allowed-hostname', 'peer-cert-allowed-hostname'],
+])
+
 /** Returns the flags in a configuration file. As in etcd, unknown names are no error. */
 export async function flagsInFile(path: string): Promise<ReadonlyMap<string, string>> {
   const yaml = await import('yaml')
@@ -245,7 +262,8 @@ export async function flagsInFile(path: string): Promise<ReadonlyMap<string, str
 /** `prefix` is null for the whole file. */
 function flagsInSection(section: Map<unknown, unknown>, prefix: string | null): [string, string][] {
   return [...section].flatMap(([key, value]): [string, string][] => {
-    const name = presentName(`${prefix ?? ''}${key}`)
+    const wholeKey = `${prefix ?? ''}${key}`
+    const name = flagOfKey.get(wholeKey) ?? presentName(wholeKey)
     if (value instanceof Map) {
       const inner = prefix === null ? sections.get(name) : undefined
       if (inner !== undefined) return flagsInSection(value, inner)
@@ -260,13 +278,14 @@ function flagsInSection(section: Map<unknown, unknown>, prefix: string | null): 
 export function warnings(flags: ReadonlyMap<string, string>): string[] {
   const lines: string[] = []
   const ignored = [...flags.keys()].filter((name) => {
-    return name !== 'peer-auto-tls' && !(name in defaults) && !(name in unsupported)
+    return !tlsFlags.includes(name) && !(name in defaults) && !(name in unsupported)
   })
   if (ignored.length > 0) {
     lines.push(`without an effect: ${ignored.map((name) => `--${name}`).join(', ')}`)
   }
-  if (!off.includes(flags.get('peer-auto-tls') ?? '')) {
-    lines.push('the connections between the servers are not encrypted, despite --peer-auto-tls')
+  for (const side of ['client', 'peer'] as const) {
+    const name = `listen-${side}-urls` as const
+    lines.push(...tlsWarnings(flags, side, listOf(flags.get(name) || defaults[name])))
   }
   if (listOf(flags.get('listen-peer-urls') ?? '').length > 1) {
     lines.push('the other servers can connect only to the URL in --initial-advertise-peer-urls')
@@ -284,11 +303,10 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
     if (!off.includes(flags.get(name) ?? '')) throw new Error(`--${name} ${problem}`)
   }
   const addresses = (name: UsedFlag): string[] => {
-    const isEncrypted = name.includes('peer') && !off.includes(flags.get('peer-auto-tls') ?? '')
     const isTcp = (url: string): boolean => name !== 'listen-client-urls' || socketOf(url) === null
     return listOf(given(name))
       .filter(isTcp)
-      .map((url) => addressOf(name, url, isEncrypted))
+      .map((url) => addressOf(name, url))
   }
   const id = given('name')
   const dataDir = given('data-dir') || `${id}.etcd`
@@ -312,18 +330,47 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
   }
   return {
     id,
-    servers: serversFrom(given('initial-cluster'), id, ownAddress, flags),
+    servers: serversFrom(given('initial-cluster'), id, ownAddress),
     dataDir,
     listen: listeningAddress(listen),
     // As in etcd, URLs with http:// ask for that.
     insecure: true,
     etcdListen: addresses('listen-client-urls').map(listeningAddress).join(','),
-    etcd: optionsFrom(given, addresses),
+    tls: peerTlsFrom(flags, given),
+    etcd: { ...optionsFrom(given, addresses), ...clientTlsFrom(flags, given) },
     // With data, these have no effect.
     ...(state === 'new' ? { bootstrap: true } : { join: true }),
     electionTimeoutMs,
     heartbeatMs,
   }
+}
+
+function peerTlsFrom(
+  flags: ReadonlyMap<string, string>,
+  given: (name: UsedFlag) => string,
+): ServeSettings['tls'] {
+  const own = listOf(given('listen-peer-urls'))
+  const members = listOf(given('initial-cluster')).map((entry) => entry.replace(/^.*?=/, ''))
+  const all = [...own, ...listOf(flags.get('initial-advertise-peer-urls')), ...members]
+  const unencrypted = all.find((url) => !isEncrypted(url))
+  if (unencrypted === undefined || !all.some(isEncrypted)) return tlsFrom(flags, 'peer', own)
+  throw new Error(`all peer URLs must have https://, or none; one is '${unencrypted}'`)
+}
+
+function clientTlsFrom(
+  flags: ReadonlyMap<string, string>,
+  given: (name: UsedFlag) => string,
+): EtcdOptions {
+  const urls = [...listOf(given('listen-client-urls')), ...listOf(given('listen-metrics-urls'))]
+  const placeOf = (url: string): HostAndPort | string => {
+    return socketOf(url) ?? partsOf(listeningAddress(addressOf('listen-client-urls', url)))
+  }
+  const unencrypted = urls.filter((url) => !isEncrypted(url)).map(placeOf)
+  const both = urls.find((url) => {
+    return isEncrypted(url) && unencrypted.some((one) => isDeepStrictEqual(one, placeOf(url)))
+  })
+  if (both !== undefined) throw new Error(`${both} is also listed without TLS; use two ports`)
+  return { clientTls: tlsFrom(flags, 'client', urls), unencrypted }
 }
 
 function optionsFrom(
@@ -350,21 +397,15 @@ function optionsFrom(
 }
 
 /** Returns all servers as in `--servers` of `kontiki serve`. */
-function serversFrom(
-  cluster: string,
-  id: string,
-  ownAddress: string,
-  flags: ReadonlyMap<string, string>,
-): string {
+function serversFrom(cluster: string, id: string, ownAddress: string): string {
   if (cluster === '') return `${id}=${ownAddress}`
-  const isEncrypted = !off.includes(flags.get('peer-auto-tls') ?? '')
   const servers = new Map<string, string>()
   for (const entry of listOf(cluster)) {
     const [name = '', url = ''] = entry.split(/=(.*)/s)
     // etcdctl also lists the members that have not started, without a name.
     if (name === '') continue
     // A server can have several URLs. One of them is enough.
-    if (!servers.has(name)) servers.set(name, addressOf('initial-cluster', url, isEncrypted))
+    if (!servers.has(name)) servers.set(name, addressOf('initial-cluster', url))
   }
   if (!servers.has(id)) {
     throw new Error(`--initial-cluster must contain this server (--name ${id}): ${cluster}`)
@@ -372,31 +413,21 @@ function serversFrom(
   return [...servers].map(([name, address]) => `${name}=${address}`).join(',')
 }
 
-function listOf(text: string): string[] {
-  return text
-    .split(',')
-    .map((one) => one.trim())
-    .filter((one) => one !== '')
-}
-
 /** The longest path of a Unix socket on all systems. Node.js would truncate a longer one. */
 const socketPathBytesMax = 103
 
 /** Returns the path in the URL of a Unix socket; null for another URL. */
 function socketOf(url: string): string | null {
-  const path = /^unix:\/\/(.+)$/.exec(url)?.[1] ?? null
+  const path = /^unixs?:\/\/(.+)$/.exec(url)?.[1] ?? null
   if (path === null || Buffer.byteLength(path) <= socketPathBytesMax) return path
   throw new Error(`the path of a socket must have at most ${socketPathBytesMax} bytes: ${url}`)
 }
 
 /** Returns the `host:port` of a URL. */
-function addressOf(flag: string, url: string, isEncrypted: boolean): string {
-  const [, scheme, address] = /^(\w+):\/\/([^/]+:\d+)\/?$/.exec(url) ?? []
-  if (address === undefined) {
-    throw new Error(`--${flag} must have URLs such as http://10.0.0.1:2380; one is '${url}'`)
-  }
-  if (scheme === 'http' || (scheme === 'https' && isEncrypted)) return address
-  throw new Error(`--${flag} must have URLs with http://, without encryption; one is '${url}'`)
+function addressOf(flag: string, url: string): string {
+  const address = /^https?:\/\/([^/]+:\d+)\/?$/.exec(url)?.[1]
+  if (address !== undefined) return address
+  throw new Error(`--${flag} must have URLs such as http://10.0.0.1:2380; one is '${url}'`)
 }
 
 /** Clients of etcd expect IPv4 at `localhost`, and Node may select IPv6. */

@@ -60,7 +60,7 @@ export async function startMember(
   }
   const server = await serve({ ...settings, ...(known === null ? {} : alone), onReady }, format)
   server.on('removed', () => setTimeout(() => process.kill(process.pid, 'SIGTERM'), removedMs))
-  if (wantsVote(place.id)) await takeVote(server, new ServerLog(format, place.id))
+  if (wantsVote(place.id)) await takeVote(server, settings, new ServerLog(format, place.id))
 }
 
 function readPlace(dataDir: string, name: string): OwnPlace | null {
@@ -92,23 +92,33 @@ function writePlace(dataDir: string, place: OwnPlace): void {
 }
 
 /** Gives this server's name to the member that was added with its address. Returns its id. */
-async function claimMember({ id: name, servers }: ServeSettings, address: string): Promise<string> {
+async function claimMember(
+  { id: name, servers, tls }: ServeSettings,
+  address: string,
+): Promise<string> {
   const others = readServers(servers).flatMap((one) => (one.id === name ? [] : [one.address]))
   if (others.length === 0) {
     throw new Error('--initial-cluster must contain the other members, to join their cluster')
   }
   try {
-    const next: NextStep = (view) => namingStep(view, name, address)
-    const { members } = await takeSteps({ servers: others }, next, { timeoutMs: joinTimeoutMs })
+    const next: NextStep = (view) => namingStep(view, name, address, tls ? 'https' : 'http')
+    const { members } = await takeSteps({ servers: others, tls }, next, {
+      timeoutMs: joinTimeoutMs,
+    })
     return members.find((one) => one.address === address)?.id ?? name
   } catch (error) {
     throw new Error(`cannot join the cluster of --initial-cluster: ${reasonFor(error)}`)
   }
 }
 
-function namingStep(view: MembersAnswer, name: string, address: string): MembershipStep {
+function namingStep(
+  view: MembersAnswer,
+  name: string,
+  address: string,
+  scheme: string,
+): MembershipStep {
   if (!view.isSettled) return { kind: 'wait', why: 'the members are changing', hint: 'try again' }
-  const add = `etcdctl member add ${name} --peer-urls http://${address}`
+  const add = `etcdctl member add ${name} --peer-urls ${scheme}://${address}`
   const own = view.members.find((one) => one.address === address)
   if (own === undefined) throw new Error(`no member has the address ${address}; run: ${add}`)
   if (own.part === 'learner' && nameOf(own.id) === name) return { kind: 'done' }
@@ -132,11 +142,11 @@ function namingStep(view: MembersAnswer, name: string, address: string): Members
 }
 
 /** Resolves when the server is a voter, or is removed. After a crash, the next start continues. */
-async function takeVote(server: ByteServer, log: ServerLog): Promise<void> {
+async function takeVote(server: ByteServer, { tls }: ServeSettings, log: ServerLog): Promise<void> {
   const next: NextStep = (view) =>
     nextMembershipStep({ kind: 'promote', id: server.id }, view, false)
   while (['joining', 'learner'].includes(server.status().part)) {
-    await takeSteps({ servers: server.address }, next, {}).catch((error) => {
+    await takeSteps({ servers: server.address, tls }, next, {}).catch((error) => {
       log.write('warn', 'vote', `this server has no vote yet: ${reasonFor(error)}`)
     })
     await delay(voteRetryMs)

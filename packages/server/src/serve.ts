@@ -4,7 +4,7 @@
  */
 import { setFlagsFromString } from 'node:v8'
 import { Command, InvalidArgumentError, Option } from 'commander'
-import { ApplyError, OptionError, type ServerStatus } from 'kontiki'
+import { ApplyError, OptionError, type ServerStatus, type TlsSetting } from 'kontiki'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { type ByteServer, openStoreMember } from 'kontiki/internal/library/open-store.js'
 import { defaultOptions } from 'kontiki/internal/raft'
@@ -262,8 +262,7 @@ export interface ServeSettings {
   readonly servers: string
   readonly dataDir: string
   readonly listen?: string
-  /** A folder with the files for TLS. */
-  readonly tls?: string
+  readonly tls?: TlsSetting | undefined
   /** Allows other machines to connect without TLS. */
   readonly insecure?: boolean
   /** One or more addresses, with commas between them. */

@@ -3,7 +3,7 @@
  * all of them several times a second what they do, but only while the page is open.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type KontikiServer, openAdmin } from 'kontiki'
+import { type KontikiServer, openAdmin, type TlsSetting } from 'kontiki'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { ObservingClient } from 'kontiki/internal/library/observing-client.js'
 import type { Observation } from 'kontiki/internal/server'
@@ -21,7 +21,7 @@ export async function openStorePage(
   address: string,
   server: Pick<KontikiServer, 'status' | 'on'>,
   listed: readonly StoreServer[],
-  tls?: string,
+  tls?: TlsSetting,
 ): Promise<string> {
   const client = new ObservingClient(
     listed.map(({ address }) => address),

@@ -64,7 +64,7 @@ test('flags without an effect are accepted with a warning', () => {
   expect(settingsFrom(flags).id).toBe('a')
   expect(warnings(flags)).toEqual([
     'without an effect: --snapshot-count, --pre-vote',
-    'the connections between the servers are not encrypted, despite --peer-auto-tls',
+    'http://localhost:2380 is not encrypted, despite --peer-auto-tls',
   ])
   expect(warnings(flagsFrom(['--name', 'a'], {}))).toEqual([])
 })
@@ -74,8 +74,14 @@ describe('an error names the flag', () => {
     ['--nmae a', 'unknown flag --nmae'],
     ['--name', '--name needs a value'],
     ['start', "'start' is not a flag"],
-    ['--client-cert-auth', '--client-cert-auth is not supported: for encryption, use'],
-    ['--listen-client-urls https://a:1', '--listen-client-urls must have URLs with http://'],
+    ['--listen-client-urls https://a:1', 'https://a:1 needs --cert-file and --key-file, or'],
+    ['--listen-client-urls unixs://a --auto-tls --client-cert-auth', 'needs --trusted-ca-file'],
+    ['--listen-client-urls unixs://a --auto-tls --trusted-ca-file a', 'needs --cert-file'],
+    ['--listen-client-urls unixs://a --cert-file none --key-file none', 'cannot read none'],
+    ['--listen-client-urls unixs://a --cipher-suites ROT13', '--cipher-suites has ROT13'],
+    ['--listen-client-urls unixs://a --tls-min-version TLS1.0', 'must be TLS1.2 or TLS1.3'],
+    ['--listen-client-urls https://a:1,http://a:1', 'is also listed without TLS'],
+    ['--initial-advertise-peer-urls https://a:1', 'all peer URLs must have https://, or none'],
     ['--listen-peer-urls localhost:1', '--listen-peer-urls must have URLs such as http://'],
     ['--name a --initial-cluster b=http://b:1', '--initial-cluster must contain this server'],
     ['--listen-peer-urls http://a:1,http://b:1', '--listen-peer-urls must be one URL'],
@@ -111,7 +117,10 @@ describe('a configuration file', () => {
   })
 
   test.each([
-    ['peer-transport-security: { cert-file: a.crt }', /^--peer-cert-file is not supported/],
+    [
+      'listen-peer-urls: https://a:1\npeer-transport-security: { allowed-cn: [a] }',
+      /^--peer-cert-allowed-cn needs --peer-trusted-ca-file/,
+    ],
     ['name: [a', /^cannot read --config-file .* line 1, column \d+$/],
     ['name: { a: 1 }', /must be a single value/],
     ['ETCD_NAME=a', /must have lines such as/],

@@ -314,7 +314,8 @@ export function credentialsOf(
   if (names.some((name) => typeof files?.[name] !== 'string')) {
     throw new OptionError('tls', `must be a directory, or have the paths ${names.join(', ')}`)
   }
-  checkNames('tls', files, names)
+  const { rules: _, ...paths } = files
+  checkNames('tls', paths, names)
   return new Credentials(files, serverId)
 }
 

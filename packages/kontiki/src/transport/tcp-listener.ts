@@ -168,8 +168,8 @@ export class TcpListener {
       opened: () => undefined,
       frame: (bytes) => this.#frame(guest, bytes),
       control: (frame) => {
-        const isHello = frame?.kind === 'hello'
-        const problem = isHello ? identityProblem(socket, frame.from.serverId) : null
+        const isChecked = frame?.kind === 'hello' && this.#options.tls?.provesNames === true
+        const problem = isChecked ? identityProblem(socket, frame.from.serverId) : null
         if (problem === null) this.#control(guest, frame)
         else framed.refuse('OTHER_SERVER', problem)
       },

@@ -5,14 +5,17 @@
  * A certificate for servers (`serverAuth`) proves the name of a member, which is its common name.
  * Host names are not checked, because a member keeps its name when it moves. Any other certificate
  * is that of a client, which can neither send the messages of Raft nor answer other clients.
+ * {@link TlsRules} replace this for the certificates of etcd, and for those without an authority.
  */
 import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import {
+  checkServerIdentity as checkHost,
   connect,
   createSecureContext,
   createServer,
+  type DetailedPeerCertificate,
   type PeerCertificate,
   type SecureContext,
   type Server,
@@ -29,6 +32,21 @@ export interface TlsFiles {
   readonly certFile: string
   /** Its private key. */
   readonly keyFile: string
+  /** @hidden Only for the programs of this repository. */
+  readonly rules?: TlsRules
+}
+
+/**
+ * Rules for certificates that do not prove the name of a member. With them, a path may be ''.
+ * Without `caFile`, a server accepts every connection.
+ */
+export interface TlsRules {
+  /** Versions and ciphers, or a certificate that is in no file. */
+  readonly options: TlsOptions
+  /** Whether a server needs a trusted certificate for the host in its address. */
+  readonly checksServers: boolean
+  /** Returns why a trusted certificate is refused; null if it is not. An exception refuses too. */
+  readonly problemOf?: (certificate: DetailedPeerCertificate) => string | null
 }
 
 /** The files are read again for a new connection, but at most once in this time. */
@@ -51,6 +69,7 @@ export class Credentials {
   #loaded: LoadedFiles | null = null
   #readAt: number = performance.now()
   #problem = ''
+  #quietUntil = 0
 
   /** `serverId` is null for a client. Throws a {@link TransportError} if a file is not usable. */
   constructor(files: TlsFiles, serverId: string | null) {
@@ -64,14 +83,44 @@ export class Credentials {
     return this.#current.options
   }
 
+  /** Whether the certificate of a member contains its name. */
+  get provesNames(): boolean {
+    return this.#files.rules === undefined
+  }
+
+  /** Returns whether a connection may continue after its handshake. Reports a refusal. */
+  admits(socket: TLSSocket): boolean {
+    if (this.provesNames) return true
+    const problem = this.#ruleProblem(socket.getPeerCertificate(true))
+    if (problem !== null) this.refused(`client certificate authentication failed: it ${problem}`)
+    return problem === null
+  }
+
+  /** Reports a refused connection, unless another one was reported recently. */
+  refused(text: string): void {
+    if (performance.now() < this.#quietUntil) return
+    this.#quietUntil = performance.now() + quietMs
+    this.warn(text)
+  }
+
+  #ruleProblem(certificate: PeerCertificate): string | null {
+    try {
+      return this.#files.rules?.problemOf?.(certificate as DetailedPeerCertificate) ?? null
+    } catch (error) {
+      return `could not be checked: ${(error as Error).message}`
+    }
+  }
+
   /** Connects to the member with this name; '' is any member. Others receive no data. */
   connect(host: string, port: number, serverId: string): Socket {
     const checkServerIdentity = (_: string, certificate: PeerCertificate): Error | undefined => {
+      if (!this.provesNames) return checkHost(host, certificate)
       const problem = memberProblem(certificate, serverId)
       return problem === null ? undefined : new Error(`its certificate ${problem}`)
     }
     const secureContext = this.#current.context
-    return connect({ host, port, secureContext, checkServerIdentity, rejectUnauthorized: true })
+    const rejectUnauthorized = this.#files.rules?.checksServers ?? true
+    return connect({ host, port, secureContext, checkServerIdentity, rejectUnauthorized })
   }
 
   get #current(): LoadedFiles {
@@ -92,31 +141,44 @@ export class Credentials {
   }
 
   #load(): void {
-    const { caFile, certFile, keyFile } = this.#files
-    const texts = { ca: read(caFile), cert: read(certFile), key: read(keyFile) }
-    const chain = parse(certFile, texts.cert)
-    const own = chain[0] as X509Certificate
-    if (Date.parse(own.validFrom) > Date.now()) {
-      throw unusable(`the certificate ${certFile} is valid from ${own.validFrom}; check the clock`)
-    }
-    if (Date.parse(own.validTo) < Date.now()) {
-      throw unusable(`the certificate ${certFile} expired on ${own.validTo}; renew it`)
-    }
-    const { ca, cert, key } = this.#loaded?.options ?? {}
-    if (texts.ca === ca && texts.cert === cert && texts.key === key) return
-    if (!parse(caFile, texts.ca).some((issuer) => chain.some((one) => one.checkIssued(issuer)))) {
-      throw unusable(`the certificate ${certFile} must be of an authority in ${caFile}`)
-    }
-    const id = this.#serverId
-    const problem = id === null ? null : memberProblem(own.toLegacyObject(), id)
-    if (problem !== null) throw unusable(`the certificate ${certFile} ${problem}`)
-    const rules = { minVersion: 'TLSv1.3', requestCert: true, rejectUnauthorized: true } as const
-    const options = { ...texts, ...rules }
+    const { caFile, certFile, keyFile, rules } = this.#files
+    const textOf = (path: string) => (path === '' && rules !== undefined ? undefined : read(path))
+    const texts = { ca: textOf(caFile), cert: textOf(certFile), key: textOf(keyFile) }
+    const requestCert = texts.ca !== undefined
+    const strict = { minVersion: 'TLSv1.3', requestCert, rejectUnauthorized: true } as const
+    const options = { ...texts, ...strict, ...rules?.options }
+    const chain = texts.cert === undefined ? [] : parse(certFile, texts.cert)
+    if (chain[0] !== undefined) requireValid(certFile, chain[0])
+    const before = this.#loaded?.options
+    const parts = ['ca', 'cert', 'key'] as const
+    if (before !== undefined && parts.every((part) => options[part] === before[part])) return
+    const authorities = texts.ca === undefined ? [] : parse(caFile, texts.ca)
+    if (this.provesNames) this.#requireOfCluster(chain, authorities)
     try {
       this.#loaded = { options, context: createSecureContext(options) }
     } catch (error) {
       throw unusable(`${keyFile} must be the key of ${certFile} (${systemCode(error)})`)
     }
+  }
+
+  #requireOfCluster(chain: X509Certificate[], authorities: X509Certificate[]): void {
+    const { caFile, certFile } = this.#files
+    const own = chain[0] as X509Certificate
+    if (!authorities.some((issuer) => chain.some((one) => one.checkIssued(issuer)))) {
+      throw unusable(`the certificate ${certFile} must be of an authority in ${caFile}`)
+    }
+    const id = this.#serverId
+    const problem = id === null ? null : memberProblem(own.toLegacyObject(), id)
+    if (problem !== null) throw unusable(`the certificate ${certFile} ${problem}`)
+  }
+}
+
+function requireValid(path: string, { validFrom, validTo }: X509Certificate): void {
+  if (Date.parse(validFrom) > Date.now()) {
+    throw unusable(`the certificate ${path} is valid from ${validFrom}; check the clock`)
+  }
+  if (Date.parse(validTo) < Date.now()) {
+    throw unusable(`the certificate ${path} expired on ${validTo}; renew it`)
   }
 }
 
@@ -172,12 +234,14 @@ export class TlsAcceptor {
   readonly #credentials: Credentials
   readonly #server: Server
   #options: TlsOptions
-  #quietUntil = 0
 
   constructor(credentials: Credentials, secured: (socket: Socket) => void) {
     this.#credentials = credentials
     this.#options = credentials.serverOptions
-    this.#server = createServer({ ...this.#options, handshakeTimeout }, secured)
+    this.#server = createServer({ ...this.#options, handshakeTimeout }, (socket) => {
+      if (credentials.admits(socket)) secured(socket)
+      else socket.destroy()
+    })
     this.#server.on('tlsClientError', (error, socket) => {
       socket.destroy()
       this.#report(systemCode(socket.authorizationError ?? error))
@@ -186,10 +250,9 @@ export class TlsAcceptor {
 
   #report(reason: string): void {
     // Checks of a load balancer only open and close a connection.
-    if (reason === 'ECONNRESET' || performance.now() < this.#quietUntil) return
-    this.#quietUntil = performance.now() + quietMs
+    if (reason === 'ECONNRESET') return
     const rule = "clients and servers need TLS, and a certificate of this cluster's authority"
-    this.#credentials.warn(`refused a connection (${reason}): ${rule}`)
+    this.#credentials.refused(`refused a connection (${reason}): ${rule}`)
   }
 
   accept(socket: Socket): void {

@@ -27,6 +27,8 @@ export interface MembershipRules {
   /** Whether a change needs enough members that have started, and that answer. */
   readonly checksChanges: boolean
   readonly learnersMax: number
+  /** Whether the certificate of a member must contain its id. */
+  readonly provesNames: boolean
 }
 
 const refusals = {
@@ -61,7 +63,7 @@ export function clusterMethods(member: EtcdMember, rules: MembershipRules): Meth
       return answer(() => ({ kind: 'done' }), call.signal)
     }),
     '/etcdserverpb.Cluster/MemberAdd': member.unary('MemberAddRequest', async (request, call) => {
-      if (member.scheme === 'https') {
+      if (rules.provesNames) {
         // The id of such a member is not the name in its certificate.
         throw etcdError(Status.UNIMPLEMENTED, 'with TLS, add members by kontiki member add')
       }

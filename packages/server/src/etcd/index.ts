@@ -2,7 +2,8 @@
 import { once } from 'node:events'
 import { lstatSync, rmSync } from 'node:fs'
 import { connect } from 'node:net'
-import { type GrpcServer, openGrpcServer } from '@kontiki/grpc'
+import { isDeepStrictEqual } from 'node:util'
+import { type GrpcServer, type GrpcServerOptions, openGrpcServer } from '@kontiki/grpc'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import type { StoreMember } from 'kontiki/internal/library/open-store.js'
 import { credentialsOf, type TlsSetting } from 'kontiki/internal/library/options.js'
@@ -30,6 +31,10 @@ export interface EtcdOptions {
   readonly sockets?: readonly string[]
   /** Further addresses, which serve only metrics and the state of this member. */
   readonly metrics?: readonly HostAndPort[]
+  /** TLS for these addresses and sockets. Default: that of the member. */
+  readonly clientTls?: TlsSetting | undefined
+  /** Those of the addresses and sockets that have no TLS. */
+  readonly unencrypted?: readonly (HostAndPort | string)[]
   /** Interval at which idle watches report their progress. Default: 10 minutes. */
   readonly progressMs?: number
   /** How long changes can be read and watched. All of them are in memory. Default: 5 minutes. */
@@ -84,17 +89,17 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
   member.operationsMax = operationsMax
   const { server } = member
   const etcd = new EtcdMember(member, settings.tls)
-  const credentials = credentialsOf(settings.tls, server.id)
+  const at = placesOf(server.id, settings)
+  const provesNames = credentialsOf(settings.tls)?.provesNames === true
   const methods = {
     ...keyValueMethods(etcd, requestBytesMax),
     ...watchMethods(etcd, progressMs),
     ...leaseMethods(etcd),
     ...electionMethods(etcd, member),
     ...statusMethods(etcd),
-    ...clusterMethods(etcd, { checksChanges, learnersMax }),
+    ...clusterMethods(etcd, { checksChanges, learnersMax, provesNames }),
   }
   const common = {
-    ...(credentials === null ? {} : { tls: () => credentials.serverOptions }),
     http: httpListener(etcd),
     limits: { messageBytesMax: requestBytesMax + messageBytesMore },
     onError,
@@ -107,16 +112,16 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
   try {
     const listeningUrls: string[] = []
     for (const address of clients) {
-      const listener = await openGrpcServer({ ...common, ...address, methods, http })
+      const listener = await openGrpcServer({ ...common, ...at(address), methods, http })
       listeners.push(listener)
       listeningUrls.push(urlOf({ ...address, port: listener.port }, etcd))
     }
     for (const path of settings.sockets ?? []) {
       await removeDeadSocket(path)
-      listeners.push(await openGrpcServer({ ...common, port: 0, path, methods, http }))
+      listeners.push(await openGrpcServer({ ...common, ...at(path), methods, http }))
     }
     for (const address of metrics) {
-      listeners.push(await openGrpcServer({ ...common, ...address, methods: {} }))
+      listeners.push(await openGrpcServer({ ...common, ...at(address), methods: {} }))
     }
     const urls = clientUrls ?? listeningUrls
     etcd
@@ -127,6 +132,22 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
   } catch (error) {
     await server.close()
     throw error
+  }
+}
+
+/** Returns a function that has the options of the listener at an address or a Unix socket. */
+function placesOf(
+  serverId: string,
+  { tls, clientTls, unencrypted = [], onError }: EtcdSettings,
+): (place: HostAndPort | string) => Omit<GrpcServerOptions, 'methods'> {
+  const credentials = credentialsOf(clientTls ?? tls, serverId)
+  if (credentials !== null) credentials.warn = (text) => onError(new Error(text))
+  return (place) => {
+    const where = typeof place === 'string' ? { port: 0, path: place } : place
+    const isUnencrypted = unencrypted.some((one) => isDeepStrictEqual(one, place))
+    if (credentials === null || isUnencrypted) return where
+    const admits = credentials.admits.bind(credentials)
+    return { ...where, tls: () => credentials.serverOptions, admits }
   }
 }
 
