@@ -117,7 +117,7 @@ function select(suite, program, { patterns, all, quick: isQuick }) {
 /** Prepares the folders that the tests expect, with programs named `etcd` and `etcdctl`. */
 function makeFolders(server) {
   const folder = mkdtempSync(join(tmpdir(), 'judge-'))
-  for (const name of ['bin', 'data', 'tests/e2e'])
+  for (const name of ['bin', 'data', 'tests/e2e', 'clientv3/integration'])
     mkdirSync(join(folder, name), { recursive: true })
   symlinkSync(servers[server], join(folder, 'bin', 'etcd'))
   symlinkSync('/usr/bin/etcdctl', join(folder, 'bin', 'etcdctl'))

@@ -8,6 +8,7 @@ package integration
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"io/ioutil"
@@ -94,7 +95,32 @@ func (cfg *ClusterConfig) flags() (flags []string) {
 		progress = v3rpc.GetProgressReportInterval()
 	}
 	add("experimental-watch-progress-notify-interval", progress)
+	for prefix, info := range map[string]*transport.TLSInfo{"": cfg.ClientTLS, "peer-": cfg.PeerTLS} {
+		if info == nil {
+			continue
+		}
+		add(prefix+"cert-file", info.CertFile)
+		add(prefix+"key-file", info.KeyFile)
+		add(prefix+"trusted-ca-file", info.TrustedCAFile)
+		add(prefix+"client-cert-auth", info.ClientCertAuth)
+		add("cipher-suites", cipherNames(info.CipherSuites))
+	}
 	return append(flags, "--strict-reconfig-check=false")
+}
+
+func cipherNames(ids []uint16) string {
+	names := []string{}
+	for _, id := range ids {
+		names = append(names, tls.CipherSuiteName(id))
+	}
+	return strings.Join(names, ",")
+}
+
+func urlOf(address string, info *transport.TLSInfo) string {
+	if info == nil {
+		return "http://" + address
+	}
+	return "https://" + address
 }
 
 // A member is a server process behind a gate.
@@ -143,17 +169,18 @@ func (c *cluster) newMember(peer string, hasPeerGate bool) *member {
 	name := fmt.Sprint("m", len(c.Members))
 	m := &member{cluster: c, cfg: c.cfg, name: name, address: freeAddress(), ElectionTicks: electionTicks}
 	m.gate = openGate(m.address, nil)
-	advertised := "http://" + peer
+	m.ClientTLSInfo = c.cfg.ClientTLS
+	advertised := urlOf(peer, c.cfg.PeerTLS)
 	if hasPeerGate {
 		m.peerGate = openGate(peer, m.isSeparatedFrom)
-		advertised = "http://" + m.peerGate.GRPCAddr()
+		advertised = urlOf(m.peerGate.GRPCAddr(), c.cfg.PeerTLS)
 	}
 	m.DataDir = filepath.Join(c.folder, name)
 	m.QuotaBackendBytes = c.cfg.QuotaBackendBytes
 	m.ServerConfig.PeerURLs, _ = types.NewURLs([]string{advertised})
 	m.flags = append(c.cfg.flags(), "--name", name, "--data-dir", m.DataDir,
-		"--listen-client-urls", "http://"+m.address, "--advertise-client-urls", m.URL(),
-		"--listen-peer-urls", "http://"+peer, "--initial-advertise-peer-urls", advertised)
+		"--listen-client-urls", urlOf(m.address, c.cfg.ClientTLS), "--advertise-client-urls", m.URL(),
+		"--listen-peer-urls", urlOf(peer, c.cfg.PeerTLS), "--initial-advertise-peer-urls", advertised)
 	return m
 }
 
@@ -215,7 +242,7 @@ func (m *member) Terminate(t testing.TB) {
 }
 
 func (m *member) Close()       { m.Stop(nil) }
-func (m *member) URL() string  { return "http://" + m.GRPCAddr() }
+func (m *member) URL() string  { return urlOf(m.GRPCAddr(), m.cfg.ClientTLS) }
 func (m *member) ID() types.ID { return types.ID(m.status().Header.MemberId) }
 
 func (m *member) status() *pb.StatusResponse {
@@ -235,9 +262,9 @@ func (m *member) status() *pb.StatusResponse {
 
 // Metric returns the value of a metric, or an empty text.
 func (m *member) Metric(name string) (string, error) {
-	client := http.Client{Timeout: RequestWaitTimeout}
+	client := http.Client{Timeout: RequestWaitTimeout, Transport: &http.Transport{TLSClientConfig: clientTLS(m.cfg.ClientTLS)}}
 	defer client.CloseIdleConnections()
-	answer, err := client.Get("http://" + m.address + "/metrics")
+	answer, err := client.Get(urlOf(m.address, m.cfg.ClientTLS) + "/metrics")
 	if err != nil {
 		return "", err
 	}
@@ -446,29 +473,37 @@ type ClusterV3 struct {
 	clients []*clientv3.Client
 }
 
-func NewClusterV3(t testing.TB, cfg *ClusterConfig) *ClusterV3 {
-	if cfg.ClientTLS != nil || cfg.PeerTLS != nil {
-		t.Skip("encryption is not judged")
-	}
+func NewClusterByConfig(t testing.TB, cfg *ClusterConfig) *cluster {
 	folder, err := ioutil.TempDir("", "judge")
 	if err != nil {
 		t.Fatal(err)
 	}
-	clus := &ClusterV3{cluster: &cluster{folder: folder, cfg: cfg}}
+	c := &cluster{folder: folder, cfg: cfg}
 	for i := 0; i < cfg.Size; i++ {
-		clus.Members = append(clus.Members, clus.newMember(freeAddress(), t != nil && withPartitions.MatchString(t.Name())))
+		c.Members = append(c.Members, c.newMember(freeAddress(), t != nil && withPartitions.MatchString(t.Name())))
 	}
-	for _, m := range clus.Members {
-		m.flags = append(m.flags, initialCluster(clus.Members))
+	return c
+}
+
+func (c *cluster) Launch(t testing.TB) {
+	for _, m := range c.Members {
+		m.flags = append(m.flags, initialCluster(c.Members))
 		if err := m.Launch(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, m := range clus.Members {
+	for _, m := range c.Members {
 		m.WaitStarted(t)
-		if cfg.SkipCreatingClient {
-			continue
-		}
+	}
+}
+
+func NewClusterV3(t testing.TB, cfg *ClusterConfig) *ClusterV3 {
+	clus := &ClusterV3{cluster: NewClusterByConfig(t, cfg)}
+	clus.Launch(t)
+	if cfg.SkipCreatingClient {
+		return clus
+	}
+	for _, m := range clus.Members {
 		client, err := NewClientV3(m)
 		if err != nil {
 			t.Fatal(err)
@@ -575,6 +610,7 @@ func NewClientV3(m *member) (*clientv3.Client, error) {
 		Endpoints:          []string{m.GRPCAddr()},
 		DialTimeout:        5 * time.Second,
 		DialOptions:        append([]grpc.DialOption{grpc.WithBlock()}, m.DialOptions...),
+		TLS:                clientTLS(m.ClientTLSInfo),
 		MaxCallSendMsgSize: m.cfg.ClientMaxCallSendMsgSize,
 		MaxCallRecvMsgSize: m.cfg.ClientMaxCallRecvMsgSize,
 	})
@@ -604,16 +640,43 @@ type grpcAPI struct {
 	Election    v3electionpb.ElectionClient
 }
 
-// What follows is only compiled: tests that call it are skipped.
-
-var testTLSInfo, testTLSInfoExpired, testTLSInfoIP, testTLSInfoExpiredIP transport.TLSInfo
-
 const defaultTokenJWT = "jwt,pub-key=./fixtures/server.crt,priv-key=./fixtures/server.key.insecure,sign-method=RS256,ttl=1s"
 
-func copyTLSFiles(transport.TLSInfo, string) (info transport.TLSInfo, err error) { return }
+var (
+	testTLSInfo          = fixture("fixtures", "server")
+	testTLSInfoIP        = fixture("fixtures", "server-ip")
+	testTLSInfoExpired   = fixture("fixtures-expired", "server")
+	testTLSInfoExpiredIP = fixture("fixtures-expired", "server-ip")
+)
 
-func NewClusterByConfig(t testing.TB, _ *ClusterConfig) *cluster {
-	t.Skip("encryption is not judged")
-	return nil
+// fixture returns the paths of a certificate, with the names that the files of the tests have.
+func fixture(folder, name string) transport.TLSInfo {
+	path := filepath.Join(folder, name)
+	authority := filepath.Join(folder, "ca.crt")
+	return transport.TLSInfo{CertFile: path + ".crt", KeyFile: path + ".key.insecure", TrustedCAFile: authority, ClientCertAuth: true}
 }
-func (c *cluster) Launch(testing.TB) {}
+
+func copyTLSFiles(from transport.TLSInfo, folder string) (transport.TLSInfo, error) {
+	to := fixture(folder, "copy")
+	for source, target := range map[string]string{from.CertFile: to.CertFile, from.KeyFile: to.KeyFile, from.TrustedCAFile: to.TrustedCAFile} {
+		content, err := ioutil.ReadFile(source)
+		if err == nil {
+			err = ioutil.WriteFile(target, content, 0o600)
+		}
+		if err != nil {
+			return to, err
+		}
+	}
+	return to, nil
+}
+
+func clientTLS(info *transport.TLSInfo) *tls.Config {
+	if info == nil {
+		return nil
+	}
+	config, err := info.ClientConfig()
+	if err != nil {
+		panic(err)
+	}
+	return config
+}

@@ -18,24 +18,18 @@ export const suites = {
     removed: [
       ...['bridge.go', 'cluster_proxy.go', 'cluster_test.go', 'embed_test.go', 'member_test.go'],
       ...['metrics_test.go', 'network_partition_test.go', 'util_test.go', 'v2_http_kv_test.go'],
-      ...['v3_alarm_test.go', 'v3_leadership_test.go', 'v3_tls_test.go'],
-      'v3_watch_restore_test.go',
+      ...['v3_alarm_test.go', 'v3_leadership_test.go', 'v3_watch_restore_test.go'],
     ],
   },
   /** etcd's client for Go. */
-  client: { package: 'go.etcd.io/etcd/clientv3/integration', folder: 'integration' },
+  client: { package: 'go.etcd.io/etcd/clientv3/integration', folder: 'clientv3/integration' },
 }
 
 /** What Kontiki does not have yet, or will not have. */
 export const leftOut = [
-  {
-    tests: /(?<!No)TLS|Cipher|CRL|CertCN|CommonName|CNAuth|MetricsSecure|MoveLeaderScenarios/,
-    why: 'encryption',
-  },
   { tests: /Auth|Role|User|JWT/, why: 'authentication' },
   { tests: /V2|Migrate|ReleaseUpgrade/, why: 'older versions of etcd' },
   { tests: /SnapshotErrorInflight|Issue6361|CorruptHash/, why: "etcd's data directories" },
-  { tests: /DialWithHTTPScheme/, why: 'encryption' },
   { tests: /Gateway|Grpcproxy|ExampleConfig|UnixPeers/, why: 'other programs and files of etcd' },
   { tests: /V3LeaseFailover/, why: 'never ends unless a leader without a majority renews a lease' },
 ]
