@@ -236,7 +236,7 @@ function parseSwitch(text: string): boolean | null {
   }
 }
 
-/** Rejects two switches that are both on, from the command line or the environment. */
+/** Rejects two switches that are both on, wherever they were set. */
 export function refuseBoth(command: Command, one: Switch, other: Switch): void {
   const isGiven = ({ option }: Switch) => command.getOptionValue(option.attributeName()) === true
   if (!isGiven(one) || !isGiven(other)) return
@@ -244,6 +244,7 @@ export function refuseBoth(command: Command, one: Switch, other: Switch): void {
 }
 
 function sourceOf(command: Command, { option, variable }: Switch): string {
-  const isFromEnvironment = command.getOptionValueSource(option.attributeName()) === 'env'
-  return isFromEnvironment ? `environment variable '${variable}'` : `option '${option.flags}'`
+  const source = command.getOptionValueSource(option.attributeName())
+  if (source === 'env') return `environment variable '${variable}'`
+  return source === 'cli' ? `option '${option.flags}'` : `'${option.name()}' in ${source}`
 }

@@ -72,6 +72,12 @@ export function serveCommand(): Command {
   const starting = switches.map(({ option }) => option)
   for (const option of [...placeOptions(), ...starting, ...tuningOptions(), ...reportingOptions()])
     command.addOption(option)
+  command.hook('preAction', async () => {
+    const { config } = command.opts<{ config?: string }>()
+    if (config === undefined) return
+    const { applyConfigFile } = await import('./config-file.ts')
+    applyConfigFile(command, config, switches)
+  })
   return command.action(async () => {
     readSwitches(command, switches)
     refuseBoth(command, bootstrap, join)
@@ -87,6 +93,7 @@ export function serveCommand(): Command {
 /** The server's name, addresses and directory. */
 function placeOptions(): Option[] {
   return [
+    option('--config <file>', 'YAML file with any of the options below', 'KONTIKI_CONFIG'),
     option('--id <name>', 'name of this server in --servers', 'KONTIKI_ID').makeOptionMandatory(),
     serversOption().makeOptionMandatory(),
     tlsOption(),
