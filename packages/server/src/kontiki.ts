@@ -101,10 +101,26 @@ export async function main(
 ): Promise<void> {
   process.on('uncaughtException', (error) => process.exit(failed(error, args, program)))
   try {
-    await (await programFor(args, groups, program)).parseAsync(args, { from: 'user' })
+    await (await programFor(args, withCompletion(groups, program), program)).parseAsync(args, {
+      from: 'user',
+    })
   } catch (error) {
     process.exitCode = failed(error, args, program)
   }
+}
+
+/** Adds the command `completion`, which needs all other commands. */
+function withCompletion(groups: readonly CommandGroup[], program: string): CommandGroup[] {
+  const load = async (): Promise<Command> => {
+    const { completionCommand } = await import('./completion.ts')
+    return completionCommand(program, (args) => programFor(args, all, program))
+  }
+  const summary = 'print the script for completion in bash, zsh or fish'
+  const all = [
+    ...groups,
+    { heading: 'Commands:', commands: [{ name: 'completion', summary, load }] },
+  ]
+  return all
 }
 
 async function programFor(
