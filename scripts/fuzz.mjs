@@ -11,6 +11,7 @@ import { parseArgs } from 'node:util'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import { Random } from 'kontiki/internal/base/random.js'
 import * as decoders from './fuzz/decoders.mjs'
+import { etcd } from './fuzz/etcd.mjs'
 import { directories } from './fuzz/files.mjs'
 import { grpc } from './fuzz/grpc.mjs'
 import { closePorts, locks, ports } from './fuzz/ports.mjs'
@@ -35,6 +36,7 @@ const targets = {
   course: [course, 2],
   directories: [directories, 20],
   grpc: [grpc, 20],
+  etcd: [etcd, 1],
   ports: [ports, 1],
   locks: [locks, 2],
 }
