@@ -296,7 +296,7 @@ export class ReadOnlyDisk implements ReadableDisk {
  * How long the log waits for the next save before it writes a seal instead. The timer does not keep
  * the process alive, since closing the log writes the seal in any case.
  */
-const laterMs = 50
+const laterMs = 25
 
 /** Calls `callback` after that time. The log uses it to write its seals. */
 export function later(callback: () => void): void {

@@ -50,6 +50,7 @@ export class SegmentedLog implements Storage {
   #sequence: number
   /** The sequence number in the last seal. It equals `#sequence` until a frame follows the seal. */
   #sealed: number
+  #isSealPlanned = false
   #failure: StorageError | null = null
   #isSaving = false
   #closed: Done | null = null
@@ -80,7 +81,6 @@ export class SegmentedLog implements Storage {
     this.#marks = new MarkWriter({
       path: disk.path,
       checksum: options.checksum,
-      later: options.later,
       broke: (failure) => this.#broke(failure),
       lacking: () => this.space.lacking(),
       whenQuiet,
@@ -279,9 +279,8 @@ export class SegmentedLog implements Storage {
 
   #end(done: Done): void {
     this.#isSaving = false
-    const sequence = this.#sequence
     done(null)
-    this.#marks.whenIdle(() => this.#sealIfIdle(sequence))
+    this.#sealLater()
     this.#releaseWhenQuiet()
   }
 
@@ -292,8 +291,23 @@ export class SegmentedLog implements Storage {
     this.#releaseWhenQuiet()
   }
 
+  /**
+   * Seals the log after a while without a new frame. The next frame would prove as much, and a save
+   * has to wait for a seal. There is only one timer, because each of them wakes the process.
+   */
+  #sealLater(): void {
+    if (this.#isSealPlanned) return
+    this.#isSealPlanned = true
+    const sequence = this.#sequence
+    this.#options.later(() => {
+      this.#isSealPlanned = false
+      if (this.#sequence === sequence) this.#sealIfIdle(sequence)
+      else this.#sealLater()
+    })
+  }
+
   #sealIfIdle(sequence: number): void {
-    const isBusy = this.#isSaving || this.#marks.isSealing || this.#sequence !== sequence
+    const isBusy = this.#isSaving || this.#marks.isSealing
     const isOver = this.#failure !== null || this.#closed !== null
     if (isBusy || isOver || this.#sealed === sequence) return
     this.#sealed = sequence
@@ -426,8 +440,6 @@ function tooLarge(path: string, batches: readonly SaveBatch[]): StorageError | n
 interface MarkWriterParts {
   readonly path: string
   readonly checksum: Checksum
-  /** Calls back after a while. */
-  readonly later: (callback: () => void) => void
   /** Called if a mark could not be written. The content of the disk is then unknown. */
   readonly broke: (failure: StorageError) => void
   /** Called if there was no room for a mark. */
@@ -460,14 +472,6 @@ class MarkWriter {
   afterSeal(then: () => void): void {
     if (this.#isSealing) this.#afterSeal = then
     else then()
-  }
-
-  /**
-   * Calls `seal` after a while. A seal is useful only if no frame follows soon: the next frame
-   * proves as much as a seal, and a save has to wait while a seal is being written.
-   */
-  whenIdle(seal: () => void): void {
-    this.#parts.later(seal)
   }
 
   /** Writes a seal: all frames below `sequence` are durable. */

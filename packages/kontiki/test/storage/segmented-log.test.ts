@@ -85,7 +85,8 @@ describe('a save', () => {
     const [wakeEarly] = waiting.splice(0)
     log.save([batch(2)], () => {})
     disk.run()
-    // The timer of the first save finds a second one, and leaves the seal to that one's timer.
+    // The second save has no timer. That of the first finds a new frame, and starts again.
+    expect(waiting).toEqual([])
     wakeEarly?.()
     disk.run()
     expect(isSealed()).toBe(false)
