@@ -34,9 +34,12 @@ const losses = /^$|timed out|leader changed|server stopped|not supported for lea
 const compacted = 'etcdserver: mvcc: required revision has been compacted'
 const leaseNotFound = 'etcdserver: requested lease not found'
 
-/** `overtaken`: watches that a compaction has ended. */
+/**
+ * `overtaken`: watches that a compaction has ended. `live`: events after a watch had caught up,
+ * which the next connection would report as well.
+ */
 export type KubernetesCounts = Record<
-  'lists' | 'watches' | 'events' | 'overtaken' | 'compactions',
+  'lists' | 'watches' | 'events' | 'live' | 'overtaken' | 'compactions',
   number
 >
 
@@ -52,6 +55,7 @@ export class KubernetesClients {
     lists: 0,
     watches: 0,
     events: 0,
+    live: 0,
     overtaken: 0,
     compactions: 0,
   }
@@ -157,9 +161,13 @@ export class KubernetesClients {
     while (informer.revision !== null && !this.#over.aborted) {
       const watch = { ...rangeFields(keys), start_revision: informer.revision + 1, prev_kv: true }
       const requests = [{ create_request: watch }, { progress_request: {} }]
-      await etcd
-        .stream(['Watch', 'Watch'], requests, (response) => this.#receive(informer, response))
-        .catch(unlessLost)
+      let hasCaughtUp = false
+      const receive = (response: Message<'WatchResponse'>): void => {
+        if (hasCaughtUp) this.counts.live += response.events.length
+        hasCaughtUp ||= !response.created && response.events.length === 0
+        this.#receive(informer, response)
+      }
+      await etcd.stream(['Watch', 'Watch'], requests, receive).catch(unlessLost)
       const restMs = random.chance(0.2) ? longestRestMs : longestThoughtMs
       await restUntil(this.#over, random.integer(0, restMs))
     }
@@ -188,7 +196,7 @@ export class KubernetesClients {
     }
   }
 
-  /** Puts a key with a lease, and renews that. Then it is revoked, or ends by itself. */
+  /** Puts keys with a lease, and renews that. Then it is revoked, or ends by itself. */
   async #holdLease(actor: Actor): Promise<void> {
     const { random, etcd } = actor
     let renewedAt = performance.now()
@@ -197,9 +205,13 @@ export class KubernetesClients {
     // The leader may end it at any time from now on.
     const revocation = { kind: 'revokeLease', leaseId: ID, term: null } as const
     this.#surroundings.recorder.call(`lease ${ID}`, revocation)
-    const keys = { kind: 'key', key: utf8Encode(`lease/${++this.#serials}`) } as const
+    const prefix = `lease/${++this.#serials}/`
+    const keys = keysWithPrefix(utf8Encode(prefix))
     try {
-      await this.#perform(actor, putOf(keys.key, keys.key, ID))
+      // Watches must report the deletion of both in one message.
+      for (const key of [utf8Encode(`${prefix}a`), utf8Encode(`${prefix}b`)]) {
+        await this.#perform(actor, putOf(key, key, ID))
+      }
       for (let left = random.integer(0, 8); left > 0; left--) {
         await restUntil(this.#over, (leaseSeconds * 1000) / 3)
         const sentAt = performance.now()
