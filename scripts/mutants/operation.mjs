@@ -179,4 +179,48 @@ const backups = [
 ]
 
 /** @type {import('./list.mjs').Mutant[]} */
-export const mutantsOfOperation = [...activation, ...quota, ...backups]
+const joining = [
+  {
+    name: 'store-features-not-restored',
+    file: 'packages/kontiki/src/store/store-machine.ts',
+    replace: 'this.features.restore(header.features)',
+    by: '',
+    bug: 'a store that starts from a snapshot uses the rules of the first version',
+    tests: ['packages/kontiki/test/store/features.test.ts'],
+  },
+  {
+    name: 'other-version-not-reported',
+    file: 'packages/kontiki/src/member/admission.ts',
+    replace: 'otherVersion !== undefined',
+    by: 'false',
+    bug: 'a server with another protocol is refused without the reason',
+    tests: ['packages/kontiki/test/library/admission.test.ts'],
+  },
+  {
+    name: 'any-join-token',
+    file: 'packages/kontiki/src/member/joining.ts',
+    replace: 'invitationFor(joinToken, hash) === incarnationOf(raft.configuration, serverId)',
+    by: 'true',
+    bug: 'a server joins with a wrong token',
+    tests: ['packages/kontiki/test/library/join-tokens.slow.test.ts'],
+  },
+  {
+    name: 'claim-replaces-token',
+    file: 'packages/kontiki/src/member/joining.ts',
+    replace: 'return !isListed &&',
+    by: 'return false &&',
+    bug: 'a server joins by claiming a later configuration',
+    tests: ['packages/kontiki/test/library/join-tokens.slow.test.ts'],
+  },
+  {
+    name: 'invited-server-accepted',
+    file: 'packages/kontiki/src/member/joining.ts',
+    replace: 'return isInvited',
+    by: 'return false',
+    bug: 'a server joins without presenting a token',
+    tests: ['packages/kontiki/test/library/join-tokens.slow.test.ts'],
+  },
+]
+
+/** @type {import('./list.mjs').Mutant[]} */
+export const mutantsOfOperation = [...activation, ...joining, ...quota, ...backups]

@@ -24,6 +24,7 @@ interface MemberFlags extends ClusterFlags {
   readonly stall?: number
   readonly force?: true
   readonly learner?: true
+  readonly token?: boolean
   readonly json?: true
 }
 
@@ -32,7 +33,7 @@ interface Named {
   readonly address: string
 }
 
-type Members = Awaited<ReturnType<Admin['members']>>
+type Members = MembersAnswer | { readonly joinToken: string }
 type Act = (admin: Admin, settings: GuideSettings & { force: boolean }) => Promise<Members>
 
 /** The longest time limit is a week. Leave the option out to wait without a limit. */
@@ -75,12 +76,15 @@ function listCommand(): Command {
 }
 
 function addCommand(): Command {
-  return guided('add', 'adds a server that was started with --join, as a voter')
+  return adding('add', 'adds a server that is started with --join, as a voter')
     .addArgument(newServer())
     .option('--learner', 'add it as a learner, without a vote (see promote)')
     .addOption(force())
     .action(({ id, address }: Named, given: MemberFlags) => {
-      return run('member add', given, (admin, settings) => {
+      return run('member add', given, async (admin, settings) => {
+        if (await needsToken(admin, id, null, given, settings)) {
+          return { joinToken: await admin.inviteServer(id, address, settings) }
+        }
         return admin.addServer(id, address, { ...settings, votes: given.learner !== true })
       })
     })
@@ -119,12 +123,15 @@ function updateCommand(): Command {
 }
 
 function replaceCommand(): Command {
-  return guided('replace', 'replaces a server, running or not, with a new one')
+  return adding('replace', 'replaces a server, running or not, with a new one')
     .argument('<old>', 'the name of the server to remove')
     .addArgument(newServer())
     .addOption(force())
     .action((old: string, { id, address }: Named, given: MemberFlags) => {
-      return run('member replace', given, (admin, settings) => {
+      return run('member replace', given, async (admin, settings) => {
+        if (await needsToken(admin, id, old, given, settings)) {
+          return { joinToken: await admin.inviteServer(id, address, settings) }
+        }
         return admin.replaceServer(old, id, address, settings)
       })
     })
@@ -148,6 +155,26 @@ function guided(name: string, description: string): Command {
       .argParser(duration(1, longestMs))
       .default(defaultStallMs, durationText(defaultStallMs)),
   )
+}
+
+function adding(name: string, description: string): Command {
+  return guided(name, description)
+    .option('--token', 'first print a token that the server needs to join (default with TLS)')
+    .option('--no-token', 'accept the server that answers at the address')
+}
+
+/** Whether this is the first of two runs of a command: it prints a token, and does nothing else. */
+async function needsToken(
+  admin: Admin,
+  id: string,
+  replaced: string | null,
+  { tls, token = tls !== undefined, stall = defaultStallMs, timeout = stall }: MemberFlags,
+  { signal }: GuideSettings,
+): Promise<boolean> {
+  if (!token) return false
+  const { members } = await admin.members({ timeoutMs: timeout, ...(signal && { signal }) })
+  const names = members.map((member) => member.id)
+  return !names.includes(id) && (replaced === null || names.includes(replaced))
 }
 
 function force(): Option {
@@ -186,7 +213,11 @@ async function run(name: string, given: MemberFlags, act: Act): Promise<void> {
       ...(given.stall === undefined ? {} : { stallTimeoutMs: given.stall }),
     })
     if (given.json) stdout.write(`${JSON.stringify(members)}\n`)
-    else stdout.write(`${memberLines(members, paintFor(stdout)).join('\n')}\n`)
+    else if ('joinToken' in members) {
+      const next = 'start the server with --join and this --join-token, then repeat this command'
+      complain(`kontiki ${name}`, next)
+      stdout.write(`${members.joinToken}\n`)
+    } else stdout.write(`${memberLines(members, paintFor(stdout)).join('\n')}\n`)
   } catch (error) {
     signal.throwIfAborted()
     throw error

@@ -124,6 +124,11 @@ function placeOptions(): Option[] {
       'id of the cluster, the same on all servers; rejects servers with another one',
       'KONTIKI_CLUSTER_ID',
     ),
+    option(
+      '--join-token <token>',
+      'with --join: the token that kontiki member add has printed',
+      'KONTIKI_JOIN_TOKEN',
+    ),
   ]
 }
 
@@ -281,6 +286,7 @@ export interface ServeSettings {
   readonly page?: string
   readonly bootstrap?: boolean
   readonly join?: boolean
+  readonly joinToken?: string
   readonly rebuildFromPeers?: boolean
   readonly clusterId?: string
   readonly electionTimeoutMs: number
@@ -376,6 +382,7 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<ByteServer
     ...given('bootstrap', settings.bootstrap),
     ...given('snapshots', snapshotBounds(settings.snapshotLogBytes)),
     ...given('join', settings.join),
+    joinToken: settings.joinToken,
     ...given('rebuild', settings.rebuildFromPeers),
     ...given('listen', settings.listen),
     tls: settings.tls,
@@ -432,6 +439,7 @@ const flags: Readonly<Record<string, string>> = {
   dataDir: '--data-dir',
   listen: '--listen',
   clusterId: '--cluster-id',
+  joinToken: '--join-token',
   segmentBytes: '--segment-bytes',
   reserveBytes: '--reserve-bytes',
 }

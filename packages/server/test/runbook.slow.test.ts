@@ -63,7 +63,9 @@ class Site {
     const here = line.replace(/10\.0\.0\.(\d):(5001|2379)/g, (_, host, port) => {
       return `127.0.0.1:${this.#ports[port === '2379' ? 0 : Number(host)]}`
     })
-    return here.replace(/\bTOKEN\b/, /--confirm (\S+)/.exec(this.#printed)?.[1] ?? 'TOKEN')
+    return here
+      .replace('JOIN_TOKEN', this.#printed.split('\n', 1)[0] as string)
+      .replace(/\bTOKEN\b/, /--confirm (\S+)/.exec(this.#printed)?.[1] ?? 'TOKEN')
   }
 
   #export(setting: string): void {

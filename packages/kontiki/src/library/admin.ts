@@ -2,7 +2,9 @@
  * `openAdmin`: changes and inspects a running cluster. Each operation is one call with a promise.
  * After a crash, any operator can repeat the call, which then continues from the current state.
  */
+import { createHash, randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { invitationFor, joinTokenBytes } from '../base/invitation.ts'
 import {
   ClientCore,
   channelsOver,
@@ -78,6 +80,16 @@ export interface Admin {
    * becomes a voter once it has caught up.
    */
   addServer(id: ServerId, address: string, settings?: AddSettings): Promise<MembersAnswer>
+  /**
+   * Adds a learner that needs a token to join, and returns the token. Start the server with it as
+   * `joinToken`, then call `addServer` or `replaceServer`. The token works for one data directory.
+   *
+   * @example
+   * ```ts
+   * const joinToken = await admin.inviteServer('d', '10.0.0.4:4000')
+   * ```
+   */
+  inviteServer(id: ServerId, address: string, settings?: GuideSettings): Promise<string>
   /** Turns a learner into a voter. */
   promoteServer(id: ServerId, settings?: ChangeSettings): Promise<MembersAnswer>
   /**
@@ -196,6 +208,14 @@ class TcpAdmin implements Admin {
     const address = checkAddress(at)
     const { votes = true } = settings
     return this.#reach({ kind: 'add', id: checkName('id', id), address, votes }, settings)
+  }
+
+  async inviteServer(id: ServerId, at: string, settings: GuideSettings = {}): Promise<string> {
+    const token = randomBytes(joinTokenBytes).toString('hex')
+    const hash = (text: string): string => createHash('sha256').update(text).digest('hex')
+    const steps = invite(checkName('id', id), checkAddress(at), invitationFor(token, hash))
+    await this.guide(steps, settings)
+    return token
   }
 
   async promoteServer(id: ServerId, settings?: ChangeSettings): Promise<MembersAnswer> {
@@ -328,6 +348,20 @@ function transferTo(to: ServerId | null): NextStep {
     }
     const other = to === null ? 'another voter' : to
     return { kind: 'transfer', what: `moves the leadership from ${leaderId} to ${other}`, to }
+  }
+}
+
+/** Returns the steps that add a learner with an invitation. */
+function invite(id: ServerId, address: string, invitation: number): NextStep {
+  let hasAsked = false
+  return (view) => {
+    if (!hasAsked && view.isSettled && view.members.some((member) => member.id === id)) {
+      return { kind: 'refuse', why: `${id} is a member already; for a new token, remove it first` }
+    }
+    const step = nextMembershipStep({ kind: 'add', id, address, votes: false }, view, false)
+    if (step.kind !== 'change') return step
+    hasAsked = true
+    return { ...step, question: { ...step.question, invited: { id, invitation } } }
   }
 }
 

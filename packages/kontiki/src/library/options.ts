@@ -5,6 +5,7 @@
 import { randomBytes } from 'node:crypto'
 import { isIP } from 'node:net'
 import { resolve } from 'node:path'
+import { isJoinToken, joinTokenBytes } from '../base/invitation.ts'
 import { Random } from '../base/random.ts'
 import {
   addressProblem,
@@ -102,6 +103,11 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> {
    * adds it, see `Admin.addServer`. Afterwards the option has no effect.
    */
   readonly join?: boolean
+  /**
+   * With `join`: the token of `Admin.inviteServer` or `kontiki member add`. It has no effect once
+   * the server has joined.
+   */
+  readonly joinToken?: string | undefined
   /**
    * Replaces a damaged log by a copy from the other servers. What was left of the damaged log is
    * deleted. The server takes no part in elections until the copy is complete.
@@ -242,6 +248,7 @@ export function serverPlan<Command, Query, Result, Answer>(
     servers,
     dataDir: checkStorage(settings.dataDir, settings.storage),
     start: checkStart(settings.bootstrap, settings.join, settings.storage),
+    joinToken: checkJoinToken(settings.joinToken),
     rebuild: settings.rebuild === true,
     machine: checkMachine(settings.stateMachine, settings.codecs),
     listen:
@@ -349,6 +356,7 @@ const settingNames = Object.keys({
   dataDir: 0,
   bootstrap: 0,
   join: 0,
+  joinToken: 0,
   rebuild: 0,
   storage: 0,
   stateMachine: 0,
@@ -375,6 +383,13 @@ function checkParts(parts: Readonly<Record<string, unknown>>): void {
   for (const [name, given] of Object.entries(parts)) {
     if (given !== undefined) checkNames(name, given, Object.keys(Object(given)))
   }
+}
+
+/** The error does not contain the value, which is a secret. */
+function checkJoinToken(token: unknown): string | undefined {
+  if (token === undefined || isJoinToken(token)) return token
+  const digits = `${2 * joinTokenBytes} hexadecimal digits`
+  throw new OptionError('joinToken', `must be the ${digits} that kontiki member add prints`)
 }
 
 function checkPlaces(given: Partial<ClientPlaces> = {}): Partial<ClientPlaces> {

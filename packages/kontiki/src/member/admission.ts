@@ -2,9 +2,10 @@
  * Decides which servers may connect to each other, from the hello of one and the welcome of the
  * other. An unknown value, such as an empty name or the incarnation 0, is not checked.
  * base/incarnation.ts compares incarnations, and cluster-identity.ts has the rules for founding a
- * cluster.
+ * cluster. Invitations are not checked here, but in joining.ts.
  */
 import { isAccepted } from '../base/incarnation.ts'
+import { isInvitation } from '../base/invitation.ts'
 import { protocolVersion, releaseVersion } from '../base/versions.ts'
 import type { BootRecord, Hello, Objection, ServerIdentity } from '../ports/index.ts'
 import { type AcknowledgedState, missingAcknowledgements, type ServerId } from '../raft/index.ts'
@@ -30,9 +31,10 @@ export function refusalOf(
   }
   if (to !== us.serverId) return ['OTHER_SERVER', `this is ${us.serverId}, not ${to}`]
   if (from.serverId === us.serverId) return ['SAME_SERVER', `both servers are named ${to}`]
-  if (!isAccepted(from, toIncarnation, us)) {
+  if (!isInvitation(toIncarnation) && !isAccepted(from, toIncarnation, us)) {
     return ['OTHER_INCARNATION', `${to} has another data directory than expected`]
   }
+  if (isInvitation(expectedIncarnation)) return null
   if (isAccepted(us, expectedIncarnation, from)) return null
   if (connectedAs?.incarnation === expectedIncarnation) {
     return ['NAME_TAKEN', `${from.serverId} already runs, with its original data directory`]
@@ -61,6 +63,7 @@ export function objectionTo(
     const text = `${identity.serverId} answered in place of ${wanted.serverId}`
     return ['OTHER_SERVER', text]
   }
+  if (isInvitation(wanted.incarnation)) return null
   if (isAccepted(wanted, wanted.incarnation, identity)) return null
   const text = `${wanted.serverId} has another data directory than before`
   return ['OTHER_INCARNATION', text]
@@ -78,6 +81,7 @@ const aboutIdentity: readonly string[] = [
   'NAME_TAKEN',
   'NOT_MEMBER',
   'OTHER_VERSION',
+  'JOIN_TOKEN',
 ]
 
 /**

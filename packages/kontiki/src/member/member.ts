@@ -4,9 +4,10 @@
  * one. Before that, the server only reports what it waits for.
  */
 import type { Checksum } from '../base/crc32.ts'
+import { isInvitation } from '../base/invitation.ts'
 import type { Random } from '../base/random.ts'
 import { hostAndPort, isName, nameBytesMax, quoted } from '../base/server-address.ts'
-import type { Clock, ServerDialer, ServerIdentity } from '../ports/index.ts'
+import type { Clock, Objection, ServerDialer, ServerIdentity } from '../ports/index.ts'
 import {
   acknowledgedBy,
   type Configuration,
@@ -34,12 +35,14 @@ import { type ClientRequestMessage, parseAdminQuestion, responseTo } from '../wi
 import { StaleCopyDetector } from './admission.ts'
 import { ClusterIdentity, type PeerPlace } from './cluster-identity.ts'
 import type { DataPlan, MemberData } from './data.ts'
+import { hasValidToken, missingToken, waitsForLog } from './joining.ts'
 import { PeerAddresses } from './peer-addresses.ts'
 import { defaultBackoff, PeerTransport, type RefusedServer } from './peer-transport.ts'
 import { isLossOfOurs, Refusals, secondClusterError } from './refusals.ts'
 
 /** The options of a member. */
 export interface MemberPlan extends DataPlan {
+  readonly joinToken?: string | undefined
   readonly machine: ByteMachine
   readonly raft: Partial<RaftOptions>
   readonly service: GivenServiceOptions
@@ -202,6 +205,7 @@ export class ClusterMember {
     const options = {
       ...defaultBackoff,
       address: servers.get(plan.id) as string,
+      joinToken: plan.joinToken,
       random: () => jitter.float(),
     }
     return new PeerTransport(this.#identity.own, peers, dialer, options, {
@@ -210,7 +214,9 @@ export class ClusterMember {
         this.#identified(peer, address, by)
       },
       objection: (peer, wanted) => {
-        const objection = this.#identity.objection(peer, wanted, this.#placeOf(peer))
+        const objection =
+          this.#identity.objection(peer, wanted, this.#placeOf(peer)) ??
+          this.#checkJoining(peer, wanted)
         // If this server made the connection, the peer is checked later, when it connects or sends
         // a message.
         return objection ?? (wanted === null ? null : this.#staleCopies.admit(peer))
@@ -220,6 +226,18 @@ export class ClusterMember {
         else this.#refused(refusal)
       },
     })
+  }
+
+  /** Returns why one of the two servers has not joined yet. A valid token is used here. */
+  #checkJoining(peer: ServerIdentity, wanted: number | null): Objection | null {
+    const { plan, hash, clock } = this.#parts
+    const { own } = this.#identity
+    const replica = this.#replica
+    if (replica === null || !waitsForLog(replica.state, own, peer, clock.now())) {
+      return missingToken(own, peer, wanted ?? 0, plan.joinToken, hash)
+    }
+    if (hasValidToken(replica.state, peer, hash)) replica.admit(peer.serverId, peer.incarnation)
+    return ['NOT_ADDED', `the log of ${this.id} does not list this server ${peer.serverId} yet`]
   }
 
   #makeReplica(configuration: Configuration, data: MemberData | null): Replica {
@@ -257,6 +275,8 @@ export class ClusterMember {
    */
   #incarnationOf(id: string): number | null {
     if (id === this.id) return this.#parts.data.incarnation
+    // A connection from before the invitation may still be closing.
+    if (isInvited(this.#replica?.state.configuration ?? null, id)) return null
     return this.transport.connectedAs(id)?.incarnation || null
   }
 
@@ -385,7 +405,9 @@ export class ClusterMember {
       if (members.has(id)) continue
       // The member that has its address now would refuse every connection.
       const isReplaced = taken.has(this.#addresses.addressOf(id))
-      if (former.has(id) && !isReplaced) this.transport.setIncarnation(id, 0)
+      // A removed server is still sent the log, but not if it has never presented its token.
+      const stays = former.has(id) && !isReplaced && !isInvited(previous, id)
+      if (stays) this.transport.setIncarnation(id, 0)
       else this.transport.removePeer(id)
     }
     for (const id of members) {
@@ -456,6 +478,10 @@ function unusableIn(configuration: Configuration): Map<string, string> {
     }
   }
   return unusable
+}
+
+function isInvited(configuration: Configuration | null, id: string): boolean {
+  return configuration !== null && isInvitation(incarnationOf(configuration, id) ?? 0)
 }
 
 /** Whether a request only asks what this server does, with or without a cluster. */

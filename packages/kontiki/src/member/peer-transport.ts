@@ -9,6 +9,7 @@
  * It is answered over its own connection.
  */
 import { assert } from '../base/assert.ts'
+import { hintOf, isInvitation } from '../base/invitation.ts'
 import { hostAndPort, isName, nameBytesMax } from '../base/server-address.ts'
 import type {
   ConnectionProblem,
@@ -32,6 +33,8 @@ const lanes: readonly Lane[] = ['normal', 'bulk']
 export interface PeerTransportOptions extends Backoff {
   /** The address at which others reach this server; '' if it does not report one. */
   readonly address: string
+  /** The token of this server, for members that have invited it. */
+  readonly joinToken?: string | undefined
 }
 
 /**
@@ -200,7 +203,9 @@ export class PeerTransport implements Transport {
     }
     const link = peer.links[lane]
     if (link.state === 'idle' && this.#receive !== null) link.reach(peer.peer.address)
-    const isTaken = link.send(bytes)
+    // Messages would follow the hello, before the server has presented its token.
+    const isHeldBack = isInvitation(peer.peer.incarnation) && link.state !== 'open'
+    const isTaken = !isHeldBack && link.send(bytes)
     const isFull = link.state === 'open'
     this.#count(isTaken, bytes, isFull ? 'sendDroppedQueueFull' : 'sendDroppedNotConnected')
   }
@@ -306,8 +311,9 @@ export class PeerTransport implements Transport {
     const isKnown = this.#noteIncoming(hello)
     const closed = this.#incoming.add({ connection, hello, isGuest: !isKnown })
     const source: Source = { kind: 'server', id }
+    const joinToken = isInvitation(hello.toIncarnation) ? this.#options.joinToken : undefined
     return {
-      welcome: this.#identity,
+      welcome: joinToken === undefined ? this.#identity : { ...this.#identity, joinToken },
       handlers: {
         frame: (bytes) => this.#takeIn(source, bytes),
         closed,
@@ -375,7 +381,7 @@ export class PeerTransport implements Transport {
         from: this.#identity,
         address: this.#options.address,
         to: id,
-        toIncarnation: expected(),
+        toIncarnation: isInvitation(expected()) ? hintOf(expected()) : expected(),
       }),
       objection: (identity: ServerIdentity) => this.#objectionTo(identity, id, expected()),
       welcomed: (identity: ServerIdentity) => this.#welcomed(id, identity),

@@ -52,6 +52,8 @@ export interface ServerIdentity {
   /** Whether the server's newest configuration contains it with this incarnation. */
   readonly isCurrentMember: boolean
   readonly boot: BootRecord
+  /** Only in the welcome of an invited server, if the hello has asked for its token. */
+  readonly joinToken?: string
 }
 
 /** The first frame of a connection between servers. */
@@ -62,7 +64,10 @@ export interface Hello {
   readonly from: ServerIdentity
   /** The address of that server; empty if it does not report one. */
   readonly address: string
-  /** The server that it wants to reach, and its data directory; 0 means any. */
+  /**
+   * The server that it wants to reach, and its data directory; 0 means any. The hint of an
+   * invitation asks for the token instead.
+   */
   readonly to: ServerId
   readonly toIncarnation: number
   /**
@@ -92,6 +97,7 @@ export const refusalCodes = [
   'NOT_MEMBER',
   'NOT_ADDED',
   'OTHER_VERSION',
+  'JOIN_TOKEN',
 ] as const
 export type RefusalCode = (typeof refusalCodes)[number]
 

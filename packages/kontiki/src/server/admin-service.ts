@@ -123,6 +123,20 @@ export class Administration {
     server.transfer(transferId, null)
   }
 
+  /**
+   * On a leader: replaces the invitation of a learner by its incarnation. If that fails,
+   * the next connection to the learner causes another attempt.
+   */
+  admit(id: ServerId, incarnation: number): void {
+    const { server, nextId } = this.#parts
+    const { role, configuration } = server.state
+    if (role.kind !== 'leader' || !isSettled(server.state, role)) return
+    const { voters, learners, addresses } = configuration
+    const same = { voters, learners, addresses, force: false }
+    const incarnations = new Map([[id, incarnation]])
+    server.changeMembership({ ...same, changeId: nextId(), incarnations })
+  }
+
   /** Drops all waiting requests without a reply, as if the process had stopped. */
   forget(): void {
     this.#changes.clear()
@@ -202,7 +216,7 @@ export class Administration {
 
   #change(question: ChangeQuestion, caller: Caller): void {
     const { server, nextId } = this.#parts
-    const { basedOn, addresses, voters, learners, force } = question
+    const { basedOn, addresses, voters, learners, force, invited } = question
     if (server.state.configurations.newestIndex !== basedOn) {
       refuse(caller, 'changed', 'the members have changed meanwhile', true)
       return
@@ -215,7 +229,8 @@ export class Administration {
     const changeId = nextId()
     this.#changes.set(changeId, caller)
     const found = new Map(Object.entries(addresses))
-    server.changeMembership({ changeId, voters, learners, addresses: found, force })
+    const own = invited && { incarnations: new Map([[invited.id, invited.invitation]]) }
+    server.changeMembership({ changeId, voters, learners, addresses: found, force, ...own })
   }
 
   #changeAnswered(answer: ChangeAnswer): boolean {

@@ -230,6 +230,11 @@ export class Replica {
     this.#server.propose(this.#nextId(), command, 'session')
   }
 
+  /** See {@link Administration.admit}. */
+  admit(id: ServerId, incarnation: number): void {
+    this.#administration.admit(id, incarnation)
+  }
+
   /**
    * Transfers leadership to another server, if this one leads. Call it before `close`. `done` is
    * called once, at the latest after an election timeout.

@@ -52,7 +52,7 @@ export function encodeHello({ lane, from, address, to, toIncarnation }: Hello): 
 
 export function encodeWelcome(identity: ServerIdentity): Uint8Array {
   const writer = new ByteWriter().byte(kinds.indexOf('welcome')).byte(protocolVersion)
-  return writeIdentity(writer, identity).finish()
+  return writeName(writeIdentity(writer, identity), identity.joinToken ?? '').finish()
 }
 
 /** Encodes a refusal. `text` is truncated to 255 bytes of UTF-8, between two characters. */
@@ -96,8 +96,11 @@ function decode(reader: ByteReader): ControlFrame | null {
       const [to, toIncarnation] = [readName(reader), reader.uint(8)]
       return lane === undefined ? null : { kind, lane, from, address, to, toIncarnation }
     }
-    case 'welcome':
-      return reader.byte() === protocolVersion ? { kind, identity: readIdentity(reader) } : null
+    case 'welcome': {
+      if (reader.byte() !== protocolVersion) return null
+      const [identity, joinToken] = [readIdentity(reader), readName(reader)]
+      return { kind, identity: joinToken === '' ? identity : { ...identity, joinToken } }
+    }
     case 'refusal': {
       const code = refusalCodes[reader.byte()]
       const text = readName(reader)

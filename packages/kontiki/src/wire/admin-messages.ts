@@ -3,6 +3,7 @@
  * request is one step, which one server answers. The client combines several steps, based on the
  * response to `members`: a new server, for example, is first a learner and then a voter.
  */
+import { isInvitation } from '../base/invitation.ts'
 import { quoted } from '../base/server-address.ts'
 import type { LogIndex, Milliseconds, ServerId, Term } from '../raft/index.ts'
 
@@ -32,6 +33,8 @@ export interface ChangeQuestion {
   readonly addresses: Readonly<Record<ServerId, string>>
   /** Changes the configuration even if too few of the new voters respond. */
   readonly force: boolean
+  /** A learner that is accepted only with the token of this invitation. */
+  readonly invited?: { readonly id: ServerId; readonly invitation: number }
 }
 
 export type AdminAnswer =
@@ -164,7 +167,7 @@ function parseTransfer({ to }: Fields): AdminQuestion | string {
 }
 
 function parseChange(given: Fields): AdminQuestion | string {
-  const { basedOn, voters, learners, addresses, force } = given
+  const { basedOn, voters, learners, addresses, force, invited } = given
   if (!isIndex(basedOn)) return '"basedOn" is the index of a configuration'
   if (!isIds(voters)) return '"voters" is an array of servers'
   if (!isIds(learners)) return '"learners" is an array of servers'
@@ -173,7 +176,13 @@ function parseChange(given: Fields): AdminQuestion | string {
   }
   if (typeof force !== 'boolean') return '"force" is true or false'
   const texts = addresses as Record<ServerId, string>
-  return { kind: 'change', basedOn, voters, learners, addresses: texts, force }
+  const change = { kind: 'change', basedOn, voters, learners, addresses: texts, force } as const
+  if (invited === undefined) return change
+  const { id, invitation }: Fields = isObject(invited) ? invited : {}
+  if (!isId(id) || !learners.includes(id) || !isIndex(invitation) || !isInvitation(invitation)) {
+    return '"invited" has the "id" of a learner, and an "invitation"'
+  }
+  return { ...change, invited: { id, invitation } }
 }
 
 type Fields = Readonly<Record<string, unknown>>

@@ -1,0 +1,33 @@
+/**
+ * Tokens for joining a cluster. A learner that was added with a token has an *invitation* in the
+ * configuration, in the place of its incarnation. When the server presents the token, the leader
+ * replaces the invitation by the server's incarnation, so the token works once
+ * (docs/decisions/0022-a-join-token-is-exchanged-for-an-incarnation.md).
+ */
+
+/** Incarnations have 52 bits. The numbers from here on are invitations. */
+const firstInvitation = 2 ** 52
+
+/** The number of random bytes in a token, which is written in hexadecimal. */
+export const joinTokenBytes = 16
+
+export function isJoinToken(text: unknown): text is string {
+  return typeof text === 'string' && text.length === 2 * joinTokenBytes && /^[\da-f]+$/.test(text)
+}
+
+export function isInvitation(incarnation: number): boolean {
+  return incarnation >= firstInvitation
+}
+
+/** Returns the invitation for a token. `hash` returns a SHA-256 in hexadecimal. */
+export function invitationFor(token: string, hash: (text: string) => string): number {
+  return firstInvitation + Number.parseInt(hash(token).slice(0, 13), 16)
+}
+
+/**
+ * Returns the part of an invitation that a hello contains. It is enough to detect a wrong token,
+ * and too little to search for a matching one.
+ */
+export function hintOf(invitation: number): number {
+  return firstInvitation + (invitation % 2 ** 16)
+}
