@@ -20,6 +20,7 @@ import { Command } from 'commander'
 import type { TlsFiles } from 'kontiki'
 import { parseAddress } from 'kontiki/internal/base/server-address.js'
 import { tlsFilesIn } from 'kontiki/internal/library/options.js'
+import { clusterOf, clusterUnit } from 'kontiki/internal/transport'
 import { readServers, requireNames, serverName, wholeNumber } from './arguments.ts'
 import { systemReason } from './program.ts'
 
@@ -27,6 +28,7 @@ interface CertsOptions {
   readonly servers?: string
   readonly clients?: readonly string[]
   readonly days: number
+  readonly clusterId?: string
 }
 
 /** A server or a client. A client has no host. */
@@ -50,6 +52,7 @@ export function certsCommand(): Command {
     .argument('<dir>', 'directory for the authority and the folders')
     .option('--servers <list>', 'servers: a=host:port,b=host:port,... or a file with one per line')
     .option('--clients <names>', 'names of clients, with commas between them', names)
+    .option('--cluster-id <name>', 'make them valid only for the cluster with this id', serverName)
     .option('--days <number>', 'how long the certificates are valid', wholeNumber(1, 3650), 365)
     .action((directory: string, options: CertsOptions, command: Command) => {
       const servers = options.servers === undefined ? [] : readServers(options.servers)
@@ -59,7 +62,8 @@ export function certsCommand(): Command {
         ...(options.clients ?? []).map((name) => ({ name })),
       ]
       if (holders.length === 0) command.error('error: --servers or --clients must be given')
-      process.stdout.write(`${writeCertificates(directory, holders, options.days).join('\n')}\n`)
+      const lines = writeCertificates(directory, holders, options.days, options.clusterId)
+      process.stdout.write(`${lines.join('\n')}\n`)
     })
 }
 
@@ -68,6 +72,7 @@ export function writeCertificates(
   directory: string,
   holders: readonly CertificateHolder[],
   days: number,
+  clusterId?: string,
 ): string[] {
   requireOwnFolders(directory, holders)
   const authority = openAuthority(join(directory, authorityFolder))
@@ -78,7 +83,8 @@ export function writeCertificates(
     // A renewal changes one file, so a server never reads a certificate with the wrong key.
     const key = openKey(keyFile)
     if (!existsSync(caFile)) replace(caFile, authority.certificate)
-    replace(certFile, certificateOf(holder.name, key, until, purposesOf(holder), authority.key))
+    const [purposes, cluster] = [purposesOf(holder), clusterId ?? formerCluster(certFile)]
+    replace(certFile, certificateOf(holder.name, key, until, purposes, authority.key, cluster))
     const kind = holder.host === undefined ? 'client' : 'server'
     return `${folder}: for the ${kind} ${holder.name}, until ${until.toISOString().slice(0, 10)}`
   })
@@ -113,6 +119,12 @@ function requireOwnFolders(directory: string, holders: readonly CertificateHolde
     if (taken.has(name) || isOtherKind) throw new Error(`the name ${name} is taken; use another`)
     taken.add(name)
   }
+}
+
+/** A renewed certificate stays bound to its cluster. */
+function formerCluster(certFile: string): string {
+  if (!existsSync(certFile)) return ''
+  return clusterOf(load(certFile, (pem) => new X509Certificate(pem)).toLegacyObject())
 }
 
 function openAuthority(folder: string): { key: KeyObject; certificate: string } {
@@ -163,6 +175,7 @@ function replace(path: string, text: string): void {
 const identifiers = {
   ecdsaWithSha256: '2a8648ce3d040302',
   commonName: '550403',
+  organizationalUnit: '55040b',
   subjectKeyIdentifier: '551d0e',
   keyUsage: '551d0f',
   subjectAltName: '551d11',
@@ -182,6 +195,7 @@ function certificateOf(
   until: Date,
   purposes: readonly Buffer[],
   signer: KeyObject,
+  clusterId = '',
 ): string {
   const algorithm = sequence(identifier('ecdsaWithSha256'))
   const extensions = sequence(
@@ -195,7 +209,7 @@ function certificateOf(
     algorithm,
     distinguished(authorityName(signer)),
     sequence(time(new Date(Date.now() - dayMs)), time(until)),
-    distinguished(name),
+    distinguished(name, clusterId),
     publicPartOf(key),
     der('extensions', extensions),
   )
@@ -246,8 +260,11 @@ function idOfKey(key: KeyObject): Buffer {
   return createHash('sha256').update(publicPartOf(key)).digest().subarray(0, 20)
 }
 
-function distinguished(name: string): Buffer {
-  return sequence(der('set', sequence(identifier('commonName'), der('text', Buffer.from(name)))))
+function distinguished(name: string, clusterId = ''): Buffer {
+  const part = (kind: Identifier, text: string): Buffer =>
+    der('set', sequence(identifier(kind), der('text', Buffer.from(text))))
+  const unit = clusterId === '' ? [] : [part('organizationalUnit', clusterUnit + clusterId)]
+  return sequence(...unit, part('commonName', name))
 }
 
 function extension(name: Identifier, value: Buffer, isCritical = false): Buffer {

@@ -76,6 +76,26 @@ test('members, clients and operators with certificates work together', async () 
   expect((await admin.members({ timeoutMs: 60_000 })).members).toHaveLength(3)
 })
 
+test('a certificate for one cluster sets its id, and is refused by another', async () => {
+  const path = authority()
+  writeCertificates(path('.'), [{ name: 'a', host }, { name: 'app' }], 1, 'red')
+  writeCertificates(path('.'), [{ name: 'b', host }], 1, 'blue')
+  writeCertificates(path('.'), [{ name: 'a', host }], 2)
+  const { server } = await member('a', path('a'))
+  await client(server.address, path('app')).put('key', 1)
+  expect(server.status().cluster?.clusterId).toBe('red')
+  const warnings: string[] = []
+  server.on('warning', ({ text }) => warnings.push(text))
+  const port = portOf(server.address)
+  await closed(connectTls({ host, port, ...keysOf(path('b')) } as object))
+  expect(warnings.join()).toContain('is for the cluster "blue", not for "red"')
+  const socket = credentialsOf(path('b'))?.connect(host, port, 'a')
+  const error = await new Promise((resolve) => socket?.on('error', resolve))
+  expect(String(error)).toContain('is for the cluster "red", not for "blue"')
+  const other = { id: 'b', servers: `b=${host}:0`, tls: path('b'), clusterId: 'red' }
+  await expect(openStore({ ...other, storage: 'memory' })).rejects.toThrow('must be blue')
+})
+
 test('traffic cannot be read, changed or replayed', async () => {
   const store = await member('a', ours('a'))
   await store.ready()

@@ -243,6 +243,7 @@ export function serverPlan<Command, Query, Result, Answer>(
   checkParts({ client })
   const { raft, service, snapshots } = replicaOptions(settings)
   checkMessages(raftOptions(raft))
+  const tls = credentialsOf(settings.tls, id)
   return {
     id,
     servers,
@@ -255,8 +256,8 @@ export function serverPlan<Command, Query, Result, Answer>(
       settings.listen === undefined
         ? listenAddress(parseAddress('servers', address))
         : parseAddress('listen', settings.listen),
-    tls: credentialsOf(settings.tls, id),
-    clusterId: settings.clusterId === undefined ? '' : checkName('clusterId', settings.clusterId),
+    tls,
+    clusterId: checkClusterId(settings.clusterId, tls?.clusterId ?? ''),
     raft,
     service,
     client: ownClientOptions(timeoutMs === undefined ? client : { ...client, timeoutMs }),
@@ -383,6 +384,13 @@ function checkParts(parts: Readonly<Record<string, unknown>>): void {
   for (const [name, given] of Object.entries(parts)) {
     if (given !== undefined) checkNames(name, given, Object.keys(Object(given)))
   }
+}
+
+/** Returns the id in the setting or in the certificate; '' if neither has one. */
+function checkClusterId(given: string | undefined, certified: string): string {
+  if (given === undefined) return certified === '' ? '' : checkName('clusterId', certified)
+  if (certified === '' || given === certified) return checkName('clusterId', given)
+  throw new OptionError('clusterId', `must be ${certified}, as in the certificate; it is ${given}`)
 }
 
 /** The error does not contain the value, which is a secret. */

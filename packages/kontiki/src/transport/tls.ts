@@ -55,7 +55,17 @@ const reloadMs = 1000
 /** The purpose of a certificate for servers (RFC 5280, 4.2.1.12). */
 const serverAuth = '1.3.6.1.5.5.7.3.1'
 
+/** A certificate for one cluster has an organizational unit of this text and the cluster's id. */
+export const clusterUnit = 'kontiki-cluster:'
+
+/** Returns the id of the cluster that a certificate is for; '' if it is for any. */
+export function clusterOf({ subject }: Partial<PeerCertificate>): string {
+  const unit = [subject?.OU ?? []].flat().find((one) => one.startsWith(clusterUnit))
+  return unit?.slice(clusterUnit.length) ?? ''
+}
+
 interface LoadedFiles {
+  readonly clusterId: string
   readonly options: TlsOptions
   readonly context: SecureContext
 }
@@ -83,6 +93,11 @@ export class Credentials {
     return this.#current.options
   }
 
+  /** The id of the cluster that the own certificate is for; '' if it is for any. */
+  get clusterId(): string {
+    return this.#current.clusterId
+  }
+
   /** Whether the certificate of a member contains its name. */
   get provesNames(): boolean {
     return this.#files.rules === undefined
@@ -90,7 +105,7 @@ export class Credentials {
 
   /** Returns whether a connection may continue after its handshake. Reports a refusal. */
   admits(socket: TLSSocket): boolean {
-    if (this.provesNames) return true
+    if (this.provesNames && this.clusterId === '') return true
     const problem = this.#ruleProblem(socket.getPeerCertificate(true))
     if (problem !== null) this.refused(`client certificate authentication failed: it ${problem}`)
     return problem === null
@@ -104,6 +119,10 @@ export class Credentials {
   }
 
   #ruleProblem(certificate: PeerCertificate): string | null {
+    const [ours, theirs] = [this.clusterId, clusterOf(certificate ?? {})]
+    if (ours !== '' && theirs !== '' && ours !== theirs) {
+      return `is for the cluster ${JSON.stringify(theirs)}, not for ${JSON.stringify(ours)}`
+    }
     try {
       return this.#files.rules?.problemOf?.(certificate as DetailedPeerCertificate) ?? null
     } catch (error) {
@@ -115,7 +134,7 @@ export class Credentials {
   connect(host: string, port: number, serverId: string): Socket {
     const checkServerIdentity = (_: string, certificate: PeerCertificate): Error | undefined => {
       if (!this.provesNames) return checkHost(host, certificate)
-      const problem = memberProblem(certificate, serverId)
+      const problem = memberProblem(certificate, serverId) ?? this.#ruleProblem(certificate)
       return problem === null ? undefined : new Error(`its certificate ${problem}`)
     }
     const secureContext = this.#current.context
@@ -155,7 +174,8 @@ export class Credentials {
     const authorities = texts.ca === undefined ? [] : parse(caFile, texts.ca)
     if (this.provesNames) this.#requireOfCluster(chain, authorities)
     try {
-      this.#loaded = { options, context: createSecureContext(options) }
+      const clusterId = this.provesNames ? clusterOf(chain[0]?.toLegacyObject() ?? {}) : ''
+      this.#loaded = { clusterId, options, context: createSecureContext(options) }
     } catch (error) {
       throw unusable(`${keyFile} must be the key of ${certFile} (${systemCode(error)})`)
     }
