@@ -62,6 +62,8 @@ export interface ServerEvents {
   readonly leader: { readonly leaderId: ServerId | null; readonly term: Term }
   /** This server has applied a committed entry. */
   readonly commit: { readonly index: LogIndex; readonly term: Term }
+  /** A write to this server's log has become durable, after this time. */
+  readonly saved: { readonly durationMs: number }
   /**
    * The entry at `index` has removed this server from the cluster. The server is passive now, and
    * can be closed.
@@ -300,7 +302,7 @@ class TcpServer<Command, Query, Result, Answer>
       servers,
       clock,
       dialer: TcpDialer.betweenServers({ tls: plan.tls }),
-      data,
+      data: { ...data, storage: this.#timed(data.storage) },
       random: makeRandom(),
       checksum: crc32,
       hash: (text) => createHash('sha256').update(text).digest('hex'),
@@ -371,6 +373,24 @@ class TcpServer<Command, Query, Result, Answer>
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close()
+  }
+
+  /** Returns the same storage, which measures its saves while `saved` has a listener. */
+  #timed(storage: Storage): Storage {
+    return {
+      space: storage.space ?? null,
+      recover: () => storage.recover(),
+      close: (closed) => storage.close(closed),
+      save: (batches, done) => {
+        if (!this.has('saved')) return storage.save(batches, done)
+        const start = performance.now()
+        storage.save(batches, (error) => {
+          const durationMs = performance.now() - start
+          done(error)
+          if (error === null) this.emit('saved', { durationMs })
+        })
+      },
+    }
   }
 
   #warn(code: string, text: string): void {
