@@ -25,6 +25,7 @@ export const logEvents = [
   'failed',
   'flags',
   'listening',
+  'metrics',
   'page',
   'published',
   'readyForEtcd',

@@ -6,7 +6,11 @@ import { setFlagsFromString } from 'node:v8'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { ApplyError, OptionError, type ServerStatus, type TlsSetting } from 'kontiki'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
-import { type ByteServer, openStoreMember } from 'kontiki/internal/library/open-store.js'
+import {
+  type ByteServer,
+  openStoreMember,
+  type StoreMember,
+} from 'kontiki/internal/library/open-store.js'
 import { defaultOptions } from 'kontiki/internal/raft'
 import { defaultSnapshotOptions, type GivenSnapshotOptions } from 'kontiki/internal/server'
 import {
@@ -25,7 +29,7 @@ import {
   tlsOption,
   wholeNumber,
 } from './arguments.ts'
-import { type EtcdOptions, minorVersion, serveEtcd } from './etcd/index.ts'
+import { type EtcdOptions, minorVersion, serveEtcd, serveMonitoring } from './etcd/index.ts'
 import {
   ElectionLines,
   type LogFormat,
@@ -230,6 +234,11 @@ function tuningOptions(): Option[] {
 /** What the server reports about itself. */
 function reportingOptions(): Option[] {
   return [
+    option(
+      '--metrics-listen <host:port>',
+      'serve /metrics, /livez and /readyz at this address, without TLS',
+      'KONTIKI_METRICS_LISTEN',
+    ).argParser(addressText),
     option('--log <format>', 'format of the log; auto is text only on a terminal', 'KONTIKI_LOG')
       .choices(logFormats)
       .default('text'),
@@ -299,6 +308,7 @@ export interface ServeSettings {
   readonly quotaBytes?: number
   readonly clientsMax?: number
   readonly clientsPerAddress?: number
+  readonly metricsListen?: string
   readonly logLevel?: LogLevel
 }
 
@@ -408,7 +418,18 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<ByteServer
     }
     await serveEtcd(member, { ...settings.etcd, clients, tls: settings.tls, onError, onReady })
   }
+  await openMonitoring(member, settings, log)
   return member.server
+}
+
+async function openMonitoring(
+  member: StoreMember,
+  { metricsListen, tls }: ServeSettings,
+  log: ServerLog,
+): Promise<void> {
+  if (metricsListen === undefined) return
+  const onError = (error: unknown): void => log.write('warn', 'metrics', reasonFor(error))
+  await serveMonitoring(member, { ...(hostAndPort(metricsListen, 0) as HostAndPort), tls, onError })
 }
 
 /** Throws if other machines could connect without TLS, unless the operator has allowed that. */

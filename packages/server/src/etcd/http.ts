@@ -1,7 +1,8 @@
 /** The HTTP paths of etcd for operators: version, health, probes for containers, and metrics. */
-import type { RequestListener } from 'node:http'
+import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Gateway } from './gateway.ts'
 import { type EtcdMember, etcdErrorOf } from './member.ts'
+import type { Metrics } from './metrics.ts'
 import { minorVersion, version } from './status.ts'
 
 const sharedHeaders = {
@@ -25,11 +26,18 @@ function plain(status: number, text: string): Page {
 }
 
 /** The addresses for metrics have no gateway. */
-export function httpListener(member: EtcdMember, gateway?: Gateway): RequestListener {
+export function httpListener(
+  member: EtcdMember,
+  metrics: Metrics,
+  gateway?: Gateway,
+): (request: IncomingMessage, response: ServerResponse) => Promise<void> {
   return async (request, response) => {
     const [path = '', query] = (request.url ?? '').split('?')
     if (gateway?.serves(path)) return gateway.answer(path, request, response)
-    const { status, type, text } = await pageAt(member, path, new URLSearchParams(query))
+    const { status, type, text } =
+      path === '/metrics'
+        ? plain(200, metrics.text())
+        : await pageAt(member, path, new URLSearchParams(query))
     response.writeHead(status, { ...sharedHeaders, 'content-type': type }).end(text)
   }
 }
@@ -54,8 +62,6 @@ async function pageAt(member: EtcdMember, path: string, query: URLSearchParams):
       const reason = isFull ? 'ALARM NOSPACE' : isLocal ? '' : await illness(member)
       return json(reason === '' ? 200 : 503, { health: String(reason === ''), reason })
     }
-    case '/metrics':
-      return plain(200, metricsOf(member))
     default:
       return plain(404, 'there is nothing at this path\n')
   }
@@ -101,43 +107,4 @@ async function problemOf(member: EtcdMember, check: string): Promise<string> {
   if (check === 'linearizable_read') return illness(member)
   const isLearner = check === 'non_learner' && member.server.status().part !== 'voter'
   return isLearner ? 'this server has no vote' : ''
-}
-
-/* Metrics in the format of Prometheus. Those of etcd have its names, for its dashboards. */
-
-function metricsOf(member: EtcdMember): string {
-  const { server, machine, leaderId, leaderChanges } = member
-  const status = server.status()
-  const stats = machine.describe()
-  const gauges = {
-    etcd_server_has_leader: Number(leaderId !== null),
-    etcd_server_is_leader: Number(status.role === 'leader'),
-    etcd_server_is_learner: Number(status.part === 'learner'),
-    etcd_server_proposals_committed_total: status.commitIndex,
-    etcd_server_proposals_applied_total: status.lastApplied,
-    etcd_server_proposals_pending: status.requestsWaiting,
-    etcd_server_quota_backend_bytes: stats.quotaBytes,
-    etcd_mvcc_db_total_size_in_bytes: stats.heldBytes,
-    etcd_mvcc_db_total_size_in_use_in_bytes: stats.bytes,
-    etcd_debugging_mvcc_keys_total: stats.keys,
-    etcd_debugging_mvcc_current_revision: stats.revision,
-    etcd_debugging_mvcc_compact_revision: stats.compactRevision,
-    etcd_debugging_mvcc_watcher_total: machine.watches.size,
-    process_resident_memory_bytes: process.memoryUsage.rss(),
-    kontiki_term: status.term,
-    kontiki_leases: stats.leases,
-    kontiki_history_bytes: stats.historyBytes,
-    kontiki_store_is_full: Number(stats.isFull),
-    kontiki_log_entries: status.lastLogIndex - status.firstLogIndex + 1,
-    kontiki_queries_waiting: status.queriesWaiting,
-    kontiki_event_loop_delay_max_seconds: (status.eventLoop?.longestDelayMs ?? 0) / 1000,
-  }
-  const lines = Object.entries(gauges).map(([name, value]) => metric(name, 'gauge', value))
-  return [...lines, metric('etcd_server_leader_changes_seen_total', 'counter', leaderChanges)].join(
-    '',
-  )
-}
-
-function metric(name: string, type: 'gauge' | 'counter', value: number): string {
-  return `# TYPE ${name} ${type}\n${name} ${value}\n`
 }

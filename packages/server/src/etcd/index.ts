@@ -15,11 +15,13 @@ import { httpListener } from './http.ts'
 import { keyValueMethods } from './key-values.ts'
 import { leaseMethods } from './leases.ts'
 import { EtcdMember } from './member.ts'
+import { Metrics } from './metrics.ts'
 import { statusMethods } from './status.ts'
 import { watchMethods } from './watches.ts'
 
 export { isBolt } from './bbolt.ts'
 export { nameOf, wantsVote } from './member.ts'
+export { serveMonitoring } from './monitoring.ts'
 export { EtcdSnapshot } from './snapshots.ts'
 export { minorVersion, version as etcdVersion } from './status.ts'
 
@@ -99,12 +101,13 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
     ...statusMethods(etcd),
     ...clusterMethods(etcd, { checksChanges, learnersMax, provesNames }),
   }
+  const measured = new Metrics(etcd, credentialsOf(settings.tls, server.id))
   const common = {
-    http: httpListener(etcd),
+    http: httpListener(etcd, measured),
     limits: { messageBytesMax: requestBytesMax + messageBytesMore },
     onError,
   }
-  const http = httpListener(etcd, new Gateway(methods, { ...common.limits, onError }))
+  const http = httpListener(etcd, measured, new Gateway(methods, { ...common.limits, onError }))
   const listeners: GrpcServer[] = []
   server.on('closed', () => {
     for (const listener of listeners) void listener.close(0)

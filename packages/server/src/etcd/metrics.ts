@@ -1,0 +1,134 @@
+/**
+ * Metrics in the format of Prometheus. Those that etcd has too have its names, for its dashboards.
+ * See docs/operations/monitoring.md.
+ */
+import { X509Certificate } from 'node:crypto'
+import type { ServerStatus } from 'kontiki'
+import type { Credentials } from 'kontiki/internal/transport'
+import type { EtcdMember } from './member.ts'
+
+/** What follows the name in a line, such as labels, and the value. */
+type Sample = readonly [suffix: string, value: number]
+
+/** The description and the values of metrics, by their names. */
+type Table = Readonly<Record<string, readonly [string, number | boolean | readonly Sample[]]>>
+
+/** The upper bounds of the buckets, in seconds. As in etcd: 1 ms to 8 s. */
+const saveBounds = [...Array.from({ length: 14 }, (_, i) => 2 ** i / 1000), Infinity]
+
+export class Metrics {
+  readonly #member: EtcdMember
+  readonly #credentials: Credentials | null
+  readonly #buckets = saveBounds.map((bound) => ({ bound, count: 0 }))
+  #saveSeconds = 0
+
+  constructor(member: EtcdMember, credentials: Credentials | null) {
+    this.#member = member
+    this.#credentials = credentials
+    member.server.on('saved', ({ durationMs }) => {
+      const seconds = durationMs / 1000
+      this.#saveSeconds += seconds
+      for (const bucket of this.#buckets) if (seconds <= bucket.bound) bucket.count += 1
+    })
+  }
+
+  text(): string {
+    const member = this.#member
+    const status = member.server.status()
+    const gauges = { ...raftGauges(status), ...storeGauges(member), ...processGauges(status) }
+    return (
+      textOf('gauge', { ...gauges, ...this.#certificate() }) +
+      textOf('counter', counters(member, status)) +
+      textOf('histogram', this.#saves())
+    )
+  }
+
+  #certificate(): Table {
+    if (this.#credentials === null) return {}
+    const { validTo } = new X509Certificate(this.#credentials.serverOptions.cert as string)
+    const help = 'When the certificate of this member expires.'
+    return { kontiki_certificate_expiry_timestamp_seconds: [help, Date.parse(validTo) / 1000] }
+  }
+
+  #saves(): Table {
+    const samples = this.#buckets.map(({ bound, count }): Sample => {
+      return [`_bucket{le="${bound === Infinity ? '+Inf' : bound}"}`, count]
+    })
+    samples.push(['_sum', this.#saveSeconds], ['_count', this.#buckets.at(-1)?.count ?? 0])
+    return { etcd_disk_wal_fsync_duration_seconds: ['Time to write and sync the log.', samples] }
+  }
+}
+
+function raftGauges(status: ServerStatus): Table {
+  const peers = (status.peers ?? []).map((peer) => {
+    return { ...peer, label: `{peer="${peer.id.replace(/["\\]/g, '\\$&')}"}` }
+  })
+  // A running follower answers several heartbeats in this time.
+  const [, contactMaxMs] = status.electionTimeoutMs
+  return {
+    etcd_server_has_leader: ['1 if a leader is known.', status.leaderId !== null],
+    etcd_server_is_leader: ['1 on the leader.', status.role === 'leader'],
+    etcd_server_is_learner: ['1 on a member without a vote.', status.part === 'learner'],
+    etcd_server_proposals_committed_total: ['The commit index.', status.commitIndex],
+    etcd_server_proposals_applied_total: ['The last applied index.', status.lastApplied],
+    etcd_server_proposals_pending: ['Commands without an answer.', status.requestsWaiting],
+    kontiki_term: ['The current term.', status.term],
+    kontiki_voters: ['Members with a vote.', status.voters.length],
+    kontiki_log_entries: ['Entries in the log.', status.lastLogIndex - status.firstLogIndex + 1],
+    kontiki_queries_waiting: ['Queries without an answer.', status.queriesWaiting],
+    kontiki_disk_is_full: ['1 if the disk has no space for the log.', status.disk === 'full'],
+    kontiki_disk_is_stalled: ['1 if the disk completes no write.', status.disk === 'silent'],
+    kontiki_peer_lag_entries: [
+      'On the leader: entries that a member has not acknowledged.',
+      peers.map(({ label, lag }) => [label, lag]),
+    ],
+    kontiki_peer_is_reachable: [
+      'On the leader: 1 if a member has answered within the longest election timeout.',
+      peers.map(({ label, contactMs }) => [label, Number((contactMs ?? Infinity) <= contactMaxMs)]),
+    ],
+  }
+}
+
+function storeGauges({ machine }: EtcdMember): Table {
+  const stats = machine.describe()
+  return {
+    etcd_server_quota_backend_bytes: ['Maximum size of the store.', stats.quotaBytes],
+    etcd_mvcc_db_total_size_in_bytes: ['Memory that the store holds.', stats.heldBytes],
+    etcd_mvcc_db_total_size_in_use_in_bytes: ['Size of the store.', stats.bytes],
+    etcd_debugging_mvcc_keys_total: ['Keys in the store.', stats.keys],
+    etcd_debugging_mvcc_current_revision: ['The revision of the store.', stats.revision],
+    etcd_debugging_mvcc_compact_revision: ['Where the history begins.', stats.compactRevision],
+    etcd_debugging_mvcc_watcher_total: ['Watches on this server.', machine.watches.size],
+    kontiki_leases: ['Leases in the store.', stats.leases],
+    kontiki_history_bytes: ['Size of the history.', stats.historyBytes],
+    kontiki_store_is_full: ['1 if the store has reached its quota.', stats.isFull],
+  }
+}
+
+function processGauges({ eventLoop }: ServerStatus): Table {
+  const delay = (eventLoop?.longestDelayMs ?? 0) / 1000
+  return {
+    process_resident_memory_bytes: ['Memory of the process.', process.memoryUsage.rss()],
+    process_start_time_seconds: ['When the process started.', performance.timeOrigin / 1000],
+    kontiki_event_loop_delay_max_seconds: ['The longest pause of the last minute.', delay],
+  }
+}
+
+function counters({ leaderChanges }: EtcdMember, { eventLoop }: ServerStatus): Table {
+  const { user, system } = process.cpuUsage()
+  return {
+    etcd_server_leader_changes_seen_total: ['New leaders since the start.', leaderChanges],
+    process_cpu_seconds_total: ['CPU time of the process.', (user + system) / 1e6],
+    kontiki_event_loop_pauses_total: ['Pauses beyond an election timeout.', eventLoop?.pauses ?? 0],
+  }
+}
+
+function textOf(type: 'gauge' | 'counter' | 'histogram', table: Table): string {
+  let text = ''
+  for (const [name, [help, values]] of Object.entries(table)) {
+    const samples = typeof values === 'object' ? values : [['', Number(values)]]
+    text += `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n`
+    for (const [suffix, value] of samples) text += `${name}${suffix} ${value}\n`
+  }
+  return text
+}

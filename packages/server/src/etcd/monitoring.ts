@@ -1,0 +1,55 @@
+/**
+ * `--metrics-listen`: metrics and probes on a port of their own. It has no TLS, because the probes
+ * of Kubernetes cannot present a certificate. It has no access to keys or values.
+ */
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo, Socket } from 'node:net'
+import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
+import type { StoreMember } from 'kontiki/internal/library/open-store.js'
+import { credentialsOf, type TlsSetting } from 'kontiki/internal/library/options.js'
+import { httpListener } from './http.ts'
+import { EtcdMember } from './member.ts'
+import { Metrics } from './metrics.ts'
+
+export interface MonitoringSettings extends HostAndPort {
+  /** The files for TLS with which the member was opened. A metric has their expiry. */
+  readonly tls?: TlsSetting | undefined
+  readonly onError: (error: unknown) => void
+}
+
+/** Beyond this number, the oldest connection is closed. So idle ones cannot lock out a probe. */
+export const connectionsMax = 64
+
+/** Serves until the member closes. Resolves with the port, or closes the member and rejects. */
+export async function serveMonitoring(
+  member: StoreMember,
+  { host, port, tls, onError }: MonitoringSettings,
+): Promise<number> {
+  const etcd = new EtcdMember(member, tls)
+  const answer = httpListener(etcd, new Metrics(etcd, credentialsOf(tls, member.server.id)))
+  const http = createServer((request, response) => {
+    answer(request, response).catch((error: unknown) => {
+      response.destroy()
+      onError(error)
+    })
+  })
+  // Otherwise one connection could start any number of checks at the same time.
+  http.maxRequestsPerSocket = 1
+  const sockets = new Set<Socket>()
+  http.on('connection', (socket) => {
+    sockets.add(socket.on('close', () => sockets.delete(socket)))
+    if (sockets.size <= connectionsMax) return
+    const [oldest = socket] = sockets
+    sockets.delete(oldest.destroy())
+  })
+  member.server.on('closed', () => http.close().closeAllConnections())
+  try {
+    await once(http.listen(port, host), 'listening')
+  } catch (error) {
+    await member.close()
+    const { code } = error as NodeJS.ErrnoException
+    throw new Error(`cannot listen on ${host}:${port} (${code}); use another --metrics-listen`)
+  }
+  return (http.on('error', onError).address() as AddressInfo).port
+}
