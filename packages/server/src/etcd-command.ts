@@ -311,7 +311,7 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
   const id = given('name')
   const dataDir = given('data-dir') || `${id}.etcd`
   if (existsSync(join(dataDir, 'member'))) {
-    throw new Error(`${dataDir} has data of etcd itself; use another --data-dir`)
+    throw new Error(`${dataDir} has data of etcd itself; give its snapshot to kontiki restore`)
   }
   const state = given('initial-cluster-state')
   if (state !== 'new' && state !== 'existing') {

@@ -20,6 +20,7 @@ import { type ServeSettings, serve } from './serve.ts'
 interface OwnPlace {
   readonly id: string
   readonly address: string
+  readonly isRemoved?: true
 }
 
 const fileName = 'etcd-member.json'
@@ -59,7 +60,10 @@ export async function startMember(
     if (known?.address !== place.address) writePlace(dataDir, place)
   }
   const server = await serve({ ...settings, ...(known === null ? {} : alone), onReady }, format)
-  server.on('removed', () => setTimeout(() => process.kill(process.pid, 'SIGTERM'), removedMs))
+  server.on('removed', () => {
+    setTimeout(() => process.kill(process.pid, 'SIGTERM'), removedMs)
+    writePlace(dataDir, { ...place, isRemoved: true })
+  })
   if (wantsVote(place.id)) await takeVote(server, settings, new ServerLog(format, place.id))
 }
 
@@ -72,7 +76,10 @@ function readPlace(dataDir: string, name: string): OwnPlace | null {
   } catch {
     // The error is reported below.
   }
-  const { id, address } = place ?? {}
+  const { id, address, isRemoved } = place ?? {}
+  if (isRemoved) {
+    throw new Error(`the member in ${dataDir} was removed; add it again, with an empty --data-dir`)
+  }
   if (typeof id !== 'string' || typeof address !== 'string') {
     throw new Error(`cannot read ${path}; it needs the "id" and "address" of kontiki member list`)
   }
