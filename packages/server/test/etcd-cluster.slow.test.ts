@@ -74,6 +74,20 @@ test('an added voter joins, starts again without the list, and moves', { timeout
   expect(members).toMatchObject([{ name: 'a' }, { ID, name: 'b', peerURLs: [moved] }])
 })
 
+test('a wrong URL of either member can be corrected through the other', { timeout }, async () => {
+  const { a, b, joining } = await begin()
+  await a.client.addMember(b.peerUrl)
+  await b.start(...joining).says(ready)
+  await waitFor('the vote of b', b.votes)
+  for (const [at, { ID, peerURLs }] of (await b.client.members()).entries()) {
+    const { client } = at === 0 ? b : a
+    for (const urls of [['http://127.0.0.1:1'], peerURLs]) {
+      await waitFor('the update', () => client.changeMember('Update', ID, urls))
+      for (const one of [a, b]) await waitFor('a put', () => one.client.put('color', 'red'))
+    }
+  }
+})
+
 test('a learner only reads until it is promoted, and replaces the founder', {
   timeout,
 }, async () => {
@@ -95,6 +109,8 @@ test('a learner only reads until it is promoted, and replaces the founder', {
   expect(status).toBe(0)
   // The founder has not tried to reach the member by its id from before its start.
   expect(stderr).not.toMatch(/ \.l[0-9a-f]{16}/)
+  const again = await a.start().ended
+  expect(again).toMatchObject({ status: 1, stderr: expect.stringContaining('was removed') })
   await waitFor('a put', () => b.client.put('color', 'red'))
   expect(await b.client.members()).toMatchObject([{ ID, name: 'b', isLearner: false }])
 })

@@ -255,6 +255,7 @@ export class ClusterMember {
       snapshots: data === null ? null : { store: data.snapshots, options: plan.snapshots },
       checksum: this.#parts.checksum,
       addressOf: (id) => this.#addresses.addressOf(id),
+      openAddressOf: (id) => this.transport.openAddressOf(id),
       incarnationOf: (id) => this.#incarnationOf(id),
       cluster: () => this.#clusterStatus(),
       ...(eventLoop === undefined ? {} : { eventLoop }),

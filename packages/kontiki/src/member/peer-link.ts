@@ -83,6 +83,11 @@ export class PeerLink {
     return this.#identity
   }
 
+  /** The address at which the peer answers; null while there is no connection. */
+  get openAddress(): string | null {
+    return this.#state === 'open' ? this.#owner.provenAddress : null
+  }
+
   /** Bytes that wait to be sent. */
   get sendBufferBytes(): number {
     return this.#connection?.sendBufferBytes ?? 0
@@ -219,7 +224,7 @@ export class PeerLink {
       : Math.min(backoffMaxMs, backoffMinMs * 2 ** this.#attempts)
     const { provenAddress } = this.#owner
     const isElsewhere = provenAddress !== '' && provenAddress !== this.#address
-    this.#goesBack = isElsewhere && !this.#goesBack && longest === backoffMaxMs
+    this.#goesBack = isElsewhere && !this.#goesBack
     if (longest < backoffMaxMs) this.#attempts++
     this.#state = isRefused ? 'refused' : 'waiting'
     this.#cancelRetry = dialer.later(longest * (0.5 + random() / 2), () => this.#dial())

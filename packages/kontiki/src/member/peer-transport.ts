@@ -281,6 +281,11 @@ export class PeerTransport implements Transport {
     return answered ?? this.#incoming.from(id)[0]?.hello.from ?? null
   }
 
+  /** Returns the address at which a peer answers. It is an earlier one if the new one is wrong. */
+  openAddressOf(id: string): string | null {
+    return this.#peers.get(id)?.links.normal.openAddress ?? null
+  }
+
   /** Grows while messages arrive, like `UdpTransport.inputCount`. */
   get inputCount(): number {
     return this.counters.received

@@ -55,6 +55,8 @@ export interface AdministrationParts {
   readonly observations: Pick<Observations, 'take'>
   readonly nextId: () => number
   readonly addressOf: (id: ServerId) => string
+  /** The address in the list of the members, at which the server may not answer yet. */
+  readonly listedAddressOf: (id: ServerId) => string
 }
 
 interface TransferAsked {
@@ -170,7 +172,7 @@ export class Administration {
     }
     switch (question.kind) {
       case 'members':
-        say(caller, membersView(server.state, this.#parts.addressOf))
+        say(caller, membersView(server.state, this.#parts.listedAddressOf))
         break
       case 'change':
         this.#change(question, caller)

@@ -93,9 +93,13 @@ export class Replica {
     const common = {
       server: this.#server,
       nextId: () => this.#nextId(),
-      addressOf: (id: ServerId) => this.#addressOf(id),
+      addressOf: (id: ServerId) => parts.openAddressOf?.(id) ?? this.#addressOf(id),
     }
-    this.#administration = new Administration({ ...common, observations: this.#observations })
+    this.#administration = new Administration({
+      ...common,
+      listedAddressOf: (id) => this.#addressOf(id),
+      observations: this.#observations,
+    })
     this.#service = new ClientService({
       ...common,
       machine: this.#machine,
@@ -417,6 +421,8 @@ export interface ReplicaParts {
    * available.
    */
   readonly addressOf?: (id: ServerId) => string
+  /** The address at which a server answers this one, to which clients are sent; null if unknown. */
+  readonly openAddressOf?: (id: ServerId) => string | null
   /** Identifies the data directory of a connected server; null if unknown. */
   readonly incarnationOf?: (id: ServerId) => number | null
   /** Delays of the event loop, if they are measured. */
