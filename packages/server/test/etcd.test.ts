@@ -322,8 +322,6 @@ test('a full store has an alarm, which an operator can end', async () => {
     const status = await other.call('Maintenance/Status', ['StatusRequest', 'StatusResponse'], {})
     const memberId = BigInt.asUintN(64, listed?.memberID ?? 0n)
     expect(status.errors).toEqual([`memberID:${memberId} alarm:NOSPACE `])
-    const { header } = await other.range({ key: key('key') })
-    await other.compact(header?.revision ?? 0)
     expect(await alarm(2)).toEqual([listed])
     expect(await alarm(0, 0)).toEqual([])
     await other.put('small', '')

@@ -295,6 +295,7 @@ export class StoreMachine implements ByteMachine {
         if (command.revision > this.#revision) return refusal('futureRevision')
         this.#compactRevision = command.revision
         this.#releasedSize = this.#records.sizeReleasedAt(command.revision)
+        this.#endAlarmIfFree()
         this.watches.compacted(command.revision)
         return this.#done()
       case 'grantLease': {
@@ -318,6 +319,7 @@ export class StoreMachine implements ByteMachine {
       }
       case 'setQuota':
         this.#quotaBytes = command.quotaBytes
+        this.#endAlarmIfFree()
         return this.#done()
       case 'setAlarm':
         this.#isFull = command.isFull
@@ -388,6 +390,11 @@ export class StoreMachine implements ByteMachine {
     const share = this.#isFull ? 1 - freeShare : 1
     this.#isFull = this.#size + size > share * this.#quotaBytes
     return !this.#isFull
+  }
+
+  /** Does not wait for the next change, because load balancers avoid a server with an alarm. */
+  #endAlarmIfFree(): void {
+    this.#isFull &&= this.#size > (1 - freeShare) * this.#quotaBytes
   }
 
   /** Returns the size of the keys and values that a step adds. */

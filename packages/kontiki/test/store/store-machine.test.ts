@@ -314,11 +314,11 @@ describe('the quota', () => {
     expect(run(machine, { kind: 'grantLease', leaseId: 1n, ttlSeconds: 9 })).toEqual(refused)
     expect(read(machine, key('d'))).toBe(`d=${value}`)
     run(machine, { kind: 'compact', revision: revision(machine) })
-    expect(machine.describe()).toMatchObject({ bytes: 1400, historyBytes: 0, isFull: true })
+    expect(machine.describe()).toMatchObject({ bytes: 1400, historyBytes: 0, isFull: false })
     // The snapshot contains the deletion at the compacted revision, which has no size any more.
     const twin = new StoreMachine()
     twin.restore(machine.snapshot())
-    expect(twin.describe()).toMatchObject({ bytes: 1400, historyBytes: 0, isFull: true })
+    expect(twin.describe()).toMatchObject({ bytes: 1400, historyBytes: 0, isFull: false })
     expect(run(machine, put('k', value)).kind).toBe('put')
     expect(machine.describe()).toMatchObject({ bytes: 1600, isFull: false })
   })

@@ -154,6 +154,10 @@ class Draft {
   finish(): StoreState {
     const before = this.#before
     const others = { ...this.#others }
+    if ('compactRevision' in others || 'quotaBytes' in others) {
+      const { isFull, bytes, quotaBytes } = { ...before, ...others }
+      others.isFull = isFull && bytes > 0.9 * quotaBytes
+    }
     if (this.#neededBytes > 0) {
       const share = before.isFull ? 0.9 : 1
       others.isFull = before.bytes + this.#neededBytes > share * before.quotaBytes
