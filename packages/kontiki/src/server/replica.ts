@@ -217,7 +217,7 @@ export class Replica {
     const { role } = this.state
     if (this.isStopped || role.kind !== 'leader') return false
     if (this.#applier.lastApplied < role.firstIndexOfTerm) return false
-    const features = this.#features
+    const features = this.#offeredFeatures
     return features !== null && featuresToActivate(features, []) !== null
   }
 
@@ -226,7 +226,7 @@ export class Replica {
    * of the other members; null for a member that did not answer.
    */
   activateFeatures(others: readonly (FeatureStatus | null)[]): void {
-    const features = this.hasInactiveFeatures ? this.#features : null
+    const features = this.hasInactiveFeatures ? this.#offeredFeatures : null
     const found = features === null ? null : featuresToActivate(features, others)
     if (found === null) return
     const { timeMs } = this.#machine
@@ -274,6 +274,10 @@ export class Replica {
   }
 
   /** As plain data, for the status. */
+  get #offeredFeatures(): FeatureStatus | null {
+    return this.#parts.machine.features?.offered ?? null
+  }
+
   get #features(): FeatureStatus | null {
     const { features } = this.#parts.machine
     return features === undefined ? null : { known: features.known, active: features.active }

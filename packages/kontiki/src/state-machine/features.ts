@@ -35,9 +35,27 @@ export class ActiveFeatures implements FeatureStatus {
   readonly known: Features
   #active: Features | null = null
   #names: ReadonlySet<string> = new Set()
+  readonly #unwanted: Set<string>
+  /** Called when a feature is first wanted. */
+  onWanted: () => void = () => {}
 
-  constructor(known: Features) {
+  /**
+   * The features in `onDemand` are activated only when they are wanted. A cluster that does not use
+   * them can return to an older program.
+   */
+  constructor(known: Features, onDemand: readonly string[] = []) {
     this.known = known
+    this.#unwanted = new Set(onDemand)
+  }
+
+  /** The features that this server activates as leader. */
+  get offered(): FeatureStatus {
+    const names = this.known.names.filter((name) => !this.#unwanted.has(name))
+    return { known: { ...this.known, names }, active: this.#active }
+  }
+
+  want(name: string): void {
+    if (this.#unwanted.delete(name)) this.onWanted()
   }
 
   get active(): Features | null {
