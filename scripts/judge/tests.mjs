@@ -27,7 +27,6 @@ export const suites = {
 
 /** What Kontiki does not have yet, or will not have. */
 export const leftOut = [
-  { tests: /Auth|Role|User|JWT/, why: 'authentication' },
   { tests: /V2|Migrate|ReleaseUpgrade/, why: 'older versions of etcd' },
   { tests: /SnapshotErrorInflight|Issue6361|CorruptHash/, why: "etcd's data directories" },
   { tests: /Gateway|Grpcproxy|ExampleConfig|UnixPeers/, why: 'other programs and files of etcd' },
@@ -62,6 +61,7 @@ export const quick = `
   TestWatchResumeCompacted TestWatchStressResumeClose TestLeaseKeepAlive
   TestLeasingTxnRandIfThenOrElse TestNamespaceWatch TestMirrorSync TestKVCompact
   TestV3CurlTxn TestCtlV3Snapshot
+  TestCtlV3AuthRoleUpdate TestV3AuthWithLeaseAttach
 `
   .trim()
   .split(/\s+/)

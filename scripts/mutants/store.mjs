@@ -71,10 +71,11 @@ const revisions = [
   {
     name: 'damaged-command-throws',
     file: machine,
-    replace: "const result = command === null ? refusal('malformed') : this.execute(command, term)",
+    replace:
+      "const result = command === null ? refusal('malformed') : this.execute(command, term, by)",
     by:
       "if (command === null) throw new Error('this is no command')\n" +
-      '    const result = this.execute(command, term)',
+      '    const result = this.execute(command, term, by)',
     bug: 'a request that cannot be applied is in the log, and fails again at each start',
     tests: [`${tests}properties.test.ts`],
   },

@@ -13,6 +13,8 @@ export interface Call {
   readonly headers: readonly HeaderField[]
   /** The client's IP address. */
   readonly remoteAddress: string
+  /** The common name in the client's verified certificate; '' if there is none. */
+  readonly certifiedName: string
   /** The time until the client's deadline, or Infinity if there is none. */
   readonly timeLeftMs: number
   /** Whether the client still waits for answers. */
@@ -147,6 +149,10 @@ export class ServerCall implements BidirectionalCall {
 
   get remoteAddress(): string {
     return this.#connection.remoteAddress
+  }
+
+  get certifiedName(): string {
+    return this.#connection.certifiedName
   }
 
   get timeLeftMs(): number {

@@ -3,6 +3,7 @@
  * their windows, and ends it when the client breaks the protocol or a limit.
  */
 import type { Socket } from 'node:net'
+import { TLSSocket } from 'node:tls'
 import { type Method, ServerCall, streamWindowBytes } from './call.ts'
 import {
   ConnectionError,
@@ -97,6 +98,7 @@ export class Connection implements FrameReceiver {
   readonly writer: FrameWriter
   readonly service: Service
   readonly remoteAddress: string
+  readonly certifiedName: string
   /** The window of new streams for answers. */
   initialSendWindow: number = streamWindowBytes
   /** The bytes of requests and answers that wait in memory. */
@@ -129,6 +131,9 @@ export class Connection implements FrameReceiver {
     this.#socket = socket
     this.service = service
     this.remoteAddress = socket.remoteAddress ?? ''
+    const isVerified = socket instanceof TLSSocket && socket.authorized
+    const name: unknown = isVerified && socket.getPeerCertificate()?.subject?.CN
+    this.certifiedName = typeof name === 'string' ? name : ''
     this.writer = new FrameWriter(socket)
     this.#reader = new FrameReader(this)
     this.#decoder = new HeaderDecoder(service.limits.headerBytesMax)

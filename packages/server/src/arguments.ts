@@ -3,6 +3,7 @@
 import { randomInt } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import type { Login } from 'kontiki'
 import {
   addressProblem,
   hostAndPort,
@@ -153,10 +154,22 @@ export function tlsOption(): Option {
     })
 }
 
+/** Creates the option `--user`. Other users of a machine could read a password in an argument. */
+export function userOption(): Option {
+  return new Option('--user <name>', 'log in as this user, with the password in KONTIKI_PASSWORD')
+    .env('KONTIKI_USER')
+    .argParser((user: string): Login => {
+      const password = process.env.KONTIKI_PASSWORD
+      if (user !== '' && password !== undefined) return { user, password }
+      throw new InvalidArgumentError('It must be a name, with its password in KONTIKI_PASSWORD.')
+    })
+}
+
 /** How a command reaches its cluster. */
 export interface ClusterFlags {
   readonly servers: string
   readonly tls?: string
+  readonly user?: Login
 }
 
 /** Parses an option or argument that is an address. */

@@ -25,6 +25,7 @@ import {
   serverName,
   serversOption,
   tlsOption,
+  userOption,
 } from './arguments.ts'
 import { bumpRevisionOption, withBumpedRevision } from './bump-revision.ts'
 import { EtcdSnapshot, isBolt } from './etcd/index.ts'
@@ -42,12 +43,13 @@ export function backupCommand(): Command {
     .argument('<file>', 'the file to write; an existing one is replaced when the copy is complete')
     .addOption(serversOption().makeOptionMandatory())
     .addOption(tlsOption())
+    .addOption(userOption())
     .action(backup)
 }
 
-async function backup(file: string, { servers, tls }: ClusterFlags): Promise<void> {
+async function backup(file: string, { servers, tls, user }: ClusterFlags): Promise<void> {
   const signal = interruption()
-  const admin = openAdmin({ servers: addressList(servers), tls })
+  const admin = openAdmin({ servers: addressList(servers), tls, login: user })
   try {
     const bytes = await writeBackup(file, admin, signal)
     process.stdout.write(`${file}: ${sizeText(bytes)}\n`)

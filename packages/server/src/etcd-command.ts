@@ -7,7 +7,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
-import { type EtcdOptions, etcdVersion } from './etcd/index.ts'
+import { bcryptCosts, type EtcdOptions, etcdVersion } from './etcd/index.ts'
 import { startMember } from './etcd-start.ts'
 import { isEncrypted, isOn, listOf, tlsFlags, tlsFrom, tlsWarnings } from './etcd-tls.ts'
 import { version } from './kontiki.ts'
@@ -41,6 +41,8 @@ environment variables, such as ETCD_DATA_DIR for --data-dir. A flag takes preced
   --max-txn-ops NUMBER            the largest number of operations in a transaction (128)
   --listen-metrics-urls URL,...   further addresses for metrics and health checks
   --watch-progress-notify-interval TIME  how often idle watches report their progress (10m)
+  --auth-token-ttl SECONDS        how long an unused token stays valid (300)
+  --bcrypt-cost NUMBER            store new passwords with bcrypt, as etcd does (scrypt)
   --log-format FORMAT             console or json (console)
   --config-file PATH              a file in YAML, in place of all other flags and variables
   --version                       print the version
@@ -88,6 +90,8 @@ const defaults = {
   'max-txn-ops': '128',
   'listen-metrics-urls': '',
   'watch-progress-notify-interval': '10m',
+  'auth-token-ttl': '300',
+  'bcrypt-cost': '',
   'log-format': 'console',
 } as const
 
@@ -119,7 +123,7 @@ const withoutEffect = words(`
   discovery-proxy discovery-srv-name discovery-endpoints discovery-dial-timeout
   discovery-request-timeout discovery-keepalive-time discovery-keepalive-timeout
   v2-deprecation self-signed-cert-validity client-cert-file client-key-file cors
-  host-whitelist auth-token bcrypt-cost auth-token-ttl metrics logger log-outputs log-level
+  host-whitelist auth-token metrics logger log-outputs log-level
   log-package-levels log-rotation-config-json distributed-tracing-address
   distributed-tracing-service-name distributed-tracing-instance-id
   distributed-tracing-sampling-rate proxy-failure-wait proxy-refresh-interval proxy-dial-timeout
@@ -338,6 +342,7 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
     etcdListen: addresses('listen-client-urls').map(listeningAddress).join(','),
     tls: peerTlsFrom(flags, given),
     etcd: { ...optionsFrom(given, addresses), ...clientTlsFrom(flags, given) },
+    ...loginsFrom(given),
     // With data, these have no effect.
     ...(state === 'new' ? { bootstrap: true } : { join: true }),
     electionTimeoutMs,
@@ -371,6 +376,15 @@ function clientTlsFrom(
   })
   if (both !== undefined) throw new Error(`${both} is also listed without TLS; use two ports`)
   return { clientTls: tlsFrom(flags, 'client', urls), unencrypted }
+}
+
+function loginsFrom(given: (name: UsedFlag) => string): Partial<ServeSettings> {
+  const authTokenTtl = 1000 * numberOf('auth-token-ttl', given('auth-token-ttl'))
+  if (given('bcrypt-cost') === '') return { authTokenTtl }
+  const bcryptCost = numberOf('bcrypt-cost', given('bcrypt-cost'))
+  const { min, max } = bcryptCosts
+  if (bcryptCost >= min && bcryptCost <= max) return { authTokenTtl, bcryptCost }
+  throw new Error(`--bcrypt-cost must be from ${min} to ${max}; it is ${bcryptCost}`)
 }
 
 function optionsFrom(

@@ -9,7 +9,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { MembersAnswer } from 'kontiki'
 import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client'
 import { type NextStep, takeSteps } from 'kontiki/internal/library/admin.js'
-import type { ByteServer } from 'kontiki/internal/library/open-store.js'
+import type { StoreMember } from 'kontiki/internal/library/open-store.js'
 import { findStoreServer, readServers } from './arguments.ts'
 import { nameOf, wantsVote } from './etcd/index.ts'
 import { type LogFormat, ServerLog } from './log.ts'
@@ -59,12 +59,13 @@ export async function startMember(
   const onReady = (): void => {
     if (known?.address !== place.address) writePlace(dataDir, place)
   }
-  const server = await serve({ ...settings, ...(known === null ? {} : alone), onReady }, format)
+  const member = await serve({ ...settings, ...(known === null ? {} : alone), onReady }, format)
+  const { server } = member
   server.on('removed', () => {
     setTimeout(() => process.kill(process.pid, 'SIGTERM'), removedMs)
     writePlace(dataDir, { ...place, isRemoved: true })
   })
-  if (wantsVote(place.id)) await takeVote(server, settings, new ServerLog(format, place.id))
+  if (wantsVote(place.id)) await takeVote(member, settings, new ServerLog(format, place.id))
 }
 
 function readPlace(dataDir: string, name: string): OwnPlace | null {
@@ -149,11 +150,16 @@ function namingStep(
 }
 
 /** Resolves when the server is a voter, or is removed. After a crash, the next start continues. */
-async function takeVote(server: ByteServer, { tls }: ServeSettings, log: ServerLog): Promise<void> {
+async function takeVote(
+  { server, guard }: StoreMember,
+  { tls }: ServeSettings,
+  log: ServerLog,
+): Promise<void> {
   const next: NextStep = (view) =>
     nextMembershipStep({ kind: 'promote', id: server.id }, view, false)
+  const cluster = { servers: server.address, tls, login: guard.memberProof }
   while (['joining', 'learner'].includes(server.status().part)) {
-    await takeSteps({ servers: server.address, tls }, next, {}).catch((error) => {
+    await takeSteps(cluster, next, {}).catch((error) => {
       log.write('warn', 'vote', `this server has no vote yet: ${reasonFor(error)}`)
     })
     await delay(voteRetryMs)

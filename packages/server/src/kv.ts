@@ -40,6 +40,7 @@ import {
   durationText,
   serversOption,
   tlsOption,
+  userOption,
   wholeNumber,
 } from './arguments.ts'
 import { electCommand, leaseCommand, leaseId, lockCommand } from './holding.ts'
@@ -189,6 +190,7 @@ export function base(name: string, what: string, isBrief = true): Command {
     .description(what)
     .addOption(serversOption().makeOptionMandatory())
     .addOption(tlsOption())
+    .addOption(userOption())
   if (isBrief) {
     command.addOption(
       new Option('--timeout <time>', 'time limit for the operation')
@@ -274,6 +276,7 @@ export async function run(
   const connection = new StoreClient({
     servers,
     tls: settings.tls,
+    login: settings.user,
     ...(settings.verbose ? { trace: (event) => say(describeClientEvent(event)) } : {}),
   })
   const deadline = performance.now() + (settings.timeout ?? Number.POSITIVE_INFINITY)

@@ -21,6 +21,9 @@ export type LogLevel = keyof typeof logLevels
  */
 export const logEvents = [
   'added',
+  'auditAccess',
+  'auditLogin',
+  'auditMembers',
   'etcd',
   'failed',
   'flags',

@@ -14,6 +14,7 @@ import {
   readServers,
   serversOption,
   tlsOption,
+  userOption,
 } from './arguments.ts'
 import { complain } from './program.ts'
 import { type Column, type Paint, paintFor, tableLines } from './terminal.ts'
@@ -142,6 +143,7 @@ function command(name: string, description: string): Command {
     .description(`${(description[0] ?? '').toUpperCase()}${description.slice(1)}.`)
     .addOption(serversOption().makeOptionMandatory())
     .addOption(tlsOption())
+    .addOption(userOption())
     .addOption(
       new Option('--timeout <time>', 'time limit for the whole command') //
         .argParser(duration(1, longestMs)),
@@ -202,7 +204,7 @@ function readServersOf(text: string): readonly Named[] {
 async function run(name: string, given: MemberFlags, act: Act): Promise<void> {
   const servers = addressList(given.servers)
   const signal = interruption()
-  const admin = openAdmin({ servers, tls: given.tls })
+  const admin = openAdmin({ servers, tls: given.tls, login: given.user })
   const { stdout } = process
   try {
     const members = await act(admin, {
@@ -287,6 +289,7 @@ export function snapshotCommand(): Command {
     .argument('[servers...]', 'names of the servers (default: all of --servers)')
     .addOption(serversOption().makeOptionMandatory())
     .addOption(tlsOption())
+    .addOption(userOption())
     .addOption(
       new Option('--timeout <time>', 'time limit for each server')
         .argParser(duration(1, 24 * 3_600_000))
@@ -300,7 +303,11 @@ async function snapshot(names: readonly string[], given: CommandGiven): Promise<
   const all = readServers(given.servers)
   const chosen = names.length === 0 ? all : names.map((name) => findStoreServer(all, name))
   const signal = interruption()
-  const admin = openAdmin({ servers: all.map(({ address }) => address), tls: given.tls })
+  const admin = openAdmin({
+    servers: all.map(({ address }) => address),
+    tls: given.tls,
+    login: given.user,
+  })
   const { stdout } = process
   try {
     for (const { address } of chosen) {

@@ -67,6 +67,8 @@ export interface PageParts {
   readonly perform: (line: string) => Promise<void>
   /** Reports of several servers arrive in any order. They are sorted, and sent after this time. */
   readonly sortingMs: number
+  /** Access control, in addition to the token. Resolves with whether a request is still allowed. */
+  readonly admit?: (request: IncomingMessage) => Promise<() => boolean>
   readonly site?: Pick<Site, 'answer' | 'close'>
 }
 
@@ -80,6 +82,7 @@ export class ClusterPage {
   #hosts: readonly string[] | null = null
   #servers: readonly ShownServer[] = []
   #reports: Report[] = []
+  readonly #admitted = new Map<ServerResponse, () => boolean>()
   /** Servers that have ended, which the stream has reported. */
   readonly #ended = new Set<ShownServer>()
   #timer: NodeJS.Timeout | null = null
@@ -112,7 +115,7 @@ export class ClusterPage {
     this.#http.closeAllConnections()
   }
 
-  #answer(request: IncomingMessage, response: ServerResponse): void {
+  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const [path = ''] = (request.url ?? '').split('?', 1)
     // A browser may close its connection at any time.
     response.on('error', () => {})
@@ -120,8 +123,15 @@ export class ClusterPage {
     response.setHeader('content-security-policy', "frame-ancestors 'none'")
     response.setHeader('referrer-policy', 'no-referrer')
     response.setHeader('x-content-type-options', 'nosniff')
-    if (!this.#isOwn(request, path)) end(response, 403, 'Open the address that was printed.')
-    else if (request.method === 'POST' && path === '/act') void this.#act(request, response)
+    if (!this.#isOwn(request, path)) return end(response, 403, 'Open the address that was printed.')
+    const isAdmitted = (await this.#parts.admit?.(request)) ?? (() => true)
+    if (request.socket.destroyed) return
+    this.#admitted.set(response, isAdmitted)
+    response.on('close', () => this.#admitted.delete(response))
+    if (!isAdmitted()) {
+      response.setHeader('www-authenticate', 'Basic realm="Kontiki", charset="UTF-8"')
+      end(response, 401, 'Log in as a user with the role root.')
+    } else if (request.method === 'POST' && path === '/act') void this.#act(request, response)
     else if (request.method !== 'GET') end(response, 405, 'This can only be read.')
     else if (path === '/events') this.#show(request, response)
     else void this.#site.answer(path, response)
@@ -152,7 +162,7 @@ export class ClusterPage {
   }
 
   async #act(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const token = request.headers.authorization?.replace(/^Bearer /, '') ?? ''
+    const token = tokenOf(request)
     if (!this.#isAllowed(token, response)) return
     try {
       let line = ''
@@ -166,8 +176,8 @@ export class ClusterPage {
     }
   }
 
-  #show({ headers, url }: IncomingMessage, response: ServerResponse): void {
-    const token = new URL(url ?? '', 'http://page').searchParams.get('token') ?? ''
+  #show(request: IncomingMessage, response: ServerResponse): void {
+    const token = tokenOf(request)
     if (!this.#isAllowed(token, response)) return
     if (this.#stream.viewers >= viewersMax) {
       end(response, 503, `The page is open ${viewersMax} times. Close one of them.`)
@@ -176,7 +186,7 @@ export class ClusterPage {
     const isFirst = this.#timer === null
     if (isFirst) this.#servers = this.#parts.servers()
     const names = JSON.stringify(this.#servers.map(({ name }) => name))
-    const isResumed = this.#stream.add(response, headers['last-event-id'], names)
+    const isResumed = this.#stream.add(response, request.headers['last-event-id'], names)
     this.#timer ??= setInterval(() => this.#send(), streamEveryMs)
     if (isFirst || !isResumed) this.#observe()
   }
@@ -202,6 +212,7 @@ export class ClusterPage {
   }
 
   #send(): void {
+    for (const [response, isAdmitted] of this.#admitted) if (!isAdmitted()) response.destroy()
     const time = now()
     if (this.#stream.viewers > 0) this.#lastViewerAt = time
     if (time - this.#lastViewerAt > graceMs) {
@@ -240,6 +251,12 @@ export class ClusterPage {
     this.#stream.forget()
     for (const server of this.#servers) server.observe(null)
   }
+}
+
+/** The page sends its token in the address, since a browser needs the header for a password. */
+function tokenOf({ url = '', headers }: IncomingMessage): string {
+  const inAddress = new URLSearchParams(url.split('?')[1]).get('token')
+  return inAddress ?? headers.authorization?.replace(/^Bearer /, '') ?? ''
 }
 
 /** The time of the servers' clocks. */

@@ -29,7 +29,15 @@ import {
   tlsOption,
   wholeNumber,
 } from './arguments.ts'
-import { type EtcdOptions, minorVersion, serveEtcd, serveMonitoring } from './etcd/index.ts'
+import { audit } from './audit.ts'
+import {
+  bcryptCosts,
+  bcryptHashes,
+  type EtcdOptions,
+  minorVersion,
+  serveEtcd,
+  serveMonitoring,
+} from './etcd/index.ts'
 import {
   ElectionLines,
   type LogFormat,
@@ -74,7 +82,13 @@ export function serveCommand(): Command {
   )
   const switches = [insecure, bootstrap, join, rebuild, refill]
   const starting = switches.map(({ option }) => option)
-  for (const option of [...placeOptions(), ...starting, ...tuningOptions(), ...reportingOptions()])
+  for (const option of [
+    ...placeOptions(),
+    ...starting,
+    ...tuningOptions(),
+    ...loginOptions(),
+    ...reportingOptions(),
+  ])
     command.addOption(option)
   command.hook('preAction', async () => {
     const { config } = command.opts<{ config?: string }>()
@@ -231,6 +245,22 @@ function tuningOptions(): Option[] {
   ]
 }
 
+/** For a store with users. */
+function loginOptions(): Option[] {
+  return [
+    option(
+      '--auth-token-ttl <time>',
+      "how long an unused token of etcd's API stays valid (default: 5m)",
+      'KONTIKI_AUTH_TOKEN_TTL',
+    ).argParser(duration(1000, 24 * 3_600_000)),
+    option(
+      '--bcrypt-cost <number>',
+      'store new passwords with bcrypt, which etcd can check (default: scrypt)',
+      'KONTIKI_BCRYPT_COST',
+    ).argParser(wholeNumber(bcryptCosts.min, bcryptCosts.max)),
+  ]
+}
+
 /** What the server reports about itself. */
 function reportingOptions(): Option[] {
   return [
@@ -309,6 +339,9 @@ export interface ServeSettings {
   readonly clientsMax?: number
   readonly clientsPerAddress?: number
   readonly metricsListen?: string
+  /** In milliseconds. */
+  readonly authTokenTtl?: number
+  readonly bcryptCost?: number
   readonly logLevel?: LogLevel
 }
 
@@ -337,19 +370,20 @@ const engineFlags = [
 ]
 
 /** Starts the server, and resolves when it runs. The process ends on a signal or a failure. */
-export async function serve(settings: ServeSettings, format: LogFormat): Promise<ByteServer> {
+export async function serve(settings: ServeSettings, format: LogFormat): Promise<StoreMember> {
   const log = new ServerLog(format, settings.id, settings.logLevel)
   const shutdown = new Shutdown(log)
   for (const flag of engineFlags) setFlagsFromString(flag)
   try {
-    const server = await open(settings, log)
+    const member = await open(settings, log)
+    const { server } = member
     tell(server, log)
     shutdown.runs(server, settings)
     log.write('info', 'listening', listeningLine(settings, server), {
       address: settings.listen ?? server.address,
     })
-    if (settings.page !== undefined) await openPage(settings.page, settings, server, log)
-    return server
+    if (settings.page !== undefined) await openPage(settings.page, settings, member, log)
+    return member
   } catch (error) {
     return shutdown.failed(inFlags(error, settings))
   }
@@ -359,19 +393,19 @@ export async function serve(settings: ServeSettings, format: LogFormat): Promise
 async function openPage(
   address: string,
   { servers, tls }: ServeSettings,
-  server: ByteServer,
+  member: StoreMember,
   log: ServerLog,
 ): Promise<void> {
   try {
     const { openStorePage } = await import('./store-page.ts')
-    const url = await openStorePage(address, server, readServers(servers), tls)
+    const url = await openStorePage(address, member, readServers(servers), tls)
     log.write('info', 'page', `showing the cluster at ${url}`, { url })
   } catch (error) {
     log.write('warn', 'page', `there is no page: ${reasonFor(error)}`)
   }
 }
 
-async function open(settings: ServeSettings, log: ServerLog): Promise<ByteServer> {
+async function open(settings: ServeSettings, log: ServerLog): Promise<StoreMember> {
   const { id, dataDir, electionTimeoutMs, heartbeatMs, leaseClockDrift } = settings
   const servers = readServers(settings.servers)
   requireNames(servers)
@@ -408,6 +442,7 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<ByteServer
       ...given('clientsPerAddressMax', settings.clientsPerAddress),
     },
   })
+  prepareLogins(member, settings, log)
   if (settings.etcdListen !== undefined) {
     const addresses = settings.etcdListen.split(',').filter((address) => address !== '')
     const clients = addresses.map((address) => hostAndPort(address, 0) as HostAndPort)
@@ -419,7 +454,13 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<ByteServer
     await serveEtcd(member, { ...settings.etcd, clients, tls: settings.tls, onError, onReady })
   }
   await openMonitoring(member, settings, log)
-  return member.server
+  return member
+}
+
+function prepareLogins({ guard }: StoreMember, settings: ServeSettings, log: ServerLog): void {
+  guard.passwords.otherHashes = bcryptHashes(settings.bcryptCost)
+  if (settings.authTokenTtl !== undefined) guard.tokens.ttlMs = settings.authTokenTtl
+  audit(guard, log)
 }
 
 async function openMonitoring(

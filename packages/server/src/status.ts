@@ -11,6 +11,7 @@ import {
   durationText,
   serversOption,
   tlsOption,
+  userOption,
 } from './arguments.ts'
 import { type Column, type Paint, paintFor, sizeText, tableLines } from './terminal.ts'
 import { interruption, sleep } from './waiting.ts'
@@ -34,6 +35,7 @@ export function askingCommand(name: string): Command {
   return new Command(name)
     .addOption(serversOption().makeOptionMandatory())
     .addOption(tlsOption())
+    .addOption(userOption())
     .addOption(
       new Option('--timeout <time>', 'how long to wait for the answer of a server')
         .argParser(duration(1, 60_000))
@@ -74,8 +76,11 @@ async function status(given: StatusFlags): Promise<void> {
   }
 }
 
-export function clientsFor({ tls }: ClusterFlags): (servers: readonly string[]) => StatusClient {
-  return (servers) => openClient({ servers, tls, codecs: bytesCodecs })
+export function clientsFor({
+  tls,
+  user,
+}: ClusterFlags): (servers: readonly string[]) => StatusClient {
+  return (servers) => openClient({ servers, tls, login: user, codecs: bytesCodecs })
 }
 
 function show(

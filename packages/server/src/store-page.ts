@@ -2,11 +2,16 @@
  * `kontiki serve --page`: shows the whole cluster on a page of one of its servers. That server asks
  * all of them several times a second what they do, but only while the page is open.
  */
+import type { IncomingMessage } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type KontikiServer, openAdmin, type TlsSetting } from 'kontiki'
+import { openAdmin, type TlsSetting } from 'kontiki'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { ObservingClient } from 'kontiki/internal/library/observing-client.js'
+import type { StoreMember } from 'kontiki/internal/library/open-store.js'
+import { certifiedUser, type StoreGuard } from 'kontiki/internal/library/store-guard.js'
 import type { Observation } from 'kontiki/internal/server'
+import { anonymous } from 'kontiki/internal/store'
+import { certifiedNameOf } from 'kontiki/internal/transport'
 import type { StoreServer } from './arguments.ts'
 import { ClusterPage, type ShownServer } from './page.ts'
 
@@ -19,13 +24,14 @@ const sortingMs = 300
 /** Opens the page, and closes it with the server. Resolves to its address. */
 export async function openStorePage(
   address: string,
-  server: Pick<KontikiServer, 'status' | 'on'>,
+  { server, guard }: StoreMember,
   listed: readonly StoreServer[],
   tls?: TlsSetting,
 ): Promise<string> {
   const client = new ObservingClient(
     listed.map(({ address }) => address),
     tls,
+    guard.memberProof,
   )
   const addresses = (): Readonly<Record<string, string>> => {
     const members = Object.entries(server.status().addresses).filter(([, one]) => one !== '')
@@ -42,16 +48,36 @@ export async function openStorePage(
     perform: async (line) => {
       const [word, id = ''] = line.split(' ')
       if (word !== 'transfer') throw new Error(`there is no command ${word}`)
-      const admin = openAdmin({ servers: Object.values(addresses()), tls })
+      const admin = openAdmin({
+        servers: Object.values(addresses()),
+        tls,
+        login: guard.memberProof,
+      })
       await admin.transferLeadership(id, { timeoutMs: 5000 }).finally(() => admin.close())
     },
     sortingMs,
+    admit: (request) => admitRoot(guard, request),
   })
   server.on('closed', () => {
     page.close()
     void client.close()
   })
   return await page.open(hostAndPort(address, 0) as HostAndPort)
+}
+
+/** With access control, the page needs the role root, because it shows the entries of the log. */
+async function admitRoot(
+  { access, passwords }: StoreGuard,
+  { headers, socket }: IncomingMessage,
+): Promise<() => boolean> {
+  const [, basic = ''] = /^Basic (\S+)$/i.exec(headers.authorization ?? '') ?? []
+  const [name = '', ...rest] = Buffer.from(basic, 'base64').toString().split(':')
+  const address = socket.remoteAddress ?? ''
+  const user =
+    name === ''
+      ? certifiedUser(certifiedNameOf(socket))
+      : await passwords.check(name, rest.join(':'), address).catch(() => anonymous)
+  return () => access.refusalOf(user, 'root') === null
 }
 
 /** A server that is asked over the network what it does. */

@@ -7,6 +7,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 import { Program } from '../src/processes.ts'
 import { bytesOf, EtcdClient } from './etcd-client.ts'
+import { JsonClient } from './etcd-json.ts'
 
 const path = fileURLToPath(new URL('../../../bin/etcd.js', import.meta.url))
 const ready = /ready to serve client requests/
@@ -31,7 +32,7 @@ async function prepare(name: string) {
     return run
   }
   const votes = async (): Promise<boolean> => (await fetch(`${url}/readyz`)).ok
-  return { dataDir: join(cwd, `${name}.etcd`), peerUrl, client, start, votes }
+  return { dataDir: join(cwd, `${name}.etcd`), port, peerUrl, client, start, votes }
 }
 
 /** Starts a cluster of `a` with one key, and prepares `b`. */
@@ -113,4 +114,21 @@ test('a learner only reads until it is promoted, and replaces the founder', {
   expect(again).toMatchObject({ status: 1, stderr: expect.stringContaining('was removed') })
   await waitFor('a put', () => b.client.put('color', 'red'))
   expect(await b.client.members()).toMatchObject([{ ID, name: 'b', isLearner: false }])
+})
+
+test('a voter joins a cluster with users, and serves their tokens', { timeout }, async () => {
+  const { a, b, joining } = await begin()
+  const founder = new JsonClient(a.port)
+  await founder.enableUsers()
+  const app = await founder.logIn('app', b.port)
+  await (await founder.logIn('root')).call('cluster/member/add', { peerURLs: [b.peerUrl] })
+  await b.start(...joining).says(ready)
+  await waitFor('the vote of b', b.votes)
+  await waitFor('a put', () => app.put('app/color', 'red'))
+  await waitFor('a refusal', () =>
+    app.put('color', 'red').then(
+      () => false,
+      ({ message }) => /permission denied/.test(message),
+    ),
+  )
 })

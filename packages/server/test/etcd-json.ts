@@ -16,15 +16,24 @@ export function base64(text: string): string {
 
 export const allKeys = { key: 'AA==', range_end: 'AA==' } as const
 
+export const appKeys = { key: 'YXBwLw==', range_end: 'YXBwMA==' } as const
+
+export function passwordOf(user: string): string {
+  return `pässword:of ${user}`
+}
+
 export class JsonClient {
   readonly url: string
+  readonly #headers: HeaderValues
 
-  constructor(port: number) {
+  constructor(port: number, headers: HeaderValues = {}) {
+    this.#headers = headers
     this.url = `http://127.0.0.1:${port}`
   }
 
   /** Sends an object, or a text as it is. Resolves when the response begins. */
-  async open(path: string, body: unknown, headers: HeaderValues = {}): Promise<IncomingMessage> {
+  async open(path: string, body: unknown, more: HeaderValues = {}): Promise<IncomingMessage> {
+    const headers = { ...this.#headers, ...more }
     const sent = request(`${this.url}/v3/${path}`, { method: 'POST', headers, agent: false })
     sent.end(typeof body === 'string' ? body : JSON.stringify(body))
     const [response] = await once(sent, 'response')
@@ -44,6 +53,23 @@ export class JsonClient {
     const { status, ...response } = await this.post(path, body)
     if (status !== 200) throw new Error(`${path}: ${JSON.stringify(response)}`)
     return response
+  }
+
+  /** Returns a client with the token of a user, for this member or the one at a port. */
+  async logIn(name: string, port = Number(new URL(this.url).port)): Promise<JsonClient> {
+    const { token } = await this.call('auth/authenticate', { name, password: passwordOf(name) })
+    return new JsonClient(port, { authorization: token })
+  }
+
+  /** Enables access control, with the users `root` and `app`. That may use the keys in `app/`. */
+  async enableUsers(): Promise<void> {
+    for (const name of ['root', 'app']) {
+      await this.call('auth/role/add', { name })
+      await this.call('auth/user/add', { name, password: passwordOf(name) })
+      await this.call('auth/user/grant', { user: name, role: name })
+    }
+    await this.call('auth/role/grant', { name: 'app', perm: { permType: 'READWRITE', ...appKeys } })
+    await this.call('auth/enable')
   }
 
   put(key: string, value: string, more: object = {}): Promise<Parsed> {

@@ -107,7 +107,7 @@ export class Answers {
     message: ClientResponseMessage,
   ): void {
     const { status } = message
-    const isFinal = status === 'tooLarge' || status === 'badRequest' || status === 'diskFull'
+    const isFinal = status === 'badRequest' || status in failureCodes
     if (isFinal) this.#failed(operation, message)
     else if (status === 'overloaded' && operation.onlyServer === null) this.#parts.delay(operation)
     else this.#parts.addressed.couldNot(operation, link)
@@ -140,6 +140,7 @@ export class Answers {
         break
       case 'tooLarge':
       case 'badRequest':
+      case 'denied':
       // A leader with a full disk transfers its leadership, if another server has space, and
       // answers `unavailable` meanwhile. So `diskFull` is final.
       case 'diskFull':
@@ -194,6 +195,7 @@ export class Answers {
 const failureCodes: { readonly [K in Status]?: KontikiErrorCode } = {
   tooLarge: 'TOO_LARGE',
   diskFull: 'DISK_FULL',
+  denied: 'DENIED',
 }
 
 function resultOf(message: ClientResponseMessage): ResultOf<ClientMethod> {

@@ -41,6 +41,8 @@ export type KontikiErrorCode =
   | 'UNREACHABLE'
   /** The server or its state machine rejected the operation. The message has the reason. */
   | 'REFUSED'
+  /** The store has access control, and this client has not logged in, or needs the role root. */
+  | 'DENIED'
   /**
    * The command or query is new, and not all members of the cluster run a program that has it. See
    * `defineMachine`.
@@ -147,6 +149,7 @@ const refusals = {
   unknown: 'outcome unknown',
   unavailable: 'unavailable',
   badRequest: 'refused',
+  denied: 'denied',
   diskFull: 'no room on disk',
   commandFailed: 'the state machine failed',
 } as const

@@ -7,7 +7,6 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { invitationFor, joinTokenBytes } from '../base/invitation.ts'
 import {
   ClientCore,
-  channelsOver,
   checkTime,
   clientOptions,
   KontikiError,
@@ -16,13 +15,14 @@ import {
   nextMembershipStep,
 } from '../client/index.ts'
 import { checkNames, type LogIndex, OptionError, type ServerId } from '../raft/index.ts'
-import { NodeClock, TcpDialer } from '../transport/index.ts'
+import { NodeClock } from '../transport/index.ts'
 import type { AdminAnswer, AdminQuestion, MembersAnswer, SnapshotAnswer } from '../wire/index.ts'
 import { type BackupSettings, takeBackup } from './backup.ts'
 import { type CallSettings, call, checkSignal, type OperationSettings } from './operations.ts'
 import {
+  channelsOf,
   checkName,
-  credentialsOf,
+  type LoginSetting,
   makeRandom,
   parseAddress,
   parseServers,
@@ -36,6 +36,8 @@ export interface AdminSettings {
   readonly servers: ServerList
   /** The certificate of this client, if the servers use TLS. */
   readonly tls?: TlsSetting | undefined
+  /** The user, if a store has access control. Default: the name in the certificate. */
+  readonly login?: LoginSetting | undefined
   /** Closes the object when the signal is aborted. */
   readonly signal?: AbortSignal
 }
@@ -182,13 +184,13 @@ class TcpAdmin implements Admin {
   #closed: Promise<void> | null = null
 
   constructor(settings: AdminSettings) {
-    checkNames('openAdmin', settings, ['servers', 'tls', 'signal'])
+    checkNames('openAdmin', settings, ['servers', 'tls', 'login', 'signal'])
     const { servers, signal } = settings
     checkSignal(signal)
     const options = clientOptions({ attemptTimeoutMs })
     this.#timeoutMs = options.timeoutMs
     this.#core = new ClientCore({
-      openChannel: channelsOver(new TcpDialer({ tls: credentialsOf(settings.tls) })),
+      openChannel: channelsOf(settings.tls, settings.login),
       clock: new NodeClock(),
       random: makeRandom(),
       servers: parseServers('servers', servers),

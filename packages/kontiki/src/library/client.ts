@@ -51,7 +51,7 @@ export type {
   QuerySettings,
 } from './operations.ts'
 export { bytesCodecs } from './operations.ts'
-export type { ServerList, TlsSetting } from './options.ts'
+export type { Login, LoginSetting, ServerList, TlsSetting } from './options.ts'
 export type {
   EntriesSettings,
   Keys,

@@ -1,10 +1,11 @@
 /** A client that asks servers what they do, for a page that shows a running cluster. */
-import { ClientCore, channelsOver, clientOptions } from '../client/index.ts'
-import { NodeClock, TcpDialer } from '../transport/index.ts'
+import { ClientCore, clientOptions } from '../client/index.ts'
+import { NodeClock } from '../transport/index.ts'
 import type { ObservedAnswer } from '../wire/index.ts'
 import { ask } from './admin.ts'
 import {
-  credentialsOf,
+  channelsOf,
+  type LoginSetting,
   makeRandom,
   parseServers,
   type ServerList,
@@ -17,9 +18,9 @@ const timeoutMs = 1000
 export class ObservingClient {
   readonly #core: ClientCore
 
-  constructor(servers: ServerList, tls?: TlsSetting) {
+  constructor(servers: ServerList, tls?: TlsSetting, login?: LoginSetting) {
     this.#core = new ClientCore({
-      openChannel: channelsOver(new TcpDialer({ tls: credentialsOf(tls) })),
+      openChannel: channelsOf(tls, login),
       clock: new NodeClock(),
       random: makeRandom(),
       servers: parseServers('servers', servers),

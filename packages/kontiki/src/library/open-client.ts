@@ -6,14 +6,13 @@ import {
   ClientCore,
   type ClientEvent,
   type ClientOptions,
-  channelsOver,
   clientOptions,
   type GivenServer,
   KontikiError,
 } from '../client/index.ts'
 import { checkNames, checkSwitch, OptionError } from '../raft/index.ts'
 import type { ServerStatus } from '../server/index.ts'
-import { NodeClock, TcpDialer } from '../transport/index.ts'
+import { NodeClock } from '../transport/index.ts'
 import {
   hasMachine,
   type Machine,
@@ -34,8 +33,9 @@ import {
   type QuerySettings,
 } from './operations.ts'
 import {
+  channelsOf,
   checkName,
-  credentialsOf,
+  type Login,
   makeRandom,
   parseServers,
   type ServerList,
@@ -68,6 +68,8 @@ interface UncheckedClientSettings<Command, Query, Result, Answer> {
   readonly servers: ServerList
   /** The certificate of this client, if the servers use TLS. */
   readonly tls?: TlsSetting | undefined
+  /** The user, if a store has access control. Default: the name in the certificate. */
+  readonly login?: Login | undefined
   /**
    * Converts commands, queries, results and answers to bytes and back. Must match the servers'
    * codecs. Default: JSON.
@@ -175,7 +177,7 @@ export class TcpClient<Command, Query, Result, Answer>
     checkSignal(signal)
     this.#servers = servers
     this.#core = new ClientCore({
-      openChannel: channelsOver(new TcpDialer({ tls: credentialsOf(settings.tls) })),
+      openChannel: channelsOf(settings.tls, settings.login),
       clock: new NodeClock(),
       random: makeRandom(),
       servers,
@@ -231,6 +233,7 @@ export class TcpClient<Command, Query, Result, Answer>
 const settingNames = Object.keys({
   servers: 0,
   tls: 0,
+  login: 0,
   codecs: 0,
   timeoutMs: 0,
   session: 0,

@@ -6,7 +6,13 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { inspect } from 'node:util'
 import { crc32 } from 'node:zlib'
-import { type Channel, type ChannelEvents, ClientCore, channelsOver } from '../client/index.ts'
+import {
+  type Channel,
+  type ChannelEvents,
+  ClientCore,
+  channelsOver,
+  withMemberProof,
+} from '../client/index.ts'
 import {
   DirectoryError,
   type DirectoryLock,
@@ -17,9 +23,10 @@ import {
   NodeDisk,
 } from '../disk/index.ts'
 import { ClusterMember, type MemberData, openData } from '../member/index.ts'
-import type { Clock, Storage } from '../ports/index.ts'
+import type { Clock, Connection, Listener as ConnectionListener, Storage } from '../ports/index.ts'
 import { type LogIndex, type Notice, OptionError, type ServerId, type Term } from '../raft/index.ts'
 import {
+  type ClientReplica,
   clientListener,
   type Replica,
   type ServerRole,
@@ -158,14 +165,38 @@ export function openServer<Command = unknown, Query = unknown, Result = unknown,
 export async function openServer(
   settings: ServerSettings | MachineServerSettings<unknown, unknown>,
 ): Promise<unknown> {
-  if (!hasMachine(settings)) return open(settings)
+  if (!hasMachine(settings)) return openGuardedServer(settings)
   const { machine, ...others } = settings
-  const server = await open({ ...others, stateMachine: machineOf(machine).create() })
+  const server = await openGuardedServer({ ...others, stateMachine: machineOf(machine).create() })
   return Object.assign(server, machine.callsOf(server, realTime(settings.timeoutMs)))
 }
 
-async function open<Command, Query, Result, Answer>(
+/** Access control for the clients of a server. */
+export interface ServerGuard {
+  /** Returns the receiver of a connection's requests. */
+  protect(server: GuardedServer, connection: Connection): ClientReplica
+  /** Identifies this server to the guards of the others; '' if that is not needed. */
+  readonly memberProof: () => string
+}
+
+export interface GuardedServer {
+  readonly member: ClusterMember
+  /** Whether the server leads, and has not applied all entries of earlier leaders. */
+  readonly leadsWithOldState: boolean
+}
+
+function clientsOf(server: () => GuardedServer | null, guard?: ServerGuard): ConnectionListener {
+  return (connection) => {
+    const opened = server()
+    const receiver = opened && (guard?.protect(opened, connection) ?? opened.member)
+    return clientListener(() => receiver)(connection)
+  }
+}
+
+/** Starts a server like `openServer`. Without a guard, every client may make every request. */
+export async function openGuardedServer<Command, Query, Result, Answer>(
   settings: ServerSettings<Command, Query, Result, Answer>,
+  guard?: ServerGuard,
 ): Promise<KontikiServer<Command, Query, Result, Answer>> {
   const plan = serverPlan(settings)
   settings.signal?.throwIfAborted()
@@ -175,7 +206,7 @@ async function open<Command, Query, Result, Answer>(
   let data: Data | null = null
   try {
     await listener.start(plan.listen.host, plan.listen.port, {
-      client: clientListener(() => server?.member ?? null),
+      client: clientsOf(() => server, guard),
       server: (connection, hello) =>
         server?.member.transport.accept(connection, hello) ?? {
           code: 'STOPPING',
@@ -187,7 +218,7 @@ async function open<Command, Query, Result, Answer>(
     const servers = withPort(plan, listener.port)
     const clock = new NodeClock({ inputCount: () => server?.member.transport.inputCount ?? 0 })
     data = place.open(clock, (error) => server?.fail(error))
-    server = new TcpServer(plan, settings, { servers, listener, clock, data })
+    server = new TcpServer(plan, settings, { servers, listener, clock, data, guard })
     server.start()
     if (server.failure !== null) throw server.failure
   } catch (error) {
@@ -256,6 +287,7 @@ interface ServerParts {
   readonly listener: TcpListener
   readonly clock: NodeClock
   readonly data: Data
+  readonly guard: ServerGuard | undefined
 }
 
 class TcpServer<Command, Query, Result, Answer>
@@ -288,7 +320,7 @@ class TcpServer<Command, Query, Result, Answer>
   constructor(
     plan: ServerPlan,
     settings: ServerSettings<Command, Query, Result, Answer>,
-    { servers, listener, clock, data }: ServerParts,
+    { servers, listener, clock, data, guard }: ServerParts,
   ) {
     super()
     this.id = plan.id
@@ -332,8 +364,15 @@ class TcpServer<Command, Query, Result, Answer>
       warn: (code, text) => this.#warn(code, text),
       failed: (error) => this.fail(error),
     })
-    this.#client = this.#makeClient(plan, servers)
+    const { features } = plan.machine
+    if (features !== undefined) features.onWanted = () => void this.#activateFeatures()
+    this.#client = this.#makeClient(plan, servers, guard)
     this.#operations = new Operations(this.#client, codecsOf(settings.codecs), true)
+  }
+
+  get leadsWithOldState(): boolean {
+    const state = this.member.replica?.state
+    return state?.role.kind === 'leader' && this.#appliedTerm < state.currentTerm
   }
 
   start(): void {
@@ -428,8 +467,13 @@ class TcpServer<Command, Query, Result, Answer>
     }
   }
 
-  #makeClient(plan: ServerPlan, servers: ReadonlyMap<string, string>): ClientCore {
-    const elsewhere = channelsOver(new TcpDialer({ tls: plan.tls }))
+  #makeClient(
+    plan: ServerPlan,
+    servers: ReadonlyMap<string, string>,
+    guard?: ServerGuard,
+  ): ClientCore {
+    const plain = channelsOver(new TcpDialer({ tls: plan.tls }))
+    const elsewhere = guard === undefined ? plain : withMemberProof(plain, guard.memberProof)
     return new ClientCore({
       openChannel: (address, events) => {
         return address === this.address

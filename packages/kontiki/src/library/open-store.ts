@@ -6,20 +6,27 @@ import { existsSync, writeFileSync } from 'node:fs'
 import { totalmem } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { checkTime } from '../client/index.ts'
+import { bytesEqual } from '../base/bytes.ts'
+import { checkTime, KontikiError } from '../client/index.ts'
 import { checkCount, type LogIndex } from '../raft/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
 import {
+  type AccessControl,
+  clusterMember,
+  encodeStoreResult,
   firstQuotaBytes,
+  hasPrincipal,
   type KeyRange,
   type KeyValue,
+  type Principal,
+  PrincipalPrefix,
   StoreMachine,
   type StoreResult,
   StoreUpkeep,
   wholeWatch,
 } from '../store/index.ts'
-import { type KontikiServer, openServer } from './open-server.ts'
-import { bytesCodecs } from './operations.ts'
+import { type KontikiServer, openGuardedServer } from './open-server.ts'
+import { type ByteClient, bytesCodecs } from './operations.ts'
 import type { ServerSettings } from './options.ts'
 import { Store } from './store.ts'
 import {
@@ -27,6 +34,7 @@ import {
   StoreConnection,
   StoreError,
 } from './store-connection.ts'
+import { StoreGuard } from './store-guard.ts'
 
 export type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 
@@ -125,7 +133,8 @@ export async function openStoreMember(settings: StoreMemberSettings): Promise<St
   checkCount('quotaBytes', quotaBytes)
   if (dataDir !== undefined) requireStore(dataDir)
   const machine = new StoreMachine()
-  const server = await openServer({
+  const guard = new StoreGuard(machine.access)
+  const serverSettings = {
     ...others,
     ...(dataDir === undefined ? {} : { dataDir }),
     // The log also stores some bytes about each request.
@@ -136,7 +145,8 @@ export async function openStoreMember(settings: StoreMemberSettings): Promise<St
     snapshots: { logEntriesMax, ...settings.snapshots },
     stateMachine: machine,
     codecs: bytesCodecs,
-  } as ByteServerSettings)
+  } as ByteServerSettings
+  const server = await openGuardedServer(serverSettings, guard)
   try {
     // The server has not received any messages yet, so it has no data before there is a mark.
     if (dataDir !== undefined) markStore(dataDir)
@@ -144,7 +154,7 @@ export async function openStoreMember(settings: StoreMemberSettings): Promise<St
     await server.close()
     throw error
   }
-  return new StoreMember(server, machine, { historyMs, historyRevisions, quotaBytes })
+  return new StoreMember(server, machine, guard, { historyMs, historyRevisions, quotaBytes })
 }
 
 /*
@@ -178,18 +188,31 @@ const largeResultMs = 5000
 /** How often the leader looks for leases and history whose time is over. */
 const tickMs = 250
 
-/** A member of a store in this process. */
+/** How long a login waits for the newest users. It must also work without a majority. */
+const refreshMs = 250
+
+/** A member of a store in this process. Its own requests are always allowed. */
 export class StoreMember extends StoreConnection {
   readonly name: string
   readonly server: ByteServer
   readonly machine: StoreMachine
+  readonly guard: StoreGuard
+  #refreshed: Promise<void> | null = null
 
   constructor(
     server: ByteServer,
     machine: StoreMachine,
+    guard: StoreGuard,
     { historyMs, historyRevisions, quotaBytes }: Required<Omit<StoreLimits, 'requestBytesMax'>>,
   ) {
-    super(server)
+    super(asMember(server, machine.access))
+    this.guard = guard
+    guard.refresh = () => {
+      this.#refreshed ??= this.#refreshUsers().finally(() => {
+        this.#refreshed = null
+      })
+      return this.#refreshed
+    }
     this.name = server.id
     this.server = server
     this.machine = machine
@@ -202,6 +225,31 @@ export class StoreMember extends StoreConnection {
       clearInterval(ticks)
       this.ended(`server ${server.id} was closed`)
     })
+  }
+
+  /** Returns a connection for the requests of a client. Its `changes` are not checked. */
+  actingFor(principal: Principal): StoreConnection {
+    return new Delegate(this, new PrincipalPrefix(principal))
+  }
+
+  /** Resolves with true when a change of the users is applied here, or with false after a time. */
+  async hasUsersOf(accessRevision: number, timeoutMs: number): Promise<boolean> {
+    const deadline = performance.now() + timeoutMs
+    while (this.machine.access.revision < accessRevision) {
+      if (performance.now() > deadline || this.endOf().aborted) return false
+      await delay(1)
+    }
+    return true
+  }
+
+  async #refreshUsers(): Promise<void> {
+    if (this.server.status().leaderId === null) return
+    const stats = await this.ask({ kind: 'stats' }, { timeoutMs: refreshMs }).catch(() => null)
+    if (stats?.kind === 'stats') await this.hasUsersOf(stats.accessRevision ?? 0, refreshMs)
+  }
+
+  override answered(revision: number, nextRevision: number): void {
+    super.answered(revision, nextRevision)
   }
 
   nextRevision(): number {
@@ -248,7 +296,7 @@ export class StoreMember extends StoreConnection {
   }
 
   /** Waits until all sockets are read, so that the puts of different clients share a batch. */
-  protected override soon(send: () => void): void {
+  override soon(send: () => void): void {
     setImmediate(send)
   }
 
@@ -258,7 +306,7 @@ export class StoreMember extends StoreConnection {
   }
 
   /** Waits until this server has applied the command too, and returns the result from there. */
-  protected override async largeResult(index: LogIndex): Promise<StoreResult> {
+  override async largeResult(index: LogIndex): Promise<StoreResult> {
     const deadline = performance.now() + largeResultMs
     for (;;) {
       const result = this.machine.largeResult(index)
@@ -267,5 +315,73 @@ export class StoreMember extends StoreConnection {
       if (performance.now() > deadline) return super.largeResult(index)
       await delay(1)
     }
+  }
+}
+
+/* The senders of the requests that a member makes. */
+
+const memberPrefix = new PrincipalPrefix(clusterMember)
+
+const needsSender = encodeStoreResult({ kind: 'error', code: 'userEmpty' })
+
+/**
+ * Names the member as the sender if there is access control. A server that is behind learns that
+ * from a refusal, and repeats the request.
+ */
+function asMember(server: ByteServer, access: AccessControl): ByteClient {
+  type Send = (request: Uint8Array) => Promise<Uint8Array>
+  const named = (request: Uint8Array, send: Send): Promise<Uint8Array> => {
+    return send(memberPrefix.before(request)).then((result) => {
+      if (!hasPrincipal(result) || memberPrefix.begins(result)) return result
+      throw new KontikiError('SESSION_EXPIRED', 'unknown', 'a user has used the session')
+    })
+  }
+  const sent = (request: Uint8Array, send: Send): Promise<Uint8Array> => {
+    if (access.isEnabled) return named(request, send)
+    return send(request).then((result) => {
+      return bytesEqual(result, needsSender) ? named(request, send) : result
+    })
+  }
+  return {
+    propose: (command, settings) => sent(command, (bytes) => server.propose(bytes, settings)),
+    query: (query, settings) => sent(query, (bytes) => server.query(bytes, settings)),
+  }
+}
+
+/** Sends requests through a member, with the permissions of one of its clients. */
+class Delegate extends StoreConnection {
+  readonly name: string
+  readonly changes: StoreConnection['changes']
+  readonly #member: StoreMember
+
+  constructor(member: StoreMember, sender: PrincipalPrefix) {
+    const { server } = member
+    super({
+      propose: (command, settings) => server.propose(sender.before(command), settings),
+      query: (query, settings) => server.query(sender.before(query), settings),
+    })
+    this.name = member.name
+    this.operationsMax = member.operationsMax
+    this.changes = member.changes.bind(member)
+    this.#member = member
+  }
+
+  nextRevision(): number {
+    return this.#member.nextRevision()
+  }
+
+  /** The member stays open. */
+  async close(): Promise<void> {}
+
+  protected override answered(revision: number, nextRevision: number): void {
+    this.#member.answered(revision, nextRevision)
+  }
+
+  protected override soon(send: () => void): void {
+    this.#member.soon(send)
+  }
+
+  protected override largeResult(index: LogIndex): Promise<StoreResult> {
+    return this.#member.largeResult(index)
   }
 }

@@ -17,7 +17,15 @@ import {
   quoted,
   ServerListError,
 } from '../base/server-address.ts'
-import { type ClientOptions, clientOptions, type GivenServer } from '../client/index.ts'
+import {
+  type ClientOptions,
+  channelsOver,
+  clientOptions,
+  type GivenServer,
+  type OpenChannel,
+  withMemberProof,
+  withPassword,
+} from '../client/index.ts'
 import type { MemberPlan, Start } from '../member/index.ts'
 import {
   checkCount,
@@ -36,7 +44,12 @@ import {
   snapshotOptions,
 } from '../server/index.ts'
 import { type ByteMachine, type StateMachine, withCodecs } from '../state-machine/index.ts'
-import { Credentials, defaultTcpListenerOptions, type TlsFiles } from '../transport/index.ts'
+import {
+  Credentials,
+  defaultTcpListenerOptions,
+  TcpDialer,
+  type TlsFiles,
+} from '../transport/index.ts'
 import type { Machine } from './define-machine.ts'
 import {
   type CodecsForBytes,
@@ -325,6 +338,26 @@ export function credentialsOf(
   const { rules: _, ...paths } = files
   checkNames('tls', paths, names)
   return new Credentials(files, serverId)
+}
+
+/** A user of a store with access control. */
+export interface Login {
+  readonly user: string
+  readonly password: string
+}
+
+/** How a client identifies itself. The function is for servers, and returns their proof. */
+export type LoginSetting = Login | (() => string)
+
+/** Returns how a client with these settings connects to servers. */
+export function channelsOf(tls?: TlsSetting, login?: LoginSetting): OpenChannel {
+  const open = channelsOver(new TcpDialer({ tls: credentialsOf(tls) }))
+  if (login === undefined) return open
+  if (typeof login === 'function') return withMemberProof(open, login)
+  if (typeof login?.user !== 'string' || login.user === '' || typeof login.password !== 'string') {
+    throw new OptionError('login', 'must have the texts user and password')
+  }
+  return withPassword(open, { user: login.user, password: login.password })
 }
 
 /** Returns the default address to listen on. An empty host means all addresses of the machine. */

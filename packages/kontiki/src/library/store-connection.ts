@@ -53,6 +53,22 @@ const messages: { readonly [Code in StoreErrorCode]: string } = {
   tooManyKeys: 'the transaction reads too many keys: use fewer or smaller ranges',
   duplicateKey: 'the transaction changes a key twice',
   noSpace: 'the store has reached its quota: delete keys, or start the servers with a higher one',
+  userEmpty: 'a user is needed: log in with a name and a password, or use a certificate',
+  permissionDenied: 'permission denied: the user needs a role that allows this',
+  invalidToken: 'the login is not valid any more: log in again',
+  wrongPassword: 'the name of the user or the password is wrong',
+  tooManyLogins: 'there were too many attempts to log in: try again in a minute',
+  userExists: 'another user has this name',
+  userNotFound: 'the user does not exist',
+  roleEmpty: 'a role needs a name',
+  roleExists: 'another role has this name',
+  roleNotFound: 'the role does not exist',
+  roleNotGranted: 'the user does not have this role',
+  permissionNotGranted: 'the role has no permission for exactly this range',
+  rootUserMissing: 'access control needs the user root: add it first',
+  rootRoleMissing: 'the user root needs the role root: grant it first',
+  invalidAccessChange: 'the range is empty, or the user root would lose its role',
+  accessLimit: 'too many users, roles or permissions, or a name or password is too long',
 }
 
 /** The longest request: a value of 1.5 MiB with its key, as in etcd. */

@@ -19,6 +19,8 @@ export interface Connection {
   close(): void
   /** The `host:port` of the other end, for log messages. */
   readonly remote: string
+  /** The common name in the verified certificate of the other end; '' if there is none. */
+  readonly certifiedName?: string
 }
 
 /** The callbacks for one end of a connection. */

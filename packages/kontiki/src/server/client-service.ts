@@ -122,6 +122,10 @@ export class ClientService {
       case 'watchRequest':
         this.#watching.ask(request, reply)
         break
+      case 'loginRequest':
+        // This server has no access control.
+        reply(responseTo(request, {}))
+        break
       case 'statusRequest':
         reply(responseTo(request, { json: status() }))
         break
@@ -287,7 +291,7 @@ export class ClientService {
 /* The clients' connections: requests go to the replica, responses go back. */
 
 /** The part of a replica that clients need. */
-type ClientReplica = Pick<Replica, 'id' | 'handleClient'> &
+export type ClientReplica = Pick<Replica, 'id' | 'handleClient'> &
   Partial<Pick<Replica, 'connectionEnded'>>
 
 /**

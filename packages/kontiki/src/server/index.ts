@@ -3,7 +3,12 @@
  */
 export type { AdministrationParts } from './admin-service.ts'
 export { Administration } from './admin-service.ts'
-export type { ClientServiceParts, GivenServiceOptions, ServiceOptions } from './client-service.ts'
+export type {
+  ClientReplica,
+  ClientServiceParts,
+  GivenServiceOptions,
+  ServiceOptions,
+} from './client-service.ts'
 export {
   ClientService,
   clientListener,

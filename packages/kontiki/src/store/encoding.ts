@@ -5,6 +5,7 @@
 import { unreachable } from '../base/assert.ts'
 import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
+import { bytesEqual, concatBytes, noBytes } from '../base/bytes.ts'
 import { Slab } from '../base/slab.ts'
 import {
   type Features,
@@ -12,6 +13,18 @@ import {
   SnapshotError,
   writeFeatures,
 } from '../state-machine/index.ts'
+import {
+  type AccessAction,
+  type AccessChange,
+  type AccessFields,
+  type AccessState,
+  accessActions,
+  accessFeature,
+  anonymous,
+  clusterMember,
+  type Principal,
+  permissionTypes,
+} from './access.ts'
 import {
   type Condition,
   comparisons,
@@ -60,6 +73,7 @@ const codes = {
   setQuota: 14,
   setAlarm: 15,
   batch: 16,
+  access: 17,
 } as const
 
 type Request = StoreCommand | StoreQuery
@@ -194,6 +208,9 @@ function writeRequest(writer: ByteWriter, request: Request): void {
     case 'publish':
       writeUrls(writer, request.serverId, request.urls)
       break
+    case 'access':
+      writeAccessChange(writer, request.change)
+      break
     case 'setQuota':
       writer.number(request.quotaBytes)
       break
@@ -231,6 +248,8 @@ function readRequest(reader: ByteReader, depthLeft: number): Request | null {
       const [serverId, urls] = readUrls(reader)
       return { kind: 'publish', serverId, urls }
     }
+    case codes.access:
+      return { kind: 'access', change: readAccessChange(reader) }
     case codes.setQuota:
       return { kind: 'setQuota', quotaBytes: reader.number() }
     case codes.setAlarm:
@@ -453,6 +472,117 @@ function readUrls(reader: ByteReader): [string, string[]] {
   return [reader.text(), readList(reader, () => reader.text())]
 }
 
+/* Users and roles. */
+
+const actionNames = Object.keys(accessActions) as AccessAction[]
+
+function writeAccessChange(writer: ByteWriter, change: AccessChange): void {
+  const fields = change as AccessChange & AccessFields
+  writer.byte(actionNames.indexOf(change.action))
+  for (const name of accessActions[change.action]) {
+    if (name === 'keys') writeKeys(writer, fields.keys)
+    else if (name === 'type') writer.byte(permissionTypes.indexOf(fields.type))
+    else writer.text(fields[name])
+  }
+}
+
+function readAccessChange(reader: ByteReader): AccessChange {
+  const action = readName(reader, actionNames)
+  const fields = accessActions[action].map((name) => {
+    if (name === 'keys') return [name, readKeptKeys(reader)]
+    return [name, name === 'type' ? readName(reader, permissionTypes) : reader.text()]
+  })
+  return { action, ...Object.fromEntries(fields) }
+}
+
+/** Returns copies, because views would keep a large buffer in memory. */
+function readKeptKeys(reader: ByteReader): KeyRange {
+  const keys = readKeys(reader)
+  if (keys.kind === 'key') return { kind: 'key', key: keys.key.slice() }
+  return { kind: 'range', first: keys.first.slice(), end: keys.end?.slice() ?? null }
+}
+
+function writeAccessState(writer: ByteWriter, state: AccessState): void {
+  writeFlag(writer, state.isEnabled)
+  writer.number(state.revision).text(state.secret).number(state.users.size)
+  for (const [name, { passwordHash, passwordRevision, roles }] of state.users) {
+    writer.text(name).text(passwordHash).number(passwordRevision).number(roles.length)
+    for (const role of roles) writer.text(role)
+  }
+  writer.number(state.roles.size)
+  for (const [name, permissions] of state.roles) {
+    writer.text(name).number(permissions.length)
+    for (const { type, keys } of permissions) {
+      writeKeys(writer.byte(permissionTypes.indexOf(type)), keys)
+    }
+  }
+}
+
+function readAccessState(reader: ByteReader): AccessState {
+  const byName = <Item>(read: () => Item): Map<string, Item> => {
+    return new Map(readList(reader, () => [reader.text(), read()] as const))
+  }
+  const permission = () => ({ type: readName(reader, permissionTypes), keys: readKeptKeys(reader) })
+  return {
+    isEnabled: readFlag(reader),
+    revision: reader.number(),
+    secret: reader.text(),
+    users: byName(() => ({
+      passwordHash: reader.text(),
+      passwordRevision: reader.number(),
+      roles: readList(reader, () => reader.text()),
+    })),
+    roles: byName(() => readList(reader, permission)),
+  }
+}
+
+/*
+ * The sender of a request. A server puts it before the request, and the store before the result of
+ * a command. A request without it is anonymous.
+ */
+
+/** In the place of the version. A flag follows for a user, and then its fields. */
+const principalMark = 0x80
+
+export function hasPrincipal(bytes: Uint8Array): boolean {
+  return bytes[0] === principalMark
+}
+
+/** Returns the sender of a message, and the rest. That is empty if the sender is malformed. */
+export function splitPrincipal(bytes: Uint8Array): readonly [Principal, Uint8Array] {
+  if (!hasPrincipal(bytes)) return [anonymous, bytes]
+  const reader = new ByteReader(bytes.subarray(1))
+  const principal: Principal = readFlag(reader)
+    ? { kind: 'user', name: reader.text(), passwordRevision: reader.number() }
+    : clusterMember
+  return [principal, reader.bytes(reader.remaining)]
+}
+
+/** A sender with its encoding. */
+export class PrincipalPrefix {
+  readonly principal: Principal
+  readonly #bytes: Uint8Array = noBytes
+
+  constructor(principal: Principal) {
+    this.principal = principal
+    if (principal.kind === 'anonymous') return
+    const writer = new ByteWriter().byte(principalMark)
+    writeFlag(writer, principal.kind === 'user')
+    if (principal.kind === 'user') writer.text(principal.name).number(principal.passwordRevision)
+    this.#bytes = writer.finish()
+  }
+
+  /** Returns a request with this sender. */
+  before(request: Uint8Array): Uint8Array {
+    return this.#bytes.length === 0 ? request : concatBytes([this.#bytes, request])
+  }
+
+  /** Whether a result is that of a command from this sender. */
+  begins(result: Uint8Array): boolean {
+    return bytesEqual(this.#bytes, result.subarray(0, this.#bytes.length))
+  }
+}
+
 /* Results. A decoder that does not know a code or a field rejects the whole message. */
 
 const resultCodes = {
@@ -488,7 +618,7 @@ function writtenResult(result: StoreResult): ByteWriter {
 
 /** Decodes a result. Returns null if the bytes are invalid. Keys and values are views of them. */
 export function decodeStoreResult(bytes: Uint8Array): StoreResult | null {
-  const reader = new ByteReader(bytes)
+  const reader = new ByteReader(hasPrincipal(bytes) ? splitPrincipal(bytes)[1] : bytes)
   if (reader.byte() !== formatVersion) return null
   const result = readResult(reader, transactionDepthMax)
   return reader.isComplete ? result : null
@@ -539,6 +669,7 @@ function writeResult(writer: ByteWriter, result: StoreResult): void {
       writer.number(result.leases).number(result.heldBytes)
       writer.number(result.bytes).number(result.historyBytes).number(result.quotaBytes)
       writeFlag(writer, result.isFull)
+      if (result.accessRevision !== undefined) writer.number(result.accessRevision)
       break
     case 'large':
       writer.number(result.index)
@@ -588,7 +719,8 @@ function readResult(reader: ByteReader, depthLeft: number): StoreResult | null {
       const [bytes, historyBytes] = [reader.number(), reader.number()]
       const size = { heldBytes, bytes, historyBytes, quotaBytes: reader.number() }
       const isFull = readFlag(reader)
-      return { kind: 'stats', revision, compactRevision, keys, leases, ...size, isFull }
+      const access = reader.remaining > 0 ? { accessRevision: reader.number() } : {}
+      return { kind: 'stats', revision, compactRevision, keys, leases, ...size, isFull, ...access }
     }
     case resultCodes.large:
       return { kind: 'large', revision, index: reader.number() }
@@ -656,11 +788,22 @@ export interface SnapshotHeader {
   readonly clientUrls: ReadonlyMap<string, readonly string[]>
   readonly quotaBytes: number
   readonly isFull: boolean
+  /** The users and roles, exactly if their feature is active. */
+  readonly access?: AccessState | undefined
 }
 
 /** Writes a snapshot. `entries` must be as of the same moment as the header. */
 export function* writeStoreSnapshot(
-  { features, revision, compactRevision, leases, clientUrls, quotaBytes, isFull }: SnapshotHeader,
+  {
+    features,
+    revision,
+    compactRevision,
+    leases,
+    clientUrls,
+    quotaBytes,
+    isFull,
+    access,
+  }: SnapshotHeader,
   entries: Iterable<KeyValue>,
 ): Generator<Uint8Array> {
   const header = new ByteWriter().number(formatVersion)
@@ -676,6 +819,7 @@ export function* writeStoreSnapshot(
   header.number(clientUrls.size)
   for (const [serverId, urls] of clientUrls) writeUrls(header, serverId, urls)
   writeFlag(header.number(quotaBytes), isFull)
+  if (access !== undefined) writeAccessState(header, access)
   yield header.finish()
   let writer = new ByteWriter(chunkBytes)
   for (const entry of entries) {
@@ -746,6 +890,7 @@ function readHeader(reader: ByteReader): SnapshotHeader {
     clientUrls,
     quotaBytes,
     isFull: readFlag(reader),
+    access: features.names.includes(accessFeature) ? readAccessState(reader) : undefined,
   }
 }
 

@@ -1,4 +1,20 @@
 /** The store: its state machine, its requests and their encoding. */
+export type {
+  AccessAction,
+  AccessChange,
+  AccessState,
+  Permission,
+  Principal,
+  User,
+} from './access.ts'
+export {
+  AccessControl,
+  accessFeature,
+  anonymous,
+  clusterMember,
+  permissionTypes,
+  root,
+} from './access.ts'
 export {
   BatchWriter,
   decodeStoreCommand,
@@ -6,6 +22,8 @@ export {
   decodeStoreResult,
   encodeStoreRequest,
   encodeStoreResult,
+  hasPrincipal,
+  PrincipalPrefix,
 } from './encoding.ts'
 export type {
   ChangesRequest,

@@ -5,6 +5,7 @@
  */
 import { compareBytes, latin1Decode, latin1Encode, noBytes } from '../base/bytes.ts'
 import type { LogIndex, Milliseconds, Term } from '../raft/index.ts'
+import type { AccessChange } from './access.ts'
 
 /**
  * One key, or all keys from `first` on that are below `end`. Keys are compared by unsigned bytes.
@@ -162,6 +163,8 @@ export type StoreCommand =
   | { readonly kind: 'setQuota'; readonly quotaBytes: number }
   /** Raises or ends the alarm that the store is full. */
   | { readonly kind: 'setAlarm'; readonly isFull: boolean }
+  /** Changes the users and roles. It has no revision. */
+  | { readonly kind: 'access'; readonly change: AccessChange }
 
 /** The queries, which change nothing. A transaction may only read. */
 export type StoreQuery =
@@ -277,6 +280,8 @@ export type StoreStats = {
   readonly isFull: boolean
   /** Memory of the keys, the values and their history, in bytes. It differs between servers. */
   readonly heldBytes: number
+  /** The number of changes to users and roles, if there were any. */
+  readonly accessRevision?: number
 }
 
 export const storeErrorCodes = [
@@ -301,6 +306,23 @@ export const storeErrorCodes = [
   'noSpace',
   /** The ranges of a transaction contain the same keys too often. */
   'tooManyKeys',
+  // Access control.
+  'userEmpty',
+  'permissionDenied',
+  'invalidToken',
+  'wrongPassword',
+  'tooManyLogins',
+  'userExists',
+  'userNotFound',
+  'roleEmpty',
+  'roleExists',
+  'roleNotFound',
+  'roleNotGranted',
+  'permissionNotGranted',
+  'rootUserMissing',
+  'rootRoleMissing',
+  'invalidAccessChange',
+  'accessLimit',
 ] as const
 
 export type StoreErrorCode = (typeof storeErrorCodes)[number]

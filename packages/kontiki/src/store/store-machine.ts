@@ -6,7 +6,7 @@
  * `apply` accepts any bytes. An invalid command returns an error, which is the same on every
  * server, and changes nothing.
  */
-import { compareBytes, latin1Decode, latin1Encode, noBytes } from '../base/bytes.ts'
+import { compareBytes, concatBytes, latin1Decode, latin1Encode, noBytes } from '../base/bytes.ts'
 import type { LogIndex, Milliseconds, Term } from '../raft/index.ts'
 import {
   ActiveFeatures,
@@ -15,12 +15,15 @@ import {
   type Features,
   type WaitingQuery,
 } from '../state-machine/index.ts'
+import { AccessControl, accessFeature, anonymous, type Principal } from './access.ts'
 import {
   decodeStoreCommand,
   decodeStoreQuery,
   encodeStoreAnswer,
   encodeStoreResult,
+  hasPrincipal,
   readStoreSnapshot,
+  splitPrincipal,
   writeStoreSnapshot,
 } from './encoding.ts'
 import { KeyIndex, leafKeysMax } from './key-index.ts'
@@ -86,13 +89,14 @@ const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeys
  * Servers of different versions can be in one cluster while it is upgraded. A new command or rule
  * needs a new version here, and has no effect until `features.active` has it.
  */
-const storeFeatures: Features = { version: 1, names: [] }
+const storeFeatures: Features = { version: 1, names: [accessFeature] }
 
 /** The features that are active in an empty store. They never change. */
 export const firstFeatures: Features = { version: 1, names: [] }
 
 export class StoreMachine implements ByteMachine {
-  readonly features: ActiveFeatures = new ActiveFeatures(storeFeatures)
+  readonly features: ActiveFeatures = new ActiveFeatures(storeFeatures, [accessFeature])
+  readonly access: AccessControl = new AccessControl((leaseId) => this.#leasedKeys(leaseId))
   readonly watches: Watches
   readonly #leaseClock = new LeaseClock()
   readonly #largeResults = new LargeResults()
@@ -125,8 +129,17 @@ export class StoreMachine implements ByteMachine {
   }
 
   apply(bytes: Uint8Array, { term, index }: Pick<ApplyContext, 'term' | 'index'>): Uint8Array {
+    if (!hasPrincipal(bytes) || !this.features.has(accessFeature)) {
+      return this.#apply(bytes, term, index, anonymous)
+    }
+    const [by, command] = splitPrincipal(bytes)
+    const prefix = bytes.subarray(0, bytes.length - command.length)
+    return concatBytes([prefix, this.#apply(command, term, index, by)])
+  }
+
+  #apply(bytes: Uint8Array, term: Term, index: LogIndex, by: Principal): Uint8Array {
     const command = decodeStoreCommand(bytes)
-    const result = command === null ? refusal('malformed') : this.execute(command, term)
+    const result = command === null ? refusal('malformed') : this.execute(command, term, by)
     if (sizeOf(result) <= resultBytesMax) return encodeStoreResult(result)
     this.#largeResults.add(index, result)
     return encodeStoreResult({ kind: 'large', revision: this.#revision, index })
@@ -141,16 +154,19 @@ export class StoreMachine implements ByteMachine {
   }
 
   query(bytes: Uint8Array): Uint8Array {
-    const query = decodeStoreQuery(bytes)
-    return encodeStoreAnswer(query === null ? refusal('malformed') : this.answer(query))
+    const [by, rest] = splitPrincipal(bytes)
+    const query = decodeStoreQuery(rest)
+    return encodeStoreAnswer(query === null ? refusal('malformed') : this.answer(query, by))
   }
 
   /**
    * Executes a command of a term, like `apply` but without encoding. Returned keys and values are
    * views.
    */
-  execute(command: StoreCommand, term: Term): StoreResult {
-    const result = this.#execute(command, term)
+  execute(command: StoreCommand, term: Term, by: Principal = anonymous): StoreResult {
+    const denial = this.access.refusalOf(by, command)
+    if (denial !== null) return refusal(denial)
+    const result = this.#execute(command, term, by)
     const firstChange = this.#firstChange
     if (firstChange !== 0) {
       this.#revision += 1
@@ -162,7 +178,9 @@ export class StoreMachine implements ByteMachine {
   }
 
   /** Answers a query, like `query` but without encoding. */
-  answer(query: StoreQuery): StoreResult {
+  answer(query: StoreQuery, by: Principal = anonymous): StoreResult {
+    const denial = this.access.refusalOf(by, query)
+    if (denial !== null) return refusal(denial)
     const revision = this.#revision
     switch (query.kind) {
       case 'lease': {
@@ -204,6 +222,7 @@ export class StoreMachine implements ByteMachine {
       quotaBytes: this.#quotaBytes,
       isFull: this.#isFull,
       heldBytes,
+      ...(this.access.revision === 0 ? {} : { accessRevision: this.access.revision }),
     }
   }
 
@@ -218,12 +237,14 @@ export class StoreMachine implements ByteMachine {
 
   /** A query for changes waits until there are some. Any other is answered at once. */
   openWatch(bytes: Uint8Array, ready: () => void): WaitingQuery {
-    const query = decodeStoreQuery(bytes)
+    const [by, rest] = splitPrincipal(bytes)
+    const query = decodeStoreQuery(rest)
     if (query?.kind !== 'changes') return { take: () => this.query(bytes), close: () => {} }
     const changes = new ChangesQuery(this.watches, query, ready)
     return {
       take: () => {
-        const result = changes.take()
+        const denial = this.access.refusalOf(by, query)
+        const result = denial === null ? changes.take() : refusal(denial)
         return result === null ? null : encodeStoreAnswer(result)
       },
       close: () => changes.close(),
@@ -257,6 +278,7 @@ export class StoreMachine implements ByteMachine {
       clientUrls: new Map(this.#clientUrls),
       quotaBytes: this.#quotaBytes,
       isFull: this.#isFull,
+      access: this.features.has(accessFeature) ? this.access.capture() : undefined,
     }
     return writeStoreSnapshot(header, this.#records.capture(this.#compactRevision))
   }
@@ -274,6 +296,7 @@ export class StoreMachine implements ByteMachine {
     this.#clientUrls = new Map(header.clientUrls)
     this.#quotaBytes = header.quotaBytes
     this.#isFull = header.isFull
+    this.access.restore(header.access)
     this.#keys = 0
     for (const entry of entries) this.#append(entry, this.#index.find(entry.key))
     this.#releasedSize = this.#records.sizeReleasedAt(this.#compactRevision)
@@ -281,11 +304,11 @@ export class StoreMachine implements ByteMachine {
     this.watches.restored(this.#records, this.#revision, this.#compactRevision)
   }
 
-  #execute(command: StoreCommand, term: Term): StoreResult {
+  #execute(command: StoreCommand, term: Term, by: Principal): StoreResult {
     switch (command.kind) {
       case 'batch': {
         const outcomes = command.puts.map((put) => {
-          const result = this.execute(put, term)
+          const result = this.execute(put, term, by)
           return result.kind === 'error' ? result.code : result.revision
         })
         return { kind: 'batch', revision: this.#revision, outcomes }
@@ -317,6 +340,13 @@ export class StoreMachine implements ByteMachine {
         this.#leaseClock.ended(command.leaseId)
         return this.#done()
       }
+      case 'access': {
+        this.features.want(accessFeature)
+        // That is the result on servers with an older program.
+        if (!this.features.has(accessFeature)) return refusal('malformed')
+        const problem = this.access.change(command.change, by)
+        return problem === null ? this.#done() : refusal(problem)
+      }
       case 'setQuota':
         this.#quotaBytes = command.quotaBytes
         this.#endAlarmIfFree()
@@ -329,6 +359,12 @@ export class StoreMachine implements ByteMachine {
         return this.#done()
       default:
         return this.#operate(command)
+    }
+  }
+
+  *#leasedKeys(leaseId: bigint | null): Generator<Uint8Array> {
+    for (const id of leaseId === null ? this.#leases.keys() : [leaseId]) {
+      for (const key of this.#leases.get(id)?.keys ?? []) yield latin1Encode(key)
     }
   }
 

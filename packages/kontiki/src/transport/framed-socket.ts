@@ -3,6 +3,7 @@
  * detects that the other end is gone, stuck or invalid. The owner identifies the other end and
  * interprets the frames.
  */
+
 import type { Socket } from 'node:net'
 import { nextTick } from 'node:process'
 import { assert } from '../base/assert.ts'
@@ -12,6 +13,7 @@ import { ConnectionError, type ConnectionErrorCode, systemCode } from './errors.
 import { type FrameProblem, FrameReader, frameHeaderBytes, SendQueue } from './framing.ts'
 import { type ControlFrame, decodeControlFrame, encodeRefusal, ping, pong } from './handshake.ts'
 import type { ConnectionLimits } from './tcp-options.ts'
+import { certifiedNameOf } from './tls.ts'
 import type { Turns } from './turns.ts'
 
 /**
@@ -95,6 +97,10 @@ export class FramedSocket implements ServerConnection, Swept {
     socket.on('error', (error) => this.#failed(error))
     socket.on('close', () => this.#closed())
     shared.sweeper.add(this)
+  }
+
+  get certifiedName(): string {
+    return certifiedNameOf(this.#socket)
   }
 
   /** False as soon as the connection is being closed. */

@@ -15,4 +15,4 @@ export type {
   TcpListenerOptions,
 } from './tcp-options.ts'
 export { defaultTcpDialerOptions, defaultTcpListenerOptions } from './tcp-options.ts'
-export { Credentials, clusterOf, clusterUnit, type TlsFiles } from './tls.ts'
+export { Credentials, certifiedNameOf, clusterOf, clusterUnit, type TlsFiles } from './tls.ts'

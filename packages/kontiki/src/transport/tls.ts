@@ -282,3 +282,10 @@ export class TlsAcceptor {
     this.#server.emit('connection', socket)
   }
 }
+
+/** Returns the common name in the verified certificate of the other end; '' if there is none. */
+export function certifiedNameOf(socket: Socket): string {
+  if (!(socket instanceof TLSSocket && socket.authorized)) return ''
+  const name: unknown = socket.getPeerCertificate()?.subject?.CN
+  return typeof name === 'string' ? name : ''
+}

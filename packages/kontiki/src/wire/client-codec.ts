@@ -71,6 +71,7 @@ const statuses: readonly (Status | null)[] = [
   'badRequest',
   'diskFull',
   'commandFailed',
+  'denied',
 ]
 
 const number: FieldCodec = { read: numberOf, write: (value) => value }

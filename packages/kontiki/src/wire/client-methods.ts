@@ -163,6 +163,19 @@ export const clientMethods = {
       data: 'bytes',
     },
   },
+  /** Identifies the sender of the connection's later requests. If it fails, those are `denied`. */
+  login: {
+    messages: 'Login',
+    title: 'the login',
+    answeredBy: 'server',
+    isRepeatable: true,
+    request: {
+      /** Empty for a member of the cluster, whose password is its proof. */
+      user: 'text',
+      password: 'text',
+    },
+    response: {},
+  },
 } as const
 
 /** The name of a row. */
@@ -185,6 +198,7 @@ export type Status =
   | 'badRequest'
   | 'diskFull'
   | 'commandFailed'
+  | 'denied'
 
 /** How recent a response has to be: see ClientQueryRequest in packages/kontiki/proto/raft.proto. */
 export type Consistency = 'linearizable' | 'lease' | 'stale'

@@ -61,7 +61,7 @@ describe('a message that contradicts itself', () => {
       { CloseSessionRequest: { RequestId: 1 } },
     ],
     ['no status', 'statusUnknown', answer({ Status: 0 })],
-    ['a status of a later version', 'statusUnknown', answer({ Status: 11 })],
+    ['a status of a later version', 'statusUnknown', answer({ Status: 12 })],
     ['a negative status', 'statusUnknown', answer({ Status: -1 })],
     ['no status', 'statusUnknown', { StatusResponse: { RequestId: 1, Json: '{}' } }],
     ['no status', 'statusUnknown', { AdminResponse: { RequestId: 1, Json: '{}' } }],

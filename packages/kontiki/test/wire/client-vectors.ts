@@ -91,6 +91,7 @@ const anyFailure = fc.constantFrom<wire.Failure['status']>(
   'badRequest',
   'diskFull',
   'commandFailed',
+  'denied',
 )
 const anyHint = fc.option(
   fc.record({ id: fc.string({ unit: 'binary', minLength: 1, maxLength: 20 }), address: anyText }),

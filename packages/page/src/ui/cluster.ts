@@ -102,9 +102,8 @@ async function act(text: string): Promise<void> {
   const [, word = '', server = '', command] = /^(\w+) (\S+)(?: "(.*)")?$/.exec(text) ?? []
   player.follow()
   try {
-    const response = await fetch('act', {
+    const response = await fetch(`act?token=${token()}`, {
       method: 'POST',
-      headers: { authorization: `Bearer ${token()}` },
       body: `${words[word] ?? word} ${command ?? server}`,
     })
     refusal.value = response.ok ? null : await response.text()

@@ -7,17 +7,19 @@
  */
 import { randomBytes } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
-import { type GrpcError, Status } from '@kontiki/grpc'
-import { KontikiError, type Member, type MembersAnswer } from 'kontiki'
+import { type Call, type GrpcError, Status } from '@kontiki/grpc'
+import { type AdminSettings, KontikiError, type Member, type MembersAnswer } from 'kontiki'
 import { hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client'
 import { type NextStep, takeSteps } from 'kontiki/internal/library/admin.js'
+import type { AdminQuestion } from 'kontiki/internal/wire'
 import {
   type EtcdMember,
   etcdError,
   idOf,
   type Methods,
   nameOf,
+  type Requester,
   tagOf,
   wantsVote,
 } from './member.ts'
@@ -51,40 +53,88 @@ function refusal(name: keyof typeof refusals): GrpcError {
 }
 
 export function clusterMethods(member: EtcdMember, rules: MembershipRules): Methods {
-  const answer = async (next: NextStep, signal: AbortSignal): Promise<Uint8Array> => {
-    return encode('MemberListResponse', listOf(member, await change(member, next, signal)))
+  member.guard.isPublic = (question) => isOfNewServer(member, question)
+  const changed = async (id: bigint, next: NextStep, call: Call, by: Requester) => {
+    const members = await change(member, await by.admin('root'), next, call.signal)
+    const details = { address: call.remoteAddress, member: BigInt.asUintN(64, id).toString(16) }
+    member.guard.onMembers(call.path.replace(/.*\//, ''), by.principal, details)
+    return listOf(member, members)
   }
+  const answer = (list: Given<'MemberListResponse'>) => encode('MemberListResponse', list)
   return {
-    '/etcdserverpb.Cluster/MemberList': member.unary('MemberListRequest', async (request, call) => {
-      if (!request.linearizable) {
-        return encode('MemberListResponse', listOf(member, knownMembers(member)))
-      }
-      await member.confirm()
-      return answer(() => ({ kind: 'done' }), call.signal)
-    }),
-    '/etcdserverpb.Cluster/MemberAdd': member.unary('MemberAddRequest', async (request, call) => {
-      if (rules.provesNames) {
-        // The id of such a member is not the name in its certificate.
-        throw etcdError(Status.UNIMPLEMENTED, 'with TLS, add members by kontiki member add')
-      }
-      const id = tagOf(randomBytes(8).toString('hex'), !request.isLearner)
-      const added = { id, address: addressOf(request.peerURLs), part: 'learner' } as const
-      const list = listOf(member, await change(member, addition(added, rules), call.signal))
-      return encode('MemberAddResponse', { ...list, member: describe(member, added) })
-    }),
-    '/etcdserverpb.Cluster/MemberRemove': member.unary('MemberRemoveRequest', ({ ID }, call) => {
-      return answer(removal(ID, rules), call.signal)
-    }),
-    '/etcdserverpb.Cluster/MemberUpdate': member.unary(
-      'MemberUpdateRequest',
-      async (request, call) => {
-        return answer(update(request.ID, addressOf(request.peerURLs)), call.signal)
+    '/etcdserverpb.Cluster/MemberList': member.unary(
+      'MemberListRequest',
+      async (request, call, by) => {
+        if (!request.linearizable) {
+          return encode('MemberListResponse', listOf(member, knownMembers(member)))
+        }
+        await member.confirm()
+        const done: NextStep = () => ({ kind: 'done' })
+        return answer(
+          listOf(member, await change(member, await by.admin('user'), done, call.signal)),
+        )
       },
     ),
-    '/etcdserverpb.Cluster/MemberPromote': member.unary('MemberPromoteRequest', ({ ID }, call) => {
-      return answer(promotion(ID), call.signal)
-    }),
+    '/etcdserverpb.Cluster/MemberAdd': member.unary(
+      'MemberAddRequest',
+      async (request, call, by) => {
+        if (rules.provesNames) {
+          // The id of such a member is not the name in its certificate.
+          throw etcdError(Status.UNIMPLEMENTED, 'with TLS, add members by kontiki member add')
+        }
+        const id = tagOf(randomBytes(8).toString('hex'), !request.isLearner)
+        const added = { id, address: addressOf(request.peerURLs), part: 'learner' } as const
+        const list = await changed(idOf(id), addition(added, rules), call, by)
+        return encode('MemberAddResponse', { ...list, member: describe(member, added) })
+      },
+    ),
+    '/etcdserverpb.Cluster/MemberRemove': member.unary(
+      'MemberRemoveRequest',
+      ({ ID }, call, by) => {
+        return changed(ID, removal(ID, rules), call, by).then(answer)
+      },
+    ),
+    '/etcdserverpb.Cluster/MemberUpdate': member.unary(
+      'MemberUpdateRequest',
+      async (request, call, by) => {
+        return answer(
+          await changed(request.ID, update(request.ID, addressOf(request.peerURLs)), call, by),
+        )
+      },
+    ),
+    '/etcdserverpb.Cluster/MemberPromote': member.unary(
+      'MemberPromoteRequest',
+      ({ ID }, call, by) => {
+        return changed(ID, promotion(ID), call, by).then(answer)
+      },
+    ),
   }
+}
+
+/**
+ * Whether a request is one that the server of an added member makes, before it can prove that it is
+ * a member: it lists the members, and puts its name before its tag. Nothing else may change.
+ */
+function isOfNewServer({ server, machine }: EtcdMember, question: AdminQuestion): boolean {
+  const { voters, learners, addresses } = server.status()
+  if (question.kind === 'members') {
+    return learners.some((id) => nameOf(id) !== id && !machine.clientUrls.has(id))
+  }
+  if (question.kind !== 'change' || question.force || question.invited !== undefined) return false
+  const named = question.learners.find((id) => !learners.includes(id)) ?? ''
+  const tag = named.slice(nameOf(named).length)
+  const isKept = (present: readonly string[], wanted: readonly string[]): boolean => {
+    return (
+      present.length === wanted.length &&
+      present.every((id) => {
+        const after = id === tag ? named : id
+        return wanted.includes(after) && question.addresses[after] === addresses[id]
+      })
+    )
+  }
+  return (
+    learners.includes(tag) && isKept(voters, question.voters) && isKept(learners, question.learners)
+  )
 }
 
 type ListedMember = Pick<Member, 'id' | 'address' | 'part'>
@@ -128,7 +178,8 @@ const arrivalMs = 1000
 
 /** Carries out a change. Returns the members after it. */
 async function change(
-  { server, admin, timeoutMs }: EtcdMember,
+  { server, timeoutMs }: EtcdMember,
+  admin: AdminSettings,
   next: NextStep,
   signal: AbortSignal,
 ): Promise<readonly Member[]> {

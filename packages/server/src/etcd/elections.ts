@@ -6,7 +6,6 @@
 import { GrpcError, Status } from '@kontiki/grpc'
 import { concatBytes, noBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { waitForEarlier } from 'kontiki/internal/library/locks.js'
-import type { StoreMember } from 'kontiki/internal/library/open-store.js'
 import {
   type Condition,
   type KeyRange,
@@ -17,52 +16,55 @@ import {
 } from 'kontiki/internal/store'
 import { keyValueOf } from './key-values.ts'
 import { grantLease } from './leases.ts'
-import type { EtcdMember, Methods, ResultOf } from './member.ts'
+import type { EtcdMember, Methods, Requester, ResultOf } from './member.ts'
 import { encode, type Message } from './messages.ts'
 
 /** The time to live of a lock without a lease of its client. */
 const ttlSeconds = 60
 
-export function electionMethods(member: EtcdMember, store: StoreMember): Methods {
+export function electionMethods(member: EtcdMember): Methods {
   return {
-    '/v3lockpb.Lock/Lock': member.unary('LockRequest', async ({ name, lease }, call) => {
+    '/v3lockpb.Lock/Lock': member.unary('LockRequest', async ({ name, lease }, call, by) => {
       const candidacy = { name, lease, value: noBytes }
-      const { revision, key } = await win(member, store, candidacy, call.signal)
+      const { revision, key } = await win(member, by, candidacy, call.signal)
       return encode('LockResponse', { header: member.header(revision), key })
     }),
-    '/v3lockpb.Lock/Unlock': member.unary('UnlockRequest', async ({ key }) => {
-      const { revision } = await member.propose(deletionOf(key), 'delete')
+    '/v3lockpb.Lock/Unlock': member.unary('UnlockRequest', async ({ key }, _, by) => {
+      const { revision } = await by.propose(deletionOf(key), 'delete')
       return encode('UnlockResponse', { header: member.header(revision) })
     }),
-    '/v3electionpb.Election/Campaign': member.unary('CampaignRequest', async (request, call) => {
-      const { revision, ...leader } = await win(member, store, request, call.signal)
-      return encode('CampaignResponse', { header: member.header(revision), leader })
-    }),
-    '/v3electionpb.Election/Proclaim': member.unary('ProclaimRequest', async (request) => {
+    '/v3electionpb.Election/Campaign': member.unary(
+      'CampaignRequest',
+      async (request, call, by) => {
+        const { revision, ...leader } = await win(member, by, request, call.signal)
+        return encode('CampaignResponse', { header: member.header(revision), leader })
+      },
+    ),
+    '/v3electionpb.Election/Proclaim': member.unary('ProclaimRequest', async (request, _, by) => {
       const { key, lease: leaseId } = leaderOf(request)
       const put = { kind: 'put', key, value: request.value, leaseId, withPrevious: false } as const
-      const { succeeded, revision } = await asLeader(member, request, put)
+      const { succeeded, revision } = await asLeader(by, request, put)
       if (!succeeded) throw new GrpcError(Status.UNKNOWN, 'election: not leader')
       return encode('ProclaimResponse', { header: member.header(revision) })
     }),
-    '/v3electionpb.Election/Resign': member.unary('ResignRequest', async (request) => {
-      const { revision } = await asLeader(member, request, deletionOf(leaderOf(request).key))
+    '/v3electionpb.Election/Resign': member.unary('ResignRequest', async (request, _, by) => {
+      const { revision } = await asLeader(by, request, deletionOf(leaderOf(request).key))
       return encode('ResignResponse', { header: member.header(revision) })
     }),
-    '/v3electionpb.Election/Leader': member.unary('LeaderRequest', async ({ name }) => {
-      const { entries, revision } = await store.range(oldest(candidates(name)))
+    '/v3electionpb.Election/Leader': member.unary('LeaderRequest', async ({ name }, _, by) => {
+      const { entries, revision } = await by.store.range(oldest(candidates(name)))
       const [leader] = entries
       if (leader === undefined) throw new GrpcError(Status.UNKNOWN, 'election: no leader')
       return encode('LeaderResponse', { header: member.header(revision), kv: keyValueOf(leader) })
     }),
     '/v3electionpb.Election/Observe': member.serverStreaming(
       'LeaderRequest',
-      async ({ name }, call) => {
+      async ({ name }, call, by) => {
         const { signal } = call
         const keys = candidates(name)
         let reported = 0
         for (;;) {
-          const found = await store.range(oldest(keys), { signal, timeoutMs: Infinity })
+          const found = await by.store.range(oldest(keys), { signal, timeoutMs: Infinity })
           const [leader] = found.entries
           if (leader !== undefined && leader.modRevision !== reported) {
             const header = member.header(found.revision)
@@ -71,7 +73,7 @@ export function electionMethods(member: EtcdMember, store: StoreMember): Methods
             await call.drained()
           }
           const watched = leader === undefined ? keys : keyAlone(leader.key)
-          await store.changed(watched, found.revision, signal)
+          await by.store.changed(watched, found.revision, signal)
         }
       },
     ),
@@ -120,37 +122,37 @@ interface Winner extends Omit<Candidacy, 'value'> {
 /** Puts the key of a candidate, and waits until it is the oldest. */
 async function win(
   member: EtcdMember,
-  store: StoreMember,
+  by: Requester,
   { name, value, lease: given }: Candidacy,
   signal: AbortSignal,
 ): Promise<Winner> {
-  const lease = given === 0n ? (await grantLease(member, 0n, ttlSeconds)).ID : given
+  const lease = given === 0n ? (await grantLease(member, by, 0n, ttlSeconds)).ID : given
   const key = concatBytes([prefixOf(name), utf8Encode(lease.toString(16))])
   const own = { ...wholeRange, keys: keyAlone(key) }
   const put = { kind: 'put', key, value, leaseId: lease, withPrevious: false } as const
-  const entered = await change(member, wasCreatedAt(key, 0), [put], [own, put])
+  const entered = await change(by, wasCreatedAt(key, 0), [put], [own, put])
   const [before] = entered.results
   const rev = before?.kind === 'range' ? (before.entries[0]?.createRevision ?? 0) : entered.revision
   try {
-    await waitForEarlier(store, prefixOf(name), rev, signal)
-    const { entries, revision } = await store.range(own, { signal })
+    await waitForEarlier(by.store, prefixOf(name), rev, signal)
+    const { entries, revision } = await by.store.range(own, { signal })
     if (entries[0]?.createRevision === rev) return { name, lease, key, rev, revision }
     throw new GrpcError(Status.UNKNOWN, 'mutex: session is expired')
   } catch (error) {
     // A client that does not wait any more must not win later.
-    await change(member, wasCreatedAt(key, rev), [deletionOf(key)]).catch(() => {})
+    await change(by, wasCreatedAt(key, rev), [deletionOf(key)]).catch(() => {})
     throw error
   }
 }
 
 function change(
-  member: EtcdMember,
+  by: Requester,
   condition: Condition,
   success: readonly Operation[],
   failure: readonly Operation[] = [],
 ): Promise<ResultOf<'transaction'>> {
   const transaction = { kind: 'transaction', conditions: [condition], success, failure } as const
-  return member.propose(transaction, 'transaction')
+  return by.propose(transaction, 'transaction')
 }
 
 function leaderOf({ leader }: Message<'ResignRequest'>): Message<'LeaderKey'> {
@@ -160,10 +162,10 @@ function leaderOf({ leader }: Message<'ResignRequest'>): Message<'LeaderKey'> {
 
 /** Carries out an operation if the client is still the leader. */
 function asLeader(
-  member: EtcdMember,
+  by: Requester,
   request: Message<'ResignRequest'>,
   operation: Operation,
 ): Promise<ResultOf<'transaction'>> {
   const { key, rev } = leaderOf(request)
-  return change(member, wasCreatedAt(key, rev), [operation])
+  return change(by, wasCreatedAt(key, rev), [operation])
 }

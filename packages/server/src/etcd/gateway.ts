@@ -14,6 +14,7 @@ import {
   Status,
 } from '@kontiki/grpc'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
+import { certifiedNameOf } from 'kontiki/internal/transport'
 import { requestsFromJson, responseAsJson } from './json.ts'
 import type { Methods } from './member.ts'
 import { isMessageName, type MessageName } from './messages.ts'
@@ -31,7 +32,11 @@ const otherPaths: Readonly<Record<string, readonly string[]>> = {
   LeaseTimeToLive: ['lease/timetolive', 'kv/lease/timetolive'],
   LeaseLeases: ['lease/leases', 'kv/lease/leases'],
   MoveLeader: ['maintenance/transfer-leadership'],
-  AuthStatus: ['auth/status'],
+  UserChangePassword: ['auth/user/changepw'],
+  UserGrantRole: ['auth/user/grant'],
+  UserRevokeRole: ['auth/user/revoke'],
+  RoleGrantPermission: ['auth/role/grant'],
+  RoleRevokePermission: ['auth/role/revoke'],
   Watch: ['watch'],
 }
 
@@ -52,11 +57,13 @@ function routesOf(methods: Methods): ReadonlyMap<string, Route> {
   for (const [path, method] of Object.entries(methods)) {
     const [, service, name] = /^\/\w+pb\.(\w+)\/(\w+)$/.exec(path) ?? []
     if (name === undefined) continue
-    const messages = otherMessages[name] ?? name
+    const messages = otherMessages[name] ?? name.replace(/^(User|Role)/, 'Auth$1')
     const request = `${messages}Request`
-    const response = `${messages}Response` as MessageName
+    const own = `${messages}Response`
+    const response = isMessageName(own) ? own : 'AuthChangeResponse'
     const route = { path, method, request: isMessageName(request) ? request : null, response }
-    const usual = `${service}/${name.replace(/^Lease/, '').replace(/^Member/, 'Member/')}`
+    const action = name.replace(/^(Lease|Auth)(?=[A-Z])/, '').replace(/^(Member|User|Role)/, '$1/')
+    const usual = `${service}/${action}`
     for (const one of otherPaths[name] ?? [usual.toLowerCase()]) routes.set(one, route)
   }
   return routes
@@ -218,6 +225,10 @@ class JsonCall implements BidirectionalCall {
 
   get signal(): AbortSignal {
     return this.#abort.signal
+  }
+
+  get certifiedName(): string {
+    return certifiedNameOf(this.#socket)
   }
 
   get isOpen(): boolean {

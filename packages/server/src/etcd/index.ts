@@ -8,6 +8,7 @@ import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import type { StoreMember } from 'kontiki/internal/library/open-store.js'
 import { credentialsOf, type TlsSetting } from 'kontiki/internal/library/options.js'
 import * as store from 'kontiki/internal/library/store-connection.js'
+import { authMethods } from './auth.ts'
 import { clusterMethods } from './cluster.ts'
 import { electionMethods } from './elections.ts'
 import { Gateway } from './gateway.ts'
@@ -20,6 +21,7 @@ import { statusMethods } from './status.ts'
 import { watchMethods } from './watches.ts'
 
 export { isBolt } from './bbolt.ts'
+export { bcryptCosts, bcryptHashes, isBcrypt } from './bcrypt.ts'
 export { nameOf, wantsVote } from './member.ts'
 export { serveMonitoring } from './monitoring.ts'
 export { EtcdSnapshot } from './snapshots.ts'
@@ -97,7 +99,8 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
     ...keyValueMethods(etcd, requestBytesMax),
     ...watchMethods(etcd, progressMs),
     ...leaseMethods(etcd),
-    ...electionMethods(etcd, member),
+    ...electionMethods(etcd),
+    ...authMethods(etcd),
     ...statusMethods(etcd),
     ...clusterMethods(etcd, { checksChanges, learnersMax, provesNames }),
   }

@@ -25,6 +25,7 @@ const enums: Readonly<Record<string, Readonly<Record<string, readonly string[]>>
     result: ['EQUAL', 'GREATER', 'LESS', 'NOT_EQUAL'],
     target: ['VERSION', 'CREATE', 'MOD', 'VALUE', 'LEASE'],
   },
+  Permission: { permType: ['READ', 'WRITE', 'READWRITE'] },
   Event: { type: ['PUT', 'DELETE'] },
   WatchCreateRequest: { filters: ['NOPUT', 'NODELETE'] },
   AlarmRequest: { action: ['GET', 'ACTIVATE', 'DEACTIVATE'], alarm: alarmTypes },

@@ -13,7 +13,13 @@ import type {
   StoreResult,
   TransactionRequest,
 } from 'kontiki/internal/store'
-import { type EtcdMember, etcdError, type Methods, type ResultOf } from './member.ts'
+import {
+  type EtcdMember,
+  etcdError,
+  type Methods,
+  type Requester,
+  type ResultOf,
+} from './member.ts'
 import { encode, type Given, type Message } from './messages.ts'
 import { Ranges } from './ranges.ts'
 
@@ -21,52 +27,52 @@ import { Ranges } from './ranges.ts'
 export function keyValueMethods(member: EtcdMember, requestBytesMax: number): Methods {
   const ranges = new Ranges(member)
   return {
-    '/etcdserverpb.KV/Range': member.unary('RangeRequest', async (request, call) => {
+    '/etcdserverpb.KV/Range': member.unary('RangeRequest', async (request, call, by) => {
       const range = rangeOf(request)
       if (!request.serializable) {
         member.requireVoter(call)
         await member.confirm()
       }
-      return ranges.read(range, call)
+      return ranges.read(range, call, by)
     }),
     '/etcdserverpb.KV/RangeStream': member.serverStreaming(
       'RangeRequest',
-      async (request, call) => {
+      async (request, call, by) => {
         const range = rangeOf(request)
         if (!request.serializable) {
           member.requireVoter(call)
           await member.confirm()
         }
-        await ranges.send(range, call)
+        await ranges.send(range, call, by)
       },
     ),
     '/etcdserverpb.KV/Put': member.unary(
       'PutRequest',
-      async (request) => {
+      async (request, _, by) => {
         const put = putOf(request)
         if (!put.withPrevious) {
-          return encode('PutResponse', { header: member.header((await member.put(put)).revision) })
+          return encode('PutResponse', { header: member.header((await by.put(put)).revision) })
         }
-        const result = await member.propose(put, 'put')
+        const result = await by.propose(put, 'put')
         return encode('PutResponse', putResponse(result, member.header(result.revision)))
       },
       requestBytesMax,
     ),
-    '/etcdserverpb.KV/DeleteRange': member.unary('DeleteRangeRequest', async (request) => {
-      const result = await member.propose(deletionOf(request), 'delete')
+    '/etcdserverpb.KV/DeleteRange': member.unary('DeleteRangeRequest', async (request, _, by) => {
+      const result = await by.propose(deletionOf(request), 'delete')
       return encode('DeleteRangeResponse', deleteResponse(result, member.header(result.revision)))
     }),
     '/etcdserverpb.KV/Txn': member.unary(
       'TxnRequest',
-      async (request) => {
-        const result = await transact(member, request)
+      async (request, _, by) => {
+        const result = await transact(member, by, request)
         return encode('TxnResponse', txnResponse(result, member.header(result.revision)))
       },
       requestBytesMax,
     ),
-    '/etcdserverpb.KV/Compact': member.unary('CompactionRequest', async ({ revision }) => {
+    '/etcdserverpb.KV/Compact': member.unary('CompactionRequest', async ({ revision }, _, by) => {
       if (revision < 0) throw new StoreError('compacted')
-      const result = await member.propose({ kind: 'compact', revision }, 'done')
+      const result = await by.propose({ kind: 'compact', revision }, 'done')
       return encode('CompactionResponse', { header: member.header(result.revision) })
     }),
   }
@@ -75,13 +81,14 @@ export function keyValueMethods(member: EtcdMember, requestBytesMax: number): Me
 /** A transaction that only reads does not go through the log. */
 async function transact(
   member: EtcdMember,
+  by: Requester,
   request: Message<'TxnRequest'>,
 ): Promise<ResultOf<'transaction'>> {
   const transaction = transactionOf(request)
   const ranges = [...request.success, ...request.failure].map((one) => one.request_range)
-  if (ranges.includes(null)) return member.propose(transaction, 'transaction')
+  if (ranges.includes(null)) return by.propose(transaction, 'transaction')
   if (!ranges.every((range) => range?.serializable)) await member.confirm()
-  return member.read(transaction, 'transaction')
+  return by.read(transaction, 'transaction')
 }
 
 /* Requests, as the store understands them. */

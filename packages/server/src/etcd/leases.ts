@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { StoreError } from 'kontiki'
 import type { StoreQuery } from 'kontiki/internal/store'
-import type { EtcdMember, Methods, ResultOf } from './member.ts'
+import type { EtcdMember, Methods, Requester, ResultOf } from './member.ts'
 import { decode, encode } from './messages.ts'
 
 /** A lease lasts at least so many election timeouts, so that it survives an election. */
@@ -10,31 +10,34 @@ const electionTimeouts = 1.5
 
 export function leaseMethods(member: EtcdMember): Methods {
   return {
-    '/etcdserverpb.Lease/LeaseGrant': member.unary('LeaseGrantRequest', async (request) => {
-      const { revision, ID, TTL } = await grantLease(member, request.ID, request.TTL)
+    '/etcdserverpb.Lease/LeaseGrant': member.unary('LeaseGrantRequest', async (request, _, by) => {
+      const { revision, ID, TTL } = await grantLease(member, by, request.ID, request.TTL)
       return encode('LeaseGrantResponse', { header: member.header(revision), ID, TTL })
     }),
-    '/etcdserverpb.Lease/LeaseRevoke': member.unary('LeaseRevokeRequest', async ({ ID }) => {
+    '/etcdserverpb.Lease/LeaseRevoke': member.unary('LeaseRevokeRequest', async ({ ID }, _, by) => {
       const revocation = { kind: 'revokeLease', leaseId: ID, term: null } as const
-      const { revision } = await member.propose(revocation, 'done')
+      const { revision } = await by.propose(revocation, 'done')
       return encode('LeaseRevokeResponse', { header: member.header(revision) })
     }),
-    '/etcdserverpb.Lease/LeaseKeepAlive': member.bidirectional(async (call) => {
+    '/etcdserverpb.Lease/LeaseKeepAlive': member.bidirectional(async (call, by) => {
       for await (const bytes of call) {
         const { ID } = decode('LeaseKeepAliveRequest', bytes)
         const header = member.header(member.revision)
-        const lease = await find(member, { kind: 'renewLease', leaseId: ID })
+        const lease = await find(by(), { kind: 'renewLease', leaseId: ID })
         call.write(encode('LeaseKeepAliveResponse', { header, ID, TTL: lease?.ttlSeconds ?? 0 }))
         await call.drained()
       }
     }),
     '/etcdserverpb.Lease/LeaseTimeToLive': member.unary(
       'LeaseTimeToLiveRequest',
-      async (request) => {
+      async (request, call) => {
         const { ID } = request
-        const lease = await find(member, { kind: 'lease', leaseId: ID })
+        const by = member.requesterOf(call)
+        const lease = await find(member.itself, { kind: 'lease', leaseId: ID })
         const header = member.header(lease?.revision ?? member.revision)
         if (lease === null) return encode('LeaseTimeToLiveResponse', { header, ID, TTL: -1 })
+        by.require('user')
+        const shown = request.keys ? await find(by, { kind: 'lease', leaseId: ID }) : null
         // The server that has answered does not lead any more.
         if (lease.remainingMs === null) throw new StoreError('notLeader')
         return encode('LeaseTimeToLiveResponse', {
@@ -42,12 +45,12 @@ export function leaseMethods(member: EtcdMember): Methods {
           ID,
           TTL: Math.floor(lease.remainingMs / 1000),
           grantedTTL: lease.ttlSeconds,
-          keys: request.keys ? lease.keys : [],
+          keys: shown?.keys ?? [],
         })
       },
     ),
-    '/etcdserverpb.Lease/LeaseLeases': member.unary('LeaseLeasesRequest', async () => {
-      const { revision, leaseIds } = await member.ask({ kind: 'leases' }, 'leases')
+    '/etcdserverpb.Lease/LeaseLeases': member.unary('LeaseLeasesRequest', async (_, __, by) => {
+      const { revision, leaseIds } = await by.ask({ kind: 'leases' }, 'leases')
       const leases = leaseIds.map((ID) => ({ ID }))
       return encode('LeaseLeasesResponse', { header: member.header(revision), leases })
     }),
@@ -57,6 +60,7 @@ export function leaseMethods(member: EtcdMember): Methods {
 /** Grants a lease. An id of 0n selects a free one. */
 export async function grantLease(
   member: EtcdMember,
+  by: Requester,
   id: bigint,
   ttlSeconds: number,
 ): Promise<{ readonly revision: number; readonly ID: bigint; readonly TTL: number }> {
@@ -64,7 +68,7 @@ export async function grantLease(
   const [electionTimeoutMs] = member.server.status().electionTimeoutMs
   const TTL = Math.max(ttlSeconds, Math.ceil((electionTimeouts * electionTimeoutMs) / 1000))
   const grant = { kind: 'grantLease', leaseId: ID, ttlSeconds: TTL } as const
-  const { revision } = await member.propose(grant, 'done')
+  const { revision } = await by.propose(grant, 'done')
   return { revision, ID, TTL }
 }
 
@@ -74,9 +78,9 @@ function randomId(): bigint {
 }
 
 /** Returns null if the lease does not exist, which is no error here. */
-async function find(member: EtcdMember, query: StoreQuery): Promise<ResultOf<'lease'> | null> {
+async function find(by: Requester, query: StoreQuery): Promise<ResultOf<'lease'> | null> {
   try {
-    return await member.ask(query, 'lease')
+    return await by.ask(query, 'lease')
   } catch (error) {
     if (error instanceof StoreError && error.code === 'leaseNotFound') return null
     throw error

@@ -21,7 +21,12 @@ import {
 } from 'kontiki'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
 import type { ByteServer, StoreMember } from 'kontiki/internal/library/open-store.js'
+import type { StoreConnection } from 'kontiki/internal/library/store-connection.js'
+import { certifiedUser, type StoreGuard } from 'kontiki/internal/library/store-guard.js'
 import {
+  anonymous,
+  clusterMember,
+  type Principal,
   type PutRequest,
   problemOf,
   type StoreCommand,
@@ -67,6 +72,25 @@ const storeErrors: Readonly<Record<StoreErrorCode, readonly [Status, string]>> =
   tooManyKeys: [Status.INVALID_ARGUMENT, 'too many keys in txn request'],
   duplicateKey: [Status.INVALID_ARGUMENT, 'duplicate key given in txn request'],
   noSpace,
+  userEmpty: [Status.INVALID_ARGUMENT, 'user name is empty'],
+  permissionDenied: [Status.PERMISSION_DENIED, 'permission denied'],
+  invalidToken: [Status.UNAUTHENTICATED, 'invalid auth token'],
+  wrongPassword: [Status.INVALID_ARGUMENT, 'authentication failed, invalid user ID or password'],
+  tooManyLogins: [Status.UNKNOWN, 'too many requests'],
+  userExists: [Status.FAILED_PRECONDITION, 'user name already exists'],
+  userNotFound: [Status.FAILED_PRECONDITION, 'user name not found'],
+  roleEmpty: [Status.INVALID_ARGUMENT, 'role name is empty'],
+  roleExists: [Status.FAILED_PRECONDITION, 'role name already exists'],
+  roleNotFound: [Status.FAILED_PRECONDITION, 'role name not found'],
+  roleNotGranted: [Status.FAILED_PRECONDITION, 'role is not granted to the user'],
+  permissionNotGranted: [Status.FAILED_PRECONDITION, 'permission is not granted to the role'],
+  rootUserMissing: [Status.FAILED_PRECONDITION, 'root user does not exist'],
+  rootRoleMissing: [Status.FAILED_PRECONDITION, 'root user does not have root role'],
+  invalidAccessChange: [Status.INVALID_ARGUMENT, 'invalid auth management'],
+  accessLimit: [
+    Status.INVALID_ARGUMENT,
+    'too many users, roles or permissions, or a name, key or password is too long',
+  ],
 }
 
 const answerLost = 'request timed out, possibly due to previous leader failure'
@@ -82,6 +106,7 @@ const clusterErrors: Readonly<Partial<Record<KontikiErrorCode, readonly [Status,
   OVERLOADED: [Status.UNKNOWN, 'too many requests'],
   TOO_LARGE: tooLarge,
   DISK_FULL: noSpace,
+  DENIED: storeErrors.permissionDenied,
 }
 
 /** Returns an error of the store or the cluster as etcd reports it, and any other unchanged. */
@@ -120,13 +145,32 @@ export function idOf(name: string): bigint {
 }
 
 /** The methods that a learner serves. Ranges must also be serializable. */
-const learnerMethods = /\/(Range|RangeStream|Status|Snapshot)$/
+const learnerMethods = /\/(Range|RangeStream|Status|Snapshot|Authenticate)$/
+
+/** The methods that any user can call. Their handlers check more. All others need the role root. */
+const userMethods =
+  /\.(KV|Lease|Lock|Election)\/|\/(Status|Alarm|MemberList|AuthStatus|UserGet|RoleGet)$/
+
+/** The methods whose handlers decide whether they need a user. */
+const openMethods = /\/(Authenticate|LeaseTimeToLive|Watch)$/
+
+/** Beyond this number of users with requests, all of them are forgotten. */
+const requestersMax = 10_000
+
+function tokenOf(call: Call): string {
+  return (call.header('token') ?? call.header('authorization') ?? '').replace(/^Bearer /, '')
+}
 
 /** The result is of the right kind, unless another state machine has answered. */
 function checked<K extends Kind>(result: StoreResult, kind: K): ResultOf<K> {
   if (result.kind === kind) return result as ResultOf<K>
   if (result.kind === 'error') throw new StoreError(result.code)
   throw new GrpcError(Status.INTERNAL, `the store answered another question: '${result.kind}'`)
+}
+
+function notApplied(): GrpcError {
+  const problem = 'request timed out, waiting for the applied index took too long'
+  return etcdError(Status.UNAVAILABLE, problem)
 }
 
 function noLeader(): GrpcError {
@@ -145,7 +189,12 @@ export class EtcdMember {
   readonly machine: StoreMachine
   /** The time after which a request fails if the cluster does not answer. */
   readonly timeoutMs: number
-  readonly #proposeSettings: ProposeSettings
+  readonly guard: StoreGuard
+  /** Makes the requests of this member, which are always allowed. */
+  readonly itself: Requester
+  readonly #anonymous: Requester
+  /** One for each user, so that the puts of its clients share batches. */
+  readonly #requesters = new Map<string, Requester>()
   /** How requests for administration reach the cluster. */
   readonly admin: AdminSettings
   readonly scheme: 'http' | 'https'
@@ -174,8 +223,9 @@ export class EtcdMember {
     this.#member = member
     const { leaderId, term, electionTimeoutMs } = server.status()
     this.timeoutMs = waitingMs + 2 * electionTimeoutMs[0]
-    // A session would send a command again whose answer was lost. Clients of etcd decide that.
-    this.#proposeSettings = { timeoutMs: this.timeoutMs, session: false }
+    this.guard = member.guard
+    this.itself = new Requester(this, clusterMember, member)
+    this.#anonymous = new Requester(this, anonymous, member.actingFor(anonymous))
     this.#leaderId = leaderId
     this.#term = term
     server.on('leader', (event) => this.#leaderChanged(event.leaderId))
@@ -236,14 +286,18 @@ export class EtcdMember {
   /** Returns a method with one request of limited size and one response. */
   unary<Name extends MessageName>(
     name: Name,
-    handle: (request: Message<Name>, call: Call) => Promise<Uint8Array>,
+    handle: (request: Message<Name>, call: Call, by: Requester) => Promise<Uint8Array>,
     bytesMax: number = Infinity,
   ): Method {
     return {
       unary: (bytes, call) => {
         if (bytes.length > bytesMax) throw etcdError(...tooLarge)
         this.#admit(call)
-        return handle(decode(name, bytes), call).catch(throwEtcdError)
+        const response =
+          this.machine.access.isEnabled || tokenOf(call) !== ''
+            ? this.#authorize(call).then((by) => handle(decode(name, bytes), call, by))
+            : handle(decode(name, bytes), call, this.#anonymous)
+        return response.catch(throwEtcdError)
       },
     }
   }
@@ -251,24 +305,61 @@ export class EtcdMember {
   /** Returns a method with one request and any number of responses. */
   serverStreaming<Name extends MessageName>(
     name: Name,
-    handle: (request: Message<Name>, call: ServerStreamingCall) => Promise<void>,
+    handle: (request: Message<Name>, call: ServerStreamingCall, by: Requester) => Promise<void>,
   ): Method {
     return {
       serverStreaming: async (bytes, call) => {
         this.#admit(call)
-        await handle(decode(name, bytes), call).catch(throwEtcdError)
+        const by = await this.#authorize(call).catch(throwEtcdError)
+        await handle(decode(name, bytes), call, by).catch(throwEtcdError)
       },
     }
   }
 
   /** Returns a method with any number of requests and responses. */
-  bidirectional(handle: (call: BidirectionalCall) => Promise<void>): Method {
+  bidirectional(handle: (call: BidirectionalCall, by: () => Requester) => Promise<void>): Method {
     return {
       bidirectional: (call) => {
         this.#admit(call)
-        return this.#whileLed(call, handle(call)).catch(throwEtcdError)
+        const served = this.#authorize(call).then((first) => {
+          let by = first
+          // A stream keeps its user when the token expires. It can be older than access control.
+          return handle(call, () => {
+            if (by === this.#anonymous) by = this.requesterOf(call)
+            return by
+          })
+        })
+        return this.#whileLed(call, served).catch(throwEtcdError)
       },
     }
+  }
+
+  /** Identifies a client by its token, or else by its certificate. Throws for an invalid token. */
+  requesterOf(call: Call): Requester {
+    if (!this.machine.access.isEnabled) return this.#anonymous
+    const token = tokenOf(call)
+    const user = token === '' ? certifiedUser(call.certifiedName) : this.guard.tokens.check(token)
+    if (user.kind !== 'user') return this.#anonymous
+    const key = `${user.passwordRevision} ${user.name}`
+    const known = this.#requesters.get(key)
+    if (known !== undefined) return known
+    if (this.#requesters.size >= requestersMax) this.#requesters.clear()
+    const requester = new Requester(this, user, this.#member.actingFor(user))
+    this.#requesters.set(key, requester)
+    return requester
+  }
+
+  /** Rejects if the client may not call the method at all. */
+  async #authorize(call: Call): Promise<Requester> {
+    if (this.guard.tokens.isAhead(tokenOf(call))) await this.confirm()
+    if (openMethods.test(call.path)) return this.#anonymous
+    const by = this.requesterOf(call)
+    const needed = userMethods.test(call.path) ? 'user' : 'root'
+    const isDenied = this.machine.access.refusalOf(by.principal, needed) === 'permissionDenied'
+    // This member may not have applied a new user or role yet.
+    if (isDenied && this.#leaderId !== null) await this.confirm()
+    by.require(needed)
+    return by
   }
 
   #admit(call: Call): void {
@@ -290,30 +381,6 @@ export class EtcdMember {
     throw noLeader()
   }
 
-  /** Replicates a command. Throws if it is invalid. */
-  propose<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
-    return this.#member
-      .propose(command, this.#proposeSettings)
-      .then((result) => checked(result, kind))
-  }
-
-  /** Replicates a put without returning the previous value, which is faster. */
-  put(put: PutRequest): Promise<{ revision: number }> {
-    return this.#member.put(put, this.#proposeSettings)
-  }
-
-  /** Asks the leader. */
-  async ask<K extends Kind>(query: StoreQuery, kind: K): Promise<ResultOf<K>> {
-    return checked(await this.#member.ask(query, { timeoutMs: this.timeoutMs }), kind)
-  }
-
-  /** Reads this member's store as it is. The result contains views of the store's memory. */
-  read<K extends Kind>(query: StoreQuery, kind: K): ResultOf<K> {
-    const problem = problemOf(query, this.#member.operationsMax)
-    if (problem !== null) throw new StoreError(problem)
-    return checked(this.machine.answer(query), kind)
-  }
-
   /**
    * Resolves when this member has applied every change that was completed before the call. Then
    * `read` is linearizable.
@@ -322,10 +389,13 @@ export class EtcdMember {
     // All reads that arrive in the same turn wait for one query.
     this.#confirmation ??= Promise.resolve().then(async () => {
       this.#confirmation = null
-      const { compactRevision } = await this.ask({ kind: 'stats' }, 'stats')
+      const stats = await this.itself.ask({ kind: 'stats' }, 'stats')
+      const { compactRevision, accessRevision = 0 } = stats
       await this.catchUp()
       // A compaction has no revision of its own.
       while (this.machine.watches.compactRevision < compactRevision) await this.#compacted()
+      if (this.machine.access.revision >= accessRevision) return
+      if (!(await this.#member.hasUsersOf(accessRevision, this.timeoutMs))) throw notApplied()
     })
     return this.#confirmation
   }
@@ -376,10 +446,7 @@ export class EtcdMember {
   }
 
   async #inTime({ promise, reject }: PromiseParts): Promise<void> {
-    const timer = setTimeout(() => {
-      const problem = 'request timed out, waiting for the applied index took too long'
-      reject(etcdError(Status.UNAVAILABLE, problem))
-    }, this.timeoutMs)
+    const timer = setTimeout(() => reject(notApplied()), this.timeoutMs)
     await promise.finally(() => clearTimeout(timer))
   }
 
@@ -392,6 +459,64 @@ export class EtcdMember {
     })
     if (clusterId !== null) this.#headerStart = start
     return start
+  }
+}
+
+/** The store, with the permissions of the sender of a call. */
+export class Requester {
+  readonly principal: Principal
+  /** The name of the user; '' if there is none. */
+  readonly name: string
+  readonly store: StoreConnection
+  readonly #member: EtcdMember
+  readonly #proposeSettings: ProposeSettings
+
+  constructor(member: EtcdMember, principal: Principal, store: StoreConnection) {
+    this.principal = principal
+    this.name = principal.kind === 'user' ? principal.name : ''
+    this.store = store
+    this.#member = member
+    // A session would send a command again whose answer was lost. Clients of etcd decide that.
+    this.#proposeSettings = { timeoutMs: member.timeoutMs, session: false }
+  }
+
+  /** Throws unless this member's users and roles allow it. */
+  require(needed: StoreQuery | 'user' | 'root'): void {
+    const refusal = this.#member.machine.access.refusalOf(this.principal, needed)
+    if (refusal !== null) throw new StoreError(refusal)
+  }
+
+  /** Returns how requests for administration reach the leader. Those without a user stay so. */
+  async admin(needed: 'user' | 'root'): Promise<AdminSettings> {
+    const { admin, guard } = this.#member
+    if (this.principal.kind === 'anonymous') return admin
+    await this.#member.confirm()
+    this.require(needed)
+    return { ...admin, login: guard.memberProof }
+  }
+
+  /** Replicates a command. Throws if it is invalid. */
+  propose<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
+    return this.store
+      .propose(command, this.#proposeSettings)
+      .then((result) => checked(result, kind))
+  }
+
+  /** Replicates a put without returning the previous value, which is faster. */
+  put(put: PutRequest): Promise<{ revision: number }> {
+    return this.store.put(put, this.#proposeSettings)
+  }
+
+  /** Asks the leader. */
+  async ask<K extends Kind>(query: StoreQuery, kind: K): Promise<ResultOf<K>> {
+    return checked(await this.store.ask(query, { timeoutMs: this.#member.timeoutMs }), kind)
+  }
+
+  /** Reads this member's store as it is. The result contains views of the store's memory. */
+  read<K extends Kind>(query: StoreQuery, kind: K): ResultOf<K> {
+    const problem = problemOf(query, this.store.operationsMax)
+    if (problem !== null) throw new StoreError(problem)
+    return checked(this.#member.machine.answer(query, this.principal), kind)
   }
 }
 

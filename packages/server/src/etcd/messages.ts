@@ -303,11 +303,6 @@ const messages = {
     header: [1, 'ResponseHeader'],
     kv: [2, 'KeyValue'],
   },
-  AuthStatusRequest: {},
-  AuthStatusResponse: {
-    header: [1, 'ResponseHeader'],
-    enabled: [2, 'flag'],
-  },
   HealthCheckResponse: {
     status: [1, 'number'],
   },
@@ -357,6 +352,60 @@ const messages = {
   AlarmResponse: {
     header: [1, 'ResponseHeader'],
     alarms: [2, 'AlarmMember', 'repeated'],
+  },
+
+  // Auth
+  Permission: { permType: [1, 'number'], key: [2, 'bytes'], range_end: [3, 'bytes'] },
+  UserAddOptions: { no_password: [1, 'flag'] },
+  /** A user and a role in the file of a snapshot. */
+  StoredUser: {
+    name: [1, 'text'],
+    password: [2, 'text'],
+    roles: [3, 'text', 'repeated'],
+    options: [4, 'UserAddOptions'],
+  },
+  StoredRole: { name: [1, 'text'], keyPermission: [2, 'Permission', 'repeated'] },
+  /** The response to each change of users and roles. */
+  AuthChangeResponse: { header: [1, 'ResponseHeader'] },
+  AuthEnableRequest: {},
+  AuthDisableRequest: {},
+  AuthStatusRequest: {},
+  AuthStatusResponse: {
+    header: [1, 'ResponseHeader'],
+    enabled: [2, 'flag'],
+    authRevision: [3, 'number'],
+  },
+  AuthenticateRequest: { name: [1, 'text'], password: [2, 'text'] },
+  AuthenticateResponse: { header: [1, 'ResponseHeader'], token: [2, 'text'] },
+  AuthUserAddRequest: {
+    name: [1, 'text'],
+    password: [2, 'text'],
+    options: [3, 'UserAddOptions'],
+    hashedPassword: [4, 'text'],
+  },
+  AuthUserGetRequest: { name: [1, 'text'] },
+  AuthUserGetResponse: { header: [1, 'ResponseHeader'], roles: [2, 'text', 'repeated'] },
+  AuthUserListRequest: {},
+  AuthUserListResponse: { header: [1, 'ResponseHeader'], users: [2, 'text', 'repeated'] },
+  AuthUserDeleteRequest: { name: [1, 'text'] },
+  AuthUserChangePasswordRequest: {
+    name: [1, 'text'],
+    password: [2, 'text'],
+    hashedPassword: [3, 'text'],
+  },
+  AuthUserGrantRoleRequest: { user: [1, 'text'], role: [2, 'text'] },
+  AuthUserRevokeRoleRequest: { name: [1, 'text'], role: [2, 'text'] },
+  AuthRoleAddRequest: { name: [1, 'text'] },
+  AuthRoleGetRequest: { role: [1, 'text'] },
+  AuthRoleGetResponse: { header: [1, 'ResponseHeader'], perm: [2, 'Permission', 'repeated'] },
+  AuthRoleListRequest: {},
+  AuthRoleListResponse: { header: [1, 'ResponseHeader'], roles: [2, 'text', 'repeated'] },
+  AuthRoleDeleteRequest: { role: [1, 'text'] },
+  AuthRoleGrantPermissionRequest: { name: [1, 'text'], perm: [2, 'Permission'] },
+  AuthRoleRevokePermissionRequest: {
+    role: [1, 'text'],
+    key: [2, 'bytes'],
+    range_end: [3, 'bytes'],
   },
 } as const
 

@@ -9,7 +9,7 @@ import { StoreError } from 'kontiki'
 import { concatBytes, noBytes } from 'kontiki/internal/base/bytes.js'
 import { isPlainRange, type KeyValue, type RangeRequest } from 'kontiki/internal/store'
 import { keyValueOf, rangeResponse } from './key-values.ts'
-import type { EtcdMember, ResultOf } from './member.ts'
+import type { EtcdMember, Requester, ResultOf } from './member.ts'
 import { encode } from './messages.ts'
 
 /** The most keys that are read in one turn. */
@@ -28,33 +28,33 @@ export class Ranges {
   }
 
   /** Returns the response to a range. */
-  read(range: RangeRequest, call: Call): Uint8Array | Promise<Uint8Array> {
+  read(range: RangeRequest, call: Call, by: Requester): Uint8Array | Promise<Uint8Array> {
     const isPlain = range.keys.kind === 'range' && isPlainRange(range)
-    const first = this.#member.read(isPlain ? firstPartOf(range) : range, 'range')
+    const first = by.read(isPlain ? firstPartOf(range) : range, 'range')
     if (!isPlain || (isLast(range, first, first.entries.length) && sizeOf(first) <= bytesMax)) {
       return encode('RangeResponse', rangeResponse(first, this.#member.header(first.revision)))
     }
-    const response = this.#last.then(() => this.#readAll(range, call))
+    const response = this.#last.then(() => this.#readAll(range, call, by))
     this.#last = response.catch(() => {})
     return response
   }
 
   /** Sends the response in parts, no faster than the client reads them. */
-  async send(range: RangeRequest, call: ServerStreamingCall): Promise<void> {
+  async send(range: RangeRequest, call: ServerStreamingCall, by: Requester): Promise<void> {
     if (!isPlainRange(range)) {
       throw new GrpcError(
         Status.UNIMPLEMENTED,
         'a stream of keys has no filters and no other order',
       )
     }
-    for await (const part of this.#parts(range)) {
+    for await (const part of this.#parts(range, by)) {
       if (!call.write(encode('RangeStreamResponse', { range_response: part }))) await call.drained()
     }
   }
 
-  async #readAll(range: RangeRequest, call: Call): Promise<Uint8Array> {
+  async #readAll(range: RangeRequest, call: Call, by: Requester): Promise<Uint8Array> {
     const parts: Uint8Array[] = []
-    for await (const part of this.#parts(range)) {
+    for await (const part of this.#parts(range, by)) {
       if (!call.isOpen) return noBytes
       parts.push(part)
     }
@@ -69,9 +69,9 @@ export class Ranges {
   }
 
   /** Yields parts of a response. Together they are the whole response, in any order. */
-  async *#parts(range: RangeRequest): AsyncGenerator<Uint8Array> {
+  async *#parts(range: RangeRequest, by: Requester): AsyncGenerator<Uint8Array> {
     const { machine } = this.#member
-    const first = this.#member.read(firstPartOf(range), 'range')
+    const first = by.read(firstPartOf(range), 'range')
     const revision = range.revision === 0 ? first.revision : range.revision
     let { entries } = first
     let read = 0

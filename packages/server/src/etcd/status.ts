@@ -2,10 +2,10 @@
 import { once } from 'node:events'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { crc32 } from 'node:zlib'
-import { type ServerStreamingCall, Status } from '@kontiki/grpc'
+import { type Call, type ServerStreamingCall, Status } from '@kontiki/grpc'
 import { openAdmin, StoreError } from 'kontiki'
 import { keyValueOf } from './key-values.ts'
-import { type EtcdMember, etcdError, idOf, type Methods } from './member.ts'
+import { type EtcdMember, etcdError, idOf, type Methods, type Requester } from './member.ts'
 import { encode, type Message } from './messages.ts'
 import { sendSnapshot } from './snapshots.ts'
 
@@ -17,17 +17,8 @@ export const minorVersion = '3.6.0'
 const serving = encode('HealthCheckResponse', { status: 1 })
 
 /** What clients and load balancers ask when they connect. */
-function connectionMethods(member: EtcdMember): Methods {
+function connectionMethods(): Methods {
   return {
-    // Clients with a password ask for a token, and continue without one after this error.
-    '/etcdserverpb.Auth/Authenticate': {
-      unary: () => {
-        throw etcdError(Status.FAILED_PRECONDITION, 'authentication is not enabled')
-      },
-    },
-    '/etcdserverpb.Auth/AuthStatus': member.unary('AuthStatusRequest', async () => {
-      return encode('AuthStatusResponse', { header: member.header(member.revision) })
-    }),
     '/grpc.health.v1.Health/Check': { unary: () => serving },
     '/grpc.health.v1.Health/Watch': {
       serverStreaming: async (_, call) => {
@@ -40,7 +31,7 @@ function connectionMethods(member: EtcdMember): Methods {
 
 export function statusMethods(member: EtcdMember): Methods {
   return {
-    ...connectionMethods(member),
+    ...connectionMethods(),
     '/etcdserverpb.Maintenance/Status': member.unary('StatusRequest', async () => {
       const { term, leaderId, commitIndex, lastApplied } = member.server.status()
       const { heldBytes, bytes, quotaBytes, isFull, revision } = member.machine.describe()
@@ -80,17 +71,17 @@ export function statusMethods(member: EtcdMember): Methods {
         hash_revision: revision,
       })
     }),
-    '/etcdserverpb.Maintenance/Snapshot': member.serverStreaming('SnapshotRequest', (_, call) => {
-      return sendBackup(member, call)
-    }),
-    '/etcdserverpb.Maintenance/MoveLeader': member.unary('MoveLeaderRequest', (request, call) => {
-      return moveLeader(member, request.targetID, call.signal)
-    }),
-    '/etcdserverpb.Maintenance/Alarm': member.unary('AlarmRequest', async (request) => {
-      const { revision, isFull } = await member.ask({ kind: 'stats' }, 'stats')
+    '/etcdserverpb.Maintenance/Snapshot': member.serverStreaming('SnapshotRequest', (_, call, by) =>
+      sendBackup(member, call, by),
+    ),
+    '/etcdserverpb.Maintenance/MoveLeader': member.unary('MoveLeaderRequest', (request, call, by) =>
+      moveLeader(member, request.targetID, call, by),
+    ),
+    '/etcdserverpb.Maintenance/Alarm': member.unary('AlarmRequest', async (request, _, by) => {
+      const { revision, isFull } = await by.ask({ kind: 'stats' }, 'stats')
       const isActivated = request.action === alarmActions.activate
       const isChanged = request.alarm === noSpaceAlarm && request.action !== alarmActions.get
-      if (isChanged) await member.propose({ kind: 'setAlarm', isFull: isActivated }, 'done')
+      if (isChanged) await by.propose({ kind: 'setAlarm', isFull: isActivated }, 'done')
       const alarms = isFull || isActivated ? [alarmOf(member)] : []
       return encode('AlarmResponse', { header: member.header(revision), alarms })
     }),
@@ -99,24 +90,31 @@ export function statusMethods(member: EtcdMember): Methods {
 }
 
 /** Without a majority, a snapshot has the data of this member. etcd's recovery relies on that. */
-async function sendBackup(member: EtcdMember, call: ServerStreamingCall): Promise<void> {
+async function sendBackup(
+  member: EtcdMember,
+  call: ServerStreamingCall,
+  by: Requester,
+): Promise<void> {
   if (member.leaderId !== null) await member.confirm().catch(() => {})
+  by.require('root')
   await sendSnapshot(member.machine, member.server.status().lastApplied, call)
 }
 
 /** Resolves when the server with this id is the leader. */
 async function moveLeader(
-  { server, admin: settings }: EtcdMember,
+  { server, guard }: EtcdMember,
   id: bigint,
-  signal: AbortSignal,
+  { signal, remoteAddress: address }: Call,
+  by: Requester,
 ): Promise<Uint8Array> {
   const { role, voters } = server.status()
   if (role !== 'leader') throw etcdError(Status.FAILED_PRECONDITION, 'not leader')
   const target = voters.find((name) => idOf(name) === BigInt.asUintN(64, id))
   if (target === undefined) throw etcdError(Status.FAILED_PRECONDITION, 'bad leader transferee')
-  const admin = openAdmin({ ...settings, signal })
+  const admin = openAdmin({ ...(await by.admin('root')), signal })
   try {
     await admin.transferLeadership(target)
+    guard.onMembers('MoveLeader', by.principal, { address, member: target })
     return encode('MoveLeaderResponse', {})
   } finally {
     await admin.close()

@@ -4,18 +4,24 @@
  */
 import { once } from 'node:events'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import type { BidirectionalCall } from '@kontiki/grpc'
+import { type BidirectionalCall, GrpcError, Status } from '@kontiki/grpc'
 import { compareBytes } from 'kontiki/internal/base/bytes.js'
-import type { Change, KeyRange, Watch, WatchMessage } from 'kontiki/internal/store'
+import {
+  type Change,
+  type KeyRange,
+  type Watch,
+  type WatchMessage,
+  wholeRange,
+} from 'kontiki/internal/store'
 import { keysOf, keyValueOf } from './key-values.ts'
-import type { EtcdMember, Methods } from './member.ts'
+import { type EtcdMember, etcdErrorOf, type Methods, type Requester } from './member.ts'
 import { decode, encode, type Given, type Message } from './messages.ts'
 
 /** An idle watch reports its progress at this interval, if the client asks for that. */
 export function watchMethods(member: EtcdMember, progressMs: number): Methods {
   return {
-    '/etcdserverpb.Watch/Watch': member.bidirectional(async (call) => {
-      const stream = new WatchStream(member, call, progressMs)
+    '/etcdserverpb.Watch/Watch': member.bidirectional(async (call, by) => {
+      const stream = new WatchStream(member, call, by, progressMs)
       try {
         await stream.serve()
       } finally {
@@ -34,6 +40,13 @@ const messagesMax = 100
 /** Messages are split above this size if the client asks for it. */
 const partBytesMax = 1.5 * 1024 * 1024
 
+/** Clients for Go compare the reason of a cancellation with their own text for an error. */
+const statusNames: Readonly<Partial<Record<Status, string>>> = {
+  [Status.INVALID_ARGUMENT]: 'InvalidArgument',
+  [Status.PERMISSION_DENIED]: 'PermissionDenied',
+  [Status.UNAUTHENTICATED]: 'Unauthenticated',
+}
+
 interface OpenWatch {
   readonly id: number
   readonly watch: Watch
@@ -46,6 +59,7 @@ interface OpenWatch {
 class WatchStream {
   readonly #member: EtcdMember
   readonly #call: BidirectionalCall
+  readonly #by: () => Requester
   readonly #progressMs: number
   readonly #watches = new Map<number, OpenWatch>()
   /** The watches that may have messages, in the order in which they are served. */
@@ -53,9 +67,15 @@ class WatchStream {
   #isSending = false
   #nextId = 0
 
-  constructor(member: EtcdMember, call: BidirectionalCall, progressMs: number) {
+  constructor(
+    member: EtcdMember,
+    call: BidirectionalCall,
+    by: () => Requester,
+    progressMs: number,
+  ) {
     this.#member = member
     this.#call = call
+    this.#by = by
     this.#progressMs = progressMs
   }
 
@@ -87,7 +107,7 @@ class WatchStream {
     const { machine, revision } = this.#member
     const keys = keysOf(key.length === 0 ? Uint8Array.of(0) : key, end)
     const header = this.#member.header(revision)
-    const refusal = this.#refusalOf(request, keys)
+    const refusal = this.#denialOf(keys) ?? this.#refusalOf(request, keys)
     if (refusal !== null) {
       const refused = { created: true, canceled: true, cancel_reason: refusal }
       this.#send({ header, watch_id: noWatch, ...refused })
@@ -126,6 +146,19 @@ class WatchStream {
       return 'mvcc: duplicate watch ID provided on the WatchStream'
     }
     return start < 0 ? 'etcdserver: mvcc: required revision has been compacted' : null
+  }
+
+  /** Returns why the client may not read these keys, or null. */
+  #denialOf(keys: KeyRange): string | null {
+    if (!this.#member.machine.access.isEnabled) return null
+    try {
+      this.#by().require({ ...wholeRange, keys })
+      return null
+    } catch (cause) {
+      const error = etcdErrorOf(cause)
+      if (!(error instanceof GrpcError)) throw error
+      return `rpc error: code = ${statusNames[error.code]} desc = ${error.message}`
+    }
   }
 
   #freeId(): number {
@@ -176,6 +209,11 @@ class WatchStream {
   /** Returns false if the client does not read fast enough. */
   #report(one: OpenWatch, message: Exclude<WatchMessage, { kind: 'searching' }>): boolean {
     const { id: watch_id } = one
+    const cancel_reason = this.#denialOf(one.watch.request.keys)
+    if (cancel_reason !== null) {
+      this.#remove(one)
+      return this.#send({ header: this.#member.header(0), watch_id, canceled: true, cancel_reason })
+    }
     if (message.kind === 'compacted') {
       this.#remove(one)
       const { compactRevision: compact_revision } = message

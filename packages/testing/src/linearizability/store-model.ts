@@ -230,6 +230,9 @@ class Draft {
         const next = { revision: Math.max(revision + 1, from.revision), skip: 0 }
         return { kind: 'changes', revision, changes: changesSince(this.#before, request), next }
       }
+      case 'access':
+        // The model is a store that has not activated users and roles.
+        throw new Refusal('malformed')
       case 'renewLease':
         // The model has no clock, and so it never leads.
         throw new Refusal('notLeader')
@@ -618,6 +621,8 @@ export function requestText(input: StoreInput): string {
       return `${input.isFull ? 'raise' : 'clear'} the alarm`
     case 'publish':
       return `publish the addresses of ${input.serverId}`
+    case 'access':
+      return input.change.action
     case 'history':
       return 'read the history'
     case 'changes':

@@ -1,0 +1,79 @@
+/** Passwords and tokens, with a hash that takes no time. */
+import { expect, test } from 'vitest'
+import { newSecret, Passwords, Tokens } from '../../src/library/logins.ts'
+
+const user = { kind: 'user', name: 'root', passwordRevision: 1 } as const
+const rootWith = (passwordHash: string) =>
+  new Map([['root', { passwordHash, passwordRevision: 1, roles: [] }]])
+
+function state() {
+  return {
+    isEnabled: true,
+    revision: 1,
+    secret: newSecret(),
+    users: rootWith('right'),
+    roles: new Map(),
+  }
+}
+
+function counted() {
+  const world = { now: 0, hashes: 0 }
+  const passwords = new Passwords(state(), () => world.now)
+  const repeat = async (password: string): Promise<string> => {
+    world.hashes += 1
+    return password
+  }
+  passwords.otherHashes = { accepts: () => true, repeat }
+  const check = (password: string, address = 'here', name = 'root') => {
+    return passwords.check(name, password, address).catch(({ code }) => code)
+  }
+  return { world, check }
+}
+
+test('ten wrong passwords block a user at one address for a minute', async () => {
+  const { world, check } = counted()
+  expect(await check('right')).toEqual(user)
+  await Promise.all(Array.from({ length: 50 }, (_, guess) => check(`${guess}`)))
+  expect(world.hashes).toBe(11)
+  expect(await check('right')).toBe('tooManyLogins')
+  expect(await check('right', 'elsewhere')).toEqual(user)
+  world.now = 60_000
+  expect(await check('right')).toEqual(user)
+})
+
+test('a hundred wrong passwords block an address', async () => {
+  const { check } = counted()
+  for (let name = 0; name < 100; name++)
+    expect(await check('guess', 'here', `${name}`)).toBe('wrongPassword')
+  expect(await check('right')).toBe('tooManyLogins')
+})
+
+test('many clients with the right password need one hash', async () => {
+  const { world, check } = counted()
+  const logins = await Promise.all(Array.from({ length: 300 }, () => check('right')))
+  expect([logins, world.hashes]).toEqual([Array(300).fill(user), 1])
+})
+
+test('a token is valid on every member, until it is not used for some time', () => {
+  let now = 0
+  const access = state()
+  const token = new Tokens(access, () => now).issue(user)
+  const other = new Tokens(access, () => now)
+  for (now of [300_000, 600_000]) expect(other.check(token)).toEqual(user)
+  now += 300_001
+  expect(() => other.check(token)).toThrow('not valid')
+})
+
+test('a token is refused if it is changed, foreign, or older than the password of root', () => {
+  const access = state()
+  const tokens = new Tokens(access)
+  const [token, proof] = [tokens.issue(user), tokens.memberProof]
+  for (const wrong of ['', `2${token}`, `${token}.`, proof, new Tokens(state()).issue(user)]) {
+    expect(() => tokens.check(wrong)).toThrow('not valid')
+  }
+  expect([tokens.check(token), tokens.isMemberProof(proof)]).toEqual([user, true])
+  Object.assign(access, { revision: 2, users: rootWith('new') })
+  expect(() => tokens.check(token)).toThrow('not valid')
+  expect(tokens.isMemberProof(proof)).toBe(false)
+  expect(new Tokens({ ...access, secret: '' }).isMemberProof('')).toBe(false)
+})

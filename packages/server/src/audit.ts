@@ -1,0 +1,53 @@
+/** The audit log: the lines of a server's log about users, roles, members and failed logins. */
+import type { StoreGuard } from 'kontiki/internal/library/store-guard.js'
+import type { AccessChange, KeyRange, Principal } from 'kontiki/internal/store'
+import type { EventFields, LogEvent, ServerLog } from './log.ts'
+
+type Log = Pick<ServerLog, 'write'>
+
+/** The name in a failed login can be any text. */
+const nameLengthMax = 100
+
+export function audit(guard: StoreGuard, log: Log): void {
+  const { access, passwords } = guard
+  access.onChange = (change, by) => {
+    const fields = { ...fieldsOf(change), accessRevision: access.revision }
+    write(log, 'auditAccess', by, change.action, fields)
+  }
+  guard.onMembers = (action, by, fields) => write(log, 'auditMembers', by, action, fields)
+  passwords.onFailure = (name, address) => {
+    const user = name.slice(0, nameLengthMax)
+    const line = `audit: a login as ${JSON.stringify(user)} from ${address} failed`
+    log.write('warn', 'auditLogin', line, { user, address })
+  }
+}
+
+function write(
+  log: Log,
+  event: LogEvent,
+  sender: Principal,
+  action: string,
+  fields: EventFields,
+): void {
+  const by = sender.kind === 'user' ? `user:${sender.name}` : sender.kind
+  const details = Object.entries({ by, ...fields }).map(([name, value]) => {
+    return `${name}=${JSON.stringify(value)}`
+  })
+  log.write('info', event, `audit: ${action} ${details.join(' ')}`, { action, by, ...fields })
+}
+
+/** The secret and the hashes of passwords are left out. */
+function fieldsOf(change: AccessChange): EventFields {
+  return {
+    ...('user' in change ? { user: change.user } : {}),
+    ...('role' in change ? { accessRole: change.role } : {}),
+    ...('type' in change ? { permission: change.type } : {}),
+    ...('keys' in change ? rangeFields(change.keys) : {}),
+  }
+}
+
+function rangeFields(keys: KeyRange): EventFields {
+  const text = (key: Uint8Array): string => Buffer.from(key).toString()
+  if (keys.kind === 'key') return { key: text(keys.key) }
+  return { key: text(keys.first), end: keys.end && text(keys.end) }
+}

@@ -1,0 +1,38 @@
+/** bcrypt, the hash that etcd stores for a password. Users keep it when they move here, or back. */
+import { once } from 'node:events'
+import { createRequire } from 'node:module'
+import { Worker } from 'node:worker_threads'
+import type { OtherHashes } from 'kontiki/internal/library/logins.js'
+
+/** Each step doubles the time. The highest takes seconds, in which other logins wait. */
+export const bcryptCosts = { min: 4, max: 15 } as const
+
+/** The length of the version, the cost and the salt at the beginning of a hash. */
+const saltLength = 29
+
+export function isBcrypt(hash: string): boolean {
+  const cost = Number(/^\$2[aby]\$(\d\d)\$[./A-Za-z0-9]{53}$/.exec(hash)?.[1])
+  return cost >= bcryptCosts.min && cost <= bcryptCosts.max
+}
+
+/** With a cost, new passwords get a hash of bcrypt too. */
+export function bcryptHashes(cost?: number): OtherHashes {
+  return {
+    accepts: isBcrypt,
+    repeat: (password, hash) => compute(password, hash.slice(0, saltLength)),
+    create: cost === undefined ? undefined : (password) => compute(password, cost),
+  }
+}
+
+const program = `
+  const { parentPort, workerData: { library, password, salt } } = require('node:worker_threads')
+  parentPort.postMessage(require(library).hashSync(password, salt))`
+
+/** The library is JavaScript, so it needs its own thread. A number is the cost of a new salt. */
+async function compute(password: string, salt: string | number): Promise<string> {
+  const library = createRequire(import.meta.url).resolve('bcryptjs')
+  const workerData = { library, password, salt }
+  const worker = new Worker(program, { eval: true, execArgv: [], workerData })
+  const [hash] = await once(worker, 'message')
+  return hash as string
+}
