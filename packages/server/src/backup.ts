@@ -28,7 +28,7 @@ import {
   userOption,
 } from './arguments.ts'
 import { bumpRevisionOption, withBumpedRevision } from './bump-revision.ts'
-import { EtcdSnapshot, isBolt } from './etcd/index.ts'
+import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt } from './etcd/index.ts'
 import { createDirectory, saveSnapshot } from './new-directory.ts'
 import { complain, systemReason } from './program.ts'
 import { sizeText } from './terminal.ts'
@@ -116,7 +116,6 @@ interface RestoreGiven {
   readonly id: string
   readonly dataDir: string
   readonly bumpRevision: number
-  readonly dropUsers?: true
 }
 
 export function restoreCommand(): Command {
@@ -134,7 +133,6 @@ export function restoreCommand(): Command {
     )
     .addOption(new Option('--data-dir <dir>', 'the directory to create').makeOptionMandatory())
     .addOption(bumpRevisionOption())
-    .option('--drop-users', 'restores a snapshot of etcd without its users and roles')
     .action((file: string, given: RestoreGiven) => restore(file, given))
 }
 
@@ -142,9 +140,8 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
   const { id, dataDir } = given
   const file = openBackupFile(name)
   try {
-    const found = isBolt(file) ? checkEtcdSnapshot(file, given) : checkBackup(file)
+    const found = isBolt(file) ? checkEtcdSnapshot(file) : checkBackup(file)
     await writeDirectory(found, given)
-    if (found.warning !== undefined) complain('kontiki restore', found.warning)
     const lines = [
       `${dataDir} is server ${id} with the data of ${found.origin}.`,
       'Restore the same file for each server of the new cluster. Then start all of them:',
@@ -189,26 +186,26 @@ function openBackupFile(name: string): ReadableFile & { close(): void } {
 interface CheckedBackup extends Pick<BackupHeader, 'lastIndex' | 'lastTerm' | 'isStore'> {
   /** Describes the source of the data. */
   readonly origin: string
-  readonly warning?: string
   /** The snapshot for the server. */
   readonly content: Iterable<Uint8Array>
   /** The SHA-256 of the file. Servers with different backups cannot create a cluster. */
   readonly digest: Buffer
 }
 
-function checkEtcdSnapshot(file: ReadableFile, { dropUsers }: RestoreGiven): CheckedBackup {
+function checkEtcdSnapshot(file: ReadableFile): CheckedBackup {
   const snapshot = new EtcdSnapshot(file)
-  const { header, lastIndex, digest, users, roles } = snapshot
+  const { header, lastIndex, digest } = snapshot
   const origin = `etcd at revision ${header.revision} (${sizeText(file.size)})`
   const content = snapshot.content()
   const found = { origin, lastIndex, lastTerm: 1, isStore: true, content, digest }
-  if (users + roles === 0) return found
-  const lost = `${users} user${users === 1 ? '' : 's'} and ${roles} role${roles === 1 ? '' : 's'}`
-  const effect = 'every client can read and change all keys'
-  if (dropUsers) return { ...found, warning: `left out ${lost}: ${effect}` }
+  const [unusable] =
+    [...(header.access?.users ?? [])].find(([, { passwordHash }]) => {
+      return passwordHash.startsWith('$2') && !isBcrypt(passwordHash)
+    }) ?? []
+  if (unusable === undefined) return found
   throw new Error(
-    `${file.name} has ${lost}, but Kontiki has no authentication; with --drop-users they are ` +
-      `left out, and ${effect}`,
+    `the password of ${JSON.stringify(unusable)} in ${file.name} cannot be checked: set it again ` +
+      `in etcd, with a --bcrypt-cost up to ${bcryptCosts.max}`,
   )
 }
 

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Ended, Workplace } from '../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
-import { allKeys, base64, JsonClient, type Parsed } from './etcd-json.ts'
+import { allKeys, base64, JsonClient, type Parsed, passwordOf } from './etcd-json.ts'
 import { etcdutl, outputOf, requireEtcd, startRealEtcd } from './real-etcd.ts'
 
 let workplace: Workplace
@@ -15,9 +15,18 @@ beforeEach(() => {
 
 afterEach(() => workplace.remove())
 
-async function save({ url }: JsonClient, name: string): Promise<string> {
+async function save({ url }: JsonClient, name: string, ...more: string[]): Promise<string> {
   const file = join(workplace.folder, name)
-  await outputOf('etcdctl', '--endpoints', url, '--dial-timeout=60s', 'snapshot', 'save', file)
+  await outputOf(
+    'etcdctl',
+    '--endpoints',
+    url,
+    '--dial-timeout=60s',
+    'snapshot',
+    'save',
+    file,
+    ...more,
+  )
   return file
 }
 
@@ -25,12 +34,12 @@ function restore(file: string, ...more: string[]): Promise<Ended> {
   return workplace.run(['restore', file, '--id', 'a', '--data-dir', 'data', ...more])
 }
 
-async function startKontiki(): Promise<JsonClient> {
+async function startKontiki(...more: string[]): Promise<JsonClient> {
   const [port, peerPort] = (await freePorts(2)) as [number, number]
   const addresses = ['--servers', `a=127.0.0.1:${peerPort}`, '--etcd-listen', `127.0.0.1:${port}`]
-  workplace.start(['serve', '--id', 'a', '--data-dir', 'data', ...addresses])
+  workplace.start(['serve', '--id', 'a', '--data-dir', 'data', ...addresses, ...more])
   const client = new JsonClient(port)
-  await waitFor('the server', () => client.call('lease/leases'))
+  await waitFor('the server', async () => (await fetch(`${client.url}/health`)).ok)
   return client
 }
 
@@ -108,22 +117,32 @@ describe('a snapshot of etcd', () => {
     expect(await back.call('kv/range', allKeys)).toMatchObject({ header, kvs })
   })
 
-  test('is refused if it is damaged, or has users that would be lost', async () => {
+  test('keeps its users, passwords and permissions in Kontiki, and again in etcd', async () => {
     const etcd = await startRealEtcd()
-    await etcd.call('auth/user/add', { name: 'root', password: 'secret' })
-    for (const name of ['reader', 'writer']) await etcd.call('auth/role/add', { name })
-    const bytes = readFileSync(await save(etcd, 'users'))
+    await etcd.enableUsers()
+    const asRoot = ['--user', `root:${passwordOf('root')}`]
+    expect(await restore(await save(etcd, 'etcd.db', ...asRoot))).toMatchObject({ status: 0 })
+    const kontiki = await startKontiki('--bcrypt-cost', '4')
+    const root = await kontiki.logIn('root')
+    await root.call('auth/user/add', { name: 'new', password: passwordOf('new') })
+    await root.call('auth/user/grant', { user: 'new', role: 'app' })
+    for (const server of [kontiki, await startRealEtcd(await save(kontiki, 'own.db', ...asRoot))]) {
+      await expect(server.put('app/a', '')).rejects.toThrow('user name is empty')
+      const wrong = server.call('auth/authenticate', { name: 'app', password: 'wrong' })
+      await expect(wrong).rejects.toThrow('authentication failed')
+      for (const name of ['app', 'new']) {
+        const user = await server.logIn(name)
+        await user.put('app/a', '')
+        await expect(user.put('other', '')).rejects.toThrow('permission denied')
+      }
+    }
+  })
+
+  test('is refused if it is damaged', async () => {
+    const bytes = readFileSync(await save(await startRealEtcd(), 'etcd.db'))
     writeFileSync(join(workplace.folder, 'changed'), bytes.fill('damage', 9000, 9010))
-    const problems = {
-      changed: /^kontiki restore: changed is damaged: its checksum is wrong; .*\n$/,
-      users: /^kontiki restore: users has 1 user and 2 roles.*--drop-users.*\n$/,
-    }
-    for (const [file, problem] of Object.entries(problems)) {
-      const stderr = expect.stringMatching(problem)
-      expect(await restore(file)).toMatchObject({ status: 1, stderr })
-      expect(existsSync(join(workplace.folder, 'data'))).toBe(false)
-    }
-    const stderr = expect.stringContaining('left out 1 user and 2 roles')
-    expect(await restore('users', '--drop-users')).toMatchObject({ status: 0, stderr })
+    const stderr = expect.stringMatching(/^kontiki restore: changed is damaged: its checksum .*\n$/)
+    expect(await restore('changed')).toMatchObject({ status: 1, stderr })
+    expect(existsSync(join(workplace.folder, 'data'))).toBe(false)
   })
 })

@@ -4,6 +4,7 @@
  *
  * - `key`: each change by its revision and its number in that revision;
  * - `lease`: each lease by its id;
+ * - `authUsers`, `authRoles`: each user and role by its name; `auth`: whether they are in effect;
  * - `meta`: the revision of the last compaction, and the index of the last applied entry.
  */
 import { createHash } from 'node:crypto'
@@ -11,16 +12,30 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { ServerStreamingCall } from '@kontiki/grpc'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
 import { backupHashBytes, backupUnit } from 'kontiki/internal/library/backup.js'
-import { checkedDigest, damaged, type ReadableFile } from 'kontiki/internal/library/backup-file.js'
+import {
+  checkedDigest,
+  damaged,
+  partsOf,
+  type ReadableFile,
+} from 'kontiki/internal/library/backup-file.js'
 import { SessionMachine } from 'kontiki/internal/state-machine'
 import { SectionReader, writeSection } from 'kontiki/internal/state-machine/session-encoding.js'
-import { firstFeatures, firstQuotaBytes, type KeyValue, StoreMachine } from 'kontiki/internal/store'
+import {
+  type AccessState,
+  accessFeature,
+  firstFeatures,
+  firstQuotaBytes,
+  type KeyValue,
+  StoreMachine,
+  type User,
+} from 'kontiki/internal/store'
 import {
   readStoreSnapshot,
   type SnapshotHeader,
   writeStoreSnapshot,
 } from 'kontiki/internal/store/encoding.js'
 import { firstRevision, ttlSecondsMax } from 'kontiki/internal/store/requests.js'
+import { permissionMessage, permissionOf } from './auth.ts'
 import {
   type BoltItem,
   type BoltNode,
@@ -43,6 +58,8 @@ const deletionMark = 't'
 const compactionKeys = ['finishedCompactRev', 'scheduledCompactRev']
 
 const indexKey = 'consistent_index'
+const enabledKey = 'authEnabled'
+const accessRevisionKey = 'authRevision'
 
 /* From a store to a file. */
 
@@ -116,15 +133,38 @@ function bucketsOf(
   })
   return {
     alarm: [],
-    auth: [],
-    authRoles: [],
-    authUsers: [],
+    ...accessBuckets(header.access),
     cluster: [],
     key: changeItems(changes),
     lease: leaseItems(leases),
     members: [],
     members_removed: [],
     meta: [{ key: Buffer.from(indexKey), value: eightBytes(BigInt(lastIndex)) }, ...compaction],
+  }
+}
+
+/** etcd keeps a hash of scrypt, but accepts no password for it. */
+function accessBuckets(access: AccessState | undefined): Buckets {
+  if (access === undefined) return { auth: [], authRoles: [], authUsers: [] }
+  const users = [...access.users].map(([name, { passwordHash: password, roles }]) => {
+    const options = { no_password: password === '' }
+    return {
+      key: Buffer.from(name),
+      value: encode('StoredUser', { name, password, roles, options }),
+    }
+  })
+  const roles = [...access.roles].map(([name, permissions]) => {
+    const keyPermission = permissions.map(permissionMessage)
+    return { key: Buffer.from(name), value: encode('StoredRole', { name, keyPermission }) }
+  })
+  const byKey = (a: BoltItem, b: BoltItem): number => Buffer.compare(a.key, b.key)
+  return {
+    auth: [
+      { key: Buffer.from(enabledKey), value: Uint8Array.of(Number(access.isEnabled)) },
+      { key: Buffer.from(accessRevisionKey), value: eightBytes(BigInt(access.revision + 1)) },
+    ],
+    authRoles: roles.sort(byKey),
+    authUsers: users.sort(byKey),
   }
 }
 
@@ -176,9 +216,6 @@ export class EtcdSnapshot {
   readonly digest: Buffer
   readonly header: SnapshotHeader
   readonly lastIndex: number
-  /** The numbers of users and roles, which a store cannot contain. */
-  readonly users: number
-  readonly roles: number
   readonly #file: ReadableFile
   readonly #bolt: BoltReader
 
@@ -191,18 +228,18 @@ export class EtcdSnapshot {
     if (!this.#bolt.has('key')) throw damaged(file, 'it has no bucket for the keys of etcd')
     const index = [...this.#bolt.items('meta')].find(({ key }) => key.toString() === indexKey)
     this.lastIndex = index === undefined ? 0 : this.#numberIn(Buffer.from(index.value))
-    this.users = [...this.#bolt.items('authUsers')].length
-    this.roles = [...this.#bolt.items('authRoles')].length
     const compactRevision = this.#compactRevision()
     // A compaction can remove the last change, if that is a deletion.
     let revision = Math.max(firstRevision, compactRevision)
     for (const { modRevision } of this.#changes()) revision = Math.max(revision, modRevision)
     const others = { clientUrls: new Map(), quotaBytes: firstQuotaBytes, isFull: false }
+    const access = this.#access()
     this.header = {
-      features: firstFeatures,
+      features: { ...firstFeatures, names: access === undefined ? [] : [accessFeature] },
       revision,
       compactRevision,
       leases: this.#leases(),
+      access,
       ...others,
     }
   }
@@ -227,6 +264,35 @@ export class EtcdSnapshot {
       if (ID !== 0n && TTL >= 0 && TTL <= ttlSecondsMax) return { leaseId: ID, ttlSeconds: TTL }
       throw damaged(this.#file, 'a lease is not valid')
     })
+  }
+
+  #access(): AccessState | undefined {
+    const settings = [...this.#bolt.items('auth')]
+    const setting = (name: string) => settings.find(({ key }) => key.toString() === name)?.value
+    const isEnabled = setting(enabledKey)?.[0] === 1
+    const users = Array.from(this.#bolt.items('authUsers'), ({ value }): [string, User] => {
+      const { name, password, roles, options } = this.#decode('StoredUser', value)
+      return [
+        name,
+        { passwordHash: options?.no_password ? '' : password, passwordRevision: 1, roles },
+      ]
+    })
+    const roles = Array.from(this.#bolt.items('authRoles'), ({ value }) => {
+      const { name, keyPermission } = this.#decode('StoredRole', value)
+      return [name, keyPermission.flatMap((one) => permissionOf(one) ?? [])] as const
+    })
+    if (!isEnabled && users.length + roles.length === 0) return undefined
+    const stored = this.#numberIn(Buffer.from(setting(accessRevisionKey) ?? eightBytes(0n)))
+    const revision = Math.max(1, stored - 1)
+    const secret = isEnabled ? this.#secret() : ''
+    return { isEnabled, revision, secret, users: new Map(users), roles: new Map(roles) }
+  }
+
+  /** All servers need the same secret. It must not follow from the digest, which is not secret. */
+  #secret(): string {
+    const hash = createHash('sha256').update('secret')
+    for (const part of partsOf(this.#file, 0, this.#file.size)) hash.update(part)
+    return hash.digest('base64url')
   }
 
   *#changes(): Generator<KeyValue> {
@@ -264,7 +330,7 @@ export class EtcdSnapshot {
     try {
       return decode(name, bytes)
     } catch {
-      throw damaged(this.#file, 'a key or a lease cannot be decoded')
+      throw damaged(this.#file, 'a key, lease, user or role cannot be decoded')
     }
   }
 }
