@@ -3,6 +3,7 @@
 // `file`, otherwise the run fails, because an outdated list proves nothing. `bug` describes the
 // mistake and its effect.
 
+import { mutantsOfAccess } from './access.mjs'
 import { mutantsOfTheCore } from './core.mjs'
 import { mutantsOfDigests } from './digests.mjs'
 import { mutantsOfDisks } from './disks.mjs'
@@ -39,6 +40,7 @@ export const chapters = [
   { title: 'Reads, leases and the client:', mutants: mutantsOfReads },
   { title: 'The store, its watches and leases:', mutants: mutantsOfTheStore },
   { title: 'Rolling deploys, the quota and backups:', mutants: mutantsOfOperation },
+  { title: 'Users and permissions:', mutants: mutantsOfAccess },
   { title: 'Servers whose states have parted:', mutants: mutantsOfDigests },
 ]
 

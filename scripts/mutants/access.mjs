@@ -1,0 +1,43 @@
+// Mutants of access control. list.mjs describes the fields. The simulator has no users.
+
+const access = 'packages/kontiki/src/store/access.ts'
+const logins = 'packages/kontiki/src/library/logins.ts'
+
+const ofAccess = ['packages/kontiki/test/store/access.test.ts']
+const ofLogins = ['packages/kontiki/test/library/logins.test.ts']
+
+/** @type {import('./list.mjs').Mutant[]} */
+export const mutantsOfAccess = [
+  {
+    name: 'one-branch-is-checked',
+    file: access,
+    replace: '[...request.success, ...request.failure]',
+    by: 'request.success',
+    bug: 'a transaction with a false condition reads and changes any key',
+    tests: ofAccess,
+  },
+  {
+    name: 'rights-outlast-a-revocation',
+    file: access,
+    replace: 'this.revision += 1\n    this.#rights.clear()',
+    by: 'this.revision += 1',
+    bug: 'a user keeps the permissions of its first request',
+    tests: ofAccess,
+  },
+  {
+    name: 'previous-value-for-writers',
+    file: access,
+    replace: ' || (withPrevious && !read.has(key))',
+    by: '',
+    bug: 'a user that may only write a key reads it with a put',
+    tests: ofAccess,
+  },
+  {
+    name: 'tokens-outlast-their-key',
+    file: logins,
+    replace: 'if (signing !== this.#keys.signing) this.#used.clear()',
+    by: '',
+    bug: 'a token from a stolen key stays valid after the key was replaced',
+    tests: ofLogins,
+  },
+]
