@@ -8,10 +8,10 @@ import { join } from 'node:path'
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls'
 import { connectStore, type MemberStore, openAdmin, openStore } from 'kontiki'
 import { openStoreMember } from 'kontiki/internal/library/open-store.js'
-import { credentialsOf } from 'kontiki/internal/library/options.js'
+import { credentialsOf, tlsFilesIn } from 'kontiki/internal/library/options.js'
 import { type Hello, noBoot } from 'kontiki/internal/ports'
-import { TcpDialer, TcpListener } from 'kontiki/internal/transport'
-import { afterAll, describe, expect, onTestFinished, test } from 'vitest'
+import { Credentials, TcpDialer, TcpListener } from 'kontiki/internal/transport'
+import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { writeCertificates } from '../src/certs.ts'
 import { serveEtcd } from '../src/etcd/index.ts'
 import { freePorts, waitFor } from '../src/waiting.ts'
@@ -256,6 +256,35 @@ describe('the files of a server', () => {
     })
     cpSync(theirs('a'), own('a'), { recursive: true })
     await client(address, theirs('app')).put('key', 1)
+  })
+
+  test('cause a warning before the certificate expires', async () => {
+    const own = authority()
+    writeCertificates(own('.'), [{ name: 'a', host }], 0.1)
+    const warnings: string[] = []
+    const { server } = await member('a', own('a'))
+    server.on('warning', ({ text }) => warnings.push(text))
+    await waitFor('the warning', () =>
+      warnings.some((text) => text.includes('is valid only until')),
+    )
+  })
+
+  test('cause that warning once a day, until they are renewed', () => {
+    const own = authority()
+    const renew = () => writeCertificates(own('.'), [{ name: 'a', host }], 365)
+    renew()
+    vi.useFakeTimers({ toFake: ['Date', 'performance', 'setTimeout', 'clearTimeout'] })
+    onTestFinished(() => void vi.useRealTimers())
+    const warn = vi.fn()
+    Object.assign(new Credentials(tlsFilesIn(own('a')), 'a'), { warn }).watchExpiry()
+    const countAfter = (days: number): number => {
+      vi.setSystemTime(Date.now() + days * 86_400_000)
+      vi.advanceTimersByTime(180_000)
+      return warn.mock.calls.length
+    }
+    expect([334, 2, 0.5, 0.5].map(countAfter)).toEqual([0, 1, 1, 2])
+    renew()
+    expect(countAfter(2)).toBe(2)
   })
 
   test('are checked at its start', async () => {

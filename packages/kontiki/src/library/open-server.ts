@@ -329,6 +329,7 @@ class TcpServer<Command, Query, Result, Answer>
     this.#data = data
     this.#eventLoop = watchEventLoop(plan.raft, (text) => this.#warn('EVENT_LOOP', text))
     if (plan.tls !== null) plan.tls.warn = (text) => this.#warn('CERTIFICATE', text)
+    if (plan.tls !== null) this.on('closed', plan.tls.watchExpiry())
     this.member = new ClusterMember({
       plan,
       servers,

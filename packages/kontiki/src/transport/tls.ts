@@ -64,8 +64,16 @@ export function clusterOf({ subject }: Partial<PeerCertificate>): string {
   return unit?.slice(clusterUnit.length) ?? ''
 }
 
+const dayMs = 24 * 60 * 60 * 1000
+
+/** A server warns so long before a certificate expires, but only in its last quarter. */
+const expiryWarningMs = 30 * dayMs
+const expiryCheckMs = 60_000
+
 interface LoadedFiles {
   readonly clusterId: string
+  /** The own certificate and its authorities, with the paths of their files. */
+  readonly needed: readonly (readonly [string, X509Certificate])[]
   readonly options: TlsOptions
   readonly context: SecureContext
 }
@@ -96,6 +104,23 @@ export class Credentials {
   /** The id of the cluster that the own certificate is for; '' if it is for any. */
   get clusterId(): string {
     return this.#current.clusterId
+  }
+
+  /** Warns once a day while a certificate is about to expire. Returns a function that ends it. */
+  watchExpiry(): () => void {
+    let warnedAt = -Infinity
+    const check = (): void => {
+      timer = setTimeout(check, expiryCheckMs).unref()
+      const expiring = this.#current.needed.filter(([, one]) => expiresSoon(one))
+      if (expiring.length === 0) warnedAt = -Infinity
+      if (Date.now() < warnedAt + dayMs) return
+      for (const [path, { validTo }] of expiring) {
+        warnedAt = Date.now()
+        this.warn(`the certificate ${path} is valid only until ${validTo}; renew it`)
+      }
+    }
+    let timer = setTimeout(check).unref()
+    return () => clearTimeout(timer)
   }
 
   /** Whether the certificate of a member contains its name. */
@@ -173,9 +198,13 @@ export class Credentials {
     if (before !== undefined && parts.every((part) => options[part] === before[part])) return
     const authorities = texts.ca === undefined ? [] : parse(caFile, texts.ca)
     if (this.provesNames) this.#requireOfCluster(chain, authorities)
+    const needed = [
+      ...chain.map((one) => [certFile, one] as const),
+      ...latestIssuer(chain, authorities).map((one) => [caFile, one] as const),
+    ]
     try {
       const clusterId = this.provesNames ? clusterOf(chain[0]?.toLegacyObject() ?? {}) : ''
-      this.#loaded = { clusterId, options, context: createSecureContext(options) }
+      this.#loaded = { clusterId, needed, options, context: createSecureContext(options) }
     } catch (error) {
       throw unusable(`${keyFile} must be the key of ${certFile} (${systemCode(error)})`)
     }
@@ -184,13 +213,26 @@ export class Credentials {
   #requireOfCluster(chain: X509Certificate[], authorities: X509Certificate[]): void {
     const { caFile, certFile } = this.#files
     const own = chain[0] as X509Certificate
-    if (!authorities.some((issuer) => chain.some((one) => one.checkIssued(issuer)))) {
+    if (latestIssuer(chain, authorities).length === 0) {
       throw unusable(`the certificate ${certFile} must be of an authority in ${caFile}`)
     }
     const id = this.#serverId
     const problem = id === null ? null : memberProblem(own.toLegacyObject(), id)
     if (problem !== null) throw unusable(`the certificate ${certFile} ${problem}`)
   }
+}
+
+function expiresSoon({ validFrom, validTo }: X509Certificate): boolean {
+  const end = Date.parse(validTo)
+  return end - Date.now() < Math.min(expiryWarningMs, (end - Date.parse(validFrom)) / 4)
+}
+
+/** Returns at most one authority: a file can contain a renewed one beside its predecessor. */
+function latestIssuer(chain: X509Certificate[], authorities: X509Certificate[]): X509Certificate[] {
+  return authorities
+    .filter((issuer) => chain.some((one) => one.checkIssued(issuer)))
+    .sort((one, other) => Date.parse(one.validTo) - Date.parse(other.validTo))
+    .slice(-1)
 }
 
 function requireValid(path: string, { validFrom, validTo }: X509Certificate): void {

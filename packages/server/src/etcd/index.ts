@@ -93,7 +93,7 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
   member.operationsMax = operationsMax
   const { server } = member
   const etcd = new EtcdMember(member, settings.tls)
-  const at = placesOf(server.id, settings)
+  const at = placesOf(member, settings)
   const provesNames = credentialsOf(settings.tls)?.provesNames === true
   const methods = {
     ...keyValueMethods(etcd, requestBytesMax),
@@ -143,10 +143,12 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
 
 /** Returns a function that has the options of the listener at an address or a Unix socket. */
 function placesOf(
-  serverId: string,
+  { server }: StoreMember,
   { tls, clientTls, unencrypted = [], onError }: EtcdSettings,
 ): (place: HostAndPort | string) => Omit<GrpcServerOptions, 'methods'> {
-  const credentials = credentialsOf(clientTls ?? tls, serverId)
+  const credentials = credentialsOf(clientTls ?? tls, server.id)
+  // The member watches its own certificate.
+  if (credentials !== null && clientTls) server.on('closed', credentials.watchExpiry())
   if (credentials !== null) credentials.warn = (text) => onError(new Error(text))
   return (place) => {
     const where = typeof place === 'string' ? { port: 0, path: place } : place
