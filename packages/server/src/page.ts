@@ -9,7 +9,14 @@ import { randomBytes, timingSafeEqual } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync, renameSync, rmSync, statSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
+import {
+  createServer,
+  type IncomingMessage,
+  type RequestListener,
+  type Server,
+  type ServerResponse,
+} from 'node:http'
+import { createServer as createTlsServer } from 'node:https'
 import { type AddressInfo, isIP } from 'node:net'
 import { setPriority } from 'node:os'
 import { extname, join } from 'node:path'
@@ -19,7 +26,11 @@ import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { ReadOnlyDisk } from 'kontiki/internal/disk'
 import { type Observation, observedEntriesMax, observedEntry } from 'kontiki/internal/server'
 import { inspectDirectory } from 'kontiki/internal/storage'
+import { type Credentials, certifiedNameOf } from 'kontiki/internal/transport'
 import { Program } from './processes.ts'
+
+/** Strangers must not use up the files that the server may open. */
+const connectionsMax = 128
 
 /** Time between two events of the stream. An event has everything that was reported since then. */
 const streamEveryMs = 50
@@ -69,6 +80,8 @@ export interface PageParts {
   readonly sortingMs: number
   /** Access control, in addition to the token. Resolves with whether a request is still allowed. */
   readonly admit?: (request: IncomingMessage) => Promise<() => boolean>
+  /** Encrypts the page with this certificate. */
+  readonly tls?: Credentials | null
   readonly site?: Pick<Site, 'answer' | 'close'>
 }
 
@@ -77,7 +90,8 @@ export class ClusterPage {
   readonly #site: Pick<Site, 'answer' | 'close'>
   readonly #token = randomBytes(16).toString('hex')
   readonly #stream = new EventStream()
-  readonly #http: Server = createServer((request, response) => this.#answer(request, response))
+  readonly #http: Server
+  readonly #scheme: 'http' | 'https'
   /** The addresses of this page in a browser; null if the server listens on all addresses. */
   #hosts: readonly string[] | null = null
   #servers: readonly ShownServer[] = []
@@ -92,6 +106,10 @@ export class ClusterPage {
 
   constructor(parts: PageParts) {
     this.#parts = parts
+    const answer: RequestListener = (request, response) => this.#answer(request, response)
+    this.#http = parts.tls ? encryptedServer(parts.tls, answer) : createServer(answer)
+    this.#http.maxConnections = connectionsMax
+    this.#scheme = parts.tls ? 'https' : 'http'
     this.#site = parts.site ?? new Site(parts.words)
   }
 
@@ -105,7 +123,7 @@ export class ClusterPage {
     const address = `${name}:${actualPort}`
     const isLocal = name === '127.0.0.1' || name === '[::1]'
     this.#hosts = isEverywhere ? null : [address, ...(isLocal ? [`localhost:${actualPort}`] : [])]
-    return `http://${address}/#cluster=${this.#token}`
+    return `${this.#scheme}://${address}/#cluster=${this.#token}`
   }
 
   close(): void {
@@ -149,7 +167,7 @@ export class ClusterPage {
         ? isIP(host.replace(/:\d+$/, '').replace(/^\[|\]$/g, '')) !== 0
         : this.#hosts.includes(host)
     if (!isHere) return false
-    if (origin !== undefined && origin !== `http://${host}`) return false
+    if (origin !== undefined && origin !== `${this.#scheme}://${host}`) return false
     return path === '/' || site === 'none' || site === 'same-origin'
   }
 
@@ -257,6 +275,21 @@ export class ClusterPage {
 function tokenOf({ url = '', headers }: IncomingMessage): string {
   const inAddress = new URLSearchParams(url.split('?')[1]).get('token')
   return inAddress ?? headers.authorization?.replace(/^Bearer /, '') ?? ''
+}
+
+/** A browser needs no certificate, because it has the token. A valid one names its user. */
+function encryptedServer(tls: Credentials, answer: RequestListener): Server {
+  let options = tls.serverOptions
+  const forBrowsers = { rejectUnauthorized: false, handshakeTimeout: 10_000 }
+  const server = createTlsServer({ ...options, ...forBrowsers }, answer)
+  server.on('secureConnection', (socket) => {
+    if (certifiedNameOf(socket) !== '' && !tls.admits(socket)) socket.destroy()
+  })
+  return server.prependListener('connection', () => {
+    const before = options
+    options = tls.serverOptions
+    if (options !== before) server.setSecureContext(options)
+  })
 }
 
 /** The time of the servers' clocks. */

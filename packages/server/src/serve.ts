@@ -11,6 +11,7 @@ import {
   openStoreMember,
   type StoreMember,
 } from 'kontiki/internal/library/open-store.js'
+import { credentialsOf } from 'kontiki/internal/library/options.js'
 import { defaultOptions } from 'kontiki/internal/raft'
 import { defaultSnapshotOptions, type GivenSnapshotOptions } from 'kontiki/internal/server'
 import {
@@ -30,6 +31,7 @@ import {
   wholeNumber,
 } from './arguments.ts'
 import { audit } from './audit.ts'
+import { automaticTls } from './certs.ts'
 import {
   bcryptCosts,
   bcryptHashes,
@@ -56,6 +58,7 @@ interface ServeFlags
   readonly diskSilence?: number
   readonly heartbeat?: number
   readonly refill?: boolean
+  readonly autoTls?: boolean
   readonly log: LogFormat
 }
 
@@ -77,10 +80,15 @@ export function serveCommand(): Command {
   const { bootstrap, join, rebuild, refill } = startSwitches()
   const insecure = makeSwitch(
     '--insecure',
-    'let other machines connect without TLS; each of them has full access',
+    'let other machines connect without a certificate; each of them has full access',
     'KONTIKI_INSECURE',
   )
-  const switches = [insecure, bootstrap, join, rebuild, refill]
+  const autoTls = makeSwitch(
+    '--auto-tls',
+    'encrypt without certificates, which proves no identity; clients use --tls unverified',
+    'KONTIKI_AUTO_TLS',
+  )
+  const switches = [autoTls, insecure, bootstrap, join, rebuild, refill]
   const starting = switches.map(({ option }) => option)
   for (const option of [
     ...placeOptions(),
@@ -100,6 +108,9 @@ export function serveCommand(): Command {
     readSwitches(command, switches)
     refuseBoth(command, bootstrap, join)
     const options = command.opts<ServeFlags>()
+    if (options.autoTls === true && options.tls !== undefined) {
+      command.error('error: use --tls or --auto-tls, not both')
+    }
     const settings = settingsFrom(options)
     if (settings.heartbeatMs >= settings.electionTimeoutMs) {
       command.error('error: --heartbeat must be below --election-timeout')
@@ -283,7 +294,7 @@ function option(flags: string, what: string, variable: string): Option {
 }
 
 function settingsFrom(given: ServeFlags): ServeSettings {
-  const { electionTimeout, heartbeat, refill, diskSilence, ...same } = given
+  const { electionTimeout, heartbeat, refill, diskSilence, autoTls, ...same } = given
   const { diskStallTimeout = diskSilence, ...others } = same
   const heartbeatMs = heartbeat ?? electionTimeout / heartbeatsPerTimeout
   const times = { electionTimeoutMs: electionTimeout, heartbeatMs }
@@ -292,6 +303,7 @@ function settingsFrom(given: ServeFlags): ServeSettings {
     ...former,
     ...others,
     ...times,
+    ...(autoTls === true ? { tls: automaticTls() } : {}),
     ...(diskStallTimeout === undefined ? {} : { diskStallTimeoutMs: diskStallTimeout }),
   }
 }
@@ -473,19 +485,20 @@ async function openMonitoring(
   await serveMonitoring(member, { ...(hostAndPort(metricsListen, 0) as HostAndPort), tls, onError })
 }
 
-/** Throws if other machines could connect without TLS, unless the operator has allowed that. */
+/** Throws if other machines could connect without a certificate, unless that is allowed. */
 function requireEncryption(settings: ServeSettings, ownAddress: string): void {
   const { listen = ownAddress, etcdListen, page, tls, insecure } = settings
   if (insecure === true) return
   const isPublic = (address: string) => !/^(localhost|127(\.\d+){3}|\[::1\]):\d+$/.test(address)
   const exposed = [listen, ...(etcdListen?.split(',') ?? [])].find(isPublic)
   const otherwise = 'or --insecure in a network that you trust'
-  if (tls === undefined && exposed !== undefined) {
+  const needsCertificates = credentialsOf(tls)?.serverOptions.requestCert === true
+  if (!needsCertificates && exposed !== undefined) {
     const problem = `every machine that reaches ${exposed} would have full access`
     throw new Error(`${problem}; use --tls (see kontiki certs), ${otherwise}`)
   }
-  if (page !== undefined && isPublic(page)) {
-    throw new Error(`the page at ${page} would not be encrypted; use 127.0.0.1, ${otherwise}`)
+  if (tls === undefined && page !== undefined && isPublic(page)) {
+    throw new Error(`the page at ${page} would not be encrypted; use --tls, ${otherwise}`)
   }
 }
 

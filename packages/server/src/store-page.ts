@@ -8,6 +8,7 @@ import { openAdmin, type TlsSetting } from 'kontiki'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { ObservingClient } from 'kontiki/internal/library/observing-client.js'
 import type { StoreMember } from 'kontiki/internal/library/open-store.js'
+import { credentialsOf } from 'kontiki/internal/library/options.js'
 import { certifiedUser, type StoreGuard } from 'kontiki/internal/library/store-guard.js'
 import type { Observation } from 'kontiki/internal/server'
 import { anonymous } from 'kontiki/internal/store'
@@ -57,6 +58,7 @@ export async function openStorePage(
     },
     sortingMs,
     admit: (request) => admitRoot(guard, request),
+    tls: credentialsOf(tls),
   })
   server.on('closed', () => {
     page.close()

@@ -148,6 +148,7 @@ describe('bad input is one line and status 1:', () => {
     ['an address without a port', ['--servers', 'a=./x'], /cannot read a=\.\/x: .*\n/],
     ['a server without a name', ['--servers', 'a=x:1,x:2'], /x:2 has no name.*\n/],
     ['a public address', ['--listen', '0.0.0.0:1'], /0:1 would have full access; use --tls .*\n/],
+    ['a public address without certificates', ['--auto-tls', '--listen', '[::]:1'], /access; .*\n/],
     ['a host name', ['--servers', 'a=127.0.0.1.example:1'], /would have full access; .*\n/],
     ['a public port for etcd', ['--etcd-listen', '[::]:1'], /would have full access; .*\n/],
     ['a public page', ['--page', '0.0.0.0:0'], /would not be encrypted; .*\n/],

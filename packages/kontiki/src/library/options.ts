@@ -315,6 +315,7 @@ export function ownClientOptions(given: Partial<ClientOptions> = {}): ClientOpti
 /**
  * The files for TLS, or a directory with `ca.crt`, `tls.crt` and `tls.key`, as `kontiki certs`
  * creates it. New connections use the files as they are then, so a renewal needs no restart.
+ * A client of `kontiki serve --auto-tls` uses `'unverified'`, which accepts any server.
  */
 export type TlsSetting = string | TlsFiles
 
@@ -330,6 +331,10 @@ export function credentialsOf(
   serverId: string | null = null,
 ): Credentials | null {
   if (tls === undefined) return null
+  if (tls === 'unverified' && serverId === null) {
+    const rules = { options: {}, checksServers: false }
+    return new Credentials({ caFile: '', certFile: '', keyFile: '', rules }, null)
+  }
   const files = (typeof tls === 'string' && tls !== '' ? tlsFilesIn(tls) : tls) as TlsFiles
   const names = ['caFile', 'certFile', 'keyFile'] as const
   if (names.some((name) => typeof files?.[name] !== 'string')) {
