@@ -45,6 +45,8 @@ export class AddressBook {
   #serverByLoopbackPort = new Map<number, PeerAddress | null>()
   #family: Family = 4
   #bindAddress = ''
+  /** With both families: the IPv4 address, mapped to IPv6, for a second socket. */
+  secondAddress: string | null = null
 
   /** `servers` must include `self`, and each name only once. */
   constructor(self: string, servers: readonly ServerAddress[], directory: Directory) {
@@ -92,7 +94,8 @@ export class AddressBook {
   /** The peers that cannot be reached, each with a one-line reason. */
   get problems(): ReadonlyMap<string, TransportError> {
     const problems = new Map(this.#unresolved)
-    if (!isLoopback(this.#bindAddress)) return problems
+    const bound = [this.#bindAddress, this.secondAddress ?? this.#bindAddress]
+    if (!bound.map(plainAddress).every(isLoopback)) return problems
     const isHere = this.#isHere()
     for (const { id, address } of this.#peers) {
       if (address !== '' && !isHere(address)) problems.set(id, behindLoopback(this.#self.id, id))
@@ -124,7 +127,11 @@ export class AddressBook {
     for (const peer of this.#peers) this.#checkFamily(peer)
     for (const peer of this.#peers) peer.address = this.#destination(peer)
     this.#settleSources()
-    this.#bindAddress = wanted ?? (this.#family === 'both' ? '::' : this.#ownAddress())
+    this.#bindAddress = wanted ?? this.#ownAddress(this.#family === 4 ? 4 : 6)
+    if (this.#family !== 'both' || this.#bindAddress === '::') return
+    const second = this.#ownAddress(4)
+    if (isUnspecified(second)) this.#bindAddress = '::'
+    else this.secondAddress = mappedAddress(second)
   }
 
   /**
@@ -282,12 +289,12 @@ export class AddressBook {
     }
   }
 
-  #ownAddress(): string {
-    assert(this.#family !== 'both', 'an address belongs to one family')
-    const own = this.#addressesOf(this.#self).filter(inFamily(this.#family))
+  #ownAddress(family: 4 | 6): string {
+    const own = this.#addressesOf(this.#self).filter(inFamily(family))
     const isHere = this.#isHere()
     const address = own.find(isHere) ?? own[0]
-    assert(address !== undefined, 'we have an address of the family that was settled on')
+    // Only servers on loopback can have peers of a family that they lack.
+    if (address === undefined) return family === 4 ? '127.0.0.1' : '::1'
     const { host } = this.#self
     // A peer without an address is assumed to be on another machine, because a socket cannot be
     // bound again.
@@ -299,7 +306,7 @@ export class AddressBook {
     // to it cannot reach other machines. If it is bound to all addresses, each datagram gets the
     // address of the interface that it leaves by.
     const reachable = own.find((other) => isHere(other) && !isLoopback(other))
-    return reachable ?? (this.#family === 4 ? '0.0.0.0' : '::')
+    return reachable ?? (family === 4 ? '0.0.0.0' : '::')
   }
 
   #share(one: ServerAddress, other: ServerAddress): boolean {
@@ -380,7 +387,7 @@ function isLoopback(address: string): boolean {
 /**
  * True for an address that means "any", to which nothing can be sent. `address` must be canonical.
  */
-function isUnspecified(address: string): boolean {
+export function isUnspecified(address: string): boolean {
   return address === '0.0.0.0' || address === '::'
 }
 

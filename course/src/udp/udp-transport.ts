@@ -1,11 +1,12 @@
 /**
  * Sends messages between servers as UDP datagrams (rules C5, C8 to C10 in
- * course/src/conformance/rules.ts). One socket, bound to the port in this server's name, sends and
- * receives everything. The transport does not interpret the messages. Datagrams that it cannot send
- * or process are dropped and counted.
+ * course/src/conformance/rules.ts). One socket for each family of addresses, bound to the port in
+ * this server's name, sends and receives everything. The transport does not interpret the messages.
+ * Datagrams that it cannot send or process are dropped and counted.
  */
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram'
 import { promises as dns } from 'node:dns'
+import { isIPv4 } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { performance } from 'node:perf_hooks'
 import { assert } from 'kontiki/internal/base/assert.js'
@@ -19,6 +20,7 @@ import {
   AddressBook,
   canonicalAddress,
   isAddress,
+  isUnspecified,
   mappedAddress,
   type PeerAddress,
   parseSource,
@@ -49,7 +51,8 @@ export class UdpTransport implements Transport {
   readonly #fromServers: Inbox<Arrival>
   readonly #fromClients: Inbox<Arrival>
   #receive: Receive | null = null
-  #socket: Socket | null = null
+  /** With both families, the first is for IPv6 and the second for IPv4. */
+  #sockets: readonly Socket[] = []
   #state: 'new' | 'starting' | 'running' | 'stopped' = 'new'
   #taken = 0
   #isResolving = false
@@ -81,12 +84,18 @@ export class UdpTransport implements Transport {
     this.#receive = receive
     await this.#book.resolve(this.#options.bindAddress)
     if (this.#state !== 'starting') return
-    const socket = await this.#bind()
-    if (this.#state !== 'starting') return close(socket)
-    socket.on('message', (bytes, from) => this.#onMessage(bytes, from))
-    this.#growBuffers(socket)
-    this.#socket = socket
+    const sockets = await this.#bindAll()
+    if (this.#state !== 'starting') return void (await Promise.all(sockets.map(close)))
+    for (const socket of sockets) {
+      socket.on('message', (bytes, from) => this.#onMessage(bytes, from))
+      this.#growBuffers(socket)
+    }
+    this.#sockets = sockets
     this.#state = 'running'
+    if (this.#options.bindAddress === null && isUnspecified(this.#book.bindAddress)) {
+      const reason = `${this.#book.self.host} has only a loopback address on this machine`
+      this.#options.warn(`using all addresses, because ${reason}; list an IP address to use one`)
+    }
     this.#reportProblems()
   }
 
@@ -96,14 +105,14 @@ export class UdpTransport implements Transport {
     clearTimeout(this.#retry)
     this.#fromServers.clear()
     this.#fromClients.clear()
-    const socket = this.#socket
-    this.#socket = null
-    if (socket !== null) await close(socket)
+    const sockets = this.#sockets
+    this.#sockets = []
+    await Promise.all(sockets.map(close))
   }
 
   send(to: string, bytes: Uint8Array): void {
-    const socket = this.#socket
     const peer = this.#book.peer(to)
+    const socket = this.#socketFor(peer?.address)
     if (socket === null) {
       this.counters.sendDroppedNotRunning++
     } else if (peer === undefined) {
@@ -127,8 +136,8 @@ export class UdpTransport implements Transport {
    * blocks or throws, and delivery is not guaranteed.
    */
   answer(client: string, bytes: Uint8Array): void {
-    const socket = this.#socket
     const to = parseSource(client)
+    const socket = this.#socketFor(to?.address)
     if (
       socket === null ||
       to === null ||
@@ -160,7 +169,7 @@ export class UdpTransport implements Transport {
 
   /** The state of the transport; null if it is not running. */
   get status(): UdpStatus | null {
-    const socket = this.#socket
+    const socket = this.#socketFor()
     if (socket === null) return null
     const { address, port } = socket.address()
     return {
@@ -175,8 +184,24 @@ export class UdpTransport implements Transport {
     }
   }
 
-  #bind(): Promise<Socket> {
-    const { family, bindAddress, self } = this.#book
+  #socketFor(destination = ''): Socket | null {
+    const [first = null, second] = this.#sockets
+    return second !== undefined && isIPv4(plainAddress(destination)) ? second : first
+  }
+
+  async #bindAll(): Promise<Socket[]> {
+    const { bindAddress, secondAddress } = this.#book
+    const first = await this.#bind(bindAddress)
+    try {
+      return secondAddress === null ? [first] : [first, await this.#bind(secondAddress)]
+    } catch (error) {
+      await close(first)
+      throw error
+    }
+  }
+
+  #bind(bindAddress: string): Promise<Socket> {
+    const { family, self } = this.#book
     const socket = createSocket({
       type: family === 4 ? 'udp4' : 'udp6',
       ipv6Only: family === 6,

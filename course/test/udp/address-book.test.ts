@@ -33,7 +33,7 @@ describe('the address family', () => {
     expect(it.peer('[fd00::2]:2')?.address).toBe('fd00::2')
   })
 
-  test('is both with one socket if the servers differ', async () => {
+  test('is both, with two sockets, if the servers differ', async () => {
     const it = await resolved(
       [
         ['127.0.0.1', 1],
@@ -44,7 +44,11 @@ describe('the address family', () => {
         names: bothFamilies,
       },
     )
-    expect([it.family, it.bindAddress]).toEqual(['both', '::'])
+    expect([it.family, it.bindAddress, it.secondAddress]).toEqual([
+      'both',
+      '::1',
+      '::ffff:127.0.0.1',
+    ])
     expect(it.peer('[::1]:2')?.address).toBe('::1')
     expect(it.peer('localhost:3')?.address).toBe('::ffff:127.0.0.1')
   })

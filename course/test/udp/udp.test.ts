@@ -39,6 +39,20 @@ async function stranger(...given: Parameters<typeof strangerSocket>) {
 
 const x = Uint8Array.of(120)
 
+test.for(['127.0.0.1', '::1'])(
+  'beside a peer at %s, only the own address is bound',
+  async (peer, { skip }) => {
+    skip(!hasLoopbackAliases || (peer === '::1' && !hasIPv6))
+    const [port, peerPort] = (await freePorts(2)) as [number, number]
+    const self = server('127.0.0.1', port)
+    const transport = new UdpTransport(self.id, [self, server(peer, peerPort)])
+    closing.push(() => transport.stop())
+    await transport.start(() => {})
+    await expect(stranger('127.0.0.1', port)).rejects.toMatchObject({ code: 'EADDRINUSE' })
+    await expect(stranger('127.0.0.2', port)).resolves.toBeDefined()
+  },
+)
+
 test('a datagram whose handler throws is lost and counted', async () => {
   const [port] = (await freePorts(1)) as [number]
   const self = server('127.0.0.1', port)
@@ -73,8 +87,9 @@ describe('the sender of a datagram', () => {
     const clients = [await stranger('127.0.0.1'), await stranger(host)]
     for (const client of clients) {
       await sendFrom(client, x, client.address().address, servers[0]?.port as number)
+      const count = clients.indexOf(client) + 1
+      await until('the datagram', () => arrived(ids[0] as string).length === count)
     }
-    await until('both datagrams', () => arrived(ids[0] as string).length === 2)
     expect(arrived(ids[0] as string).map(({ source }) => source)).toEqual(
       clients.map((client) => {
         const { address, port } = client.address()
