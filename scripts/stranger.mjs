@@ -1,0 +1,197 @@
+// Attacks three `kontiki serve` from a second network namespace, while a client writes. The
+// stranger has every address but no key, and the traffic of one client and one server passes
+// through it. With TLS, each attack must fail, with no new term and no failed write. Without TLS,
+// each must succeed, which shows that the attacks are real. Otherwise the exit status is 1.
+//
+//   npm run stranger
+//
+// It needs Linux with user namespaces, `unshare` and `ip`, but not root. The network of the machine
+// is not changed.
+import { execFileSync, spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { writeCertificates } from '@kontiki/server/internal/certs.js'
+import { Program } from '@kontiki/server/internal/processes.js'
+import { waitFor } from '@kontiki/server/internal/waiting.js'
+import { connectStore, openAdmin } from 'kontiki'
+import { helpIfAsked } from './help.mjs'
+import { etcdPort, get, hosts, ip, port, put, secret, strangerHost } from './stranger/network.mjs'
+
+helpIfAsked(import.meta.url)
+
+const pathOf = (name) => fileURLToPath(new URL(name, import.meta.url))
+const patiently = { timeoutMs: 60_000 }
+/** The latency without an attack is measured for this time. */
+const quietMs = 5000
+const writeEveryMs = 10
+
+/** The others reach c through the stranger, as through a router that it controls. */
+const servers = `a=${hosts.a}:${port},b=${hosts.b}:${port},c=${strangerHost}:${port}`
+
+/** Long enough that the middle of its message is a part of it. */
+const longValue = 'U'.repeat(3000)
+
+/** Each attack resolves with whether it has succeeded. Those that do damage come last. */
+const attacks = {
+  read: ({ stranger }) => stranger('read'),
+  'overhear the servers': ({ stranger }) => stranger('overhear'),
+  write: async ({ stranger, tls }) => {
+    await stranger('write')
+    return (await get(hosts.a, tls, 'stranger')) !== undefined
+  },
+  'replay recorded traffic': async ({ stranger, tls }) => {
+    await put(strangerHost, tls, 'door', 'open')
+    await put(hosts.a, tls, 'door', 'closed')
+    await stranger('replay')
+    return (await get(hosts.a, tls, 'door')) === 'open'
+  },
+  'flip a bit of a client': async ({ stranger, tls }) => {
+    await stranger('flipNext', etcdPort)
+    await put(strangerHost, tls, 'first', longValue).catch(() => {})
+    await waitFor('the flipped bit', () => stranger('hasFlipped'))
+    return ![undefined, longValue].includes(await get(hosts.a, tls, 'first'))
+  },
+  join: async ({ stranger, admin }) => {
+    await stranger('join')
+    return (await admin.members(patiently)).members.some(({ id }) => id === 'x')
+  },
+  'depose the leader': async ({ stranger, admin }) => {
+    await stranger('depose')
+    return (await admin.members(patiently)).leaderId !== 'a'
+  },
+  'flip a bit between servers': async ({ stranger, tls }) => {
+    await stranger('flipNext', port)
+    await put(hosts.a, tls, 'second', longValue)
+    await waitFor('the flipped bit', () => stranger('hasFlipped'))
+    const local = { serializable: true }
+    return (await waitFor('the value', () => get(hosts.c, tls, 'second', local))) !== longValue
+  },
+  'remove a member': async ({ stranger, admin }) => {
+    await stranger('remove')
+    return !(await admin.members(patiently)).members.some(({ id }) => id === 'c')
+  },
+}
+
+/** Starts the stranger in a namespace of its own, with a cable to this one. */
+async function startStranger(folder) {
+  const command = ['--net', process.execPath, pathOf('stranger/attacks.mjs'), folder]
+  const child = spawn('unshare', command, { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] })
+  child.on('exit', () => child.killed || process.exit(1))
+  await once(child, 'message')
+  ip(`link add servers type veth peer name stranger netns ${child.pid}`)
+  for (const host of Object.values(hosts)) ip(`address add ${host}/24 dev servers`)
+  ip('link set servers up')
+  const stranger = async (...order) => {
+    child.send(order)
+    return (await once(child, 'message'))[0]
+  }
+  const stop = () => {
+    ip('link delete servers')
+    child.kill()
+  }
+  return { stranger, stop }
+}
+
+function startServer(id, folder, hasTls) {
+  const flags = [
+    ...['--id', id, '--servers', servers, '--data-dir', `data-${id}`, '--bootstrap'],
+    ...['--listen', `${hosts[id]}:${port}`, '--etcd-listen', `${hosts[id]}:${etcdPort}`],
+    ...['--election-timeout', '1s', ...(hasTls ? ['--tls', id] : ['--insecure'])],
+  ]
+  const command = [process.execPath, pathOf('../bin/kontiki.js'), 'serve', ...flags]
+  return new Program(command, { name: id, cwd: folder })
+}
+
+/** Writes until the work is done, and prints the latency. Resolves with the number of failures. */
+async function writeDuring(title, store, work) {
+  const times = []
+  let failed = 0
+  let isDone = false
+  const write = async () => {
+    while (!isDone) {
+      const began = performance.now()
+      await store.put('count', times.length).catch(() => failed++)
+      times.push(performance.now() - began)
+      await sleep(writeEveryMs)
+    }
+  }
+  const done = work.finally(() => {
+    isDone = true
+  })
+  await Promise.all([write(), done])
+  times.sort((one, other) => one - other)
+  const at = (share) => `${times[Math.ceil(share * times.length) - 1].toFixed(1)} ms`
+  const latency = `median ${at(0.5)}, 99% ${at(0.99)}, longest ${at(1)}`
+  report(title, `${times.length} writes, ${failed} failed, ${latency}`)
+  return failed
+}
+
+function report(title, text) {
+  console.log(`  ${title.padEnd(28)}${text}`)
+}
+
+/** Resolves with whether all results are the expected ones. */
+async function attack(cluster) {
+  const { admin, store, tls } = cluster
+  await store.put('secret', secret)
+  await waitFor('a as the leader', () => admin.transferLeadership('a', patiently))
+  await writeDuring('before the attacks', store, sleep(quietMs))
+  const before = await admin.transferLeadership('a', patiently)
+  const successes = []
+  const runAll = async () => {
+    for (const [name, run] of Object.entries(attacks)) {
+      successes.push(await run(cluster))
+      report(name, successes.at(-1) ? 'SUCCEEDED' : 'refused')
+    }
+  }
+  const failed = await writeDuring('during the attacks', store, runAll())
+  const { term } = await admin.members(patiently)
+  report('term', `${before.term} before, ${term} after`)
+  if (tls === undefined) return !successes.includes(false)
+  return !successes.includes(true) && failed === 0 && term === before.term
+}
+
+async function runCluster(hasTls) {
+  console.log(hasTls ? 'With TLS:' : 'Without TLS, as a control:')
+  const folder = mkdtempSync(join(tmpdir(), 'stranger-'))
+  const holders = Object.entries(hosts).map(([name, host]) => ({ name, host }))
+  writeCertificates(folder, [...holders, { name: 'owner' }], 1)
+  const tls = hasTls ? join(folder, 'owner') : undefined
+  const { stranger, stop } = await startStranger(join(folder, 'forged'))
+  await stranger('begin', hasTls)
+  const programs = Object.keys(hosts).map((id) => startServer(id, folder, hasTls))
+  const admin = openAdmin({ servers, tls })
+  const store = connectStore({ servers, tls, ...patiently })
+  try {
+    await Promise.all(programs.map((program) => program.listens()))
+    return await attack({ stranger, admin, store, tls })
+  } finally {
+    await Promise.all([admin.close(), store.close()])
+    await Promise.all(programs.map((program) => program.kill()))
+    stop()
+    rmSync(folder, { recursive: true })
+  }
+}
+
+/** Runs this script again in a new namespace. Returns its exit status. */
+function enterNamespace() {
+  const flags = ['--user', '--map-root-user', '--net']
+  try {
+    execFileSync('unshare', [...flags, 'ip', 'link', 'add', 'type', 'veth'], { stdio: 'ignore' })
+  } catch {
+    console.error('stranger: needs Linux with user namespaces, and the programs unshare and ip')
+    return 1
+  }
+  const command = [process.execPath, pathOf('stranger.mjs'), '--in-namespace']
+  return spawnSync('unshare', [...flags, ...command], { stdio: 'inherit' }).status ?? 1
+}
+
+if (!process.argv.includes('--in-namespace')) process.exit(enterNamespace())
+ip('link set lo up')
+const isAsExpected = [await runCluster(true), await runCluster(false)].every(Boolean)
+console.log(isAsExpected ? 'passed' : 'FAILED')
+process.exit(isAsExpected ? 0 : 1)
