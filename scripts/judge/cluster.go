@@ -172,7 +172,7 @@ func (c *cluster) newMember(peer string, hasPeerGate bool) *member {
 	m.ClientTLSInfo = c.cfg.ClientTLS
 	advertised := urlOf(peer, c.cfg.PeerTLS)
 	if hasPeerGate {
-		m.peerGate = openGate(peer, m.isSeparatedFrom)
+		m.peerGate = openGate(peer, m.separationOf)
 		advertised = urlOf(m.peerGate.GRPCAddr(), c.cfg.PeerTLS)
 	}
 	m.DataDir = filepath.Join(c.folder, name)
@@ -341,18 +341,36 @@ func (m *member) pause(isPaused bool, signal syscall.Signal) {
 	}
 }
 
-// isSeparatedFrom reports whether a socket belongs to a process on the other side of a partition.
-func (m *member) isSeparatedFrom(socket string) (isFound bool) {
-	m.separated.Range(func(pid, isSeparated interface{}) bool {
-		files, _ := filepath.Glob(fmt.Sprint("/proc/", pid, "/fd/*"))
+// separationOf returns a function that reports whether a connection comes from the other side of a
+// partition. Its process is looked up once, at the first partition, because that is slow.
+func (m *member) separationOf(connection net.Conn) func() bool {
+	var once sync.Once
+	owner := 0
+	return func() (isHeld bool) {
+		m.separated.Range(func(pid, isSeparated interface{}) bool {
+			once.Do(func() { owner = m.cluster.ownerOf(remoteSocket(connection)) })
+			isHeld = pid == owner && isSeparated.(bool)
+			return !isHeld
+		})
+		return isHeld
+	}
+}
+
+// ownerOf returns the id of the process that has a socket, or 0.
+func (c *cluster) ownerOf(socket string) int {
+	for _, m := range c.Members {
+		command := m.process
+		if command == nil || command.Process == nil {
+			continue
+		}
+		files, _ := filepath.Glob(fmt.Sprint("/proc/", command.Process.Pid, "/fd/*"))
 		for _, file := range files {
 			if target, _ := os.Readlink(file); target == socket {
-				isFound = isSeparated.(bool)
+				return command.Process.Pid
 			}
 		}
-		return !isFound
-	})
-	return isFound
+	}
+	return 0
 }
 
 // remoteSocket returns the name that Linux has for the other end of a local connection.
@@ -376,11 +394,11 @@ type gate struct {
 	connections map[net.Conn]bool
 	isPaused    bool
 	isBlackhole bool
-	// Whether the bytes from and to a socket have to wait. It can be nil.
-	holds func(socket string) bool
+	// Whether the bytes of a connection have to wait. It can be nil.
+	holds func(net.Conn) func() bool
 }
 
-func openGate(target string, holds func(socket string) bool) *gate {
+func openGate(target string, holds func(net.Conn) func() bool) *gate {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		panic(err)
@@ -413,8 +431,7 @@ func (g *gate) connect(client net.Conn, target string) {
 	g.mu.Unlock()
 	isHeld := func() bool { return false }
 	if g.holds != nil {
-		socket := remoteSocket(client)
-		isHeld = func() bool { return g.holds(socket) }
+		isHeld = g.holds(client)
 	}
 	ended := make(chan bool, 2)
 	go func() { g.forward(server, client, isHeld); ended <- true }()
