@@ -103,11 +103,14 @@ function replacements() {
   return Object.fromEntries([...ours, ...removed])
 }
 
+function namesIn(program) {
+  const { stdout } = spawnSync(program, ['-test.list', '^Test'], { encoding: 'utf8' })
+  return stdout.split('\n').filter((name) => name.startsWith('Test'))
+}
+
 /** Selects the tests to run. */
 function select(suite, program, { patterns, all, quick: isQuick }) {
-  const { stdout } = spawnSync(program, ['-test.list', '^Test'], { encoding: 'utf8' })
-  const names = stdout.split('\n').filter((name) => name.startsWith('Test'))
-  return names
+  return namesIn(program)
     .filter((name) => patterns.length === 0 || patterns.some((pattern) => pattern.test(name)))
     .filter((name) => all || !leftOut.some(({ tests }) => tests.test(name)))
     .filter((name) => !isQuick || quick.includes(name))
@@ -211,6 +214,21 @@ function record(results) {
   writeFileSync(recordPath, `${JSON.stringify(content, null, 2)}\n`)
 }
 
+/** Prints how many of the tests that etcd passes Kontiki has passed, and why not the others. */
+function summarize(suite, results, recorded) {
+  const names = namesIn(compile(suite)).filter((name) => recorded[name] === 'passed')
+  const missing = names.filter((name) => results[name] !== 'passed')
+  const whyLeftOut = (name) => leftOut.find(({ tests }) => tests.test(name))?.why
+  const listed = missing.filter((name) => name in results || whyLeftOut(name) !== undefined)
+  const others = missing.length - listed.length
+  const share = `${names.length - missing.length} of the ${names.length} tests that etcd passes`
+  console.log(`${suite}: passed ${share}${others > 0 ? `; ${others} were not selected` : ''}`)
+  for (const name of listed) {
+    const why = differences[name] ?? whyLeftOut(name) ?? 'no known reason'
+    console.log(`  ${results[name] ?? 'left out'} ${name}: ${why}`)
+  }
+}
+
 /** Compares the results with those of etcd. Returns whether Kontiki passes what it should. */
 function compare(results) {
   const { version, date, results: recorded } = readRecord()
@@ -218,6 +236,10 @@ function compare(results) {
   const isExpected = (name) => recorded[name] === 'passed' && differences[name] === undefined
   const worse = names.filter((name) => results[name] === 'failed' && isExpected(name))
   const better = names.filter((name) => results[name] === 'passed' && name in differences)
+  for (const suite of Object.keys(suites)) summarize(suite, results, recorded)
+  for (const name of names.filter((one) => !(one in recorded))) {
+    console.log(`${name} has no result of etcd: record it with --on etcd`)
+  }
   console.log(`Kontiki: ${counts(Object.values(results))}`)
   console.log(`etcd ${version}: ${counts(names.map((name) => recorded[name]))} (run on ${date})`)
   for (const name of worse) console.log(`FAIL ${name}: passes on etcd`)
