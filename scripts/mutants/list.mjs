@@ -15,6 +15,7 @@ import { mutantsOfRebuild } from './rebuild.mjs'
 import { mutantsOfSessions } from './sessions.mjs'
 import { mutantsOfSnapshots } from './snapshots.mjs'
 import { mutantsOfTheStore } from './store.mjs'
+import { mutantsOfTls } from './tls.mjs'
 
 /**
  * @typedef {object} Mutant
@@ -33,6 +34,7 @@ export const chapters = [
   { title: 'Elections, the log, and the disk under it:', mutants: mutantsOfTheCore },
   { title: 'Who takes part:', mutants: mutantsOfMembership },
   { title: 'Who leads, and how long:', mutants: mutantsOfLeadership },
+  { title: 'Certificates:', mutants: mutantsOfTls },
   { title: 'Snapshots:', mutants: mutantsOfSnapshots },
   { title: 'Disks that are full or silent:', mutants: mutantsOfDisks },
   { title: 'Logs that are damaged, and filled again:', mutants: mutantsOfRebuild },
