@@ -39,8 +39,6 @@ export const differences = {
   TestCtlV3Alarm: 'expects the state without a reason, as before version 3.5',
   TestV3MetricsInsecure: 'compares the version of etcd',
   TestKVLargeRequests: 'sends 10 MiB in a request; Kontiki accepts 2 MB',
-  TestV3Curl_MaxStreams_ReachLimit_NoTLS_Small: 'expects that watches block other JSON clients',
-  TestV3Curl_MaxStreams_ReachLimit_NoTLS_Medium: 'expects that watches block other JSON clients',
   TestDropReadUnderNetworkPartition: 'expects that a read fails; Kontiki asks the next leader',
   TestV3StorageQuotaAPI: 'gives one server another quota',
   TestWatchFragmentDisable: 'expects many revisions in a message of 10 MiB',

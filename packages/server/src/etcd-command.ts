@@ -39,6 +39,7 @@ environment variables, such as ETCD_DATA_DIR for --data-dir. A flag takes preced
   --quota-backend-bytes NUMBER    the largest size of the store (2 GiB or a quarter of the memory)
   --max-request-bytes NUMBER      the longest request (1572864)
   --max-txn-ops NUMBER            the largest number of operations in a transaction (128)
+  --max-concurrent-streams NUMBER calls at a time on a connection (1024), and of all JSON clients
   --listen-metrics-urls URL,...   further addresses for metrics and health checks
   --watch-progress-notify-interval TIME  how often idle watches report their progress (10m)
   --auth-token-ttl SECONDS        how long an unused token stays valid (300)
@@ -88,6 +89,7 @@ const defaults = {
   'quota-backend-bytes': '0',
   'max-request-bytes': '1572864',
   'max-txn-ops': '128',
+  'max-concurrent-streams': '0',
   'listen-metrics-urls': '',
   'watch-progress-notify-interval': '10m',
   'auth-token-ttl': '300',
@@ -111,13 +113,16 @@ const unsupported: Readonly<Record<string, string>> = {
 /** A larger request does not fit into a message between the servers. */
 const largestRequestBytes = 2_000_000
 
+/** The largest number of streams in HTTP/2, which is the default of etcd. */
+const noStreamsMax = 2 ** 32 - 1
+
 /** Values that turn such a flag off. */
 const off = ['', 'false', 'off']
 
 /** Flags without an effect, because the purpose does not exist here or is always fulfilled. */
 const withoutEffect = words(`
   wal-dir snapshot-count max-snapshots max-wals backend-bbolt-freelist-type
-  backend-batch-interval backend-batch-limit max-concurrent-streams
+  backend-batch-interval backend-batch-limit
   grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout raft-read-timeout
   raft-write-timeout listen-client-http-urls initial-cluster-token discovery-fallback
   discovery-proxy discovery-srv-name discovery-endpoints discovery-dial-timeout
@@ -392,6 +397,7 @@ function optionsFrom(
   addresses: (name: UsedFlag) => string[],
 ): EtcdOptions {
   const quota = given('quota-backend-bytes')
+  const hasCallsMax = !['0', `${noStreamsMax}`].includes(given('max-concurrent-streams'))
   const numberFrom = (name: UsedFlag): number => numberOf(name, given(name))
   return {
     clientUrls: listOf(given('advertise-client-urls') || given('listen-client-urls')),
@@ -405,6 +411,7 @@ function optionsFrom(
     ),
     requestBytesMax: Math.min(numberFrom('max-request-bytes'), largestRequestBytes),
     checksChanges: !off.includes(given('strict-reconfig-check')),
+    ...(hasCallsMax && { callsMax: Math.min(numberFrom('max-concurrent-streams'), noStreamsMax) }),
     learnersMax: numberFrom('max-learners'),
     operationsMax: numberFrom('max-txn-ops'),
   }

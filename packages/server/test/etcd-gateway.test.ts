@@ -26,6 +26,20 @@ afterAll(() => etcd.server.close())
 const digits = expect.stringMatching(/^\d+$/)
 const header = { cluster_id: digits, member_id: digits, revision: digits, raft_term: digits }
 
+test('above the limit of calls, a request waits for the end of another', async () => {
+  const { server, port } = await openMember({}, { callsMax: 1 })
+  onTestFinished(() => server.close())
+  const limited = new JsonClient(port)
+  await limited.put('a', '1')
+  const watch = await limited.open('watch', { create_request: { key: base64('a') } })
+  const put = limited.put('a', '2')
+  const later = new Promise((resolve) => setTimeout(resolve, 100, 'waits'))
+  expect(await Promise.race([put, later])).toBe('waits')
+  watch.destroy()
+  await put
+  expect((await limited.put('a', '3')).header.revision).toBe('4')
+})
+
 test('numbers are strings, bytes are base64, and empty fields are left out', async () => {
   const key = base64('shape')
   expect(await client.call('kv/range', { key, unknown: '"}', limit: null })).toEqual({ header })

@@ -76,6 +76,8 @@ export interface GatewaySettings {
   readonly messageBytesMax: number
   /** The most memory for all requests and responses. Default: 256 MiB. */
   readonly heldBytesMax?: number
+  /** The most calls that run at a time. Others wait. Default: no limit. */
+  readonly callsMax?: number
   readonly onError: (error: unknown) => void
 }
 
@@ -88,11 +90,13 @@ export class Gateway {
   readonly #routes: ReadonlyMap<string, Route>
   readonly #settings: GatewaySettings
   readonly #memory: CallMemory
+  readonly #queue: CallQueue
   readonly #openRequests = new WeakMap<Socket, number>()
 
   constructor(methods: Methods, settings: GatewaySettings) {
     this.#routes = routesOf(methods)
     this.#settings = settings
+    this.#queue = new CallQueue(settings.callsMax ?? Infinity)
     this.#memory = new CallMemory(settings.heldBytesMax ?? defaultHeldBytesMax)
   }
 
@@ -130,13 +134,46 @@ export class Gateway {
     let failure: GrpcError | null = null
     try {
       await call.receive(messageBytesMax)
-      await call.handle()
+      await this.#queue.handle(call)
     } catch (error) {
       if (!(error instanceof GrpcError) && call.isOpen) onError(error)
       failure = error instanceof GrpcError ? error : new GrpcError(Status.UNKNOWN, String(error))
     } finally {
       await call.end(failure)
     }
+  }
+}
+
+/** Limits the calls that run. In etcd, the whole gateway has the limit of one connection. */
+class CallQueue {
+  readonly #waiting = new Set<() => void>()
+  #free: number
+
+  constructor(callsMax: number) {
+    this.#free = callsMax
+  }
+
+  async handle(call: JsonCall): Promise<void> {
+    if (this.#free > 0) this.#free -= 1
+    else await this.#wait(call.signal)
+    try {
+      await call.handle()
+    } finally {
+      const [next] = this.#waiting
+      if (next === undefined) this.#free += 1
+      else {
+        this.#waiting.delete(next)
+        next()
+      }
+    }
+  }
+
+  #wait(signal: AbortSignal): Promise<void> {
+    signal.throwIfAborted()
+    return new Promise((resolve, reject) => {
+      this.#waiting.add(resolve)
+      signal.addEventListener('abort', () => this.#waiting.delete(resolve) && reject(callEnded))
+    })
   }
 }
 

@@ -49,6 +49,8 @@ export interface EtcdOptions {
   readonly quotaBytes?: number
   /** Whether a change of the members needs enough members that run. Default: true. */
   readonly checksChanges?: boolean
+  /** The most calls at a time on one connection (1,024), and in the whole gateway (any number). */
+  readonly callsMax?: number
   /** Maximum number of learners. Default: 1. */
   readonly learnersMax?: number
   /** The longest request that may change something. Default: 1.5 MiB. */
@@ -81,6 +83,7 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
   const {
     clients,
     clientUrls,
+    callsMax,
     metrics = [],
     onError,
     onReady = () => {},
@@ -107,7 +110,7 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
   const measured = new Metrics(etcd, credentialsOf(settings.tls, server.id))
   const common = {
     http: httpListener(etcd, measured),
-    limits: { messageBytesMax: requestBytesMax + messageBytesMore },
+    limits: { messageBytesMax: requestBytesMax + messageBytesMore, ...(callsMax && { callsMax }) },
     onError,
   }
   const http = httpListener(etcd, measured, new Gateway(methods, { ...common.limits, onError }))
