@@ -118,6 +118,17 @@ test('the leadership moves to the server that a client names', async () => {
   expect(leads(other)).toBe(true)
 })
 
+test('a server lists its new URL before it has moved there', async () => {
+  const { client, etcd } = members.find((one) => !leads(one)) as Member
+  const own = async () => (await client.members()).find(({ name }) => name === etcd.server.id)
+  const { ID = 0n, peerURLs } = (await own()) ?? {}
+  for (const urls of [['http://127.0.0.1:1'], peerURLs]) {
+    await waitFor('the update', () => client.changeMember('Update', ID, urls))
+    await waitFor('the URL', async () => (await own())?.peerURLs[0] === urls?.[0])
+  }
+  await waitFor('its return', () => client.range({ key: bytesOf('a') }))
+})
+
 test('a watch that needs a leader ends without one', async () => {
   await waitFor('a leader', () => members.some(leads))
   const last = members.find((one) => !leads(one)) as Member

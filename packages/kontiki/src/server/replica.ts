@@ -206,7 +206,9 @@ export class Replica {
       eventLoop: this.#parts.eventLoop?.() ?? null,
     })
     const reached = [...addresses].map(([id, address]) => [id, this.#addressOf(id) || address])
-    return { ...status, addresses: Object.fromEntries(reached) }
+    const own = addresses.get(status.id)
+    const moved = own && own !== this.#addressOf(status.id) ? { configuredAddress: own } : {}
+    return { ...status, ...moved, addresses: Object.fromEntries(reached) }
   }
 
   /**

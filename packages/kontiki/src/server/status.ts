@@ -52,6 +52,8 @@ export interface ServerStatus {
   readonly part: Part
   /** The servers' addresses, as far as this server knows them. */
   readonly addresses: Readonly<Record<ServerId, string>>
+  /** This server's address in the configuration, if it was started with another one. */
+  readonly configuredAddress?: string
   /** The progress of the other servers, on a leader; null on any other server. */
   readonly peers: readonly PeerStatus[] | null
   /** Number of open sessions. */

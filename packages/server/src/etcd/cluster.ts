@@ -141,9 +141,10 @@ type ListedMember = Pick<Member, 'id' | 'address' | 'part'>
 
 /** Returns the members in the log of this server. */
 function knownMembers({ server }: EtcdMember): ListedMember[] {
-  const { voters, learners, addresses } = server.status()
+  const { voters, learners, addresses, configuredAddress } = server.status()
   return [...voters, ...learners].map((id) => {
-    return { id, address: addresses[id] ?? '', part: voters.includes(id) ? 'voter' : 'learner' }
+    const address = (id === server.id ? configuredAddress : null) ?? addresses[id] ?? ''
+    return { id, address, part: voters.includes(id) ? 'voter' : 'learner' }
   })
 }
 
