@@ -144,6 +144,12 @@ export function idOf(name: string): bigint {
   return createHash('sha256').update(name).digest().readBigUInt64BE()
 }
 
+/** It has 16 digits, because etcdctl pads shorter ones with spaces, which scripts do not expect. */
+function clusterIdOf(name: string): bigint {
+  const id = idOf(name)
+  return id < 2n ** 60n ? id + 2n ** 60n : id
+}
+
 /** The methods that a learner serves. Ranges must also be serializable. */
 const learnerMethods = /\/(Range|RangeStream|Status|Snapshot|Authenticate)$/
 
@@ -453,7 +459,7 @@ export class EtcdMember {
   #encodeHeaderStart(): Uint8Array {
     const clusterId = this.server.status().cluster?.clusterId ?? null
     const start = encode('ResponseHeader', {
-      cluster_id: idOf(clusterId ?? ''),
+      cluster_id: clusterIdOf(clusterId ?? ''),
       member_id: idOf(this.server.id),
       raft_term: this.#term,
     })
