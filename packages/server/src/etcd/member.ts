@@ -93,16 +93,17 @@ const storeErrors: Readonly<Record<StoreErrorCode, readonly [Status, string]>> =
   ],
 }
 
-const answerLost = 'request timed out, possibly due to previous leader failure'
+/** Clients of etcd read this as an unknown outcome. */
+const timedOut = [Status.UNAVAILABLE, 'request timed out'] as const
 
 const tooLarge = [Status.INVALID_ARGUMENT, 'request is too large'] as const
 
 /** Errors of the cluster. Those without an entry do not occur, and are reported. */
 const clusterErrors: Readonly<Partial<Record<KontikiErrorCode, readonly [Status, string]>>> = {
-  TIMEOUT: [Status.UNAVAILABLE, 'request timed out'],
+  TIMEOUT: timedOut,
   CLOSED: [Status.UNAVAILABLE, 'server stopped'],
   SERVER_FAILED: [Status.UNAVAILABLE, 'server stopped'],
-  ANSWER_LOST: [Status.UNAVAILABLE, answerLost],
+  ANSWER_LOST: timedOut,
   OVERLOADED: [Status.UNKNOWN, 'too many requests'],
   TOO_LARGE: tooLarge,
   DISK_FULL: noSpace,
