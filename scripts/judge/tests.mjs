@@ -30,6 +30,7 @@ export const leftOut = [
   { tests: /V2|Migrate|ReleaseUpgrade/, why: 'older versions of etcd' },
   { tests: /SnapshotErrorInflight|Issue6361|CorruptHash/, why: "etcd's data directories" },
   { tests: /Gateway|Grpcproxy|ExampleConfig|UnixPeers/, why: 'other programs and files of etcd' },
+  { tests: /PeerCNAuth/, why: 'waits for an error text of Go in the log of a refused peer' },
   { tests: /V3LeaseFailover/, why: 'never ends unless a leader without a majority renews a lease' },
 ]
 
@@ -38,6 +39,8 @@ export const differences = {
   TestCtlV3GetFormat: 'compares ids that etcd derives from URLs',
   TestCtlV3Alarm: 'expects the state without a reason, as before version 3.5',
   TestV3MetricsInsecure: 'compares the version of etcd',
+  TestV3MetricsSecure: 'compares the version of etcd',
+  TestV3CurlCipherSuitesValid: 'compares the version of etcd',
   TestKVLargeRequests: 'sends 10 MiB in a request; Kontiki accepts 2 MB',
   TestDropReadUnderNetworkPartition: 'expects that a read fails; Kontiki asks the next leader',
   TestV3StorageQuotaAPI: 'gives one server another quota',
@@ -51,6 +54,7 @@ export const differences = {
 export const quick = `
   TestCtlV3GetNoTLS TestCtlV3TxnInteractiveSuccess TestCtlV3LeaseRevoke TestCtlV3Lock TestCtlV3Watch
   TestCtlV3MemberList TestCtlV3EndpointHealth TestHealthCheck TestV3TxnNestedPath
+  TestCtlV3PutClientTLS
   TestV3TxnRangeCompare TestV3TxnDuplicateKeys TestV3PutIgnoreLease TestV3CompactCurrentRev
   TestV3HashKV TestV3WatchWithPrevKV TestV3WatchWrongRange TestV3WatchMultipleEventsTxnSynced
   TestV3WatchCurrentPutOverlap TestV3WatchFutureRevision TestV3LeaseRecoverAndRevoke
