@@ -7,7 +7,7 @@ import { describe, expect, test } from 'vitest'
 import { until } from '../../../../test/harness/waiting.ts'
 import { serversMax } from '../../src/base/server-address.ts'
 import { controlBit } from '../../src/transport/framing.ts'
-import { encodeHello } from '../../src/transport/handshake.ts'
+import { encodeHello, encodeWelcome } from '../../src/transport/handshake.ts'
 import {
   connected,
   deliver,
@@ -146,7 +146,7 @@ describe('a server is accepted', () => {
   test('but a server that answers in the place of a peer is sent nothing', async () => {
     const a = await newServer('a')
     const answers = await rawServer((socket) => {
-      socket.write(framed(Uint8Array.of(4, 2, 0, 1, 0x63, ...new Uint8Array(58)), controlBit))
+      socket.write(framed(encodeWelcome(identity('c', '', 0)), controlBit))
     })
     a.begin()
     a.transport.setPeer({ id: 'b', address: answers, incarnation: 0 })
