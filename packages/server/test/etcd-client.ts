@@ -99,7 +99,7 @@ export class EtcdClient {
     [requestType, responseType]: readonly [Request, Response],
     headers: Readonly<Record<string, string>> = {},
   ): EtcdStream<Request, Response> {
-    const path = `/etcdserverpb.${method}`
+    const path = method.startsWith('/') ? method : `/etcdserverpb.${method}`
     const call = this.#client.makeBidiStreamRequest(path, same, same, metadataOf(headers))
     return new EtcdStream(call, requestType, responseType)
   }

@@ -94,3 +94,25 @@ test('an election has one leader, which can change its value and resign', async 
   const unnamed = { code: 2, details: '"leader" field must be provided' }
   await expect(client.call(election('Resign'), types, {})).rejects.toMatchObject(unnamed)
 })
+
+test('an observer receives every value, also those of one batch', async () => {
+  await client.put('d/1', 'first')
+  const observer = client.stream(election('Observe'), ['LeaderRequest', 'LeaderResponse'])
+  observer.send({ name: bytesOf('d') })
+  observer.end()
+  expect((await observer.next())?.kv?.version).toBe(1)
+  const versions = Array.from({ length: 20 }, (_, at) => at + 2)
+  await Promise.all(versions.map(() => client.put('d/1', 'next')))
+  for (const version of versions) expect((await observer.next())?.kv?.version).toBe(version)
+  observer.cancel()
+})
+
+test('a repeated campaign changes its key only for another value', async () => {
+  const lease = await grant()
+  for (const value of ['one', 'one', 'two']) {
+    const request = { name: bytesOf('e'), lease, value: bytesOf(value) }
+    await client.call(election('Campaign'), ['CampaignRequest', 'CampaignResponse'], request)
+  }
+  const { kvs } = await client.range({ key: bytesOf(`e/${lease.toString(16)}`) })
+  expect([textOf(kvs[0]?.value), kvs[0]?.version]).toEqual(['two', 2])
+})

@@ -250,15 +250,17 @@ export abstract class StoreConnection {
   }
 
   /**
-   * Resolves after the next change of some keys, or at once if one was made after `revision`. It
-   * can resolve without a change, so read the keys again.
+   * Resolves with the revision of the first change of some keys after `revision`. After a
+   * compaction it resolves with 0, also without a change.
    */
-  async changed(keys: KeyRange, revision: number, signal: AbortSignal): Promise<void> {
+  async changed(keys: KeyRange, revision: number, signal: AbortSignal): Promise<number> {
     try {
-      for await (const _ of this.changes(keys, revision + 1, signal, () => null)) return
+      const revisions = this.changes(keys, revision + 1, signal, (change) => change.modRevision)
+      for await (const first of revisions) return first
     } catch (error) {
       if (!(error instanceof StoreError && error.code === 'compacted')) throw error
     }
+    return 0
   }
 
   /** Sends a batch of puts after the callbacks of promises that are already resolved. */

@@ -4,11 +4,13 @@
  * are those of `store.lock` and `store.election`, and of etcd's Go package `concurrency`.
  */
 import { GrpcError, Status } from '@kontiki/grpc'
+import { StoreError } from 'kontiki'
 import { concatBytes, noBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { waitForEarlier } from 'kontiki/internal/library/locks.js'
 import {
   type Condition,
   type KeyRange,
+  type KeyValue,
   keysWithPrefix,
   type Operation,
   type RangeRequest,
@@ -60,23 +62,41 @@ export function electionMethods(member: EtcdMember): Methods {
     '/v3electionpb.Election/Observe': member.serverStreaming(
       'LeaderRequest',
       async ({ name }, call, by) => {
-        const { signal } = call
-        const keys = candidates(name)
-        let reported = 0
-        for (;;) {
-          const found = await by.store.range(oldest(keys), { signal, timeoutMs: Infinity })
-          const [leader] = found.entries
-          if (leader !== undefined && leader.modRevision !== reported) {
-            const header = member.header(found.revision)
-            call.write(encode('LeaderResponse', { header, kv: keyValueOf(leader) }))
-            reported = leader.modRevision
-            await call.drained()
-          }
-          const watched = leader === undefined ? keys : keyAlone(leader.key)
-          await by.store.changed(watched, found.revision, signal)
+        for await (const [leader, revision] of leaders(by, candidates(name), call.signal)) {
+          const header = member.header(revision)
+          call.write(encode('LeaderResponse', { header, kv: keyValueOf(leader) }))
+          await call.drained()
         }
       },
     ),
+  }
+}
+
+/** Yields each value of each leader with a revision. A compaction can skip some. */
+async function* leaders(
+  { store }: Requester,
+  keys: KeyRange,
+  signal: AbortSignal,
+): AsyncGenerator<[KeyValue, number]> {
+  let reported = 0
+  for (let revision = 0; ; ) {
+    try {
+      const found = await store.range(
+        { ...oldest(keys), revision },
+        { signal, timeoutMs: Infinity },
+      )
+      revision ||= found.revision
+      const [leader] = found.entries
+      if (leader !== undefined && leader.modRevision !== reported) {
+        reported = leader.modRevision
+        yield [leader, revision]
+      }
+      const watched = leader === undefined ? keys : keyAlone(leader.key)
+      revision = await store.changed(watched, revision, signal)
+    } catch (error) {
+      if (!(error instanceof StoreError && error.code === 'compacted')) throw error
+      revision = 0
+    }
   }
 }
 
@@ -130,7 +150,9 @@ async function win(
   const key = concatBytes([prefixOf(name), utf8Encode(lease.toString(16))])
   const own = { ...wholeRange, keys: keyAlone(key) }
   const put = { kind: 'put', key, value, leaseId: lease, withPrevious: false } as const
-  const entered = await change(by, wasCreatedAt(key, 0), [put], [own, put])
+  const isSame = { keys: own.keys, comparison: 'equal', target: 'value', operand: value } as const
+  const update = { kind: 'transaction', conditions: [isSame], success: [], failure: [put] } as const
+  const entered = await change(by, wasCreatedAt(key, 0), [put], [own, update])
   const [before] = entered.results
   const rev = before?.kind === 'range' ? (before.entries[0]?.createRevision ?? 0) : entered.revision
   try {
