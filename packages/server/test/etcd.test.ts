@@ -319,6 +319,9 @@ test('a full store has an alarm, which an operator can end', async () => {
     await expect(other.put('small', '')).rejects.toMatchObject(problem)
     const [listed] = await alarm(0, 0)
     expect(listed).toMatchObject({ alarm: 1 })
+    const corrupt = 2
+    expect(await alarm(0, corrupt)).toEqual([])
+    await expect(alarm(1, corrupt)).rejects.toMatchObject({ code: 3 })
     const status = await other.call('Maintenance/Status', ['StatusRequest', 'StatusResponse'], {})
     const memberId = BigInt.asUintN(64, listed?.memberID ?? 0n)
     expect(status.errors).toEqual([`memberID:${memberId} alarm:NOSPACE `])

@@ -80,9 +80,13 @@ export function statusMethods(member: EtcdMember): Methods {
     '/etcdserverpb.Maintenance/Alarm': member.unary('AlarmRequest', async (request, _, by) => {
       const { revision, isFull } = await by.ask({ kind: 'stats' }, 'stats')
       const isActivated = request.action === alarmActions.activate
+      if (isActivated && request.alarm !== noSpaceAlarm) {
+        throw etcdError(Status.INVALID_ARGUMENT, 'only the alarm NOSPACE can be activated')
+      }
       const isChanged = request.alarm === noSpaceAlarm && request.action !== alarmActions.get
+      const isAsked = request.alarm === noSpaceAlarm || request.alarm === anyAlarm
       if (isChanged) await by.propose({ kind: 'setAlarm', isFull: isActivated }, 'done')
-      const alarms = isFull || isActivated ? [alarmOf(member)] : []
+      const alarms = (isFull && isAsked) || isActivated ? [alarmOf(member)] : []
       return encode('AlarmResponse', { header: member.header(revision), alarms })
     }),
     '/etcdserverpb.Maintenance/Downgrade': member.unary('DowngradeRequest', refuseDowngrade),
@@ -139,6 +143,7 @@ const alarmActions = { get: 0, activate: 1 } as const
 
 /** The only kind of alarm: the store has reached its quota. */
 const noSpaceAlarm = 1
+const anyAlarm = 0
 
 /** Returns the alarm of the cluster as one of the leader, because etcd has alarms of members. */
 function alarmOf({ leaderId, server }: EtcdMember) {
