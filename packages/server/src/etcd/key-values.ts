@@ -58,10 +58,14 @@ export function keyValueMethods(member: EtcdMember, requestBytesMax: number): Me
       },
       requestBytesMax,
     ),
-    '/etcdserverpb.KV/DeleteRange': member.unary('DeleteRangeRequest', async (request, _, by) => {
-      const result = await by.propose(deletionOf(request), 'delete')
-      return encode('DeleteRangeResponse', deleteResponse(result, member.header(result.revision)))
-    }),
+    '/etcdserverpb.KV/DeleteRange': member.unary(
+      'DeleteRangeRequest',
+      async (request, _, by) => {
+        const result = await by.propose(deletionOf(request), 'delete')
+        return encode('DeleteRangeResponse', deleteResponse(result, member.header(result.revision)))
+      },
+      requestBytesMax,
+    ),
     '/etcdserverpb.KV/Txn': member.unary(
       'TxnRequest',
       async (request, _, by) => {
