@@ -87,7 +87,6 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
     metrics = [],
     onError,
     onReady = () => {},
-    progressMs = defaultProgressMs,
     requestBytesMax = store.requestBytesMax,
     operationsMax = member.operationsMax,
     checksChanges = true,
@@ -100,7 +99,7 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
   const provesNames = credentialsOf(settings.tls)?.provesNames === true
   const methods = {
     ...keyValueMethods(etcd, requestBytesMax),
-    ...watchMethods(etcd, progressMs),
+    ...watchMethods(etcd, settings.progressMs || defaultProgressMs),
     ...leaseMethods(etcd),
     ...electionMethods(etcd),
     ...authMethods(etcd),
