@@ -75,6 +75,18 @@ test('an added voter joins, starts again without the list, and moves', { timeout
   expect(members).toMatchObject([{ name: 'a' }, { ID, name: 'b', peerURLs: [moved] }])
 })
 
+test('a server that is killed while it joins continues at its next start', {
+  timeout,
+}, async () => {
+  const { a, b, joining } = await begin()
+  await a.client.addMember(b.peerUrl)
+  const first = b.start(...joining)
+  await waitFor('its name', async () => (await a.client.members())[1]?.name === 'b')
+  await first.kill()
+  await b.start(...joining).says(ready)
+  await waitFor('the vote of b', b.votes)
+})
+
 test('a wrong URL of either member can be corrected through the other', { timeout }, async () => {
   const { a, b, joining } = await begin()
   await a.client.addMember(b.peerUrl)
