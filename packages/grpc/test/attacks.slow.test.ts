@@ -2,8 +2,12 @@
  * Attacks that last, on a server in a process of its own: its memory stays within bounds, and it
  * continues to serve other clients. limits.test.ts has the limit behind each of them.
  */
-import { type ChildProcess, spawn } from 'node:child_process'
+import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process'
+import { rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { ErrorCode, Flag, FrameType } from '../src/frames.ts'
 import { literalField } from '../src/hpack.ts'
@@ -170,4 +174,28 @@ test('a hundred clients receive all answers', async () => {
     }
   }
   await Promise.all(clients.map(load))
+})
+
+test('nghttp is served beside a hundred connections of h2load', async ({
+  skip,
+  onTestFinished,
+}) => {
+  skip(spawnSync('h2load', ['--help']).error !== undefined, 'nghttp2-client is not installed')
+  const file = join(tmpdir(), `grpc-${port}`)
+  writeFileSync(file, message('hello'))
+  onTestFinished(() => rmSync(file))
+  const run = promisify(execFile)
+  const request = [
+    '-d',
+    file,
+    '-H',
+    'content-type: application/grpc',
+    `http://127.0.0.1:${port}${path}`,
+  ]
+  const load = run('h2load', ['-n', '200000', '-c', '100', '-m', '50', ...request])
+  do expect((await run('nghttp', request)).stdout).toBe(message('hello').toString())
+  while (load.child.exitCode === null)
+  expect((await load).stdout).toContain('200000 succeeded, 0 failed')
+  server.send('memory')
+  expect(await answerOf(server)).toBeLessThan(memoryMax)
 })
