@@ -233,7 +233,7 @@ function summarize(suite, results, recorded) {
 function compare(results) {
   const { version, date, results: recorded } = readRecord()
   const names = Object.keys(results)
-  const isExpected = (name) => recorded[name] === 'passed' && differences[name] === undefined
+  const isExpected = (name) => (recorded[name] ?? 'passed') === 'passed' && !(name in differences)
   const worse = names.filter((name) => results[name] === 'failed' && isExpected(name))
   const better = names.filter((name) => results[name] === 'passed' && name in differences)
   for (const suite of Object.keys(suites)) summarize(suite, results, recorded)
@@ -250,6 +250,10 @@ function compare(results) {
 const given = options()
 requirePackages(given['if-installed'])
 const tests = Object.keys(suites).flatMap((suite) => select(suite, compile(suite), given))
+if (tests.length === 0) {
+  console.error('judge: no test has such a name; --all includes those that are left out')
+  process.exit(2)
+}
 const results = await judge(tests, given)
 if (given.on === 'etcd') {
   record(results)
