@@ -1,0 +1,25 @@
+# An image with the program kontiki. See docs/operations/deployment.md.
+# In the root of a clone: docker build -f deploy/Dockerfile -t kontiki .
+FROM node:22-bookworm-slim AS build
+WORKDIR /source
+COPY . .
+RUN npm run pack \
+ && npm install --prefix /opt/kontiki --ignore-scripts --no-audit --no-fund \
+      ./kontiki-[0-9]*.tgz ./kontiki-grpc-*.tgz ./kontiki-server-*.tgz
+
+FROM node:22-bookworm-slim
+COPY --from=build /opt/kontiki/node_modules /opt/kontiki/node_modules
+RUN install -d -o 1000 -g 1000 -m 700 /var/lib/kontiki
+ENV PATH=/opt/kontiki/node_modules/.bin:$PATH
+ENV KONTIKI_DATA_DIR=/var/lib/kontiki/data
+ENV KONTIKI_METRICS_LISTEN=0.0.0.0:2381
+ENV KONTIKI_LOG=auto
+# The user node of the base image. Kubernetes needs the number, to check that it is not root.
+USER 1000:1000
+VOLUME /var/lib/kontiki
+EXPOSE 5001 2379 2381
+# Not /readyz: Swarm restarts unhealthy containers, which does not help without a majority.
+HEALTHCHECK --start-period=5m \
+  CMD ["node", "-e", "fetch('http://127.0.0.1:2381/livez').then(({ ok }) => process.exit(ok ? 0 : 1))"]
+ENTRYPOINT ["kontiki"]
+CMD ["serve"]

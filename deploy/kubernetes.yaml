@@ -1,0 +1,139 @@
+# Three servers with TLS. docs/operations/deployment.md describes the secrets that they need.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kontiki
+  labels: { app.kubernetes.io/name: kontiki }
+spec:
+  clusterIP: None
+  # The servers must find each other before any of them can be ready.
+  publishNotReadyAddresses: true
+  selector: { app.kubernetes.io/name: kontiki }
+  ports:
+    - { name: kontiki, port: 5001 }
+    - { name: etcd, port: 2379 }
+    - { name: metrics, port: 2381 }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: kontiki
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app.kubernetes.io/name: kontiki }
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: kontiki
+spec:
+  podSelector:
+    matchLabels: { app.kubernetes.io/name: kontiki }
+  ingress:
+    - ports: [{ port: 5001 }, { port: 2379 }]
+    # This port has no TLS. The probes come from the node, which always has access.
+    - ports: [{ port: 2381 }]
+      from:
+        - namespaceSelector:
+            matchLabels: { kubernetes.io/metadata.name: monitoring }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: kontiki
+spec:
+  serviceName: kontiki
+  # Changing this number does not change the members of the cluster.
+  replicas: 3
+  # A server alone never becomes ready. Updates still restart one server at a time.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  selector:
+    matchLabels: { app.kubernetes.io/name: kontiki }
+  template:
+    metadata:
+      labels: { app.kubernetes.io/name: kontiki }
+    spec:
+      automountServiceAccountToken: false
+      # The variables for services would also begin with KONTIKI_.
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: { app.kubernetes.io/name: kontiki }
+      containers:
+        - name: kontiki
+          # Replace it by your build of the Dockerfile.
+          image: registry.example.com/kontiki:1
+          args:
+            - serve
+            - --id=$(POD)
+            - --data-dir=/var/lib/kontiki/data
+            - --etcd-listen=0.0.0.0:2379
+            - --metrics-listen=0.0.0.0:2381
+            - --election-timeout=1s
+          # What a server with an empty volume does: bootstrap or join. Otherwise it does not start.
+          envFrom:
+            - secretRef: { name: kontiki-start, optional: true }
+          env:
+            - name: POD
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            # Commands in `kubectl exec` use these two as well.
+            - name: KONTIKI_SERVERS
+              value: "kontiki-0=kontiki-0.kontiki.$(NAMESPACE).svc:5001,\
+                kontiki-1=kontiki-1.kontiki.$(NAMESPACE).svc:5001,\
+                kontiki-2=kontiki-2.kontiki.$(NAMESPACE).svc:5001"
+            - name: KONTIKI_TLS
+              value: /etc/kontiki/$(POD)
+          ports:
+            - { name: kontiki, containerPort: 5001 }
+            - { name: etcd, containerPort: 2379 }
+            - { name: metrics, containerPort: 2381 }
+          # The server has five minutes to read its data.
+          startupProbe:
+            httpGet: { path: /livez, port: metrics }
+            periodSeconds: 2
+            failureThreshold: 150
+          livenessProbe:
+            httpGet: { path: /livez, port: metrics }
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: metrics }
+            periodSeconds: 5
+            timeoutSeconds: 5
+          # The quota of the store is a quarter of the memory. A limit for the CPU would cause pauses.
+          resources:
+            requests: { cpu: 500m, memory: 2Gi }
+            limits: { memory: 2Gi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          # With subPath, a pod would see only its own key, but no renewed certificate.
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/kontiki }
+            - { name: tls-0, mountPath: /etc/kontiki/kontiki-0, readOnly: true }
+            - { name: tls-1, mountPath: /etc/kontiki/kontiki-1, readOnly: true }
+            - { name: tls-2, mountPath: /etc/kontiki/kontiki-2, readOnly: true }
+      volumes:
+        - { name: tls-0, secret: { secretName: kontiki-0 } }
+        - { name: tls-1, secret: { secretName: kontiki-1 } }
+        - { name: tls-2, secret: { secretName: kontiki-2 } }
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: 8Gi }
