@@ -1,9 +1,12 @@
 import { defaultServerConditions } from 'vite'
 import { defineConfig } from 'vitest/config'
 
+// The condition `module` selects files for bundlers, which Node cannot always load.
+const nodeConditions = defaultServerConditions.filter((condition) => condition !== 'module')
+
 export default defineConfig({
   // Imports of other packages lead to their sources, not to the compiled code.
-  ssr: { resolve: { conditions: ['kontiki-source', ...defaultServerConditions] } },
+  ssr: { resolve: { conditions: ['kontiki-source', ...nodeConditions] } },
   test: {
     include: ['{test,packages/*/test,course/test}/**/*.test.ts'],
     // Many tests wait for real processes and timeouts, so that two cores have time for four

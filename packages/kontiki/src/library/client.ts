@@ -66,3 +66,4 @@ export type {
 } from './store.ts'
 export { Keyspace, Store } from './store.ts'
 export { Lease, StoreError } from './store-connection.ts'
+export type { Telemetry } from './telemetry.ts'

@@ -25,6 +25,7 @@ import {
   StoreConnection,
   unexpected,
 } from './store-connection.ts'
+import { checkTelemetry, reportStore } from './telemetry.ts'
 
 type ByteClientSettings = ClientSettings<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 
@@ -52,8 +53,11 @@ export type ConnectedStoreSettings<Value = unknown> = Omit<
 export function connectStore<Value = unknown>(
   settings: ConnectedStoreSettings<Value>,
 ): Store<Value> {
-  const { values = jsonCodec<Value>(), ...others } = settings
-  return new Store(new StoreClient(others), values)
+  const { values = jsonCodec<Value>(), telemetry, ...others } = settings
+  checkTelemetry(telemetry)
+  const client = new StoreClient(others)
+  reportStore(client, telemetry)
+  return new Store(client, values)
 }
 
 /** A client of a cluster that can also wait for changes. */

@@ -41,6 +41,7 @@ import {
   type ServerList,
   type TlsSetting,
 } from './options.ts'
+import { checkTelemetry, reportOperations, type Telemetry } from './telemetry.ts'
 
 /**
  * The settings of `openClient`. `codecs` is required if the state machine uses `Uint8Array` for
@@ -90,6 +91,8 @@ interface UncheckedClientSettings<Command, Query, Result, Answer> {
    * Receives an event for each step of the client. `describeClientEvent` turns an event into text.
    */
   readonly trace?: (event: ClientEvent) => void
+  /** Reports traces and metrics to OpenTelemetry. */
+  readonly telemetry?: Telemetry | undefined
   /** Further timeouts and limits of the client. */
   readonly limits?: Partial<Omit<ClientOptions, 'timeoutMs'>>
 }
@@ -171,6 +174,7 @@ export class TcpClient<Command, Query, Result, Answer>
   constructor(settings: ClientSettings<Command, Query, Result, Answer>) {
     checkNames('openClient', settings, settingNames)
     checkSwitch('session', settings.session)
+    checkTelemetry(settings.telemetry)
     checkFunction('trace', settings.trace)
     const servers = parseServers('servers', settings.servers)
     const { timeoutMs, limits, signal, session = true, trace = null } = settings
@@ -186,6 +190,7 @@ export class TcpClient<Command, Query, Result, Answer>
       trace,
     })
     this.#operations = new Operations(this.#core, codecsOf(settings.codecs), session)
+    reportOperations(this, settings.telemetry)
     if (signal?.aborted === true) void this.close()
     else signal?.addEventListener('abort', () => void this.close(), { once: true })
   }
@@ -240,6 +245,7 @@ const settingNames = Object.keys({
   preferred: 0,
   signal: 0,
   trace: 0,
+  telemetry: 0,
   limits: 0,
 } satisfies Record<keyof ClientSettings<unknown, unknown, unknown, unknown>, 0>)
 

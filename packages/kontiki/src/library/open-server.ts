@@ -53,6 +53,7 @@ import {
   type ServerSettings,
   serverPlan,
 } from './options.ts'
+import { reportOperations, reportServer } from './telemetry.ts'
 
 /**
  * The events of a server, with the value that each listener receives. Subscribe with `server.on`.
@@ -221,6 +222,8 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
     server = new TcpServer(plan, settings, { servers, listener, clock, data, guard })
     server.start()
     if (server.failure !== null) throw server.failure
+    reportOperations(server, settings.telemetry)
+    reportServer(server, settings.telemetry)
   } catch (error) {
     await listener.stop()
     if (server !== null) await server.close()

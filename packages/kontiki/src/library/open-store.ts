@@ -35,6 +35,7 @@ import {
   StoreError,
 } from './store-connection.ts'
 import { StoreGuard } from './store-guard.ts'
+import { checkTelemetry, reportServer, reportStore } from './telemetry.ts'
 
 export type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 
@@ -92,8 +93,12 @@ export type StoreSettings<Value = unknown> = StoreMemberSettings & {
 export async function openStore<Value = unknown>(
   settings: StoreSettings<Value>,
 ): Promise<MemberStore<Value>> {
-  const { values = jsonCodec<Value>(), ...others } = settings
-  return new MemberStore(await openStoreMember(others), values)
+  const { values = jsonCodec<Value>(), telemetry, ...others } = settings
+  checkTelemetry(telemetry)
+  const member = await openStoreMember(others)
+  reportServer(member.server, telemetry)
+  reportStore(member, telemetry)
+  return new MemberStore(member, values)
 }
 
 /** A member of a replicated store, returned by `openStore`. */

@@ -58,6 +58,7 @@ import {
   type GivenCodecs,
   type Synchronous,
 } from './operations.ts'
+import { checkTelemetry, type Telemetry } from './telemetry.ts'
 
 /**
  * The settings of `openServer`. `codecs` is required if the state machine uses `Uint8Array` for
@@ -165,6 +166,8 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> {
   readonly timeoutMs?: number
   /** Closes the server when the signal is aborted. */
   readonly signal?: AbortSignal
+  /** Reports traces and metrics to OpenTelemetry. */
+  readonly telemetry?: Telemetry | undefined
   /** Options of the Raft algorithm, such as the election timeout. */
   readonly raft?: Partial<Omit<RaftOptions, 'sizeOfEntry'>>
   /** Limits for the requests and sessions of clients. */
@@ -251,6 +254,7 @@ export function serverPlan<Command, Query, Result, Answer>(
   }
   const { timeoutMs, client, segmentBytes = null, reserveBytes = null } = settings
   checkSignal(settings.signal)
+  checkTelemetry(settings.telemetry)
   checkSwitch('bootstrap', settings.bootstrap)
   checkSwitch('join', settings.join)
   checkParts({ client })
@@ -405,6 +409,7 @@ const settingNames = Object.keys({
   clusterId: 0,
   timeoutMs: 0,
   signal: 0,
+  telemetry: 0,
   raft: 0,
   service: 0,
   client: 0,

@@ -1,0 +1,170 @@
+/**
+ * Traces and metrics for OpenTelemetry. The types describe the parts of its API that are called, so
+ * the library does not depend on it. Methods are replaced only on objects that have the setting
+ * `telemetry`, so that the operations of others run none of this code.
+ */
+import { checkNames, OptionError } from '../raft/index.ts'
+import type { ServerStatus } from '../server/index.ts'
+import type { KontikiServer } from './open-server.ts'
+import type { StoreConnection } from './store-connection.ts'
+
+/** Where a server, a client or a store reports its operations. See docs/guide/telemetry.md. */
+export interface Telemetry {
+  /** Receives a span for each operation: `trace.getTracer('kontiki')`. */
+  readonly tracer?: TelemetryTracer | undefined
+  /** Receives durations, and the state of a server: `metrics.getMeter('kontiki')`. */
+  readonly meter?: TelemetryMeter | undefined
+}
+
+type Attributes = Record<string, string>
+
+interface TelemetryTracer {
+  startSpan(
+    name: string,
+    options: { kind: number; attributes: Attributes },
+  ): {
+    setAttributes(attributes: Attributes): unknown
+    setStatus(status: { code: number }): unknown
+    end(): void
+  }
+}
+
+interface InstrumentOptions {
+  readonly description: string
+  readonly unit?: string
+  readonly advice?: { explicitBucketBoundaries: number[] }
+}
+
+type GaugeCallback = (result: { observe(value: number, attributes: Attributes): void }) => void
+
+interface TelemetryMeter {
+  createHistogram(
+    name: string,
+    options: InstrumentOptions,
+  ): { record(value: number, attributes: Attributes): void }
+  createObservableGauge(
+    name: string,
+    options: InstrumentOptions,
+  ): {
+    addCallback(callback: GaugeCallback): void
+    removeCallback(callback: GaugeCallback): void
+  }
+}
+
+/** `SpanKind.CLIENT` and `SpanStatusCode.ERROR` of OpenTelemetry. */
+const clientKind = 2
+const errorStatus = 2
+
+/** Buckets from 0.25 ms to 8 s. The default ones are for milliseconds. */
+const inSeconds = {
+  unit: 's',
+  advice: { explicitBucketBoundaries: Array.from({ length: 16 }, (_, i) => 2 ** i / 4000) },
+}
+
+/** Throws an {@link OptionError} if the setting is invalid. */
+export function checkTelemetry(telemetry: Telemetry = {}): void {
+  checkNames('telemetry', telemetry, ['tracer', 'meter'])
+  const { tracer, meter } = telemetry
+  if (tracer !== undefined && typeof tracer?.startSpan !== 'function') {
+    throw new OptionError('tracer', "must be a tracer, such as trace.getTracer('kontiki')")
+  }
+  const methods = [meter?.createHistogram, meter?.createObservableGauge]
+  if (meter !== undefined && methods.some((method) => typeof method !== 'function')) {
+    throw new OptionError('meter', "must be a meter, such as metrics.getMeter('kontiki')")
+  }
+}
+
+/* Operations. Neither their content nor the texts of errors are reported: both can be secret. */
+
+type Send<Request, Settings, Result> = (request: Request, settings?: Settings) => Promise<Result>
+
+class OperationReporter {
+  readonly #prefix: string
+  readonly #tracer: TelemetryTracer | undefined
+  readonly #durations: ReturnType<TelemetryMeter['createHistogram']> | undefined
+
+  constructor(prefix: string, { tracer, meter }: Telemetry) {
+    this.#prefix = prefix
+    this.#tracer = tracer
+    const options = { description: 'Time from the call of an operation to its end', ...inSeconds }
+    this.#durations = meter?.createHistogram(`${prefix}.operation.duration`, options)
+  }
+
+  /** Returns a function that does the same as `send`, and reports each call. */
+  around<Request, Settings, Result>(
+    send: Send<Request, Settings, Result>,
+    nameOf: (request: NoInfer<Request>) => string,
+  ): Send<Request, Settings, Result> {
+    return (request, settings) => this.#run(nameOf(request), () => send(request, settings))
+  }
+
+  async #run<Result>(name: string, operation: () => Promise<Result>): Promise<Result> {
+    let attributes: Attributes = { 'db.system.name': 'kontiki', 'db.operation.name': name }
+    // Renewals would extend the trace that has granted the lease for as long as it is held.
+    const tracer = name === 'renewLease' ? undefined : this.#tracer
+    const span = tracer?.startSpan(`${this.#prefix}.${name}`, { kind: clientKind, attributes })
+    const start = performance.now()
+    try {
+      return await operation()
+    } catch (error) {
+      const { code = '_OTHER', outcome } = Object(error) as { code?: string; outcome?: string }
+      attributes = { ...attributes, 'error.type': code }
+      if (outcome !== undefined) attributes['kontiki.outcome'] = outcome
+      span?.setAttributes(attributes)
+      span?.setStatus({ code: errorStatus })
+      throw error
+    } finally {
+      span?.end()
+      this.#durations?.record((performance.now() - start) / 1000, attributes)
+    }
+  }
+}
+
+/** Makes a client or a server report its commands and queries. */
+export function reportOperations(
+  target: Pick<KontikiServer, 'propose' | 'query'>,
+  telemetry: Telemetry | undefined,
+): void {
+  if (telemetry === undefined) return
+  const reporter = new OperationReporter('kontiki', telemetry)
+  target.propose = reporter.around(target.propose.bind(target), () => 'propose')
+  target.query = reporter.around(target.query.bind(target), () => 'query')
+}
+
+/** Makes a store report its requests instead of its commands, because puts share a command. */
+export function reportStore(store: StoreConnection, telemetry: Telemetry | undefined): void {
+  if (telemetry === undefined) return
+  const reporter = new OperationReporter('kontiki.store', telemetry)
+  store.put = reporter.around(store.put.bind(store), ({ kind }) => kind)
+  store.propose = reporter.around(store.propose.bind(store), ({ kind }) => kind)
+  store.ask = reporter.around(store.ask.bind(store), ({ kind }) => kind)
+}
+
+/* The state of a server. */
+
+const gauges: Record<string, readonly [string, (status: ServerStatus) => number | boolean]> = {
+  has_leader: ['1 if a leader is known', ({ leaderId }) => leaderId !== null],
+  is_leader: ['1 on the leader', ({ role }) => role === 'leader'],
+  term: ['The current term', ({ term }) => term],
+  commit_index: ['Index of the last committed entry', ({ commitIndex }) => commitIndex],
+  last_applied: ['Index of the last applied entry', ({ lastApplied }) => lastApplied],
+  commands_waiting: ['Commands without an answer', ({ requestsWaiting }) => requestsWaiting],
+  queries_waiting: ['Queries without an answer', ({ queriesWaiting }) => queriesWaiting],
+  disk_is_full: ['1 if the disk has no space for the log', ({ disk }) => disk === 'full'],
+  disk_is_stalled: ['1 if the disk completes no write', ({ disk }) => disk === 'silent'],
+}
+
+/** Makes a server report its state and the speed of its disk, until it is closed. */
+export function reportServer(server: KontikiServer, { meter }: Telemetry = {}): void {
+  if (meter === undefined) return
+  const attributes = { 'kontiki.server.id': server.id }
+  const options = { description: 'Time to write and sync the log', ...inSeconds }
+  const saves = meter.createHistogram('kontiki.server.save.duration', options)
+  server.on('saved', ({ durationMs }) => saves.record(durationMs / 1000, attributes))
+  for (const [name, [description, read]] of Object.entries(gauges)) {
+    const gauge = meter.createObservableGauge(`kontiki.server.${name}`, { description })
+    const observe: GaugeCallback = (to) => to.observe(Number(read(server.status())), attributes)
+    gauge.addCallback(observe)
+    server.on('closed', () => gauge.removeCallback(observe))
+  }
+}
