@@ -59,7 +59,7 @@ export class ServerLog {
 
   /** Writes one line. `event` and `fields` are for programs, `line` is for people. */
   write(level: LogLevel, event: LogEvent, line: string, fields: EventFields = {}): void {
-    if (logLevels[level] < this.#levelMin) return
+    if (logLevels[level] < this.#levelMin && !event.startsWith('audit')) return
     // A line can contain text from the network, which must not control a terminal.
     const msg = line.replace(/\s*\n\s*/g, ' ').replace(/\p{Cc}/gu, ' ')
     const head = { level: logLevels[level], time: Date.now(), ...this.#source, event }

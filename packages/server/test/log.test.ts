@@ -2,14 +2,19 @@
 import { readFileSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { expect, test, vi } from 'vitest'
-import { type LogFormat, type LogLevel, logEvents, ServerLog } from '../src/log.ts'
+import { type LogEvent, type LogFormat, type LogLevel, logEvents, ServerLog } from '../src/log.ts'
 
 /** Returns what the log writes for one warning. */
-function written(format: LogFormat, { isTTY = false, level = 'info', line = 'full' } = {}): string {
+function written(
+  format: LogFormat,
+  { isTTY = false, level = 'info', line = 'full', event = 'warning' } = {},
+): string {
   let text = ''
   const stream = { isTTY, on: () => {}, write: (more: string) => (text += more) }
   const spy = vi.spyOn(process, 'stderr', 'get').mockReturnValue(stream as never)
-  new ServerLog(format, 'a', level as LogLevel).write('warn', 'warning', line, { code: 'FULL' })
+  new ServerLog(format, 'a', level as LogLevel).write('warn', event as LogEvent, line, {
+    code: 'FULL',
+  })
   spy.mockRestore()
   return text
 }
@@ -27,9 +32,10 @@ test('auto writes text only to a terminal', () => {
   expect(written('auto')).toMatch(/^\{"level":40,/)
 })
 
-test('lines below the level are omitted', () => {
+test('lines below the level are omitted, except for the audit log', () => {
   expect(written('text', { level: 'warn' })).toContain('full')
   expect(written('text', { level: 'error' })).toBe('')
+  expect(written('text', { level: 'error', event: 'auditLogin' })).toContain('full')
 })
 
 test('a text cannot begin another line, or control the terminal', () => {
