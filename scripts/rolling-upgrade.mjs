@@ -1,0 +1,141 @@
+// Upgrades three servers with TLS from a release in test/releases to the current code, one after
+// the other, and back, under 2,000 writes a second. Each server takes a snapshot before it stops,
+// so that the other program reads both a snapshot and a log. The exit status is 1 if a write
+// failed, was lost or repeated, or took a second, or if the machine did not reach the rate.
+//
+//   npm run rolling-upgrade                   from the newest release
+//   npm run rolling-upgrade -- --from 0.2.0   from this one
+//   npm run rolling-upgrade -- --json         prints one JSON object
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { parseArgs } from 'node:util'
+import { writeCertificates } from '@kontiki/server/internal/certs.js'
+import { Program } from '@kontiki/server/internal/processes.js'
+import { kontikiPath } from '@kontiki/server/internal/program.js'
+import { freePorts, waitFor } from '@kontiki/server/internal/waiting.js'
+import { connectStore, openAdmin, openClient } from 'kontiki'
+import { bundledReleases, readRelease } from './bundle.mjs'
+import { helpIfAsked } from './help.mjs'
+
+helpIfAsked(import.meta.url)
+
+const writesPerSecond = 2000
+const rateMin = 0.98 * writesPerSecond
+const pauseMaxMs = 1000
+const keys = 1000
+/** On a machine that is too slow, further writes are left out, and the reported rate is lower. */
+const waitingMax = 2000
+/** How long each mix of programs runs. */
+const stepMs = 1000
+const timeoutMs = 120_000
+
+const names = ['a', 'b', 'c']
+const host = '127.0.0.1'
+const ports = await freePorts(names.length)
+const addressOf = (id) => `${host}:${ports[names.indexOf(id)]}`
+const servers = names.map((id) => `${id}=${addressOf(id)}`).join()
+const folder = mkdtempSync(join(tmpdir(), 'kontiki-upgrade-'))
+const running = new Map()
+
+async function serve(id, program) {
+  const flags = ['--id', id, '--servers', servers, '--data-dir', `data-${id}`, '--tls', id]
+  const command = [process.execPath, program, 'serve', ...flags, '--bootstrap']
+  running.set(id, new Program(command, { name: id, cwd: folder }))
+  await running.get(id).listens()
+}
+
+/** Writes at a fixed rate. Returns a function that ends it, and returns the measurements. */
+function startWriting(store) {
+  const startedAt = performance.now()
+  const seen = { written: 0, failed: [], longestMs: 0 }
+  let [due, waiting] = [0, 0]
+  const write = async (key) => {
+    const sentAt = performance.now()
+    waiting += 1
+    try {
+      await store.put(key, 'a value')
+      seen.written += 1
+    } catch (error) {
+      seen.failed.push(error.message)
+    }
+    waiting -= 1
+    seen.longestMs = Math.max(seen.longestMs, Math.round(performance.now() - sentAt))
+  }
+  const seconds = () => (performance.now() - startedAt) / 1000
+  const timer = setInterval(() => {
+    for (const last = seconds() * writesPerSecond; due < last; due++) {
+      if (waiting < waitingMax) void write(`key${due % keys}`)
+    }
+  }, 5)
+  return async () => {
+    clearInterval(timer)
+    await waitFor('all writes are answered', () => waiting === 0, timeoutMs)
+    return { ...seen, perSecond: Math.round(seen.written / seconds()) }
+  }
+}
+
+/** Waits until all servers answer, and their statuses are as wanted. */
+function statusesWhen(client, what, isWanted) {
+  const look = async () => {
+    const all = (await client.status()).map(({ status }) => status)
+    return !all.includes(null) && isWanted(all) && all
+  }
+  return waitFor(what, look, timeoutMs, 100)
+}
+
+async function restart(id, program, admin, client) {
+  await waitFor(`${id} has a snapshot`, () => admin.takeSnapshot(addressOf(id)), timeoutMs)
+  await sleep(stepMs)
+  running.get(id).signal('SIGTERM')
+  await running.get(id).ended
+  await serve(id, program)
+  const { commitIndex } = await admin.members({ timeoutMs })
+  const hasAll = ({ lastApplied }) => lastApplied >= commitIndex
+  await statusesWhen(client, `${id} has caught up`, (all) => all.every(hasAll))
+}
+
+async function upgradeAndGoBack(release) {
+  const old = join(folder, 'old.mjs')
+  writeFileSync(old, readRelease(release))
+  writeCertificates(folder, [...names.map((name) => ({ name, host })), { name: 'app' }], 1)
+  await Promise.all(names.map((id) => serve(id, old)))
+  const cluster = { servers, tls: join(folder, 'app') }
+  const [admin, client] = [openAdmin(cluster), openClient(cluster)]
+  const store = connectStore({ ...cluster, timeoutMs })
+  await store.put('first', 0)
+  const { modRevision } = await store.get('first')
+  const stopWriting = startWriting(store)
+  for (const program of [kontikiPath, old]) {
+    for (const id of names) await restart(id, program, admin, client)
+  }
+  const seen = await stopWriting()
+  const stateOf = ({ lastApplied, digest, machine }) =>
+    [lastApplied, digest, machine.revision].join()
+  const agree = (all) => new Set(all.map(stateOf)).size === 1
+  const [{ machine }] = await statusesWhen(client, 'all servers have the same state', agree)
+  return { release, ...seen, applied: machine.revision - modRevision }
+}
+
+try {
+  const { values } = parseArgs({ options: { from: { type: 'string' }, json: { type: 'boolean' } } })
+  const result = await upgradeAndGoBack(values.from ?? bundledReleases().at(-1))
+  const { release, written, failed, applied, perSecond, longestMs } = result
+  const lines = [
+    `three servers went from ${release} to the current code and back`,
+    `${written} writes (${perSecond} a second), ${failed.length} failed, ${applied} applied`,
+    `the longest wait for an answer: ${longestMs} ms; it must be below ${pauseMaxMs} ms`,
+    ...failed.slice(0, 5),
+  ]
+  console.log(values.json ? JSON.stringify(result) : lines.join('\n'))
+  const isCorrect = failed.length === 0 && applied === written
+  process.exitCode = isCorrect && longestMs < pauseMaxMs && perSecond >= rateMin ? 0 : 1
+} catch (error) {
+  console.error(`rolling-upgrade: ${error.message}`)
+  for (const { name, death } of running.values()) if (death) console.error(`${name} ended ${death}`)
+  process.exitCode = error.code?.startsWith('ERR_PARSE_ARGS') ? 2 : 1
+}
+await Promise.all([...running.values()].map((server) => server.kill()))
+rmSync(folder, { recursive: true, force: true })
+process.exit()
