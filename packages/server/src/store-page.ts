@@ -36,8 +36,9 @@ export async function openStorePage(
   )
   const addresses = (): Readonly<Record<string, string>> => {
     const members = Object.entries(server.status().addresses).filter(([, one]) => one !== '')
-    const known = listed.map(({ id, address }) => [id, address])
-    return { ...Object.fromEntries(known), ...Object.fromEntries(members) }
+    // A listed server may have been removed.
+    const known = members.length > 0 ? members : listed.map(({ id, address }) => [id, address])
+    return Object.fromEntries(known)
   }
   const page = new ClusterPage({
     servers: () => {
@@ -69,9 +70,10 @@ export async function openStorePage(
 
 /** With access control, the page needs the role root, because it shows the entries of the log. */
 async function admitRoot(
-  { access, passwords }: StoreGuard,
+  { access, passwords, hasOldUsers }: StoreGuard,
   { headers, socket }: IncomingMessage,
 ): Promise<() => boolean> {
+  if (hasOldUsers && access.users.size > 0) return () => false
   const [, basic = ''] = /^Basic (\S+)$/i.exec(headers.authorization ?? '') ?? []
   const [name = '', ...rest] = Buffer.from(basic, 'base64').toString().split(':')
   const address = socket.remoteAddress ?? ''

@@ -286,3 +286,43 @@ test('the commands log in, and a restored backup has the users', { timeout: 180_
   expect(await put('app/a')).toMatchObject({ status: 0 })
   expect(await put('other')).toMatchObject(refused)
 })
+
+test('a server that starts again shows nothing before it has applied its users', async () => {
+  const { folder } = newWorkplace()
+  const [first, second] = await freePorts(2)
+  const servers = `a=${host}:${first},b=${host}:${second}`
+  const start = async (id: string, bootstrap: boolean) => {
+    // No other leader is elected while the machine is busy.
+    const raft = { electionTimeoutMinMs: 2000, electionTimeoutMaxMs: 4000 }
+    return closing(
+      await openStoreMember({ id, servers, dataDir: join(folder, id), bootstrap, raft }),
+    )
+  }
+  const api = { clients: [{ host, port: 0 }], onError: () => {} }
+  const founders = await Promise.all([start('a', true), start('b', true)])
+  await founders[0].ready({ timeoutMs })
+  await new JsonClient(await serveEtcd(founders[0], api)).enableUsers()
+  await Promise.all(founders.map((one) => one.close()))
+  const alone = await start('a', false)
+  const send = await rawClient(alone.server.address)
+  const observe = () => send('admin', { json: JSON.stringify({ kind: 'observe', after: 0 }) })
+  expect((await observe()).status).toBe('unavailable')
+  const etcd = new JsonClient(await serveEtcd(alone, api))
+  const read = await etcd.stream('kv/range', { key: base64('secret'), serializable: true })
+  expect(JSON.stringify(await read())).toContain('no leader')
+  await start('b', false)
+  await waitFor('the users', async () => (await observe()).status === 'denied')
+})
+
+test('a member sends its proof only to members', async () => {
+  const { member, servers } = await guarded()
+  const other = await open()
+  const received: string[] = []
+  other.member.guard.tokens.isMemberProof = (proof) => received.push(proof) < 0
+  for (const one of [servers, other.servers]) {
+    await closing(openAdmin({ servers: one, login: member.guard.memberProof })).members({
+      timeoutMs,
+    })
+  }
+  expect(received).toEqual([])
+})

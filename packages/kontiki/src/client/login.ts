@@ -27,7 +27,10 @@ export function withPassword(open: OpenChannel, login: RequestFields<'login'>): 
  * Opens the channels of a member. Its proof follows from the replicated state, and is sent whenever
  * it has changed. A denied request is repeated, because one of the two servers is behind.
  */
-export function withMemberProof(open: OpenChannel, proof: () => string): OpenChannel {
+export function withMemberProof(
+  open: OpenChannel,
+  proof: (address: string) => string,
+): OpenChannel {
   return (address, events) => {
     let sent = ''
     const channel = open(address, {
@@ -40,8 +43,8 @@ export function withMemberProof(open: OpenChannel, proof: () => string): OpenCha
     })
     return {
       send: (message) => {
-        const password = proof()
-        if (password !== sent) {
+        const password = proof(address)
+        if (password !== sent && password !== '') {
           if (!channel.send(requestOf('login', requestId, { user: '', password }))) return false
           sent = password
         }

@@ -174,10 +174,12 @@ export async function openServer(
 
 /** Access control for the clients of a server. */
 export interface ServerGuard {
+  /** Set before the server starts. */
+  server: GuardedServer | null
   /** Returns the receiver of a connection's requests. */
   protect(server: GuardedServer, connection: Connection): ClientReplica
   /** Identifies this server to the guards of the others; '' if that is not needed. */
-  readonly memberProof: () => string
+  readonly memberProof: (address: string) => string
 }
 
 export interface GuardedServer {
@@ -220,6 +222,7 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
     const clock = new NodeClock({ inputCount: () => server?.member.transport.inputCount ?? 0 })
     data = place.open(clock, (error) => server?.fail(error))
     server = new TcpServer(plan, settings, { servers, listener, clock, data, guard })
+    if (guard !== undefined) guard.server = server
     server.start()
     if (server.failure !== null) throw server.failure
     reportOperations(server, settings.telemetry)

@@ -356,7 +356,7 @@ export interface Login {
 }
 
 /** How a client identifies itself. The function is for servers, and returns their proof. */
-export type LoginSetting = Login | (() => string)
+export type LoginSetting = Login | ((address: string) => string)
 
 /** Returns how a client with these settings connects to servers. */
 export function channelsOf(tls?: TlsSetting, login?: LoginSetting): OpenChannel {

@@ -4,11 +4,15 @@
  * sender, and the store checks them. All other requests are checked here.
  */
 import type { Connection } from '../ports/index.ts'
+import type { Entry } from '../raft/index.ts'
 import { type ClientReplica, failure, type Reply } from '../server/index.ts'
+import { decodeSessionCommand } from '../state-machine/index.ts'
+import { splitPrincipal } from '../store/encoding.ts'
 import {
   type AccessControl,
   anonymous,
   clusterMember,
+  decodeStoreCommand,
   hasPrincipal,
   type Principal,
   PrincipalPrefix,
@@ -35,6 +39,9 @@ export class StoreGuard implements ServerGuard {
   isPublic: (question: AdminQuestion) => boolean = () => false
   /** Called when a client has changed the members or the leader, or may have. */
   onMembers: (action: string, by: Principal, details: Record<string, string>) => void = () => {}
+  server: GuardedServer | null = null
+  /** Where the search of `hasOldUsers` continues in the log; null once it has ended. */
+  #searchedIndex: number | null = 0
 
   constructor(access: AccessControl) {
     this.access = access
@@ -42,14 +49,39 @@ export class StoreGuard implements ServerGuard {
     this.tokens = new Tokens(access)
   }
 
-  readonly memberProof = (): string => this.tokens.memberProof
+  /** A listed server may have been removed. It must not learn a new proof. */
+  readonly memberProof = (address: string): string => {
+    const { memberProof } = this.tokens
+    return memberProof !== '' && this.server?.member.isMemberAt(address) ? memberProof : ''
+  }
+
+  /**
+   * Whether the server has yet to apply changes of the users from before its start. A server begins
+   * with its snapshot, or empty if it joins. Access control may be off in that state.
+   */
+  get hasOldUsers(): boolean {
+    if (this.#searchedIndex === null) return false
+    const state = this.server?.member.replica?.state
+    if (state === undefined || !state.wasMember) return true
+    const { log, lastApplied } = state
+    let index = Math.max(this.#searchedIndex, lastApplied + 1)
+    while (log.has(index) && !changesAccess(log.entryAt(index))) index += 1
+    this.#searchedIndex = log.has(index) ? index : null
+    return this.#searchedIndex !== null
+  }
 
   protect(server: GuardedServer, connection: Connection): ClientReplica {
     return new GuardedConnection(this, server, connection)
   }
 }
 
-const notCurrent = failure('unavailable', 'the leader has not applied its log yet')
+function changesAccess({ kind, command }: Entry): boolean {
+  const session = kind === 'session' ? decodeSessionCommand(command) : null
+  const [, bytes] = splitPrincipal(session?.kind === 'request' ? session.command : command)
+  return decodeStoreCommand(bytes)?.kind === 'access'
+}
+
+const notCurrent = failure('unavailable', 'the server has not applied its log yet')
 
 const loginAgain = failure('unavailable', 'the users have changed since the login')
 
@@ -134,6 +166,7 @@ class GuardedConnection implements ClientReplica {
     const { principal } = this.#sender
     // The entries that enable access control, or revoke the role root, may be among those.
     if (question?.kind === 'change' && this.#server.leadsWithOldState) return notCurrent
+    if (readsOwnData(request, question) && this.#guard.hasOldUsers) return notCurrent
     if (principal.kind === 'member') return null
     if ('command' in request && hasPrincipal(request.command)) return notAMember
     if ('query' in request && hasPrincipal(request.query)) return notAMember
@@ -192,6 +225,13 @@ const requestsOfUsers: ReadonlySet<ClientRequestMessage['kind']> = new Set([
   'watchRequest',
   'statusRequest',
 ])
+
+/** Whether a server may answer with its own keys or entries. Commands are checked in the log. */
+function readsOwnData(request: ClientRequestMessage, question: AdminQuestion | null): boolean {
+  return (
+    'query' in request || question?.kind === 'observe' || request.kind === 'readSnapshotRequest'
+  )
+}
 
 function questionOf({ json }: RequestOf<'admin'>): AdminQuestion | null {
   const question = parseAdminQuestion(json)

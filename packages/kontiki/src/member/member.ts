@@ -288,6 +288,16 @@ export class ClusterMember {
     return { isExpected, isMember: configurations.involves(serverId, incarnation) }
   }
 
+  /** Whether this is the address of this server, or of another member of its configuration. */
+  isMemberAt(address: string): boolean {
+    const ids = [this.id, ...(this.replica?.state.configuration.addresses.keys() ?? [])]
+    return ids.some((id) => {
+      return (
+        address === this.#addresses.addressOf(id) || address === this.transport.openAddressOf(id)
+      )
+    })
+  }
+
   #identified(peer: ServerIdentity, address: string, by: 'us' | 'peer'): void {
     const { serverId: id } = peer
     const isKnown = this.#parts.servers.has(id) || this.#placeOf(peer).isMember

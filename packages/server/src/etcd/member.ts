@@ -36,6 +36,7 @@ import {
   type StoreResult,
   wholeWatch,
 } from 'kontiki/internal/store'
+import { waitUntil } from '../waiting.ts'
 import { decode, encode, type Message, type MessageName } from './messages.ts'
 
 /** The handlers of a service by their paths. */
@@ -301,7 +302,7 @@ export class EtcdMember {
         if (bytes.length > bytesMax) throw etcdError(...tooLarge)
         this.#admit(call)
         const response =
-          this.machine.access.isEnabled || tokenOf(call) !== ''
+          this.machine.access.isEnabled || tokenOf(call) !== '' || this.guard.hasOldUsers
             ? this.#authorize(call).then((by) => handle(decode(name, bytes), call, by))
             : handle(decode(name, bytes), call, this.#anonymous)
         return response.catch(throwEtcdError)
@@ -358,6 +359,7 @@ export class EtcdMember {
 
   /** Rejects if the client may not call the method at all. */
   async #authorize(call: Call): Promise<Requester> {
+    if (this.guard.hasOldUsers && !call.path.endsWith('/Status')) await this.#waitForUsers(call)
     if (this.guard.tokens.isAhead(tokenOf(call))) await this.confirm()
     if (openMethods.test(call.path)) return this.#anonymous
     const by = this.requesterOf(call)
@@ -367,6 +369,12 @@ export class EtcdMember {
     if (isDenied && this.#leaderId !== null) await this.confirm()
     by.require(needed)
     return by
+  }
+
+  async #waitForUsers({ signal }: Call): Promise<void> {
+    const { timeoutMs, guard } = this
+    const isCurrent = await waitUntil(() => signal.aborted || !guard.hasOldUsers, { timeoutMs })
+    if (!isCurrent || signal.aborted) throw noLeader()
   }
 
   #admit(call: Call): void {
