@@ -30,7 +30,7 @@ export const leftOut = [
   { tests: /V2|Migrate|ReleaseUpgrade/, why: 'older versions of etcd' },
   { tests: /SnapshotErrorInflight|Issue6361|CorruptHash/, why: "etcd's data directories" },
   { tests: /Gateway|Grpcproxy|ExampleConfig|UnixPeers/, why: 'other programs and files of etcd' },
-  { tests: /PeerCNAuth/, why: 'waits for an error text of Go in the log of a refused peer' },
+  { tests: /Peer(CN|Name)Auth/, why: 'refuses one founder; a new cluster waits for all of them' },
   { tests: /V3LeaseFailover/, why: 'never ends unless a leader without a majority renews a lease' },
 ]
 
