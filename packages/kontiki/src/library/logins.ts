@@ -55,7 +55,7 @@ const failuresMs = 60_000
 /** Hashes that may wait. One is computed at a time, since the log needs the same threads. */
 const waitingHashesMax = 256
 
-/** The size of each table of tokens, correct passwords and failures. */
+/** The size of each table of tokens, checked passwords and failures. */
 const rememberedMax = 50_000
 
 /** Adds an entry to a table. A full table loses its older half. */
@@ -79,7 +79,7 @@ export class Passwords {
   readonly #access: AccessState
   readonly #now: () => number
   readonly #ownKey = randomBytes(hashBytes)
-  /** Checks that run or have succeeded, so that many clients of one user need one hash. */
+  /** Earlier checks, so that many clients of one user, or repeated attempts, need one hash. */
   readonly #checks = new Map<string, Promise<boolean>>()
   readonly #failures = new Map<string, Failures>()
   #lastHash: Promise<unknown> = Promise.resolve()
@@ -107,19 +107,20 @@ export class Passwords {
     const ofUser = this.#failuresOf(signatureOf(this.#ownKey, address, name), failuresOfUserMax)
     const { passwordHash = '', passwordRevision = 0 } = this.#access.users.get(name) ?? {}
     const key = signatureOf(this.#ownKey, name, password, passwordHash)
-    let check = this.#checks.get(key)
-    if (check === undefined) {
-      // An attempt counts until it has succeeded, so simultaneous guesses have the same limit.
-      for (const failures of [ofAddress, ofUser]) failures.count += 1
-      check = remember(this.#checks, key, this.#matches(password, passwordHash))
-      const isCorrect = await check.catch(() => false)
-      if (isCorrect) for (const failures of [ofAddress, ofUser]) failures.count -= 1
-      else {
-        this.#checks.delete(key)
-        this.onFailure(name, address)
-      }
+    const count = (change: number): void => {
+      for (const failures of [ofAddress, ofUser]) failures.count += change
     }
-    if (await check) return { kind: 'user', name, passwordRevision }
+    const known = this.#checks.get(key)
+    // A new guess counts while it is checked, so simultaneous ones have the same limit.
+    const pending = known === undefined ? 1 : 0
+    count(pending)
+    const check = known ?? remember(this.#checks, key, this.#matches(password, passwordHash))
+    check.catch(() => this.#checks.delete(key))
+    const isCorrect = await check
+    count(-pending)
+    if (isCorrect) return { kind: 'user', name, passwordRevision }
+    count(1)
+    if (known === undefined || ofUser.count <= failuresOfUserMax) this.onFailure(name, address)
     throw new StoreError('wrongPassword')
   }
 

@@ -54,6 +54,12 @@ test('many clients with the right password need one hash', async () => {
   expect([logins, world.hashes]).toEqual([Array(300).fill(user), 1])
 })
 
+test('a repeated wrong password needs one hash, and counts each time', async () => {
+  const { world, check } = counted()
+  for (let attempt = 0; attempt < 10; attempt++) expect(await check('old')).toBe('wrongPassword')
+  expect([await check('old'), world.hashes]).toEqual(['tooManyLogins', 1])
+})
+
 test('a token is valid on every member, until it is not used for some time', () => {
   let now = 0
   const access = state()
