@@ -177,16 +177,19 @@ describe('a unary call', () => {
   })
 
   test('ends at its deadline, and its handler can stop', async () => {
-    const signal = later<AbortSignal>()
+    const signals: AbortSignal[] = []
     const waits: Method = {
       unary: (_, call) => {
-        signal.resolve(call.signal)
+        signals.push(call.signal)
         return new Promise(() => undefined)
       },
     }
     const client = await start({ Wait: waits })
-    await expect(unary(client, 'Wait', '', { deadline: 50 })).rejects.toMatchObject({ code: 4 })
-    const { code } = await reasonOf(await signal.promise)
+    // On a busy machine, a deadline can pass before the call is sent.
+    for (let deadline = 50; signals.length === 0; deadline *= 2) {
+      await expect(unary(client, 'Wait', '', { deadline })).rejects.toMatchObject({ code: 4 })
+    }
+    const { code } = await reasonOf(signals[0] as AbortSignal)
     expect([Status.DEADLINE_EXCEEDED, Status.CANCELLED]).toContain(code)
   })
 
