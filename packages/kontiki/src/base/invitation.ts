@@ -2,7 +2,7 @@
  * Tokens for joining a cluster. A learner that was added with a token has an *invitation* in the
  * configuration, in the place of its incarnation. When the server presents the token, the leader
  * replaces the invitation by the server's incarnation, so the token works once
- * (docs/decisions/0022-a-join-token-is-exchanged-for-an-incarnation.md).
+ * (docs/decisions/0020-a-join-token-is-exchanged-for-an-incarnation.md).
  */
 
 /** Incarnations have 52 bits. The numbers from here on are invitations. */

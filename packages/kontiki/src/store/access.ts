@@ -1,7 +1,7 @@
 /**
  * Users, roles and permissions, with the rules of etcd. They are part of the store's replicated
  * state, and a command is checked when it is applied. So no command takes effect after the entry
- * that has revoked its permission. docs/decisions/0021-access-is-checked-by-the-store.md has more.
+ * that has revoked its permission. docs/decisions/0019-access-is-checked-by-the-store.md has more.
  */
 import { bytesEqual, compareBytes, concatBytes, utf8Length } from '../base/bytes.ts'
 import type { KeyRange, StoreCommand, StoreErrorCode, StoreQuery } from './requests.ts'
