@@ -112,7 +112,8 @@ describe('a server that is removed', () => {
     // A mistyped name should be detected.
     const error = await failureOf(adminOf(three).removeServer(gone.id, { known: true }))
     expect(error.message).toContain(`${gone.id} is not a member: the members are `)
-    expect(roles.filter((role) => role !== 'follower')).toEqual([])
+    // It may ask for pre-votes, since it cannot know that its removal was committed (§4.2.2).
+    expect(roles).not.toContain('candidate')
   })
 
   test('while it leads transfers its leadership first', async () => {
