@@ -7,7 +7,6 @@ import type { Connection } from '../ports/index.ts'
 import type { Entry } from '../raft/index.ts'
 import { type ClientReplica, failure, type Reply } from '../server/index.ts'
 import { decodeSessionCommand } from '../state-machine/index.ts'
-import { splitPrincipal } from '../store/encoding.ts'
 import {
   type AccessControl,
   anonymous,
@@ -16,6 +15,7 @@ import {
   hasPrincipal,
   type Principal,
   PrincipalPrefix,
+  splitPrincipal,
 } from '../store/index.ts'
 import {
   type AdminQuestion,
@@ -62,12 +62,14 @@ export class StoreGuard implements ServerGuard {
   get hasOldUsers(): boolean {
     if (this.#searchedIndex === null) return false
     const state = this.server?.member.replica?.state
-    if (state === undefined || !state.wasMember) return true
-    const { log, lastApplied } = state
+    if (state === undefined) return this.server?.member.isFounding !== true
+    const { log, lastApplied, currentTerm, wasMember } = state
+    if (!wasMember) return true
     let index = Math.max(this.#searchedIndex, lastApplied + 1)
     while (log.has(index) && !changesAccess(log.entryAt(index))) index += 1
-    this.#searchedIndex = log.has(index) ? index : null
-    return this.#searchedIndex !== null
+    const isCaughtUp = lastApplied > log.baseIndex && log.termAt(lastApplied) === currentTerm
+    this.#searchedIndex = log.has(index) || !isCaughtUp ? index : null
+    return log.has(index)
   }
 
   protect(server: GuardedServer, connection: Connection): ClientReplica {

@@ -288,6 +288,11 @@ export class ClusterMember {
     return { isExpected, isMember: configurations.involves(serverId, incarnation) }
   }
 
+  /** Whether this server waits for the other founders of a new cluster. */
+  get isFounding(): boolean {
+    return this.#identity.standing === 'founding'
+  }
+
   /** Whether this is the address of this server, or of another member of its configuration. */
   isMemberAt(address: string): boolean {
     const ids = [this.id, ...(this.replica?.state.configuration.addresses.keys() ?? [])]

@@ -24,6 +24,7 @@ export {
   encodeStoreResult,
   hasPrincipal,
   PrincipalPrefix,
+  splitPrincipal,
 } from './encoding.ts'
 export type {
   ChangesRequest,

@@ -3,6 +3,7 @@
  * errors. Clients compare the texts of errors, so these must not change.
  */
 import { createHash } from 'node:crypto'
+import { setTimeout as delay } from 'node:timers/promises'
 import {
   type BidirectionalCall,
   type Call,
@@ -36,7 +37,6 @@ import {
   type StoreResult,
   wholeWatch,
 } from 'kontiki/internal/store'
-import { waitUntil } from '../waiting.ts'
 import { decode, encode, type Message, type MessageName } from './messages.ts'
 
 /** The handlers of a service by their paths. */
@@ -372,9 +372,11 @@ export class EtcdMember {
   }
 
   async #waitForUsers({ signal }: Call): Promise<void> {
-    const { timeoutMs, guard } = this
-    const isCurrent = await waitUntil(() => signal.aborted || !guard.hasOldUsers, { timeoutMs })
-    if (!isCurrent || signal.aborted) throw noLeader()
+    const deadline = performance.now() + this.timeoutMs
+    while (this.guard.hasOldUsers) {
+      if (signal.aborted || performance.now() > deadline) throw noLeader()
+      await delay(20)
+    }
   }
 
   #admit(call: Call): void {
