@@ -333,6 +333,12 @@ export type StoreErrorCode = (typeof storeErrorCodes)[number]
  */
 export const defaultOperationsMax = 128
 
+/**
+ * Maximum number of all conditions and operations in a transaction and its nested ones. The state
+ * machine checks it, so it is the same on all servers, and no option raises it.
+ */
+const transactionPartsMax = 10_000
+
 /** The quota until the leader has set another one. */
 export const firstQuotaBytes: number = 2 * 1024 ** 3
 
@@ -344,7 +350,7 @@ export const ttlSecondsMax = 9_000_000_000
 
 /**
  * Returns why a request is invalid, or null. Call it before a command is proposed. The state
- * machine itself accepts every command, so that a wrong one cannot stop the servers.
+ * machine does not rely on it, and has its own checks for requests that could harm the servers.
  */
 export function problemOf(
   request: StoreCommand | StoreQuery,
@@ -352,6 +358,7 @@ export function problemOf(
 ): StoreErrorCode | null {
   switch (request.kind) {
     case 'transaction':
+      if (hasTooManyParts(request)) return 'tooManyOperations'
       return (
         transactionProblem(request, transactionDepthMax, operationsMax) ??
         (mayRepeatKeys(request) && writesOf([request]) === null ? 'duplicateKey' : null)
@@ -373,6 +380,18 @@ export function problemOf(
     default:
       return null
   }
+}
+
+export function hasTooManyParts(transaction: TransactionRequest): boolean {
+  return partsIn(transaction) > transactionPartsMax
+}
+
+function partsIn(operation: Operation): number {
+  if (operation.kind !== 'transaction') return 0
+  let parts = operation.conditions.length
+  for (const one of operation.success) parts += 1 + partsIn(one)
+  for (const one of operation.failure) parts += 1 + partsIn(one)
+  return parts
 }
 
 function transactionProblem(

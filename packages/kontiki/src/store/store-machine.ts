@@ -32,9 +32,11 @@ import { type Address, blockUnitsMax, Records, sizeOfChange } from './records.ts
 import {
   type Comparison,
   type Condition,
+  contains,
   type DeleteRequest,
   firstQuotaBytes,
   firstRevision,
+  hasTooManyParts,
   type KeyRange,
   type KeyValue,
   type Operation,
@@ -370,10 +372,12 @@ export class StoreMachine implements ByteMachine {
 
   /** Everything that can fail is checked before the first change. */
   #operate(operation: Operation): StoreResult {
-    if (operation.kind === 'transaction' && this.#readsTooMuch(operation)) {
-      return refusal('tooManyKeys')
+    if (operation.kind === 'transaction') {
+      if (hasTooManyParts(operation)) return refusal('tooManyOperations')
+      if (this.#readsTooMuch(operation)) return refusal('tooManyKeys')
     }
     const step = operation.kind === 'transaction' ? this.#decide(operation) : operation
+    if (step.kind === 'branch' && repeatsKey(step)) return refusal('duplicateKey')
     const problem = this.#problemOf(step)
     if (problem !== null) return refusal(problem)
     return this.#hasSpaceFor(this.#sizeOf(step)) ? this.#carryOut(step) : refusal('noSpace')
@@ -625,6 +629,39 @@ export class StoreMachine implements ByteMachine {
     }
     return { addresses, count }
   }
+}
+
+/**
+ * Whether a branch puts a key that it also puts again or deletes. The checks before the first
+ * change, such as that of the quota, would be wrong for it. Unlike `problemOf`, this ignores the
+ * branches that are not carried out, and so it needs only the time to sort the keys.
+ */
+function repeatsKey(branch: Branch): boolean {
+  if (branch.steps.length <= 1 && branch.steps[0]?.kind !== 'branch') return false
+  const puts: Uint8Array[] = []
+  const deletions: KeyRange[] = []
+  const collect = (step: Step): void => {
+    if (step.kind === 'put') puts.push(step.key)
+    else if (step.kind === 'delete') deletions.push(step.keys)
+    else if (step.kind === 'branch') step.steps.forEach(collect)
+  }
+  collect(branch)
+  puts.sort(compareBytes)
+  return (
+    puts.some((key, at) => at > 0 && compareBytes(key, puts[at - 1] as Uint8Array) === 0) ||
+    deletions.some((keys) => containsAny(keys, puts))
+  )
+}
+
+function containsAny(keys: KeyRange, sorted: readonly Uint8Array[]): boolean {
+  const first = keys.kind === 'key' ? keys.key : keys.first
+  let [low, high] = [0, sorted.length]
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if (compareBytes(sorted[middle] as Uint8Array, first) < 0) low = middle + 1
+    else high = middle
+  }
+  return low < sorted.length && contains(keys, sorted[low] as Uint8Array)
 }
 
 /** Larger results do not fit into a message of 2 MiB. */

@@ -88,6 +88,28 @@ test('large results are kept only up to a total size', () => {
 })
 
 describe('transactions', () => {
+  test.each<Operation[]>([
+    [put('k', 'large'), put('a'), put('k', '', { value: null })],
+    [transaction([put('k'), transaction([put('k')])])],
+    [remove(key('k')), put('k', '', { value: null })],
+    [put('z'), put('k'), put('a'), remove(between('b', 'l'))],
+  ])('are refused if they change a key twice (%#)', (...operations) => {
+    const machine = new StoreMachine()
+    run(machine, put('k', '1'))
+    expect(run(machine, transaction(operations))).toEqual({ kind: 'error', code: 'duplicateKey' })
+    expect(read(machine)).toBe('k=1')
+  })
+
+  test('have at most 10,000 operations in all branches, also as queries', () => {
+    const machine = new StoreMachine()
+    const reads = Array<Operation>(5000).fill(range(key('a')))
+    expect(run(machine, transaction(reads, reads)).kind).toBe('transaction')
+    const request = encodeStoreRequest(transaction([], [transaction(reads, reads)]))
+    for (const result of [machine.apply(request, { term: 1, index: 1 }), machine.query(request)]) {
+      expect(decodeStoreResult(result)).toEqual({ kind: 'error', code: 'tooManyOperations' })
+    }
+  })
+
   test('count the keys that they put and delete, but not those beyond a limit', () => {
     const machine = new StoreMachine()
     const refused = { kind: 'error', code: 'tooManyKeys' }
