@@ -99,6 +99,12 @@ const secretLengthMin = 32
 /** Returns the keys of a lease, or those of all leases for null. */
 type LeasedKeys = (leaseId: bigint | null) => Iterable<Uint8Array>
 
+/**
+ * Whether the sender of one command may write all keys of a lease. The command cannot change that,
+ * because it attaches and detaches only keys that its sender may write.
+ */
+export type CheckedLeases = Map<bigint, boolean>
+
 export class AccessControl implements AccessState {
   isEnabled = false
   revision = 0
@@ -142,6 +148,7 @@ export class AccessControl implements AccessState {
   refusalOf(
     by: Principal,
     needed: StoreCommand | StoreQuery | 'user' | 'root',
+    checked?: CheckedLeases,
   ): StoreErrorCode | null {
     if (!this.isEnabled || by.kind === 'member') return null
     if (by.kind === 'anonymous') return 'userEmpty'
@@ -151,7 +158,8 @@ export class AccessControl implements AccessState {
     }
     if (user === undefined) return 'permissionDenied'
     if (needed === 'user' || user.roles.includes(root)) return null
-    const isAllowed = needed !== 'root' && this.#allows(this.#rightsOf(by.name, user), needed)
+    const isAllowed =
+      needed !== 'root' && this.#allows(this.#rightsOf(by.name, user), needed, checked)
     return isAllowed ? null : 'permissionDenied'
   }
 
@@ -255,7 +263,7 @@ export class AccessControl implements AccessState {
   }
 
   /** The requests that are not listed here need the role root. */
-  #allows(rights: Rights, request: StoreCommand | StoreQuery): boolean {
+  #allows(rights: Rights, request: StoreCommand | StoreQuery, checked?: CheckedLeases): boolean {
     const { read, write } = rights
     switch (request.kind) {
       case 'range':
@@ -264,15 +272,20 @@ export class AccessControl implements AccessState {
       case 'put': {
         const { key, leaseId, withPrevious } = request
         if (!write.has(key) || (withPrevious && !read.has(key))) return false
-        return leaseId === null || leaseId === 0n || write.hasAll(this.#leasedKeys(leaseId))
+        if (leaseId === null || leaseId === 0n) return true
+        const isAllowed = checked?.get(leaseId) ?? write.hasAll(this.#leasedKeys(leaseId))
+        checked?.set(leaseId, isAllowed)
+        return isAllowed
       }
       case 'delete':
         return write.covers(request.keys) && (!request.withPrevious || read.covers(request.keys))
-      case 'transaction':
+      case 'transaction': {
+        const leases = checked ?? new Map()
         return (
           request.conditions.every(({ keys }) => read.covers(keys)) &&
-          [...request.success, ...request.failure].every((one) => this.#allows(rights, one))
+          [...request.success, ...request.failure].every((one) => this.#allows(rights, one, leases))
         )
+      }
       case 'revokeLease':
       case 'renewLease':
         return write.hasAll(this.#leasedKeys(request.leaseId))

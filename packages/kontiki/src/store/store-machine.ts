@@ -15,7 +15,13 @@ import {
   type Features,
   type WaitingQuery,
 } from '../state-machine/index.ts'
-import { AccessControl, accessFeature, anonymous, type Principal } from './access.ts'
+import {
+  AccessControl,
+  accessFeature,
+  anonymous,
+  type CheckedLeases,
+  type Principal,
+} from './access.ts'
 import {
   decodeStoreCommand,
   decodeStoreQuery,
@@ -166,7 +172,16 @@ export class StoreMachine implements ByteMachine {
    * views.
    */
   execute(command: StoreCommand, term: Term, by: Principal = anonymous): StoreResult {
-    const denial = this.access.refusalOf(by, command)
+    return this.#executeIfAllowed(command, term, by)
+  }
+
+  #executeIfAllowed(
+    command: StoreCommand,
+    term: Term,
+    by: Principal,
+    checked?: CheckedLeases,
+  ): StoreResult {
+    const denial = this.access.refusalOf(by, command, checked)
     if (denial !== null) return refusal(denial)
     const result = this.#execute(command, term, by)
     const firstChange = this.#firstChange
@@ -309,8 +324,9 @@ export class StoreMachine implements ByteMachine {
   #execute(command: StoreCommand, term: Term, by: Principal): StoreResult {
     switch (command.kind) {
       case 'batch': {
+        const checked: CheckedLeases = new Map()
         const outcomes = command.puts.map((put) => {
-          const result = this.execute(put, term, by)
+          const result = this.#executeIfAllowed(put, term, by, checked)
           return result.kind === 'error' ? result.code : result.revision
         })
         return { kind: 'batch', revision: this.#revision, outcomes }

@@ -1,6 +1,6 @@
 /** Users, roles and permissions in the store's state machine. */
 import fc from 'fast-check'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { utf8Encode as bytes } from '../../src/base/bytes.ts'
 import {
   type AccessChange,
@@ -108,6 +108,29 @@ describe('a user', () => {
   test('is checked for each put of a batch', () => {
     const batch = { kind: 'batch', puts: [put('w'), put('r'), put('b')] } as const
     expect(apply(guarded(), app, batch)).toEqual([2, 'permissionDenied', 3])
+  })
+
+  test('is checked once for each lease of a batch or a transaction', () => {
+    const machine = guarded()
+    for (const [leaseId, key] of [
+      [1n, 'b-leased'],
+      [2n, 'other'],
+    ] as const) {
+      apply(machine, clusterMember, { kind: 'grantLease', leaseId, ttlSeconds: 9 })
+      apply(machine, clusterMember, put(key, { leaseId }))
+    }
+    // The keys of a lease are in a set.
+    const iterate = vi.spyOn(Set.prototype, Symbol.iterator)
+    onTestFinished(() => iterate.mockRestore())
+    const checksOf = (key: string) =>
+      iterate.mock.contexts.filter((keys) => (keys as Set<string>).has(key)).length
+    const [own, foreign] = [put('b', { leaseId: 1n }), put('b', { leaseId: 2n })]
+    const outcomes = apply(machine, app, { kind: 'batch', puts: [own, foreign, own, foreign] })
+    expect(outcomes).toEqual([4, 'permissionDenied', 5, 'permissionDenied'])
+    expect([checksOf('b-leased'), checksOf('other')]).toEqual([1, 1])
+    const branches = { success: [own], failure: [unused(own)] }
+    expect(apply(machine, app, { kind: 'transaction', conditions: [], ...branches })).toBe('ok')
+    expect(checksOf('b-leased')).toBe(2)
   })
 
   test('cannot use a lease with keys of others', () => {
