@@ -270,7 +270,7 @@ export type StoreStats = {
   readonly compactRevision: number
   readonly keys: number
   readonly leases: number
-  /** Size of the keys, the values and their history. It is the same on all servers. */
+  /** Size of the keys, the values, their history, and the leases. It is the same on all servers. */
   readonly bytes: number
   /** The part of `bytes` that compactions can release. */
   readonly historyBytes: number

@@ -91,6 +91,9 @@ const repeatedKeysMax = 100_000
 /** Maximum number of ranges in a transaction and its nested ones. Single keys do not count. */
 const rangesMax = 1024
 
+/** What a lease counts for the quota, as an estimate of its memory. */
+const leaseBytes = 512
+
 const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeysMax }
 
 /**
@@ -235,7 +238,7 @@ export class StoreMachine implements ByteMachine {
       keys: this.#keys,
       leases: this.#leases.size,
       bytes: this.#size,
-      historyBytes: this.#size - currentSize,
+      historyBytes: this.#size - currentSize - leaseBytes * this.#leases.size,
       quotaBytes: this.#quotaBytes,
       isFull: this.#isFull,
       heldBytes,
@@ -344,7 +347,7 @@ export class StoreMachine implements ByteMachine {
         // 0n means that a key has no lease.
         if (leaseId === 0n) return refusal('malformed')
         if (this.#leases.has(leaseId)) return refusal('leaseExists')
-        if (!this.#hasSpaceFor(sizeOfChange(0, 0))) return refusal('noSpace')
+        if (!this.#hasSpaceFor(leaseBytes)) return refusal('noSpace')
         this.#leases.set(leaseId, { ttlSeconds, keys: new Set() })
         this.#leaseClock.granted(leaseId, ttlSeconds * 1000)
         return this.#done()
@@ -356,6 +359,7 @@ export class StoreMachine implements ByteMachine {
         for (const key of attachedKeys(lease)) this.#remove(key, this.#index.find(key))
         this.#leases.delete(command.leaseId)
         this.#leaseClock.ended(command.leaseId)
+        this.#endAlarmIfFree()
         return this.#done()
       }
       case 'access': {
@@ -432,9 +436,9 @@ export class StoreMachine implements ByteMachine {
     return keysOf(transaction) > 2 * this.#keys + repeatedKeysMax || ranges > rangesMax
   }
 
-  /** Size of the keys, the values and their history. */
+  /** Size of the keys, the values, their history, and the leases. */
   get #size(): number {
-    return this.#records.size - this.#releasedSize
+    return this.#records.size - this.#releasedSize + leaseBytes * this.#leases.size
   }
 
   /**

@@ -324,6 +324,16 @@ describe('the quota', () => {
   const value = 'x'.repeat(135)
   const refused = { kind: 'error', code: 'noSpace' }
 
+  test('counts leases until they end', () => {
+    const machine = new StoreMachine()
+    const grant = (leaseId: bigint) => ({ kind: 'grantLease', leaseId, ttlSeconds: 9 }) as const
+    run(machine, { kind: 'setQuota', quotaBytes: 1100 }, grant(1n), grant(2n))
+    expect(run(machine, grant(3n))).toEqual(refused)
+    expect(machine.describe()).toMatchObject({ bytes: 1024, historyBytes: 0, isFull: true })
+    run(machine, { kind: 'revokeLease', leaseId: 1n, term: null })
+    expect(machine.describe()).toMatchObject({ bytes: 512, isFull: false })
+  })
+
   test('refuses changes that need space, until a compaction has released some', () => {
     const machine = new StoreMachine()
     run(machine, { kind: 'setQuota', quotaBytes: 2000 })

@@ -42,7 +42,7 @@ export interface StoreState {
    * The times to live in seconds by id. Null if leases are not tracked: then each lease exists.
    */
   readonly leases: ReadonlyMap<bigint, number> | null
-  /** Size of the keys, the values, and the changes since the last compaction. */
+  /** Size of the keys, the values, the leases, and the changes since the last compaction. */
   readonly bytes: number
   readonly quotaBytes: number
   /** Whether the last change that needed space was refused. */
@@ -154,7 +154,10 @@ class Draft {
   finish(): StoreState {
     const before = this.#before
     const others = { ...this.#others }
-    if ('compactRevision' in others || 'quotaBytes' in others) {
+    const addedLeaseBytes =
+      sizeOfLeases(others.leases ?? before.leases) - sizeOfLeases(before.leases)
+    others.bytes ??= before.bytes + addedLeaseBytes + sizeOf(this.#changes)
+    if ('compactRevision' in others || 'quotaBytes' in others || addedLeaseBytes < 0) {
       const { isFull, bytes, quotaBytes } = { ...before, ...others }
       others.isFull = isFull && bytes > 0.9 * quotaBytes
     }
@@ -175,7 +178,6 @@ class Draft {
       entries: this.#entries,
       changes: this.#changes,
       before,
-      bytes: before.bytes + sizeOf(this.#changes),
     }
   }
 
@@ -187,13 +189,13 @@ class Draft {
         if (request.revision > revision) throw new Refusal('futureRevision')
         this.#others = {
           compactRevision: request.revision,
-          bytes: sizeAfterCompaction(this.#before, request.revision),
+          bytes: sizeAfterCompaction(this.#before, request.revision) + sizeOfLeases(this.#leases),
         }
         return { kind: 'done', revision }
       case 'grantLease':
         if (this.#leases?.has(request.leaseId) === true) throw new Refusal('leaseExists')
         this.#setLease(request.leaseId, request.ttlSeconds)
-        this.#neededBytes += changeBytes
+        this.#neededBytes += leaseBytes
         return { kind: 'done', revision }
       case 'revokeLease':
         this.#requireLease(request.leaseId)
@@ -211,7 +213,7 @@ class Draft {
         return { kind: 'leases', revision, leaseIds: [...(this.#leases?.keys() ?? [])] }
       case 'stats': {
         const { compactRevision, bytes, quotaBytes, isFull } = this.#before
-        const historyBytes = bytes - sizeOf(this.#entries)
+        const historyBytes = bytes - sizeOf(this.#entries) - sizeOfLeases(this.#leases)
         const sizes = { heldBytes: 0, bytes, historyBytes, quotaBytes, isFull }
         const counts = { keys: this.#entries.length, leases: this.#leases?.size ?? 0 }
         return { kind: 'stats', revision, compactRevision, ...counts, ...sizes }
@@ -346,6 +348,12 @@ class Draft {
 
 /** What each change needs besides the key and the value. */
 const changeBytes = 64
+
+const leaseBytes = 512
+
+function sizeOfLeases(leases: StoreState['leases']): number {
+  return leaseBytes * (leases?.size ?? 0)
+}
 
 function sizeOf(changes: readonly KeyValue[]): number {
   return changes.reduce((size, { key, value }) => size + changeBytes + key.length + value.length, 0)
