@@ -24,6 +24,7 @@ import { audit } from '../src/audit.ts'
 import { writeCertificates } from '../src/certs.ts'
 import { serveEtcd } from '../src/etcd/index.ts'
 import { openStorePage } from '../src/store-page.ts'
+import { bytesOf, EtcdClient } from './etcd-client.ts'
 import { allKeys, appKeys, base64, JsonClient, passwordOf } from './etcd-json.ts'
 
 const host = '127.0.0.1'
@@ -325,4 +326,20 @@ test('a member sends its proof only to members', async () => {
     })
   }
   expect(received).toEqual([])
+})
+
+test('a stream of watches does not reveal the revision without a user', async () => {
+  const { port, root } = await guarded()
+  const watch = closing(new EtcdClient(port)).stream('Watch/Watch', [
+    'WatchRequest',
+    'WatchResponse',
+  ])
+  for (let round = 0; round < 3; round++) {
+    watch.send({ progress_request: {} })
+    watch.send({ create_request: { key: bytesOf('k') } })
+    expect(await watch.next()).toMatchObject({ canceled: true, header: { revision: 0 } })
+    // A read takes as long as an answer about the progress.
+    await root.call('kv/range', allKeys)
+  }
+  watch.cancel()
 })

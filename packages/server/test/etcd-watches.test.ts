@@ -1,5 +1,5 @@
 /** Watches of etcd's API, as `@grpc/grpc-js` sees them. */
-import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
+import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest'
 import type { Given, Message } from '../src/etcd/messages.ts'
 import {
   bytesOf,
@@ -171,4 +171,25 @@ test('splits the changes of a revision if the client asks for it', async () => {
   expect([first?.fragment, changesIn(first)]).toEqual([true, ['-large/a']])
   const second = await watch.next()
   expect([second?.fragment, changesIn(second)]).toEqual([false, ['-large/b']])
+})
+
+test('a server has a limit for the watches of all its streams', async () => {
+  const small = await openMember({}, { watchesMax: 3 })
+  const own = new EtcdClient(small.port)
+  onTestFinished(async () => {
+    own.close()
+    await small.server.close()
+  })
+  const open = () => own.stream('Watch/Watch', ['WatchRequest', 'WatchResponse'])
+  const [first, second] = [open(), open()]
+  const refusalOf = async (stream: typeof watch, key: string) => {
+    stream.send({ create_request: { key: bytesOf(key) } })
+    return (await stream.next())?.cancel_reason
+  }
+  const long = 'k'.repeat(1024)
+  expect([await refusalOf(first, long), await refusalOf(second, 'k')]).toEqual(['', ''])
+  expect(await refusalOf(second, 'k')).toBe('etcdserver: too many watches')
+  first.cancel()
+  await expect.poll(() => refusalOf(second, long), { timeout: 30_000 }).toBe('')
+  second.cancel()
 })

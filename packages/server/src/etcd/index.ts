@@ -51,6 +51,8 @@ export interface EtcdOptions {
   readonly checksChanges?: boolean
   /** The most calls at a time on one connection (1,024), and in the whole gateway (any number). */
   readonly callsMax?: number
+  /** Maximum number of watches on this server. Default: 250,000. */
+  readonly watchesMax?: number
   /** Maximum number of learners. Default: 1. */
   readonly learnersMax?: number
   /** The longest request that may change something. Default: 1.5 MiB. */
@@ -99,7 +101,7 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
   const provesNames = credentialsOf(settings.tls)?.provesNames === true
   const methods = {
     ...keyValueMethods(etcd, requestBytesMax),
-    ...watchMethods(etcd, settings.progressMs || defaultProgressMs),
+    ...watchMethods(etcd, settings.progressMs || defaultProgressMs, settings.watchesMax),
     ...leaseMethods(etcd),
     ...electionMethods(etcd),
     ...authMethods(etcd),

@@ -18,10 +18,15 @@ import { type EtcdMember, etcdErrorOf, type Methods, type Requester } from './me
 import { decode, encode, type Given, type Message } from './messages.ts'
 
 /** An idle watch reports its progress at this interval, if the client asks for that. */
-export function watchMethods(member: EtcdMember, progressMs: number): Methods {
+export function watchMethods(
+  member: EtcdMember,
+  progressMs: number,
+  watchesMax: number = defaultWatchesMax,
+): Methods {
+  const places = { free: watchesMax }
   return {
     '/etcdserverpb.Watch/Watch': member.bidirectional(async (call, by) => {
-      const stream = new WatchStream(member, call, by, progressMs)
+      const stream = new WatchStream(member, call, by, progressMs, places)
       try {
         await stream.serve()
       } finally {
@@ -29,6 +34,17 @@ export function watchMethods(member: EtcdMember, progressMs: number): Methods {
       }
     }),
   }
+}
+
+/** Maximum number of watches in all streams of a server. */
+const defaultWatchesMax = 250_000
+
+/** A watch keeps its keys in memory, so it takes one more place for each so many bytes of them. */
+const keyBytesPerPlace = 1024
+
+/** How many more watches a server accepts. */
+interface WatchPlaces {
+  free: number
 }
 
 /** The id in responses that belong to no watch. */
@@ -50,6 +66,7 @@ const statusNames: Readonly<Partial<Record<Status, string>>> = {
 interface OpenWatch {
   readonly id: number
   readonly watch: Watch
+  readonly places: number
   readonly isSplit: boolean
   readonly progressTimer: NodeJS.Timeout | undefined
   /** Whether changes were sent since the last report of progress. */
@@ -61,6 +78,7 @@ class WatchStream {
   readonly #call: BidirectionalCall
   readonly #by: () => Requester
   readonly #progressMs: number
+  readonly #places: WatchPlaces
   readonly #watches = new Map<number, OpenWatch>()
   /** The watches that may have messages, in the order in which they are served. */
   readonly #ready = new Set<OpenWatch>()
@@ -72,18 +90,19 @@ class WatchStream {
     call: BidirectionalCall,
     by: () => Requester,
     progressMs: number,
+    places: WatchPlaces,
   ) {
     this.#member = member
     this.#call = call
     this.#by = by
     this.#progressMs = progressMs
+    this.#places = places
   }
 
   /** Receives requests until the call ends. */
   async serve(): Promise<void> {
     for await (const bytes of this.#call) {
-      // The keys are kept, so they must not be views of a larger buffer.
-      this.#receive(decode('WatchRequest', new Uint8Array(bytes)))
+      this.#receive(decode('WatchRequest', bytes))
       await this.#call.drained()
     }
     // The watches continue after the client's last request.
@@ -105,9 +124,11 @@ class WatchStream {
   #create(request: Message<'WatchCreateRequest'>): void {
     const { key, range_end: end, filters, start_revision: start } = request
     const { machine, revision } = this.#member
-    const keys = keysOf(key.length === 0 ? Uint8Array.of(0) : key, end)
-    const header = this.#member.header(revision)
-    const refusal = this.#denialOf(keys) ?? this.#refusalOf(request, keys)
+    // The keys are kept, so they must not be views of a larger buffer.
+    const keys = keysOf(new Uint8Array(key.length === 0 ? [0] : key), new Uint8Array(end))
+    const denial = this.#denialOf(keys)
+    const header = this.#member.header(denial === null ? revision : 0)
+    const refusal = denial ?? this.#refusalOf(request, keys)
     if (refusal !== null) {
       const refused = { created: true, canceled: true, cancel_reason: refusal }
       this.#send({ header, watch_id: noWatch, ...refused })
@@ -124,6 +145,7 @@ class WatchStream {
     const one: OpenWatch = {
       id: request.watch_id === 0 ? this.#freeId() : request.watch_id,
       watch: machine.watches.open(wanted, () => this.#wake(one)),
+      places: placesFor(request),
       isSplit: request.fragment,
       progressTimer: request.progress_notify
         ? setInterval(reportProgress, this.#progressMs).unref()
@@ -131,6 +153,7 @@ class WatchStream {
       hasSent: false,
     }
     this.#watches.set(one.id, one)
+    this.#places.free -= one.places
     // Clients ignore changes of a watch that they do not know yet.
     this.#send({ header, watch_id: one.id, created: true })
     this.#wake(one)
@@ -145,14 +168,15 @@ class WatchStream {
     if (id !== 0 && this.#watches.has(id)) {
       return 'mvcc: duplicate watch ID provided on the WatchStream'
     }
+    if (placesFor(request) > this.#places.free) return 'etcdserver: too many watches'
     return start < 0 ? 'etcdserver: mvcc: required revision has been compacted' : null
   }
 
-  /** Returns why the client may not read these keys, or null. */
-  #denialOf(keys: KeyRange): string | null {
+  /** Returns why the client is no user or may not read these keys, or null. */
+  #denialOf(keys?: KeyRange): string | null {
     if (!this.#member.machine.access.isEnabled) return null
     try {
-      this.#by().require({ ...wholeRange, keys })
+      this.#by().require(keys === undefined ? 'user' : { ...wholeRange, keys })
       return null
     } catch (cause) {
       const error = etcdErrorOf(cause)
@@ -170,14 +194,14 @@ class WatchStream {
     const one = this.#watches.get(id)
     if (one === undefined) return
     this.#remove(one)
-    const header = this.#member.header(this.#member.revision)
+    const header = this.#member.header(this.#denialOf() === null ? this.#member.revision : 0)
     this.#send({ header, watch_id: id, canceled: true })
   }
 
   #remove(one: OpenWatch): void {
     clearInterval(one.progressTimer)
     one.watch.close()
-    this.#watches.delete(one.id)
+    if (this.#watches.delete(one.id)) this.#places.free += one.places
     this.#ready.delete(one)
   }
 
@@ -250,6 +274,7 @@ class WatchStream {
   }
 
   #sendProgress(id: number): void {
+    if (this.#denialOf() !== null) return
     const { revision } = this.#member.machine.watches
     this.#send({ header: this.#member.header(revision), watch_id: id })
   }
@@ -257,6 +282,10 @@ class WatchStream {
   #send(response: Given<'WatchResponse'>): boolean {
     return this.#call.write(encode('WatchResponse', response))
   }
+}
+
+function placesFor({ key, range_end: end }: Message<'WatchCreateRequest'>): number {
+  return 1 + Math.floor((key.length + end.length) / keyBytesPerPlace)
 }
 
 /** Divides the changes of one revision into parts for messages of a limited size. */
