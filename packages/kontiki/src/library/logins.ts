@@ -3,6 +3,7 @@
  * Passwords do not leave the server that has received them. The log contains only their hashes.
  */
 import { createHmac, randomBytes, scrypt, timingSafeEqual } from 'node:crypto'
+import { isIPv6 } from 'node:net'
 import { type AccessState, type Principal, root } from '../store/index.ts'
 import { StoreError } from './store-connection.ts'
 
@@ -54,6 +55,16 @@ const failuresMs = 60_000
 
 /** Hashes that may wait. One is computed at a time, since the log needs the same threads. */
 const waitingHashesMax = 256
+const waitingHashesOfAddressMax = 32
+
+/** Returns what counts as one address. With IPv6, one machine can use a whole network of /64. */
+function networkOf(address: string): string {
+  const host = address.replace(/%.*/, '').replace(/^::ffff:(?=\d+\.)/i, '')
+  if (!isIPv6(host)) return host
+  const [before = [], after = []] = host.split('::').map((part) => part.match(/[^:]+/g) ?? [])
+  const zeros = Array<string>(8 - before.length - after.length).fill('0')
+  return [...before, ...zeros, ...after].slice(0, 4).join(':')
+}
 
 /** The size of each table of tokens, checked passwords and failures. */
 const rememberedMax = 50_000
@@ -82,6 +93,8 @@ export class Passwords {
   /** Earlier checks, so that many clients of one user, or repeated attempts, need one hash. */
   readonly #checks = new Map<string, Promise<boolean>>()
   readonly #failures = new Map<string, Failures>()
+  /** The network of each check that waits for its hash. */
+  readonly #waiting: string[] = []
   #lastHash: Promise<unknown> = Promise.resolve()
   #waitingHashes = 0
 
@@ -103,18 +116,20 @@ export class Passwords {
     if (Math.max(name.length, password.length) > passwordLengthMax) {
       throw new StoreError('wrongPassword')
     }
-    const ofAddress = this.#failuresOf(address, failuresOfAddressMax)
-    const ofUser = this.#failuresOf(signatureOf(this.#ownKey, address, name), failuresOfUserMax)
+    const network = networkOf(address)
+    const ofAddress = this.#failuresOf(network, failuresOfAddressMax)
+    const ofUser = this.#failuresOf(signatureOf(this.#ownKey, network, name), failuresOfUserMax)
     const { passwordHash = '', passwordRevision = 0 } = this.#access.users.get(name) ?? {}
     const key = signatureOf(this.#ownKey, name, password, passwordHash)
     const count = (change: number): void => {
       for (const failures of [ofAddress, ofUser]) failures.count += change
     }
     const known = this.#checks.get(key)
+    const check = known ?? this.#waitAs(network, () => this.#matches(password, passwordHash))
+    if (known === undefined) remember(this.#checks, key, check)
     // A new guess counts while it is checked, so simultaneous ones have the same limit.
     const pending = known === undefined ? 1 : 0
     count(pending)
-    const check = known ?? remember(this.#checks, key, this.#matches(password, passwordHash))
     check.catch(() => this.#checks.delete(key))
     const isCorrect = await check
     count(-pending)
@@ -122,6 +137,14 @@ export class Passwords {
     count(1)
     if (known === undefined || ofUser.count <= failuresOfUserMax) this.onFailure(name, address)
     throw new StoreError('wrongPassword')
+  }
+
+  /** Starts a check. Throws if too many from this network are waiting. */
+  #waitAs(network: string, check: () => Promise<boolean>): Promise<boolean> {
+    const waiting = this.#waiting.filter((other) => other === network).length
+    if (waiting >= waitingHashesOfAddressMax) throw new StoreError('tooManyLogins')
+    this.#waiting.push(network)
+    return check().finally(() => this.#waiting.splice(this.#waiting.indexOf(network), 1))
   }
 
   #failuresOf(key: string, countMax: number): Failures {

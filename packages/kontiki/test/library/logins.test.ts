@@ -48,6 +48,25 @@ test('a hundred wrong passwords block an address', async () => {
   expect(await check('right')).toBe('tooManyLogins')
 })
 
+test.each([
+  ['2001:db8::1', '2001:db8::a:b:c:d', '2001:db8:0:1::1'],
+  ['2001::5:a:b:c:d', '2001:0:0:5::', '2001::6:a:b:c:d'],
+  ['::ffff:10.0.0.1', '10.0.0.1', '::ffff:10.0.0.2'],
+])('wrong passwords from %s block %s, but not %s', async (address, same, other) => {
+  const { check } = counted()
+  for (let guess = 0; guess < 10; guess++) await check('guess', address)
+  expect([await check('right', same), await check('right', other)]).toEqual(['tooManyLogins', user])
+})
+
+test('a few addresses cannot take all places of waiting hashes', async () => {
+  const { world, check } = counted()
+  const guesses = Array.from({ length: 300 }, (_, at) => check('guess', `${at % 3}`, `${at}`))
+  expect(await check('right')).toEqual(user)
+  await Promise.all(guesses)
+  expect(world.hashes).toBe(3 * 32 + 1)
+  expect(await check('guess', '0')).toBe('wrongPassword')
+})
+
 test('many clients with the right password need one hash', async () => {
   const { world, check } = counted()
   const logins = await Promise.all(Array.from({ length: 300 }, () => check('right')))
