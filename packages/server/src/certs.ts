@@ -20,6 +20,7 @@ import { Command } from 'commander'
 import type { TlsFiles } from 'kontiki'
 import { parseAddress } from 'kontiki/internal/base/server-address.js'
 import { tlsFilesIn } from 'kontiki/internal/library/options.js'
+import { root } from 'kontiki/internal/store'
 import { clusterOf, clusterUnit } from 'kontiki/internal/transport'
 import { readServers, requireNames, serverName, wholeNumber } from './arguments.ts'
 import { systemReason } from './program.ts'
@@ -74,6 +75,9 @@ export function writeCertificates(
   days: number,
   clusterId?: string,
 ): string[] {
+  if (holders.some(({ name, host }) => name === root && host !== undefined)) {
+    throw new Error(`a server named ${root} would act as the user ${root}; use another name`)
+  }
   requireOwnFolders(directory, holders)
   const authority = openAuthority(join(directory, authorityFolder))
   const until = new Date(Date.now() + days * dayMs)

@@ -319,6 +319,13 @@ describe('kontiki certs', () => {
     expect(statSync(own('a/tls.key')).mode & 0o077).toBe(0)
   })
 
+  test('refuses the name root for a server, but not for a client', () => {
+    const directory = authority()('.')
+    const server = { name: 'root', host: 'localhost' }
+    expect(() => writeCertificates(directory, [server], 1)).toThrow('would act as the user root')
+    expect(writeCertificates(directory, [{ name: 'root' }], 1)[0]).toContain('the client root')
+  })
+
   test('refuses a name that is taken, and a directory without its authority', () => {
     const own = authority()
     const add = (name: string) => () => writeCertificates(own('.'), [{ name }], 1)
