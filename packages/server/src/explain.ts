@@ -17,6 +17,7 @@ import {
   clustersLine,
   following,
   type ReportedServer,
+  refusedLoginLine,
   type StatusFlags,
   viewOf,
 } from './status.ts'
@@ -94,6 +95,7 @@ function serverFindings(
   view: ClusterView,
 ): Finding[] {
   if (status === null) {
+    if (error?.code === 'DENIED') return [fault(id, `refused the login: ${error.message}`)]
     const how = error?.code === 'TIMEOUT' ? 'does not answer' : 'cannot be reached'
     const what = view.voters.includes(id) ? '(a voter) ' : ''
     return [fault(id, `${what}${how}: ${error?.message ?? address}`)]
@@ -238,6 +240,8 @@ function refusals({ servers }: ClusterView): Finding[] {
 export function leaderFindings(view: ClusterView): Finding[] {
   const { leader, servers } = view
   if (leader !== null) return [led(view, leader)]
+  const refused = refusedLoginLine(view)
+  if (refused !== null) return [fault(null, refused)]
   const statuses = servers.flatMap(({ status }) => (status === null ? [] : [status]))
   if (statuses.length === 0) return [fault(null, 'there is no leader: no server answers')]
   const groups = view.votersOld === null ? [view.voters] : [view.voters, view.votersOld]

@@ -318,6 +318,7 @@ export function clustersLines(clusters: readonly ClusterPart[], paint: Paint): s
 
 function row({ id, address, status, lag, error }: ReportedServer, view: ClusterView, paint: Paint) {
   if (status === null) {
+    if (error?.code === 'DENIED') return [id, address, paint('red', 'login refused')]
     const state = error?.code === 'TIMEOUT' ? 'silent' : 'unreachable'
     return [id, address, paint('red', state)]
   }
@@ -342,9 +343,20 @@ function stateOf(status: ServerStatus, { leader, learners }: ClusterView): strin
   return status.role
 }
 
+/** Returns the remedy if a server that may be the leader has refused the login, or else null. */
+export function refusedLoginLine({ leader, servers }: ClusterView): string | null {
+  if (leader !== null || !servers.some(({ error }) => error?.code === 'DENIED')) return null
+  return (
+    'the login was refused, so the leader is unknown; use --user with its password in ' +
+    'KONTIKI_PASSWORD, or --tls with the certificate of a user'
+  )
+}
+
 /** Returns the leader and its followers, or the reason why no leader was found. */
 export function leaderLine(view: ClusterView): string {
   const { leader, voters, term } = view
+  const refused = refusedLoginLine(view)
+  if (refused !== null) return refused
   if (term === null) return 'no leader: no server answers'
   if (leader === null) {
     const answers = `${answering(view, voters).length} of ${voters.length} voters answer`

@@ -6,7 +6,7 @@
 import type { ServerReport, ServerStatus } from 'kontiki'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { findings } from '../src/explain.ts'
-import { viewOf } from '../src/status.ts'
+import { statusLines, viewOf } from '../src/status.ts'
 import { answering, leads, silent, status } from './statuses.ts'
 import { Store } from './store.ts'
 
@@ -19,6 +19,15 @@ function findingsOf(...reports: readonly ServerReport[]): string[] {
 
 const waiting = { role: 'follower', leaderId: 'a', leaderContactMs: 300 } as const
 const asking = { role: 'preCandidate', leaderId: null, leaderContactMs: 2000 } as const
+
+test('a refused login is not reported as an outage', () => {
+  const refused = silent('a', 'DENIED')
+  const remedy = expect.stringMatching(/the login was refused.*--user.*KONTIKI_PASSWORD/)
+  expect(findingsOf(refused)).toEqual([remedy, '! a refused the login: because of a'])
+  const lines = statusLines(viewOf([refused, silent('b', 'TIMEOUT')]), (_, text) => text)
+  expect(lines[1]).toMatch(/^a +h:1 +login refused/)
+  expect(lines).toContainEqual(remedy)
+})
 
 describe('the disks', () => {
   const full = { disk: 'full' } as const

@@ -38,7 +38,7 @@ export function answering(
   return { id: null, address, status: of, error: null }
 }
 
-export function silent(id: string, code: 'TIMEOUT' | 'UNREACHABLE'): ServerReport {
+export function silent(id: string, code: 'TIMEOUT' | 'UNREACHABLE' | 'DENIED'): ServerReport {
   const error = new KontikiError(code, 'notApplied', `because of ${id}`)
   return { id, address: addresses[id] ?? 'h:9', status: null, error }
 }
