@@ -16,7 +16,7 @@ import {
   tlsOption,
   userOption,
 } from './arguments.ts'
-import { complain } from './program.ts'
+import { complain, reasonFor } from './program.ts'
 import { type Column, type Paint, paintFor, tableLines } from './terminal.ts'
 import { interruption } from './waiting.ts'
 
@@ -310,15 +310,18 @@ async function snapshot(names: readonly string[], given: CommandGiven): Promise<
   })
   const { stdout } = process
   try {
-    for (const { address } of chosen) {
-      const taken = await admin.takeSnapshot(address, { timeoutMs: given.timeout, signal })
-      const { id, snapshotIndex, snapshotBytes } = taken
-      const line = `${id}: snapshot to entry ${snapshotIndex}, ${snapshotBytes} bytes`
-      stdout.write(`${given.json ? JSON.stringify(taken) : line}\n`)
+    for (const { id: name, address } of chosen) {
+      try {
+        const taken = await admin.takeSnapshot(address, { timeoutMs: given.timeout, signal })
+        const { id, snapshotIndex, snapshotBytes } = taken
+        const line = `${id}: snapshot to entry ${snapshotIndex}, ${snapshotBytes} bytes`
+        stdout.write(`${given.json ? JSON.stringify(taken) : line}\n`)
+      } catch (error) {
+        signal.throwIfAborted()
+        complain('kontiki snapshot', `${name}: ${reasonFor(error)}`)
+        process.exitCode = 1
+      }
     }
-  } catch (error) {
-    signal.throwIfAborted()
-    throw error
   } finally {
     await admin.close()
   }

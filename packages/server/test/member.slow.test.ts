@@ -62,6 +62,12 @@ describe('kontiki member', () => {
     expect((await d.ended).status).toBe(0)
   })
 
+  test('snapshot tries each server, also after one has failed', async () => {
+    const { status, stderr } = await store.run(['snapshot', '--timeout', '100ms'])
+    expect(stderr.match(/(?<=^kontiki snapshot: )\w(?=: )/gm)).toEqual(['a', 'b', 'c'])
+    expect(status).toBe(1)
+  })
+
   test('replaces a dead server', async () => {
     await store.startAll()
     const { leaderId } = await members()
