@@ -261,3 +261,9 @@ function sourceOf(command: Command, { option, variable }: Switch): string {
   if (source === 'env') return `environment variable '${variable}'`
   return source === 'cli' ? `option '${option.flags}'` : `'${option.name()}' in ${source}`
 }
+
+/** Returns `file:line` if the option with this attribute name was set by `--config`. */
+export function placeInConfig(command: Command, name: string): string | undefined {
+  const source = command.getOptionValueSource(name)
+  return source?.includes(':') ? source : undefined
+}

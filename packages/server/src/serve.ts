@@ -21,6 +21,7 @@ import {
   findStoreServer,
   listeningAddress,
   makeSwitch,
+  placeInConfig,
   readServers,
   readSwitches,
   refuseBoth,
@@ -106,6 +107,7 @@ export function serveCommand(): Command {
   })
   return command.action(async () => {
     readSwitches(command, switches)
+    preferJoin(command)
     refuseBoth(command, bootstrap, join)
     const options = command.opts<ServeFlags>()
     if (options.autoTls === true && options.tls !== undefined) {
@@ -117,6 +119,12 @@ export function serveCommand(): Command {
     }
     await serve(settings, options.log)
   })
+}
+
+/** Lets a new server join with the founders' file. The reverse could create a second cluster. */
+function preferJoin(command: Command): void {
+  if (command.getOptionValue('join') !== true || placeInConfig(command, 'join')) return
+  if (placeInConfig(command, 'bootstrap')) command.setOptionValue('bootstrap', undefined)
 }
 
 /** The server's name, addresses and directory. */

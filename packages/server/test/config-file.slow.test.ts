@@ -1,0 +1,22 @@
+/** `kontiki serve --config` as a process: the checks that follow the reading of the file. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, onTestFinished, test } from 'vitest'
+import { Store } from './store.ts'
+
+const serve = ['serve', '--config', 'k.yaml']
+
+async function storeWith(lines: string): Promise<Store> {
+  const store = await Store.make(['a'])
+  onTestFinished(() => store.remove())
+  const text = `id: a\ndata-dir: data\nservers: ${store.list}\n${lines}`
+  writeFileSync(join(store.workplace.folder, 'k.yaml'), text)
+  return store
+}
+
+test('--join overrides bootstrap in the file', async () => {
+  const { workplace } = await storeWith('bootstrap: true')
+  const server = workplace.start([...serve, '--join'], { KONTIKI_SERVERS: undefined })
+  await server.listens()
+  expect(server.stderr).toContain('waiting to be added')
+})
