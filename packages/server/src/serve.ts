@@ -111,14 +111,22 @@ export function serveCommand(): Command {
     refuseBoth(command, bootstrap, join)
     const options = command.opts<ServeFlags>()
     if (options.autoTls === true && options.tls !== undefined) {
-      command.error('error: use --tls or --auto-tls, not both')
+      refuse(command, ['autoTls', 'tls'], 'use --tls or --auto-tls, not both')
     }
     const settings = settingsFrom(options)
     if (settings.heartbeatMs >= settings.electionTimeoutMs) {
-      command.error('error: --heartbeat must be below --election-timeout')
+      const problem = '--heartbeat must be below --election-timeout'
+      refuse(command, ['heartbeat', 'electionTimeout'], problem)
     }
-    await serve(settings, options.log)
+    await serve({ ...settings, placeOf: (name) => placeInConfig(command, name) }, options.log)
   })
+}
+
+/** Rejects options that contradict each other, with file and line if `--config` has set one. */
+function refuse(command: Command, names: readonly string[], problem: string): never {
+  const [place] = names.flatMap((name) => placeInConfig(command, name) ?? [])
+  if (place === undefined) command.error(`error: ${problem}`)
+  throw new Error(`${place}: ${problem}`)
 }
 
 /** Lets a new server join with the founders' file. The reverse could create a second cluster. */
@@ -363,6 +371,8 @@ export interface ServeSettings {
   readonly authTokenTtl?: number
   readonly bcryptCost?: number
   readonly logLevel?: LogLevel
+  /** Returns `file:line` for a setting from `--config`. */
+  readonly placeOf?: (name: string) => string | undefined
 }
 
 /**
@@ -528,7 +538,7 @@ const flags: Readonly<Record<string, string>> = {
 }
 
 /** Returns an error about an option of the library as one about the flag of this program. */
-function inFlags(error: unknown, { id, dataDir }: ServeSettings): unknown {
+function inFlags(error: unknown, { id, dataDir, placeOf }: ServeSettings): unknown {
   if (!(error instanceof OptionError)) return error
   if (error.option === 'bootstrap') {
     return new Error(
@@ -538,7 +548,10 @@ function inFlags(error: unknown, { id, dataDir }: ServeSettings): unknown {
     )
   }
   const flag = flags[error.option]
-  return flag === undefined ? error : new Error(`${flag} ${error.problem}`)
+  if (flag === undefined) return error
+  const place = placeOf?.(error.option)
+  const name = place === undefined ? flag : `${place}: ${flag.slice('--'.length)}`
+  return new Error(`${name} ${error.problem}`)
 }
 
 /**

@@ -20,3 +20,14 @@ test('--join overrides bootstrap in the file', async () => {
   await server.listens()
   expect(server.stderr).toContain('waiting to be added')
 })
+
+test.each([
+  ['heartbeat: 5s', '--heartbeat must be below'],
+  ['join-token: zz', 'join-token must be'],
+  ['cluster-id: my own', 'cluster-id must'],
+])('%j is reported with its line', async (line, problem) => {
+  const store = await storeWith(`${line}\njoin: true`)
+  const { status, stderr } = await store.run(serve)
+  expect(stderr).toContain(`k.yaml:4: ${problem}`)
+  expect(status).toBe(1)
+})
