@@ -158,7 +158,7 @@ describe("Kontiki's own port", () => {
       await expect(store.get('app/a')).rejects.toMatchObject(denied)
       await expect(store.put('app/a', 1)).rejects.toMatchObject(denied)
       const reports = await closing(openClient({ servers, login, timeoutMs })).status()
-      expect(reports).toMatchObject([{ status: null }])
+      expect(reports).toMatchObject([{ status: null, error: denied }])
     }
     const store = closing(connectStore({ servers, login: loginOf('app'), timeoutMs }))
     const changes = store.watch({ prefix: 'app/' })[Symbol.asyncIterator]()
