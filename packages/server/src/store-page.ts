@@ -70,10 +70,11 @@ export async function openStorePage(
 
 /** With access control, the page needs the role root, because it shows the entries of the log. */
 async function admitRoot(
-  { access, passwords, hasOldUsers }: StoreGuard,
+  { access, passwords, hasOldUsers, server }: StoreGuard,
   { headers, socket }: IncomingMessage,
 ): Promise<() => boolean> {
-  if (hasOldUsers && access.users.size > 0) return () => false
+  // A server that waits to join has no proof of a member, and thus sees only what is public.
+  if (hasOldUsers && server?.member.status().part !== 'joining') return () => false
   const [, basic = ''] = /^Basic (\S+)$/i.exec(headers.authorization ?? '') ?? []
   const [name = '', ...rest] = Buffer.from(basic, 'base64').toString().split(':')
   const address = socket.remoteAddress ?? ''

@@ -311,6 +311,8 @@ test('a server that starts again shows nothing before it has applied its users',
   const etcd = new JsonClient(await serveEtcd(alone, api))
   const read = await etcd.stream('kv/range', { key: base64('secret'), serializable: true })
   expect(JSON.stringify(await read())).toContain('no leader')
+  const url = await openStorePage(`${host}:0`, alone, [{ id: 'a', address: alone.server.address }])
+  expect((await fetch(url.replace('#cluster', 'events?token'))).status).toBe(401)
   await start('b', false)
   await waitFor('the users', async () => (await observe()).status === 'denied')
 })
@@ -325,7 +327,28 @@ test('a member sends its proof only to members', async () => {
       timeoutMs,
     })
   }
-  expect(received).toEqual([])
+  expect(received).toEqual([''])
+})
+
+test('a member does not forward requests as the user in its certificate', async () => {
+  const { folder } = newWorkplace()
+  writeCertificates(
+    folder,
+    [
+      { name: 'a', host },
+      { name: 'b', host },
+    ],
+    1,
+  )
+  const [tls, address] = [join(folder, 'a'), `${host}:${(await freePorts(1))[0]}`]
+  const { member, servers, etcd, lines } = await open({ tls })
+  await member.ready({})
+  await etcd.call('auth/user/add', { name: 'b', options: { no_password: true } })
+  const place = { id: 'b', servers: `a=${servers},b=${address}`, tls: join(folder, 'b') }
+  const second = await open({ ...place, join: true })
+  await closing(openAdmin({ servers, tls })).addServer('b', address, { votes: false })
+  await second.member.propose({ kind: 'access', change: { action: 'addRole', role: 'new' } })
+  expect(lines.at(-1)).toMatchObject({ action: 'addRole', by: 'anonymous' })
 })
 
 test('a stream of watches does not reveal the revision without a user', async () => {

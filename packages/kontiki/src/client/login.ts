@@ -32,7 +32,8 @@ export function withMemberProof(
   proof: (address: string) => string,
 ): OpenChannel {
   return (address, events) => {
-    let sent = ''
+    // Even an empty proof is sent once. The name in the certificate would count as a user.
+    let sent: string | null = null
     const channel = open(address, {
       ...events,
       message: (message) => {
@@ -44,7 +45,7 @@ export function withMemberProof(
     return {
       send: (message) => {
         const password = proof(address)
-        if (password !== sent && password !== '') {
+        if (sent === null || (password !== sent && password !== '')) {
           if (!channel.send(requestOf('login', requestId, { user: '', password }))) return false
           sent = password
         }
