@@ -48,6 +48,9 @@ import {
 
 const formatVersion = 1
 
+/** Snapshots of version 1 have no features. */
+const snapshotVersion = 2
+
 /** Room for everything in a put except the key and the value. */
 const besideKeyAndValue = 40
 
@@ -806,7 +809,7 @@ export function* writeStoreSnapshot(
   }: SnapshotHeader,
   entries: Iterable<KeyValue>,
 ): Generator<Uint8Array> {
-  const header = new ByteWriter().number(formatVersion)
+  const header = new ByteWriter().number(snapshotVersion)
   writeFeatures(header, features)
   header
     .number(revision)
@@ -872,10 +875,10 @@ function* snapshotEntries(
 
 function readHeader(reader: ByteReader): SnapshotHeader {
   const version = reader.number()
-  if (version !== formatVersion) {
+  if (version < 1 || version > snapshotVersion) {
     throw new SnapshotError(`version ${version} of the store's snapshot is not known`)
   }
-  const features = readFeatures(reader)
+  const features = version === 1 ? { version, names: [] } : readFeatures(reader)
   const [revision, compactRevision] = [reader.number(), reader.number() - 1]
   const leases = readList(reader, () => {
     return { leaseId: readLeaseId(reader), ttlSeconds: reader.number() }

@@ -368,3 +368,10 @@ describe('the quota', () => {
     expect(run(machine, put('e', 'x'.repeat(35))).kind).toBe('put')
   })
 })
+
+test('a snapshot of version 1 is restored', () => {
+  const machine = new StoreMachine()
+  const chunks = ['0102000000808080800800', '020201000001610131']
+  machine.restore(chunks.map((hex) => Buffer.from(hex, 'hex')))
+  expect(read(machine, key('a'))).toBe('a=1')
+})
