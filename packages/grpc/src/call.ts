@@ -61,6 +61,21 @@ export type Method =
     }
   | { readonly bidirectional: (call: BidirectionalCall) => Promise<void> }
 
+/** What the calls of one method have done so far. */
+export class CallCounts {
+  readonly kind: 'unary' | 'serverStreaming' | 'bidirectional'
+  started = 0
+  /** The number of calls that have ended, by the code of their status. */
+  readonly ended: number[] = Object.values(Status).map(() => 0)
+  /** The bytes of requests and of answers, each with its prefix of five bytes. */
+  receivedBytes = 0
+  sentBytes = 0
+
+  constructor(method: Method) {
+    this.kind = Object.keys(method)[0] as CallCounts['kind']
+  }
+}
+
 /** The window of a stream before any update, as the RFC sets it. */
 export const streamWindowBytes = 65_535
 /** Above this, `write` asks the handler to wait. */
@@ -119,6 +134,7 @@ export class ServerCall implements BidirectionalCall {
   reservedBytes = 0
   readonly #connection: Connection
   #method: Method | null = null
+  #counts: CallCounts | null = null
   /** The bytes that the client may send before it receives an update. */
   #receiveWindow = streamWindowBytes
   #requests: MessageReader | null = null
@@ -193,6 +209,8 @@ export class ServerCall implements BidirectionalCall {
     }
     const { service } = this.#connection
     this.#method = service.methods.get(this.path) ?? null
+    if (isGrpc) this.#counts = service.counts?.get(this.path) ?? null
+    if (this.#counts !== null) this.#counts.started += 1
     if (this.deadline !== Number.POSITIVE_INFINITY) service.watchDeadline(this)
     if (!isGrpc) this.#refuseOtherContent()
     else if (this.#method === null) this.stop(unimplemented(this.path, service.methods))
@@ -215,6 +233,7 @@ export class ServerCall implements BidirectionalCall {
       throw new ConnectionError(ErrorCode.flowControlError, 'the client exceeded a window')
     }
     this.#clientIsDone = isLast
+    if (this.#counts !== null) this.#counts.receivedBytes += end - start
     const method = this.#method as Method
     const hasOneRequest = !('bidirectional' in method)
     if (hasOneRequest && isLast && this.#requests === null && this.#isMessage(bytes, start, end)) {
@@ -266,6 +285,7 @@ export class ServerCall implements BidirectionalCall {
     if (!(message instanceof Uint8Array)) throw new TypeError('a message must be a Uint8Array')
     if (!this.isOpen || this.#status !== undefined) return false
     if (!this.#hasSentHeaders) this.#sendHeaders()
+    if (this.#counts !== null) this.#counts.sentBytes += message.length + prefixBytes
     if (this.#answers === null && this.#connection.sendAnswer(this, message)) return true
     this.#answers ??= []
     this.#answers.push(message)
@@ -315,6 +335,8 @@ export class ServerCall implements BidirectionalCall {
     if (!this.isOpen) return
     this.isOpen = false
     this.#closedBy = reason
+    const code = (reason ?? this.#status)?.code ?? Status.OK
+    if (this.#counts !== null) this.#counts.ended[code] = (this.#counts.ended[code] ?? 0) + 1
     this.#connection.hold(-this.#waitingBytes - (this.#requests?.length ?? 0))
     this.#requests = null
     this.#answers = null

@@ -4,7 +4,7 @@
  */
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
-import { type Method, ServerCall, streamWindowBytes } from './call.ts'
+import { type CallCounts, type Method, ServerCall, streamWindowBytes } from './call.ts'
 import {
   ConnectionError,
   ErrorCode,
@@ -51,6 +51,7 @@ export interface Limits {
 /** What the connections of a server share. */
 export interface Service {
   readonly methods: ReadonlyMap<string, Method>
+  readonly counts?: ReadonlyMap<string, CallCounts> | undefined
   readonly limits: Limits
   /** Counts bytes that begin to wait in memory, or no longer wait if negative. */
   hold(bytes: number): void

@@ -1,5 +1,5 @@
 /** A small, fast gRPC server on plain sockets. */
-export type { BidirectionalCall, Call, Method, ServerStreamingCall } from './call.ts'
+export type { BidirectionalCall, Call, CallCounts, Method, ServerStreamingCall } from './call.ts'
 export type { Limits } from './connection.ts'
 export type { HeaderField } from './hpack.ts'
 export { type GrpcServer, type GrpcServerOptions, openGrpcServer } from './server.ts'

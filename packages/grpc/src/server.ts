@@ -3,7 +3,7 @@ import { createServer, type RequestListener, type Server } from 'node:http'
 import { createServer as createTlsServer } from 'node:https'
 import type { AddressInfo, Socket } from 'node:net'
 import type { TLSSocket, TlsOptions } from 'node:tls'
-import type { Method, ServerCall } from './call.ts'
+import { CallCounts, type Method, type ServerCall } from './call.ts'
 import { Connection, type Limits, type Service, tickMs } from './connection.ts'
 import { GrpcError, Status } from './status.ts'
 
@@ -27,6 +27,8 @@ export interface GrpcServerOptions {
   /** With `tls`: is called after each handshake. If it returns false, the connection is closed. */
   readonly admits?: (socket: TLSSocket) => boolean
   readonly limits?: Partial<Limits>
+  /** A map in which the server counts the calls of each of its methods. Servers can share one. */
+  readonly counts?: Map<string, CallCounts>
   /**
    * Receives errors that handlers throw, except for a {@link GrpcError}, and errors of the server.
    * `path` is the method, if the error belongs to one.
@@ -81,6 +83,7 @@ export async function openGrpcServer(options: GrpcServerOptions): Promise<GrpcSe
 
 class NodeGrpcServer implements GrpcServer, Service {
   readonly methods: ReadonlyMap<string, Method>
+  readonly counts: Service['counts']
   readonly limits: Limits
   port = 0
   readonly #server: Server
@@ -95,8 +98,13 @@ class NodeGrpcServer implements GrpcServer, Service {
   #heldBytes = 0
   #isReleasing = false
 
-  constructor({ methods, http = notFound, tls, admits, limits, onError }: GrpcServerOptions) {
+  constructor(options: GrpcServerOptions) {
+    const { methods, counts, http = notFound, tls, admits, limits, onError } = options
     this.methods = checkedMethods(methods)
+    this.counts = counts
+    for (const [path, method] of this.methods) {
+      if (counts?.has(path) === false) counts.set(path, new CallCounts(method))
+    }
     this.limits = { ...defaultLimits, ...limits }
     this.#onError = onError ?? (() => undefined)
     const answer: RequestListener = (request, response) => {

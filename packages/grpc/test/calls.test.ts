@@ -19,7 +19,14 @@ import {
 import fc from 'fast-check'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { Flag, FrameType } from '../src/frames.ts'
-import { type Call, GrpcError, type GrpcServerOptions, type Method, Status } from '../src/index.ts'
+import {
+  type Call,
+  type CallCounts,
+  GrpcError,
+  type GrpcServerOptions,
+  type Method,
+  Status,
+} from '../src/index.ts'
 import { cert, key } from './certificate.ts'
 import { frame, later, message, openServer, RawClient } from './ends.ts'
 
@@ -537,4 +544,33 @@ describe('a server that closes', () => {
     await server.close(10)
     await expect(answer).rejects.toMatchObject({ code: 14, details: 'the server shuts down' })
   })
+})
+
+test('servers that share their counts count each call once, with its status', async () => {
+  const counts = new Map<string, CallCounts>()
+  const waiting = later<Call>()
+  const Twice: Method = {
+    unary: async (request, call) => {
+      if (request.length === 0) throw new GrpcError(Status.NOT_FOUND, 'nothing')
+      if (request.length === 1) {
+        waiting.resolve(call)
+        await once(call.signal, 'abort')
+      }
+      return Buffer.concat([request, request])
+    },
+  }
+  await unary(await start({ Twice }, { counts }), 'Twice', 'abc')
+  const client = await start({ Twice }, { counts })
+  await expect(unary(client, 'Twice')).rejects.toThrow('nothing')
+  await expect(unary(client, 'Unknown')).rejects.toThrow('unknown method')
+  const started = (call: ClientUnaryCall) => void waiting.promise.then(() => call.cancel())
+  await expect(unary(client, 'Twice', 'x', { started })).rejects.toThrow('CANCELLED')
+  const { signal } = await waiting.promise
+  if (!signal.aborted) await once(signal, 'abort')
+  const seen: Status[] = [Status.OK, Status.CANCELLED, Status.NOT_FOUND]
+  const ended = Object.values(Status).map((code) => Number(seen.includes(code)))
+  const bytes = { receivedBytes: 8 + 5 + 6, sentBytes: 11 }
+  expect([...counts]).toEqual([
+    ['/test.Test/Twice', { kind: 'unary', started: 3, ended, ...bytes }],
+  ])
 })
