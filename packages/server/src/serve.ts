@@ -473,17 +473,7 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<StoreMembe
     },
   })
   prepareLogins(member, settings, log)
-  if (settings.etcdListen !== undefined) {
-    const addresses = settings.etcdListen.split(',').filter((address) => address !== '')
-    const clients = addresses.map((address) => hostAndPort(address, 0) as HostAndPort)
-    const onError = (error: unknown): void => log.write('warn', 'etcd', reasonFor(error))
-    const onReady = (urls: readonly string[]): void => {
-      settings.onReady?.()
-      readyForEtcd(log, urls.join(','))
-    }
-    await serveEtcd(member, { ...settings.etcd, clients, tls: settings.tls, onError, onReady })
-  }
-  await openMonitoring(member, settings, log)
+  await openPorts(member, settings, log)
   return member
 }
 
@@ -493,14 +483,28 @@ function prepareLogins({ guard }: StoreMember, settings: ServeSettings, log: Ser
   audit(guard, log)
 }
 
-async function openMonitoring(
+/** Opens the ports for the clients of etcd and for metrics. */
+async function openPorts(
   member: StoreMember,
-  { metricsListen, tls }: ServeSettings,
+  settings: ServeSettings,
   log: ServerLog,
 ): Promise<void> {
-  if (metricsListen === undefined) return
-  const onError = (error: unknown): void => log.write('warn', 'metrics', reasonFor(error))
-  await serveMonitoring(member, { ...(hostAndPort(metricsListen, 0) as HostAndPort), tls, onError })
+  const { etcdListen, metricsListen, tls } = settings
+  const common = { tls, calls: new Map() }
+  const partsOf = (address: string) => hostAndPort(address, 0) as HostAndPort
+  if (etcdListen !== undefined) {
+    const clients = etcdListen.split(',').filter(Boolean).map(partsOf)
+    const onError = (error: unknown): void => log.write('warn', 'etcd', reasonFor(error))
+    const onReady = (urls: readonly string[]): void => {
+      settings.onReady?.()
+      readyForEtcd(log, urls.join(','))
+    }
+    await serveEtcd(member, { ...settings.etcd, ...common, clients, onError, onReady })
+  }
+  if (metricsListen !== undefined) {
+    const onError = (error: unknown): void => log.write('warn', 'metrics', reasonFor(error))
+    await serveMonitoring(member, { ...partsOf(metricsListen), ...common, onError })
+  }
 }
 
 /** Throws if other machines could connect without a certificate, unless that is allowed. */

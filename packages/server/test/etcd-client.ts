@@ -57,9 +57,9 @@ export class EtcdClient {
   readonly #client: Client
 
   /** Connects to a local port, or to the URL of a Unix socket. */
-  constructor(at: number | string) {
+  constructor(at: number | string, security = credentials.createInsecure()) {
     const target = typeof at === 'number' ? `127.0.0.1:${at}` : at
-    this.#client = new Client(target, credentials.createInsecure())
+    this.#client = new Client(target, security)
   }
 
   close(): void {

@@ -4,10 +4,12 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { credentials } from '@grpc/grpc-js'
 import { afterAll, beforeAll, expect, onTestFinished, type TestContext, test } from 'vitest'
 import { parse } from 'yaml'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 import { connectionsMax } from '../src/etcd/monitoring.ts'
+import { EtcdClient } from './etcd-client.ts'
 import { isInstalled, outputOf } from './real-etcd.ts'
 import { Store } from './store.ts'
 
@@ -21,6 +23,7 @@ const panels: { targets: { expr: string }[] }[] = JSON.parse(
 const queries = panels.flatMap(({ targets }) => targets.map(({ expr }) => expr))
 
 let store: Store
+/** Three for metrics, and three for the clients of etcd. */
 let ports: number[]
 /** The metrics of the leader while all servers run. */
 let healthy: string
@@ -43,13 +46,26 @@ function samplesOf(text: string): Map<string, number> {
   return new Map(lines.map(([, name = '', value]) => [name, Number(value)]))
 }
 
+/** Makes a call that succeeds, and one that fails. Neither needs a leader. */
+async function callTwice(port: number): Promise<void> {
+  const file = (name: string) => readFileSync(join(store.workplace.folder, 'certs/a', name))
+  const security = credentials.createSsl(file('ca.crt'), file('tls.key'), file('tls.crt'))
+  const client = new EtcdClient(`localhost:${port}`, security)
+  await client.call('Maintenance/Status', ['StatusRequest', 'StatusResponse'], {})
+  await expect(client.put('', 'value')).rejects.toThrow('key is not provided')
+  client.close()
+}
+
 beforeAll(async () => {
   store = await Store.make()
-  ports = await freePorts(3)
+  ports = await freePorts(6)
   await store.run(['certs', 'certs', '--servers', store.list, '--days', '30'])
   for (const [i, name] of ['a', 'b', 'c'].entries()) {
-    await store.start(name, '--tls', `certs/${name}`, '--metrics-listen', `127.0.0.1:${ports[i]}`)
+    const metrics = `--metrics-listen=127.0.0.1:${ports[i]}`
+    const etcd = `--etcd-listen=127.0.0.1:${ports[i + 3]}`
+    await store.start(name, '--tls', `certs/${name}`, metrics, etcd)
   }
+  for (const port of ports.slice(3)) await callTwice(port)
   healthy = await metricsWith(
     /(kontiki_peer_is_reachable\S+ 1\n){2}/,
     /_stalled 0\n/,
@@ -72,6 +88,22 @@ test('metrics have the times of the disk, and the expiry of the certificate', ()
   expect(saves('bucket{le="+Inf"}')).toBe(saves('count'))
   const expiry = samples.get('kontiki_certificate_expiry_timestamp_seconds') ?? 0
   expect((expiry - Date.now() / 1000) / 86_400).toBeCloseTo(30, 0)
+})
+
+test('metrics count calls and traffic, with the labels of etcd', () => {
+  const samples = samplesOf(healthy)
+  const put = 'grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"'
+  const watch = 'grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"'
+  expect(Object.fromEntries(samples)).toMatchObject({
+    [`grpc_server_started_total{${put}}`]: 1,
+    [`grpc_server_started_total{${watch}}`]: 0,
+    [`grpc_server_handled_total{grpc_code="InvalidArgument",${put}}`]: 1,
+    [`grpc_server_handled_total{grpc_code="OK",${put}}`]: 0,
+    [`grpc_server_handled_total{grpc_code="Canceled",${put}}`]: 0,
+  })
+  for (const name of ['peer_sent', 'peer_received', 'client_grpc_sent', 'client_grpc_received']) {
+    expect(samples.get(`etcd_network_${name}_bytes_total`), name).toBeGreaterThan(0)
+  }
 })
 
 test('idle connections are limited, and do not lock out a probe', async () => {
@@ -97,7 +129,7 @@ test('a port in use is one line', async () => {
 
 test('the dashboard and the alerts use only metrics that exist', () => {
   const text = [...queries, ...rules.map(({ expr }) => expr)].join(' ')
-  const names = text.match(/\b(etcd|kontiki|process)_\w+/g) ?? ['none']
+  const names = text.match(/\b(etcd|grpc_server|kontiki|process)_\w+/g) ?? ['none']
   expect(names.filter((name) => !new RegExp(`^${name}\\b`, 'm').test(healthy))).toEqual([])
 })
 
@@ -158,7 +190,7 @@ test.for(rules)('$alert fires', async ({ alert }, context) => {
 
 test('a lost member is reported; a server without a majority is alive, but not ready', async () => {
   await store.kill('c')
-  await metricsWith(/^kontiki_peer_is_reachable\{peer="c"\} 0$/m)
+  await metricsWith(/^kontiki_peer_is_reachable\{peer="c"\} 0$/m, /sent_failures_total [1-9]/)
   await store.kill('b')
   await metricsWith(/^etcd_server_has_leader 0$/m)
   expect([(await get('/livez'))[0], (await get('/readyz'))[0]]).toEqual([200, 503])

@@ -16,7 +16,7 @@ import { httpListener } from './http.ts'
 import { keyValueMethods } from './key-values.ts'
 import { leaseMethods } from './leases.ts'
 import { EtcdMember } from './member.ts'
-import { Metrics } from './metrics.ts'
+import { type CountedCalls, Metrics } from './metrics.ts'
 import { statusMethods } from './status.ts'
 import { watchMethods } from './watches.ts'
 
@@ -66,6 +66,8 @@ export interface EtcdSettings extends EtcdOptions {
   readonly clients: readonly HostAndPort[]
   /** The files for TLS with which the member was opened. Clients then need certificates. */
   readonly tls?: TlsSetting | undefined
+  /** The map in which calls are counted, if other metrics need it too. */
+  readonly calls?: CountedCalls
   /** Receives unexpected errors of the API. */
   readonly onError: (error: unknown) => void
   /** Called when the cluster serves requests, and has stored the URLs for clients. */
@@ -108,8 +110,10 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
     ...statusMethods(etcd),
     ...clusterMethods(etcd, { checksChanges, learnersMax, provesNames }),
   }
-  const measured = new Metrics(etcd, credentialsOf(settings.tls, server.id))
+  const counts = settings.calls ?? new Map()
+  const measured = new Metrics(etcd, credentialsOf(settings.tls, server.id), counts)
   const common = {
+    counts,
     http: httpListener(etcd, measured),
     limits: { messageBytesMax: requestBytesMax + messageBytesMore, ...(callsMax && { callsMax }) },
     onError,

@@ -3,6 +3,7 @@
  * See docs/operations/monitoring.md.
  */
 import { X509Certificate } from 'node:crypto'
+import { type CallCounts, Status } from '@kontiki/grpc'
 import type { ServerStatus } from 'kontiki'
 import type { Credentials } from 'kontiki/internal/transport'
 import type { EtcdMember } from './member.ts'
@@ -16,15 +17,20 @@ type Table = Readonly<Record<string, readonly [string, number | boolean | readon
 /** The upper bounds of the buckets, in seconds. As in etcd: 1 ms to 8 s. */
 const saveBounds = [...Array.from({ length: 14 }, (_, i) => 2 ** i / 1000), Infinity]
 
+/** The calls of etcd's API over gRPC, by the paths of their methods. */
+export type CountedCalls = Map<string, CallCounts>
+
 export class Metrics {
   readonly #member: EtcdMember
   readonly #credentials: Credentials | null
+  readonly #calls: CountedCalls
   readonly #buckets = saveBounds.map((bound) => ({ bound, count: 0 }))
   #saveSeconds = 0
 
-  constructor(member: EtcdMember, credentials: Credentials | null) {
+  constructor(member: EtcdMember, credentials: Credentials | null, calls: CountedCalls) {
     this.#member = member
     this.#credentials = credentials
+    this.#calls = calls
     member.server.on('saved', ({ durationMs }) => {
       const seconds = durationMs / 1000
       this.#saveSeconds += seconds
@@ -39,6 +45,7 @@ export class Metrics {
     return (
       textOf('gauge', { ...gauges, ...this.#certificate() }) +
       textOf('counter', counters(member, status)) +
+      textOf('counter', { ...peerCounters(member), ...callCounters(this.#calls) }) +
       textOf('histogram', this.#saves())
     )
   }
@@ -120,6 +127,50 @@ function counters({ leaderChanges }: EtcdMember, { eventLoop }: ServerStatus): T
     etcd_server_leader_changes_seen_total: ['New leaders since the start.', leaderChanges],
     process_cpu_seconds_total: ['CPU time of the process.', (user + system) / 1e6],
     kontiki_event_loop_pauses_total: ['Pauses beyond an election timeout.', eventLoop?.pauses ?? 0],
+  }
+}
+
+function peerCounters({ guard }: EtcdMember): Table {
+  if (guard.server === null) return {}
+  const { counters } = guard.server.member.transport
+  const dropped = counters.sendDroppedNotConnected + counters.sendDroppedQueueFull
+  return {
+    etcd_network_peer_sent_bytes_total: ['Messages of Raft to members.', counters.sentBytes],
+    etcd_network_peer_received_bytes_total: ['Messages from members.', counters.receivedBytes],
+    etcd_network_peer_sent_failures_total: ['Messages that could not be sent.', dropped],
+  }
+}
+
+/* The labels of gRPC, as servers in Go spell them. */
+const kindNames = { unary: 'unary', serverStreaming: 'server_stream', bidirectional: 'bidi_stream' }
+const statusNames = Object.keys(Status).map((name) => {
+  if (name === 'OK') return name
+  if (name === 'CANCELLED') return 'Canceled'
+  return name.toLowerCase().replace(/(?:^|_)(.)/g, (_, letter: string) => letter.toUpperCase())
+})
+
+function callCounters(calls: CountedCalls): Table {
+  const started: Sample[] = []
+  const ended: Sample[] = []
+  let [received, sent] = [0, 0]
+  for (const [path, counts] of calls) {
+    const [, service, method] = path.split('/')
+    const type = kindNames[counts.kind]
+    const labels = `grpc_method="${method}",grpc_service="${service}",grpc_type="${type}"`
+    started.push([`{${labels}}`, counts.started])
+    if (counts.started === 0) continue
+    // Prometheus sees the first failure as an increase only if it has seen a 0 before.
+    for (const [code, name] of statusNames.entries()) {
+      ended.push([`{grpc_code="${name}",${labels}}`, counts.ended[code] ?? 0])
+    }
+    received += counts.receivedBytes
+    sent += counts.sentBytes
+  }
+  return {
+    grpc_server_started_total: ['Calls that have started.', started],
+    grpc_server_handled_total: ['Calls that have ended, by their status.', ended],
+    etcd_network_client_grpc_received_bytes_total: ['Requests over gRPC.', received],
+    etcd_network_client_grpc_sent_bytes_total: ['Responses over gRPC.', sent],
   }
 }
 

@@ -10,11 +10,13 @@ import type { StoreMember } from 'kontiki/internal/library/open-store.js'
 import { credentialsOf, type TlsSetting } from 'kontiki/internal/library/options.js'
 import { httpListener } from './http.ts'
 import { EtcdMember } from './member.ts'
-import { Metrics } from './metrics.ts'
+import { type CountedCalls, Metrics } from './metrics.ts'
 
 export interface MonitoringSettings extends HostAndPort {
   /** The files for TLS with which the member was opened. A metric has their expiry. */
   readonly tls?: TlsSetting | undefined
+  /** The same map as that of `serveEtcd`. */
+  readonly calls: CountedCalls
   readonly onError: (error: unknown) => void
 }
 
@@ -24,10 +26,10 @@ export const connectionsMax = 64
 /** Serves until the member closes. Resolves with the port, or closes the member and rejects. */
 export async function serveMonitoring(
   member: StoreMember,
-  { host, port, tls, onError }: MonitoringSettings,
+  { host, port, tls, calls, onError }: MonitoringSettings,
 ): Promise<number> {
   const etcd = new EtcdMember(member, tls)
-  const answer = httpListener(etcd, new Metrics(etcd, credentialsOf(tls, member.server.id)))
+  const answer = httpListener(etcd, new Metrics(etcd, credentialsOf(tls, member.server.id), calls))
   const http = createServer((request, response) => {
     answer(request, response).catch((error: unknown) => {
       response.destroy()
