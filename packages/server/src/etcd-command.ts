@@ -11,7 +11,7 @@ import { bcryptCosts, type EtcdOptions, etcdVersion } from './etcd/index.ts'
 import { startMember } from './etcd-start.ts'
 import { isEncrypted, isOn, listOf, tlsFlags, tlsFrom, tlsWarnings } from './etcd-tls.ts'
 import { version } from './kontiki.ts'
-import { type LogFormat, ServerLog } from './log.ts'
+import { type LogFormat, type LogLevel, ServerLog } from './log.ts'
 import { complain, reasonFor, systemReason } from './program.ts'
 import type { ServeSettings } from './serve.ts'
 
@@ -45,6 +45,7 @@ environment variables, such as ETCD_DATA_DIR for --data-dir. A flag takes preced
   --auth-token-ttl SECONDS        how long an unused token stays valid (300)
   --bcrypt-cost NUMBER            store new passwords with bcrypt, as etcd does (scrypt)
   --log-format FORMAT             console or json (console)
+  --log-level LEVEL               info, warn or error; other levels are the nearest of these (info)
   --config-file PATH              a file in YAML, in place of all other flags and variables
   --version                       print the version
 
@@ -95,6 +96,7 @@ const defaults = {
   'auth-token-ttl': '300',
   'bcrypt-cost': '',
   'log-format': 'console',
+  'log-level': 'info',
 } as const
 
 type UsedFlag = keyof typeof defaults
@@ -128,7 +130,7 @@ const withoutEffect = words(`
   discovery-proxy discovery-srv-name discovery-endpoints discovery-dial-timeout
   discovery-request-timeout discovery-keepalive-time discovery-keepalive-timeout
   v2-deprecation self-signed-cert-validity client-cert-file client-key-file cors
-  host-whitelist auth-token metrics logger log-outputs log-level
+  host-whitelist auth-token metrics logger log-outputs
   log-package-levels log-rotation-config-json distributed-tracing-address
   distributed-tracing-service-name distributed-tracing-instance-id
   distributed-tracing-sampling-rate proxy-failure-wait proxy-refresh-interval proxy-dial-timeout
@@ -189,7 +191,7 @@ function fail(error: unknown): void {
 async function start(flags: ReadonlyMap<string, string>): Promise<void> {
   const settings = settingsFrom(flags)
   const format: LogFormat = flags.get('log-format') === 'json' ? 'json' : 'text'
-  const log = new ServerLog(format, settings.id)
+  const log = new ServerLog(format, settings.id, settings.logLevel)
   for (const line of warnings(flags)) log.write('warn', 'flags', line)
   const [url] = listOf(flags.get('initial-advertise-peer-urls') ?? '')
   const advertised = url === undefined ? null : addressOf('initial-advertise-peer-urls', url)
@@ -348,6 +350,7 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
     tls: peerTlsFrom(flags, given),
     etcd: { ...optionsFrom(given, addresses), ...clientTlsFrom(flags, given) },
     ...loginsFrom(given),
+    logLevel: logLevelOf(given('log-level')),
     // With data, these have no effect.
     ...(state === 'new' ? { bootstrap: true } : { join: true }),
     electionTimeoutMs,
@@ -460,6 +463,13 @@ function partsOf(address: string): HostAndPort {
   const colon = address.lastIndexOf(':')
   const host = address.slice(0, colon).replace(/^\[(.*)\]$/, '$1')
   return { host, port: Number(address.slice(colon + 1)) }
+}
+
+function logLevelOf(text: string): LogLevel {
+  if (/^(debug|info)$/i.test(text)) return 'info'
+  if (/^warn(ing)?$/i.test(text)) return 'warn'
+  if (/^(error|d?panic|fatal)$/i.test(text)) return 'error'
+  throw new Error(`--log-level must be info, warn or error; it is '${text}'`)
 }
 
 function numberOf(flag: UsedFlag, text: string): number {

@@ -65,7 +65,8 @@ export async function startMember(
     setTimeout(() => process.kill(process.pid, 'SIGTERM'), removedMs)
     writePlace(dataDir, { ...place, isRemoved: true })
   })
-  if (wantsVote(place.id)) await takeVote(member, settings, new ServerLog(format, place.id))
+  if (!wantsVote(place.id)) return
+  await takeVote(member, settings, new ServerLog(format, place.id, settings.logLevel))
 }
 
 function readPlace(dataDir: string, name: string): OwnPlace | null {

@@ -69,9 +69,15 @@ test('flags without an effect are accepted with a warning', () => {
   expect(warnings(flagsFrom(['--name', 'a'], {}))).toEqual([])
 })
 
+test('each log level of etcd selects the nearest one', () => {
+  const levelOf = (name: string) => settingsOf(`--log-level ${name}`).logLevel
+  expect(['debug', 'WARN', 'fatal'].map(levelOf)).toEqual(['info', 'warn', 'error'])
+})
+
 describe('an error names the flag', () => {
   test.each([
     ['--nmae a', 'unknown flag --nmae'],
+    ['--log-level loud', '--log-level must be info, warn or error'],
     ['--name', '--name needs a value'],
     ['start', "'start' is not a flag"],
     ['--listen-client-urls https://a:1', 'https://a:1 needs --cert-file and --key-file, or'],
