@@ -9,8 +9,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { build, preview } from 'vite'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { Workplace } from '../../../test/harness/running.ts'
+import { freePorts } from '../../../test/harness/waiting.ts'
 import { mistakes } from '../src/lessons/mistakes.ts'
 import { situations } from '../src/lessons/situations.ts'
 
@@ -282,6 +283,31 @@ test('the page of the demo stops the leader, and shows the next one', async () =
   } finally {
     workplace.remove()
   }
+})
+
+test('the page of a store with users shows the cluster after a login as root', async () => {
+  const workplace = new Workplace()
+  onTestFinished(() => workplace.remove())
+  const [own, etcd, shown] = await freePorts(3)
+  const run = workplace.start([
+    ...['serve', '--id=a', `--servers=a=127.0.0.1:${own}`, '--data-dir=data', '--bootstrap'],
+    ...[`--etcd-listen=127.0.0.1:${etcd}`, `--page=127.0.0.1:${shown}`],
+  ])
+  const url = (await run.says(/showing the cluster/)).split(' ').at(-1) ?? ''
+  await run.says(/ready to serve/)
+  const change = (path: string, body = {}) =>
+    fetch(`http://127.0.0.1:${etcd}/v3/auth/${path}`, {
+      method: 'POST',
+      body: JSON.stringify(body),
+    })
+  await change('user/add', { name: 'root', password: 'pässword' })
+  await change('user/grant', { user: 'root', role: 'root' })
+  await change('enable')
+  expect((await fetch(url.replace('#cluster', 'events?token'))).status).toBe(401)
+  const httpCredentials = { username: 'root', password: 'pässword' }
+  const page = await open(url, { httpCredentials })
+  expect(await page.textContent('.server.filled .name')).toBe('a')
+  await page.close()
 })
 
 /** The times depend on the machine, so they are reported and not compared with a limit. */
