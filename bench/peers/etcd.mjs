@@ -63,10 +63,11 @@ async function measure(
   { size, kind, inFlight, payloadBytes, warmUpMs, measureMs },
 ) {
   await findLeader(name, client)
-  const before = cpu()
+  const [before, clientBefore] = [cpu(), cpuOf(client.child.pid)]
   const load = { inFlight, payloadBytes, warmUpMs, measureMs }
   const { latenciesMs, ran, failed } = await client.ask(kind, load)
   const value = (cpu() - before) / ran
+  const ofClient = (cpuOf(client.child.pid) - clientBefore) / ran
   const what = `${name} ${kind}${size === 1 ? ', one server' : ''}`
   const perSecond = latenciesMs.length / (measureMs / 1000)
   const unit = kind === 'mixed' ? 'operation' : kind
@@ -74,6 +75,7 @@ async function measure(
   return [
     { what, ...row, unit: `${unit}s/s`, perSecond, failed, latency: summaryOf(latenciesMs) },
     { what: `${what}: CPU`, ...row, unit: `us/${unit}`, value },
+    { what: `${what}: the client's CPU`, ...row, unit: `us/${unit}`, value: ofClient },
   ]
 }
 
