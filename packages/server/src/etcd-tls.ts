@@ -10,6 +10,7 @@ import { type DetailedPeerCertificate, getCiphers, type TlsOptions } from 'node:
 import { Credentials, type TlsFiles } from 'kontiki/internal/transport'
 import { automaticTls } from './certs.ts'
 import { systemReason } from './program.ts'
+import { isPublic } from './serve.ts'
 
 type Flags = ReadonlyMap<string, string>
 
@@ -59,10 +60,15 @@ export function isEncrypted(url: string): boolean {
   return /^(https|unixs):/.test(url)
 }
 
-/** Returns where the URLs to listen on protect less than the flags suggest. */
+/** Returns where the URLs to listen on protect less than an operator may expect. */
 export function tlsWarnings(flags: Flags, side: TlsSide, urls: readonly string[]): string[] {
   const flag = Object.values(sides[side]).find((name) => isOn(flags, name))
-  if (flag === undefined) return []
+  if (flag === undefined) {
+    const exposed = urls.filter(
+      (url) => url.startsWith('http:') && isPublic(url.split('/')[2] ?? ''),
+    )
+    return exposed.map((url) => `${url} is open to other machines without TLS; use https://`)
+  }
   return urls.flatMap((url) => {
     if (!isEncrypted(url)) return [`${url} is not encrypted, despite --${flag}`]
     const { ca } = sides[side]

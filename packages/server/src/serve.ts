@@ -507,11 +507,15 @@ async function openPorts(
   }
 }
 
+/** Whether other machines may reach a `host:port`. */
+export function isPublic(address: string): boolean {
+  return !/^(localhost|127(\.\d+){3}|\[::1\]):\d+$/.test(address)
+}
+
 /** Throws if other machines could connect without a certificate, unless that is allowed. */
 function requireEncryption(settings: ServeSettings, ownAddress: string): void {
   const { listen = ownAddress, etcdListen, page, tls, insecure } = settings
   if (insecure === true) return
-  const isPublic = (address: string) => !/^(localhost|127(\.\d+){3}|\[::1\]):\d+$/.test(address)
   const exposed = [listen, ...(etcdListen?.split(',') ?? [])].find(isPublic)
   const otherwise = 'or --insecure in a network that you trust'
   const needsCertificates = credentialsOf(tls)?.serverOptions.requestCert === true

@@ -69,6 +69,14 @@ test('flags without an effect are accepted with a warning', () => {
   expect(warnings(flagsFrom(['--name', 'a'], {}))).toEqual([])
 })
 
+test('a URL without TLS causes a warning if other machines can reach it', () => {
+  const clients = '--listen-client-urls=http://127.0.0.1:1,unix://a,http://0.0.0.0:2'
+  expect(warnings(flagsFrom([clients, '--listen-peer-urls=http://10.0.0.1:3'], {}))).toEqual([
+    'http://0.0.0.0:2 is open to other machines without TLS; use https://',
+    'http://10.0.0.1:3 is open to other machines without TLS; use https://',
+  ])
+})
+
 test('each log level of etcd selects the nearest one', () => {
   const levelOf = (name: string) => settingsOf(`--log-level ${name}`).logLevel
   expect(['debug', 'WARN', 'fatal'].map(levelOf)).toEqual(['info', 'warn', 'error'])
