@@ -86,6 +86,17 @@ test('a command too long for a datagram is refused, unless datagrams may be larg
   expect(large.errors).toEqual([])
 })
 
+test('at a terminal, it explains where the lines go', async () => {
+  const { port } = await receiver()
+  const [node = '', ...args] = courseCommand('raftclient', `127.0.0.1:${port}`)
+  const asTerminal = 'data:text/javascript,process.stdin.isTTY = process.stdout.isTTY = true'
+  const program = new Program([node, '--import', asTerminal, ...args])
+  clients.push(program)
+  program.type('exit')
+  const { stderr } = await program.ended
+  expect(stderr).toContain(`each line is sent to 127.0.0.1:${port}; there is no reply`)
+})
+
 test.each([1, 50])('without a server %i commands fail with one line', async (count) => {
   const [port] = (await freePorts(1)) as [number]
   const program = client(`127.0.0.1:${port}`)
