@@ -3,11 +3,12 @@
  * browser comes from npm (browser/package.json), and is installed when it is missing.
  */
 import { spawnSync } from 'node:child_process'
-import { existsSync, mkdtempSync, rmSync } from 'node:fs'
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { gzipSync } from 'node:zlib'
 import { build, preview } from 'vite'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { Workplace } from '../../../test/harness/running.ts'
@@ -118,6 +119,15 @@ async function picture(page: Page): Promise<string> {
 function at(time: string): string {
   return `.head text:text-is("${time} s")`
 }
+
+test('all files together have less than 200 kB when compressed', async ({ annotate }) => {
+  const bytes = readdirSync(output, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map(({ parentPath, name }) => gzipSync(readFileSync(join(parentPath, name))).length)
+    .reduce((sum, length) => sum + length)
+  await annotate(`${Math.round(bytes / 1000)} kB compressed`)
+  expect(bytes).toBeLessThan(200_000)
+})
 
 test('steps back and forth give the same picture', async () => {
   const page = await open('#cut-off&at=300')
@@ -248,6 +258,18 @@ test('keys play, select and explain', async () => {
   await page.keyboard.press('?')
   await page.waitForSelector('dialog[open]')
   await page.keyboard.press('Escape')
+  await page.close()
+})
+
+test('a chosen sentence shows its server, its messages, its rule and its code', async () => {
+  const page = await open('#servers-5&at=1000')
+  await page.waitForSelector(at('1.000'))
+  await page.click('.story >> text=becomes leader')
+  await page.waitForSelector('.server.filled .meant')
+  // The deciding vote, and the first message to each follower.
+  expect(await count(page, '.way')).toBe(1 + 4)
+  const name = await page.textContent('.why code')
+  expect(await page.textContent('.code pre')).toContain(`function ${name}(`)
   await page.close()
 })
 

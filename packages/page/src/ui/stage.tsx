@@ -101,7 +101,7 @@ export function Stage(): JSX.Element {
           <Links cluster={cluster} cut={cut} />
         </g>
       ))}
-      <Arrival />
+      <Ways />
       <Messages />
       {servers.map((server) => (
         <Server
@@ -160,14 +160,28 @@ function linksOf(cluster: readonly string[], places: Ring['places'], cut: readon
 
 // Messages.
 
-/** The way of the message that has just arrived, while time stands still. */
-function Arrival(): JSX.Element | null {
-  const flight = flights.get(moment.value.arrived ?? -1)
+/**
+ * While time stands still: the way of the message that has just arrived, and the ways of those that
+ * the highlighted servers have just sent.
+ */
+function Ways(): JSX.Element | null {
+  if (isPlaying.value) return null
+  const { arrived, time: now } = moment.value
+  const { servers } = highlighted.value
+  const sent = player.shownFlights.value.filter((id) => {
+    const flight = flights.get(id)
+    return flight?.sentAt === now && servers.includes(flight.from)
+  })
+  return <g>{[...new Set([arrived ?? -1, ...sent])].map(wayOf)}</g>
+}
+
+function wayOf(id: number): JSX.Element | null {
+  const flight = flights.get(id)
   const { places } = ring.value
   const [p, q] = [places.get(flight?.from ?? ''), places.get(flight?.to ?? '')]
-  if (isPlaying.value || flight === undefined || p === undefined || q === undefined) return null
+  if (flight === undefined || p === undefined || q === undefined) return null
   const ends = { x1: p.x, y1: p.y, x2: q.x, y2: q.y }
-  return <line class="arrival" stroke={termColor(flight.term)} {...ends} />
+  return <line key={id} class="way" stroke={termColor(flight.term)} {...ends} />
 }
 
 /** The messages in flight, each with its element. */
