@@ -181,7 +181,8 @@ async function judge(tests, { on, jobs }) {
       if (at < 0) return
       const [test] = waiting.splice(at, 1)
       const { result, output, seconds } = await run(test, folder, lane)
-      results[test.name] = result
+      // Two suites can have a test of the same name. Both must pass.
+      if ((results[test.name] ?? 'passed') === 'passed') results[test.name] = result
       console.log(`${result.padEnd(7)} ${test.name} (${seconds.toFixed(1)} s)`)
       if (result === 'failed') explain(test.name, output)
       else for (const [, line] of output.matchAll(/^result: (.*)/gm)) console.log(`        ${line}`)
@@ -234,7 +235,7 @@ function compare(results) {
   const { version, date, results: recorded } = readRecord()
   const names = Object.keys(results)
   const isExpected = (name) => (recorded[name] ?? 'passed') === 'passed' && !(name in differences)
-  const worse = names.filter((name) => results[name] === 'failed' && isExpected(name))
+  const worse = names.filter((name) => results[name] !== 'passed' && isExpected(name))
   const better = names.filter((name) => results[name] === 'passed' && name in differences)
   for (const suite of Object.keys(suites)) summarize(suite, results, recorded)
   for (const name of names.filter((one) => !(one in recorded))) {

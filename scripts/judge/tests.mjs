@@ -44,6 +44,7 @@ export const differences = {
   TestKVLargeRequests: 'sends 10 MiB in a request; Kontiki accepts 2 MB',
   TestDropReadUnderNetworkPartition: 'expects that a read fails; Kontiki asks the next leader',
   TestV3StorageQuotaAPI: 'gives one server another quota',
+  TestWatchResumeInitRev: 'skips itself, because the history arrives before it can disconnect',
   TestWatchFragmentDisable: 'expects many revisions in a message of 10 MiB',
   TestWatchFragmentDisableWithGRPCLimit: 'expects a message that is too large for its client',
   TestWatchFragmentEnable: 'expects many revisions in a message of 10 MiB',
