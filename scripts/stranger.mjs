@@ -1,7 +1,8 @@
 // Attacks three `kontiki serve` from a second network namespace, while a client writes. The
 // stranger has every address but no key, and the traffic of one client and one server passes
-// through it. With TLS, each attack must fail, with no new term and no failed write. Without TLS,
-// each must succeed, which shows that the attacks are real. Otherwise the exit status is 1.
+// through it. With TLS, each attack must fail, with no new term, and no write may fail or wait for
+// a second. Without TLS, each must succeed, which shows that the attacks are real. Otherwise the
+// exit status is 1.
 //
 //   npm run stranger
 //
@@ -28,6 +29,7 @@ const patiently = { timeoutMs: 60_000 }
 /** The latency without an attack is measured for this time. */
 const quietMs = 5000
 const writeEveryMs = 10
+const writeMsMax = 1000
 
 /** The others reach c through the stranger, as through a router that it controls. */
 const servers = `a=${hosts.a}:${port},b=${hosts.b}:${port},c=${strangerHost}:${port}`
@@ -106,7 +108,7 @@ function startServer(id, folder, hasTls) {
   return new Program(command, { name: id, cwd: folder })
 }
 
-/** Writes until the work is done, and prints the latency. Resolves with the number of failures. */
+/** Writes until the work is done, and prints the latency. Resolves with whether all went well. */
 async function writeDuring(title, store, work) {
   const times = []
   let failed = 0
@@ -127,7 +129,7 @@ async function writeDuring(title, store, work) {
   const at = (share) => `${times[Math.ceil(share * times.length) - 1].toFixed(1)} ms`
   const latency = `median ${at(0.5)}, 99% ${at(0.99)}, longest ${at(1)}`
   report(title, `${times.length} writes, ${failed} failed, ${latency}`)
-  return failed
+  return failed === 0 && times.at(-1) < writeMsMax
 }
 
 function report(title, text) {
@@ -148,11 +150,11 @@ async function attack(cluster) {
       report(name, successes.at(-1) ? 'SUCCEEDED' : 'refused')
     }
   }
-  const failed = await writeDuring('during the attacks', store, runAll())
+  const isUndisturbed = await writeDuring('during the attacks', store, runAll())
   const { term } = await admin.members(patiently)
   report('term', `${before.term} before, ${term} after`)
   if (tls === undefined) return !successes.includes(false)
-  return !successes.includes(true) && failed === 0 && term === before.term
+  return !successes.includes(true) && isUndisturbed && term === before.term
 }
 
 async function runCluster(hasTls) {
