@@ -59,7 +59,9 @@ export class ServerLog {
 
   /** Writes one line. `event` and `fields` are for programs, `line` is for people. */
   write(level: LogLevel, event: LogEvent, line: string, fields: EventFields = {}): void {
-    if (logLevels[level] < this.#levelMin && !event.startsWith('audit')) return
+    // Only the log has the address of the page, with its token.
+    const isNeeded = event === 'page' || event.startsWith('audit')
+    if (logLevels[level] < this.#levelMin && !isNeeded) return
     // A line can contain text from the network, which must not control a terminal.
     const msg = line.replace(/\s*\n\s*/g, ' ').replace(/\p{Cc}/gu, ' ')
     const head = { level: logLevels[level], time: Date.now(), ...this.#source, event }

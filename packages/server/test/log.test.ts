@@ -32,7 +32,8 @@ test('auto writes text only to a terminal', () => {
   expect(written('auto')).toMatch(/^\{"level":40,/)
 })
 
-test('lines below the level are omitted, except for the audit log', () => {
+test('lines below the level are omitted, except for the audit log and the page', () => {
+  expect(written('text', { level: 'error', event: 'page' })).toContain('full')
   expect(written('text', { level: 'warn' })).toContain('full')
   expect(written('text', { level: 'error' })).toBe('')
   expect(written('text', { level: 'error', event: 'auditLogin' })).toContain('full')
