@@ -158,7 +158,6 @@ function callCounters(calls: CountedCalls): Table {
     const type = kindNames[counts.kind]
     const labels = `grpc_method="${method}",grpc_service="${service}",grpc_type="${type}"`
     started.push([`{${labels}}`, counts.started])
-    if (counts.started === 0) continue
     // Prometheus sees the first failure as an increase only if it has seen a 0 before.
     for (const [code, name] of statusNames.entries()) {
       ended.push([`{grpc_code="${name}",${labels}}`, counts.ended[code] ?? 0])
