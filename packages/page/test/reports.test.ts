@@ -102,3 +102,15 @@ test('a server may join later, and wait before that', () => {
   expect(joined?.servers[2]?.status).toBe('running')
   expect(joined?.news).toEqual([])
 })
+
+test('a removed server leaves the recording, and may be added again', () => {
+  const reports = twoServers()
+  const removed = reports.add(report('2', 1300, { isRemoved: true }))
+  expect(removed?.servers.map(({ id }) => id)).toEqual(['1'])
+  expect(removed?.news.map(({ text }) => text)).toEqual([
+    's2 is no longer a member of the cluster.',
+  ])
+  const added = reports.add(report('2', 1400, { isFirst: true, changed: state }))
+  expect(added?.servers.map(({ id }) => id)).toEqual(['1', '2'])
+  expect(added?.news).toEqual([])
+})

@@ -41,8 +41,8 @@ const streamEveryMs = 50
  */
 const wholeEveryMs = 30_000
 
-/** Time between two looks for servers that have joined the cluster. */
-const joinedEveryMs = 1000
+/** Time between two looks for servers that have joined or left the cluster. */
+const membersEveryMs = 1000
 
 /** How long the servers still report after the last page was closed. It may connect again. */
 const graceMs = 10_000
@@ -67,10 +67,10 @@ export interface ShownServer {
 
 export type DiskView = Pick<Observation, 'changed' | 'log'>
 
-type Report = Observation & { readonly server: string }
+type Report = Observation & { readonly server: string; readonly isRemoved?: boolean }
 
 export interface PageParts {
-  /** Returns the servers. Called often while a page is open, since others may join them. */
+  /** Returns the servers. Called often while a page is open, since the members may change. */
   readonly servers: () => readonly ShownServer[]
   /** The first words of the lines that `perform` accepts, such as `kill`. */
   readonly words: readonly string[]
@@ -102,7 +102,7 @@ export class ClusterPage {
   #timer: NodeJS.Timeout | null = null
   #lastViewerAt = 0
   #lastWholeAt = 0
-  #lastJoinedAt = 0
+  #lastMembersAt = 0
 
   constructor(parts: PageParts) {
     this.#parts = parts
@@ -222,9 +222,20 @@ export class ClusterPage {
     })
   }
 
-  #addJoined(): void {
+  #dropRemoved(members: readonly ShownServer[], time: number): void {
+    const ids = new Set(members.map(({ id }) => id))
+    for (const server of this.#servers.filter(({ id }) => !ids.has(id))) {
+      server.observe(null)
+      // Its clock may be ahead, and a report after the removal would bring it back.
+      this.#reports = this.#reports.filter((one) => one.server !== server.name || one.at <= time)
+      this.#reports.push({ ...endOf(server, time), isRemoved: true })
+    }
+    this.#servers = this.#servers.filter(({ id }) => ids.has(id))
+  }
+
+  #addJoined(members: readonly ShownServer[]): void {
     const known = new Set(this.#servers.map(({ id }) => id))
-    const joined = this.#parts.servers().filter(({ id }) => !known.has(id))
+    const joined = members.filter(({ id }) => !known.has(id))
     this.#servers = [...this.#servers, ...joined]
     for (const server of joined) this.#observeOne(server)
   }
@@ -238,9 +249,11 @@ export class ClusterPage {
       return
     }
     if (time - this.#lastWholeAt > wholeEveryMs) this.#observe()
-    if (time - this.#lastJoinedAt > joinedEveryMs) {
-      this.#lastJoinedAt = time
-      this.#addJoined()
+    if (time - this.#lastMembersAt > membersEveryMs) {
+      this.#lastMembersAt = time
+      const members = this.#parts.servers()
+      this.#dropRemoved(members, time)
+      this.#addJoined(members)
     }
     for (const server of this.#servers) {
       if (server.isRunning) this.#ended.delete(server)

@@ -116,6 +116,16 @@ test('shows a server that joins while the page is open', async () => {
   expect(await text).toContain('"server":"4"')
 })
 
+test('reports a server that is removed while the page is open', async () => {
+  const [one, two, three] = servers as [MadeUpServer, MadeUpServer, MadeUpServer]
+  const text = stream(/"isRemoved":true.*\n\n/)
+  await waitFor('the servers are observed', () => three.observer !== null)
+  servers = [one, two]
+  await waitFor('the removed server is not observed', () => three.observer === null)
+  expect(await text).toContain('"server":"3"')
+  expect(await stream(/event: start\n.*\n\n/)).toContain('data: ["1","2"]')
+})
+
 test('a new page gets the history, and what the disks of stopped servers contain', async () => {
   const [one, two] = servers as [MadeUpServer, MadeUpServer]
   two.isRunning = false

@@ -5,10 +5,10 @@
 import type { ActionCommand } from '@kontiki/testing/internal/sim/scenario'
 import type { Observation, ObservedMessage } from 'kontiki/internal/server'
 import { type Flight, type Moment, nameOf, namesOf, type ServerView } from './recording.ts'
-import { type Cause, tell } from './story.ts'
+import { type Cause, news, tell } from './story.ts'
 
-/** What a server did in one turn, and which server it was. */
-export type Report = Observation & { readonly server: string }
+/** What a server did in one turn, and which server it was; or that it has left the cluster. */
+export type Report = Observation & { readonly server: string; readonly isRemoved?: boolean }
 
 /** A message that has not arrived after this time was lost. */
 const lostAfterMs = 100
@@ -38,6 +38,7 @@ export class Reports {
   /** Returns the moment after a report; null if the state of its server is not known yet. */
   add(report: Report): Moment | null {
     const { server: id, at, changed, received, sent } = report
+    if (report.isRemoved === true) return this.#remove(id, at)
     const isKnown = this.#known.has(id)
     // A server that has joined the cluster later.
     const isNew = this.#servers.every((server) => server.id !== id)
@@ -46,8 +47,7 @@ export class Reports {
     const old = before.find((server) => server.id === id) as ServerView
     if (!isKnown && !report.isFirst && changed.status !== 'stopped') return null
     this.#known.add(id)
-    this.#startedAt ??= at
-    this.#time = Math.max(this.#time + 0.001, at - this.#startedAt)
+    this.#advanceTo(at)
     const view = viewAfter(old, report, this.#time)
     this.#servers = before.map((server) => (server === old ? view : server))
     const arrived = received.map((message) => this.#arrive(message))
@@ -55,15 +55,15 @@ export class Reports {
     this.#forgetLost()
     const cause = causeOf(old, view, report)
     const sentMessages = sent.map(({ message }) => message)
-    const news = isKnown ? tell({ cause, before, after: this.#servers, sent: sentMessages }) : []
+    const told = isKnown ? tell({ cause, before, after: this.#servers, sent: sentMessages }) : []
     return {
       time: this.#time,
-      what: cause.kind === 'commands' ? (news[0]?.text ?? '') : describe(cause, report),
+      what: cause.kind === 'commands' ? (told[0]?.text ?? '') : describe(cause, report),
       servers: this.#servers,
       arrived: arrived.at(-1) ?? null,
       inFlight: this.#inFlight.map((flight) => flight.id),
       cut: [],
-      news,
+      news: told,
       breach: null,
     }
   }
@@ -73,6 +73,28 @@ export class Reports {
     const changed = this.#changedFlights
     this.#changedFlights = []
     return changed
+  }
+
+  #advanceTo(at: number): void {
+    this.#startedAt ??= at
+    this.#time = Math.max(this.#time + 0.001, at - this.#startedAt)
+  }
+
+  #remove(id: string, at: number): Moment {
+    this.#advanceTo(at)
+    this.#known.delete(id)
+    this.#servers = this.#servers.filter((server) => server.id !== id)
+    const what = `${nameOf(id)} is no longer a member of the cluster.`
+    return {
+      time: this.#time,
+      what,
+      servers: this.#servers,
+      arrived: null,
+      inFlight: this.#inFlight.map((flight) => flight.id),
+      cut: [],
+      news: [news(what, { weight: 'headline', label: `${nameOf(id)} removed` })],
+      breach: null,
+    }
   }
 
   #depart(observed: ObservedMessage): void {
