@@ -114,3 +114,10 @@ test('a removed server leaves the recording, and may be added again', () => {
   expect(added?.servers.map(({ id }) => id)).toEqual(['1', '2'])
   expect(added?.news).toEqual([])
 })
+
+test.each(['waiting', 'running'] as const)('a new %s server does not start "again"', (status) => {
+  const reports = twoServers()
+  reports.add(report('3', 1300, { changed: { status: 'stopped' } }))
+  const first = reports.add(report('3', 1400, { isFirst: true, changed: { ...state, status } }))
+  expect(first?.news.map(({ text }) => text)).toEqual(['s3 starts.'])
+})

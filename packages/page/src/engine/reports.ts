@@ -4,7 +4,14 @@
  */
 import type { ActionCommand } from '@kontiki/testing/internal/sim/scenario'
 import type { Observation, ObservedMessage } from 'kontiki/internal/server'
-import { type Flight, type Moment, nameOf, namesOf, type ServerView } from './recording.ts'
+import {
+  type Flight,
+  type Moment,
+  type News,
+  nameOf,
+  namesOf,
+  type ServerView,
+} from './recording.ts'
 import { type Cause, news, tell } from './story.ts'
 
 /** What a server did in one turn, and which server it was; or that it has left the cluster. */
@@ -23,6 +30,8 @@ export class Reports {
   #servers: readonly ServerView[]
   /** Servers whose whole state was reported. */
   readonly #known = new Set<string>()
+  /** Servers that were seen running. Others may start for the first time. */
+  readonly #seenRunning = new Set<string>()
   #startedAt: number | null = null
   #time = 0
   #lastFlight = 0
@@ -55,7 +64,9 @@ export class Reports {
     this.#forgetLost()
     const cause = causeOf(old, view, report)
     const sentMessages = sent.map(({ message }) => message)
-    const told = isKnown ? tell({ cause, before, after: this.#servers, sent: sentMessages }) : []
+    const event = { cause, before, after: this.#servers, sent: sentMessages }
+    const told = isKnown ? (this.#tellFirstStart(old, view) ?? tell(event)) : []
+    if (view.status !== 'stopped') this.#seenRunning.add(id)
     return {
       time: this.#time,
       what: cause.kind === 'commands' ? (told[0]?.text ?? '') : describe(cause, report),
@@ -75,6 +86,14 @@ export class Reports {
     return changed
   }
 
+  /** Tells of a server that starts without a known past; null for all other events. */
+  #tellFirstStart(old: ServerView, { id, status }: ServerView): News[] | null {
+    if (old.status !== 'stopped' || status === 'stopped') return null
+    const hasRun = this.#seenRunning.has(id) || old.currentTerm > 0
+    if (hasRun && status !== 'waiting') return null
+    return [news(`${nameOf(id)} starts.`, { servers: [id] })]
+  }
+
   #advanceTo(at: number): void {
     this.#startedAt ??= at
     this.#time = Math.max(this.#time + 0.001, at - this.#startedAt)
@@ -83,6 +102,7 @@ export class Reports {
   #remove(id: string, at: number): Moment {
     this.#advanceTo(at)
     this.#known.delete(id)
+    this.#seenRunning.delete(id)
     this.#servers = this.#servers.filter((server) => server.id !== id)
     const what = `${nameOf(id)} is no longer a member of the cluster.`
     return {
