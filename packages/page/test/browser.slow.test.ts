@@ -30,6 +30,8 @@ interface Page {
   goto(url: string): Promise<unknown>
   url(): string
   click(selector: string): Promise<void>
+  fill(selector: string, text: string): Promise<void>
+  inputValue(selector: string): Promise<string>
   innerHTML(selector: string): Promise<string>
   textContent(selector: string): Promise<string | null>
   reload(): Promise<unknown>
@@ -305,6 +307,22 @@ test('the page of the demo stops the leader, and shows the next one', async () =
   } finally {
     workplace.remove()
   }
+})
+
+test('a command that the demo rejects stays in its field', async () => {
+  const workplace = new Workplace()
+  onTestFinished(() => workplace.remove())
+  const [, url = ''] = await workplace
+    .start(['demo', '--page'])
+    .shows(/ in a browser: (http:\S+)$/m)
+  // Not with `open`, since the browser logs the rejection as an error.
+  const page = await browser.newPage({})
+  await page.goto(url)
+  await page.fill('.send input', 'x=5')
+  await page.click('.send button')
+  await page.waitForSelector('.problem >> text=a command may have only')
+  expect(await page.inputValue('.send input')).toBe('x=5')
+  await page.close()
 })
 
 test('the page of a store with users shows the cluster after a login as root', async () => {

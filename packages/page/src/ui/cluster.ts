@@ -41,7 +41,7 @@ let stream: EventSource | null = null
 const source: player.Source = {
   isReal: true,
   extend: () => {},
-  act: (text) => void act(text),
+  act: (text, onRejected) => void act(text, onRejected),
   leave: () => {
     stream?.close()
     stream = null
@@ -98,7 +98,7 @@ export function canDo(command: string): boolean {
 }
 
 /** Sends a command to the servers. It applies to the servers as they are now. */
-async function act(text: string): Promise<void> {
+async function act(text: string, onRejected?: () => void): Promise<void> {
   const [, word = '', server = '', command] = /^(\w+) (\S+)(?: "(.*)")?$/.exec(text) ?? []
   player.follow()
   try {
@@ -106,6 +106,7 @@ async function act(text: string): Promise<void> {
       method: 'POST',
       body: `${words[word] ?? word} ${command ?? server}`,
     })
+    if (!response.ok) onRejected?.()
     refusal.value = response.ok ? null : await response.text()
   } catch {
     isConnected.value = false

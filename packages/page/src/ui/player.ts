@@ -11,8 +11,8 @@ export interface Source {
   readonly isReal: boolean
   /** Continues the recording to this time. */
   extend(until: number): void
-  /** Carries out commands of a scenario now, such as `crash 1`. */
-  act(text: string): void
+  /** Carries out commands of a scenario now, such as `crash 1`. Real servers may reject them. */
+  act(text: string, onRejected?: () => void): void
   /** Called when another source replaces this one. */
   leave(): void
 }
@@ -112,8 +112,8 @@ export function clear(): void {
   })
 }
 
-export function act(text: string): void {
-  source.value?.act(text)
+export function act(text: string, onRejected?: () => void): void {
+  source.value?.act(text, onRejected)
 }
 
 /** Replaces the moments from `from` on. */

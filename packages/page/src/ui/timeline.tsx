@@ -229,8 +229,12 @@ function Send(): JSX.Element {
           const protocol = protocolOf(id)
           return `${protocol === null ? '' : `on ${protocol} `}propose ${ownId(id)} "${text}"`
         })
-        player.act(commands.join('; '))
-        command.value = nextCommand(text)
+        const next = nextCommand(text)
+        command.value = next
+        player.act(commands.join('; '), () => {
+          // A rejected command returns to be corrected, unless the user has typed another one.
+          if (command.value === next) command.value = text
+        })
       }}
     >
       <input
