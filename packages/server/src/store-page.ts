@@ -43,7 +43,7 @@ export async function openStorePage(
   const page = new ClusterPage({
     servers: () => {
       return Object.entries(addresses()).map(([id, address]) => {
-        return new RemoteServer(client, id, address)
+        return new RemoteServer(client, id, () => addresses()[id] ?? address)
       })
     },
     words: ['transfer'],
@@ -91,7 +91,8 @@ class RemoteServer implements ShownServer {
   readonly name: string
   isRunning = true
   readonly #client: ObservingClient
-  readonly #address: string
+  /** Its current address, which changes if the server is moved. */
+  readonly #address: () => string
   #observer: ((observation: Observation) => void) | null = null
   #isAsking = false
   /** The number of the last observation; 0 to begin with the whole state. */
@@ -99,7 +100,7 @@ class RemoteServer implements ShownServer {
   /** How much later the clock of the server is, and the time of the question that has shown it. */
   #clock = { aheadMs: 0, precisionMs: Number.POSITIVE_INFINITY }
 
-  constructor(client: ObservingClient, id: string, address: string) {
+  constructor(client: ObservingClient, id: string, address: () => string) {
     this.#client = client
     this.id = id
     this.name = id
@@ -123,7 +124,7 @@ class RemoteServer implements ShownServer {
       const after = this.#last
       const sentAt = performance.timeOrigin + performance.now()
       try {
-        const answer = await this.#client.observe(this.#address, after)
+        const answer = await this.#client.observe(this.#address(), after)
         this.#setClock(answer.now, sentAt)
         this.isRunning = true
         if (this.#last === after) this.#last = answer.last

@@ -1,7 +1,7 @@
 /** `kontiki serve --page`: one server streams what all servers of the cluster do. */
 import { get } from 'node:http'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { waitFor } from '../../../test/harness/waiting.ts'
+import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 import { Store } from './store.ts'
 
 let store: Store
@@ -15,7 +15,7 @@ interface Report {
   readonly changed: Readonly<Record<string, unknown>>
 }
 
-test('shows elections, commands and stopped servers of the whole cluster', async () => {
+test('shows elections, commands, and stopped and moved servers of the whole cluster', async () => {
   const [first] = await Promise.all([
     store.start('a', '--page'),
     store.start('b'),
@@ -47,5 +47,15 @@ test('shows elections, commands and stopped servers of the whole cluster', async
   await waitFor('the page shows the command', () => stream.text.includes('"text":"color green"'))
   await store.kill('c')
   await waitFor('the page shows the end of c', () => hasReported('c', 'status', 'stopped'))
+
+  const [port] = await freePorts(1)
+  const moved = `127.0.0.1:${port}`
+  const before = reports().length
+  await store.start('c', '--servers', store.list.replace(/c=.*/, `c=${moved}`))
+  await store.runUntil(['member', 'update', 'c', moved], ({ status }) => status === 0)
+  await waitFor('the page finds c at its new address', () => {
+    const later = reports().slice(before)
+    return later.some(({ server, changed }) => server === 'c' && changed.status === 'running')
+  })
   request.destroy()
 })
