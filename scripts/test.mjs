@@ -44,6 +44,9 @@ class Reporter extends DefaultReporter {
       }
     }
     for (const error of unhandledErrors) this.#fail(null, 'outside of any test', [error])
+    for (const test of modules.flatMap((module) => [...module.children.allTests()])) {
+      for (const { message } of test.annotations()) this.log(`measured: ${message}`)
+    }
     super.onTestRunEnd(modules, unhandledErrors, reason)
   }
 
