@@ -209,24 +209,20 @@ describe('a program that embeds Kontiki', () => {
     ['node16', 'node16', ['program.mts', 'required.cts']],
     ['bundler', 'esnext', ['program.mts']],
     ['node10', 'commonjs', ['required.ts', '--ignoreDeprecations', '6.0']],
-  ])(
-    'types resolve as %s',
-    async (resolution, module, files) => {
-      const cwd = join(folder, 'user')
-      writeFileSync(join(cwd, 'program.mts'), program)
-      for (const name of ['required.cts', 'required.ts']) writeFileSync(join(cwd, name), required)
-      const compiler = join(root, 'node_modules/typescript/bin/tsc')
-      const flags = ['--module', module, '--moduleResolution', resolution, '--target', 'es2022']
-      const rest = ['--strict', '--noEmit', '--types', 'node', ...files]
-      // Kontiki's declarations are checked as well, for which one run is enough.
-      if (resolution === 'bundler') rest.unshift('--skipLibCheck')
-      const compiled = await run(process.execPath, [compiler, ...flags, ...rest], { cwd }).catch(
-        (error: { stdout: string }) => error,
-      )
-      expect(compiled.stdout).toBe('')
-    },
-    90_000,
-  )
+  ])('types resolve as %s', async (resolution, module, files) => {
+    const cwd = join(folder, 'user')
+    writeFileSync(join(cwd, 'program.mts'), program)
+    for (const name of ['required.cts', 'required.ts']) writeFileSync(join(cwd, name), required)
+    const compiler = join(root, 'node_modules/typescript/bin/tsc')
+    const flags = ['--module', module, '--moduleResolution', resolution, '--target', 'es2022']
+    const rest = ['--strict', '--noEmit', '--types', 'node', ...files]
+    // Kontiki's declarations are checked as well, for which one run is enough.
+    if (resolution === 'bundler') rest.unshift('--skipLibCheck')
+    const compiled = await run(process.execPath, [compiler, ...flags, ...rest], { cwd }).catch(
+      (error: { stdout: string }) => error,
+    )
+    expect(compiled.stdout).toBe('')
+  })
 })
 
 const program = `

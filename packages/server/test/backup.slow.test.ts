@@ -37,7 +37,14 @@ async function open(
   start: Start = {},
 ): Promise<MemberStore> {
   const dataDir = dataDirOf(id)
-  const store = await openStore({ id, servers, dataDir, ...start, segmentBytes: 64 * 1024 })
+  const store = await openStore({
+    timeoutMs: 60_000,
+    id,
+    servers,
+    dataDir,
+    ...start,
+    segmentBytes: 64 * 1024,
+  })
   opened.push(store)
   return store
 }

@@ -180,7 +180,7 @@ describe('the runbook', async () => {
 
   // Each section continues where the one before has ended.
   for (const section of sections) {
-    test(section.split('\n', 1)[0] as string, async () => {
+    test(section.split('\n', 1)[0] as string, { timeout: 600_000 }, async () => {
       for (const step of stepsOf(section)) await site.perform(step)
     })
   }

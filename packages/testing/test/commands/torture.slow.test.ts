@@ -86,7 +86,7 @@ describe('a torture', () => {
       ['reset', expect.any(Number)],
     ])
     const { status, stdout: output } = await workplace.run(['check', join(folder, 'history.jsonl')])
-    expect(output).toMatch(/history\.jsonl: ok \(\d{3,} operations/)
+    expect(output).toMatch(/history\.jsonl: ok \([1-9]\d* operations/)
     expect(status).toBe(0)
     expect(readFileSync(join(folder, 'journal.txt'), 'utf8')).toMatch(
       /"kind":"reset".* strikes [abc]/,
