@@ -75,6 +75,16 @@ test('a flood of datagrams neither delays the timers nor takes more than its sha
   expect(most).toBeLessThanOrEqual(2 * share)
 })
 
+/** Sets an alarm that is not due yet, even if the process is interrupted. Returns its deadline. */
+function wakeIn(clock: NodeClock, ms: number, wake: () => void): number {
+  for (;;) {
+    const deadline = clock.now() + ms
+    clock.wakeAt(deadline, wake)
+    if (clock.now() < deadline) return deadline
+    clock.cancel()
+  }
+}
+
 test('after a pause, all waiting messages are handled before the alarm', async () => {
   const count = 200
   const { ids, transport, arrived } = await cluster(['127.0.0.1', '127.0.0.1'])
@@ -83,8 +93,7 @@ test('after a pause, all waiting messages are handled before the alarm', async (
   closing.push(() => clock.cancel())
   let arrivedBefore: number | null = null
 
-  const deadline = clock.now() + 5
-  clock.wakeAt(deadline, () => {
+  const deadline = wakeIn(clock, 5, () => {
     arrivedBefore = arrived(b).length
   })
   // Datagrams for many turns are in the socket's buffer before the first is read.
@@ -105,8 +114,7 @@ test('the same holds for one datagram and an alarm that is hardly late', async (
   closing.push(() => clock.cancel())
   for (let i = 1; i <= 20; i++) {
     let arrivedBefore: number | null = null
-    const deadline = clock.now() + 1
-    clock.wakeAt(deadline, () => {
+    const deadline = wakeIn(clock, 1, () => {
       arrivedBefore = arrived(b).length
     })
     transport(a).send(b, Uint8Array.of(i))
