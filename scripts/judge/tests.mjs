@@ -45,10 +45,8 @@ export const differences = {
   TestDropReadUnderNetworkPartition: 'expects that a read fails; Kontiki asks the next leader',
   TestV3StorageQuotaAPI: 'gives one server another quota',
   TestWatchResumeInitRev: 'skips itself, because the history arrives before it can disconnect',
-  TestWatchFragmentDisable: 'expects many revisions in a message of 10 MiB',
+  TestWatchFragmentDisable: 'expects a message of 10 MiB, which many clients would refuse',
   TestWatchFragmentDisableWithGRPCLimit: 'expects a message that is too large for its client',
-  TestWatchFragmentEnable: 'expects many revisions in a message of 10 MiB',
-  TestWatchFragmentEnableWithGRPCLimit: 'expects many revisions in a message of 10 MiB',
 }
 
 /** The tests that CI runs: some of each kind. */

@@ -143,7 +143,7 @@ const watchesOfStore = [
     name: 'watch-divides-a-revision',
     file: watch,
     replace:
-      'if (itsRevision !== revision && (changes.length > 0 || examined >= examinedMax)) break',
+      'if (itsRevision !== revision && (bytes > bytesWanted || examined >= examinedMax)) break',
     by: 'if (changes.length > 0 || (itsRevision !== revision && examined >= examinedMax)) break',
     bug: 'the changes of a transaction are in several messages',
     tests: model,

@@ -63,15 +63,17 @@ test('reports changes from now on, those of a transaction together and in order'
   expect(changesIn(await watch.next())).toEqual(['live/c=2', 'live/a=3', '-live/b'])
 })
 
-test('reports the history from a revision on, and then continues', async () => {
+test('reports the history from a revision on in one message, and then continues', async () => {
   const revision = await revisionAfter(client.put('past/a', '1'))
   await client.put('past/a', '2')
   create('past/', { start_revision: revision, prev_kv: true })
   await watch.next()
-  const first = await watch.next()
-  expect([changesIn(first), first?.events[0]?.prev_kv]).toEqual([['past/a=1'], null])
-  const second = await watch.next()
-  expect(textOf(second?.events[0]?.prev_kv?.value)).toBe('1')
+  const history = await watch.next()
+  expect(changesIn(history)).toEqual(['past/a=1', 'past/a=2'])
+  expect(history).toMatchObject({
+    header: { revision: revision + 1 },
+    events: [{ prev_kv: null }, { prev_kv: { mod_revision: revision } }],
+  })
   await client.delete({ key: bytesOf('past/a') })
   const last = await watch.next()
   expect(changesIn(last)).toEqual(['-past/a'])
@@ -142,12 +144,16 @@ test('reports progress on request, and regularly if a watch is idle', async () =
 }, 30_000)
 
 test('reports no progress before the changes up to that revision', async () => {
-  const puts = Array.from({ length: 300 }, (_, number) => client.put('many', String(number)))
+  const puts = Array.from({ length: 300 }, () => client.put('many', 'v'.repeat(10_000)))
   const first = Math.min(...(await Promise.all(puts)).map(({ header }) => header?.revision ?? 0))
   create('many', { start_revision: first })
   watch.send({ progress_request: {} })
   await watch.next()
-  for (const _ of puts) expect((await watch.next())?.events).toHaveLength(1)
+  for (let missing = puts.length; missing > 0; ) {
+    const { length } = changesIn(await watch.next())
+    expect(length).toBeGreaterThan(0)
+    missing -= length
+  }
   watch.send({ progress_request: {} })
   expect(await watch.next()).toMatchObject({ watch_id: -1, header: { revision: first + 299 } })
 })
@@ -171,6 +177,19 @@ test('splits the changes of a revision if the client asks for it', async () => {
   expect([first?.fragment, changesIn(first)]).toEqual([true, ['-large/a']])
   const second = await watch.next()
   expect([second?.fragment, changesIn(second)]).toEqual([false, ['-large/b']])
+})
+
+test.each([false, true])('a long history fits into messages (fragments: %s)', async (fragment) => {
+  const put = () => revisionAfter(client.put('long', 'a'.repeat(1_000_000)))
+  const first = await put()
+  const revisions = [first, await put(), await put(), await put(), await put()]
+  create('long', { start_revision: first, fragment })
+  await watch.next()
+  for (const revision of revisions) {
+    const response = await watch.next()
+    expect(response?.events.map(({ kv }) => kv?.mod_revision)).toEqual([revision])
+    expect(response?.fragment).toBe(fragment && revision !== revisions.at(-1))
+  }
 })
 
 test('a server has a limit for the watches of all its streams', async () => {

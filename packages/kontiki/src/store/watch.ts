@@ -8,7 +8,7 @@
  * compaction deletes changes that a watch has not reported yet, the watch ends.
  */
 import { latin1Decode } from '../base/bytes.ts'
-import type { Address, Records } from './records.ts'
+import { type Address, type Records, sizeOfChange } from './records.ts'
 import {
   type ChangesRequest,
   type ChangesResult,
@@ -52,8 +52,14 @@ export interface Change {
   readonly previous: KeyValue | null
 }
 
+/** Returns the size of a change in a message, or a little more. */
+export function bytesOfChange({ entry, previous }: Change): number {
+  const before = previous === null ? 0 : sizeOfChange(previous.key.length, previous.value.length)
+  return before + sizeOfChange(entry.key.length, entry.value.length)
+}
+
 export type WatchMessage =
-  /** All changes of one revision, in the order in which they were made. */
+  /** All changes of one revision, or of several up to it, in the order in which they were made. */
   | { readonly kind: 'changes'; readonly revision: number; readonly changes: readonly Change[] }
   /**
    * The last message. Changes that were not reported are deleted: read the keys again, and watch
@@ -105,8 +111,11 @@ export class Watch {
     return this.#nextRevision
   }
 
-  /** Returns the next message. Null if there is none until `ready` is called. */
-  take(): WatchMessage | null {
+  /**
+   * Returns the next message. Null if there is none until `ready` is called. Further revisions join
+   * the message until it has more than `bytesWanted`.
+   */
+  take(bytesWanted: number = 0): WatchMessage | null {
     if (this.isUpToDate) return null
     const { records, compactRevision } = this.#watches
     if (this.#nextRevision < compactRevision) {
@@ -116,17 +125,21 @@ export class Watch {
     const changes: Change[] = []
     let revision = 0
     let examined = 0
+    let bytes = 0
     while (this.#next !== 0) {
       const itsRevision = records.modRevision(this.#next)
-      if (itsRevision !== revision && (changes.length > 0 || examined >= examinedMax)) break
+      if (itsRevision !== revision && (bytes > bytesWanted || examined >= examinedMax)) break
       revision = itsRevision
       examined += 1
       const change = this.#changeAt(this.#next)
-      if (change !== null) changes.push(change)
       this.#next = records.after(this.#next)
+      if (change === null) continue
+      changes.push(change)
+      bytes += bytesOfChange(change)
     }
     this.#nextRevision = this.#next === 0 ? upToDate : records.modRevision(this.#next)
-    if (changes.length > 0) return { kind: 'changes', revision, changes }
+    const last = changes.at(-1)
+    if (last !== undefined) return { kind: 'changes', revision: last.entry.modRevision, changes }
     return this.isUpToDate ? null : searching
   }
 

@@ -7,6 +7,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { type BidirectionalCall, GrpcError, Status } from '@kontiki/grpc'
 import { compareBytes } from 'kontiki/internal/base/bytes.js'
 import {
+  bytesOfChange,
   type Change,
   type KeyRange,
   type Watch,
@@ -56,6 +57,12 @@ const messagesMax = 100
 /** Messages are split above this size if the client asks for it. */
 const partBytesMax = 1.5 * 1024 * 1024
 
+/**
+ * Revisions of the history share a message up to about this size. Many clients refuse more than
+ * 4 MiB, unless the message is split.
+ */
+const historyBytes = { whole: 256 * 1024, split: 8 * partBytesMax }
+
 /** Clients for Go compare the reason of a cancellation with their own text for an error. */
 const statusNames: Readonly<Partial<Record<Status, string>>> = {
   [Status.INVALID_ARGUMENT]: 'InvalidArgument',
@@ -68,6 +75,8 @@ interface OpenWatch {
   readonly watch: Watch
   readonly places: number
   readonly isSplit: boolean
+  /** The revision at which the watch was created. Changes up to it are history. */
+  readonly createdAt: number
   readonly progressTimer: NodeJS.Timeout | undefined
   /** Whether changes were sent since the last report of progress. */
   hasSent: boolean
@@ -147,6 +156,7 @@ class WatchStream {
       watch: machine.watches.open(wanted, () => this.#wake(one)),
       places: placesFor(request),
       isSplit: request.fragment,
+      createdAt: revision,
       progressTimer: request.progress_notify
         ? setInterval(reportProgress, this.#progressMs).unref()
         : undefined,
@@ -218,12 +228,13 @@ class WatchStream {
     // The iteration also visits watches that are added to its end meanwhile.
     for (const one of this.#ready) {
       this.#ready.delete(one)
-      const message = one.watch.take()
+      const isHistory = one.watch.nextRevision < one.createdAt
+      const message = one.watch.take(isHistory ? historyBytes[one.isSplit ? 'split' : 'whole'] : 0)
       if (message === null) continue
       this.#ready.add(one)
       const canSend = message.kind === 'searching' || this.#report(one, message)
       sent += 1
-      if (message.kind === 'searching' || sent % messagesMax === 0) await nextTurn()
+      if (isHistory || message.kind === 'searching' || sent % messagesMax === 0) await nextTurn()
       // It rejects if the call has ended.
       if (!canSend) await this.#call.drained().catch(() => this.close())
     }
@@ -288,13 +299,12 @@ function placesFor({ key, range_end: end }: Message<'WatchCreateRequest'>): numb
   return 1 + Math.floor((key.length + end.length) / keyBytesPerPlace)
 }
 
-/** Divides the changes of one revision into parts for messages of a limited size. */
+/** Divides changes into parts for messages of a limited size. */
 function partsOf(changes: readonly Change[]): Change[][] {
   const parts: Change[][] = []
   let bytes = partBytesMax
   for (const change of changes) {
-    const { entry, previous } = change
-    const size = sizeOf(entry) + (previous === null ? 0 : sizeOf(previous))
+    const size = bytesOfChange(change)
     if (bytes + size > partBytesMax) {
       parts.push([])
       bytes = 0
@@ -303,11 +313,6 @@ function partsOf(changes: readonly Change[]): Change[][] {
     bytes += size
   }
   return parts
-}
-
-/** The size of a key with its value and its numbers, or a little more. */
-function sizeOf({ key, value }: Change['entry']): number {
-  return key.length + value.length + 64
 }
 
 function eventOf({ kind, entry, previous }: Change): Given<'Event'> {
