@@ -1,5 +1,5 @@
 /** etcd's API on three servers: clients can use any of them, also while the leader changes. */
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 import { bytesOf, EtcdClient, type EtcdServer, openMember, textOf } from './etcd-client.ts'
 
@@ -8,24 +8,32 @@ interface Member {
   readonly client: EtcdClient
 }
 
-const members: Member[] = []
-
-beforeAll(async () => {
+async function startMembers(onReady: () => void = () => {}): Promise<Member[]> {
+  const started: Member[] = []
   const names = ['a', 'b', 'c']
   const ports = await freePorts(names.length)
   const servers = Object.fromEntries(names.map((id, at) => [id, `127.0.0.1:${ports[at]}`]))
   for (const id of names) {
     // No other leader is elected while the machine is busy.
     const raft = { electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000 }
-    const etcd = await openMember({ id, servers, raft })
-    members.push({ etcd, client: new EtcdClient(etcd.port) })
+    const etcd = await openMember({ id, servers, raft }, { onReady })
+    started.push({ etcd, client: new EtcdClient(etcd.port) })
   }
+  return started
+}
+
+async function close(all: readonly Member[]): Promise<void> {
+  for (const { client } of all) client.close()
+  await Promise.all(all.map(({ etcd }) => etcd.server.close()))
+}
+
+let members: Member[] = []
+
+beforeAll(async () => {
+  members = await startMembers()
 })
 
-afterAll(async () => {
-  for (const { client } of members) client.close()
-  await Promise.all(members.map(({ etcd }) => etcd.server.close()))
-})
+afterAll(() => close(members))
 
 const leads = ({ etcd }: Member): boolean => etcd.server.status().role === 'leader'
 
@@ -47,17 +55,21 @@ test('each server reads what was written through another one just before', async
   expect(new Set(hashes).size).toBe(1)
 })
 
-test('each server knows where clients reach the others', async () => {
-  const urls = members.map(({ etcd }) => [`http://127.0.0.1:${etcd.port}`])
-  const types = ['MemberListRequest', 'MemberListResponse'] as const
-  for (const { client } of members) {
-    await waitFor('the URLs of all members', async () => {
-      const list = await client.call('Cluster/MemberList', types, { linearizable: true })
-      const known = list.members.map(({ clientURLs }) => clientURLs)
-      return JSON.stringify(known) === JSON.stringify(urls)
+test.each([false, true])(
+  'when all servers are ready, each lists their URLs (linearizable: %s)',
+  async (linearizable) => {
+    let ready = 0
+    const started = await startMembers(() => ready++)
+    onTestFinished(() => close(started))
+    await waitFor('the start of all servers', () => ready === started.length)
+    const listed = started.map(({ etcd }) => ({ clientURLs: [`http://127.0.0.1:${etcd.port}`] }))
+    const types = ['MemberListRequest', 'MemberListResponse'] as const
+    const lists = started.map(({ client }) => {
+      return client.call('Cluster/MemberList', types, { linearizable })
     })
-  }
-})
+    for (const list of await Promise.all(lists)) expect(list.members).toMatchObject(listed)
+  },
+)
 
 test('each server returns what is too large for a message of the leader', async () => {
   for (const { client } of members) {

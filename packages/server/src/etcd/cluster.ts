@@ -6,7 +6,6 @@
  * when it has caught up. See docs/decisions/0018-members-of-etcd-have-tags.md.
  */
 import { randomBytes } from 'node:crypto'
-import { setTimeout as delay } from 'node:timers/promises'
 import { type Call, type GrpcError, Status } from '@kontiki/grpc'
 import { type AdminSettings, KontikiError, type Member, type MembersAnswer } from 'kontiki'
 import { hostAndPort } from 'kontiki/internal/base/server-address.js'
@@ -21,6 +20,7 @@ import {
   nameOf,
   type Requester,
   tagOf,
+  waitBriefly,
   wantsVote,
 } from './member.ts'
 import { encode, type Given } from './messages.ts'
@@ -65,9 +65,8 @@ export function clusterMethods(member: EtcdMember, rules: MembershipRules): Meth
     '/etcdserverpb.Cluster/MemberList': member.unary(
       'MemberListRequest',
       async (request, call, by) => {
-        if (!request.linearizable) {
-          return encode('MemberListResponse', listOf(member, knownMembers(member)))
-        }
+        await waitForUrls(member)
+        if (!request.linearizable) return answer(listOf(member, knownMembers(member)))
         await member.confirm()
         const done: NextStep = () => ({ kind: 'done' })
         return answer(
@@ -148,6 +147,17 @@ function knownMembers({ server }: EtcdMember): ListedMember[] {
   })
 }
 
+/**
+ * Clients expect the URLs of every member that is ready. A follower can have them in its log, and
+ * learn only from the next heartbeat that they are committed.
+ */
+async function waitForUrls({ server, machine }: EtcdMember): Promise<void> {
+  const { voters, learners, lastLogIndex, leaderId } = server.status()
+  const isComplete = [...voters, ...learners].every((id) => machine.clientUrls.has(id))
+  if (isComplete || leaderId === null) return
+  await waitBriefly(() => server.status().lastApplied >= lastLogIndex)
+}
+
 function listOf(member: EtcdMember, listed: readonly ListedMember[]): Given<'MemberListResponse'> {
   return { header: member.header(0), members: listed.map((one) => describe(member, one)) }
 }
@@ -174,9 +184,6 @@ function addressOf(urls: readonly string[]): string {
   throw refusal('invalidUrls')
 }
 
-/** How long an answer waits for the change to arrive at this server, which may be cut off by it. */
-const arrivalMs = 1000
-
 /** Carries out a change. Returns the members after it. */
 async function change(
   { server, timeoutMs }: EtcdMember,
@@ -188,8 +195,7 @@ async function change(
   try {
     const { members, index } = await takeSteps({ ...admin, servers }, next, { timeoutMs, signal })
     // The client may list the members next.
-    const deadline = performance.now() + arrivalMs
-    while (server.status().lastLogIndex < index && performance.now() < deadline) await delay(5)
+    await waitBriefly(() => server.status().lastLogIndex >= index)
     return members
   } catch (error) {
     if (!(error instanceof KontikiError)) throw error

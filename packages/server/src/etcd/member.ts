@@ -185,6 +185,15 @@ function noLeader(): GrpcError {
   return etcdError(Status.UNAVAILABLE, 'no leader')
 }
 
+/** How long a member waits for an entry that is on its way. The member may have been cut off. */
+const arrivalMs = 1000
+
+/** Resolves when an entry has arrived at this member, or after {@link arrivalMs} without it. */
+export async function waitBriefly(hasArrived: () => boolean): Promise<void> {
+  const deadline = performance.now() + arrivalMs
+  while (!hasArrived() && performance.now() < deadline) await delay(5)
+}
+
 /** Precedes the revision in a header: field 3, a varint. */
 const revisionTag = 0x18
 
@@ -283,7 +292,9 @@ export class EtcdMember {
     const publication = { kind: 'publish', serverId: this.server.id, urls } as const
     try {
       await this.#member.propose(publication, { timeoutMs: Infinity })
-      return true
+      // The leader can answer before it has begun to send its log to this member.
+      await waitBriefly(() => this.machine.clientUrls.has(this.server.id))
+      return !this.#member.endOf().aborted
     } catch (error) {
       // The other members learn the URLs at the next start.
       if (!(error instanceof KontikiError && error.code === 'CLOSED')) throw error
