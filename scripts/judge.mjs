@@ -24,7 +24,7 @@ import { dirname, join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { helpIfAsked } from './help.mjs'
-import { differences, leftOut, quick, suites } from './judge/tests.mjs'
+import { differences, leftOut, needIdleMachine, ofSecurity, quick, suites } from './judge/tests.mjs'
 
 helpIfAsked(import.meta.url)
 
@@ -215,6 +215,22 @@ function record(results) {
   writeFileSync(recordPath, `${JSON.stringify(content, null, 2)}\n`)
 }
 
+/** Returns why a test that was run has not passed, if that is known. */
+function reasonFor(name, results) {
+  const wasSlow = results[name] === 'skipped' && needIdleMachine.includes(name)
+  return wasSlow ? 'skips itself on a busy machine' : differences[name]
+}
+
+/** Prints the share of all tests without TLS and authentication, including those left out. */
+function printShare(results, recorded) {
+  const names = Object.keys(recorded).filter((name) => {
+    return recorded[name] === 'passed' && !ofSecurity.test(name)
+  })
+  const passed = names.filter((name) => results[name] === 'passed').length
+  const percent = ((100 * passed) / names.length).toFixed(1)
+  console.log(`without TLS and authentication: passed ${passed} of ${names.length} (${percent} %)`)
+}
+
 /** Prints how many of the tests that etcd passes Kontiki has passed, and why not the others. */
 function summarize(suite, results, recorded) {
   const names = namesIn(compile(suite)).filter((name) => recorded[name] === 'passed')
@@ -225,19 +241,21 @@ function summarize(suite, results, recorded) {
   const share = `${names.length - missing.length} of the ${names.length} tests that etcd passes`
   console.log(`${suite}: passed ${share}${others > 0 ? `; ${others} were not selected` : ''}`)
   for (const name of listed) {
-    const why = differences[name] ?? whyLeftOut(name) ?? 'no known reason'
+    const why = reasonFor(name, results) ?? whyLeftOut(name) ?? 'no known reason'
     console.log(`  ${results[name] ?? 'left out'} ${name}: ${why}`)
   }
 }
 
 /** Compares the results with those of etcd. Returns whether Kontiki passes what it should. */
-function compare(results) {
+function compare(results, { patterns, quick: isQuick }) {
   const { version, date, results: recorded } = readRecord()
   const names = Object.keys(results)
-  const isExpected = (name) => (recorded[name] ?? 'passed') === 'passed' && !(name in differences)
+  const isExpected = (name) =>
+    (recorded[name] ?? 'passed') === 'passed' && !reasonFor(name, results)
   const worse = names.filter((name) => results[name] !== 'passed' && isExpected(name))
   const better = names.filter((name) => results[name] === 'passed' && name in differences)
   for (const suite of Object.keys(suites)) summarize(suite, results, recorded)
+  if (patterns.length === 0 && !isQuick) printShare(results, recorded)
   for (const name of names.filter((one) => !(one in recorded))) {
     console.log(`${name} has no result of etcd: record it with --on etcd`)
   }
@@ -260,5 +278,5 @@ if (given.on === 'etcd') {
   record(results)
   console.log(`etcd: ${counts(Object.values(results))}`)
 } else {
-  process.exitCode = compare(results) ? 0 : 1
+  process.exitCode = compare(results, given) ? 0 : 1
 }

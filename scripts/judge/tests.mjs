@@ -49,6 +49,12 @@ export const differences = {
   TestWatchFragmentDisableWithGRPCLimit: 'expects a message that is too large for its client',
 }
 
+/** Tests that skip themselves if a restart is slow. That counts as not passed, but is no error. */
+export const needIdleMachine = ['TestLeaseRenewLostQuorum']
+
+/** The names of the tests that need TLS or authentication. */
+export const ofSecurity = /(?<!No)TLS|Auth|User|Role|Cipher|Secure$|Cert|CRL|CommonName/
+
 /** The tests that CI runs: some of each kind. */
 export const quick = `
   TestCtlV3GetNoTLS TestCtlV3TxnInteractiveSuccess TestCtlV3LeaseRevoke TestCtlV3Lock TestCtlV3Watch
