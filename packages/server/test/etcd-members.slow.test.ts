@@ -153,3 +153,14 @@ test('a watch that needs a leader ends without one', async () => {
   const error = { code: 14, details: 'etcdserver: no leader' }
   await expect(watch.next()).rejects.toMatchObject(error)
 })
+
+test('a change counts as a failed proposal if no majority answers it', async () => {
+  const [last, ...others] = (await startMembers()) as [Member, ...Member[]]
+  onTestFinished(() => close([last, ...others]))
+  await last.etcd.server.ready()
+  await expect(last.client.put('a', '1', { lease: 1n })).rejects.toThrow('lease not found')
+  await close(others)
+  await expect(last.client.put('a', '1')).rejects.toThrow('request timed out')
+  const metrics = await fetch(`http://127.0.0.1:${last.etcd.port}/metrics`)
+  expect(await metrics.text()).toContain('\netcd_server_proposals_failed_total 1\n')
+})

@@ -202,6 +202,8 @@ export class StoreMember extends StoreConnection {
   readonly server: ByteServer
   readonly machine: StoreMachine
   readonly guard: StoreGuard
+  /** Commands for clients (see `actingFor`) that the cluster has not answered. A batch is one. */
+  failedProposals = 0
   #refreshed: Promise<void> | null = null
 
   constructor(
@@ -361,8 +363,12 @@ class Delegate extends StoreConnection {
 
   constructor(member: StoreMember, sender: PrincipalPrefix) {
     const { server } = member
+    const failed = (error: unknown): never => {
+      member.failedProposals += 1
+      throw error
+    }
     super({
-      propose: (command, settings) => server.propose(sender.before(command), settings),
+      propose: (bytes, settings) => server.propose(sender.before(bytes), settings).catch(failed),
       query: (query, settings) => server.query(sender.before(query), settings),
     })
     this.name = member.name

@@ -259,6 +259,10 @@ export class EtcdMember {
     return this.#leaderId
   }
 
+  get failedProposals(): number {
+    return this.#member.failedProposals
+  }
+
   get isLearner(): boolean {
     if (this.#isVoter) return false
     const { id, part } = this.server.status()

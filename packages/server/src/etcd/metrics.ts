@@ -121,10 +121,12 @@ function processGauges({ eventLoop }: ServerStatus): Table {
   }
 }
 
-function counters({ leaderChanges }: EtcdMember, { eventLoop }: ServerStatus): Table {
+function counters(member: EtcdMember, { eventLoop }: ServerStatus): Table {
+  const { leaderChanges, failedProposals } = member
   const { user, system } = process.cpuUsage()
   return {
     etcd_server_leader_changes_seen_total: ['New leaders since the start.', leaderChanges],
+    etcd_server_proposals_failed_total: ['Commands that got no answer.', failedProposals],
     process_cpu_seconds_total: ['CPU time of the process.', (user + system) / 1e6],
     kontiki_event_loop_pauses_total: ['Pauses beyond an election timeout.', eventLoop?.pauses ?? 0],
   }
