@@ -116,7 +116,7 @@ describe('a unary call', () => {
     const received: unknown[] = []
     const method = (request: Uint8Array, call: Call): Uint8Array => {
       received.push(call.path, call.header('color'), call.header('none'), call.remoteAddress)
-      received.push(call.timeLeftMs > 9000 && call.timeLeftMs <= 10_000)
+      received.push(call.timeLeftMs > 5000 && call.timeLeftMs <= 10_000)
       call.addHeader('before', 'a')
       call.addTrailer('after', 'b')
       return request

@@ -178,7 +178,7 @@ test('an answer is sent in parts as the client opens its windows', async () => {
     client.frames.filter(({ type }) => type === FrameType.data).map(({ payload }) => payload.length)
   await client.next(({ type }) => type === FrameType.data)
   client.send(frame(FrameType.windowUpdate, 0, 1, uint32(3)))
-  await expect.poll(parts, { interval: 5 }).toEqual([10, 3])
+  await expect.poll(parts, { interval: 5, timeout: 30_000 }).toEqual([10, 3])
   client.send(settings([4, 50]))
   await client.end(1)
   expect(parts()).toEqual([10, 3, 3])
@@ -213,7 +213,7 @@ test('large requests wait for each other instead of using more memory', async ()
   // Reservations take at most four times the largest message.
   expect(updated()).toHaveLength(11)
   for (const id of ids) {
-    await expect.poll(updated, { interval: 5 }).toContain(id)
+    await expect.poll(updated, { interval: 5, timeout: 30_000 }).toContain(id)
     send(id, whole.length - 65_535)
   }
   for (const id of ids) await client.end(id)

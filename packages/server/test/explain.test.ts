@@ -242,7 +242,9 @@ describe('real servers', () => {
   afterEach(() => store.remove())
 
   test('are reported when they are missing, and when they are back', async () => {
-    await store.startAll()
+    // The leader must stay, also on a busy machine.
+    const start = (name: string) => store.startIn({ KONTIKI_ELECTION_TIMEOUT: '1500ms' }, name)
+    await Promise.all(['a', 'b', 'c'].map(start))
     const leader = await store.leader()
     expect((await store.run(['kv', 'put', 'k', 'v'])).status).toBe(0)
     const well = await store.run(['explain'])
@@ -262,7 +264,7 @@ describe('real servers', () => {
       return ended.stdout.includes(alone) && refused.test(ended.stdout)
     })
     expect(code).toBe(1)
-    await store.start(first)
+    await start(first)
     await store.runUntil(['explain', '--timeout', '500ms'], ({ stdout }) => {
       return /leads in term \d+, with 2 of 3 voters$/m.test(stdout)
     })

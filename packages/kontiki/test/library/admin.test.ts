@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { adminOf, brisk, failureOf, join, parts, start } from './administration.ts'
-import type { CounterServer } from './servers.ts'
+import { type CounterServer, steady } from './servers.ts'
 
 describe('a server that joins', () => {
   test('waits, catches up, and gets a vote in the end', async () => {
@@ -88,7 +88,7 @@ describe('a server that joins', () => {
 
 describe('a server that is removed', () => {
   test('is informed, and does not disturb the others', async () => {
-    const three = await start(3, 3)
+    const three = await start(3, 3, steady)
     const client = three.client()
     const leader = await three.leader()
     const gone = [...three.running.values()].find((server) => server !== leader) as CounterServer
@@ -117,7 +117,7 @@ describe('a server that is removed', () => {
   })
 
   test('while it leads transfers its leadership first', async () => {
-    const three = await start(3, 3)
+    const three = await start(3, 3, steady)
     const leader = await three.leader()
     const reported: string[] = []
     const onProgress = (line: string): number => reported.push(line)

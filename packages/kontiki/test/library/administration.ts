@@ -13,8 +13,12 @@ export const brisk = {
 }
 
 /** The first `members` servers run and form a cluster. The others only have addresses. */
-export async function start(members: number, places: number): Promise<Cluster> {
-  const cluster = await Cluster.start(places, { raft: brisk }, members)
+export async function start(
+  members: number,
+  places: number,
+  settings = { raft: brisk },
+): Promise<Cluster> {
+  const cluster = await Cluster.start(places, settings, members)
   onTestFinished(() => cluster.end())
   return cluster
 }

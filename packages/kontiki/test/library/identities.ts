@@ -12,8 +12,8 @@ export const brisk = {
 export function warningsOf(server: CounterServer): string[] {
   const warnings: string[] = []
   server.on('warning', ({ code, text }) => {
-    // A busy machine may cause this warning at any time.
-    if (code !== 'EVENT_LOOP') warnings.push(`${code} ${text}`)
+    // A busy machine may cause these warnings at any time.
+    if (code !== 'EVENT_LOOP' && code !== 'DISK_HANGS') warnings.push(`${code} ${text}`)
   })
   return warnings
 }

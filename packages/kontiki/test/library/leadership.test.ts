@@ -2,11 +2,11 @@
 import { describe, expect, test } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { adminOf, failureOf, start } from './administration.ts'
-import type { CounterServer } from './servers.ts'
+import { type CounterServer, steady } from './servers.ts'
 
 describe('takeSnapshot', () => {
   test('leaves everything in a durable snapshot on the requested server', async () => {
-    const three = await start(3, 3)
+    const three = await start(3, 3, steady)
     const client = three.client()
     for (let i = 0; i < 20; i++) await client.propose({ add: 1 })
     const leader = await three.leader()
@@ -46,7 +46,7 @@ describe('leadership', () => {
   })
 
   test('passes on without an election timeout when the leader is closed', async () => {
-    const three = await start(3, 3)
+    const three = await start(3, 3, steady)
     const client = three.client()
     await client.propose({ add: 1 })
     const leader = await three.leader()

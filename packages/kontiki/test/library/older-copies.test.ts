@@ -9,7 +9,7 @@ import { Counter } from '../../../../test/harness/machines.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { openServer } from '../../src/library/index.ts'
 import { brisk, identityOf, servers, warningsOf } from './identities.ts'
-import { Cluster, type CounterServer } from './servers.ts'
+import { Cluster, type CounterServer, steady } from './servers.ts'
 
 const opened: { close(): Promise<void> }[] = []
 
@@ -18,8 +18,10 @@ afterEach(async () => {
 })
 
 /** Three servers: the cluster, the leader, a follower, and the third. */
-async function start(): Promise<[Cluster, CounterServer, CounterServer, CounterServer]> {
-  const cluster = await Cluster.start(3, brisk)
+async function start(
+  settings = brisk,
+): Promise<[Cluster, CounterServer, CounterServer, CounterServer]> {
+  const cluster = await Cluster.start(3, settings)
   opened.push({ close: () => cluster.end() })
   const leader = await cluster.leader()
   await leader.propose({ add: 1 })
@@ -104,11 +106,11 @@ describe('a directory that was restored from an older copy', () => {
   })
 
   test('is detected by its count of starts if it had promised no more', async () => {
-    const [cluster, leader, follower] = await start()
+    const [cluster, leader, follower] = await start(steady)
     const { id } = follower
     await cluster.close(id)
     const copy = copyOf(cluster, id)
-    await cluster.open(id, brisk)
+    await cluster.open(id, steady)
     await haveAll(cluster, leader)
     await cluster.close(id)
     putBack(cluster, id, copy)

@@ -3,12 +3,12 @@ import { afterEach, describe, expect, test } from 'vitest'
 import { type Counter, value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { KontikiError } from '../../src/library/index.ts'
-import { Cluster, type CounterServer } from './servers.ts'
+import { Cluster, type CounterServer, steady } from './servers.ts'
 
 let cluster: Cluster | null = null
 
-async function start(count: number): Promise<Cluster> {
-  cluster = await Cluster.start(count)
+async function start(count: number, settings = {}): Promise<Cluster> {
+  cluster = await Cluster.start(count, settings)
   return cluster
 }
 
@@ -226,7 +226,7 @@ describe('openServer', () => {
   })
 
   test('a client gets the status of every server, or the reason why it is missing', async () => {
-    const three = await start(3)
+    const three = await start(3, steady)
     const client = three.client()
     const leader = await three.leader()
     await client.propose({ add: 1 })

@@ -2,8 +2,8 @@
 import { afterEach, expect, test } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { openAdmin } from '../../src/library/index.ts'
-import { brisk, empty, servers, warningsOf } from './identities.ts'
-import { Cluster, type CounterServer } from './servers.ts'
+import { empty, servers, warningsOf } from './identities.ts'
+import { Cluster, type CounterServer, steady } from './servers.ts'
 
 const opened: Cluster[] = []
 
@@ -12,7 +12,7 @@ afterEach(async () => {
 })
 
 test('a server that was away while another joined again follows that one as leader', async () => {
-  const cluster = await Cluster.start(4, brisk)
+  const cluster = await Cluster.start(4, steady)
   opened.push(cluster)
   const [a] = servers(cluster) as [CounterServer]
   expect(await a.propose({ add: 1 })).toBe(1)
@@ -22,14 +22,14 @@ test('a server that was away while another joined again follows that one as lead
     await admin.removeServer('b')
     await cluster.close('b')
     empty(cluster, 'b')
-    await cluster.open('b', { ...brisk, join: true })
+    await cluster.open('b', { ...steady, join: true })
     await admin.addServer('b', cluster.addresses.b as string)
     await admin.transferLeadership('b')
   } finally {
     await admin.close()
   }
   const b = cluster.running.get('b') as CounterServer
-  const back = await cluster.open('a', brisk)
+  const back = await cluster.open('a', steady)
   const warnings = [back, b].map(warningsOf)
   await waitFor('it to be brought up to date', () => {
     const { lastApplied, leaderId } = back.status()

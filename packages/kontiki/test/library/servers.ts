@@ -89,3 +89,8 @@ export class Cluster {
     rmSync(this.directory, { recursive: true, force: true })
   }
 }
+
+/** For tests whose leader must stay, even if a busy machine stops the process for a second. */
+export const steady = {
+  raft: { electionTimeoutMinMs: 2000, electionTimeoutMaxMs: 3000, heartbeatIntervalMs: 40 },
+}
