@@ -4,6 +4,7 @@
  */
 import { createHash } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
+import { isDeepStrictEqual } from 'node:util'
 import {
   type BidirectionalCall,
   type Call,
@@ -297,7 +298,7 @@ export class EtcdMember {
     try {
       await this.#member.propose(publication, { timeoutMs: Infinity })
       // The leader can answer before it has begun to send its log to this member.
-      await waitBriefly(() => this.machine.clientUrls.has(this.server.id))
+      await waitBriefly(() => isDeepStrictEqual(this.machine.clientUrls.get(this.server.id), urls))
       return !this.#member.endOf().aborted
     } catch (error) {
       // The other members learn the URLs at the next start.
