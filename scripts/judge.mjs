@@ -221,7 +221,7 @@ function reasonFor(name, results) {
   return wasSlow ? 'skips itself on a busy machine' : differences[name]
 }
 
-/** Prints the share of all tests without TLS and authentication, including those left out. */
+/** Prints the share of the tests without TLS and authentication. Those left out count as failed. */
 function printShare(results, recorded) {
   const names = Object.keys(recorded).filter((name) => {
     return recorded[name] === 'passed' && !ofSecurity.test(name)
@@ -229,6 +229,7 @@ function printShare(results, recorded) {
   const passed = names.filter((name) => results[name] === 'passed').length
   const percent = ((100 * passed) / names.length).toFixed(1)
   console.log(`without TLS and authentication: passed ${passed} of ${names.length} (${percent} %)`)
+  console.log("  not counted: the API of etcd 2, and files of tests that look inside etcd's server")
 }
 
 /** Prints how many of the tests that etcd passes Kontiki has passed, and why not the others. */
