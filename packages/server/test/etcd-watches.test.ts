@@ -192,6 +192,20 @@ test.each([false, true])('a long history fits into messages (fragments: %s)', as
   }
 })
 
+test('while a client leaves a long history unread, others get small messages', async () => {
+  const put = () => revisionAfter(client.put('unread', 'a'.repeat(1_000_000)))
+  const wanted = { key: bytesOf('unread'), start_revision: await put(), fragment: true }
+  await Promise.all([put(), put(), put()])
+  const stalled = client.stream('Watch/Watch', ['WatchRequest', 'WatchResponse'])
+  onTestFinished(() => stalled.cancel())
+  stalled.send({ create_request: wanted })
+  // It is answered after the request before it on the same connection.
+  await put()
+  watch.send({ create_request: wanted })
+  await watch.next()
+  expect((await watch.next())?.fragment).toBe(false)
+})
+
 test('a server has a limit for the watches of all its streams', async () => {
   const small = await openMember({}, { watchesMax: 3 })
   const own = new EtcdClient(small.port)

@@ -1,6 +1,6 @@
 /**
  * etcd's service `Watch`: a stream with any number of watches. Each of them takes its changes from
- * the history of the store when the client can receive them. So slow clients need no memory.
+ * the history of the store when the client can receive them. So a slow client holds one message.
  */
 import { once } from 'node:events'
 import { setImmediate as nextTurn } from 'node:timers/promises'
@@ -24,7 +24,7 @@ export function watchMethods(
   progressMs: number,
   watchesMax: number = defaultWatchesMax,
 ): Methods {
-  const places = { free: watchesMax }
+  const places: WatchPlaces = { free: watchesMax, largeSender: null }
   return {
     '/etcdserverpb.Watch/Watch': member.bidirectional(async (call, by) => {
       const stream = new WatchStream(member, call, by, progressMs, places)
@@ -43,9 +43,12 @@ const defaultWatchesMax = 250_000
 /** A watch keeps its keys in memory, so it takes one more place for each so many bytes of them. */
 const keyBytesPerPlace = 1024
 
-/** How many more watches a server accepts. */
+/** The limits that all streams of a server share. */
 interface WatchPlaces {
+  /** How many more watches the server accepts. */
   free: number
+  /** The stream that may send large messages. Many clients can ask for them after a failover. */
+  largeSender: WatchStream | null
 }
 
 /** The id in responses that belong to no watch. */
@@ -61,7 +64,7 @@ const partBytesMax = 1.5 * 1024 * 1024
  * Revisions of the history share a message up to about this size. Many clients refuse more than
  * 4 MiB, unless the message is split.
  */
-const historyBytes = { whole: 256 * 1024, split: 8 * partBytesMax }
+const historyBytes = { small: 256 * 1024, large: 8 * partBytesMax }
 
 /** Clients for Go compare the reason of a cancellation with their own text for an error. */
 const statusNames: Readonly<Partial<Record<Status, string>>> = {
@@ -229,7 +232,7 @@ class WatchStream {
     for (const one of this.#ready) {
       this.#ready.delete(one)
       const isHistory = one.watch.nextRevision < one.createdAt
-      const message = one.watch.take(isHistory ? historyBytes[one.isSplit ? 'split' : 'whole'] : 0)
+      const message = one.watch.take(isHistory ? this.#historyBytesFor(one) : 0)
       if (message === null) continue
       this.#ready.add(one)
       const canSend = message.kind === 'searching' || this.#report(one, message)
@@ -239,6 +242,13 @@ class WatchStream {
       if (!canSend) await this.#call.drained().catch(() => this.close())
     }
     this.#isSending = false
+    if (this.#places.largeSender === this) this.#places.largeSender = null
+  }
+
+  #historyBytesFor({ isSplit }: OpenWatch): number {
+    if (!isSplit) return historyBytes.small
+    this.#places.largeSender ??= this
+    return this.#places.largeSender === this ? historyBytes.large : historyBytes.small
   }
 
   /** Returns false if the client does not read fast enough. */
