@@ -295,7 +295,7 @@ test('the page of the demo stops the leader, and shows the next one', async () =
     await page.click(`.story >> text=${before} stops`)
     await page.keyboard.press('ArrowLeft')
     await page.waitForSelector('.now >> text=To now')
-    expect(await page.textContent('.server.filled .name')).toBe(before)
+    expect(await count(page, '.server.stopped')).toBe(0)
     await page.click('.now')
     await page.click('.server.stopped')
     await page.click('.actions >> text=Start again')
