@@ -216,7 +216,7 @@ export const mutantsOfSnapshots = [
   {
     name: 'log-dropped-behind-an-installed-snapshot',
     file: 'packages/kontiki/src/raft/install-snapshot.ts',
-    replace: '  peer.isCatchingUp = true\n',
+    replace: '  peer.installedAt = raft.now\n',
     by: '',
     bug: 'a follower that has just restored a snapshot needs the next one at once (our own)',
     tests: ['packages/kontiki/test/raft/snapshots.test.ts'],

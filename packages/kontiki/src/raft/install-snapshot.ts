@@ -82,7 +82,7 @@ export function install(raft: RaftState, peer: Peer): void {
 
 function begin({ snapshot, now, options }: RaftState, peer: Peer): Install {
   assert(snapshot !== null, 'a snapshot covers the entries that the log lacks')
-  peer.isCatchingUp = false
+  peer.installedAt = null
   return {
     snapshot,
     offset: 0,
@@ -207,7 +207,7 @@ export function handleInstallSnapshotResponse(
   if (matchIndex > 0) {
     peer.matched(matchIndex, requestId)
     peer.skipTo(matchIndex + 1)
-    if (install !== null && matchIndex >= install.snapshot.lastIndex) endInstall(peer)
+    if (install !== null && matchIndex >= install.snapshot.lastIndex) endInstall(raft, peer)
   } else if (install !== null && chunk !== null) {
     answered(raft, peer, install, chunk, bytesStored)
   }
@@ -238,10 +238,10 @@ function answered(
 }
 
 /** Ends the transfer: the follower has the snapshot, but still needs the entries after it. */
-export function endInstall(peer: Peer): void {
+export function endInstall(raft: RaftState, peer: Peer): void {
   if (peer.install === null) return
   peer.install = null
-  peer.isCatchingUp = true
+  peer.installedAt = raft.now
 }
 
 /** Returns why no correct server can have sent this answer; null if one can. */

@@ -66,9 +66,10 @@ export class Peer {
   /** The snapshot that it is being sent, if it needs entries that the log no longer has. */
   install: Install | null
   /**
-   * The peer has installed a snapshot, and the log keeps the entries after it until it has them.
+   * When the peer confirmed a snapshot. The log keeps the entries after that snapshot until the
+   * peer has them. Null at other times.
    */
-  isCatchingUp: boolean
+  installedAt: Milliseconds | null
   readonly credit: LegacyCredit
   /** Oldest first. `remember` limits its length. */
   readonly #inflight: Inflight[]
@@ -114,7 +115,7 @@ export class Peer {
     this.forgetful = false
     this.diskIsFull = false
     this.install = null
-    this.isCatchingUp = false
+    this.installedAt = null
     this.credit = new LegacyCredit()
     this.#inflight = []
     this.#inflightBytes = 0

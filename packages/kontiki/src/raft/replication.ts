@@ -142,7 +142,7 @@ function handleEchoedResponse(raft: RaftState, peer: Peer, response: AppendEntri
     }
     noteCatchUp(raft, peer)
     peer.skipTo(matchIndex + 1)
-    if (!needsSnapshot(raft, peer)) endInstall(peer)
+    if (!needsSnapshot(raft, peer)) endInstall(raft, peer)
     if (isFresh && !peer.streaming) peer.stream()
     if (isFresh) peer.probing = false
   } else if (isFresh) {

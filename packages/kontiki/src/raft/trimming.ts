@@ -44,9 +44,11 @@ function heldIndex(raft: RaftState, { peers }: Leader): LogIndex {
   let index = Number.POSITIVE_INFINITY
   const patienceMs = patienceTimeouts * raft.options.electionTimeoutMaxMs
   for (const peer of peers.values()) {
-    const { install, matchIndex, contactAt } = peer
-    if (matchIndex >= raft.trimTo || raft.now >= contactAt + patienceMs) peer.isCatchingUp = false
-    const needed = install?.snapshot.lastIndex ?? (peer.isCatchingUp ? matchIndex : null)
+    const { install, matchIndex, contactAt, installedAt } = peer
+    // After a long restore, the last answered request is old although the follower is running.
+    const isDown = raft.now >= Math.max(contactAt, installedAt ?? contactAt) + patienceMs
+    if (matchIndex >= raft.trimTo || isDown) peer.installedAt = null
+    const needed = install?.snapshot.lastIndex ?? (peer.installedAt === null ? null : matchIndex)
     // If the entries are gone already, the follower needs another snapshot in any case.
     if (needed !== null && needed >= raft.log.baseIndex) index = Math.min(index, needed)
   }
