@@ -317,10 +317,14 @@ export class PeerTransport implements Transport {
     const closed = this.#incoming.add({ connection, hello, isGuest: !isKnown })
     const source: Source = { kind: 'server', id }
     const joinToken = isInvitation(hello.toIncarnation) ? this.#options.joinToken : undefined
+    // A server that joins learns the cluster's id from the welcome, and then connects again.
+    const isHeard = hello.from.standing !== 'joining' || hello.from.clusterId !== ''
     return {
       welcome: joinToken === undefined ? this.#identity : { ...this.#identity, joinToken },
       handlers: {
-        frame: (bytes) => this.#takeIn(source, bytes),
+        frame: (bytes) => {
+          if (isHeard) this.#takeIn(source, bytes)
+        },
         closed,
       },
     }

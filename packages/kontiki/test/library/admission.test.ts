@@ -13,7 +13,7 @@ import { controlBit } from '../../src/transport/framing.ts'
 import { encodeHello } from '../../src/transport/handshake.ts'
 import { MessageEncoder } from '../../src/wire/index.ts'
 import { atEnd, framed, rawClient } from '../transport/tcp-ends.ts'
-import { adminOf, join, start } from './administration.ts'
+import { adminOf, failureOf, join, start } from './administration.ts'
 import { identityOf, warningsOf } from './identities.ts'
 import type { CounterServer } from './servers.ts'
 
@@ -41,9 +41,14 @@ const inventedTerms = 1000
 
 /**
  * Sends a hello and an entry that no client proposed. Resolves when the server closes the
- * connection.
+ * connection: by itself, or after the sender's `end`.
  */
-async function intrude(to: CounterServer, claims: Claims, address: string): Promise<void> {
+async function intrude(
+  to: CounterServer,
+  claims: Claims,
+  address: string,
+  send: 'write' | 'end' = 'write',
+): Promise<void> {
   const from: ServerIdentity = {
     ...{ clusterId: '', serverId: 'x', incarnation: 7, standing: 'member' },
     ...{ committedConfigurationIndex: 0, isCurrentMember: true, boot: noBoot },
@@ -58,7 +63,7 @@ async function intrude(to: CounterServer, claims: Claims, address: string): Prom
     entries: [entry(lastLogIndex + 1, term, 'command', Buffer.from('{"add":1000}'))],
   })
   const { socket } = await rawClient(Number(to.address.split(':')[1]))
-  socket.write(Buffer.concat([framed(encodeHello(hello), controlBit), framed(invented)]))
+  socket[send](Buffer.concat([framed(encodeHello(hello), controlBit), framed(invented)]))
   await once(socket, 'close')
 }
 
@@ -96,6 +101,18 @@ describe('an unknown server', () => {
     // On a busy machine there may have been an election, but not so many.
     expect(a.status().term).toBeLessThan(term + inventedTerms)
     expect(await three.client().propose({ add: 1 })).toBe(2)
+  })
+
+  test('is not obeyed under the name of a learner that has not started yet', async () => {
+    const one = await start(1, 2)
+    const a = one.running.get('a') as CounterServer
+    const address = one.addresses.b as string
+    // This waits for the learner until the test ends.
+    void failureOf(adminOf(one).addServer('b', address))
+    await waitFor('the learner to be listed', () => a.status().learners.includes('b'))
+    await intrude(a, { serverId: 'b', standing: 'joining' }, address, 'end')
+    expect(await one.client().propose({ add: 1 })).toBe(1)
+    expect(a.status().term).toBeLessThan(inventedTerms)
   })
 })
 
