@@ -1,5 +1,6 @@
 /** etcd's services `Lock` and `Election`, as clients see them. */
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { KontikiError } from 'kontiki'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { waitFor } from '../../../test/harness/waiting.ts'
 import { bytesOf, EtcdClient, type EtcdServer, openMember, textOf } from './etcd-client.ts'
 
@@ -16,9 +17,9 @@ afterAll(async () => {
   await etcd.server.close()
 })
 
-function lock(name: string, signal?: AbortSignal) {
+function lock(name: string, signal?: AbortSignal, lease = 0n) {
   const types = ['LockRequest', 'LockResponse'] as const
-  return client.call('/v3lockpb.Lock/Lock', types, { name: bytesOf(name) }, {}, signal)
+  return client.call('/v3lockpb.Lock/Lock', types, { name: bytesOf(name), lease }, {}, signal)
 }
 
 async function unlock(key: Uint8Array): Promise<void> {
@@ -27,6 +28,26 @@ async function unlock(key: Uint8Array): Promise<void> {
 
 const keysBelow = async (name: string): Promise<number> => {
   return (await client.range({ key: bytesOf(`${name}/`), range_end: bytesOf(`${name}0`) })).count
+}
+
+async function grant(): Promise<bigint> {
+  const types = ['LeaseGrantRequest', 'LeaseGrantResponse'] as const
+  return (await client.call('Lease/LeaseGrant', types, { TTL: 60 })).ID
+}
+
+/** Returns -1 if the lease has ended. */
+async function secondsLeft(ID: bigint): Promise<number> {
+  const types = ['LeaseTimeToLiveRequest', 'LeaseTimeToLiveResponse'] as const
+  return (await client.call('Lease/LeaseTimeToLive', types, { ID })).TTL
+}
+
+/** Resolves with the lease of the second client of a lock, when it waits. */
+function leaseOfSecond(name: string): Promise<bigint> {
+  const keys = { key: bytesOf(`${name}/`), range_end: bytesOf(`${name}0`) }
+  const byCreation = { sort_order: 1, sort_target: 2 }
+  return waitFor('the second client', async () => {
+    return (await client.range({ ...keys, ...byCreation })).kvs[1]?.lease
+  })
 }
 
 test('a lock is given to one client after the other', async () => {
@@ -44,23 +65,55 @@ test('a lock is given to one client after the other', async () => {
   expect(await keysBelow('a')).toBe(0)
 })
 
-test('a client that stops waiting for a lock does not get it', async () => {
+test.each([true, false])('a client can stop waiting (its own lease: %s)', async (hasLease) => {
   const { key } = await lock('b')
   const waiting = new AbortController()
-  const second = lock('b', waiting.signal)
-  await waitFor('the second client', async () => (await keysBelow('b')) === 2)
+  const second = lock('b', waiting.signal, hasLease ? await grant() : 0n)
+  const lease = await leaseOfSecond('b')
   waiting.abort()
   await expect(second).rejects.toMatchObject({ code: 1 })
   await waitFor('the end of its key', async () => (await keysBelow('b')) === 1)
   await unlock(key)
+  if (hasLease) expect(await secondsLeft(lease)).not.toBe(-1)
+  else await waitFor('the end of its lease', async () => (await secondsLeft(lease)) === -1, 45_000)
+})
+
+test('a lock without a lease leaves no key if the answer to its put is lost', async () => {
+  const propose = etcd.server.propose.bind(etcd.server)
+  const losing = vi.spyOn(etcd.server, 'propose').mockImplementation(async (command, settings) => {
+    const result = await propose(command, settings)
+    if (!textOf(command).includes('lost/')) return result
+    throw new KontikiError('ANSWER_LOST', 'unknown', 'the leader has changed')
+  })
+  onTestFinished(() => losing.mockRestore())
+  await expect(lock('lost')).rejects.toMatchObject({ code: 14 })
+  // The lease would end by itself after 60 s.
+  await waitFor('the end of its key', async () => (await keysBelow('lost')) === 0, 45_000)
+})
+
+test('the lease of a lock is renewed while its client waits, and when it gets it', async () => {
+  const { key } = await lock('f')
+  const intervals = vi.spyOn(globalThis, 'setInterval')
+  onTestFinished(() => intervals.mockRestore())
+  const second = lock('f')
+  const lease = await leaseOfSecond('f')
+  const expectRenewal = async (cause: () => unknown): Promise<void> => {
+    // Only a renewal lets the lease outlast one that was granted later.
+    const later = await grant()
+    await waitFor('a second to pass', async () => (await secondsLeft(later)) < 59)
+    await cause()
+    await waitFor('the renewal', async () => {
+      const other = await secondsLeft(later)
+      return other > 0 && (await secondsLeft(lease)) > other
+    })
+  }
+  const [after20Seconds] = intervals.mock.calls.find(([, ms]) => ms === 20_000) ?? []
+  await expectRenewal(() => after20Seconds?.())
+  await expectRenewal(() => unlock(key))
+  await unlock((await second).key)
 })
 
 const election = (method: string): string => `/v3electionpb.Election/${method}`
-
-async function grant(): Promise<bigint> {
-  const types = ['LeaseGrantRequest', 'LeaseGrantResponse'] as const
-  return (await client.call('Lease/LeaseGrant', types, { TTL: 60 })).ID
-}
 
 test('an election has one leader, which can change its value and resign', async () => {
   const name = bytesOf('c')
@@ -115,4 +168,10 @@ test('a repeated campaign changes its key only for another value', async () => {
   }
   const { kvs } = await client.range({ key: bytesOf(`e/${lease.toString(16)}`) })
   expect([textOf(kvs[0]?.value), kvs[0]?.version]).toEqual(['two', 2])
+})
+
+test('a campaign needs neither a lease nor a value', async () => {
+  const types = ['CampaignRequest', 'CampaignResponse'] as const
+  const { leader } = await client.call(election('Campaign'), types, { name: bytesOf('g') })
+  expect(textOf(leader?.key)).toBe(`g/${leader?.lease.toString(16)}`)
 })

@@ -23,6 +23,7 @@ import { encode, type Message } from './messages.ts'
 
 /** The time to live of a lock without a lease of its client. */
 const ttlSeconds = 60
+const ttlMs = ttlSeconds * 1000
 
 export function electionMethods(member: EtcdMember): Methods {
   return {
@@ -139,14 +140,40 @@ interface Winner extends Omit<Candidacy, 'value'> {
   readonly revision: number
 }
 
-/** Puts the key of a candidate, and waits until it is the oldest. */
+/** Waits until a candidate wins. If it has no lease, this member keeps one for it until then. */
 async function win(
   member: EtcdMember,
   by: Requester,
-  { name, value, lease: given }: Candidacy,
+  { name, value, lease }: Candidacy,
   signal: AbortSignal,
 ): Promise<Winner> {
-  const lease = given === 0n ? (await grantLease(member, by, 0n, ttlSeconds)).ID : given
+  if (lease !== 0n) return compete(by, { name, value, lease }, signal)
+  const { ID: leaseId } = await grantLease(member, by, 0n, ttlSeconds)
+  const { itself } = member
+  const renew = () => itself.ask({ kind: 'renewLease', leaseId }, 'lease')
+  const renewals = setInterval(() => renew().catch(() => {}), ttlMs / 3).unref()
+  try {
+    const winner = await compete(by, { name, value, lease: leaseId }, signal)
+    await renew()
+    signal.throwIfAborted()
+    return winner
+  } catch (error) {
+    // This also removes a key whose put has an unknown outcome. No other call uses the lease, so
+    // the revocation can wait for the next leader.
+    const revocation = { kind: 'revokeLease', leaseId, term: null } as const
+    itself.store.propose(revocation, { timeoutMs: ttlMs }).catch(() => {})
+    throw error
+  } finally {
+    clearInterval(renewals)
+  }
+}
+
+/** Puts the key of a candidate, and waits until it is the oldest. */
+async function compete(
+  by: Requester,
+  { name, value, lease }: Candidacy,
+  signal: AbortSignal,
+): Promise<Winner> {
   const key = concatBytes([prefixOf(name), utf8Encode(lease.toString(16))])
   const own = { ...wholeRange, keys: keyAlone(key) }
   const put = { kind: 'put', key, value, leaseId: lease, withPrevious: false } as const
@@ -161,7 +188,8 @@ async function win(
     if (entries[0]?.createRevision === rev) return { name, lease, key, rev, revision }
     throw new GrpcError(Status.UNKNOWN, 'mutex: session is expired')
   } catch (error) {
-    // A client that does not wait any more must not win later.
+    // A client that does not wait any more must not win later. The deletion is not repeated: by
+    // then, the client may have won with the same key in another call.
     await change(by, wasCreatedAt(key, rev), [deletionOf(key)]).catch(() => {})
     throw error
   }
