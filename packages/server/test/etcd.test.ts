@@ -301,6 +301,17 @@ test('a snapshot is a backup that etcdctl can save', async () => {
   expect(bytes.includes('content')).toBe(true)
 })
 
+test.each([
+  ['NOSPACE', 1],
+  ['CORRUPT', 2],
+])('the alarm %s cannot be raised by hand', async (_, alarm) => {
+  const types = ['AlarmRequest', 'AlarmResponse'] as const
+  const activation = client.call('Maintenance/Alarm', types, { action: 1, alarm })
+  const refusal = { code: 12, details: 'etcdserver: alarms cannot be activated by a request' }
+  await expect(activation).rejects.toMatchObject(refusal)
+  expect((await client.call('Maintenance/Alarm', types, {})).alarms).toEqual([])
+})
+
 test('a full store has an alarm, which an operator can end', async () => {
   const full = await openMember({ quotaBytes: 5000, historyMs: Infinity })
   const other = new EtcdClient(full.port)
@@ -321,7 +332,6 @@ test('a full store has an alarm, which an operator can end', async () => {
     expect(listed).toMatchObject({ alarm: 1 })
     const corrupt = 2
     expect(await alarm(0, corrupt)).toEqual([])
-    await expect(alarm(1, corrupt)).rejects.toMatchObject({ code: 3 })
     const status = await other.call('Maintenance/Status', ['StatusRequest', 'StatusResponse'], {})
     const memberId = BigInt.asUintN(64, listed?.memberID ?? 0n)
     expect(status.errors).toEqual([`memberID:${memberId} alarm:NOSPACE `])

@@ -79,14 +79,15 @@ export function statusMethods(member: EtcdMember): Methods {
     ),
     '/etcdserverpb.Maintenance/Alarm': member.unary('AlarmRequest', async (request, _, by) => {
       const { revision, isFull } = await by.ask({ kind: 'stats' }, 'stats')
-      const isActivated = request.action === alarmActions.activate
-      if (isActivated && request.alarm !== noSpaceAlarm) {
-        throw etcdError(Status.INVALID_ARGUMENT, 'only the alarm NOSPACE can be activated')
+      if (request.action === alarmActions.activate) {
+        by.require('root')
+        // It would not stop changes, because the store ends its alarm whenever it has space.
+        throw etcdError(Status.UNIMPLEMENTED, 'alarms cannot be activated by a request')
       }
-      const isChanged = request.alarm === noSpaceAlarm && request.action !== alarmActions.get
+      const isEnded = request.alarm === noSpaceAlarm && request.action !== alarmActions.get
       const isAsked = request.alarm === noSpaceAlarm || request.alarm === anyAlarm
-      if (isChanged) await by.propose({ kind: 'setAlarm', isFull: isActivated }, 'done')
-      const alarms = (isFull && isAsked) || isActivated ? [alarmOf(member)] : []
+      if (isEnded) await by.propose({ kind: 'setAlarm', isFull: false }, 'done')
+      const alarms = isFull && isAsked ? [alarmOf(member)] : []
       return encode('AlarmResponse', { header: member.header(revision), alarms })
     }),
     '/etcdserverpb.Maintenance/Downgrade': member.unary('DowngradeRequest', refuseDowngrade),
