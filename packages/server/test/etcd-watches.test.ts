@@ -1,5 +1,6 @@
 /** Watches of etcd's API, as `@grpc/grpc-js` sees them. */
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest'
+import { waitFor } from '../../../test/harness/waiting.ts'
 import type { Given, Message } from '../src/etcd/messages.ts'
 import {
   bytesOf,
@@ -74,6 +75,7 @@ test('reports the history from a revision on in one message, and then continues'
     header: { revision: revision + 1 },
     events: [{ prev_kv: null }, { prev_kv: { mod_revision: revision } }],
   })
+  expect(textOf(history?.events[1]?.prev_kv?.value)).toBe('1')
   await client.delete({ key: bytesOf('past/a') })
   const last = await watch.next()
   expect(changesIn(last)).toEqual(['-past/a'])
@@ -192,6 +194,27 @@ test.each([false, true])('a long history fits into messages (fragments: %s)', as
   }
 })
 
+/** Reads a history of several MB on a new stream, which stays open until the test ends. */
+async function getsLargeMessage(wanted: Given<'WatchCreateRequest'>): Promise<boolean> {
+  const stream = client.stream('Watch/Watch', ['WatchRequest', 'WatchResponse'])
+  onTestFinished(() => stream.cancel())
+  stream.send({ create_request: wanted })
+  await stream.next()
+  let response = await stream.next()
+  const isLarge = response?.fragment === true
+  while (response?.fragment === true) response = await stream.next()
+  if (!isLarge) stream.cancel()
+  return isLarge
+}
+
+test('when a client has read a long history, the next one gets large messages', async () => {
+  const put = () => revisionAfter(client.put('read', 'a'.repeat(1_000_000)))
+  const wanted = { key: bytesOf('read'), start_revision: await put(), fragment: true }
+  await put()
+  await waitFor('a large message for the first client', () => getsLargeMessage(wanted))
+  await waitFor('a large message for the second client', () => getsLargeMessage(wanted))
+})
+
 test('while a client leaves a long history unread, others get small messages', async () => {
   const put = () => revisionAfter(client.put('unread', 'a'.repeat(1_000_000)))
   const wanted = { key: bytesOf('unread'), start_revision: await put(), fragment: true }
@@ -204,6 +227,9 @@ test('while a client leaves a long history unread, others get small messages', a
   watch.send({ create_request: wanted })
   await watch.next()
   expect((await watch.next())?.fragment).toBe(false)
+  watch.cancel()
+  stalled.cancel()
+  await waitFor('a large message after the client has left', () => getsLargeMessage(wanted))
 })
 
 test('a server has a limit for the watches of all its streams', async () => {

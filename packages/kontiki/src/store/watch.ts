@@ -1,6 +1,6 @@
 /**
- * Watches report the changes of a range of keys: one message for each revision, in order, without
- * gaps and repetitions.
+ * Watches report the changes of a range of keys in order, without gaps and repetitions. A message
+ * has one revision by default, or several if the reader asks for that. A revision is never split.
  *
  * A watch has no queue. It only stores how far it has read, and reads the next changes from the
  * history of the store when its client is ready for them. So slow clients need no memory, and a
