@@ -32,7 +32,7 @@ const published = {
 }
 /** What their tarballs contain beside the code. */
 const otherFolders: Readonly<Record<string, readonly string[]>> = {
-  ...{ kontiki: ['proto'], '@kontiki/server': ['bin'], '@kontiki/testing': ['bin'] },
+  ...{ kontiki: ['proto'], '@kontiki/server': ['bin', 'proto'], '@kontiki/testing': ['bin'] },
   '@kontiki/grpc': [],
 }
 

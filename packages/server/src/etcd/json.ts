@@ -16,7 +16,7 @@ import {
 const alarmTypes = ['NONE', 'NOSPACE', 'CORRUPT']
 
 /** The fields that are enums, with the names of their values from 0 up. */
-const enums: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
+export const enums: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   RangeRequest: {
     sort_order: ['NONE', 'ASCEND', 'DESCEND'],
     sort_target: ['KEY', 'VERSION', 'CREATE', 'MOD', 'VALUE'],

@@ -21,8 +21,11 @@ interface Scalars {
   readonly id: bigint
 }
 
-/** Each field has its number and its type: a scalar or another message. */
-const messages = {
+/**
+ * Each field has its number and its type: a scalar or another message. packages/server/proto has
+ * the same messages for users, and a test compares them.
+ */
+export const messages = {
   ResponseHeader: {
     cluster_id: [1, 'id'],
     member_id: [2, 'id'],
