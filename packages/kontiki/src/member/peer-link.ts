@@ -133,6 +133,10 @@ export class PeerLink {
     return this.#connection?.send(bytes) ?? false
   }
 
+  measureRoundTrip(answered: (durationMs: number) => void): void {
+    if (this.#state === 'open') this.#connection?.measureRoundTrip?.(answered)
+  }
+
   stop(): void {
     this.#drop()
     this.#state = 'stopped'

@@ -286,6 +286,13 @@ export class PeerTransport implements Transport {
     return this.#peers.get(id)?.links.normal.openAddress ?? null
   }
 
+  /** Sends a ping to each connected peer, and calls `answered` for each answer. */
+  measureRoundTrips(answered: (id: string, durationMs: number) => void): void {
+    for (const [id, { links }] of this.#peers) {
+      links.normal.measureRoundTrip((durationMs) => answered(id, durationMs))
+    }
+  }
+
   /** Grows while messages arrive, like `UdpTransport.inputCount`. */
   get inputCount(): number {
     return this.counters.received

@@ -123,6 +123,8 @@ export interface ServerConnection extends Connection {
   refuse(code: RefusalCode, text: string): void
   /** Closes the connection at once. `closed` reports this reason. */
   abandon(code: RefusalCode, text: string): void
+  /** Calls `answered` with the time that a ping has taken. It replaces a callback that waits. */
+  measureRoundTrip?(answered: (durationMs: Milliseconds) => void): void
 }
 
 /** Why a connection ended, or was never made. */

@@ -62,6 +62,9 @@ export class FramedSocket implements ServerConnection, Swept {
   #accountedBytes = 0
   #isFlushDue = false
   #isPongDue = false
+  /** When the oldest unanswered ping was sent; null if there is none. */
+  #pingedAt: number | null = null
+  #onPong: ((durationMs: number) => void) | null = null
   readonly #onFlush = (): void => this.#flush()
   readonly #onWritten = (): void => this.#written()
   readonly #onTurn = (): void => this.#guard(() => this.#readOn())
@@ -153,6 +156,12 @@ export class FramedSocket implements ServerConnection, Swept {
     this.#flushSoon()
   }
 
+  measureRoundTrip(answered: (durationMs: number) => void): void {
+    this.#onPong = answered
+    // A pong does not name its ping, so one that is on its way is measured instead.
+    if (this.#pingedAt === null) this.#ping()
+  }
+
   close(): void {
     if (!this.isOpen) return
     const isConnected = this.#state === 'open'
@@ -194,7 +203,7 @@ export class FramedSocket implements ServerConnection, Swept {
     const waiting = this.sendBufferBytes
     const finding = this.#watch.sweep(this.#limits, frames, isMidFrame, waiting)
     if (finding === null) return
-    if (finding === 'askIt') this.sendControl(ping)
+    if (finding === 'askIt') this.#ping()
     else if (finding === 'lingered') this.#socket.destroy()
     else {
       const [code, what] = findings[finding]
@@ -266,13 +275,24 @@ export class FramedSocket implements ServerConnection, Swept {
 
   #takeControl(bytes: Uint8Array): void {
     const frame = decodeControlFrame(bytes)
-    if (frame?.kind === 'pong') return
-    if (frame?.kind !== 'ping') this.#owner.control(frame)
+    if (frame?.kind === 'pong') this.#takePong()
+    else if (frame?.kind !== 'ping') this.#owner.control(frame)
     else if (!this.#isPongDue) {
       // One pong answers all pings that arrive before it is sent.
       this.#isPongDue = true
       this.sendControl(pong)
     }
+  }
+
+  #ping(): void {
+    this.#pingedAt ??= performance.now()
+    this.sendControl(ping)
+  }
+
+  #takePong(): void {
+    if (this.#pingedAt !== null) this.#onPong?.(performance.now() - this.#pingedAt)
+    this.#pingedAt = null
+    this.#onPong = null
   }
 
   #flushSoon(): void {

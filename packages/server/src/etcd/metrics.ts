@@ -6,7 +6,7 @@ import { X509Certificate } from 'node:crypto'
 import { type CallCounts, Status } from '@kontiki/grpc'
 import type { ServerStatus } from 'kontiki'
 import type { Credentials } from 'kontiki/internal/transport'
-import type { EtcdMember } from './member.ts'
+import { type EtcdMember, idOf } from './member.ts'
 
 /** What follows the name in a line, such as labels, and the value. */
 type Sample = readonly [suffix: string, value: number]
@@ -14,8 +14,31 @@ type Sample = readonly [suffix: string, value: number]
 /** The description and the values of metrics, by their names. */
 type Table = Readonly<Record<string, readonly [string, number | boolean | readonly Sample[]]>>
 
-/** The upper bounds of the buckets, in seconds. As in etcd: 1 ms to 8 s. */
-const saveBounds = [...Array.from({ length: 14 }, (_, i) => 2 ** i / 1000), Infinity]
+/** Counts durations in buckets. The upper bound of each is twice that of the one before. */
+class Histogram {
+  readonly #buckets: { readonly bound: number; count: number }[]
+  #seconds = 0
+
+  constructor(firstBoundSeconds: number, length: number) {
+    const bounds = [...Array.from({ length }, (_, i) => firstBoundSeconds * 2 ** i), Infinity]
+    this.#buckets = bounds.map((bound) => ({ bound, count: 0 }))
+  }
+
+  add(durationMs: number): void {
+    const seconds = durationMs / 1000
+    this.#seconds += seconds
+    for (const bucket of this.#buckets) if (seconds <= bucket.bound) bucket.count += 1
+  }
+
+  samples(label?: string): Sample[] {
+    const [first, only] = label === undefined ? ['', ''] : [`${label},`, `{${label}}`]
+    const buckets = this.#buckets.map(({ bound, count }): Sample => {
+      return [`_bucket{${first}le="${bound === Infinity ? '+Inf' : bound}"}`, count]
+    })
+    const count = this.#buckets.at(-1)?.count ?? 0
+    return [...buckets, [`_sum${only}`, this.#seconds], [`_count${only}`, count]]
+  }
+}
 
 /** The calls of etcd's API over gRPC, by the paths of their methods. */
 export type CountedCalls = Map<string, CallCounts>
@@ -24,21 +47,22 @@ export class Metrics {
   readonly #member: EtcdMember
   readonly #credentials: Credentials | null
   readonly #calls: CountedCalls
-  readonly #buckets = saveBounds.map((bound) => ({ bound, count: 0 }))
-  #saveSeconds = 0
+  /** As in etcd: 1 ms to 8 s. */
+  readonly #saves = new Histogram(0.001, 14)
+  /** By the ids of the other servers. */
+  readonly #roundTrips = new Map<string, Histogram>()
 
   constructor(member: EtcdMember, credentials: Credentials | null, calls: CountedCalls) {
     this.#member = member
     this.#credentials = credentials
     this.#calls = calls
-    member.server.on('saved', ({ durationMs }) => {
-      const seconds = durationMs / 1000
-      this.#saveSeconds += seconds
-      for (const bucket of this.#buckets) if (seconds <= bucket.bound) bucket.count += 1
-    })
+    member.server.on('saved', ({ durationMs }) => this.#saves.add(durationMs))
   }
 
+  /** Returns the metrics, and measures the round trips for the next call. */
   text(): string {
+    // Later, so that the time for this response does not count.
+    setImmediate(() => this.#measureRoundTrips())
     const member = this.#member
     const status = member.server.status()
     const gauges = { ...raftGauges(status), ...storeGauges(member), ...processGauges(status) }
@@ -46,7 +70,7 @@ export class Metrics {
       textOf('gauge', { ...gauges, ...this.#certificate() }) +
       textOf('counter', counters(member, status)) +
       textOf('counter', { ...peerCounters(member), ...callCounters(this.#calls) }) +
-      textOf('histogram', this.#saves())
+      textOf('histogram', this.#histograms())
     )
   }
 
@@ -57,12 +81,25 @@ export class Metrics {
     return { kontiki_certificate_expiry_timestamp_seconds: [help, Date.parse(validTo) / 1000] }
   }
 
-  #saves(): Table {
-    const samples = this.#buckets.map(({ bound, count }): Sample => {
-      return [`_bucket{le="${bound === Infinity ? '+Inf' : bound}"}`, count]
+  #measureRoundTrips(): void {
+    this.#member.guard.server?.member.transport.measureRoundTrips((id, durationMs) => {
+      // As in etcd: 0.1 ms to 3 s.
+      const histogram = this.#roundTrips.get(id) ?? new Histogram(0.0001, 16)
+      this.#roundTrips.set(id, histogram)
+      histogram.add(durationMs)
     })
-    samples.push(['_sum', this.#saveSeconds], ['_count', this.#buckets.at(-1)?.count ?? 0])
-    return { etcd_disk_wal_fsync_duration_seconds: ['Time to write and sync the log.', samples] }
+  }
+
+  #histograms(): Table {
+    const peers = this.#member.guard.server?.member.transport.status ?? []
+    const trips = peers.flatMap(({ id }) => {
+      return this.#roundTrips.get(id)?.samples(`To="${idOf(id).toString(16)}"`) ?? []
+    })
+    const saves = this.#saves.samples()
+    return {
+      etcd_disk_wal_fsync_duration_seconds: ['Time to write and sync the log.', saves],
+      etcd_network_peer_round_trip_time_seconds: ['Time until a member answers a ping.', trips],
+    }
   }
 }
 
