@@ -91,6 +91,16 @@ test('a lock without a lease leaves no key if the answer to its put is lost', as
   await waitFor('the end of its key', async () => (await keysBelow('lost')) === 0, 45_000)
 })
 
+test('a holder that repeats its call keeps the lock, also if reads fail', async () => {
+  const lease = await grant()
+  const { key } = await lock('again', undefined, lease)
+  const timeout = new KontikiError('TIMEOUT', 'notApplied', 'the leader has changed')
+  const failing = vi.spyOn(etcd.server, 'query').mockRejectedValue(timeout)
+  const repeated = await lock('again', undefined, lease).finally(() => failing.mockRestore())
+  expect(repeated.key).toEqual(key)
+  expect(await keysBelow('again')).toBe(1)
+})
+
 test('the lease of a lock is renewed while its client waits, and when it gets it', async () => {
   const { key } = await lock('f')
   const intervals = vi.spyOn(globalThis, 'setInterval')

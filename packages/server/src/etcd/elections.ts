@@ -179,9 +179,13 @@ async function compete(
   const put = { kind: 'put', key, value, leaseId: lease, withPrevious: false } as const
   const isSame = { keys: own.keys, comparison: 'equal', target: 'value', operand: value } as const
   const update = { kind: 'transaction', conditions: [isSame], success: [], failure: [put] } as const
-  const entered = await change(by, wasCreatedAt(key, 0), [put], [own, update])
-  const [before] = entered.results
-  const rev = before?.kind === 'range' ? (before.entries[0]?.createRevision ?? 0) : entered.revision
+  const again = [own, oldest(candidates(name)), update]
+  const entered = await change(by, wasCreatedAt(key, 0), [put], again)
+  const [rev = entered.revision, holderRev] = entered.results.map((result) => {
+    return result.kind === 'range' ? result.entries[0]?.createRevision : undefined
+  })
+  // If the holder repeats its call, a failure below must not delete its key.
+  if (rev === holderRev) return { name, lease, key, rev, revision: entered.revision }
   try {
     await waitForEarlier(by.store, prefixOf(name), rev, signal)
     const { entries, revision } = await by.store.range(own, { signal })
