@@ -27,8 +27,9 @@ export async function openMember(
   settings: Partial<StoreMemberSettings> = {},
   etcd: Partial<EtcdSettings> = {},
 ): Promise<EtcdServer> {
-  const place = { id: 'a', servers: { a: '127.0.0.1:0' }, storage: 'memory' } as const
-  const member = await openStoreMember({ ...place, ...settings })
+  const place = { id: 'a', servers: { a: '127.0.0.1:0' } }
+  const storage = settings.dataDir === undefined ? ({ storage: 'memory' } as const) : {}
+  const member = await openStoreMember({ ...place, ...storage, ...settings })
   const port = await serveEtcd(member, {
     clients: [{ host: '127.0.0.1', port: 0 }],
     onError: (error) => {
@@ -146,6 +147,18 @@ export class EtcdClient {
   async hash(revision: number): Promise<number> {
     const types = ['HashKVRequest', 'HashKVResponse'] as const
     return (await this.call('Maintenance/HashKV', types, { revision })).hash
+  }
+
+  /** Returns the file that `etcdctl snapshot save` would write. */
+  async snapshot(): Promise<Buffer> {
+    const stream = this.stream('Maintenance/Snapshot', ['SnapshotRequest', 'SnapshotResponse'])
+    stream.send({})
+    stream.end()
+    const blobs: Uint8Array[] = []
+    for (let next = await stream.next(); next !== null; next = await stream.next()) {
+      blobs.push(next.blob)
+    }
+    return Buffer.concat(blobs)
   }
 
   compact(revision: number): Promise<Message<'CompactionResponse'>> {

@@ -288,15 +288,7 @@ test('without a leader, only serializable reads are answered', async () => {
 
 test('a snapshot is a backup that etcdctl can save', async () => {
   await client.put('snapshot', 'content')
-  const types = ['SnapshotRequest', 'SnapshotResponse'] as const
-  const stream = client.stream('Maintenance/Snapshot', types)
-  stream.send({})
-  stream.end()
-  const blobs: Uint8Array[] = []
-  for (let next = await stream.next(); next !== null; next = await stream.next()) {
-    blobs.push(next.blob)
-  }
-  const bytes = Buffer.concat(blobs)
+  const bytes = await client.snapshot()
   expect(bytes.length % 512).toBe(32)
   expect(bytes.includes('content')).toBe(true)
 })

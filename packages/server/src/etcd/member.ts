@@ -231,6 +231,8 @@ export class EtcdMember {
   #headerStart: Uint8Array | null = null
   /** The query that reads wait for, until it is sent. */
   #confirmation: Promise<void> | null = null
+  /** The end of the log at the start; 0 once it is applied. */
+  #replayIndex: number
 
   constructor(member: StoreMember, tls?: TlsSetting) {
     const { server, machine } = member
@@ -239,7 +241,8 @@ export class EtcdMember {
     this.server = server
     this.machine = machine
     this.#member = member
-    const { leaderId, term, electionTimeoutMs } = server.status()
+    const { leaderId, term, electionTimeoutMs, lastLogIndex } = server.status()
+    this.#replayIndex = lastLogIndex
     this.timeoutMs = waitingMs + 2 * electionTimeoutMs[0]
     this.guard = member.guard
     this.itself = new Requester(this, clusterMember, member)
@@ -270,6 +273,18 @@ export class EtcdMember {
     this.#isVoter = part === 'voter' || wantsVote(id)
     // A server with a tag was added, even if its log does not contain that yet.
     return !this.#isVoter && (part === 'learner' || (part === 'joining' && nameOf(id) !== id))
+  }
+
+  /**
+   * Whether the store may be older than before a restart. A server begins with its last snapshot,
+   * and applies its log only when a leader has sent the commit index.
+   */
+  get isReplaying(): boolean {
+    if (this.#replayIndex === 0) return false
+    const { lastApplied, lastLogIndex } = this.server.status()
+    // A leader can remove entries from the end of the log. These were never applied.
+    if (lastApplied >= Math.min(this.#replayIndex, lastLogIndex)) this.#replayIndex = 0
+    return this.#replayIndex > 0
   }
 
   /** The store's revision, as far as this member knows it. */

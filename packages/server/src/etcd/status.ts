@@ -94,15 +94,34 @@ export function statusMethods(member: EtcdMember): Methods {
   }
 }
 
-/** Without a majority, a snapshot has the data of this member. etcd's recovery relies on that. */
 async function sendBackup(
   member: EtcdMember,
   call: ServerStreamingCall,
   by: Requester,
 ): Promise<void> {
-  if (member.leaderId !== null) await member.confirm().catch(() => {})
+  await requireNewestData(member)
   by.require('root')
   await sendSnapshot(member.machine, member.server.status().lastApplied, call)
+}
+
+const notLoaded =
+  'this member has not reached a majority since its start, so a snapshot would lack data; ' +
+  "start the other members, or use 'kontiki recover' if they are lost"
+
+/**
+ * Resolves when this member has every completed change. Without a majority, the data that it has
+ * applied is enough, because etcd's recovery relies on that.
+ */
+async function requireNewestData(member: EtcdMember): Promise<void> {
+  const isLoaded = (): boolean => !member.isReplaying && member.server.status().lastApplied > 0
+  if (member.leaderId === null && isLoaded()) return
+  try {
+    await member.confirm()
+  } catch (error) {
+    if (member.leaderId !== null) throw error
+    // With the code UNAVAILABLE, etcdctl would try again without showing the text.
+    if (!isLoaded()) throw etcdError(Status.FAILED_PRECONDITION, notLoaded)
+  }
 }
 
 /** Resolves when the server with this id is the leader. */
