@@ -73,3 +73,19 @@ test('a server that has never had data saves no snapshot', async () => {
   })
   await expect(client.snapshot()).rejects.toMatchObject({ code: 9 })
 })
+
+test('serializable reads never return less than before a restart', async () => {
+  const { a, b, start } = await begin()
+  await Promise.all([a.close(), b.close()])
+  const { client } = await start('a')
+  const request = { key, serializable: true }
+  const parts = client.stream('KV/RangeStream', ['RangeRequest', 'RangeStreamResponse'])
+  parts.send(request)
+  parts.end()
+  const transaction = client.txn({ success: [{ request_range: request }] })
+  const reads = [client.range(request), transaction, parts.next()]
+  const timedOut = { code: 14, details: 'etcdserver: request timed out' }
+  await Promise.all(reads.map((read) => expect(read).rejects.toMatchObject(timedOut)))
+  await start('b')
+  expect(await waitFor('an answer', () => client.range(request))).toMatchObject({ count: 1 })
+})

@@ -29,20 +29,16 @@ export function keyValueMethods(member: EtcdMember, requestBytesMax: number): Me
   return {
     '/etcdserverpb.KV/Range': member.unary('RangeRequest', async (request, call, by) => {
       const range = rangeOf(request)
-      if (!request.serializable) {
-        member.requireVoter(call)
-        await member.confirm()
-      }
+      if (!request.serializable) member.requireVoter(call)
+      if (!request.serializable || member.isReplaying) await member.confirm()
       return ranges.read(range, call, by)
     }),
     '/etcdserverpb.KV/RangeStream': member.serverStreaming(
       'RangeRequest',
       async (request, call, by) => {
         const range = rangeOf(request)
-        if (!request.serializable) {
-          member.requireVoter(call)
-          await member.confirm()
-        }
+        if (!request.serializable) member.requireVoter(call)
+        if (!request.serializable || member.isReplaying) await member.confirm()
         await ranges.send(range, call, by)
       },
     ),
@@ -91,7 +87,7 @@ async function transact(
   const transaction = transactionOf(request)
   const ranges = [...request.success, ...request.failure].map((one) => one.request_range)
   if (ranges.includes(null)) return by.propose(transaction, 'transaction')
-  if (!ranges.every((range) => range?.serializable)) await member.confirm()
+  if (!ranges.every((range) => range?.serializable) || member.isReplaying) await member.confirm()
   return by.read(transaction, 'transaction')
 }
 
