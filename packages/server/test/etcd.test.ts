@@ -304,6 +304,19 @@ test.each([
   expect((await client.call('Maintenance/Alarm', types, {})).alarms).toEqual([])
 })
 
+test('an empty store has a size, because etcdctl divides by it', async () => {
+  const empty = await openMember()
+  const other = new EtcdClient(empty.port)
+  try {
+    const status = await other.call('Maintenance/Status', ['StatusRequest', 'StatusResponse'], {})
+    expect(status.dbSize).toBeGreaterThan(0)
+    expect(status.dbSizeInUse).toBe(status.dbSize)
+  } finally {
+    other.close()
+    await empty.server.close()
+  }
+})
+
 test('a full store has an alarm, which an operator can end', async () => {
   const full = await openMember({ quotaBytes: 5000, historyMs: Infinity })
   const other = new EtcdClient(full.port)

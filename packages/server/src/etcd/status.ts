@@ -40,8 +40,9 @@ export function statusMethods(member: EtcdMember): Methods {
       return encode('StatusResponse', {
         header: member.header(revision),
         version,
-        dbSize: Math.max(heldBytes, bytes),
-        dbSizeInUse: bytes,
+        // etcdctl 3.6 divides by the size.
+        dbSize: Math.max(heldBytes, bytes, 1),
+        dbSizeInUse: Math.max(bytes, 1),
         dbSizeQuota: quotaBytes,
         leader: leaderId === null ? 0n : idOf(leaderId),
         raftIndex: commitIndex,
