@@ -19,7 +19,10 @@ export interface Call {
   readonly timeLeftMs: number
   /** Whether the client still waits for answers. */
   readonly isOpen: boolean
-  /** Aborted when the client cancels, its deadline passes, or its connection closes. */
+  /**
+   * Aborted when the client cancels, its deadline passes, or its connection closes. Also aborted
+   * when the error of the handler has been sent, so that remaining work ends.
+   */
   readonly signal: AbortSignal
   /** Returns the first header with this name. */
   header(name: string): string | undefined
@@ -330,7 +333,7 @@ export class ServerCall implements BidirectionalCall {
     this.close(error)
   }
 
-  /** Forgets the call. `reason` is null if it ended as its handler wanted. */
+  /** Forgets the call. `reason` is null if it ended without an error. */
   close(reason: GrpcError | null): void {
     if (!this.isOpen) return
     this.isOpen = false
@@ -432,7 +435,7 @@ export class ServerCall implements BidirectionalCall {
 
   #finish(error: GrpcError | null): void {
     this.#sendStatus(error)
-    this.close(null)
+    this.close(error)
   }
 
   #sendHeaders(): void {

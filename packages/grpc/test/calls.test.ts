@@ -147,6 +147,18 @@ describe('a unary call', () => {
     }
   })
 
+  test('has an aborted signal after its handler has failed', async () => {
+    const error = new GrpcError(Status.NOT_FOUND, 'missing')
+    const signals: AbortSignal[] = []
+    const fail = async (_: Uint8Array, call: Call): Promise<never> => {
+      signals.push(call.signal)
+      throw error
+    }
+    const client = await start({ Fails: { unary: fail } })
+    await expect(unary(client, 'Fails')).rejects.toMatchObject({ code: 5 })
+    expect(signals[0]?.reason).toBe(error)
+  })
+
   test('receives UNKNOWN for other errors, which the server reports', async () => {
     const reported: unknown[] = []
     const onError = (error: unknown, path: string | null): void => {

@@ -141,17 +141,25 @@ test('a server lists its new URL before it has moved there', async () => {
   await waitFor('its return', () => client.range({ key: bytesOf('a') }))
 })
 
-test('a watch that needs a leader ends without one', async () => {
+test('streams that need a leader end without one', async () => {
   await waitFor('a leader', () => members.some(leads))
   const last = members.find((one) => !leads(one)) as Member
   const types = ['WatchRequest', 'WatchResponse'] as const
-  const watch = last.client.stream('Watch/Watch', types, { hasleader: 'true' })
+  const headers = { hasleader: 'true' }
+  const watch = last.client.stream('Watch/Watch', types, headers)
   watch.send({ create_request: { key: bytesOf('a') } })
   await watch.next()
+  await waitFor('a candidate', () => last.client.put('election/1', 'first'))
+  const path = '/v3electionpb.Election/Observe'
+  const observer = last.client.stream(path, ['LeaderRequest', 'LeaderResponse'], headers)
+  observer.send({ name: bytesOf('election') })
+  observer.end()
+  await observer.next()
   const others = members.filter((one) => one !== last)
   await Promise.all(others.map(({ etcd }) => etcd.server.close()))
   const error = { code: 14, details: 'etcdserver: no leader' }
   await expect(watch.next()).rejects.toMatchObject(error)
+  await expect(observer.next()).rejects.toMatchObject(error)
 })
 
 test('a change counts as a failed proposal if no majority answers it', async () => {

@@ -349,8 +349,8 @@ export class EtcdMember {
     return {
       serverStreaming: async (bytes, call) => {
         this.#admit(call)
-        const by = await this.#authorize(call).catch(throwEtcdError)
-        await handle(decode(name, bytes), call, by).catch(throwEtcdError)
+        const served = this.#authorize(call).then((by) => handle(decode(name, bytes), call, by))
+        await this.#whileLed(call, served).catch(throwEtcdError)
       },
     }
   }
