@@ -1,5 +1,5 @@
 /** Opens a gRPC server: one port for gRPC over HTTP/2 and other requests over HTTP/1.1. */
-import { createServer, type RequestListener, type Server } from 'node:http'
+import { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http'
 import { createServer as createTlsServer } from 'node:https'
 import type { AddressInfo, Socket } from 'node:net'
 import type { TLSSocket, TlsOptions } from 'node:tls'
@@ -16,7 +16,10 @@ export interface GrpcServerOptions {
   readonly host?: string
   /** A Unix socket to listen on, in place of the port. */
   readonly path?: string
-  /** Answers requests over HTTP/1.1. Without it, they receive the status 404. */
+  /**
+   * Answers requests over HTTP/1.1. Without it, they receive the status 404. A connection with more
+   * than four open requests is closed.
+   */
   readonly http?: RequestListener
   /**
    * Key and certificate, as for `node:tls`. Clients that offer both protocols, such as browsers and
@@ -63,6 +66,8 @@ const firstBytesMs = 10_000
 const deadlineTickMs = 20
 /** No request of HTTP/1.1 begins like this. */
 const http2Start = 'PRI'
+/** The most requests over HTTP/1.1 that a client may send without reading their responses. */
+const pipelinedMax = 4
 
 /**
  * Starts a server. Rejects if it cannot listen.
@@ -89,6 +94,7 @@ class NodeGrpcServer implements GrpcServer, Service {
   readonly #server: Server
   readonly #onError: (error: unknown, path: string | null) => void
   readonly #connections: Set<Connection> = new Set()
+  readonly #httpConnections: Map<Socket, HttpConnection> = new Map()
   /** Sockets whose protocol is unknown. */
   readonly #newSockets: Set<Socket> = new Set()
   readonly #ticks: NodeJS.Timeout
@@ -108,6 +114,7 @@ class NodeGrpcServer implements GrpcServer, Service {
     this.limits = { ...defaultLimits, ...limits }
     this.#onError = onError ?? (() => undefined)
     const answer: RequestListener = (request, response) => {
+      if (this.#httpConnections.get(request.socket)?.accepts(response) !== true) return
       const answered = new Promise((resolve) => resolve(http(request, response)))
       answered.catch((error: unknown) => {
         this.report(error, null)
@@ -122,6 +129,7 @@ class NodeGrpcServer implements GrpcServer, Service {
     else this.#receiveSockets('secureConnection', admits)
     this.#ticks = setInterval(() => {
       for (const connection of this.#connections) connection.tick()
+      for (const connection of this.#httpConnections.values()) connection.tick()
     }, tickMs).unref()
   }
 
@@ -214,6 +222,8 @@ class NodeGrpcServer implements GrpcServer, Service {
       socket.setTimeout(0)
       if (start === http2Start) this.#connect(socket, first)
       else {
+        this.#httpConnections.set(socket, new HttpConnection(socket, this.limits.stalledMs))
+        socket.on('close', () => this.#httpConnections.delete(socket))
         socket.pause()
         socket.unshift(first)
         useHttp()
@@ -255,6 +265,38 @@ class NodeGrpcServer implements GrpcServer, Service {
     if (this.#timedCalls.size > 0 || this.#deadlineTimer === null) return
     clearInterval(this.#deadlineTimer)
     this.#deadlineTimer = null
+  }
+}
+
+/** Limits the work and the memory for the responses to a client of HTTP/1.1. */
+class HttpConnection {
+  readonly #socket: Socket
+  readonly #stalledMaxMs: number
+  #openRequests = 0
+  #acceptedBytes = 0
+  #stalledMs = 0
+
+  constructor(socket: Socket, stalledMaxMs: number) {
+    this.#socket = socket
+    this.#stalledMaxMs = stalledMaxMs
+  }
+
+  /** Counts a request until its response is sent. Returns false if it must not be answered. */
+  accepts(response: ServerResponse): boolean {
+    if (++this.#openRequests > pipelinedMax) this.#socket.destroy()
+    response.on('finish', () => this.#openRequests--)
+    // Node still reports the other requests that it has read from a destroyed socket.
+    return !this.#socket.destroyed
+  }
+
+  /** Runs every {@link tickMs}: closes the connection if the client does not read. */
+  tick(): void {
+    const { bytesWritten, writableLength } = this.#socket
+    const acceptedBytes = bytesWritten - writableLength
+    const isStalled = writableLength > 0 && acceptedBytes === this.#acceptedBytes
+    this.#acceptedBytes = acceptedBytes
+    this.#stalledMs = isStalled ? this.#stalledMs + tickMs : 0
+    if (this.#stalledMs >= this.#stalledMaxMs) this.#socket.destroy()
   }
 }
 

@@ -1,8 +1,8 @@
 /** Clients that break the protocol or try to exhaust the server, while others are served. */
-import { EventEmitter } from 'node:events'
-import type { Socket } from 'node:net'
+import { EventEmitter, once } from 'node:events'
+import { connect, type Socket } from 'node:net'
 import fc from 'fast-check'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import type { Method } from '../src/call.ts'
 import { Connection, type Limits, type Service, tickMs } from '../src/connection.ts'
 import { ErrorCode, Flag, FrameType } from '../src/frames.ts'
@@ -377,4 +377,45 @@ test('no sequence of frames causes an error of the server', () => {
     }),
     { numRuns: 1000 },
   )
+})
+
+describe('over HTTP/1.1', () => {
+  const request = 'GET / HTTP/1.1\r\nhost: a\r\n\r\n'
+
+  function openSocket({ port }: GrpcServer): Socket {
+    const socket = connect(port, '127.0.0.1').on('error', () => undefined)
+    onTestFinished(() => void socket.destroy())
+    return socket
+  }
+
+  test('a connection can have four open requests, and ends with the fifth', async () => {
+    let answered = 0
+    const server = await openServer({
+      methods: {},
+      http: (_, response) => response.end(`answer ${++answered}.`),
+    })
+    const socket = openSocket(server)
+    let text = ''
+    socket.on('data', (chunk) => {
+      text += chunk
+    })
+    for (const last of [4, 8]) {
+      socket.write(request.repeat(4))
+      while (!text.includes(`answer ${last}.`)) await once(socket, 'data')
+    }
+    socket.write(request.repeat(100))
+    await new Promise((resolve) => socket.on('close', resolve))
+    expect(answered).toBe(12)
+  })
+
+  test('a client that does not read loses its connection', async () => {
+    const closed = later()
+    const server = await openServer({
+      methods: {},
+      limits: { stalledMs: tickMs },
+      http: (_, response) => response.on('close', closed.resolve).write(Buffer.alloc(32e6)),
+    })
+    openSocket(server).write(request)
+    await closed.promise
+  })
 })

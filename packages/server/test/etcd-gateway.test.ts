@@ -173,12 +173,10 @@ describe('with other handlers', () => {
     expect(sent).toBeLessThan(100)
   })
 
-  test('connections that hold too much memory or too many requests are closed', async () => {
+  test('connections that hold too much memory are closed', async () => {
     const port = await serve('KV/Put', { unary: () => new Promise(() => {}) }, 100_000)
     const start = 'POST /v3/kv/put HTTP/1.1\r\nhost: a\r\ncontent-length:'
     const sockets = [1, 2].map(() => send(port, `${start} 70000\r\n\r\n${' '.repeat(60_000)}`))
     await waitFor('the end of one', () => sockets.some(({ closed }) => closed))
-    const impatient = send(port, `${start} 0\r\n\r\n`.repeat(5))
-    await waitFor('the end of the connection', () => impatient.closed)
   })
 })

@@ -83,15 +83,11 @@ export interface GatewaySettings {
 
 const defaultHeldBytesMax = 256 * 1024 * 1024
 
-/** The most requests that a connection may send without waiting for their responses. */
-const pipelinedMax = 4
-
 export class Gateway {
   readonly #routes: ReadonlyMap<string, Route>
   readonly #settings: GatewaySettings
   readonly #memory: CallMemory
   readonly #queue: CallQueue
-  readonly #openRequests = new WeakMap<Socket, number>()
 
   constructor(methods: Methods, settings: GatewaySettings) {
     this.#routes = routesOf(methods)
@@ -115,18 +111,7 @@ export class Gateway {
     } else if (request.method !== 'POST') {
       response.setHeader('allow', 'POST')
       sendError(response, new GrpcError(Status.UNIMPLEMENTED, 'use the method POST'), 405)
-    } else {
-      const { socket } = request
-      if (this.#count(socket, 1) > pipelinedMax) socket.destroy()
-      else await this.#run(new JsonCall(route, request, response, this.#memory))
-      this.#count(socket, -1)
-    }
-  }
-
-  #count(socket: Socket, change: number): number {
-    const count = (this.#openRequests.get(socket) ?? 0) + change
-    this.#openRequests.set(socket, count)
-    return count
+    } else await this.#run(new JsonCall(route, request, response, this.#memory))
   }
 
   async #run(call: JsonCall): Promise<void> {
