@@ -1,7 +1,9 @@
 // Floods three `kontiki serve` on this machine while a client writes, and checks the result. The
 // exit status is 1 if a server ended, a write failed, or the servers did not recover in time.
 //
-//   node scripts/flood.mjs connections    1100 idle connections to each server, ulimit -n 1024
+//   node scripts/flood.mjs connections    1100 idle connections to each server's own port and to
+//                                         its port for etcd, 100 to that for metrics,
+//                                         ulimit -n 1024
 //   node scripts/flood.mjs frames         100000 random and mutated frames to each server
 //   node scripts/flood.mjs memory         400 connections to each server: half start a long request
 //                                         and never finish it, half never read the answers
@@ -37,11 +39,17 @@ const segmentBytes = 16 * 1024
 const recoveryMaxMs = 10_000
 const openFilesMargin = 10
 const senders = 16
+const metricsConnections = 100
+/** Several addresses can take more places than one. Only Linux has them without a setup. */
+const sources = process.platform === 'linux' ? ['127.0.0.2', '127.0.0.3'] : [host]
+/** The preface of HTTP/2, and empty settings. */
+const http2Start = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0'
 
 class Server extends Program {
-  constructor(id, list, folder, openFiles) {
+  constructor(id, list, folder, openFiles, { etcd, metrics }) {
     const place = ['--id', id, '--servers', list, '--data-dir', id, '--bootstrap']
-    const args = ['serve', ...place, '--segment-bytes', `${segmentBytes}`]
+    const others = ['--etcd-listen', `${host}:${etcd}`, '--metrics-listen', `${host}:${metrics}`]
+    const args = ['serve', ...place, ...others, '--segment-bytes', `${segmentBytes}`]
     const limited = ['sh', '-c', `ulimit -n ${openFiles} && exec "$@"`, 'sh']
     const command = [...limited, process.execPath, join(root, 'bin/kontiki.js'), ...args]
     super(command, { name: id, cwd: folder })
@@ -105,25 +113,28 @@ class Writer {
   }
 }
 
-/** Keeps a number of idle connections to a port, and replaces those that are closed. */
+/**
+ * Keeps a number of idle connections to a port, and replaces those that are closed. Each sends only
+ * `greeting`.
+ */
 class IdleConnections {
   #sockets = new Set()
   #isOver = false
   made = 0
 
-  constructor(port, count) {
-    for (let i = 0; i < count; i++) this.#connect(port)
+  constructor(port, count, greeting = '') {
+    for (let i = 0; i < count; i++) this.#connect(port, greeting)
   }
 
-  #connect(port) {
+  #connect(port, greeting) {
     if (this.#isOver) return
-    const socket = connect({ host, port })
-    this.made++
+    const socket = connect({ host, port, localAddress: sources[this.made++ % sources.length] })
+    if (greeting !== '') socket.write(greeting)
     this.#sockets.add(socket)
     socket.on('error', () => {})
     socket.on('close', () => {
       this.#sockets.delete(socket)
-      setTimeout(() => this.#connect(port), 500).unref()
+      setTimeout(() => this.#connect(port, greeting), 500).unref()
     })
     socket.resume()
   }
@@ -134,8 +145,13 @@ class IdleConnections {
   }
 }
 
-async function floodWithConnections(ports, { count, seconds }) {
-  const floods = ports.map((port) => new IdleConnections(port, count))
+async function floodWithConnections(ports, { count, seconds, otherPorts }) {
+  const floods = ports.flatMap((port, i) => [
+    new IdleConnections(port, count),
+    new IdleConnections(otherPorts[i].etcd, count / 2),
+    new IdleConnections(otherPorts[i].etcd, count / 2, http2Start),
+    new IdleConnections(otherPorts[i].metrics, metricsConnections),
+  ])
   await sleep(seconds * 1000)
   for (const flood of floods) flood.end()
   return floods.reduce((sum, { made }) => sum + made, 0)
@@ -192,6 +208,21 @@ async function newClientMs(servers, timeoutMs) {
   }
 }
 
+/** Returns how long new clients of etcd wait until each server has answered, in milliseconds. */
+async function newEtcdClientsMs(otherPorts, timeoutMs) {
+  const began = performance.now()
+  const signal = AbortSignal.timeout(2 * timeoutMs)
+  for (const { etcd } of otherPorts) {
+    const put = { method: 'POST', body: '{"key": "bmV3"}', signal }
+    const isStored = () => fetch(`http://${host}:${etcd}/v3/kv/put`, put).then(({ ok }) => ok)
+    while (!(await isStored().catch(() => false))) {
+      if (signal.aborted) return Number.POSITIVE_INFINITY
+      await sleep(100)
+    }
+  }
+  return performance.now() - began
+}
+
 /** Returns how long it takes until all servers use about as much as before, in milliseconds. */
 async function recoveryMs(servers, before, marginBytes) {
   const began = performance.now()
@@ -226,20 +257,28 @@ const seconds = (ms) => `${(ms / 1000).toFixed(1)} s`
 const atMost = (ms) => `${ms / 1000} s at most`
 
 async function run(options, folder) {
-  const { timeoutMs } = options
-  const ports = await freePorts(ids.length)
+  const { timeoutMs, openFiles } = options
+  const free = await freePorts(3 * ids.length)
+  const ports = free.splice(0, ids.length)
+  const otherPorts = ids.map(() => ({ etcd: free.pop(), metrics: free.pop() }))
   const list = ids.map((id, i) => `${id}=${host}:${ports[i]}`).join(',')
-  const servers = ids.map((id) => new Server(id, list, folder, options.openFiles))
+  const servers = ids.map((id, i) => new Server(id, list, folder, openFiles, otherPorts[i]))
   await Promise.all(servers.map((server) => server.listens()))
   const addresses = Object.fromEntries(ids.map((id, i) => [id, `${host}:${ports[i]}`]))
   const writer = new Writer(addresses, timeoutMs)
   await writer.hasBegun()
   const before = servers.map((server) => server.usage())
   const began = performance.now()
-  const sent = await flood(ports, options)
+  let mostFiles = 0
+  const counting = setInterval(() => {
+    mostFiles = Math.max(mostFiles, ...servers.map((server) => server.usage()?.files ?? 0))
+  }, 100)
+  const sent = await flood(ports, { ...options, otherPorts })
+  clearInterval(counting)
   const took = performance.now() - began
   const during = servers.map((server) => server.usage())
   const newMs = await newClientMs(addresses, timeoutMs)
+  const etcdMs = await newEtcdClientsMs(otherPorts, timeoutMs)
   const usualMs = await recoveryMs(servers, before, floods[options.kind].marginMebi * 2 ** 20)
   const after = servers.map((server) => server.usage())
   await writer.stop()
@@ -258,6 +297,8 @@ async function run(options, folder) {
     ['failed writes', '0', `${failures.length} of ${written + failures.length}`, !failures.length],
     ['longest write', '', seconds(longestMs), true],
     ['first write of a new client', atMost(timeoutMs), seconds(newMs), newMs <= timeoutMs],
+    ['first writes of clients of etcd', atMost(timeoutMs), seconds(etcdMs), etcdMs <= timeoutMs],
+    ['most open files', `below ${openFiles}`, `${mostFiles}`, mostFiles < openFiles],
     [
       'files and memory as before',
       atMost(recoveryMaxMs),

@@ -14,7 +14,7 @@ function flood(...args: readonly string[]): Promise<Ended> {
 
 test('servers survive more connections than files that they may open', async () => {
   const { status, stdout, stderr } = await flood(
-    ...['connections', '--count', '150', '--open-files', '128', '--seconds', '2'],
+    ...['connections', '--count', '400', '--open-files', '400', '--seconds', '2'],
   )
   expect(stdout).toContain('servers that ended                 0              0\n')
   expect(status, stdout + stderr).toBe(0)

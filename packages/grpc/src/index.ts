@@ -2,5 +2,10 @@
 export type { BidirectionalCall, Call, CallCounts, Method, ServerStreamingCall } from './call.ts'
 export type { Limits } from './connection.ts'
 export type { HeaderField } from './hpack.ts'
-export { type GrpcServer, type GrpcServerOptions, openGrpcServer } from './server.ts'
+export {
+  type ConnectionPlaces,
+  type GrpcServer,
+  type GrpcServerOptions,
+  openGrpcServer,
+} from './server.ts'
 export { GrpcError, Status } from './status.ts'

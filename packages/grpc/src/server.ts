@@ -30,6 +30,8 @@ export interface GrpcServerOptions {
   /** With `tls`: is called after each handshake. If it returns false, the connection is closed. */
   readonly admits?: (socket: TLSSocket) => boolean
   readonly limits?: Partial<Limits>
+  /** Limits the connections in place of `connectionsMax`, for example with those of other ports. */
+  readonly places?: ConnectionPlaces
   /** A map in which the server counts the calls of each of its methods. Servers can share one. */
   readonly counts?: Map<string, CallCounts>
   /**
@@ -37,6 +39,14 @@ export interface GrpcServerOptions {
    * `path` is the method, if the error belongs to one.
    */
   readonly onError?: (error: unknown, path: string | null) => void
+}
+
+/** Decides which connections stay open. It can destroy their sockets at any time. */
+export interface ConnectionPlaces {
+  /** Receives each new socket, before the handshake of TLS. */
+  add(socket: Socket): void
+  /** Receives the same socket when its client has sent the first bytes of its protocol. */
+  admit?(socket: Socket): void
 }
 
 export interface GrpcServer {
@@ -93,6 +103,7 @@ class NodeGrpcServer implements GrpcServer, Service {
   port = 0
   readonly #server: Server
   readonly #onError: (error: unknown, path: string | null) => void
+  readonly #places: ConnectionPlaces | undefined
   readonly #connections: Set<Connection> = new Set()
   readonly #httpConnections: Map<Socket, HttpConnection> = new Map()
   /** Sockets whose protocol is unknown. */
@@ -105,7 +116,7 @@ class NodeGrpcServer implements GrpcServer, Service {
   #isReleasing = false
 
   constructor(options: GrpcServerOptions) {
-    const { methods, counts, http = notFound, tls, admits, limits, onError } = options
+    const { methods, counts, http = notFound, tls, admits, limits, places, onError } = options
     this.methods = checkedMethods(methods)
     this.counts = counts
     for (const [path, method] of this.methods) {
@@ -124,9 +135,11 @@ class NodeGrpcServer implements GrpcServer, Service {
     }
     // Node's servers for HTTP/1.1 listen themselves, so that their own time limits apply.
     this.#server = tls === undefined ? createServer(answer) : encryptedServer(tls, answer)
-    this.#server.maxConnections = this.limits.connectionsMax
     if (tls === undefined) this.#receiveSockets('connection')
     else this.#receiveSockets('secureConnection', admits)
+    this.#places = places
+    if (places === undefined) this.#server.maxConnections = this.limits.connectionsMax
+    else this.#server.on('connection', (socket) => places.add(socket))
     this.#ticks = setInterval(() => {
       for (const connection of this.#connections) connection.tick()
       for (const connection of this.#httpConnections.values()) connection.tick()
@@ -220,6 +233,9 @@ class NodeGrpcServer implements GrpcServer, Service {
       if (start.length < http2Start.length && http2Start.startsWith(start)) return
       forget()
       socket.setTimeout(0)
+      const plain = plainSocketOf(socket)
+      this.#places?.admit?.(plain)
+      if (plain.destroyed) return
       if (start === http2Start) this.#connect(socket, first)
       else {
         this.#httpConnections.set(socket, new HttpConnection(socket, this.limits.stalledMs))
@@ -298,6 +314,11 @@ class HttpConnection {
     this.#stalledMs = isStalled ? this.#stalledMs + tickMs : 0
     if (this.#stalledMs >= this.#stalledMaxMs) this.#socket.destroy()
   }
+}
+
+/** Returns the socket below an encrypted one. Node has no public property for it. */
+function plainSocketOf(socket: Socket): Socket {
+  return (socket as { _parent?: Socket | null })._parent ?? socket
 }
 
 function encryptedServer(tls: TlsOptions | (() => TlsOptions), answer: RequestListener): Server {

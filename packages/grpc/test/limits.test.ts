@@ -1,6 +1,7 @@
 /** Clients that break the protocol or try to exhaust the server, while others are served. */
 import { EventEmitter, once } from 'node:events'
 import { connect, type Socket } from 'node:net'
+import { connect as connectTls } from 'node:tls'
 import fc from 'fast-check'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { Method } from '../src/call.ts'
@@ -8,6 +9,7 @@ import { Connection, type Limits, type Service, tickMs } from '../src/connection
 import { ErrorCode, Flag, FrameType } from '../src/frames.ts'
 import { literalField } from '../src/hpack.ts'
 import type { GrpcServer } from '../src/index.ts'
+import { cert, key } from './certificate.ts'
 import {
   frame,
   later,
@@ -418,4 +420,23 @@ describe('over HTTP/1.1', () => {
     openSocket(server).write(request)
     await closed.promise
   })
+})
+
+test('with TLS, places receive the same socket twice, and can refuse it', async () => {
+  const sockets: Socket[] = []
+  let answered = 0
+  const { port } = await openServer({
+    methods: {},
+    tls: { key, cert },
+    http: (_, response) => response.end(`${++answered}`),
+    places: {
+      add: (socket) => sockets.push(socket),
+      admit: (socket) => sockets.push(socket.destroy()),
+    },
+  })
+  const client = connectTls({ port, host: '127.0.0.1', servername: 'localhost', ca: cert })
+  client.on('error', () => undefined).resume()
+  client.write('GET / HTTP/1.1\r\nhost: a\r\n\r\n')
+  await new Promise((resolve) => client.on('close', resolve))
+  expect([sockets.length, new Set(sockets).size, answered]).toEqual([2, 1, 0])
 })

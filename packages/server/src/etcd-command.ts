@@ -40,6 +40,8 @@ environment variables, such as ETCD_DATA_DIR for --data-dir. A flag takes preced
   --max-request-bytes NUMBER      the longest request (1572864)
   --max-txn-ops NUMBER            the largest number of operations in a transaction (128)
   --max-concurrent-streams NUMBER calls at a time on a connection (1024), and of all JSON clients
+  --clients-max NUMBER            connections of clients; not a flag of etcd (4096)
+  --clients-per-address NUMBER    those from one address; not a flag of etcd (three quarters)
   --listen-metrics-urls URL,...   further addresses for metrics and health checks
   --watch-progress-notify-interval TIME  how often idle watches report their progress (10m)
   --auth-token-ttl SECONDS        how long an unused token stays valid (300)
@@ -91,6 +93,8 @@ const defaults = {
   'max-request-bytes': '1572864',
   'max-txn-ops': '128',
   'max-concurrent-streams': '0',
+  'clients-max': '',
+  'clients-per-address': '',
   'listen-metrics-urls': '',
   'watch-progress-notify-interval': '10m',
   'auth-token-ttl': '300',
@@ -350,6 +354,7 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
     tls: peerTlsFrom(flags, given),
     etcd: { ...optionsFrom(given, addresses), ...clientTlsFrom(flags, given) },
     ...loginsFrom(given),
+    ...placesFrom(given),
     logLevel: logLevelOf(given('log-level')),
     // With data, these have no effect.
     ...(state === 'new' ? { bootstrap: true } : { join: true }),
@@ -384,6 +389,14 @@ function clientTlsFrom(
   })
   if (both !== undefined) throw new Error(`${both} is also listed without TLS; use two ports`)
   return { clientTls: tlsFrom(flags, 'client', urls), unencrypted }
+}
+
+function placesFrom(given: (name: UsedFlag) => string): Partial<ServeSettings> {
+  const [all, perAddress] = [given('clients-max'), given('clients-per-address')]
+  return {
+    ...(all && { clientsMax: numberOf('clients-max', all) }),
+    ...(perAddress && { clientsPerAddress: numberOf('clients-per-address', perAddress) }),
+  }
 }
 
 function loginsFrom(given: (name: UsedFlag) => string): Partial<ServeSettings> {

@@ -26,7 +26,11 @@ import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { ReadOnlyDisk } from 'kontiki/internal/disk'
 import { type Observation, observedEntriesMax, observedEntry } from 'kontiki/internal/server'
 import { inspectDirectory } from 'kontiki/internal/storage'
-import { type Credentials, certifiedNameOf } from 'kontiki/internal/transport'
+import {
+  type Credentials,
+  certifiedNameOf,
+  defaultTcpListenerOptions,
+} from 'kontiki/internal/transport'
 import { Program } from './processes.ts'
 
 /** Strangers must not use up the files that the server may open. */
@@ -108,7 +112,8 @@ export class ClusterPage {
     this.#parts = parts
     const answer: RequestListener = (request, response) => this.#answer(request, response)
     this.#http = parts.tls ? encryptedServer(parts.tls, answer) : createServer(answer)
-    this.#http.maxConnections = connectionsMax
+    const filesMax = defaultTcpListenerOptions.openFilesMax()
+    this.#http.maxConnections = Math.min(connectionsMax, Math.ceil(filesMax / 32))
     this.#scheme = parts.tls ? 'https' : 'http'
     this.#site = parts.site ?? new Site(parts.words)
   }

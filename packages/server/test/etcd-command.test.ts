@@ -149,3 +149,8 @@ test('a directory with data of etcd itself is not used', () => {
   mkdirSync(join(folder, 'member'))
   expect(() => settingsOf(`--data-dir ${folder}`)).toThrow('has data of etcd itself')
 })
+
+test('the limits of clients have the flags of kontiki serve', () => {
+  const flags = new Map(Object.entries({ 'clients-max': '9000', 'clients-per-address': '8000' }))
+  expect(settingsFrom(flags)).toMatchObject({ clientsMax: 9000, clientsPerAddress: 8000 })
+})

@@ -34,7 +34,7 @@ import {
 } from '../server/index.ts'
 import type { FeatureStatus } from '../state-machine/index.ts'
 import { incarnationOfLog, MemoryStorage } from '../storage/index.ts'
-import { NodeClock, TcpDialer, TcpListener } from '../transport/index.ts'
+import { NodeClock, type SharedPlaces, TcpDialer, TcpListener } from '../transport/index.ts'
 import type { ClientRequestMessage, ClientResponseMessage } from '../wire/index.ts'
 import { hasMachine, type MachineCalls, machineOf, realTime } from './define-machine.ts'
 import { type EventLoopWatch, watchEventLoop } from './event-loop.ts'
@@ -184,6 +184,8 @@ export interface ServerGuard {
 
 export interface GuardedServer {
   readonly member: ClusterMember
+  /** The places for connections, which the other ports of the server share. */
+  readonly places: SharedPlaces
   /** Whether the server leads, and has not applied all entries of earlier leaders. */
   readonly leadsWithOldState: boolean
 }
@@ -303,6 +305,7 @@ class TcpServer<Command, Query, Result, Answer>
   readonly id: ServerId
   readonly address: string
   readonly member: ClusterMember
+  readonly places: SharedPlaces
   readonly #listener: TcpListener
   readonly #data: Data
   readonly #eventLoop: EventLoopWatch
@@ -332,6 +335,7 @@ class TcpServer<Command, Query, Result, Answer>
     this.id = plan.id
     this.address = servers.get(plan.id) as string
     this.#listener = listener
+    this.places = listener.sharedPlaces
     this.#data = data
     this.#eventLoop = watchEventLoop(plan.raft, (text) => this.#warn('EVENT_LOOP', text))
     if (plan.tls !== null) plan.tls.warn = (text) => this.#warn('CERTIFICATE', text)

@@ -6,8 +6,8 @@ export { decodeControlFrame } from './handshake.ts'
 export type { NodeClockOptions } from './node-clock.ts'
 export { defaultNodeClockOptions, NodeClock } from './node-clock.ts'
 export { TcpDialer } from './tcp-dialer.ts'
-export type { TakeIn, TcpListenerCounters } from './tcp-listener.ts'
-export { TcpListener } from './tcp-listener.ts'
+export type { SharedPlaces, TakeIn, TcpListenerCounters } from './tcp-listener.ts'
+export { Places, TcpListener } from './tcp-listener.ts'
 export type {
   ConnectionLimits,
   GivenTcpOptions,

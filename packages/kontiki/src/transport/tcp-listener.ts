@@ -38,17 +38,39 @@ export interface TcpListenerCounters {
   readonly failed: Record<string, number>
 }
 
-/** An accepted connection. Its role is undecided until its first frame. */
-interface Guest {
-  readonly socket: FramedSocket
+/**
+ * Lets the connections of the server's other ports use the places of a listener, so that its limits
+ * apply to all ports together.
+ */
+export interface SharedPlaces {
+  /** Counts a new connection as undecided, until it closes. */
+  add(socket: Socket): void
+  /** Counts the connection as a client, or destroys it if there is no place. */
+  admit(socket: Socket): void
+}
+
+/** A connection that has a place, on any port. Its role is undecided until its first frame. */
+interface Occupant {
+  readonly socket: Pick<FramedSocket, 'sweepsSilent' | 'dismiss'>
   /** The remote address, without the port. */
   readonly address: string
   role: 'undecided' | 'client' | 'server'
+}
+
+/** A connection that this listener has accepted. */
+interface Guest extends Occupant {
+  readonly socket: FramedSocket
   handlers: ConnectionHandlers | null
 }
 
 /** The default share of the connections of a kind that one remote address may have. */
 const shareOfAddress = 3 / 4
+
+/**
+ * The share of the places for clients that other ports can fill. The rest is for operators, and for
+ * the members that forward requests to their leader.
+ */
+const shareOfOtherPorts = 15 / 16
 
 export class TcpListener {
   readonly counters: TcpListenerCounters = {
@@ -62,7 +84,8 @@ export class TcpListener {
   readonly #options: TcpListenerOptions
   readonly #shared: SharedByConnections
   readonly #sharedByServers: SharedByConnections
-  readonly #guests: Readonly<Record<Guest['role'], Places<Guest>>>
+  readonly #guests: Readonly<Record<Guest['role'], Places<Occupant>>>
+  readonly sharedPlaces: SharedPlaces = this.#sharePlaces()
   /**
    * Why the listener accepts fewer clients than configured, in one line; null if it accepts as
    * many. The other files that the process may open are for the log, other servers and the
@@ -145,7 +168,9 @@ export class TcpListener {
     if (server === null) return
     const closed = new Promise<void>((resolve) => server.close(() => resolve()))
     this.#handshakes?.stop()
-    for (const guest of this.#all()) guest.socket.refuse('STOPPING', 'this server is stopping')
+    for (const { socket } of this.#all()) {
+      if (socket instanceof FramedSocket) socket.refuse('STOPPING', 'this server is stopping')
+    }
     if (this.#shared.sweeper.size > 0) {
       await new Promise<void>((resolve) => {
         this.#onEmpty = resolve
@@ -154,12 +179,34 @@ export class TcpListener {
     await closed
   }
 
-  *#all(): Iterable<Guest> {
+  *#all(): Iterable<Occupant> {
     for (const { all } of Object.values(this.#guests)) yield* all
   }
 
+  #sharePlaces(): SharedPlaces {
+    const occupants = new WeakMap<Socket, Occupant>()
+    let sweeper: Sweeper | undefined
+    return {
+      add: (socket) => {
+        sweeper ??= new Sweeper(this.#options.sweepMs)
+        const address = plainAddress(socket.remoteAddress ?? 'unknown')
+        const other = new OtherSocket(socket, sweeper)
+        const occupant: Occupant = { socket: other, address, role: 'undecided' }
+        occupants.set(socket, occupant)
+        socket.on('close', () => this.#leave(occupant))
+        this.#arrive(occupant)
+      },
+      admit: (socket) => {
+        const occupant = occupants.get(socket)
+        if (occupant === undefined || socket.destroyed) return
+        const others = this.#guests.client.inTheWayOf(occupant.address, shareOfOtherPorts)
+        if (others === null || this.#evict(others)) this.#move(occupant, 'client')
+        else this.#dismiss(occupant)
+      },
+    }
+  }
+
   #accept(socket: Socket): void {
-    const { undecided } = this.#guests
     this.counters.accepted++
     const { remoteAddress = 'unknown', remotePort = 0 } = socket
     const address = plainAddress(remoteAddress)
@@ -176,29 +223,38 @@ export class TcpListener {
       closed: (error) => this.#closed(guest, error),
     })
     const guest: Guest = { socket: framed, address, role: 'undecided', handlers: null }
-    // The oldest undecided connection is closed: a live client or server sends its first frame
-    // soon.
-    const [oldest] = undecided.inTheWayOf(address) ?? []
-    if (oldest !== undefined) this.#dismiss(oldest)
-    undecided.add(guest)
+    this.#arrive(guest)
     if (this.#server === null) framed.refuse('STOPPING', 'this server is stopping')
   }
 
+  #arrive(guest: Occupant): void {
+    const { undecided } = this.#guests
+    // The oldest undecided connection is closed: a live client or server sends its first frame
+    // soon.
+    const [oldest] = undecided.inTheWayOf(guest.address) ?? []
+    if (oldest !== undefined) this.#dismiss(oldest)
+    undecided.add(guest)
+  }
+
   /** Closes a connection at once in favour of another. */
-  #dismiss(guest: Guest): void {
+  #dismiss(guest: Occupant): void {
     guest.socket.dismiss(...noPlace)
     this.#leave(guest)
   }
 
   /** Frees the place of a connection. Its `closed` event still follows. */
-  #leave(guest: Guest): void {
+  #leave(guest: Occupant): void {
     this.#guests[guest.role].delete(guest)
   }
 
   #become(guest: Guest, role: 'client' | 'server', handlers: ConnectionHandlers): void {
+    this.#move(guest, role)
+    guest.handlers = handlers
+  }
+
+  #move(guest: Occupant, role: Occupant['role']): void {
     this.#leave(guest)
     guest.role = role
-    guest.handlers = handlers
     this.#guests[role].add(guest)
   }
 
@@ -224,8 +280,8 @@ export class TcpListener {
    * Frees a place by closing the client that has been silent for longest. Returns false if none has
    * been silent long enough.
    */
-  #evict(clients: Iterable<Guest>): boolean {
-    let longest: Guest | null = null
+  #evict(clients: Iterable<Occupant>): boolean {
+    let longest: Occupant | null = null
     for (const guest of clients) {
       if (guest.socket.sweepsSilent > (longest?.socket.sweepsSilent ?? 0)) longest = guest
     }
@@ -295,6 +351,28 @@ function lowLimitText(filesMax: number, clientsMax: number, wanted: number): str
 }
 
 const noHandlers: ConnectionHandlers = { frame: () => undefined, closed: () => undefined }
+
+/** A connection of another port. It is silent while no bytes pass in either direction. */
+class OtherSocket {
+  sweepsSilent = 0
+  readonly #socket: Socket
+  #bytes = 0
+
+  constructor(socket: Socket, sweeper: Sweeper) {
+    this.#socket = socket.on('close', () => sweeper.delete(this))
+    sweeper.add(this)
+  }
+
+  sweep(): void {
+    const bytes = this.#socket.bytesRead + this.#socket.bytesWritten
+    this.sweepsSilent = bytes === this.#bytes ? this.sweepsSilent + 1 : 0
+    this.#bytes = bytes
+  }
+
+  dismiss(): void {
+    this.#socket.destroy()
+  }
+}
 
 interface Handshake {
   readonly address: string
@@ -369,12 +447,13 @@ export class Places<Guest extends { readonly address: string }> {
 
   /**
    * Returns the connections of which one must be closed before another one from `address` is
-   * accepted; null if there is a free place.
+   * accepted; null if there is a free place within `share` of the limits.
    */
-  inTheWayOf(address: string): Iterable<Guest> | null {
+  inTheWayOf(address: string, share = 1): Iterable<Guest> | null {
     const neighbours = this.#byAddress.get(address)
-    if (neighbours !== undefined && neighbours.size >= this.#perAddressMax) return neighbours
-    return this.#all.size >= this.#max ? this.#all : null
+    if (neighbours !== undefined && neighbours.size >= share * this.#perAddressMax)
+      return neighbours
+    return this.#all.size >= share * this.#max ? this.#all : null
   }
 
   add(guest: Guest): void {

@@ -318,6 +318,28 @@ describe('with the maximum number of clients', () => {
     expect(first.isClosed || last.isClosed).toBe(false)
   })
 
+  test('those of other ports take the same places, and make room when silent', async () => {
+    const served = await serve({ clientsMax: 1, undecidedMax: 1, evictAfterMs: 100 })
+    const { sharedPlaces } = served.listener
+    const other = createServer((socket) => {
+      sharedPlaces.add(socket.on('error', () => {}).once('data', () => sharedPlaces.admit(socket)))
+    })
+    await once(other.listen(0, host), 'listening')
+    atEnd(() => void other.close())
+    const { port } = other.address() as AddressInfo
+    const [oldest, silent] = [await rawClient(port), await rawClient(port)]
+    await until('the oldest to be closed', () => oldest.isClosed)
+    silent.socket.write('hi')
+    await until('it to be a client', () => served.listener.status.clients === 1)
+    // New ones are refused until it has been silent for long enough.
+    while (served.ends.length === 0) {
+      const late = await rawClient(served.port)
+      late.socket.write(framed('me too'))
+      await until('it to be let in or refused', () => late.isClosed || served.ends.length === 1)
+    }
+    await until('the silent one to be closed', () => silent.isClosed)
+  })
+
   test('those that have sent nothing make room for each other, the oldest first', async () => {
     // One address may have three quarters of the places.
     const served = await serve({ undecidedMax: 6 })

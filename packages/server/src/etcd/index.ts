@@ -5,6 +5,7 @@ import { connect } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import { type GrpcServer, type GrpcServerOptions, openGrpcServer } from '@kontiki/grpc'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
+import type { GuardedServer } from 'kontiki/internal/library/open-server.js'
 import type { StoreMember } from 'kontiki/internal/library/open-store.js'
 import { credentialsOf, type TlsSetting } from 'kontiki/internal/library/options.js'
 import * as store from 'kontiki/internal/library/store-connection.js'
@@ -17,6 +18,7 @@ import { keyValueMethods } from './key-values.ts'
 import { leaseMethods } from './leases.ts'
 import { EtcdMember } from './member.ts'
 import { type CountedCalls, Metrics } from './metrics.ts'
+import { monitoringPlaces } from './monitoring.ts'
 import { statusMethods } from './status.ts'
 import { watchMethods } from './watches.ts'
 
@@ -114,6 +116,7 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
   const measured = new Metrics(etcd, credentialsOf(settings.tls, server.id), counts)
   const common = {
     counts,
+    places: (member.guard.server as GuardedServer).places,
     http: httpListener(etcd, measured),
     limits: { messageBytesMax: requestBytesMax + messageBytesMore, ...(callsMax && { callsMax }) },
     onError,
@@ -134,8 +137,9 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
       await removeDeadSocket(path)
       listeners.push(await openGrpcServer({ ...common, ...at(path), methods, http }))
     }
+    const forMetrics = { ...common, methods: {}, places: monitoringPlaces() }
     for (const address of metrics) {
-      listeners.push(await openGrpcServer({ ...common, ...at(address), methods: {} }))
+      listeners.push(await openGrpcServer({ ...forMetrics, ...at(address) }))
     }
     const urls = clientUrls ?? listeningUrls
     etcd

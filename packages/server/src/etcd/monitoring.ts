@@ -5,9 +5,11 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo, Socket } from 'node:net'
+import type { ConnectionPlaces } from '@kontiki/grpc'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import type { StoreMember } from 'kontiki/internal/library/open-store.js'
 import { credentialsOf, type TlsSetting } from 'kontiki/internal/library/options.js'
+import { defaultTcpListenerOptions, Places } from 'kontiki/internal/transport'
 import { httpListener } from './http.ts'
 import { EtcdMember } from './member.ts'
 import { type CountedCalls, Metrics } from './metrics.ts'
@@ -22,6 +24,27 @@ export interface MonitoringSettings extends HostAndPort {
 
 /** Beyond this number, the oldest connection is closed. So idle ones cannot lock out a probe. */
 export const connectionsMax = 64
+
+/**
+ * Returns places for the connections of ports for metrics. They are separate from those of clients,
+ * so that a full server still answers its probes.
+ */
+export function monitoringPlaces(): ConnectionPlaces {
+  const max = Math.min(connectionsMax, Math.ceil(defaultTcpListenerOptions.openFilesMax() / 32))
+  const places = new Places<{ address: string; socket: Socket }>(max, Math.ceil((3 / 4) * max))
+  return {
+    add(socket) {
+      const guest = { address: socket.remoteAddress ?? 'unknown', socket }
+      const [oldest] = places.inTheWayOf(guest.address) ?? []
+      if (oldest !== undefined) {
+        oldest.socket.destroy()
+        places.delete(oldest)
+      }
+      places.add(guest)
+      socket.on('close', () => places.delete(guest))
+    },
+  }
+}
 
 /** Serves until the member closes. Resolves with the port, or closes the member and rejects. */
 export async function serveMonitoring(
@@ -38,13 +61,7 @@ export async function serveMonitoring(
   })
   // Otherwise one connection could start any number of checks at the same time.
   http.maxRequestsPerSocket = 1
-  const sockets = new Set<Socket>()
-  http.on('connection', (socket) => {
-    sockets.add(socket.on('close', () => sockets.delete(socket)))
-    if (sockets.size <= connectionsMax) return
-    const [oldest = socket] = sockets
-    sockets.delete(oldest.destroy())
-  })
+  http.on('connection', monitoringPlaces().add)
   member.server.on('closed', () => http.close().closeAllConnections())
   try {
     await once(http.listen(port, host), 'listening')
