@@ -101,7 +101,7 @@ export class ClientDesk {
 
   #problemWith(request: ClientRequestMessage): Failure | null {
     const { state } = this.#parts.replica
-    if (request.kind === 'adminRequest') {
+    if (request.kind === 'adminRequest' || request.kind === 'readSnapshotRequest') {
       return failure('badRequest', 'this server takes no administrative requests')
     }
     // A server that does not lead first redirects the client to the leader.

@@ -104,6 +104,14 @@ describe('a client', () => {
     expect(ask(world, leader, clientRequest(5, 0, 0, 0, x))).toEqual(['ok 4'])
   })
 
+  test('is refused the requests of operators', () => {
+    const { world, leader } = threeServers()
+    const members = requestOf('admin', 1, { json: '{"kind":"members"}' })
+    const part = requestOf('readSnapshot', 2, { lastIndex: 0, offset: 0 })
+    const refusal = 'badRequest this server takes no administrative requests'
+    expect(ask(world, leader, members, part)).toEqual([refusal, refusal])
+  })
+
   test('can ask for a line by its index, or for the last line', () => {
     const { world, leader } = threeServers()
     ask(world, leader, clientRequest(1, 0, 0, 0, x), clientRequest(2, 0, 0, 0, utf8Encode('y')))
