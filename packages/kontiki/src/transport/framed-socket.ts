@@ -65,6 +65,8 @@ export class FramedSocket implements ServerConnection, Swept {
   /** When the oldest unanswered ping was sent; null if there is none. */
   #pingedAt: number | null = null
   #onPong: ((durationMs: number) => void) | null = null
+  /** The other end has sent its last byte. Some of its frames may still be held back. */
+  #isInputComplete = false
   readonly #onFlush = (): void => this.#flush()
   readonly #onWritten = (): void => this.#written()
   readonly #onTurn = (): void => this.#guard(() => this.#readOn())
@@ -89,6 +91,8 @@ export class FramedSocket implements ServerConnection, Swept {
       else owner.frame(frame)
       if (this.#hasUnread || this.#shared.turns.isOver) this.#reader.pause()
     })
+    // Otherwise Node.js closes the socket at the end of its input, while frames are held back.
+    socket.allowHalfOpen = true
     socket.setNoDelay(true)
     socket.setKeepAlive(true, limits.keepAliveMs)
     if (this.#state === 'connecting') {
@@ -250,7 +254,9 @@ export class FramedSocket implements ServerConnection, Swept {
     if (!this.#reader.isPaused || this.#hasUnread) return
     this.#shared.turns.begin()
     this.#haveRead(this.#reader.resume())
-    if (!this.#reader.isPaused) this.#socket.resume()
+    if (this.#reader.isPaused) return
+    if (!this.#isInputComplete) this.#socket.resume()
+    else if (this.isOpen) this.#ended()
   }
 
   #haveRead(problem: FrameProblem | null): void {
@@ -335,14 +341,10 @@ export class FramedSocket implements ServerConnection, Swept {
     this.#account.give(bytes)
   }
 
+  /** Handles the end of the input, once the frames that were held back have had their turns. */
   #ended(): void {
-    // The other end sent the frames that were held back before it closed. They are a chunk at most.
-    while (this.#reader.isPaused) {
-      this.#guard(() => {
-        const problem = this.#reader.resume()
-        if (problem !== null) this.#refuseProblem(problem)
-      })
-    }
+    this.#isInputComplete = true
+    if (this.#reader.isPaused) return
     if (this.#reader.isMidFrame) {
       this.#error ??= new ConnectionError(
         'CONNECTION_LOST',
@@ -351,6 +353,7 @@ export class FramedSocket implements ServerConnection, Swept {
     }
     this.#reader.stop()
     this.#enter('ended')
+    this.#socket.end()
   }
 
   #failed(error: Error): void {

@@ -175,7 +175,23 @@ describe('a client that sends many requests at once', () => {
     expect(served.listener.counters.framesNotTaken).toBe(0)
   })
 
-  test('leaves time for everything else between them', async () => {
+  test('and ends the connection is still not read until it reads the answers', async () => {
+    const answer = Buffer.alloc(100_000)
+    const served = await serve({}, (end) => end.connection?.send(answer))
+    const [raw] = (await greeted(served, 1)) as [Raw]
+    raw.socket.pause()
+    const count = 500
+    raw.socket.end(Buffer.concat(Array(count).fill(framed('more'))))
+    const [end] = served.ends as [End]
+    await until('the answers to pile up', () => end.frames.length > 10)
+    for (let i = 0; i < 100; i++) await turn()
+    expect(end.frames.length).toBeLessThan(count)
+    raw.socket.resume()
+    expect(await closing(end)).toBe('')
+    expect(end.frames).toHaveLength(count + 1)
+  })
+
+  test.each(['write', 'end'] as const)('with %s leaves time between them', async (send) => {
     let turns = 0
     const turnsOf: number[] = []
     const served = await serve({}, () => {
@@ -191,7 +207,7 @@ describe('a client that sends many requests at once', () => {
       next = setImmediate(count)
     }
     let next = setImmediate(count)
-    raw.socket.write(Buffer.concat(Array(100).fill(framed('work'))))
+    raw.socket[send](Buffer.concat(Array(100).fill(framed('work'))))
     await until('all to be done', () => turnsOf.length === 100)
     clearImmediate(next)
     expect(new Set(turnsOf).size).toBeGreaterThanOrEqual(100 / 5)
