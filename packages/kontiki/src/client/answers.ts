@@ -109,7 +109,7 @@ export class Answers {
     const { status } = message
     const isFinal = status === 'badRequest' || status in failureCodes
     if (isFinal) this.#failed(operation, message)
-    else if (status === 'overloaded' && operation.onlyServer === null) this.#parts.delay(operation)
+    else if (status === 'overloaded') this.#parts.delay(operation)
     else this.#parts.addressed.couldNot(operation, link)
   }
 

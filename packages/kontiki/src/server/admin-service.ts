@@ -203,7 +203,7 @@ export class Administration {
   }
 
   #readSnapshot({ lastIndex, offset }: RequestOf<'readSnapshot'>, caller: Caller): void {
-    this.#parts.server.readSnapshot(lastIndex, offset, (error, part) => {
+    const isAccepted = this.#parts.server.readSnapshot(lastIndex, offset, (error, part) => {
       if (error !== null) {
         fail([caller], failure('badRequest', error.message))
       } else if (part === null) {
@@ -214,6 +214,7 @@ export class Administration {
         caller.reply(responseTo(caller, { lastIndex, lastTerm, size, ...part.chunk }))
       }
     })
+    if (!isAccepted) fail([caller], failure('overloaded', 'too many snapshot parts are being read'))
   }
 
   #change(question: ChangeQuestion, caller: Caller): void {

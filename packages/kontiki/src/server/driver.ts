@@ -95,11 +95,15 @@ export class RaftDriver {
     if (this.#state === 'running') this.#guard(() => this.#snapshots?.take(to))
   }
 
-  /** Reads a part of a snapshot. `done` is not called if the server is not running. */
-  readSnapshot(lastIndex: LogIndex, offset: number, done: PartRead): void {
-    if (this.#state !== 'running') return
-    if (this.#snapshots === null) done(null, null)
-    else this.#snapshots.read(lastIndex, offset, done)
+  /**
+   * Reads a part of a snapshot. Returns false if too many reads are in progress. `done` is not
+   * called then, nor if the server is not running.
+   */
+  readSnapshot(lastIndex: LogIndex, offset: number, done: PartRead): boolean {
+    if (this.#state !== 'running') return true
+    if (this.#snapshots !== null) return this.#snapshots.read(lastIndex, offset, done)
+    done(null, null)
+    return true
   }
 
   /** Why the last attempt to take a snapshot failed; null if it did not fail. */

@@ -123,8 +123,8 @@ export class Snapshots {
   }
 
   /** Reads a part of a snapshot for a backup; see {@link SnapshotDownloads.read}. */
-  read(lastIndex: LogIndex, offset: number, done: PartRead): void {
-    this.#downloads.read(lastIndex, offset, done)
+  read(lastIndex: LogIndex, offset: number, done: PartRead): boolean {
+    return this.#downloads.read(lastIndex, offset, done)
   }
 
   close(): void {
@@ -148,6 +148,9 @@ export type PartRead = (
 /** Size of a part. It is sent as text, which is a third longer. */
 const partBytes = 256 * 1024
 
+/** The number of parts that are read at once. A backup requests one part at a time. */
+const readsMax = 4
+
 /** An open file uses disk space even after its removal, so it is closed after this time. */
 const idleMaxMs: Milliseconds = 60_000
 
@@ -156,6 +159,7 @@ class SnapshotDownloads {
   readonly #now: () => Milliseconds
   #reader: SnapshotReader | null = null
   #readAt: Milliseconds = 0
+  #reads = 0
 
   constructor(store: SnapshotStore, now: () => Milliseconds) {
     this.#store = store
@@ -164,9 +168,20 @@ class SnapshotDownloads {
 
   /**
    * Reads the bytes from `offset` on, of the snapshot that ends with the entry at `lastIndex`. 0
-   * selects the latest snapshot.
+   * selects the latest snapshot. Returns false, and does not call `done`, if too many reads are in
+   * progress.
    */
-  read(lastIndex: LogIndex, offset: number, done: PartRead): void {
+  read(lastIndex: LogIndex, offset: number, done: PartRead): boolean {
+    if (this.#reads >= readsMax) return false
+    this.#reads += 1
+    this.#read(lastIndex || (this.#store.latest?.lastIndex ?? 0), offset, (error, part) => {
+      this.#reads -= 1
+      done(error, part)
+    })
+    return true
+  }
+
+  #read(lastIndex: LogIndex, offset: number, done: PartRead): void {
     this.#readAt = this.#now()
     let reader: SnapshotReader | null
     try {
@@ -196,8 +211,7 @@ class SnapshotDownloads {
 
   #readerOf(lastIndex: LogIndex): SnapshotReader | null {
     if (this.#reader?.snapshot.lastIndex === lastIndex) return this.#reader
-    const { latest } = this.#store
-    if (latest === null || (lastIndex !== 0 && latest.lastIndex !== lastIndex)) return null
+    if (this.#store.latest?.lastIndex !== lastIndex) return null
     this.close()
     this.#reader = this.#store.open()
     return this.#reader

@@ -1,6 +1,6 @@
 /** How operations end that do not succeed, and what the reported outcome guarantees. */
 import { describe, expect, test } from 'vitest'
-import { clientResponse } from '../../src/wire/index.ts'
+import { clientResponse, responseTo } from '../../src/wire/index.ts'
 import { FakeCluster } from './fake-cluster.ts'
 import { type FakeServer, World } from './world.ts'
 
@@ -83,6 +83,18 @@ describe('outcomes', () => {
     world.runUntil(() => pending.result !== null)
     expect(pending.result?.error).toBeNull()
     expect(cluster.executed).toEqual(['x'])
+  })
+
+  test('an overloaded server is asked again later, if no other can answer', () => {
+    const { world, leader, client } = setUp()
+    let requests = 0
+    leader.handle = (message, respond) => {
+      respond(responseTo(message, { status: ++requests < 4 ? 'overloaded' : 'ok' }))
+    }
+    const pending = client.status('a:1')
+    world.runUntil(() => pending.result !== null)
+    expect(pending.result?.error).toBeNull()
+    expect(requests).toBe(4)
   })
 
   test('a query has no effect, whatever is lost', () => {

@@ -1,5 +1,5 @@
 /** The requests of operators to a server, step by step, and its answers. */
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import {
   type AdminAnswer,
   type AdminQuestion,
@@ -338,4 +338,32 @@ test('a snapshot that fails is tried once per request, and the reason is returne
     })
   }
   expect(server.events.filter((event) => event.startsWith('no snapshot'))).toHaveLength(1)
+})
+
+describe('parts of a snapshot', () => {
+  function withSnapshot() {
+    const world = new ReplicaWorld({ ids: ['a'], snapshots: {} })
+    const server = world.elect()
+    ask(world, server, { kind: 'snapshot', to: null })
+    /** Sends the requests at once, and returns the status of each. */
+    const read = (count: number) => {
+      const request = requestOf('readSnapshot', 7, { lastIndex: 0, offset: 0 })
+      const sent = Array.from({ length: count }, () => world.ask(server, request))
+      world.settle()
+      return sent.map(({ response }) => response?.status)
+    }
+    return { read, open: vi.spyOn(server.storage.snapshots, 'open') }
+  }
+
+  test('are read four at a time, and further requests are refused meanwhile', () => {
+    const { read } = withSnapshot()
+    expect(read(6)).toEqual(['ok', 'ok', 'ok', 'ok', 'overloaded', 'overloaded'])
+    expect(read(4)).toEqual(['ok', 'ok', 'ok', 'ok'])
+  })
+
+  test('are read from one open file', () => {
+    const { read, open } = withSnapshot()
+    read(3)
+    expect(open).toHaveBeenCalledOnce()
+  })
 })
