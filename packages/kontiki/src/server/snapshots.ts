@@ -151,14 +151,17 @@ const partBytes = 256 * 1024
 /** The number of parts that are read at once. A backup requests one part at a time. */
 const readsMax = 4
 
+/** The number of snapshots that stay open. Each backup takes a snapshot of its own. */
+const openMax = 4
+
 /** An open file uses disk space even after its removal, so it is closed after this time. */
 const idleMaxMs: Milliseconds = 60_000
 
 class SnapshotDownloads {
   readonly #store: SnapshotStore
   readonly #now: () => Milliseconds
-  #reader: SnapshotReader | null = null
-  #readAt: Milliseconds = 0
+  /** The open snapshots by their last index, in the order of their last use. */
+  readonly #open = new Map<LogIndex, { reader: SnapshotReader; readAt: Milliseconds }>()
   #reads = 0
 
   constructor(store: SnapshotStore, now: () => Milliseconds) {
@@ -182,7 +185,6 @@ class SnapshotDownloads {
   }
 
   #read(lastIndex: LogIndex, offset: number, done: PartRead): void {
-    this.#readAt = this.#now()
     let reader: SnapshotReader | null
     try {
       reader = this.#readerOf(lastIndex)
@@ -201,20 +203,26 @@ class SnapshotDownloads {
   }
 
   closeUnneeded(): void {
-    if (this.#reader !== null && this.#now() > this.#readAt + idleMaxMs) this.close()
+    for (const [lastIndex, { reader, readAt }] of this.#open) {
+      if (this.#open.size <= openMax && this.#now() <= readAt + idleMaxMs) return
+      this.#open.delete(lastIndex)
+      reader.close()
+    }
   }
 
   close(): void {
-    this.#reader?.close()
-    this.#reader = null
+    for (const { reader } of this.#open.values()) reader.close()
+    this.#open.clear()
   }
 
   #readerOf(lastIndex: LogIndex): SnapshotReader | null {
-    if (this.#reader?.snapshot.lastIndex === lastIndex) return this.#reader
-    if (this.#store.latest?.lastIndex !== lastIndex) return null
-    this.close()
-    this.#reader = this.#store.open()
-    return this.#reader
+    const isLatest = this.#store.latest?.lastIndex === lastIndex
+    const reader = this.#open.get(lastIndex)?.reader ?? (isLatest ? this.#store.open() : null)
+    if (reader === null) return null
+    this.#open.delete(lastIndex)
+    this.#open.set(lastIndex, { reader, readAt: this.#now() })
+    this.closeUnneeded()
+    return reader
   }
 }
 

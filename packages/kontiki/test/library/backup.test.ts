@@ -61,6 +61,26 @@ test('a backup continues when the server takes a newer snapshot', async () => {
   expect([text.includes('ddd'), text.includes('later')]).toEqual([true, false])
 })
 
+test('several backups run at once, each with its own snapshot', async () => {
+  const { server, admin } = await openNotes()
+  // Each snapshot has several parts.
+  for (const letter of 'abcd') await server.commands.add(letter.repeat(200_000))
+  const backups: AsyncIterable<Uint8Array>[] = []
+  for (let i = 0; i < 4; i++) {
+    await server.commands.add(`note ${i}`)
+    const backup = admin.backup()
+    await backup[Symbol.asyncIterator]().next()
+    backups.push(backup)
+  }
+  const lastNotes = backups.map(async (backup) => {
+    const parts: Uint8Array[] = []
+    for await (const part of backup) parts.push(part)
+    const text = Buffer.concat(parts).toString('latin1')
+    return text.match(/note \d/g)?.at(-1)
+  })
+  expect(await Promise.all(lastNotes)).toEqual(['note 0', 'note 1', 'note 2', 'note 3'])
+})
+
 test('a backup waits for a server whose snapshot lacks completed changes', async () => {
   const { server, admin } = await openNotes()
   await server.commands.add('early')

@@ -352,7 +352,7 @@ describe('parts of a snapshot', () => {
       world.settle()
       return sent.map(({ response }) => response?.status)
     }
-    return { read, open: vi.spyOn(server.storage.snapshots, 'open') }
+    return { world, server, read, open: vi.spyOn(server.storage.snapshots, 'open') }
   }
 
   test('are read four at a time, and further requests are refused meanwhile', () => {
@@ -365,5 +365,25 @@ describe('parts of a snapshot', () => {
     const { read, open } = withSnapshot()
     read(3)
     expect(open).toHaveBeenCalledOnce()
+  })
+
+  test('are read from at most four files, which are closed a minute after their use', () => {
+    const { world, server, read, open } = withSnapshot()
+    const closes = Array.from({ length: 4 }, () => {
+      world.request(server, 'x')
+      world.settle()
+      ask(world, server, { kind: 'snapshot', to: null })
+      read(1)
+      return vi.spyOn(open.mock.results.at(-1)?.value, 'close')
+    })
+    const counts = () => closes.map(({ mock }) => mock.calls.length)
+    expect(counts()).toEqual([0, 0, 0, 0])
+    world.request(server, 'x')
+    world.settle()
+    ask(world, server, { kind: 'snapshot', to: null })
+    read(1)
+    expect(counts()).toEqual([1, 0, 0, 0])
+    world.run(61_000)
+    expect(counts()).toEqual([1, 1, 1, 1])
   })
 })
