@@ -238,6 +238,14 @@ export function clientRequest(random, requestId) {
     wire.requestOf('closeSession', requestId, { clientId }),
     wire.requestOf('watch', requestId, { query: random.pick([query, changes]) }),
     wire.requestOf('status', requestId, {}),
+    wire.requestOf('readSnapshot', requestId, {
+      lastIndex: random.pick([0, 0, smallOrEdge(random)]),
+      offset: random.pick([0, smallOrEdge(random)]),
+    }),
+    wire.requestOf('login', requestId, {
+      user: random.pick(['', 'root', random.pick(oddTexts)]),
+      password: random.pick(oddTexts),
+    }),
     wire.requestOf('admin', requestId, { json: JSON.stringify(adminQuestion(random, 0)) }),
   ])
 }
@@ -249,11 +257,19 @@ export function adminQuestion(random, basedOn) {
   const learners = random.pick([[], ['d'], ['d', 'e']])
   const addresses = { a: 'a:1', b: 'b:1', c: 'c:1', d: 'd:1', e: 'e:1' }
   const force = random.chance(0.2)
+  const invited = { id: random.pick(['d', 'd', 'a']), invitation: 2 ** 52 + random.uint32() }
   return random.pick([
     { kind: 'members' },
     { kind: 'snapshot' },
+    { kind: 'snapshot', to: smallOrEdge(random) },
+    { kind: 'observe', after: smallOrEdge(random) },
     { kind: 'transfer', to: random.pick([null, 'a', 'b', 'x']) },
     { kind: 'change', basedOn, voters: ['a', 'b', 'c'], learners, addresses, force },
     { kind: 'change', basedOn, voters: ['a', 'b', 'c', 'd'], learners: [], addresses, force },
+    { kind: 'change', basedOn, voters: ['a', 'b', 'c'], learners, addresses, force, invited },
   ])
+}
+
+function smallOrEdge(random) {
+  return random.chance(0.7) ? random.integer(0, 30) : random.pick(edges)
 }

@@ -65,7 +65,7 @@ export async function ports(random, number) {
   const { server, failures, socket, port, transport } = opened
   const hostile = new HostileFrames(`${random.uint32()}`, ['a', 'b'])
   const { bytes } = hostile.connection()
-  await sendAll(parseAddress(server.address).port, bytes)
+  await sendAll(parseAddress(server.address).port, bytes, random.pick(['write', 'end']))
   const datagrams = [hostile.next(), noise(random, 2000), Buffer.alloc(random.integer(0, 60_000))]
   for (const datagram of datagrams) socket.send(datagram, port, host)
   const result = await server.propose(number, { timeoutMs: answerWithinMs })
@@ -84,14 +84,16 @@ export async function closePorts() {
 
 /**
  * Sends bytes on a new connection. Resolves when the server has closed it or has had time to read
- * all.
+ * all. With `send` as 'end', a FIN follows the bytes.
  */
-export function sendAll(port, bytes) {
+export function sendAll(port, bytes, send = 'write') {
   return new Promise((resolve) => {
-    const socket = connect({ host, port }, () => socket.write(bytes))
-    const timer = setTimeout(() => socket.resetAndDestroy(), patienceMs)
+    const socket = connect({ host, port }, () => socket[send](bytes))
+    // Node.js cannot reset a connection while it sends the FIN.
+    const destroy = () => (socket.writableEnded ? socket.destroy() : socket.resetAndDestroy())
+    const timer = setTimeout(destroy, patienceMs)
     socket.on('error', () => {})
-    socket.on('end', () => socket.resetAndDestroy())
+    socket.on('end', destroy)
     socket.on('close', () => {
       clearTimeout(timer)
       resolve()

@@ -259,6 +259,7 @@ export function clients(random) {
   const cluster = elected(random, ['a'])
   for (let connections = random.integer(1, 3); connections > 0; connections--) {
     const client = new Client(cluster.leader)
+    if (random.chance(0.3)) takeSnapshot(cluster, client)
     for (let id = 1; id <= 8; id++) {
       const request = () => wire.encodeClientMessage(inputs.clientRequest(random, id))
       const bytes = request()
@@ -270,6 +271,13 @@ export function clients(random) {
   requireWrite(cluster)
   cluster.restart('a')
   requireWrite(cluster)
+}
+
+/** Lets the server take a snapshot, so that requests for its parts find one. */
+function takeSnapshot(cluster, client) {
+  const json = JSON.stringify({ kind: 'snapshot' })
+  client.send(wire.encodeClientMessage(wire.requestOf('admin', 99, { json })))
+  cluster.run(20)
 }
 
 function writeRequest(random, id) {
