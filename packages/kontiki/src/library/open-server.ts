@@ -11,6 +11,7 @@ import {
   type ChannelEvents,
   ClientCore,
   channelsOver,
+  withinCluster,
   withMemberProof,
 } from '../client/index.ts'
 import {
@@ -484,7 +485,8 @@ class TcpServer<Command, Query, Result, Answer>
     guard?: ServerGuard,
   ): ClientCore {
     const plain = channelsOver(new TcpDialer({ tls: plan.tls }))
-    const elsewhere = guard === undefined ? plain : withMemberProof(plain, guard.memberProof)
+    const proven = guard === undefined ? plain : withMemberProof(plain, guard.memberProof)
+    const elsewhere = withinCluster(proven, this.member)
     return new ClientCore({
       openChannel: (address, events) => {
         return address === this.address

@@ -288,6 +288,11 @@ export class ClusterMember {
     return { isExpected, isMember: configurations.involves(serverId, incarnation) }
   }
 
+  /** The cluster to which this server belongs; null until then, even if its id is configured. */
+  get clusterId(): string | null {
+    return this.#identity.standing === 'member' ? this.#identity.clusterId : null
+  }
+
   /** Whether this server waits for the other founders of a new cluster. */
   get isFounding(): boolean {
     return this.#identity.standing === 'founding'

@@ -1,0 +1,75 @@
+/**
+ * Keeps the requests of a server's own client inside its cluster. The list of a server can contain
+ * a cluster that has rejected it, and another cluster can take over the address of a member.
+ */
+import {
+  type ClientRequestMessage,
+  type ClientResponseMessage,
+  requestOf,
+  responseTo,
+} from '../wire/index.ts'
+import type { OpenChannel } from './channel.ts'
+
+/** The server that has the client. */
+interface OwnServer {
+  readonly id: string
+  /** Null while the server belongs to no cluster. */
+  readonly clusterId: string | null
+}
+
+/** No other request is in progress on the connection, so any id will do. */
+const statusRequest = requestOf('status', 1, {})
+
+/**
+ * Opens channels that hold their requests until the other server's status has shown the cluster of
+ * `own`. Servers of all releases answer that question. After any other answer, the requests are
+ * refused as `unavailable`, so the client repeats them, and the next one asks again.
+ */
+export function withinCluster(open: OpenChannel, own: OwnServer): OpenChannel {
+  return (address, events) => {
+    let isChecked = false
+    const held: ClientRequestMessage[] = []
+    const check = (response: ClientResponseMessage): void => {
+      let problem = problemOf(response, own)
+      isChecked = problem === null
+      for (const request of held.splice(0)) {
+        if (problem === null && channel.send(request)) continue
+        problem ??= 'the connection is full'
+        events.message(responseTo(request, { status: 'unavailable', message: problem }))
+      }
+    }
+    const channel = open(address, {
+      ...events,
+      message: (message) => (isChecked ? events.message(message) : check(message)),
+    })
+    return {
+      send: (message) => {
+        if (isChecked) return channel.send(message)
+        if (held.length === 0 && !channel.send(statusRequest)) return false
+        held.push(message)
+        return true
+      },
+      close: () => channel.close(),
+    }
+  }
+}
+
+/** Returns why the server with this status must not receive requests; null if it may. */
+function problemOf(response: ClientResponseMessage, { id, clusterId }: OwnServer): string | null {
+  if (clusterId === null) return `${id} belongs to no cluster yet`
+  if (response.status !== 'ok') return response.message
+  const theirs = clusterIdIn(response)
+  if (theirs === clusterId) return null
+  const cluster = theirs === null ? 'no cluster' : `cluster ${theirs}`
+  return `the server belongs to ${cluster}, and ${id} to cluster ${clusterId}`
+}
+
+function clusterIdIn(response: ClientResponseMessage): string | null {
+  if (response.kind !== 'statusResponse') return null
+  try {
+    const { clusterId } = JSON.parse(response.json).cluster
+    return typeof clusterId === 'string' ? clusterId : null
+  } catch {
+    return null
+  }
+}
