@@ -6,10 +6,13 @@
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { crc32 } from 'node:zlib'
 import type { MembersAnswer } from 'kontiki'
 import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client'
+import { lockDirectory, NodeDisk } from 'kontiki/internal/disk'
 import { type NextStep, takeSteps } from 'kontiki/internal/library/admin.js'
 import type { StoreMember } from 'kontiki/internal/library/open-store.js'
+import { inspectDirectory, writeIdentity } from 'kontiki/internal/storage'
 import { findStoreServer, readServers } from './arguments.ts'
 import { nameOf, wantsVote } from './etcd/index.ts'
 import { type LogFormat, ServerLog } from './log.ts'
@@ -45,6 +48,7 @@ export async function startMember(
   let known = readPlace(dataDir, name)
   if (known === null && settings.join === true && !existsSync(join(dataDir, 'cluster.json'))) {
     known = { id: await claimMember(settings, address), address }
+    await renameBlankLog(dataDir, name, known.id)
     writePlace(dataDir, known)
   }
   const place =
@@ -97,6 +101,24 @@ function writePlace(dataDir: string, place: OwnPlace): void {
     renameSync(`${path}.new`, path)
   } catch (error) {
     throw new Error(`cannot write ${path}: ${systemReason(error)}`)
+  }
+}
+
+/**
+ * Changes the server's id in a directory from a start without `--initial-cluster-state existing`.
+ * That start has created a log for the name without a tag, but has saved nothing in it.
+ */
+async function renameBlankLog(dataDir: string, name: string, serverId: string): Promise<void> {
+  if (!existsSync(join(dataDir, 'identity.json'))) return
+  const lock = await lockDirectory(dataDir)
+  try {
+    const disk = new NodeDisk(dataDir)
+    const { identity, log } = inspectDirectory(disk, crc32)
+    const isBlank = log.value?.currentTerm === 0 && log.value.lastIndex === 0
+    if (!isBlank || identity.value?.serverId !== name) return
+    writeIdentity(disk, { serverId, servers: [] }, identity.value.logId, crc32)
+  } finally {
+    lock.release()
   }
 }
 

@@ -87,6 +87,18 @@ test('a server that is killed while it joins continues at its next start', {
   await waitFor('the vote of b', b.votes)
 })
 
+test('a server joins after a start without the state existing', { timeout }, async () => {
+  const { a, b, joining } = await begin()
+  await a.client.addMember(b.peerUrl)
+  const mistaken = b.start(...joining.slice(1), '--initial-advertise-peer-urls', b.peerUrl)
+  await mistaken.says(/listening on/)
+  await expect(b.client.put('color', 'red')).rejects.toThrow('etcdserver: ')
+  await mistaken.kill()
+  expect((await mistaken.ended).stderr).not.toMatch(ready)
+  await b.start(...joining).says(ready)
+  await waitFor('the vote of b', b.votes)
+})
+
 test('a wrong URL of either member can be corrected through the other', { timeout }, async () => {
   const { a, b, joining } = await begin()
   await a.client.addMember(b.peerUrl)

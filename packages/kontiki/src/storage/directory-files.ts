@@ -92,6 +92,17 @@ export interface Identity {
 
 export const identityName = 'identity.json'
 
+/** Writes `identity.json`, which is durable when this returns. */
+export function writeIdentity(
+  disk: Disk,
+  identity: Identity,
+  logId: LogId,
+  checksum: Checksum,
+): void {
+  const bytes = encodeIdentity(identity, logId, checksum)
+  disk.create(identityName, bytes, bytes.length)
+}
+
 /** Encodes `identity.json`. */
 export function encodeIdentity(identity: Identity, logId: LogId, checksum: Checksum): Uint8Array {
   const { serverId, servers } = identity

@@ -6,6 +6,7 @@ export {
   readClusterRecord,
   readStartRecord,
   writeClusterRecord,
+  writeIdentity,
 } from './directory-files.ts'
 export { defaultReserveSegments } from './disk-full.ts'
 export type { StorageErrorCode } from './errors.ts'

@@ -10,7 +10,6 @@ import { type Disk, type ReadableDisk, temporarySuffix } from '../ports/index.ts
 import { checkNumber, OptionError } from '../raft/index.ts'
 import {
   clusterRecordName,
-  encodeIdentity,
   type Identity,
   identityName,
   readTermBound,
@@ -20,6 +19,7 @@ import {
   TermLimit,
   termBoundName,
   termMargin,
+  writeIdentity,
   writeTermBound,
 } from './directory-files.ts'
 import { openReserve, Reserve, reserveName } from './disk-full.ts'
@@ -256,8 +256,7 @@ function firstHeader({ random }: SegmentedLogOptions, logId: LogId, size: number
 function createIdentity(disk: Disk, options: SegmentedLogOptions, logId: LogId): void {
   const { identity, checksum } = options
   assert(identity.serverId.length > 0, 'a server has a name')
-  const bytes = encodeIdentity(identity, logId, checksum)
-  disk.create(identityName, bytes, bytes.length)
+  writeIdentity(disk, identity, logId, checksum)
 }
 
 function findLogId(
