@@ -35,7 +35,7 @@ const joinTimeoutMs = 30_000
 const voteRetryMs = 1000
 
 /** A removed server has this time to answer the request that has removed it. */
-const removedMs = 2000
+const stopAfterRemovalMs = 2000
 
 /** Runs the server. `advertised` replaces the stored address of a server that has moved. */
 export async function startMember(
@@ -63,12 +63,9 @@ export async function startMember(
   const onReady = (): void => {
     if (known?.address !== place.address) writePlace(dataDir, place)
   }
-  const member = await serve({ ...settings, ...(known === null ? {} : alone), onReady }, format)
-  const { server } = member
-  server.on('removed', () => {
-    setTimeout(() => process.kill(process.pid, 'SIGTERM'), removedMs)
-    writePlace(dataDir, { ...place, isRemoved: true })
-  })
+  const own = { ...(known === null ? {} : alone), onReady, stopAfterRemovalMs }
+  const member = await serve({ ...settings, ...own }, format)
+  member.server.on('removed', () => writePlace(dataDir, { ...place, isRemoved: true }))
   if (!wantsVote(place.id)) return
   await takeVote(member, settings, new ServerLog(format, place.id, settings.logLevel))
 }

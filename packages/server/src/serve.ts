@@ -350,6 +350,8 @@ export interface ServeSettings {
   readonly etcd?: EtcdOptions
   /** Called when the cluster serves the clients of etcd. */
   readonly onReady?: () => void
+  /** The process ends this time after the server was removed. Default: it continues. */
+  readonly stopAfterRemovalMs?: number
   readonly page?: string
   readonly bootstrap?: boolean
   readonly join?: boolean
@@ -621,7 +623,7 @@ function sizeText(voters: number, part: ServerStatus['part']): string {
   return voters === 1 ? 'the only voter' : `one of ${voters} voters`
 }
 
-/** The end of the process: on a signal or after a failure. */
+/** The end of the process: on a signal, after a failure, or after a removal. */
 class Shutdown {
   readonly #log: ServerLog
   #server: ByteServer | null = null
@@ -631,14 +633,18 @@ class Shutdown {
   constructor(log: ServerLog) {
     this.#log = log
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-      process.on(signal, () => void this.#stop(signal))
+      process.on(signal, () => void this.#stop(signal, { signal }))
     }
   }
 
-  runs(server: ByteServer, { electionTimeoutMs }: ServeSettings): void {
+  runs(server: ByteServer, { electionTimeoutMs, stopAfterRemovalMs }: ServeSettings): void {
     this.#server = server
     this.#stopTimeoutMs = stopTimeoutMs + 2 * electionTimeoutMs
     server.on('error', (error) => this.failed(error))
+    server.on('removed', () => {
+      if (stopAfterRemovalMs === undefined) return
+      setTimeout(() => this.#isStopping || this.#stop('its removal'), stopAfterRemovalMs)
+    })
     if (this.#isStopping) void this.#close()
   }
 
@@ -649,10 +655,10 @@ class Shutdown {
   }
 
   /** Closes the server and exits with status 0. A second signal exits at once. */
-  async #stop(signal: NodeJS.Signals): Promise<void> {
+  async #stop(cause: string, fields: { signal?: NodeJS.Signals } = {}): Promise<void> {
     if (this.#isStopping) process.exit(0)
     this.#isStopping = true
-    this.#log.write('info', 'stopping', `stopping after ${signal}`, { signal })
+    this.#log.write('info', 'stopping', `stopping after ${cause}`, fields)
     setTimeout(() => {
       this.failed(new Error(`the disk has not answered for ${this.#stopTimeoutMs / 1000} s`))
     }, this.#stopTimeoutMs)

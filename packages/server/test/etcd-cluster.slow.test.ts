@@ -132,6 +132,7 @@ test('a learner only reads until it is promoted, and replaces the founder', {
   await repeat(() => b.client.changeMember('Remove', first?.ID ?? 0n), isAlone)
   const { status, stderr } = await founder.ended
   expect(status).toBe(0)
+  expect(stderr).toContain('stopping after its removal')
   // The founder has not tried to reach the member by its id from before its start.
   expect(stderr).not.toMatch(/ \.l[0-9a-f]{16}/)
   const again = await a.start().ended

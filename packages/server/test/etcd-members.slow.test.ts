@@ -1,6 +1,9 @@
 /** etcd's API on three servers: clients can use any of them, also while the leader changes. */
+import { openAdmin } from 'kontiki'
+import { openStoreMember } from 'kontiki/internal/library/open-store.js'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
+import { EtcdMember } from '../src/etcd/member.ts'
 import { bytesOf, EtcdClient, type EtcdServer, openMember, textOf } from './etcd-client.ts'
 
 interface Member {
@@ -70,6 +73,24 @@ test.each([false, true])(
     for (const list of await Promise.all(lists)) expect(list.members).toMatchObject(listed)
   },
 )
+
+test('a removed server does not become ready', async () => {
+  const [first, second] = await freePorts(2)
+  const servers = { a: `127.0.0.1:${first}`, b: `127.0.0.1:${second}` }
+  const open = async (id: string) => {
+    const member = await openStoreMember({ id, servers, storage: 'memory' })
+    onTestFinished(() => member.server.close())
+    return member
+  }
+  const [, b] = [await open('a'), await open('b')]
+  const admin = openAdmin({ servers: servers.a })
+  onTestFinished(() => admin.close())
+  await waitFor('the removal', async () => {
+    await admin.removeServer('b')
+    return b.server.status().part === 'removed'
+  })
+  expect(await new EtcdMember(b).publish(['http://127.0.0.1:1'])).toBe(false)
+})
 
 test('each server returns what is too large for a message of the leader', async () => {
   for (const { client } of members) {

@@ -306,7 +306,10 @@ export class EtcdMember {
     return (isOwn ? this.#clientUrls : this.machine.clientUrls.get(serverId)) ?? []
   }
 
-  /** Stores in the cluster where clients reach this member. Returns false if it closes first. */
+  /**
+   * Stores in the cluster where clients reach this member. Returns false if it closes or is removed
+   * first.
+   */
   async publish(urls: readonly string[]): Promise<boolean> {
     this.#clientUrls = urls
     const publication = { kind: 'publish', serverId: this.server.id, urls } as const
@@ -314,7 +317,7 @@ export class EtcdMember {
       await this.#member.propose(publication, { timeoutMs: Infinity })
       // The leader can answer before it has begun to send its log to this member.
       await waitBriefly(() => isDeepStrictEqual(this.machine.clientUrls.get(this.server.id), urls))
-      return !this.#member.endOf().aborted
+      return !this.#member.endOf().aborted && this.server.status().part !== 'removed'
     } catch (error) {
       // The other members learn the URLs at the next start.
       if (!(error instanceof KontikiError && error.code === 'CLOSED')) throw error
