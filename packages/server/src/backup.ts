@@ -1,5 +1,5 @@
 /** `kontiki backup` copies a running cluster, and `kontiki restore` creates a new one from it. */
-import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
+import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs'
 import { open, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { Command, Option } from 'commander'
@@ -162,6 +162,10 @@ function reading<Result>(file: string, action: () => Result): Result {
 }
 
 function openBackupFile(name: string): ReadableFile & { close(): void } {
+  // The file is read more than once, which a pipe does not allow.
+  if (!reading(name, () => statSync(name)).isFile()) {
+    throw new Error(`${name} is not a regular file; save the backup in one, and restore that`)
+  }
   const descriptor = reading(name, () => openSync(name, 'r'))
   const read = (position: number, length: number): Buffer => {
     const buffer = Buffer.alloc(length)

@@ -172,6 +172,7 @@ test('files that are not a whole backup, and used directories, are refused', asy
     changed: /^kontiki restore: changed is damaged: its checksum is wrong; use another backup\n$/,
     other: /^kontiki restore: other is not a backup of kontiki or etcd\n$/,
     empty: /^kontiki restore: empty is not a backup of kontiki or etcd\n$/,
+    '/dev/null': /^kontiki restore: \/dev\/null is not a regular file; save the backup .*\n$/,
     missing: /^kontiki restore: cannot read missing: ENOENT: no such file or directory\n$/,
   }
   for (const [name, problem] of Object.entries(problems)) {
