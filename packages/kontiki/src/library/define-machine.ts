@@ -4,6 +4,7 @@
  * with different programs never compute different results.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { types } from 'node:util'
 import { defaultClientOptions, KontikiError } from '../client/index.ts'
 import { checkNames, OptionError } from '../raft/index.ts'
 import {
@@ -32,6 +33,23 @@ export type QueryContext = Pick<CommandContext, 'version'>
 type Functions<State, Context> = Readonly<
   Record<string, (state: State, input: never, context: Context) => unknown>
 >
+
+/** Accepts all functions, and infers `Promised` from those that return a promise. */
+type Promising<Promised> = Readonly<
+  // biome-ignore lint: like `unknown`, which would absorb the promise in this union.
+  Record<string, (...given: never[]) => PromiseLike<Promised> | {} | null | undefined | void>
+>
+
+/**
+ * Causes a type error if a command or query returns a promise. A condition on the results
+ * themselves would also reject those whose type is a type parameter.
+ */
+type WithoutPromises<Promised> = {
+  readonly commands: Promising<Promised>
+  readonly queries: Promising<Promised>
+} & ([Promised] extends [never]
+  ? unknown
+  : { readonly error: 'commands and queries must return values, not promises' })
 
 /** The definition of a state machine; see {@link defineMachine}. */
 export interface MachineDefinition<
@@ -133,7 +151,10 @@ export function defineMachine<
   State,
   Commands extends Functions<State, CommandContext>,
   Queries extends Functions<State, QueryContext>,
->(definition: MachineDefinition<State, Commands, Queries>): Machine<Commands, Queries> {
+  Promised = never,
+>(
+  definition: MachineDefinition<State, Commands, Queries> & WithoutPromises<Promised>,
+): Machine<Commands, Queries> {
   checkDefinition(definition)
   const names = [
     ...Object.keys(definition.commands).map((name) => `commands.${name}`),
@@ -157,8 +178,17 @@ function checkDefinition(definition: object): void {
   }
   for (const [option, functions] of Object.entries({ commands, queries })) {
     const given: readonly unknown[] = Object.values(functions ?? [null])
-    if (given.every((one) => typeof one === 'function')) continue
-    throw new OptionError(option, 'must be an object of functions')
+    if (!given.every((one) => typeof one === 'function')) {
+      throw new OptionError(option, 'must be an object of functions')
+    }
+    // After its first `await`, such a function would change the state outside of the log.
+    const name = Object.entries(functions).find(([, one]) => types.isAsyncFunction(one))?.[0]
+    if (name !== undefined) {
+      throw new OptionError(
+        `${option}.${name}`,
+        'must not be async: a state machine is synchronous',
+      )
+    }
   }
 }
 

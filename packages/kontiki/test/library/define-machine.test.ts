@@ -97,6 +97,36 @@ describe('defineMachine', () => {
     expect(() => defineMachine({ ...valid, commands: { a: 1 } as never })).toThrow(/of functions/)
     expect(() => defineMachine({ ...valid, snapshot: () => [] })).toThrow(/set together/)
   })
+
+  test('rejects async functions, which would change the state outside of the log', () => {
+    const valid = { version: 1, state: () => ({ sum: 0 }), commands: {}, queries: {} }
+    const add = async (state: { sum: number }, n: number) => {
+      state.sum += await Promise.resolve(n)
+    }
+    // @ts-expect-error: the command returns a promise.
+    expect(() => defineMachine({ ...valid, commands: { add } })).toThrow(
+      'commands.add must not be async',
+    )
+    // @ts-expect-error: the query returns a promise.
+    expect(() => defineMachine({ ...valid, queries: { sum: async ({ sum }) => sum } })).toThrow(
+      'queries.sum must not be async',
+    )
+    // @ts-expect-error: only the types show that this function may return a promise.
+    defineMachine({ ...valid, queries: { sum: ({ sum }) => sum || Promise.resolve(0) } })
+    // Results of the types `any` and `unknown` are accepted.
+    defineMachine({ ...valid, queries: { a: () => JSON.parse('1'), b: (): unknown => 1 } })
+  })
+
+  test('accepts results whose type is a type parameter', () => {
+    const register = <Value>(first: Value) =>
+      defineMachine({
+        version: 1,
+        state: () => ({ value: first }),
+        commands: { set: (state, value: Value) => Object.assign(state, { value }).value },
+        queries: { get: (state) => state.value },
+      })
+    expect(register(1).create()).toBeDefined()
+  })
 })
 
 describe('servers with different programs', () => {
