@@ -43,6 +43,9 @@ export interface ClusterResult {
 
 const commandEveryMs = 20
 
+/** The shortest pause between `suspend` and `resume`. */
+const typingPauseMs = 150
+
 /** On a busy machine, the start of the servers alone takes seconds. */
 const startMs = 10_000
 
@@ -107,6 +110,8 @@ async function trouble(cluster: ClusterTest, options: ClusterOptions): Promise<B
   const end = performance.now() + 1000 * seconds
   await Promise.all([work(cluster, end, signal), suspend(cluster, end, signal)])
   relay.isFaulty = false
+  // Some servers process one line per read. C16 has a separate check for that.
+  await sleep(typingPauseMs, signal)
   for (const server of cluster.suspended) subjects[server]?.type('resume')
   const isEqual = await agree(cluster, 4 * patienceMs, signal)
   return [...deaths(subjects), ...differences(subjects, isEqual, patienceMs)]
@@ -128,7 +133,7 @@ async function suspend(cluster: ClusterTest, end: number, signal: AbortSignal): 
   const { random, subjects, suspended, watcher } = cluster
   const most = minorityOf(subjects.length)
   while (performance.now() < end) {
-    await sleep(random.integer(150, 600), signal)
+    await sleep(random.integer(typingPauseMs, 600), signal)
     const leader = watcher.leader ?? 0
     const server = random.chance(0.5) ? leader : random.integer(0, subjects.length - 1)
     if (suspended.has(server)) {
@@ -150,16 +155,30 @@ async function agree(
   timeoutMs: number,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const { subjects } = cluster
+  const { subjects, watcher } = cluster
   const deadline = performance.now() + timeoutMs
   for (let round = 1; performance.now() < deadline; round++) {
+    watcher.senders.clear()
     for (const { id } of subjects) await sendCommand(`end-${round}`, id)
     await sleep(250, signal)
     const texts = subjects.map((subject) => subject.logText())
     const [first = ''] = texts
     if (first.includes(',end-') && texts.every((text) => text === first)) return true
+    resumeSilent(cluster)
   }
   return false
+}
+
+/**
+ * Repeats `resume` for servers that are silent while others send. In spite of the pause, a busy
+ * server may have read it together with `suspend`. If all are silent, they wait for an election,
+ * which `resume` would delay.
+ */
+function resumeSilent({ subjects, watcher: { senders } }: ClusterTest): void {
+  if (senders.size === 0) return
+  for (const [server, subject] of subjects.entries()) {
+    if (!senders.has(server)) subject.type('resume')
+  }
 }
 
 function deaths(subjects: readonly TestedServer[]): Blame[] {
@@ -316,6 +335,11 @@ export class Watcher {
   /** For each server: its latest term, and the time of that change. */
   readonly #terms: { term: number; since: number; before: number }[]
   leader: number | null = null
+  /**
+   * The servers that have sent a message of Raft since this set was cleared. Forwarded commands do
+   * not count, because a suspended server may send them.
+   */
+  readonly senders: Set<number> = new Set()
 
   constructor(ids: readonly string[], now: () => number) {
     this.#ids = ids
@@ -349,6 +373,7 @@ export class Watcher {
   }
 
   #read(from: number, to: number, message: Message): void {
+    this.senders.add(from)
     this.#speaksOf(from, message.term)
     switch (message.kind) {
       case 'requestVoteRequest':

@@ -123,13 +123,13 @@ describe('a cluster', () => {
   const folder = mkdtempSync(join(tmpdir(), 'kontiki-conformance-cluster-'))
   afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
-  const run = (words: readonly string[], servers: number, patienceMs = 20_000) =>
+  const run = (words: readonly string[], servers: number, patienceMs = 20_000, seconds = 2.5) =>
     runCluster({
       command: words,
       servers,
-      seconds: 2.5,
+      seconds,
       seed: '1',
-      folder: join(folder, String(servers)),
+      folder: mkdtempSync(join(folder, 'run-')),
       patienceMs,
       signal: new AbortController().signal,
     })
@@ -141,6 +141,26 @@ describe('a cluster', () => {
     for (const count of [result.dropped, result.detours, result.suspensions]) {
       expect(count).toBeGreaterThan(0)
     }
+  })
+
+  test('of servers that miss `resume` in one read with `suspend` is not reported', async () => {
+    const path = join(folder, 'late-reader.mjs')
+    // The second line is lost, as if a busy server had read two at once and taken the first.
+    writeFileSync(
+      path,
+      `import { spawn } from 'node:child_process'
+       import { createInterface } from 'node:readline'
+       const program = ${JSON.stringify(join(process.cwd(), 'bin/raftserver.js'))}
+       const server = spawn(program, process.argv.slice(2), {
+         stdio: ['pipe', 'inherit', 'inherit'],
+       })
+       let lines = 0
+       for await (const line of createInterface(process.stdin)) {
+         if (++lines !== 2) server.stdin.write(line + '\\n')
+       }`,
+    )
+    // The faults end with the first suspension.
+    expect((await run([process.execPath, path], 3, 10_000, 0.1)).blames).toEqual([])
   })
 
   test('of incorrect servers, which all lead and commit every command, is reported', async () => {
