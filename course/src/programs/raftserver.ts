@@ -109,7 +109,7 @@ class RaftServer {
     if (this.#isStopping) return
     // The log file is opened before the data directory is created. If that fails, there must be no
     // directory: the next start would take the log file and the directory for parts of one run.
-    const file = new NodeLineFile(logFileOf(this.#settings), this.#settings.inMemory)
+    const file = openLogFile(this.#settings)
     const data = await openData(this.#settings, servers, clock, (error) => this.#fail(error))
     this.#closing.push(() => closeStorage(data))
     if (this.#isStopping) return
@@ -450,6 +450,27 @@ function logFileOf({ logFile, identity }: RaftserverSettings): string {
 }
 
 /**
+ * Opens the log file. If a run with `--memory` takes it over from an earlier run, an empty file
+ * beside it records that, and a later run with a data directory rejects its lines. The lines do not
+ * show it: after a crash, a valid file can be ahead of the server's log too.
+ */
+function openLogFile(settings: RaftserverSettings): NodeLineFile {
+  const path = logFileOf(settings)
+  const mark = `${path}.memory`
+  const hasRunBefore = existsSync(path) || existsSync(fileNameFor(settings.identity, 'data'))
+  const file = new NodeLineFile(path, settings.inMemory)
+  if (settings.inMemory) {
+    if (hasRunBefore) fs.writeFileSync(mark, '')
+  } else if (existsSync(mark)) {
+    if (file.size > 0) throw new Error(`${path} is from a run with --memory. ${logFileRemedy}`)
+    fs.rmSync(mark)
+  }
+  return file
+}
+
+const logFileRemedy = 'Delete the log file, or move it away, and start the server again.'
+
+/**
  * Rejects a log file with lines if the data directory is new: the file belongs to another run, and
  * the first command would contradict it and stop the server. The check comes before the directory
  * is created, so that the next start is rejected too.
@@ -460,7 +481,7 @@ function refuseOldLogFile(logFile: string, directory: string): void {
   if (!hasLines || (existsSync(directory) && readdirSync(directory).length > 0)) return
   throw new Error(
     `${logFile} is from an earlier run, because the data directory ${directory} is new. ` +
-      'Delete the log file, or move it away, and start the server again.',
+      logFileRemedy,
   )
 }
 

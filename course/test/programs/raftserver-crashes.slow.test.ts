@@ -1,5 +1,6 @@
 /** What is left after kill -9 of one server and of all, and with a full disk (C14, C19). */
-import { readFileSync, truncateSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
+import { dirname } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { Program } from '../../../test/harness/running.ts'
 import { waitFor } from '../../../test/harness/waiting.ts'
@@ -127,6 +128,56 @@ describe('kill -9', () => {
       await again.says(/listening/)
       await cluster.commit('after', 0, [0, 1, 2])
       await cluster.agreement((commands) => commands.includes('after'))
+      expectOrderly(cluster, 2)
+    })
+  })
+
+  test('the log file of a run with --memory is refused beside older data', async () => {
+    await withCluster({ hosts: hosts(1) }, async (cluster) => {
+      await cluster.start()
+      await cluster.kill(0)
+      await cluster.spawn(0, { args: ['--memory'] }).says(/listening/)
+      await cluster.leader()
+      await cluster.commit('forgotten')
+      await cluster.kill(0)
+      for (let start = 1; start <= 2; start++) {
+        const server = cluster.spawn(0)
+        await server.says(/listening|--memory/)
+        expect(server.errors).toEqual([
+          `raftserver: 127.0.0.1-${cluster.ports[0]}.log is from a run with --memory. ` +
+            'Delete the log file, or move it away, and start the server again.',
+        ])
+        expect(await server.end()).toMatchObject({ status: 1 })
+      }
+      rmSync(cluster.path(0, 'log'))
+      for (const command of ['first', 'second']) {
+        await cluster.start()
+        await cluster.leader()
+        await cluster.commit(command)
+        await cluster.kill(0)
+      }
+    })
+  })
+
+  test('a first run with --memory leaves only its log file', async () => {
+    await withCluster({ hosts: hosts(1) }, async (cluster) => {
+      await cluster.spawn(0, { args: ['--memory'] }).says(/listening/)
+      const names = readdirSync(dirname(cluster.path(0, 'log')))
+      expect(names.filter((name) => name.startsWith('127.'))).toEqual([
+        `127.0.0.1-${cluster.ports[0]}.log`,
+      ])
+    })
+  })
+
+  test('a first line whose entry had not reached the disk is accepted', async () => {
+    await withCluster({ hosts: hosts(3) }, async (cluster) => {
+      await cluster.start()
+      await cluster.kill(2)
+      await cluster.leader([0, 1])
+      await cluster.commit('first', 0, [0, 1])
+      writeFileSync(cluster.path(2, 'log'), cluster.logFile(0))
+      await cluster.start(2)
+      await cluster.commit('second', 0, [0, 1, 2])
       expectOrderly(cluster, 2)
     })
   })
