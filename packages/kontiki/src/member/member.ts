@@ -79,6 +79,9 @@ export interface MemberParts {
  */
 const listeningMs = 1.5 * defaultBackoff.backoffMaxMs
 
+/** Time in which a server that runs is reached at a correct address, with several attempts. */
+const reachingMs = 3 * defaultBackoff.backoffMaxMs
+
 export class ClusterMember {
   readonly id: string
   readonly transport: PeerTransport
@@ -97,6 +100,8 @@ export class ClusterMember {
   #isFoundingLater = false
   /** Members with an invalid name or address, each with a line for the operator. */
   #unusable: ReadonlyMap<string, string> = new Map()
+  /** For each member that may have moved: the function that cancels the check of its address. */
+  readonly #moveChecks = new Map<string, () => void>()
   /**
    * The data directory is an older copy, so the server has lost entries or votes that it
    * acknowledged. It then ignores all messages from other servers, and neither votes nor leads.
@@ -185,6 +190,7 @@ export class ClusterMember {
   /** Stops the server. The caller then closes the storage. */
   close(): void {
     this.#isClosed = true
+    for (const cancel of this.#moveChecks.values()) cancel()
     if (this.#replica === null) this.#parts.clock.cancel()
     this.#replica?.close()
     this.#before?.close()
@@ -314,6 +320,7 @@ export class ClusterMember {
     // Founders stay at their listed addresses. A hello cannot change them until the cluster exists.
     const isBelieved = isKnown && this.#identity.standing !== 'founding'
     if (hostAndPort(address) !== null) this.#addresses.declared(id, address, isBelieved)
+    if (isBelieved && by === 'us') this.#checkMoveLater(id)
     const record = this.#identity.identified(peer, by)
     if (record === null || this.#isClosed) return
     // Another founder already belongs to the cluster, so the cluster exists.
@@ -321,6 +328,28 @@ export class ClusterMember {
     else if (this.#isFoundingLater) return
     else if (this.#identity.takeDispute()) this.#foundLater()
     else this.#settle(record)
+  }
+
+  /**
+   * Warns if a member connects to this server, reports another address, and does not answer at the
+   * one in use. The difference alone is no problem: the address in use may be that of a proxy.
+   */
+  #checkMoveLater(id: string): void {
+    if (this.#isClosed || this.#moveChecks.has(id)) return
+    if (this.#addresses.unusedAddressOf(id) === null) return
+    const cancel = this.#parts.dialer.later(reachingMs, () => {
+      this.#moveChecks.delete(id)
+      const reported = this.#addresses.unusedAddressOf(id)
+      const { transport } = this
+      const isOneWay = transport.connectedAs(id) !== null && transport.openAddressOf(id) === null
+      if (reported === null || !isOneWay) return
+      this.#parts.warn(
+        'MEMBER_MOVED',
+        `${id} does not answer at ${this.#addresses.addressOf(id)}, and reports the address ` +
+          `${reported}; if it has moved, run: kontiki member update ${id} ${reported}`,
+      )
+    })
+    this.#moveChecks.set(id, cancel)
   }
 
   #refused(refusal: RefusedServer): void {

@@ -36,6 +36,12 @@ export class PeerAddresses {
     return this.#addresses.get(id) ?? ''
   }
 
+  /** Returns the address that a server last reported for itself, if another one is used for it. */
+  unusedAddressOf(id: ServerId): string | null {
+    const declared = this.#declared.get(id)
+    return declared === undefined || declared === this.addressOf(id) ? null : declared
+  }
+
   /**
    * Takes the addresses of a new configuration. Those of the first one are used only for servers
    * without an address.

@@ -71,6 +71,36 @@ describe('the addresses change', () => {
     expect(await c.propose({ add: 1 })).toBe(3)
   })
 
+  test('of one server, and the others restart with the old one: they name the remedy', async () => {
+    cluster = await Cluster.start(3, brisk)
+    await (servers(cluster)[0] as CounterServer).propose({ add: 1 })
+    await waitFor('all to be members', () => cluster.machines.get('c')?.value === 1)
+    for (const id of ['a', 'b', 'c']) await cluster.close(id)
+    const list = await moved(cluster, ['c'])
+    const [old, place] = [cluster.addresses.c, list.c] as [string, string]
+    const warnings = new Map<string, string>()
+    for (const id of ['a', 'b']) {
+      const server = await cluster.open(id, brisk)
+      server.on('warning', ({ code, text }) => {
+        if (code === 'MEMBER_MOVED') warnings.set(id, text)
+      })
+    }
+    const c = await cluster.open('c', { ...brisk, servers: list })
+    await waitFor('both to warn', () => warnings.size === 2)
+    expect(warnings.get('a')).toBe(
+      `c does not answer at ${old}, and reports the address ${place}; ` +
+        `if it has moved, run: kontiki member update c ${place}`,
+    )
+    const admin = openAdmin({ servers: list })
+    try {
+      await admin.updateServer('c', place, { timeoutMs: 60_000 })
+    } finally {
+      await admin.close()
+    }
+    expect(await c.propose({ add: 1 })).toBe(2)
+    await waitFor('it to have all', () => cluster.machines.get('c')?.value === 2)
+  })
+
   test('to wrong ones by an operator, and the servers still find each other', async () => {
     cluster = await Cluster.start(3, brisk)
     const [a] = servers(cluster) as [CounterServer]
