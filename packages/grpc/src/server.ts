@@ -18,7 +18,7 @@ export interface GrpcServerOptions {
   readonly path?: string
   /**
    * Answers requests over HTTP/1.1. Without it, they receive the status 404. A connection with more
-   * than four open requests is closed.
+   * than four open requests is closed, and so is one with a write that takes over `stalledMs`.
    */
   readonly http?: RequestListener
   /**

@@ -381,7 +381,7 @@ interface Handshake {
 
 /**
  * The connections that have not completed the handshake of TLS. They have places of their own, so
- * that strangers cannot take those of clients and servers.
+ * that strangers at this port cannot take those of clients and servers.
  */
 class Handshakes {
   readonly #acceptor: TlsAcceptor
