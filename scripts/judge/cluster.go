@@ -229,6 +229,8 @@ func (m *member) Stop(testing.TB) {
 	}
 	m.process.Process.Signal(syscall.SIGTERM)
 	m.process.Wait()
+	// Removes the finalizer of the process. While it runs, etcd's tests count it as a leaked goroutine.
+	m.process.Process.Release()
 	m.process = nil
 }
 
