@@ -45,7 +45,10 @@ export interface TcpListenerCounters {
 export interface SharedPlaces {
   /** Counts a new connection as undecided, until it closes. */
   add(socket: Socket): void
-  /** Counts the connection as a client, or destroys it if there is no place. */
+  /**
+   * Counts the connection as a client, or destroys it if there is no place. It can replace a silent
+   * client of the other ports, but not one of the listener.
+   */
   admit(socket: Socket): void
 }
 
@@ -200,7 +203,7 @@ export class TcpListener {
         const occupant = occupants.get(socket)
         if (occupant === undefined || socket.destroyed) return
         const others = this.#guests.client.inTheWayOf(occupant.address, shareOfOtherPorts)
-        if (others === null || this.#evict(others)) this.#move(occupant, 'client')
+        if (others === null || this.#evict(ofOtherPorts(others))) this.#move(occupant, 'client')
         else this.#dismiss(occupant)
       },
     }
@@ -372,6 +375,10 @@ class OtherSocket {
   dismiss(): void {
     this.#socket.destroy()
   }
+}
+
+function ofOtherPorts(occupants: Iterable<Occupant>): Occupant[] {
+  return [...occupants].filter(({ socket }) => socket instanceof OtherSocket)
 }
 
 interface Handshake {

@@ -45,6 +45,16 @@ async function greeted({ port, ends }: Served, count: number): Promise<Raw[]> {
   return raws
 }
 
+/** Opens a port whose connections use the places of the listener. */
+async function otherPort({ listener: { sharedPlaces } }: Served): Promise<number> {
+  const other = createServer((socket) => {
+    sharedPlaces.add(socket.on('error', () => {}).once('data', () => sharedPlaces.admit(socket)))
+  })
+  await once(other.listen(0, host), 'listening')
+  atEnd(() => void other.close())
+  return (other.address() as AddressInfo).port
+}
+
 describe('a frame', () => {
   test('above its limit is refused by its length alone', async () => {
     const served = await serve({ clientLimits: { frameBytesMax: 10 } })
@@ -336,13 +346,7 @@ describe('with the maximum number of clients', () => {
 
   test('those of other ports take the same places, and make room when silent', async () => {
     const served = await serve({ clientsMax: 1, undecidedMax: 1, evictAfterMs: 100 })
-    const { sharedPlaces } = served.listener
-    const other = createServer((socket) => {
-      sharedPlaces.add(socket.on('error', () => {}).once('data', () => sharedPlaces.admit(socket)))
-    })
-    await once(other.listen(0, host), 'listening')
-    atEnd(() => void other.close())
-    const { port } = other.address() as AddressInfo
+    const port = await otherPort(served)
     const [oldest, silent] = [await rawClient(port), await rawClient(port)]
     await until('the oldest to be closed', () => oldest.isClosed)
     silent.socket.write('hi')
@@ -354,6 +358,30 @@ describe('with the maximum number of clients', () => {
       await until('it to be let in or refused', () => late.isClosed || served.ends.length === 1)
     }
     await until('the silent one to be closed', () => silent.isClosed)
+  })
+
+  test.each([
+    { clientsMax: 2, clientsPerAddressMax: 100 },
+    { clientsMax: 100, clientsPerAddressMax: 2 },
+  ])('one of another port does not replace one of the own port: %o', async (limits) => {
+    const served = await serve({ ...limits, evictAfterMs: 100 })
+    const { listener } = served
+    const port = await otherPort(served)
+    // The client of the own port has the longest silence.
+    const [own] = (await greeted(served, 1)) as [Raw]
+    const silent = await rawClient(port)
+    silent.socket.write('hi')
+    await until('it to be a client', () => listener.status.clients === 2)
+    while (listener.counters.evicted === 0) {
+      const late = await rawClient(port)
+      late.socket.write('me too')
+      await until(
+        'it to be let in or refused',
+        () => late.isClosed || listener.counters.evicted > 0,
+      )
+    }
+    await until('one to be closed', () => own.isClosed || silent.isClosed)
+    expect([own.isClosed, silent.isClosed]).toEqual([false, true])
   })
 
   test('those that have sent nothing make room for each other, the oldest first', async () => {
