@@ -70,6 +70,8 @@ beforeAll(async () => {
     /(kontiki_peer_is_reachable\S+ 1\n){2}/,
     /_stalled 0\n/,
     /_count [1-9]/,
+    // The first response has no round trips.
+    /_round_trip_time_seconds_count\S+ [1-9]/,
   )
 })
 
