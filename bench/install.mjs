@@ -55,8 +55,9 @@ export async function run() {
 function serve(id, how, addresses, directory) {
   const servers = Object.entries(addresses).map(([name, address]) => `${name}=${address}`)
   const args = ['serve', how, '--id', id, '--servers', servers.join(','), '--data-dir', directory]
+  const env = { KONTIKI_ETCD_LISTEN: 'off' }
   const onLine = process.env.KONTIKI_BENCH_LOG === undefined ? () => {} : console.error
-  return new Program([process.execPath, program, ...args], { name: id, onLine })
+  return new Program([process.execPath, program, ...args], { name: id, env, onLine })
 }
 
 async function load(store) {

@@ -31,7 +31,7 @@ function run(name, ...args) {
 }
 
 async function serve(id, list, how) {
-  const place = ['--id', id, '--servers', list, '--data-dir', id]
+  const place = ['--id', id, '--servers', list, '--data-dir', id, '--etcd-listen', 'off']
   const server = run(id, 'serve', ...place, how, '--election-timeout', `${electionTimeoutMs}ms`)
   servers.set(id, server)
   await server.listens()

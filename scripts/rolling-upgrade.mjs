@@ -8,7 +8,7 @@
 //   npm run rolling-upgrade -- --json         prints one JSON object
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { writeCertificates } from '@kontiki/server/internal/certs.js'
@@ -41,6 +41,8 @@ const running = new Map()
 
 async function serve(id, program) {
   const flags = ['--id', id, '--servers', servers, '--data-dir', `data-${id}`, '--tls', id]
+  // Release 0.2.0 rejects `off`, and opens no port for etcd by default.
+  if (basename(program) !== '0.2.0.mjs') flags.push('--etcd-listen', 'off')
   const command = [process.execPath, program, 'serve', ...flags, '--bootstrap']
   running.set(id, new Program(command, { name: id, cwd: folder }))
   await running.get(id).listens()
@@ -97,7 +99,7 @@ async function restart(id, program, admin, client) {
 }
 
 async function upgradeAndGoBack(release) {
-  const old = join(folder, 'old.mjs')
+  const old = join(folder, `${release}.mjs`)
   writeFileSync(old, readRelease(release))
   writeCertificates(folder, [...names.map((name) => ({ name, host })), { name: 'app' }], 1)
   await Promise.all(names.map((id) => serve(id, old)))

@@ -39,7 +39,9 @@ export class Workplace {
 
   start(args: readonly string[], env: NodeJS.ProcessEnv = {}): Program {
     const command = [process.execPath, kontikiPath, ...args]
-    const run = new Program(command, { cwd: this.folder, env: { TMPDIR: this.folder, ...env } })
+    // Servers of tests leave port 2379 alone.
+    const all = { TMPDIR: this.folder, KONTIKI_ETCD_LISTEN: 'off', ...env }
+    const run = new Program(command, { cwd: this.folder, env: all })
     this.#runs.push(run)
     return run
   }

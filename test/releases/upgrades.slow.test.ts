@@ -51,6 +51,7 @@ async function startCluster(raised: RegExp) {
     const flags = ['--id', id, '--servers', servers, '--data-dir', id, '--bootstrap']
     const server = new Program([process.execPath, program, 'serve', ...flags], {
       cwd: workplace.folder,
+      env: { KONTIKI_ETCD_LISTEN: 'off' },
     })
     running.set(id, server)
     return server

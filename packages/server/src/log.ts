@@ -25,6 +25,7 @@ export const logEvents = [
   'auditLogin',
   'auditMembers',
   'etcd',
+  'etcdPort',
   'failed',
   'flags',
   'listening',

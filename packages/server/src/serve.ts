@@ -2,6 +2,8 @@
  * `kontiki serve`: runs one server of the store in a process of its own. Each option can
  * also be set by an environment variable, which is convenient in containers.
  */
+import { once } from 'node:events'
+import { connect } from 'node:net'
 import { setFlagsFromString } from 'node:v8'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { ApplyError, OptionError, type ServerStatus, type TlsSetting } from 'kontiki'
@@ -36,6 +38,7 @@ import { automaticTls } from './certs.ts'
 import {
   bcryptCosts,
   bcryptHashes,
+  type CountedCalls,
   type EtcdOptions,
   minorVersion,
   serveEtcd,
@@ -70,6 +73,10 @@ const defaultElectionTimeoutMs = 200
 
 /** Several heartbeats fit into an election timeout, so that losing one does no harm. */
 const heartbeatsPerTimeout = 5
+
+/** The default of etcd. Other machines cannot reach it. */
+const defaultEtcd = { host: '127.0.0.1', port: 2379 }
+const defaultEtcdAddress = `${defaultEtcd.host}:${defaultEtcd.port}`
 
 const mebi = 1024 * 1024
 
@@ -154,9 +161,9 @@ function placeOptions(): Option[] {
     ).argParser(addressText),
     option(
       '--etcd-listen <host:port,...>',
-      "also serve etcd's API, at these addresses",
+      `addresses for the clients of etcd, or off (default: ${defaultEtcdAddress}, if it is free)`,
       'KONTIKI_ETCD_LISTEN',
-    ).argParser((text) => text.split(',').map(addressText).join(',')),
+    ).argParser((text) => (text === 'off' ? text : text.split(',').map(addressText).join(','))),
     option(
       '--page [host:port]',
       'show the cluster on a web page (default: a free port of 127.0.0.1; the log has the address)',
@@ -344,7 +351,7 @@ export interface ServeSettings {
   readonly tls?: TlsSetting | undefined
   /** Allows other machines to connect without TLS. */
   readonly insecure?: boolean
-  /** One or more addresses, with commas between them. */
+  /** Addresses with commas between them, or `off`. Default: that of etcd, if it is free. */
   readonly etcdListen?: string
   /** Options of etcd's API that only the program `kontiki-etcd` has. */
   readonly etcd?: EtcdOptions
@@ -407,7 +414,8 @@ export async function serve(settings: ServeSettings, format: LogFormat): Promise
   const shutdown = new Shutdown(log)
   for (const flag of engineFlags) setFlagsFromString(flag)
   try {
-    const member = await open(settings, log)
+    const calls: CountedCalls = new Map()
+    const member = await open(settings, calls, log)
     const { server } = member
     tell(server, log)
     shutdown.runs(server, settings)
@@ -415,6 +423,8 @@ export async function serve(settings: ServeSettings, format: LogFormat): Promise
       address: settings.listen ?? server.address,
     })
     if (settings.page !== undefined) await openPage(settings.page, settings, member, log)
+    // This is the last port, because an option may have selected its number for another one.
+    if (settings.etcdListen === undefined) await openDefaultPort(member, settings, calls, log)
     return member
   } catch (error) {
     return shutdown.failed(inFlags(error, settings))
@@ -437,7 +447,11 @@ async function openPage(
   }
 }
 
-async function open(settings: ServeSettings, log: ServerLog): Promise<StoreMember> {
+async function open(
+  settings: ServeSettings,
+  calls: CountedCalls,
+  log: ServerLog,
+): Promise<StoreMember> {
   const { id, dataDir, electionTimeoutMs, heartbeatMs, leaseClockDrift } = settings
   const servers = readServers(settings.servers)
   requireNames(servers)
@@ -475,7 +489,7 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<StoreMembe
     },
   })
   prepareLogins(member, settings, log)
-  await openPorts(member, settings, log)
+  await openPorts(member, settings, calls, log)
   return member
 }
 
@@ -489,12 +503,13 @@ function prepareLogins({ guard }: StoreMember, settings: ServeSettings, log: Ser
 async function openPorts(
   member: StoreMember,
   settings: ServeSettings,
+  calls: CountedCalls,
   log: ServerLog,
 ): Promise<void> {
   const { etcdListen, metricsListen, tls } = settings
-  const common = { tls, calls: new Map() }
+  const common = { tls, calls }
   const partsOf = (address: string) => hostAndPort(address, 0) as HostAndPort
-  if (etcdListen !== undefined) {
+  if (etcdListen !== undefined && etcdListen !== 'off') {
     const clients = etcdListen.split(',').filter(Boolean).map(partsOf)
     const onError = (error: unknown): void => log.write('warn', 'etcd', reasonFor(error))
     const onReady = (urls: readonly string[]): void => {
@@ -509,6 +524,55 @@ async function openPorts(
   }
 }
 
+/**
+ * Serves etcd's API at its default address, with the TLS of the server. The server continues
+ * without it if the port is taken, so that it can run beside other servers or an etcd.
+ */
+async function openDefaultPort(
+  member: StoreMember,
+  { servers, tls }: ServeSettings,
+  calls: CountedCalls,
+  log: ServerLog,
+): Promise<void> {
+  const onError = (error: unknown): void => log.write('warn', 'etcd', reasonFor(error))
+  const onReady = ([url = '']: readonly string[]): void => {
+    log.write('info', 'etcdPort', `serving the clients of etcd at ${url}`, { url })
+  }
+  const warn = (problem: string): void => {
+    const remedy = 'set --etcd-listen to another address, or to off'
+    const line = `the clients of etcd are not served: ${defaultEtcdAddress} ${problem}; ${remedy}`
+    log.write('warn', 'etcdPort', line)
+  }
+  // A listed server on this machine may start later.
+  const isListed = readServers(servers).some((one) => one.address.endsWith(`:${defaultEtcd.port}`))
+  if (isListed) return warn('has the port of a server in --servers')
+  if (await acceptsConnections(defaultEtcd)) return warn('is in use')
+  const clients = [defaultEtcd]
+  try {
+    await serveEtcd(member, { clients, isDefault: true, tls, calls, onError, onReady })
+  } catch (error) {
+    const { code, syscall } = error as NodeJS.ErrnoException
+    if (syscall !== 'listen') throw error
+    warn(code === 'EADDRINUSE' ? 'is in use' : `is not available (${code})`)
+  }
+}
+
+/**
+ * Whether a program listens at an address. On macOS and BSD, a server can bind 127.0.0.1 although
+ * an etcd listens on all addresses, and would then receive its local clients.
+ */
+async function acceptsConnections(address: HostAndPort): Promise<boolean> {
+  const socket = connect(address)
+  try {
+    await once(socket, 'connect', { signal: AbortSignal.timeout(1000) })
+    return true
+  } catch {
+    return false
+  } finally {
+    socket.destroy()
+  }
+}
+
 /** Whether other machines may reach a `host:port`. */
 export function isPublic(address: string): boolean {
   return !/^(localhost|127(\.\d+){3}|\[::1\]):\d+$/.test(address)
@@ -518,7 +582,8 @@ export function isPublic(address: string): boolean {
 function requireEncryption(settings: ServeSettings, ownAddress: string): void {
   const { listen = ownAddress, etcdListen, page, tls, insecure } = settings
   if (insecure === true) return
-  const exposed = [listen, ...(etcdListen?.split(',') ?? [])].find(isPublic)
+  const forEtcd = etcdListen === undefined || etcdListen === 'off' ? [] : etcdListen.split(',')
+  const exposed = [listen, ...forEtcd].find(isPublic)
   const otherwise = 'or --insecure in a network that you trust'
   const needsCertificates = credentialsOf(tls)?.serverOptions.requestCert === true
   if (!needsCertificates && exposed !== undefined) {

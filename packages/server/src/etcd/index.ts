@@ -25,6 +25,7 @@ import { watchMethods } from './watches.ts'
 export { isBolt } from './bbolt.ts'
 export { bcryptCosts, bcryptHashes, isBcrypt } from './bcrypt.ts'
 export { nameOf, wantsVote } from './member.ts'
+export type { CountedCalls } from './metrics.ts'
 export { serveMonitoring } from './monitoring.ts'
 export { EtcdSnapshot } from './snapshots.ts'
 export { minorVersion, version as etcdVersion } from './status.ts'
@@ -66,6 +67,11 @@ export interface EtcdOptions {
 export interface EtcdSettings extends EtcdOptions {
   /** The addresses for clients. Port 0 selects a free one. */
   readonly clients: readonly HostAndPort[]
+  /**
+   * The address is a default on loopback. It is not stored in the cluster, so `onReady` is called
+   * at once, and the member stays open if the port is not available.
+   */
+  readonly isDefault?: boolean
   /** The files for TLS with which the member was opened. Clients then need certificates. */
   readonly tls?: TlsSetting | undefined
   /** The map in which calls are counted, if other metrics need it too. */
@@ -100,7 +106,7 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
   } = settings
   member.operationsMax = operationsMax
   const { server } = member
-  const etcd = new EtcdMember(member, settings.tls)
+  const etcd = new (settings.isDefault ? UnpublishedMember : EtcdMember)(member, settings.tls)
   const at = placesOf(member, settings)
   const provesNames = credentialsOf(settings.tls)?.provesNames === true
   const methods = {
@@ -148,8 +154,25 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
       .catch(onError)
     return listeners[0]?.port ?? 0
   } catch (error) {
-    await server.close()
+    if (!settings.isDefault) await server.close()
     throw error
+  }
+}
+
+/**
+ * A member that lists its URLs only to its own clients. At the clients of other members, a URL on
+ * loopback would lead to another machine, and perhaps to another cluster.
+ */
+class UnpublishedMember extends EtcdMember {
+  #urls: readonly string[] = []
+
+  override clientUrlsOf(serverId: string): readonly string[] {
+    return serverId === this.server.id ? this.#urls : super.clientUrlsOf(serverId)
+  }
+
+  override async publish(urls: readonly string[]): Promise<boolean> {
+    this.#urls = urls
+    return true
   }
 }
 

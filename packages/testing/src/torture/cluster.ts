@@ -216,6 +216,8 @@ class StoreProcess {
     const program = new Program(['sh', '-c', 'read _ && exec "$@"', 'sh', ...this.#command], {
       name: this.id,
       hasGroup: true,
+      // Leaves port 2379 alone. A server of `--program` might reject this as a flag.
+      env: { KONTIKI_ETCD_LISTEN: 'off' },
       onLine: (line) => this.#note(line),
     })
     this.#program = program
