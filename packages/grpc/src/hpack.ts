@@ -88,6 +88,9 @@ function compressionError(problem: string): ConnectionError {
   return new ConnectionError(ErrorCode.compressionError, `malformed headers: ${problem}`)
 }
 
+/** Longer blocks are decoded each time. */
+const repeatedBytesMax = 256
+
 /** Decodes the header blocks of one connection, in the order in which they arrive. */
 export class HeaderDecoder {
   readonly #listBytesMax: number
@@ -95,11 +98,17 @@ export class HeaderDecoder {
   /** The number of fields that were ever added. The youngest has the place before this. */
   #added = 0
   #entries = 0
+  /** Counts everything that may have changed the table. */
+  #changes = 0
   #tableBytes = 0
   #tableBytesMax = tableBytesMax
   #bytes: Buffer = Buffer.alloc(0)
   #at = 0
   #end = 0
+  /** The last block and its fields; null if it has changed the table. Most calls repeat it. */
+  #lastFields: readonly HeaderField[] | null = null
+  readonly #lastBlock = new Uint8Array(repeatedBytesMax)
+  #lastBytes = 0
 
   /** `listBytesMax` limits the fields of a block. Each counts 32 bytes in addition to its text. */
   constructor(listBytesMax: number) {
@@ -110,7 +119,24 @@ export class HeaderDecoder {
    * Returns the fields of a block, or null if there are too many. Then the block still counts for
    * those that follow. Throws a {@link ConnectionError} if the block is malformed.
    */
-  decode(bytes: Buffer, start: number, end: number): HeaderField[] | null {
+  decode(bytes: Buffer, start: number, end: number): readonly HeaderField[] | null {
+    if (this.#repeatsLastBlock(bytes, start, end)) return this.#lastFields
+    const changes = this.#changes
+    const fields = this.#decode(bytes, start, end)
+    const isRepeatable = this.#changes === changes && end - start <= repeatedBytesMax
+    this.#lastFields = isRepeatable ? fields : null
+    this.#lastBytes = isRepeatable ? end - start : 0
+    for (let at = 0; at < this.#lastBytes; at++) this.#lastBlock[at] = bytes[start + at] as number
+    return fields
+  }
+
+  #repeatsLastBlock(bytes: Buffer, start: number, end: number): boolean {
+    if (this.#lastFields === null || end - start !== this.#lastBytes) return false
+    for (let at = start; at < end; at++) if (bytes[at] !== this.#lastBlock[at - start]) return false
+    return true
+  }
+
+  #decode(bytes: Buffer, start: number, end: number): HeaderField[] | null {
     this.#bytes = bytes
     this.#at = start
     this.#end = end
@@ -166,6 +192,7 @@ export class HeaderDecoder {
 
   /** Removes the oldest fields until the table has at most `bytesMax` bytes. */
   #evict(bytesMax: number): void {
+    this.#changes += 1
     while (this.#entries > 0 && this.#tableBytes > bytesMax) {
       const oldest = this.#table[(this.#added - this.#entries) % tableSlots] as HeaderField
       this.#tableBytes -= fieldSize(oldest)

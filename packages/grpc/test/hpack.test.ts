@@ -197,6 +197,35 @@ test('a field that the table had to remove is refused', () => {
   expect(() => decode('bf')).toThrow('there is no field 63')
 })
 
+describe('a block that repeats the last one', () => {
+  /** Adds `x: a` or `x: b` to the table. `be` and `bf` are its youngest and second field. */
+  const [addA, addB] = ['4001 78 0161', '4001 78 0162']
+
+  test('is not decoded again', () => {
+    const headers = new HeaderDecoder(1000)
+    const first = headers.decode(Buffer.of(0x82, 0x86), 0, 2)
+    expect(headers.decode(Buffer.of(0, 0x82, 0x86), 1, 3)).toBe(first)
+    expect(headers.decode(Buffer.of(0x82, 0x87), 0, 2)?.[1]?.value).toBe('https')
+    expect(headers.decode(Buffer.of(0x82, 0x87), 0, 1)).toHaveLength(1)
+  })
+
+  test('has other fields if it has changed the table', () => {
+    const decode = decoder()
+    decode(addA)
+    expect(decode(`be ${addB}`)).toEqual(['x: a', 'x: b'])
+    expect(decode(`be ${addB}`)).toEqual(['x: b', 'x: b'])
+    expect(decode('bf')).toEqual(['x: b'])
+  })
+
+  test('counts as new if it is long, and differs only at its end', () => {
+    const decode = decoder()
+    for (const last of ['a', 'b']) {
+      const value = 'x'.repeat(300) + last
+      expect(decode(literalField('x', value).toString('hex'))).toEqual([`x: ${value}`])
+    }
+  })
+})
+
 test('headers over the limit are dropped, and the table continues', () => {
   const decode = decoder(5000)
   const added = Buffer.concat([
