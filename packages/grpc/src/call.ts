@@ -187,7 +187,8 @@ export class ServerCall implements BidirectionalCall {
   }
 
   header(name: string): string | undefined {
-    return this.headers.find((field) => field.name === name)?.value
+    for (const field of this.headers) if (field.name === name) return field.value
+    return undefined
   }
 
   addHeader(name: string, value: string): void {
@@ -388,23 +389,21 @@ export class ServerCall implements BidirectionalCall {
 
   #awaitHandler(result: unknown): void {
     this.#isRunning = true
-    Promise.resolve(result)
-      .then(
-        (value) => {
-          this.#handlerSettled()
-          this.#handlerReturned(value)
-        },
-        (error: unknown) => {
-          this.#handlerSettled()
-          this.#handlerFailed(error)
-        },
-      )
-      .catch((error: unknown) => this.#connection.crash(error))
+    Promise.resolve(result).then(
+      (value) => this.#handlerSettled(true, value),
+      (error: unknown) => this.#handlerSettled(false, error),
+    )
   }
 
-  #handlerSettled(): void {
+  #handlerSettled(hasReturned: boolean, outcome: unknown): void {
     this.#isRunning = false
     if (!this.isOpen) this.#connection.handlerSettled()
+    try {
+      if (hasReturned) this.#handlerReturned(outcome)
+      else this.#handlerFailed(outcome)
+    } catch (error) {
+      this.#connection.crash(error)
+    }
   }
 
   #handlerReturned(value: unknown): void {
