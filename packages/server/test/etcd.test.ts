@@ -1,6 +1,8 @@
 /** etcd's API on one server, as `@grpc/grpc-js` and HTTP clients see it. */
+import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
+import { plainPutOf } from '../src/etcd/key-values.ts'
 import { decode, encode, type Given, type Message } from '../src/etcd/messages.ts'
 import { bytesOf, EtcdClient, type EtcdServer, openMember, textOf } from './etcd-client.ts'
 
@@ -47,6 +49,29 @@ describe('messages', () => {
 
   test('that are incomplete are rejected', () => {
     expect(() => decode('PutRequest', Uint8Array.of(0x0a, 5, 1))).toThrow('unmarshalling')
+  })
+})
+
+describe('the fast path of puts', () => {
+  test('reads a key and a value, and leaves everything else to the general code', () => {
+    const bytes = fc.uint8Array({ minLength: 1, maxLength: 300, size: 'max' })
+    fc.assert(
+      fc.property(bytes, bytes, bytes, (key, value, more) => {
+        const plain = encode('PutRequest', { key, value })
+        expect(plainPutOf(plain)).toMatchObject({ key, value, leaseId: 0n, withPrevious: false })
+        expect(plainPutOf(plain.subarray(0, -1))).toBeNull()
+        expect(plainPutOf(Buffer.concat([plain, more]))).toBeNull()
+        expect(plainPutOf(encode('PutRequest', { key, lease: 1n }))).toBeNull()
+        expect(plainPutOf(encode('PutRequest', { value }))).toBeNull()
+      }),
+    )
+  })
+
+  test('answers with the same header as other calls, for revisions of any length', async () => {
+    for (let count = 0; count < 130; count++) {
+      const { header } = await client.put('fast', 'path')
+      expect(header).toEqual((await client.range({ key: key('fast') })).header)
+    }
   })
 })
 

@@ -12,11 +12,13 @@ export interface BatchSender {
   soon(send: () => void): void
   /** Resolves with the outcome of each put. */
   propose(command: Uint8Array, settings: ProposeSettings): Promise<readonly PutOutcome[]>
+  /** Passes the outcome of a put to its caller. */
+  answer(caller: PutCaller, outcome: PutOutcome): void
 }
 
-/** Settles the promise of one put. */
+/** Receives the revision of one put, or its error. */
 export interface PutCaller {
-  answer(outcome: PutOutcome): void
+  resolve(revision: number): void
   reject(error: unknown): void
 }
 
@@ -56,7 +58,8 @@ export class PutBatches {
     this.#open = null
     this.#sender.propose(writer.finish(), settings).then(
       (outcomes) => {
-        for (let at = 0; at < callers.length; at++) callers[at]?.answer(outcomes[at] ?? 'malformed')
+        let at = 0
+        for (const caller of callers) this.#sender.answer(caller, outcomes[at++] ?? 'malformed')
       },
       (error) => {
         for (const caller of callers) caller.reject(error)

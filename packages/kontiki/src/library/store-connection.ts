@@ -10,7 +10,6 @@ import {
   encodeStoreRequest,
   type KeyRange,
   type KeyValue,
-  type PutOutcome,
   type PutRequest,
   problemOf,
   type RangeRequest,
@@ -21,7 +20,7 @@ import {
   type StoreResult,
 } from '../store/index.ts'
 import type { ByteClient, OperationSettings, ProposeSettings, QuerySettings } from './operations.ts'
-import { PutBatches } from './put-batches.ts'
+import { PutBatches, type PutCaller } from './put-batches.ts'
 
 /**
  * The store rejected an operation, and changed nothing. `code` is the reason. `compacted` means
@@ -109,6 +108,12 @@ export abstract class StoreConnection {
     propose: async (command, settings) => {
       const result = resultOf(await this.#client.propose(command, settings), 'unknown')
       return result.kind === 'batch' ? result.outcomes : unexpected(result)
+    },
+    answer: (caller, outcome) => {
+      if (typeof outcome === 'number') {
+        this.answered(outcome, outcome)
+        caller.resolve(outcome)
+      } else caller.reject(new StoreError(outcome))
     },
   })
   #seenRevision = 0
@@ -199,16 +204,15 @@ export abstract class StoreConnection {
   /** Resolves with the revision of the change. Puts at the same time share a command. */
   put(put: PutRequest, settings: ProposeSettings = {}): Promise<{ revision: number }> {
     return new Promise((resolve, reject) => {
-      const problem = problemOf(put)
-      if (problem !== null) throw new StoreError(problem)
-      const answer = (outcome: PutOutcome): void => {
-        if (typeof outcome === 'number') {
-          this.answered(outcome, outcome)
-          resolve({ revision: outcome })
-        } else reject(new StoreError(outcome))
-      }
-      this.#batches.add(put, settings, { answer, reject })
+      this.beginPut(put, settings, { resolve: (revision) => resolve({ revision }), reject })
     })
+  }
+
+  /** Like `put`, for callers that have a promise of their own. */
+  beginPut(put: PutRequest, settings: ProposeSettings, caller: PutCaller): void {
+    const problem = problemOf(put)
+    if (problem === null) this.#batches.add(put, settings, caller)
+    else caller.reject(new StoreError(problem))
   }
 
   /** Resolves when the cluster has a leader that answers. */

@@ -1,6 +1,7 @@
 /** etcd's service `KV`: ranges, puts, deletions, transactions and compactions. */
 import { Status } from '@kontiki/grpc'
 import { StoreError } from 'kontiki'
+import { ByteReader } from 'kontiki/internal/base/byte-reader.js'
 import type {
   Comparison,
   Condition,
@@ -19,8 +20,9 @@ import {
   type Methods,
   type Requester,
   type ResultOf,
+  throwEtcdError,
 } from './member.ts'
-import { encode, type Given, type Message } from './messages.ts'
+import { decode, encode, type Given, type Message } from './messages.ts'
 import { Ranges } from './ranges.ts'
 
 /** A request that changes something may have `requestBytesMax`. */
@@ -42,18 +44,10 @@ export function keyValueMethods(member: EtcdMember, requestBytesMax: number): Me
         await ranges.send(range, call, by)
       },
     ),
-    '/etcdserverpb.KV/Put': member.unary(
-      'PutRequest',
-      async (request, _, by) => {
-        const put = putOf(request)
-        if (!put.withPrevious) {
-          return encode('PutResponse', { header: member.header((await by.put(put)).revision) })
-        }
-        const result = await by.propose(put, 'put')
-        return encode('PutResponse', putResponse(result, member.header(result.revision)))
-      },
-      requestBytesMax,
-    ),
+    '/etcdserverpb.KV/Put': member.unaryOfBytes((bytes, _, by) => {
+      const plain = plainPutOf(bytes)
+      return plain === null ? put(member, by, bytes).catch(throwEtcdError) : by.put(plain)
+    }, requestBytesMax),
     '/etcdserverpb.KV/DeleteRange': member.unary(
       'DeleteRangeRequest',
       async (request, _, by) => {
@@ -76,6 +70,13 @@ export function keyValueMethods(member: EtcdMember, requestBytesMax: number): Me
       return encode('CompactionResponse', { header: member.header(result.revision) })
     }),
   }
+}
+
+async function put(member: EtcdMember, by: Requester, bytes: Uint8Array): Promise<Uint8Array> {
+  const request = putOf(decode('PutRequest', bytes))
+  if (!request.withPrevious) return by.put(request)
+  const result = await by.propose(request, 'put')
+  return encode('PutResponse', putResponse(result, member.header(result.revision)))
 }
 
 /** A transaction that only reads does not go through the log. */
@@ -151,6 +152,20 @@ function putOf(request: Message<'PutRequest'>): PutRequest {
     leaseId: keepsLease ? null : lease,
     withPrevious: request.prev_kv,
   }
+}
+
+/* What precedes the key and the value of a put: fields 1 and 2, each with a length. */
+const keyTag = 0x0a
+const valueTag = 0x12
+
+/** Reads a put of only a key and a value, faster than `decode`. Returns null for any other. */
+export function plainPutOf(bytes: Uint8Array): PutRequest | null {
+  const reader = new ByteReader(bytes)
+  if (reader.byte() !== keyTag) return null
+  const key = reader.bytes()
+  if (reader.byte() !== valueTag) return null
+  const value = reader.bytes()
+  return reader.isComplete ? { kind: 'put', key, value, leaseId: 0n, withPrevious: false } : null
 }
 
 function deletionOf(request: Message<'DeleteRangeRequest'>): Operation {

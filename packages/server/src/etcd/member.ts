@@ -23,6 +23,7 @@ import {
 } from 'kontiki'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
 import type { ByteServer, StoreMember } from 'kontiki/internal/library/open-store.js'
+import type { PutCaller } from 'kontiki/internal/library/put-batches.js'
 import type { StoreConnection } from 'kontiki/internal/library/store-connection.js'
 import { certifiedUser, type StoreGuard } from 'kontiki/internal/library/store-guard.js'
 import {
@@ -38,6 +39,7 @@ import {
   type StoreResult,
   wholeWatch,
 } from 'kontiki/internal/store'
+import { putVarint, varintLength } from 'kontiki/internal/wire/fast-fields.js'
 import { decode, encode, type Message, type MessageName } from './messages.ts'
 
 /** The handlers of a service by their paths. */
@@ -119,7 +121,7 @@ export function etcdErrorOf(error: unknown): unknown {
   return known === undefined ? error : etcdError(...known)
 }
 
-function throwEtcdError(error: unknown): never {
+export function throwEtcdError(error: unknown): never {
   throw etcdErrorOf(error)
 }
 
@@ -167,7 +169,7 @@ const openMethods = /\/(Authenticate|LeaseTimeToLive|Watch)$/
 const requestersMax = 10_000
 
 function tokenOf(call: Call): string {
-  return (call.header('token') ?? call.header('authorization') ?? '').replace(/^Bearer /, '')
+  return (call.header('token') ?? call.header('authorization'))?.replace(/^Bearer /, '') ?? ''
 }
 
 /** The result is of the right kind, unless another state machine has answered. */
@@ -194,6 +196,9 @@ export async function waitBriefly(hasArrived: () => boolean): Promise<void> {
   const deadline = performance.now() + arrivalMs
   while (!hasArrived() && performance.now() < deadline) await delay(5)
 }
+
+/** Precedes the header in a response: field 1, with a length. */
+const headerTag = 0x0a
 
 /** Precedes the revision in a header: field 3, a varint. */
 const revisionTag = 0x18
@@ -300,6 +305,20 @@ export class EtcdMember {
     return new ByteWriter().raw(start).byte(revisionTag).number(revision).finish()
   }
 
+  /** Returns a response with nothing but a header, faster than `encode`. The revision is not 0. */
+  plainResponse(revision: number): Uint8Array {
+    const start = this.#headerStart ?? this.#encodeHeaderStart()
+    // A header has fewer than 128 bytes, so its length needs only one.
+    const length = start.length + 1 + varintLength(revision)
+    const response = new Uint8Array(2 + length)
+    response[0] = headerTag
+    response[1] = length
+    response.set(start, 2)
+    response[2 + start.length] = revisionTag
+    putVarint(response, 3 + start.length, revision)
+    return response
+  }
+
   /** The URLs at which clients reach a member. */
   clientUrlsOf(serverId: string): readonly string[] {
     const isOwn = serverId === this.server.id
@@ -331,15 +350,24 @@ export class EtcdMember {
     handle: (request: Message<Name>, call: Call, by: Requester) => Promise<Uint8Array>,
     bytesMax: number = Infinity,
   ): Method {
+    return this.unaryOfBytes(
+      (bytes, call, by) => handle(decode(name, bytes), call, by).catch(throwEtcdError),
+      bytesMax,
+    )
+  }
+
+  /** Like `unary`, but the handler decodes the request, and rejects with the errors of etcd. */
+  unaryOfBytes(
+    handle: (request: Uint8Array, call: Call, by: Requester) => Promise<Uint8Array>,
+    bytesMax: number,
+  ): Method {
     return {
       unary: (bytes, call) => {
         if (bytes.length > bytesMax) throw etcdError(...tooLarge)
         this.#admit(call)
-        const response =
-          this.machine.access.isEnabled || tokenOf(call) !== '' || this.guard.hasOldUsers
-            ? this.#authorize(call).then((by) => handle(decode(name, bytes), call, by))
-            : handle(decode(name, bytes), call, this.#anonymous)
-        return response.catch(throwEtcdError)
+        return this.machine.access.isEnabled || tokenOf(call) !== '' || this.guard.hasOldUsers
+          ? this.#authorize(call).then((by) => handle(bytes, call, by), throwEtcdError)
+          : handle(bytes, call, this.#anonymous)
       },
     }
   }
@@ -553,9 +581,14 @@ export class Requester {
       .then((result) => checked(result, kind))
   }
 
-  /** Replicates a put without returning the previous value, which is faster. */
-  put(put: PutRequest): Promise<{ revision: number }> {
-    return this.store.put(put, this.#proposeSettings)
+  /**
+   * Replicates a put that does not return the previous value. Resolves with etcd's response, or
+   * rejects with its error. Each further promise would add to the time of the most frequent call.
+   */
+  put(put: PutRequest): Promise<Uint8Array> {
+    return new Promise((resolve, reject) => {
+      this.store.beginPut(put, this.#proposeSettings, new WaitingPut(this.#member, resolve, reject))
+    })
   }
 
   /** Asks the leader. */
@@ -568,6 +601,30 @@ export class Requester {
     const problem = problemOf(query, this.store.operationsMax)
     if (problem !== null) throw new StoreError(problem)
     return checked(this.#member.machine.answer(query, this.principal), kind)
+  }
+}
+
+class WaitingPut implements PutCaller {
+  readonly #member: EtcdMember
+  readonly #respond: (response: Uint8Array) => void
+  readonly #fail: (error: unknown) => void
+
+  constructor(
+    member: EtcdMember,
+    respond: (response: Uint8Array) => void,
+    fail: (error: unknown) => void,
+  ) {
+    this.#member = member
+    this.#respond = respond
+    this.#fail = fail
+  }
+
+  resolve(revision: number): void {
+    this.#respond(this.#member.plainResponse(revision))
+  }
+
+  reject(error: unknown): void {
+    this.#fail(etcdErrorOf(error))
   }
 }
 
