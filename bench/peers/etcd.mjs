@@ -4,7 +4,6 @@ import { Program } from '@kontiki/server/internal/processes.js'
 import { freePorts, waitFor } from '@kontiki/server/internal/waiting.js'
 import { makeDirectory } from '../load/group.mjs'
 import { summaryOf } from '../load/histogram.mjs'
-import { warming } from '../load/loops.mjs'
 import { buildDriver, LineProcess, MissingPeer } from './line-process.mjs'
 
 const packages = 'etcd-server golang-go golang-etcd-server-dev'
@@ -14,8 +13,14 @@ export const about =
   'three servers on one host, real disk, synced before each acknowledgement; mixed: nine gets for ' +
   'each put; the CPU time is that of all servers together'
 
-/** Counted, not timed, because a busy machine needs longer. */
-const warmUpOperations = 50_000
+/**
+ * Counted, not timed, because a busy machine needs longer. Much code runs only once for a batch of
+ * operations, so it needs many single ones until it is compiled.
+ */
+const warmUps = [
+  { inFlight: 256, operations: 50_000 },
+  { inFlight: 1, operations: 6000 },
+]
 
 const profiles = process.env.KONTIKI_BENCH_PROFILES
 const kontiki = [
@@ -53,8 +58,9 @@ export async function run({ kinds = ['put', 'get', 'mixed'], sizes = [3, 1], ...
 /** Node compiles the code while it runs. That of etcd is compiled in advance. */
 async function warmUp({ name, client }, kind, payloadBytes) {
   await findLeader(name, client)
-  for (let ran = 0; ran < warmUpOperations; ) {
-    ran += (await client.ask(kind, { payloadBytes, ...warming, measureMs: 1000 })).ran
+  for (const { inFlight, operations } of warmUps) {
+    const load = { inFlight, payloadBytes, warmUpMs: 0, measureMs: 1000 }
+    for (let ran = 0; ran < operations; ) ran += (await client.ask(kind, load)).ran
   }
 }
 
