@@ -354,6 +354,7 @@ export class Replica {
       source: {
         take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id),
         restore: (chunks, snapshot) => this.#restore(chunks, snapshot),
+        nextBytes: () => this.#parts.machine.nextSnapshotBytes?.() ?? 0,
       },
     }
   }

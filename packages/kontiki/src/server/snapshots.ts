@@ -35,6 +35,8 @@ export interface SnapshotSource {
   take(): Iterable<Uint8Array>
   /** Replaces the state by that of the snapshot, as it was after the snapshot's last entry. */
   restore(chunks: Iterable<Uint8Array>, snapshot: Snapshot): void
+  /** Estimates the size of the next snapshot; 0 if that is unknown. */
+  nextBytes?(): number
 }
 
 /** The additional parts of a server that takes snapshots. */
@@ -294,9 +296,11 @@ class SnapshotTaker {
 
   /** Whether the log has grown enough for a snapshot, in bytes or in entries. */
   get isDue(): boolean {
-    const { store, options } = this.#parts
+    const { store, source, options } = this.#parts
     if (this.#taking !== null || this.#entries === 0) return false
-    const bytesMax = logBytesAfter(store.latest?.size ?? 0, options)
+    // While the state grows as fast as the log, a snapshot would only write the same bytes again.
+    const size = Math.max(store.latest?.size ?? 0, source.nextBytes?.() ?? 0)
+    const bytesMax = logBytesAfter(size, options)
     return this.#bytes >= bytesMax || this.#entries >= options.logEntriesMax
   }
 
@@ -448,7 +452,8 @@ export interface SnapshotOptions {
   readonly logBytesMax: number
   /**
    * Between these two limits, a snapshot is due when the log is this many times as large as the
-   * last snapshot. A snapshot above 64 MiB counts as 64 MiB, or as a quarter of its size.
+   * last snapshot, or as the next one if a store expects that to be larger. A snapshot above 64 MiB
+   * counts as 64 MiB, or as a quarter of its size.
    */
   readonly logGrowth: number
   /** Number of entries above which a snapshot is always due. Even a small entry uses memory. */

@@ -67,6 +67,7 @@ export function withCodecs<Command, Query, Result, Answer>(
     snapshot: () => synchronous(machine.snapshot(), 'snapshot'),
     restore: (chunks) => synchronous(machine.restore(chunks), 'restore'),
     describe: () => machine.describe?.() ?? {},
+    nextSnapshotBytes: () => bytes.nextSnapshotBytes?.() ?? 0,
     ...(machine.features === undefined ? {} : { features: machine.features }),
     ...(bytes.openWatch === undefined ? {} : { openWatch: bytes.openWatch.bind(machine) }),
   }

@@ -72,6 +72,9 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
    * have an answer. That can be while a command is applied, so it must not use the machine.
    */
   openWatch?(query: Uint8Array, ready: () => void): WaitingQuery
+
+  /** Estimates the size that a snapshot would have now. It is called often, so it must be fast. */
+  nextSnapshotBytes?(): number
 }
 
 /** A query that waits until the state has changed. */

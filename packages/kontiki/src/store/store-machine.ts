@@ -94,6 +94,9 @@ const rangesMax = 1024
 /** What a lease counts for the quota, as an estimate of its memory. */
 const leaseBytes = 512
 
+/** About what a change takes in a snapshot, in addition to its key and value. */
+const snapshotEntryBytes = 12
+
 const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeysMax }
 
 /**
@@ -286,6 +289,12 @@ export class StoreMachine implements ByteMachine {
     const { term } = this.#leaseClock
     const expired = this.#leaseClock.tick(nowMs)
     return expired.map((leaseId) => ({ kind: 'revokeLease', leaseId, term }))
+  }
+
+  nextSnapshotBytes(): number {
+    // Most revisions have one change.
+    const changes = Math.max(this.#keys, this.#revision - this.#compactRevision)
+    return Math.max(0, this.#size - changes * (sizeOfChange(0, 0) - snapshotEntryBytes))
   }
 
   snapshot(): Iterable<Uint8Array> {

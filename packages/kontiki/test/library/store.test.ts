@@ -464,3 +464,14 @@ test('a periodic task ends without an error if its member is closed while it wai
   await ended
   expect(errors).toEqual([])
 })
+
+test('a store takes no snapshot while its history grows as fast as its log', async () => {
+  const place = { id: 'a', servers: { a: '127.0.0.1:0' }, storage: 'memory' } as const
+  const store = await openStore({ ...place, snapshots: { logBytesMin: 10_000, logGrowth: 2 } })
+  onTestFinished(() => store.close())
+  let revision = 0
+  for (let n = 0; n < 200; n++) ({ revision } = await store.put('key', 'x'.repeat(1000)))
+  expect(store.server.status().snapshotIndex).toBe(0)
+  await store.server.propose(encodeStoreRequest({ kind: 'compact', revision }))
+  await waitFor('a snapshot is taken', () => store.server.status().snapshotIndex > 0)
+})

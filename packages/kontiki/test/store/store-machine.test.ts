@@ -319,6 +319,21 @@ describe('compaction', () => {
   })
 })
 
+test.each([
+  ['few keys with a long history', 10, 200],
+  ['many keys with short values', 5000, 5],
+])('a store of %s estimates the size of its next snapshot', (_, keys, valueBytes) => {
+  const machine = new StoreMachine()
+  const expectEstimate = (): void => {
+    const bytes = [...machine.snapshot()].reduce((sum, chunk) => sum + chunk.length, 0)
+    expect(Math.abs(machine.nextSnapshotBytes() / bytes - 1)).toBeLessThan(0.3)
+  }
+  for (let n = 0; n < 5000; n++) run(machine, put(`key-${n % keys}`, 'x'.repeat(valueBytes)))
+  expectEstimate()
+  run(machine, { kind: 'compact', revision: 4500 })
+  expectEstimate()
+})
+
 describe('the quota', () => {
   // With its key of one letter, this takes 200 bytes.
   const value = 'x'.repeat(135)
