@@ -9,7 +9,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { bcryptCosts, type EtcdOptions, etcdVersion } from './etcd/index.ts'
 import { startMember } from './etcd-start.ts'
-import { isEncrypted, isOn, listOf, tlsFlags, tlsFrom, tlsWarnings } from './etcd-tls.ts'
+import { isEncrypted, isOff, isOn, listOf, tlsFlags, tlsFrom, tlsWarnings } from './etcd-tls.ts'
 import { version } from './kontiki.ts'
 import { type LogFormat, type LogLevel, ServerLog } from './log.ts'
 import { complain, reasonFor, systemReason } from './program.ts'
@@ -121,9 +121,6 @@ const largestRequestBytes = 2_000_000
 
 /** The largest number of streams in HTTP/2, which is the default of etcd. */
 const noStreamsMax = 2 ** 32 - 1
-
-/** Values that turn such a flag off. */
-const off = ['', 'false', 'off']
 
 /** Flags without an effect, because the purpose does not exist here or is always fulfilled. */
 const withoutEffect = words(`
@@ -315,7 +312,7 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
 export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings {
   const given = (name: UsedFlag): string => flags.get(name) || defaults[name]
   for (const [name, problem] of Object.entries(unsupported)) {
-    if (!off.includes(flags.get(name) ?? '')) throw new Error(`--${name} ${problem}`)
+    if (isOn(flags, name)) throw new Error(`--${name} ${problem}`)
   }
   const addresses = (name: UsedFlag): string[] => {
     const isTcp = (url: string): boolean => name !== 'listen-client-urls' || socketOf(url) === null
@@ -426,7 +423,7 @@ function optionsFrom(
       given('watch-progress-notify-interval'),
     ),
     requestBytesMax: Math.min(numberFrom('max-request-bytes'), largestRequestBytes),
-    checksChanges: !off.includes(given('strict-reconfig-check')),
+    checksChanges: !isOff(given('strict-reconfig-check')),
     ...(hasCallsMax && { callsMax: Math.min(numberFrom('max-concurrent-streams'), noStreamsMax) }),
     learnersMax: numberFrom('max-learners'),
     operationsMax: numberFrom('max-txn-ops'),

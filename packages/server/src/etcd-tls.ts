@@ -46,7 +46,11 @@ export const tlsFlags: readonly string[] = [
 ]
 
 export function isOn(flags: Flags, name: string): boolean {
-  return !/^(|0|f|false|off)$/i.test(flags.get(name) ?? '')
+  return !isOff(flags.get(name) ?? '')
+}
+
+export function isOff(value: string): boolean {
+  return /^(|0|f|false|off)$/i.test(value)
 }
 
 export function listOf(text = ''): string[] {

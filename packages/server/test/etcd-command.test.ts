@@ -53,6 +53,11 @@ test.each([
   expect(settingsOf(flags).etcd).toMatchObject(expected)
 })
 
+test.each(['false', 'False', 'f', '0'])('the value %s turns a switch off', (value) => {
+  const flags = `--strict-reconfig-check=${value} --force-new-cluster=${value}`
+  expect(settingsOf(flags).etcd?.checksChanges).toBe(false)
+})
+
 test('variables are read, and flags take precedence', () => {
   const environment = { ETCD_NAME: 'x', ETCD_DATA_DIR: 'y', ETCD_PORT: 'tcp://10.0.0.1' }
   expect(settingsOf('--name z', environment)).toMatchObject({ id: 'z', dataDir: 'y' })
