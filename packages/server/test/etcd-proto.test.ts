@@ -38,10 +38,9 @@ test('the messages have the fields of the table', () => {
   const described = types.map(({ name, fieldsArray }) => {
     return [name, Object.fromEntries(fieldsArray.map((field) => [field.name, rowOf(field)]))]
   })
-  // The stored messages occur only in snapshots, and the request for the health is not decoded.
+  // The stored messages occur only in snapshots.
   const sent = Object.entries(messages).filter(([name]) => !name.startsWith('Stored'))
-  const table = { ...Object.fromEntries(sent), HealthCheckRequest: { service: [1, 'text'] } }
-  expect(table).toEqual(Object.fromEntries(described))
+  expect(Object.fromEntries(sent)).toEqual(Object.fromEntries(described))
 })
 
 test('the enums have the values of the JSON gateway', () => {

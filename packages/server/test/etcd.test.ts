@@ -275,6 +275,13 @@ async function read(path: string, { port } = etcd): Promise<[number, string]> {
   return [response.status, await response.text()]
 }
 
+test('the health check of gRPC knows the server, and no service by its name', async () => {
+  const types = ['HealthCheckRequest', 'HealthCheckResponse'] as const
+  const check = (service: string) => client.call('/grpc.health.v1.Health/Check', types, { service })
+  expect((await check('')).status).toBe(1)
+  await expect(check('other')).rejects.toMatchObject({ code: 5, details: 'unknown service' })
+})
+
 test('HTTP clients can read the version, the health and the metrics', async () => {
   const version = '{"etcdserver":"3.6.14","etcdcluster":"3.6.0","storage":"3.6.0"}'
   expect(await read('/version')).toEqual([200, version])

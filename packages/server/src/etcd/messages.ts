@@ -306,6 +306,9 @@ export const messages = {
     header: [1, 'ResponseHeader'],
     kv: [2, 'KeyValue'],
   },
+  HealthCheckRequest: {
+    service: [1, 'text'],
+  },
   HealthCheckResponse: {
     status: [1, 'number'],
   },

@@ -2,11 +2,11 @@
 import { once } from 'node:events'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { crc32 } from 'node:zlib'
-import { type Call, type ServerStreamingCall, Status } from '@kontiki/grpc'
+import { type Call, GrpcError, type ServerStreamingCall, Status } from '@kontiki/grpc'
 import { openAdmin, StoreError } from 'kontiki'
 import { keyValueOf } from './key-values.ts'
 import { type EtcdMember, etcdError, idOf, type Methods, type Requester } from './member.ts'
-import { encode, type Message } from './messages.ts'
+import { decode, encode, type Message } from './messages.ts'
 import { sendSnapshot } from './snapshots.ts'
 
 /** The version of etcd whose API this is. Clients use it to select features. */
@@ -19,7 +19,12 @@ const serving = encode('HealthCheckResponse', { status: 1 })
 /** What clients and load balancers ask when they connect. */
 function connectionMethods(): Methods {
   return {
-    '/grpc.health.v1.Health/Check': { unary: () => serving },
+    '/grpc.health.v1.Health/Check': {
+      unary: (request) => {
+        if (decode('HealthCheckRequest', request).service === '') return serving
+        throw new GrpcError(Status.NOT_FOUND, 'unknown service')
+      },
+    },
     '/grpc.health.v1.Health/Watch': {
       serverStreaming: async (_, call) => {
         call.write(serving)
