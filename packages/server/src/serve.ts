@@ -163,7 +163,7 @@ function placeOptions(): Option[] {
       '--etcd-listen <host:port,...>',
       `addresses for the clients of etcd, or off (default: ${defaultEtcdAddress}, if it is free)`,
       'KONTIKI_ETCD_LISTEN',
-    ).argParser((text) => (text === 'off' ? text : text.split(',').map(addressText).join(','))),
+    ).argParser(etcdAddresses),
     option(
       '--page [host:port]',
       'show the cluster on a web page (default: a free port of 127.0.0.1; the log has the address)',
@@ -407,6 +407,12 @@ const engineFlags = [
   '--heap-growing-percent=200',
   ...(process.versions.node.startsWith('20.') ? ['--interrupt-budget=20000'] : []),
 ]
+
+function etcdAddresses(text: string): string {
+  if (text === 'off') return text
+  if (text.includes(':')) return text.split(',').map(addressText).join(',')
+  throw new InvalidArgumentError('give an address in the form host:port, or off.')
+}
 
 /** Starts the server, and resolves when it runs. The process ends on a signal or a failure. */
 export async function serve(settings: ServeSettings, format: LogFormat): Promise<StoreMember> {

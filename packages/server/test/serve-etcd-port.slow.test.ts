@@ -123,6 +123,11 @@ test('the port stays free with --etcd-listen off', async () => {
   expect([await isFree(), linesAboutEtcd(run)]).toEqual([true, []])
 })
 
+test('the error for --etcd-listen false names the value off', async () => {
+  const ended = await store.run(store.serveArguments('a', '--etcd-listen', 'false'))
+  expect([ended.status, ended.stderr]).toEqual([2, expect.stringContaining('host:port, or off')])
+})
+
 test('the port stays free for a listed server', async () => {
   const run = await store.startIn(byDefault, 'a', '--servers', `${store.list},b=${address}`)
   await run.says(warns)
