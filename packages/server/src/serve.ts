@@ -8,12 +8,9 @@ import { setFlagsFromString } from 'node:v8'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { ApplyError, OptionError, type ServerStatus, type TlsSetting } from 'kontiki'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
-import {
-  type ByteServer,
-  openStoreMember,
-  type StoreMember,
-} from 'kontiki/internal/library/open-store.js'
+import { openStoreMember } from 'kontiki/internal/library/open-store.js'
 import { credentialsOf } from 'kontiki/internal/library/options.js'
+import type { ByteServer, StoreMember } from 'kontiki/internal/library/store-member.js'
 import { defaultOptions } from 'kontiki/internal/raft'
 import { defaultSnapshotOptions, type GivenSnapshotOptions } from 'kontiki/internal/server'
 import {

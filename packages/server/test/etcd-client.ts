@@ -6,11 +6,8 @@ import {
   Metadata,
   type ServiceError,
 } from '@grpc/grpc-js'
-import {
-  type ByteServer,
-  openStoreMember,
-  type StoreMemberSettings,
-} from 'kontiki/internal/library/open-store.js'
+import { openStoreMember, type StoreMemberSettings } from 'kontiki/internal/library/open-store.js'
+import type { ByteServer } from 'kontiki/internal/library/store-member.js'
 import { type EtcdSettings, serveEtcd } from '../src/etcd/index.ts'
 import { decode, encode, type Given, type Message, type MessageName } from '../src/etcd/messages.ts'
 

@@ -22,10 +22,10 @@ import {
   type TlsSetting,
 } from 'kontiki'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
-import type { ByteServer, StoreMember } from 'kontiki/internal/library/open-store.js'
 import type { PutCaller } from 'kontiki/internal/library/put-batches.js'
 import type { StoreConnection } from 'kontiki/internal/library/store-connection.js'
 import { certifiedUser, type StoreGuard } from 'kontiki/internal/library/store-guard.js'
+import type { ByteServer, StoreMember } from 'kontiki/internal/library/store-member.js'
 import {
   anonymous,
   clusterMember,

@@ -1,0 +1,241 @@
+/** The connection of a store whose server is in this process. */
+import { setTimeout as delay } from 'node:timers/promises'
+import { bytesEqual } from '../base/bytes.ts'
+import { KontikiError } from '../client/index.ts'
+import type { LogIndex } from '../raft/index.ts'
+import {
+  type AccessControl,
+  clusterMember,
+  encodeStoreResult,
+  hasPrincipal,
+  type KeyRange,
+  type KeyValue,
+  type Principal,
+  PrincipalPrefix,
+  type StoreMachine,
+  type StoreResult,
+  StoreUpkeep,
+  wholeWatch,
+} from '../store/index.ts'
+import type { KontikiServer } from './open-server.ts'
+import type { ByteClient } from './operations.ts'
+import { StoreConnection, StoreError } from './store-connection.ts'
+import type { StoreGuard } from './store-guard.ts'
+
+export type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
+
+interface UpkeepLimits {
+  readonly historyMs: number
+  readonly historyRevisions: number
+  readonly quotaBytes: number
+}
+
+/** How long this server may be behind the one that has returned a large result. */
+const largeResultMs = 5000
+
+/** How often the leader looks for leases and history whose time is over. */
+const tickMs = 250
+
+/** How long a login waits for the newest users. It must also work without a majority. */
+const refreshMs = 250
+
+/** A member of a store in this process. Its own requests are always allowed. */
+export class StoreMember extends StoreConnection {
+  readonly name: string
+  readonly server: ByteServer
+  readonly machine: StoreMachine
+  readonly guard: StoreGuard
+  /** Commands for clients (see `actingFor`) that the cluster has not answered. A batch is one. */
+  failedProposals = 0
+  #refreshed: Promise<void> | null = null
+
+  constructor(
+    server: ByteServer,
+    machine: StoreMachine,
+    guard: StoreGuard,
+    { historyMs, historyRevisions, quotaBytes }: UpkeepLimits,
+  ) {
+    super(asMember(server, machine.access))
+    this.guard = guard
+    guard.refresh = () => {
+      this.#refreshed ??= this.#refreshUsers().finally(() => {
+        this.#refreshed = null
+      })
+      return this.#refreshed
+    }
+    this.name = server.id
+    this.server = server
+    this.machine = machine
+    const { role, term } = server.status()
+    if (role === 'leader') machine.lead(term)
+    server.on('role', (event) => machine.lead(event.role === 'leader' ? event.term : null))
+    const upkeep = new StoreUpkeep(machine, historyMs, quotaBytes, historyRevisions)
+    const ticks = setInterval(() => this.#tick(upkeep), tickMs).unref()
+    server.on('closed', () => {
+      clearInterval(ticks)
+      this.ended(`server ${server.id} was closed`)
+    })
+  }
+
+  /** Returns a connection for the requests of a client. Its `changes` are not checked. */
+  actingFor(principal: Principal): StoreConnection {
+    return new Delegate(this, new PrincipalPrefix(principal))
+  }
+
+  /** Resolves with true when a change of the users is applied here, or with false after a time. */
+  async hasUsersOf(accessRevision: number, timeoutMs: number): Promise<boolean> {
+    const deadline = performance.now() + timeoutMs
+    while (this.machine.access.revision < accessRevision) {
+      if (performance.now() > deadline || this.endOf().aborted) return false
+      await delay(1)
+    }
+    return true
+  }
+
+  async #refreshUsers(): Promise<void> {
+    if (this.server.status().leaderId === null) return
+    const stats = await this.ask({ kind: 'stats' }, { timeoutMs: refreshMs }).catch(() => null)
+    if (stats?.kind === 'stats') await this.hasUsersOf(stats.accessRevision ?? 0, refreshMs)
+  }
+
+  override answered(revision: number, nextRevision: number): void {
+    super.answered(revision, nextRevision)
+  }
+
+  nextRevision(): number {
+    // This server may not have applied the change with the highest revision in an answer yet.
+    return Math.max(this.machine.watches.revision, this.seenRevision) + 1
+  }
+
+  async *changes<Item>(
+    keys: KeyRange,
+    fromRevision: number | Promise<number>,
+    signal: AbortSignal | undefined,
+    itemOf: (change: KeyValue) => Item,
+  ): AsyncGenerator<Item, void> {
+    const ended = this.endOf(signal)
+    let resume = (): void => {}
+    const wake = (): void => resume()
+    const wanted = { ...wholeWatch, keys, fromRevision: await fromRevision }
+    const watch = this.machine.watches.open(wanted, wake)
+    ended.addEventListener('abort', wake)
+    try {
+      for (;;) {
+        ended.throwIfAborted()
+        const message = watch.take()
+        if (message === null) {
+          await new Promise<void>((resolve) => {
+            resume = resolve
+          })
+        } else if (message.kind === 'searching') {
+          await delay(0)
+        } else if (message.kind === 'compacted') {
+          throw new StoreError('compacted')
+        } else {
+          for (const { entry } of message.changes) yield itemOf(entry)
+        }
+      }
+    } finally {
+      ended.removeEventListener('abort', wake)
+      watch.close()
+    }
+  }
+
+  close(): Promise<void> {
+    return this.server.close()
+  }
+
+  /** Waits until all sockets are read, so that the puts of different clients share a batch. */
+  override soon(send: () => void): void {
+    setImmediate(send)
+  }
+
+  #tick(upkeep: StoreUpkeep): void {
+    const commands = upkeep.tick(performance.now(), this.server.status().role === 'leader')
+    for (const command of commands) this.propose(command).catch(() => {})
+  }
+
+  /** Waits until this server has applied the command too, and returns the result from there. */
+  override async largeResult(index: LogIndex): Promise<StoreResult> {
+    const deadline = performance.now() + largeResultMs
+    for (;;) {
+      const result = this.machine.largeResult(index)
+      if (result !== null) return result
+      this.endOf().throwIfAborted()
+      if (performance.now() > deadline) return super.largeResult(index)
+      await delay(1)
+    }
+  }
+}
+
+/* The senders of the requests that a member makes. */
+
+const memberPrefix = new PrincipalPrefix(clusterMember)
+
+const needsSender = encodeStoreResult({ kind: 'error', code: 'userEmpty' })
+
+/**
+ * Names the member as the sender if there is access control. A server that is behind learns that
+ * from a refusal, and repeats the request.
+ */
+function asMember(server: ByteServer, access: AccessControl): ByteClient {
+  type Send = (request: Uint8Array) => Promise<Uint8Array>
+  const named = (request: Uint8Array, send: Send): Promise<Uint8Array> => {
+    return send(memberPrefix.before(request)).then((result) => {
+      if (!hasPrincipal(result) || memberPrefix.begins(result)) return result
+      throw new KontikiError('SESSION_EXPIRED', 'unknown', 'a user has used the session')
+    })
+  }
+  const sent = (request: Uint8Array, send: Send): Promise<Uint8Array> => {
+    if (access.isEnabled) return named(request, send)
+    return send(request).then((result) => {
+      return bytesEqual(result, needsSender) ? named(request, send) : result
+    })
+  }
+  return {
+    propose: (command, settings) => sent(command, (bytes) => server.propose(bytes, settings)),
+    query: (query, settings) => sent(query, (bytes) => server.query(bytes, settings)),
+  }
+}
+
+/** Sends requests through a member, with the permissions of one of its clients. */
+class Delegate extends StoreConnection {
+  readonly name: string
+  readonly changes: StoreConnection['changes']
+  readonly #member: StoreMember
+
+  constructor(member: StoreMember, sender: PrincipalPrefix) {
+    const { server } = member
+    const failed = (error: unknown): never => {
+      member.failedProposals += 1
+      throw error
+    }
+    super({
+      propose: (bytes, settings) => server.propose(sender.before(bytes), settings).catch(failed),
+      query: (query, settings) => server.query(sender.before(query), settings),
+    })
+    this.name = member.name
+    this.operationsMax = member.operationsMax
+    this.changes = member.changes.bind(member)
+    this.#member = member
+  }
+
+  nextRevision(): number {
+    return this.#member.nextRevision()
+  }
+
+  /** The member stays open. */
+  async close(): Promise<void> {}
+
+  protected override answered(revision: number, nextRevision: number): void {
+    this.#member.answered(revision, nextRevision)
+  }
+
+  protected override soon(send: () => void): void {
+    this.#member.soon(send)
+  }
+
+  protected override largeResult(index: LogIndex): Promise<StoreResult> {
+    return this.#member.largeResult(index)
+  }
+}
