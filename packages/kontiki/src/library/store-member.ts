@@ -1,8 +1,8 @@
 /** The connection of a store whose server is in this process. */
-import { setTimeout as delay } from 'node:timers/promises'
 import { bytesEqual } from '../base/bytes.ts'
 import { KontikiError } from '../client/index.ts'
 import type { LogIndex } from '../raft/index.ts'
+import type { ServerStatus } from '../server/index.ts'
 import {
   type AccessControl,
   clusterMember,
@@ -19,12 +19,17 @@ import {
 } from '../store/index.ts'
 import type { KontikiServer } from './open-server.ts'
 import type { ByteClient } from './operations.ts'
-import { StoreConnection, StoreError } from './store-connection.ts'
+import { StoreConnection, StoreError, type StoreRuntime } from './store-connection.ts'
 import type { StoreGuard } from './store-guard.ts'
 
 export type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 
-interface UpkeepLimits {
+/** What a member needs from its server. Simulated clusters have their own. */
+export interface MemberServer extends ByteClient, Pick<ByteServer, 'id' | 'on' | 'close'> {
+  status(): Pick<ServerStatus, 'role' | 'term' | 'leaderId'>
+}
+
+export interface UpkeepLimits {
   readonly historyMs: number
   readonly historyRevisions: number
   readonly quotaBytes: number
@@ -40,9 +45,10 @@ const tickMs = 250
 const refreshMs = 250
 
 /** A member of a store in this process. Its own requests are always allowed. */
-export class StoreMember extends StoreConnection {
+export class StoreMember<Server extends MemberServer = ByteServer> extends StoreConnection {
   readonly name: string
-  readonly server: ByteServer
+  declare readonly runtime: StoreRuntime
+  readonly server: Server
   readonly machine: StoreMachine
   readonly guard: StoreGuard
   /** Commands for clients (see `actingFor`) that the cluster has not answered. A batch is one. */
@@ -50,12 +56,14 @@ export class StoreMember extends StoreConnection {
   #refreshed: Promise<void> | null = null
 
   constructor(
-    server: ByteServer,
+    server: Server,
     machine: StoreMachine,
     guard: StoreGuard,
     { historyMs, historyRevisions, quotaBytes }: UpkeepLimits,
+    runtime?: StoreRuntime,
   ) {
     super(asMember(server, machine.access))
+    if (runtime !== undefined) this.runtime = runtime
     this.guard = guard
     guard.refresh = () => {
       this.#refreshed ??= this.#refreshUsers().finally(() => {
@@ -70,9 +78,13 @@ export class StoreMember extends StoreConnection {
     if (role === 'leader') machine.lead(term)
     server.on('role', (event) => machine.lead(event.role === 'leader' ? event.term : null))
     const upkeep = new StoreUpkeep(machine, historyMs, quotaBytes, historyRevisions)
-    const ticks = setInterval(() => this.#tick(upkeep), tickMs).unref()
+    const tick = (): void => {
+      cancelTick = this.runtime.after(tickMs, tick)
+      this.#tick(upkeep)
+    }
+    let cancelTick = this.runtime.after(tickMs, tick)
     server.on('closed', () => {
-      clearInterval(ticks)
+      cancelTick()
       this.ended(`server ${server.id} was closed`)
     })
   }
@@ -84,10 +96,10 @@ export class StoreMember extends StoreConnection {
 
   /** Resolves with true when a change of the users is applied here, or with false after a time. */
   async hasUsersOf(accessRevision: number, timeoutMs: number): Promise<boolean> {
-    const deadline = performance.now() + timeoutMs
+    const deadline = this.runtime.now() + timeoutMs
     while (this.machine.access.revision < accessRevision) {
-      if (performance.now() > deadline || this.endOf().aborted) return false
-      await delay(1)
+      if (this.runtime.now() > deadline || this.endOf().aborted) return false
+      await this.#delay(1)
     }
     return true
   }
@@ -128,7 +140,7 @@ export class StoreMember extends StoreConnection {
             resume = resolve
           })
         } else if (message.kind === 'searching') {
-          await delay(0)
+          await this.#delay(0)
         } else if (message.kind === 'compacted') {
           throw new StoreError('compacted')
         } else {
@@ -150,20 +162,24 @@ export class StoreMember extends StoreConnection {
     setImmediate(send)
   }
 
+  #delay(ms: number): Promise<void> {
+    return new Promise((resolve) => this.runtime.after(ms, resolve))
+  }
+
   #tick(upkeep: StoreUpkeep): void {
-    const commands = upkeep.tick(performance.now(), this.server.status().role === 'leader')
+    const commands = upkeep.tick(this.runtime.now(), this.server.status().role === 'leader')
     for (const command of commands) this.propose(command).catch(() => {})
   }
 
   /** Waits until this server has applied the command too, and returns the result from there. */
   override async largeResult(index: LogIndex): Promise<StoreResult> {
-    const deadline = performance.now() + largeResultMs
+    const deadline = this.runtime.now() + largeResultMs
     for (;;) {
       const result = this.machine.largeResult(index)
       if (result !== null) return result
       this.endOf().throwIfAborted()
-      if (performance.now() > deadline) return super.largeResult(index)
-      await delay(1)
+      if (this.runtime.now() > deadline) return super.largeResult(index)
+      await this.#delay(1)
     }
   }
 }
@@ -178,7 +194,7 @@ const needsSender = encodeStoreResult({ kind: 'error', code: 'userEmpty' })
  * Names the member as the sender if there is access control. A server that is behind learns that
  * from a refusal, and repeats the request.
  */
-function asMember(server: ByteServer, access: AccessControl): ByteClient {
+function asMember(server: ByteClient, access: AccessControl): ByteClient {
   type Send = (request: Uint8Array) => Promise<Uint8Array>
   const named = (request: Uint8Array, send: Send): Promise<Uint8Array> => {
     return send(memberPrefix.before(request)).then((result) => {
@@ -202,9 +218,9 @@ function asMember(server: ByteServer, access: AccessControl): ByteClient {
 class Delegate extends StoreConnection {
   readonly name: string
   readonly changes: StoreConnection['changes']
-  readonly #member: StoreMember
+  readonly #member: StoreMember<MemberServer>
 
-  constructor(member: StoreMember, sender: PrincipalPrefix) {
+  constructor(member: StoreMember<MemberServer>, sender: PrincipalPrefix) {
     const { server } = member
     const failed = (error: unknown): never => {
       member.failedProposals += 1
