@@ -1,0 +1,69 @@
+/**
+ * Parses durations, sizes, whole numbers and switches, for flags, variables, files and options.
+ * Each parser returns null for text that it cannot read without a guess, such as `1,5s`; the caller
+ * reports where the text was. docs/guide/serve.md lists the forms.
+ */
+
+/** The milliseconds of each unit. Months and years are missing, because their lengths vary. */
+const timeUnits: readonly (readonly [RegExp, number])[] = [
+  [/^ns$/i, 1e-6],
+  [/^[uµμ]s$/i, 1e-3],
+  [/^(ms|msecs?|millis|milliseconds?)$/i, 1],
+  [/^(s|secs?|seconds?)$/i, 1000],
+  // A capital M means months in other programs.
+  [/^m$/, 60_000],
+  [/^(mins?|minutes?)$/i, 60_000],
+  [/^(h|hrs?|hours?)$/i, 3_600_000],
+  [/^(d|days?)$/i, 86_400_000],
+  [/^(w|weeks?)$/i, 604_800_000],
+]
+
+const decimal = String.raw`\d+(?:\.\d*)?|\.\d+`
+const bareNumber = new RegExp(`^(?:${decimal})$`)
+const timePart = new RegExp(String.raw`(${decimal})\s*(\p{L}+)\s*`, 'guy')
+const size = new RegExp(String.raw`^(${decimal})\s*(?:([kmgt])(i?)b?)$`, 'i')
+
+/**
+ * Returns the milliseconds of `250ms`, `1.5s`, `5 min`, `1h30m` or `1d`, which includes Go's
+ * durations that are not negative. A number without a unit counts `bareUnitMs`.
+ */
+export function parseDuration(text: string, bareUnitMs: number): number | null {
+  const given = text.trim().replace(/^\+/, '')
+  if (bareNumber.test(given)) return rounded(Number(given) * bareUnitMs)
+  let ms = 0
+  let length = 0
+  for (const [part, count, unit = ''] of given.matchAll(timePart)) {
+    ms += Number(count) * (timeUnits.find(([names]) => names.test(unit))?.[1] ?? Number.NaN)
+    length += part.length
+  }
+  return length > 0 && length === given.length ? rounded(ms) : null
+}
+
+/** Removes the error of binary fractions: 1.1 * 1000 is not 1100. */
+function rounded(value: number): number | null {
+  return Number.isFinite(value) ? Number(value.toPrecision(15)) : null
+}
+
+/** Returns the bytes of `4096`, `2GB` (powers of 1000) or `1.5 GiB` (powers of 1024). */
+export function parseSize(text: string): number | null {
+  const [, count, prefix, binary] = size.exec(text.trim()) ?? []
+  if (prefix === undefined) return parseWholeNumber(text.trim().replace(/(b|bytes?)$/i, ''))
+  const unit = (binary === '' ? 1000 : 1024) ** ('kmgt'.indexOf(prefix.toLowerCase()) + 1)
+  const bytes = Math.round(Number(count) * unit)
+  return Number.isSafeInteger(bytes) ? bytes : null
+}
+
+/** Returns the value of `2000000`, `2_000_000`, `2,000,000`, `2 000 000`, `2e6` or `0x10`. */
+export function parseWholeNumber(text: string): number | null {
+  const given = text.trim().replace(/^\+/, '')
+  const isGrouped = /^[1-9]\d{0,2}([,_\s]\d{3})+$/.test(given)
+  if (!isGrouped && !/^(\d+(\.0)?|\d+(\.\d+)?e\+?\d+|0x[\da-f]+)$/i.test(given)) return null
+  const value = Number(given.replace(/[,_\s]/g, ''))
+  return Number.isSafeInteger(value) ? value : null
+}
+
+/** Returns the value of a switch, in the words of Go and of YAML 1.1. Empty text means off. */
+export function parseSwitch(text: string): boolean | null {
+  if (/^(1|t|true|y|yes|on)$/i.test(text.trim())) return true
+  return /^(|0|f|false|n|no|off)$/i.test(text.trim()) ? false : null
+}
