@@ -10,3 +10,4 @@ export {
 export type { NodeDiskOptions } from './node-disk.ts'
 export { later, NodeDisk, ReadOnlyDisk } from './node-disk.ts'
 export type { Durability } from './node-file.ts'
+export { decodeText, readTextFile, userPath } from './user-files.ts'

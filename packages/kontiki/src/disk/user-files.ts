@@ -1,0 +1,62 @@
+/** Reads the text files that users write, and the paths that they type. */
+import { isUtf8 } from 'node:buffer'
+import { existsSync, readFileSync } from 'node:fs'
+import { homedir } from 'node:os'
+import { join } from 'node:path'
+
+/**
+ * Returns the path that a user means: without spaces around it, and with the home directory for
+ * `~`. A path that exists exactly as written stays unchanged, because it may hold a server's data.
+ */
+export function userPath(text: string): string {
+  const trimmed = text.trim()
+  const path = /^~($|[/\\])/.test(trimmed) ? join(homedir(), trimmed.slice(1)) : trimmed
+  return path === text || existsSync(text) ? text : path
+}
+
+/**
+ * What becomes of bytes that are not UTF-8: `replace` turns them into U+FFFD, `latin1` keeps
+ * different bytes different, and `refuse` throws an error with the line.
+ */
+export type InvalidBytes = 'replace' | 'latin1' | 'refuse'
+
+/** Reads a text file; see {@link decodeText}. */
+export function readTextFile(path: string, invalid: InvalidBytes = 'replace'): string {
+  return decodeText(readFileSync(userPath(path)), invalid)
+}
+
+/**
+ * Decodes UTF-8 or UTF-16, with or without a byte order mark. Lines end with a line feed, and
+ * no-break spaces become spaces, except in quotes and inside of words. Line numbers do not change.
+ */
+export function decodeText(bytes: Uint8Array, invalid: InvalidBytes = 'replace'): string {
+  const text = characters(bytes, invalid)
+    .replace(/\r\n?/g, '\n')
+    // Files that were concatenated have a byte order mark at the start of each part.
+    .replace(/(?<=^|\n)\ufeff+/g, '')
+  if (!/[\u00a0\u202f]/.test(text)) return text
+  return text.replace(quotedOrSpace, (found) => (/^["']/.test(found) ? found : ' '))
+}
+
+const inQuotes = /"[^"\\\n]*(?:\\.[^"\\\n]*)*"?|'[^'\n]*'/u
+const outsideOfWord = /(?<![\p{L}\d])[\u00a0\u202f]|[\u00a0\u202f](?![\p{L}\d])/u
+const quotedOrSpace = new RegExp(`${inQuotes.source}|${outsideOfWord.source}`, 'gu')
+
+function characters(given: Uint8Array, invalid: InvalidBytes): string {
+  const bytes = Buffer.from(given.buffer, given.byteOffset, given.length)
+  const start = bytes.toString('hex', 0, 4)
+  if (/^(fffe0000|0000feff|..000000|000000..)/.test(start)) {
+    throw new Error('the text is in UTF-32, or is binary data; save it as UTF-8')
+  }
+  // Without a byte order mark, the first character shows the encoding: it is ASCII in all formats.
+  const isBigEndian = /^(feff|00)/.test(start)
+  if (isBigEndian || /^(fffe|..00)/.test(start)) {
+    if (bytes.length % 2 === 1) throw new Error('the text is incomplete UTF-16; save it as UTF-8')
+    return (isBigEndian ? Buffer.from(bytes).swap16() : bytes).toString('utf16le')
+  }
+  if (invalid === 'replace' || isUtf8(bytes)) return bytes.toString('utf8')
+  const text = bytes.toString('latin1')
+  if (invalid === 'latin1') return text
+  const line = text.split(/\r\n?|\n/).findIndex((one) => !isUtf8(Buffer.from(one, 'latin1'))) + 1
+  throw new Error(`line ${line} is not valid UTF-8; save the text as UTF-8`)
+}
