@@ -59,6 +59,7 @@ import {
   type Synchronous,
 } from './operations.ts'
 import { checkTelemetry, type Telemetry } from './telemetry.ts'
+import { withParsedText } from './text-options.ts'
 
 /**
  * The settings of `openServer`. `codecs` is required if the state machine uses `Uint8Array` for
@@ -130,6 +131,8 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> {
    * option has no effect. Still, set it only for the start that needs it.
    */
   readonly rebuild?: boolean
+  /** @deprecated Use `rebuild`. */
+  readonly refill?: boolean
   /**
    * `memory` keeps the log in memory only. For tests: the other servers reject a server that
    * restarts without its data. `bootstrap` is implied, unless `join` is set.
@@ -169,7 +172,7 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> {
   /** Reports traces and metrics to OpenTelemetry. */
   readonly telemetry?: Telemetry | undefined
   /** Options of the Raft algorithm, such as the election timeout. */
-  readonly raft?: Partial<Omit<RaftOptions, 'sizeOfEntry'>>
+  readonly raft?: Partial<Omit<RaftOptions, 'sizeOfEntry'>> & FormerRaftOptions
   /** Limits for the requests and sessions of clients. */
   readonly service?: GivenServiceOptions
   /** Further timeouts and limits of this object's own `propose` and `query`. */
@@ -185,6 +188,12 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> {
   readonly connections?: Partial<ClientPlaces>
   /** When this server takes a snapshot of the state machine and trims its log. */
   readonly snapshots?: GivenSnapshotOptions
+}
+
+/** Options of the Raft algorithm that were renamed. */
+export interface FormerRaftOptions {
+  /** @deprecated Use `diskStallTimeoutMs`. */
+  readonly diskSilenceMaxMs?: number | null
 }
 
 interface ClientPlaces {
@@ -235,8 +244,9 @@ const windowMax = 16 * 1024
  * setting is invalid.
  */
 export function serverPlan<Command, Query, Result, Answer>(
-  settings: ServerSettings<Command, Query, Result, Answer>,
+  given: ServerSettings<Command, Query, Result, Answer>,
 ): ServerPlan {
+  const settings = withParsedText(given)
   checkNames('openServer', settings, settingNames)
   const id = checkName('id', settings.id)
   const servers = parseNamedServers('servers', settings.servers)
@@ -267,7 +277,7 @@ export function serverPlan<Command, Query, Result, Answer>(
     dataDir: checkStorage(settings.dataDir, settings.storage),
     start: checkStart(settings.bootstrap, settings.join, settings.storage),
     joinToken: checkJoinToken(settings.joinToken),
-    rebuild: settings.rebuild === true,
+    rebuild: (settings.rebuild ?? settings.refill) === true,
     machine: checkMachine(settings.stateMachine, settings.codecs),
     listen:
       settings.listen === undefined
@@ -286,7 +296,7 @@ export function serverPlan<Command, Query, Result, Answer>(
 }
 
 interface ReplicaOptions {
-  readonly raft?: Partial<RaftOptions>
+  readonly raft?: Partial<RaftOptions> & FormerRaftOptions
   readonly service?: GivenServiceOptions
   readonly snapshots?: GivenSnapshotOptions
 }
@@ -301,7 +311,7 @@ export function replicaOptions(
 ): Required<ReplicaOptions> & { readonly snapshots: SnapshotOptions } {
   checkParts({ raft, service, snapshots, sessions: service?.sessions })
   const options = {
-    raft: { ...raftDefaults, ...defaults.raft, ...raft },
+    raft: { ...raftDefaults, ...defaults.raft, ...withPresentNames(raft) },
     service: { ...service, sessions: { responsesMax: windowMax, ...service?.sessions } },
     snapshots: snapshotOptions({ ...defaults.snapshots, ...snapshots }),
   }
@@ -309,6 +319,12 @@ export function replicaOptions(
   raftOptions(options.raft)
   serviceOptions(options.service)
   return options
+}
+
+function withPresentNames(raft: ReplicaOptions['raft']): Partial<RaftOptions> {
+  const { diskSilenceMaxMs, ...present } = raft ?? {}
+  if (diskSilenceMaxMs === undefined) return present
+  return { ...present, diskStallTimeoutMs: present.diskStallTimeoutMs ?? diskSilenceMaxMs }
 }
 
 /** Returns the options of a client that belongs to a server, which answers it at once. */
@@ -401,6 +417,7 @@ const settingNames = Object.keys({
   join: 0,
   joinToken: 0,
   rebuild: 0,
+  refill: 0,
   storage: 0,
   stateMachine: 0,
   codecs: 0,

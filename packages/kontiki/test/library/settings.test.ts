@@ -81,9 +81,9 @@ describe('settings of a server', () => {
     ['sessions', { service: { sessions: [] } }],
     ['snapshots', { snapshots: true }],
     ['client', { client: 'mine' }],
-    ['preVote', { raft: { preVote: 'yes' } }],
+    ['preVote', { raft: { preVote: 'maybe' } }],
     ['followerReads', { service: { followerReads: 1 } }],
-    ['bootstrap', { bootstrap: 'yes' }],
+    ['bootstrap', { bootstrap: 'maybe' }],
     ['join', { join: 1 }],
   ])('a wrong %s is named: %j', async (option, settings) => {
     const error = await problem(settings)

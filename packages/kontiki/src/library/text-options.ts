@@ -1,0 +1,37 @@
+/** Converts options that a program passes as text, as it reads them from variables and files. */
+import { parseDuration, parseSize, parseSwitch } from '../base/quantities.ts'
+import { userPath } from '../disk/index.ts'
+import { OptionError } from '../raft/index.ts'
+
+const switches = ['bootstrap', 'join', 'rebuild', 'refill', 'preVote', 'verify']
+
+/** The groups of options. Other objects, such as a state machine, belong to the program. */
+const groups = ['raft', 'service', 'sessions', 'client', 'snapshots']
+
+/**
+ * Returns a copy in which text is replaced by its value. The name of an option determines its kind:
+ * `historyMs: '5m'`, `quotaBytes: '2GB'`, `bootstrap: 'true'`, `dataDir: '~/data'`. All other
+ * values are left to the checks of their options.
+ */
+export function withParsedText<Options>(options: Options): Options {
+  if (typeof options !== 'object' || options === null || Array.isArray(options)) return options
+  const parsed = Object.entries(options).map(([name, value]) => {
+    if (typeof value === 'string') return [name, parsedText(name, value)]
+    return [name, groups.includes(name) ? withParsedText(value) : value]
+  })
+  // Settings may inherit from an object with defaults.
+  return Object.setPrototypeOf(Object.fromEntries(parsed), Object.getPrototypeOf(options))
+}
+
+function parsedText(name: string, text: string): unknown {
+  const refuse = (form: string): never => {
+    throw new OptionError(name, `must be ${form}; it is '${text}'`)
+  }
+  if (name === 'dataDir') return userPath(text)
+  if (switches.includes(name)) return parseSwitch(text) ?? refuse('true or false')
+  if (name.endsWith('Ms')) {
+    return parseDuration(text, 1) ?? refuse("milliseconds, or a time such as '1.5s' or '5m'")
+  }
+  if (!/bytes/i.test(name)) return text
+  return parseSize(text) ?? refuse("a number of bytes, or a size such as '64MiB' or '1.5GB'")
+}

@@ -1,0 +1,44 @@
+/** Settings of a server that are given as text, or under a former name. */
+import { homedir } from 'node:os'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { serverPlan } from '../../src/library/options.ts'
+
+const stateMachine = { apply() {}, query() {}, snapshot() {}, restore() {} }
+
+function planOf(settings: object) {
+  const usual = { id: 'a', servers: 'a=127.0.0.1:1', dataDir: 'data', stateMachine }
+  return serverPlan({ ...usual, ...settings } as never)
+}
+
+test('the former names refill and diskSilenceMaxMs have the effect of the present ones', () => {
+  const { rebuild, raft } = planOf({ refill: true, raft: { diskSilenceMaxMs: 7000 } })
+  expect([rebuild, raft.diskStallTimeoutMs]).toEqual([true, 7000])
+  const both = planOf({ raft: { diskSilenceMaxMs: 7000, diskStallTimeoutMs: 900 } })
+  expect([both.rebuild, both.raft.diskStallTimeoutMs]).toEqual([false, 900])
+})
+
+test('switches, times, sizes and paths may be text', () => {
+  expect(
+    planOf({
+      bootstrap: 'true',
+      join: 'False',
+      dataDir: '~/data',
+      segmentBytes: '1MiB',
+      timeoutMs: '250',
+      raft: { electionTimeoutMaxMs: '1 s', preVote: 'no' },
+    }),
+  ).toMatchObject({
+    start: 'bootstrap',
+    dataDir: join(homedir(), 'data'),
+    segmentBytes: 2 ** 20,
+    client: { timeoutMs: 250 },
+    raft: { electionTimeoutMaxMs: 1000, preVote: false },
+  })
+})
+
+test('text that has no value is refused with its option', () => {
+  expect(() => planOf({ join: 'maybe' })).toThrow("join must be true or false; it is 'maybe'")
+  expect(() => planOf({ timeoutMs: '1,5s' })).toThrow(/^timeoutMs must be .*; it is '1,5s'$/)
+  expect(() => planOf({ reserveBytes: 'big' })).toThrow(/^reserveBytes must be .* a size such as/)
+})
