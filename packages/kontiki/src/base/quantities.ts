@@ -4,6 +4,11 @@
  * reports where the text was. docs/guide/serve.md lists the forms.
  */
 
+/** Removes spaces and quotes around a value. `docker --env-file` and cmd.exe pass them on. */
+export function unquoted(text: string): string {
+  return text.trim().replace(/^(?:"(.*)"|'(.*)'|“(.*)”|‘(.*)’)$/, '$1$2$3$4')
+}
+
 /** The milliseconds of each unit. Months and years are missing, because their lengths vary. */
 const timeUnits: readonly (readonly [RegExp, number])[] = [
   [/^ns$/i, 1e-6],
@@ -28,7 +33,7 @@ const size = new RegExp(String.raw`^(${decimal})\s*(?:([kmgt])(i?)b?)$`, 'i')
  * durations that are not negative. A number without a unit counts `bareUnitMs`.
  */
 export function parseDuration(text: string, bareUnitMs: number): number | null {
-  const given = text.trim().replace(/^\+/, '')
+  const given = unquoted(text).replace(/^\+/, '')
   if (bareNumber.test(given)) return rounded(Number(given) * bareUnitMs)
   let ms = 0
   let length = 0
@@ -46,8 +51,8 @@ function rounded(value: number): number | null {
 
 /** Returns the bytes of `4096`, `2GB` (powers of 1000) or `1.5 GiB` (powers of 1024). */
 export function parseSize(text: string): number | null {
-  const [, count, prefix, binary] = size.exec(text.trim()) ?? []
-  if (prefix === undefined) return parseWholeNumber(text.trim().replace(/(b|bytes?)$/i, ''))
+  const [, count, prefix, binary] = size.exec(unquoted(text)) ?? []
+  if (prefix === undefined) return parseWholeNumber(unquoted(text).replace(/(b|bytes?)$/i, ''))
   const unit = (binary === '' ? 1000 : 1024) ** ('kmgt'.indexOf(prefix.toLowerCase()) + 1)
   const bytes = Math.round(Number(count) * unit)
   return Number.isSafeInteger(bytes) ? bytes : null
@@ -55,7 +60,7 @@ export function parseSize(text: string): number | null {
 
 /** Returns the value of `2000000`, `2_000_000`, `2,000,000`, `2 000 000`, `2e6` or `0x10`. */
 export function parseWholeNumber(text: string): number | null {
-  const given = text.trim().replace(/^\+/, '')
+  const given = unquoted(text).replace(/^\+/, '')
   const isGrouped = /^[1-9]\d{0,2}([,_\s]\d{3})+$/.test(given)
   if (!isGrouped && !/^(\d+(\.0)?|\d+(\.\d+)?e\+?\d+|0x[\da-f]+)$/i.test(given)) return null
   const value = Number(given.replace(/[,_\s]/g, ''))
@@ -64,6 +69,6 @@ export function parseWholeNumber(text: string): number | null {
 
 /** Returns the value of a switch, in the words of Go and of YAML 1.1. Empty text means off. */
 export function parseSwitch(text: string): boolean | null {
-  if (/^(1|t|true|y|yes|on)$/i.test(text.trim())) return true
-  return /^(|0|f|false|n|no|off)$/i.test(text.trim()) ? false : null
+  if (/^(1|t|true|y|yes|on)$/i.test(unquoted(text))) return true
+  return /^(|0|f|false|n|no|off)$/i.test(unquoted(text)) ? false : null
 }

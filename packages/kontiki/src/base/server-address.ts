@@ -3,6 +3,7 @@
  * them, and that operators can type and read them.
  */
 import { utf8Length } from './bytes.ts'
+import { unquoted } from './quantities.ts'
 
 /** The length of the longest name or address, in bytes of UTF-8. */
 export const nameBytesMax = 255
@@ -36,6 +37,24 @@ export function hostAndPort(address: string, portMin = 1): HostAndPort | null {
   const port = Number(match?.[3])
   const isPort = port >= portMin && port <= 65_535
   return host !== '' && isPort && isName(address) ? { host, port } : null
+}
+
+/** Returns `host:port` for `http://host:port/`, and `a=host:port` for such an entry of a list. */
+export function plainAddress(text: string): string {
+  const nameEnd = text.indexOf('=') + 1
+  const address = unquoted(text.slice(nameEnd)).replace(/^(?:http|tcp):\/\/(.*?)\/?$/i, '$1')
+  return text.slice(0, nameEnd).trim() + address
+}
+
+/** Splits a list at commas, and at spaces or semicolons after a port. Omits empty entries. */
+export function addressesIn(list: string): string[] {
+  const entries = list.split(/,|(?<=:\d{1,5}\/?)[\s;]+(?![\s;=])/)
+  return entries.map(plainAddress).filter((entry) => entry !== '')
+}
+
+/** Returns the lines of a file of servers, without their comments. */
+export function linesWithoutComments(text: string): string[] {
+  return text.split('\n').map((line) => line.replace(/#.*/s, ''))
 }
 
 /** Quotes and shortens a text from outside, so that it fits into one line of a message. */
@@ -86,6 +105,7 @@ function nameShown(text: string): string {
 }
 
 function problemWith(text: string): string | null {
+  if (/^https:\/\//i.test(text)) return 'write host:port, and turn on TLS with the option tls'
   const colon = text.lastIndexOf(':')
   if (colon === -1) return 'an address has the form host:port'
   const host = text.slice(0, colon)

@@ -3,13 +3,15 @@ import { isUtf8 } from 'node:buffer'
 import { existsSync, readFileSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
+import { unquoted } from '../base/quantities.ts'
 
 /**
- * Returns the path that a user means: without spaces around it, and with the home directory for
- * `~`. A path that exists exactly as written stays unchanged, because it may hold a server's data.
+ * Returns the path that a user means: without spaces or quotes around it, and with the home
+ * directory for `~`. A path that exists exactly as written stays unchanged, because it may hold a
+ * server's data.
  */
 export function userPath(text: string): string {
-  const trimmed = text.trim()
+  const trimmed = unquoted(text)
   const path = /^~($|[/\\])/.test(trimmed) ? join(homedir(), trimmed.slice(1)) : trimmed
   return path === text || existsSync(text) ? text : path
 }

@@ -8,12 +8,14 @@ import { resolve } from 'node:path'
 import { isJoinToken, joinTokenBytes } from '../base/invitation.ts'
 import { Random } from '../base/random.ts'
 import {
+  addressesIn,
   addressProblem,
   type HostAndPort,
   hostAndPort,
   isServerName,
   listedServers,
   nameBytesMax,
+  plainAddress,
   quoted,
   ServerListError,
 } from '../base/server-address.ts'
@@ -26,6 +28,7 @@ import {
   withMemberProof,
   withPassword,
 } from '../client/index.ts'
+import { userPath } from '../disk/index.ts'
 import type { MemberPlan, Start } from '../member/index.ts'
 import {
   checkCount,
@@ -341,7 +344,7 @@ export type TlsSetting = string | TlsFiles
 
 /** Returns the paths of the files for TLS in a directory. */
 export function tlsFilesIn(directory: string): TlsFiles {
-  const path = (name: string): string => resolve(directory, name)
+  const path = (name: string): string => resolve(userPath(directory), name)
   return { caFile: path('ca.crt'), certFile: path('tls.crt'), keyFile: path('tls.key') }
 }
 
@@ -544,12 +547,12 @@ export function parseServers(option: string, list: unknown): GivenServer[] {
 }
 
 function entriesOf(list: unknown): string[] {
-  if (typeof list === 'string') return list.split(',')
-  if (Array.isArray(list)) return list.map(String)
+  if (typeof list === 'string') return addressesIn(list)
+  if (Array.isArray(list)) return list.map(String).map(plainAddress)
   if (typeof list !== 'object' || list === null) {
     throw new ServerListError(`it is ${String(list)}`)
   }
-  return Object.entries(list).map(([id, address]) => `${id}=${String(address)}`)
+  return Object.entries(list).map(([id, address]) => `${id}=${plainAddress(String(address))}`)
 }
 
 /** Parses a list of servers in which each must have a name. */

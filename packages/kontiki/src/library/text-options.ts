@@ -1,5 +1,6 @@
 /** Converts options that a program passes as text, as it reads them from variables and files. */
 import { parseDuration, parseSize, parseSwitch } from '../base/quantities.ts'
+import { plainAddress } from '../base/server-address.ts'
 import { userPath } from '../disk/index.ts'
 import { OptionError } from '../raft/index.ts'
 
@@ -28,6 +29,7 @@ function parsedText(name: string, text: string): unknown {
     throw new OptionError(name, `must be ${form}; it is '${text}'`)
   }
   if (name === 'dataDir') return userPath(text)
+  if (name === 'listen') return plainAddress(text)
   if (switches.includes(name)) return parseSwitch(text) ?? refuse('true or false')
   if (name.endsWith('Ms')) {
     return parseDuration(text, 1) ?? refuse("milliseconds, or a time such as '1.5s' or '5m'")

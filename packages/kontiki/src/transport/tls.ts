@@ -7,8 +7,8 @@
  * is that of a client, which can neither send the messages of Raft nor answer other clients.
  * {@link TlsRules} replace this for the certificates of etcd, and for those without an authority.
  */
+
 import { X509Certificate } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import {
   checkServerIdentity as checkHost,
@@ -22,6 +22,7 @@ import {
   TLSSocket,
   type TlsOptions,
 } from 'node:tls'
+import { readTextFile } from '../disk/index.ts'
 import { systemCode, TransportError } from './errors.ts'
 
 /** The paths of the files for TLS, all in the format PEM. */
@@ -246,7 +247,7 @@ function requireValid(path: string, { validFrom, validTo }: X509Certificate): vo
 
 function read(path: string): string {
   try {
-    const text = readFileSync(path, 'utf8')
+    const text = readTextFile(path)
     if (text === '') throw new Error('it is empty')
     return text
   } catch (error) {

@@ -37,6 +37,14 @@ test('switches, times, sizes and paths may be text', () => {
   })
 })
 
+test('addresses may be URLs', () => {
+  const forms = ['a=http://h:1/, b=h:2', { a: 'http://h:1', b: ' h:2' }, ['a=tcp://h:1', 'b=h:2']]
+  for (const servers of forms) {
+    expect(Object.fromEntries(planOf({ servers }).servers)).toEqual({ a: 'h:1', b: 'h:2' })
+  }
+  expect(planOf({ listen: 'http://[::1]:3' }).listen).toEqual({ host: '::1', port: 3 })
+})
+
 test('text that has no value is refused with its option', () => {
   expect(() => planOf({ join: 'maybe' })).toThrow("join must be true or false; it is 'maybe'")
   expect(() => planOf({ timeoutMs: '1,5s' })).toThrow(/^timeoutMs must be .*; it is '1,5s'$/)
