@@ -2,10 +2,12 @@
  * The servers of the demo, and their folder. Committed commands are read from the log files, and
  * reported as events.
  */
-import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+
+import { existsSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { isFree } from '@kontiki/server/internal/waiting.js'
 import { type ServerAddress, ServerListError } from 'kontiki/internal/base/server-address.js'
+import { readTextFile } from 'kontiki/internal/disk'
 import {
   type ClusterEvents,
   type ClusterServer,
@@ -128,7 +130,7 @@ export async function openFolder(parent: string, fresh: boolean): Promise<DemoFo
 function readList(listFile: string, shownPath: string): readonly ServerAddress[] {
   const file = `${shownPath}${listName}`
   try {
-    const servers = parseServerList(readFileSync(listFile, 'utf8'), file)
+    const servers = parseServerList(readTextFile(listFile), file)
     if (servers.length === demoServers) return servers
   } catch (error) {
     if (!(error instanceof ServerListError)) throw error

@@ -4,13 +4,13 @@
  */
 import { randomBytes } from 'node:crypto'
 import * as fs from 'node:fs'
-import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
+import { existsSync, readdirSync, statSync } from 'node:fs'
 import { crc32 } from 'node:zlib'
 import { reasonFor, systemReason } from '@kontiki/server/internal/program.js'
 import { Terminal } from '@kontiki/server/internal/terminal.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
-import { exposureOf, later, lockDirectory, NodeDisk } from 'kontiki/internal/disk'
+import { exposureOf, later, lockDirectory, NodeDisk, readTextFile } from 'kontiki/internal/disk'
 import type { Clock, Storage } from 'kontiki/internal/ports'
 import { OptionError } from 'kontiki/internal/raft'
 import type { Observation } from 'kontiki/internal/server'
@@ -126,7 +126,7 @@ class RaftServer {
     const { listFile, identity } = this.#settings
     let text: string
     try {
-      text = readFileSync(listFile, 'utf8')
+      text = readTextFile(listFile)
     } catch (error) {
       throw new Error(`cannot read ${listFile}: ${systemReason(error)}`)
     }

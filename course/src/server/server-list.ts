@@ -5,6 +5,7 @@
  */
 import {
   addressProblem,
+  linesWithoutComments,
   listedServers,
   parseAddress,
   type ServerAddress,
@@ -20,7 +21,7 @@ export interface ServerLine extends ServerAddress {
 
 /** Parses a list of servers. `file` is its name for messages. Throws {@link ServerListError}. */
 export function parseServerList(text: string, file: string): readonly ServerLine[] {
-  const lines = text.split('\n').map((line) => [line])
+  const lines = linesWithoutComments(text).map((line) => [line])
   const nameProblem = (name: string): string =>
     `an address has the form host:port, without ${name}=`
   const servers = listedServers(lines, { file, serversMax, nameProblem, addressProblem })

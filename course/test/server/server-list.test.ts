@@ -16,6 +16,11 @@ describe('the list (C2)', () => {
     ])
   })
 
+  test('may have comments', () => {
+    const servers = parseServerList('# servers\r\na:1 # this one\r\n# b:2\r\n', 'f')
+    expect(servers).toEqual([{ id: 'a:1', host: 'a', port: 1, line: 2 }])
+  })
+
   test.each([
     ['a:1\nb 2', 'f:2: b 2: an address has the form host:port'],
     ['a:1\n:2', 'f:2: :2: there is no host before the port'],
