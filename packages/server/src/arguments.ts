@@ -1,25 +1,74 @@
 /** Parsers for command-line arguments: numbers, times, lists of servers, and switches. */
 
 import { randomInt } from 'node:crypto'
-import { readFileSync } from 'node:fs'
-import { type Command, InvalidArgumentError, Option } from 'commander'
+import { existsSync } from 'node:fs'
+import { type Argument, type Command, InvalidArgumentError, Option } from 'commander'
 import type { Login } from 'kontiki'
 import {
+  parseDuration,
+  parseSize,
+  parseSwitch,
+  parseWholeNumber,
+  unquoted,
+} from 'kontiki/internal/base/quantities.js'
+import {
+  addressesIn,
   addressProblem,
   hostAndPort,
+  linesWithoutComments,
   listedServers,
   parseAddress,
+  plainAddress,
   ServerListError,
   serversMax,
 } from 'kontiki/internal/base/server-address.js'
+import { readTextFile, userPath } from 'kontiki/internal/disk'
 import { systemReason } from './program.ts'
+
+/** Lets a command accept choices in any case, and `~` in each `<dir>`, `<file>` and `<path>`. */
+export function acceptTypedForms(command: Command): void {
+  for (const option of command.options) {
+    prepareInput(option, /<(dir|file|path)>/.test(option.flags))
+  }
+  for (const argument of command.registeredArguments) {
+    prepareInput(argument, /^(dir|files?|path)$/.test(argument.name()))
+  }
+}
+
+function prepareInput(input: Option | Argument, isPath: boolean): void {
+  const { argChoices, variadic } = input
+  if (!isPath && argChoices === undefined) return
+  const asGiven = (text: string, earlier: string[] = []) => (variadic ? [...earlier, text] : text)
+  const parse = (input.parseArg ?? asGiven) as typeof asGiven
+  input.argParser((text: string, earlier: unknown) => {
+    const choice = argChoices?.find((one) => one.toLowerCase() === unquoted(text).toLowerCase())
+    return parse(isPath ? userPath(text) : (choice ?? text), earlier as string[])
+  })
+}
+
+/** Returns the problem with a value that was not saved as Unicode; null for any other. */
+export function encodingProblem(value: string): string | null {
+  // A directory with such a name may hold a server's data.
+  if (!value.includes('\ufffd') || existsSync(value)) return null
+  return 'It is not valid UTF-8; save the file as UTF-8.'
+}
 
 /** Returns a parser for commander that accepts whole numbers in [low, high]. */
 export function wholeNumber(low: number, high: number): (text: string) => number {
   return (text) => {
-    const value = /^\d{1,15}$/.test(text) ? Number(text) : Number.NaN
+    const value = parseWholeNumber(text) ?? Number.NaN
     if (value >= low && value <= high) return value
     throw new InvalidArgumentError(`It must be a whole number from ${low} to ${high}.`)
+  }
+}
+
+/** Returns a parser for commander that accepts sizes in [low, high] and returns bytes. */
+export function byteSize(low: number, high: number): (text: string) => number {
+  return (text) => {
+    const bytes = parseSize(text) ?? Number.NaN
+    if (bytes >= low && bytes <= high) return bytes
+    const bounds = `from ${low} to ${high} bytes`
+    throw new InvalidArgumentError(`It must be a size such as 64MiB or 1.5GB, ${bounds}.`)
   }
 }
 
@@ -34,15 +83,12 @@ export function seedOption(): Option {
   return option.default(String(randomInt(1_000_000_000)), 'a random one')
 }
 
-/* Times: `5s`, `250ms`, `2m`, or a number of seconds. */
-
-const units: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000 }
+/* Times: `5s`, `250ms`, `1h30m`, or a number of seconds. */
 
 /** Returns a parser for commander that accepts times in [low, high] and returns milliseconds. */
 export function duration(lowMs: number, highMs: number): (text: string) => number {
   return (text) => {
-    const match = /^(\d{1,9}(?:\.\d{1,3})?)(ms|s|m)?$/.exec(text)
-    const ms = match === null ? Number.NaN : Number(match[1]) * (units[match[2] ?? 's'] ?? 1)
+    const ms = parseDuration(text, 1000) ?? Number.NaN
     if (ms >= lowMs && ms <= highMs) return ms
     const bounds = `from ${durationText(lowMs)} to ${durationText(highMs)}`
     throw new InvalidArgumentError(`It must be a time such as 5s or 250ms, ${bounds}.`)
@@ -72,25 +118,27 @@ const hint = 'give a file, or a list such as a=host:5001,b=host:5002,c=host:5003
 const namePattern = /^[A-Za-z0-9][\w.:[\]-]{0,99}$/
 
 /**
- * Reads the servers from a list or a file. Text with a `/`, or with neither `=` nor `:` and a
- * number, is the path of a file. Throws {@link ServerListError} with the position and the problem.
+ * Reads the servers from a list or a file. Text with a `/` that is not in a URL, or with neither
+ * `=` nor a port, is the path of a file.
+ * Throws {@link ServerListError} with the position and the problem.
  */
 export function readServers(given: string): readonly StoreServer[] {
   if (given.trim() === '') throw new ServerListError(`--servers is empty; ${hint}`)
   const file = isList(given) ? null : given
-  const text = file === null ? given : readFile(file)
-  const lines = text.split('\n').map((line) => line.replace(/#.*$/, '').split(','))
+  const text = file === null ? unquoted(given) : readFile(file)
+  const lines = linesWithoutComments(text).map(addressesIn)
   const servers = listedServers(lines, { file, serversMax, nameProblem, addressProblem })
   return servers.map(({ id, address }) => ({ id: id ?? address, address }))
 }
 
 function isList(given: string): boolean {
-  return !given.includes('/') && /=|:\d+(,|$)/.test(given)
+  if (given.includes('://')) return true
+  return !given.includes('/') && /=|:\d+\s*(,|$)/.test(unquoted(given))
 }
 
 function readFile(file: string): string {
   try {
-    return readFileSync(file, 'utf8')
+    return readTextFile(file)
   } catch (error) {
     throw new ServerListError(`cannot read ${file}: ${systemReason(error)}; ${hint}`)
   }
@@ -106,7 +154,8 @@ function nameProblem(id: string): string | null {
 }
 
 /** Parses the name of a server that need not be in a list. */
-export function serverName(text: string): string {
+export function serverName(given: string): string {
+  const text = given.trim()
   const problem = nameProblem(text)
   if (problem !== null) throw new InvalidArgumentError(`${problem}.`)
   return text
@@ -173,13 +222,15 @@ export interface ClusterFlags {
 }
 
 /** Parses an option or argument that is an address. */
-export function addressText(text: string): string {
+export function addressText(given: string): string {
+  const text = plainAddress(given)
   understood(() => parseAddress(text))
   return text
 }
 
 /** Parses an address to listen on. Port 0 selects a free one. */
-export function listeningAddress(text: string): string {
+export function listeningAddress(given: string): string {
+  const text = plainAddress(given)
   if (hostAndPort(text, 0) !== null) return text
   throw new InvalidArgumentError('It must be an address and a port, such as 127.0.0.1:8080.')
 }
@@ -231,21 +282,6 @@ export function readSwitches(command: Command, switches: readonly Switch[]): voi
     if (isOn && command.getOptionValue(name) === undefined) {
       command.setOptionValueWithSource(name, true, 'env')
     }
-  }
-}
-
-/** Returns null if the text is neither a yes nor a no. */
-function parseSwitch(text: string): boolean | null {
-  switch (text.trim().toLowerCase()) {
-    case '1':
-    case 'true':
-      return true
-    case '':
-    case '0':
-    case 'false':
-      return false
-    default:
-      return null
   }
 }
 

@@ -2,6 +2,7 @@
  * `kontiki certs`: a small certificate authority for one cluster. Node.js reads certificates but
  * does not write them, so the second half of this file writes the few kinds that are needed.
  */
+
 import {
   createHash,
   createPrivateKey,
@@ -12,13 +13,14 @@ import {
   sign,
   X509Certificate,
 } from 'node:crypto'
-import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { isIP } from 'node:net'
 import { dirname, join } from 'node:path'
 import type { TlsOptions } from 'node:tls'
 import { Command } from 'commander'
 import type { TlsFiles } from 'kontiki'
 import { parseAddress } from 'kontiki/internal/base/server-address.js'
+import { readTextFile } from 'kontiki/internal/disk'
 import { tlsFilesIn } from 'kontiki/internal/library/options.js'
 import { root } from 'kontiki/internal/store'
 import { clusterOf, clusterUnit } from 'kontiki/internal/transport'
@@ -156,7 +158,7 @@ function openKey(path: string): KeyObject {
 
 function load<Content>(path: string, parse: (pem: string) => Content): Content {
   try {
-    return parse(readFileSync(path, 'utf8'))
+    return parse(readTextFile(path))
   } catch (error) {
     throw new Error(`cannot read ${path}: ${systemReason(error)}`)
   }

@@ -2,10 +2,11 @@
  * `--config`: the options of a command in a YAML file. The names and the checks are those of the
  * command line, so a new option needs no change here.
  */
-import { readFileSync } from 'node:fs'
 import { type Command, InvalidArgumentError, type Option } from 'commander'
+import { parseSwitch } from 'kontiki/internal/base/quantities.js'
+import { readTextFile } from 'kontiki/internal/disk'
 import { isMap, isScalar, isSeq, LineCounter, type ParsedNode, parseDocument } from 'yaml'
-import type { Switch } from './arguments.ts'
+import { encodingProblem, type Switch } from './arguments.ts'
 import { systemReason } from './program.ts'
 
 interface ConfigEntry {
@@ -52,7 +53,7 @@ function hintFor(name: string, options: readonly Option[]): string {
 function entriesIn(path: string): ConfigEntry[] {
   let text: string
   try {
-    text = readFileSync(path, 'utf8')
+    text = readTextFile(path)
   } catch (error) {
     throw new Error(`cannot read --config ${path}: ${systemReason(error)}`)
   }
@@ -80,8 +81,8 @@ function optionValue(option: Option, node: ParsedNode | null): unknown {
   const isList = /<list>|\.\.\.>/.test(option.flags)
   const text = isList ? listText(node) : singleText(node)
   if (!option.required) {
-    if (text === 'true') return option.presetArg ?? true
-    if (text === 'false') return undefined
+    const isOn = parseSwitch(text)
+    if (isOn !== null) return isOn ? (option.presetArg ?? true) : undefined
     if (!option.optional) throw new InvalidArgumentError('It must be true or false.')
   }
   return option.parseArg === undefined ? text : option.parseArg(text, undefined)
@@ -98,6 +99,8 @@ function listText(node: ParsedNode | null): string {
 function singleText(node: unknown): string {
   if (!isScalar(node)) throw new InvalidArgumentError('It must not be a list, a map or an alias.')
   const text = String(node.value ?? '')
+  const problem = encodingProblem(text)
+  if (problem !== null) throw new InvalidArgumentError(problem)
   if (text !== '' && !(node.type === 'PLAIN' && ['~', 'null'].includes(text))) return text
   throw new InvalidArgumentError('It must not be empty.')
 }

@@ -195,7 +195,8 @@ function newServer(): Argument {
 
 function readServersOf(text: string): readonly Named[] {
   try {
-    return text.includes(',') ? [] : readServers(text)
+    const servers = readServers(text)
+    return servers.length === 1 ? servers : []
   } catch {
     return []
   }

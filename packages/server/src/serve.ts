@@ -7,7 +7,8 @@ import { connect } from 'node:net'
 import { setFlagsFromString } from 'node:v8'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { ApplyError, OptionError, type ServerStatus, type TlsSetting } from 'kontiki'
-import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
+import { parseSwitch, unquoted } from 'kontiki/internal/base/quantities.js'
+import { addressesIn, type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { openStoreMember } from 'kontiki/internal/library/open-store.js'
 import { credentialsOf } from 'kontiki/internal/library/options.js'
 import type { ByteServer, StoreMember } from 'kontiki/internal/library/store-member.js'
@@ -15,6 +16,7 @@ import { defaultOptions } from 'kontiki/internal/raft'
 import { defaultSnapshotOptions, type GivenSnapshotOptions } from 'kontiki/internal/server'
 import {
   addressText,
+  byteSize,
   duration,
   durationText,
   findStoreServer,
@@ -143,7 +145,9 @@ function preferJoin(command: Command): void {
 function placeOptions(): Option[] {
   return [
     option('--config <file>', 'YAML file with any of the options below', 'KONTIKI_CONFIG'),
-    option('--id <name>', 'name of this server in --servers', 'KONTIKI_ID').makeOptionMandatory(),
+    option('--id <name>', 'name of this server in --servers', 'KONTIKI_ID')
+      .argParser(unquoted)
+      .makeOptionMandatory(),
     serversOption().makeOptionMandatory(),
     tlsOption(),
     option(
@@ -172,12 +176,12 @@ function placeOptions(): Option[] {
       '--cluster-id <name>',
       'id of the cluster, the same on all servers; rejects servers with another one',
       'KONTIKI_CLUSTER_ID',
-    ),
+    ).argParser((text) => text.trim()),
     option(
       '--join-token <token>',
       'with --join: the token that kontiki member add has printed',
       'KONTIKI_JOIN_TOKEN',
-    ),
+    ).argParser(unquoted),
   ]
 }
 
@@ -244,24 +248,24 @@ function tuningOptions(): Option[] {
       .argParser(duration(50, 600_000))
       .hideHelp(),
     option('--segment-bytes <number>', 'size of each log file', 'KONTIKI_SEGMENT_BYTES').argParser(
-      wholeNumber(16 * 1024, 1024 * mebi),
+      byteSize(16 * 1024, 1024 * mebi),
     ),
     option(
       '--reserve-bytes <number>',
       'size of a file that reserves space for a full disk (default: twice --segment-bytes)',
       'KONTIKI_RESERVE_BYTES',
-    ).argParser(wholeNumber(0, 1024 * mebi)),
+    ).argParser(byteSize(0, 1024 * mebi)),
     option(
       '--snapshot-log-bytes <number>',
       'take a snapshot at the latest when the log has this size (default: 256 Mi)',
       'KONTIKI_SNAPSHOT_LOG_BYTES',
-    ).argParser(wholeNumber(4 * 1024, 1024 * mebi)),
+    ).argParser(byteSize(4 * 1024, 1024 * mebi)),
     option(
       '--quota-bytes <number>',
       'maximum size of all keys, values and their history, the same on all servers (default: ' +
         '2 Gi, or a quarter of the memory)',
       'KONTIKI_QUOTA_BYTES',
-    ).argParser(wholeNumber(mebi, 1024 ** 4)),
+    ).argParser(byteSize(mebi, 1024 ** 4)),
     option(
       '--clients-max <number>',
       'maximum number of clients; at most half of the limit of open files (default: 4096)',
@@ -329,8 +333,9 @@ function settingsFrom(given: ServeFlags): ServeSettings {
 }
 
 function fraction(text: string): number {
-  const value = Number(text)
-  if (/^[\d.]+$/.test(text) && value >= 0 && value < 1) return value
+  const [, number, percent] = /^([\d.]+(?:e-\d+)?)\s*(%?)$/i.exec(unquoted(text)) ?? []
+  const value = Number(number) / (percent === '%' ? 100 : 1)
+  if (value >= 0 && value < 1) return value
   throw new InvalidArgumentError('It must be a number from 0 to below 1, such as 0.01.')
 }
 
@@ -406,8 +411,8 @@ const engineFlags = [
 ]
 
 function etcdAddresses(text: string): string {
-  if (text === 'off') return text
-  if (text.includes(':')) return text.split(',').map(addressText).join(',')
+  if (unquoted(text) !== '' && parseSwitch(text) === false) return 'off'
+  if (text.includes(':')) return addressesIn(unquoted(text)).map(addressText).join(',')
   throw new InvalidArgumentError('give an address in the form host:port, or off.')
 }
 

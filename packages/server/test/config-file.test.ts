@@ -1,17 +1,23 @@
 /** `kontiki serve --config`: what a file sets, what takes precedence, and the errors. */
 import { writeFileSync } from 'node:fs'
+import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Workplace } from '../../../test/harness/running.ts'
+import { acceptTypedForms } from '../src/arguments.ts'
 import { serveCommand } from '../src/serve.ts'
 
 /** Returns the options of the command, without starting a server. */
-async function optionsWith(text: string, ...args: string[]): Promise<Record<string, unknown>> {
+async function optionsWith(
+  text: string | Buffer,
+  ...args: string[]
+): Promise<Record<string, unknown>> {
   const workplace = new Workplace()
   onTestFinished(() => workplace.remove())
   const path = join(workplace.folder, 'k.yaml')
   writeFileSync(path, text)
   const command = serveCommand().action(() => {})
+  acceptTypedForms(command)
   for (const option of command.options) option.makeOptionMandatory(false)
   return (await command.parseAsync(['--config', path, ...args], { from: 'user' })).opts()
 }
@@ -39,6 +45,37 @@ page: true
   expect(options).not.toHaveProperty('join')
 })
 
+test('a file from Windows has the values as people type them', async () => {
+  const lines = [
+    '\ufeffdata-dir: ~/data',
+    'id:\u00a0a ',
+    'etcd-listen: http://127.0.0.1:2379/, 10.0.0.1:2379,',
+    'auth-token-ttl: 1 h',
+    'quota-bytes: 2GB',
+    'lease-clock-drift: 1%',
+    'log-level: WARN',
+    'bootstrap: True',
+    'insecure: no',
+  ]
+  const options = await optionsWith(Buffer.from(lines.join('\r\n'), 'utf16le'))
+  expect(options).toMatchObject({
+    dataDir: join(homedir(), 'data'),
+    id: 'a',
+    etcdListen: '127.0.0.1:2379,10.0.0.1:2379',
+    authTokenTtl: 3_600_000,
+    quotaBytes: 2e9,
+    leaseClockDrift: 0.01,
+    logLevel: 'warn',
+    bootstrap: true,
+  })
+  expect(options).not.toHaveProperty('insecure')
+})
+
+test('another encoding is an error in a value, and none in a comment', async () => {
+  const text = Buffer.from('# Zürich\ndata-dir: Zürich', 'latin1')
+  await expect(optionsWith(text)).rejects.toThrow(/k.yaml:2: data-dir .* not valid UTF-8/)
+})
+
 test('flags and the environment take precedence, also to turn a switch off', async () => {
   onTestFinished(() => void vi.unstubAllEnvs())
   vi.stubEnv('KONTIKI_DATA_DIR', 'variable').stubEnv('KONTIKI_BOOTSTRAP', '0')
@@ -53,7 +90,9 @@ test.each([
   [': x', 'unknown option'],
   ['election-timeout: 200', 'election-timeout is invalid. It must be a time such as'],
   ['log: xml', 'log is invalid. Allowed choices are'],
-  ['bootstrap: no', 'bootstrap is invalid. It must be true or false.'],
+  ['quota-bytes: 1,5GB', 'quota-bytes is invalid. It must be a size such as'],
+  ['listen: https://a:1', 'listen is invalid. https://a:1: write host:port, and turn on TLS'],
+  ['bootstrap: maybe', 'bootstrap is invalid. It must be true or false.'],
   ['tls:', 'tls is invalid. It must not be empty.'],
   ['data-dir: null', 'data-dir is invalid. It must not be empty.'],
   ['data-dir: [a, b]', 'data-dir is invalid. It must not be a list'],
