@@ -3,16 +3,24 @@
  * runs the same server as `kontiki serve`. So it can replace the program `etcd` in scripts,
  * containers and tests. See docs/guide/etcd.md.
  */
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
+import {
+  parseDuration,
+  parseSize,
+  parseSwitch,
+  parseWholeNumber,
+  unquoted,
+} from 'kontiki/internal/base/quantities.js'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
+import { userPath } from 'kontiki/internal/disk'
 import { bcryptCosts, type EtcdOptions, etcdVersion } from './etcd/index.ts'
 import { startMember } from './etcd-start.ts'
 import { isEncrypted, isOff, isOn, listOf, tlsFlags, tlsFrom, tlsWarnings } from './etcd-tls.ts'
 import { version } from './kontiki.ts'
 import { type LogFormat, type LogLevel, ServerLog } from './log.ts'
-import { complain, reasonFor, systemReason } from './program.ts'
+import { complain, reasonFor } from './program.ts'
 import type { ServeSettings } from './serve.ts'
 
 const program = 'kontiki-etcd'
@@ -170,13 +178,14 @@ export async function main(args: readonly string[]): Promise<void> {
   process.on('uncaughtException', fail)
   try {
     const flags = flagsFrom(args, process.env)
-    if (isOn(flags, 'version')) {
+    // Images set ETCD_VERSION to a version, which is no request to print it.
+    if (parseSwitch(flags.get('version') ?? '') === true) {
       process.stdout.write(`etcd Version: ${etcdVersion}\nKontiki Version: ${version()}\n`)
     } else if (isOn(flags, 'help') || isOn(flags, 'h')) {
       process.stdout.write(help)
     } else {
       const path = flags.get('config-file')
-      await start(path ? await flagsInFile(path) : flags)
+      await (path ? startFromFile(path) : start(flags))
     }
   } catch (error) {
     fail(error)
@@ -187,6 +196,17 @@ function fail(error: unknown): void {
   complain(program, reasonFor(error))
   if (error instanceof UsageError) complain(program, `see ${program} --help`)
   process.exit(error instanceof UsageError ? 2 : 1)
+}
+
+/** Adds file and line to an error that begins with a flag. */
+async function startFromFile(path: string): Promise<void> {
+  const flags = await flagsInFile(path)
+  try {
+    await start(flags)
+  } catch (error) {
+    const place = flags.places.get(/^--([\w-]+)/.exec(reasonFor(error))?.[1] ?? '')
+    throw place === undefined ? error : new Error(`${place}: ${reasonFor(error).slice(2)}`)
+  }
 }
 
 async function start(flags: ReadonlyMap<string, string>): Promise<void> {
@@ -204,7 +224,17 @@ export function flagsFrom(
   args: readonly string[],
   environment: NodeJS.ProcessEnv,
 ): ReadonlyMap<string, string> {
-  return new Map([...variables(environment), ...parse(args)])
+  const given = [...variables(environment), ...parse(args)]
+  return new Map(given.map(([name, value]) => [name, plainValue(name, value)]))
+}
+
+/** Returns a value in the one form that the other functions expect. */
+function plainValue(name: string, given: string): string {
+  if (/-(dir|file)$/.test(name)) return userPath(given)
+  const value = unquoted(given)
+  if (/-(state|mode|format)$/.test(name)) return value.toLowerCase()
+  if (!name.endsWith('-urls') && name !== 'initial-cluster') return value
+  return value.replace(/\b(https?|unixs?):\/\//gi, (scheme) => scheme.toLowerCase())
 }
 
 function parse(args: readonly string[]): Map<string, string> {
@@ -242,48 +272,22 @@ function variables(environment: NodeJS.ProcessEnv): Map<string, string> {
   return flags
 }
 
-/** The sections of a configuration file, and how the names of their flags begin. */
-const sections: ReadonlyMap<string, string> = new Map([
-  ['client-transport-security', ''],
-  ['peer-transport-security', 'peer-'],
-])
-
-/** Names in these sections that differ from their flags. */
-const flagOfKey: ReadonlyMap<string, string> = new Map([
-  ['allowed-cn', 'client-cert-allowed-cn'],
-  ['allowed-hostname', 'client-cert-allowed-hostname'],
-  ['peer-allowed-cn', 'peer-cert-allowed-cn'],
-  ['peer-allowed-hostname', 'peer-cert-allowed-hostname'],
-])
-
-/** Returns the flags in a configuration file. As in etcd, unknown names are no error. */
-export async function flagsInFile(path: string): Promise<ReadonlyMap<string, string>> {
-  const yaml = await import('yaml')
-  let content: unknown
-  try {
-    content = yaml.parse(readFileSync(path, 'utf8'), { mapAsMap: true, logLevel: 'error' })
-  } catch (error) {
-    const reason =
-      error instanceof yaml.YAMLError ? error.message.split(':\n')[0] : systemReason(error)
-    throw new Error(`cannot read --config-file ${path}: ${reason}`)
-  }
-  if (content instanceof Map) return new Map(flagsInSection(content, null))
-  throw new Error(`--config-file ${path} must have lines such as 'name: a'`)
+interface FlagsInFile extends ReadonlyMap<string, string> {
+  /** `file:line` of each flag. */
+  readonly places: ReadonlyMap<string, string>
 }
 
-/** `prefix` is null for the whole file. */
-function flagsInSection(section: Map<unknown, unknown>, prefix: string | null): [string, string][] {
-  return [...section].flatMap(([key, value]): [string, string][] => {
-    const wholeKey = `${prefix ?? ''}${key}`
-    const name = flagOfKey.get(wholeKey) ?? presentName(wholeKey)
-    if (value instanceof Map) {
-      const inner = prefix === null ? sections.get(name) : undefined
-      if (inner !== undefined) return flagsInSection(value, inner)
-      if (name in defaults) throw new Error(`${name} in --config-file must be a single value`)
-    }
-    const isNanoseconds = name === 'watch-progress-notify-interval' && typeof value === 'number'
-    return value === null ? [] : [[name, `${value}${isNanoseconds ? 'ns' : ''}`]]
-  })
+/** Returns the flags in a configuration file. As in etcd, unknown names are no error. */
+export async function flagsInFile(path: string): Promise<FlagsInFile> {
+  const { readEtcdFile } = await import('./etcd-config-file.ts')
+  const flags = Object.assign(new Map<string, string>(), { places: new Map<string, string>() })
+  for (const { name: written, value, place, isMap } of readEtcdFile(path)) {
+    const name = presentName(written)
+    if (isMap && name in defaults) throw new Error(`${place}: ${name} must be a single value`)
+    flags.set(name, plainValue(name, value))
+    flags.places.set(name, place)
+  }
+  return flags
 }
 
 /** Returns what an operator should know about the flags. */
@@ -302,7 +306,7 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
   if (listOf(flags.get('listen-peer-urls') ?? '').length > 1) {
     lines.push('the other servers can connect only to the URL in --initial-advertise-peer-urls')
   }
-  if (Number(flags.get('max-request-bytes')) > largestRequestBytes) {
+  if ((parseSize(flags.get('max-request-bytes') ?? '') ?? 0) > largestRequestBytes) {
     lines.push(`requests have at most ${largestRequestBytes} bytes, despite --max-request-bytes`)
   }
   return lines
@@ -311,9 +315,7 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
 /** Translates the flags into the settings of `kontiki serve`. */
 export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings {
   const given = (name: UsedFlag): string => flags.get(name) || defaults[name]
-  for (const [name, problem] of Object.entries(unsupported)) {
-    if (isOn(flags, name)) throw new Error(`--${name} ${problem}`)
-  }
+  checkSwitches(flags)
   const addresses = (name: UsedFlag): string[] => {
     const isTcp = (url: string): boolean => name !== 'listen-client-urls' || socketOf(url) === null
     return listOf(given(name))
@@ -335,8 +337,8 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
   if (listen !== ownAddress && peerAddresses.length > 1) {
     throw new Error('--listen-peer-urls must be one URL; http://0.0.0.0:2380 listens everywhere')
   }
-  const electionTimeoutMs = numberOf('election-timeout', given('election-timeout'))
-  const heartbeatMs = numberOf('heartbeat-interval', given('heartbeat-interval'))
+  const electionTimeoutMs = timeoutOf('election-timeout', given('election-timeout'), 1)
+  const heartbeatMs = timeoutOf('heartbeat-interval', given('heartbeat-interval'), 1)
   if (electionTimeoutMs < 5 * heartbeatMs) {
     throw new Error('--election-timeout must be at least 5 times --heartbeat-interval')
   }
@@ -357,6 +359,19 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
     ...(state === 'new' ? { bootstrap: true } : { join: true }),
     electionTimeoutMs,
     heartbeatMs,
+  }
+}
+
+/** Rejects unsupported flags, and a switch with an effect that is neither on nor off. */
+function checkSwitches(flags: ReadonlyMap<string, string>): void {
+  for (const [name, value] of flags) {
+    const hasEffect = name in defaults || tlsFlags.includes(name)
+    if (hasEffect && switches.includes(name) && parseSwitch(value) === null) {
+      throw new Error(`--${name} must be true or false; it is '${value}'`)
+    }
+  }
+  for (const [name, problem] of Object.entries(unsupported)) {
+    if (isOn(flags, name)) throw new Error(`--${name} ${problem}`)
   }
 }
 
@@ -397,7 +412,7 @@ function placesFrom(given: (name: UsedFlag) => string): Partial<ServeSettings> {
 }
 
 function loginsFrom(given: (name: UsedFlag) => string): Partial<ServeSettings> {
-  const authTokenTtl = 1000 * numberOf('auth-token-ttl', given('auth-token-ttl'))
+  const authTokenTtl = timeoutOf('auth-token-ttl', given('auth-token-ttl'), 1000)
   if (given('bcrypt-cost') === '') return { authTokenTtl }
   const bcryptCost = numberOf('bcrypt-cost', given('bcrypt-cost'))
   const { min, max } = bcryptCosts
@@ -417,12 +432,15 @@ function optionsFrom(
     sockets: listOf(given('listen-client-urls')).flatMap((url) => socketOf(url) ?? []),
     metrics: addresses('listen-metrics-urls').map((address) => partsOf(listeningAddress(address))),
     ...historyOf(given('auto-compaction-mode'), given('auto-compaction-retention')),
-    ...(quota === '0' ? {} : { quotaBytes: numberFrom('quota-backend-bytes') }),
+    ...(quota === '0' ? {} : { quotaBytes: bytesOf('quota-backend-bytes', quota) }),
     progressMs: durationOf(
       'watch-progress-notify-interval',
       given('watch-progress-notify-interval'),
     ),
-    requestBytesMax: Math.min(numberFrom('max-request-bytes'), largestRequestBytes),
+    requestBytesMax: Math.min(
+      bytesOf('max-request-bytes', given('max-request-bytes')),
+      largestRequestBytes,
+    ),
     checksChanges: !isOff(given('strict-reconfig-check')),
     ...(hasCallsMax && { callsMax: Math.min(numberFrom('max-concurrent-streams'), noStreamsMax) }),
     learnersMax: numberFrom('max-learners'),
@@ -483,9 +501,15 @@ function logLevelOf(text: string): LogLevel {
 }
 
 function numberOf(flag: UsedFlag, text: string): number {
-  const value = /^\d{1,15}$/.test(text) ? Number(text) : 0
+  const value = parseWholeNumber(text) ?? 0
   if (value > 0) return value
   throw new Error(`--${flag} must be a whole number above 0; it is '${text}'`)
+}
+
+function bytesOf(flag: UsedFlag, text: string): number {
+  const bytes = parseSize(text) ?? 0
+  if (bytes > 0) return bytes
+  throw new Error(`--${flag} must be a size above 0, such as 64MiB or 1.5GB; it is '${text}'`)
 }
 
 /** Returns how much history is kept. A number counts hours or revisions, and 0 keeps all. */
@@ -493,29 +517,23 @@ function historyOf(mode: string, text: string): EtcdOptions {
   if (!['', 'periodic', 'revision'].includes(mode)) {
     throw new Error(`--auto-compaction-mode must be periodic or revision; it is '${mode}'`)
   }
-  if (mode === 'revision' && /^0*[1-9]\d*$/.test(text)) {
+  if (mode === 'revision' && (parseWholeNumber(text) ?? 0) > 0) {
     return { historyRevisions: numberOf('auto-compaction-retention', text) }
   }
-  const ms = durationOf('auto-compaction-retention', /^\d+$/.test(text) ? `${text}h` : text)
+  const ms = durationOf('auto-compaction-retention', text, 3_600_000)
   return { historyMs: ms === 0 ? Infinity : ms }
 }
 
-const unitMs: Readonly<Record<string, number>> = {
-  h: 3_600_000,
-  m: 60_000,
-  s: 1000,
-  ms: 1,
-  us: 1e-3,
-  µs: 1e-3,
-  ns: 1e-6,
+/** Returns milliseconds. Without `bareUnitMs`, a number other than 0 needs a unit. */
+function durationOf(flag: UsedFlag, text: string, bareUnitMs = Number.NaN): number {
+  const ms = text === '0' ? 0 : parseDuration(text, bareUnitMs)
+  if (ms !== null) return ms
+  throw new Error(`--${flag} must be a time such as 10s or 1h30m; it is '${text}'`)
 }
 
-/** Reads a time as programs in Go write it, such as `1h30m`. */
-function durationOf(flag: UsedFlag, text: string): number {
-  const parts = [...text.matchAll(/(\d+(?:\.\d+)?)(ms|us|µs|ns|h|m|s)/g)]
-  if (text === '0') return 0
-  if (parts.length === 0 || parts.map(([part]) => part).join('') !== text) {
-    throw new Error(`--${flag} must be a time such as 10s or 1h30m; it is '${text}'`)
-  }
-  return parts.reduce((sum, [, number, unit = '']) => sum + Number(number) * (unitMs[unit] ?? 0), 0)
+/** Returns the milliseconds of a flag that is a whole number in etcd, or of a time with a unit. */
+function timeoutOf(flag: UsedFlag, text: string, unitMs: number): number {
+  const ms = (parseWholeNumber(text) ?? 0) * unitMs || (parseDuration(text, Number.NaN) ?? 0)
+  if (ms >= 1) return ms
+  throw new Error(`--${flag} must be a whole number above 0, or a time such as 2s; it is '${text}'`)
 }

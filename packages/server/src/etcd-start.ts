@@ -3,13 +3,13 @@
  * only at the first start. Later, the server's id and address are in a file of the data directory,
  * and the other members are in the log.
  */
-import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { crc32 } from 'node:zlib'
 import type { MembersAnswer } from 'kontiki'
 import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client'
-import { lockDirectory, NodeDisk } from 'kontiki/internal/disk'
+import { lockDirectory, NodeDisk, readTextFile } from 'kontiki/internal/disk'
 import { type NextStep, takeSteps } from 'kontiki/internal/library/admin.js'
 import type { StoreMember } from 'kontiki/internal/library/store-member.js'
 import { inspectDirectory, writeIdentity } from 'kontiki/internal/storage'
@@ -70,12 +70,21 @@ export async function startMember(
   await takeVote(member, settings, new ServerLog(format, place.id, settings.logLevel))
 }
 
+/** Whether a data directory is that of the server with this name. */
+export function belongsTo(dataDir: string, name: string): boolean {
+  try {
+    return readPlace(dataDir, name) !== null
+  } catch {
+    return false
+  }
+}
+
 function readPlace(dataDir: string, name: string): OwnPlace | null {
   const path = join(dataDir, fileName)
   if (!existsSync(path)) return null
   let place: Partial<OwnPlace> | null = null
   try {
-    place = JSON.parse(readFileSync(path, 'utf8')) as Partial<OwnPlace> | null
+    place = JSON.parse(readTextFile(path)) as Partial<OwnPlace> | null
   } catch {
     // The error is reported below.
   }

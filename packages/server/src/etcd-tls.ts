@@ -7,6 +7,8 @@ import { constants, X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { isIP } from 'node:net'
 import { type DetailedPeerCertificate, getCiphers, type TlsOptions } from 'node:tls'
+import { parseSwitch } from 'kontiki/internal/base/quantities.js'
+import { decodeText } from 'kontiki/internal/disk'
 import { Credentials, type TlsFiles } from 'kontiki/internal/transport'
 import { automaticTls } from './certs.ts'
 import { systemReason } from './program.ts'
@@ -50,7 +52,7 @@ export function isOn(flags: Flags, name: string): boolean {
 }
 
 export function isOff(value: string): boolean {
-  return /^(|0|f|false|off)$/i.test(value)
+  return parseSwitch(value) === false
 }
 
 export function listOf(text = ''): string[] {
@@ -113,8 +115,8 @@ export function tlsFrom(
 function protocolOf(flags: Flags): TlsOptions {
   const versionOf = (flag: string, usual: string): 'TLSv1.2' | 'TLSv1.3' => {
     const text = flags.get(flag) || usual
-    if (text === 'TLS1.2') return 'TLSv1.2'
-    if (text === 'TLS1.3') return 'TLSv1.3'
+    if (/^TLS ?v?1\.2$/i.test(text)) return 'TLSv1.2'
+    if (/^TLS ?v?1\.3$/i.test(text)) return 'TLSv1.3'
     throw new Error(`--${flag} must be TLS1.2 or TLS1.3; it is '${text}'`)
   }
   const minVersion = versionOf('tls-min-version', 'TLS1.2')
@@ -178,9 +180,10 @@ function revocationOf(certificate: DetailedPeerCertificate, path: string): strin
 function revokedIn(path: string): bigint[] {
   try {
     const bytes = readFileSync(path)
-    const blocks = [...bytes.toString('latin1').matchAll(/-----BEGIN X509 CRL-----([^-]*)/g)]
+    const text = bytes[0] === sequenceTag ? bytes.toString('latin1') : decodeText(bytes)
+    const blocks = [...text.matchAll(/-----BEGIN X509 CRL-----([^-]*)/g)]
     if (blocks.length === 0) return serialNumbersOf(bytes)
-    return blocks.flatMap(([, text = '']) => serialNumbersOf(Buffer.from(text, 'base64')))
+    return blocks.flatMap(([, body = '']) => serialNumbersOf(Buffer.from(body, 'base64')))
   } catch (error) {
     const reason = error instanceof RangeError ? 'it is not a CRL' : systemReason(error)
     throw new Error(`cannot read the revoked certificates in ${path}: ${reason}`)

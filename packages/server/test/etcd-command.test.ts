@@ -1,6 +1,6 @@
 /** etcd's flags, as settings of `kontiki serve`. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { flagsFrom, flagsInFile, settingsFrom, warnings } from '../src/etcd-command.ts'
@@ -87,10 +87,40 @@ test('each log level of etcd selects the nearest one', () => {
   expect(['debug', 'WARN', 'fatal'].map(levelOf)).toEqual(['info', 'warn', 'error'])
 })
 
+test('values may have units, quotes, spaces and capitals', () => {
+  const settings = settingsOf('', {
+    ETCD_NAME: '"a"\r',
+    ETCD_DATA_DIR: '~/kontiki-test',
+    ETCD_LISTEN_CLIENT_URLS: 'http://10.0.0.1:1, HTTP://10.0.0.1:2,',
+    ETCD_INITIAL_CLUSTER_STATE: 'Existing',
+    ETCD_QUOTA_BACKEND_BYTES: '8G',
+    ETCD_ELECTION_TIMEOUT: '2s',
+    ETCD_AUTO_COMPACTION_RETENTION: '1d',
+    ETCD_STRICT_RECONFIG_CHECK: 'no',
+  })
+  expect(settings).toMatchObject({
+    id: 'a',
+    dataDir: join(homedir(), 'kontiki-test'),
+    etcdListen: '10.0.0.1:1,10.0.0.1:2',
+    join: true,
+    electionTimeoutMs: 2000,
+    etcd: { quotaBytes: 8e9, historyMs: 86_400_000, checksChanges: false },
+  })
+})
+
+test('a number without a unit has that of etcd', () => {
+  const flags = '--heartbeat-interval 20 --auth-token-ttl 20 --auto-compaction-retention 20'
+  const { heartbeatMs, authTokenTtl, etcd } = settingsOf(flags)
+  expect([heartbeatMs, authTokenTtl, etcd?.historyMs]).toEqual([20, 20_000, 72_000_000])
+})
+
 describe('an error names the flag', () => {
   test.each([
     ['--nmae a', 'unknown flag --nmae'],
     ['--log-level loud', '--log-level must be info, warn or error'],
+    ['--auto-tls=maybe', '--auto-tls must be true or false'],
+    ['--heartbeat-interval 0.5', '--heartbeat-interval must be a whole number'],
+    ['--quota-backend-bytes 1,5G', '--quota-backend-bytes must be a size'],
     ['--name', '--name needs a value'],
     ['start', "'start' is not a flag"],
     ['--listen-client-urls https://a:1', 'https://a:1 needs --cert-file and --key-file, or'],
@@ -135,13 +165,29 @@ describe('a configuration file', () => {
     expect(warnings(flags)).toEqual(['without an effect: --colour'])
   })
 
+  test('may repeat a name, merge a map, and end with a second document', async () => {
+    const flags = await flagsOf('x: &x { max-txn-ops: 7 }', '<<: *x', 'name: a', 'name: b', '---')
+    expect(settingsFrom(flags)).toMatchObject({ id: 'b', etcd: { operationsMax: 7 } })
+  })
+
+  test('has the name 01 as written, unless the name 1 is in use', async () => {
+    const nameWith = async (line: string) => (await flagsOf('name: 01', line)).get('name')
+    const folder = mkdtempSync(join(tmpdir(), 'etcd-command-'))
+    onTestFinished(() => rmSync(folder, { recursive: true }))
+    expect(await nameWith('initial-cluster: 01=http://a:1')).toBe('01')
+    expect(await nameWith('initial-cluster: 1=http://a:1')).toBe('1')
+    expect(await nameWith(`data-dir: ${folder}`)).toBe('01')
+    writeFileSync(join(folder, 'etcd-member.json'), '{ "id": "1", "address": "a:1" }')
+    expect(await nameWith(`data-dir: ${folder}`)).toBe('1')
+  })
+
   test.each([
     [
       'listen-peer-urls: https://a:1\npeer-transport-security: { allowed-cn: [a] }',
       /^--peer-cert-allowed-cn needs --peer-trusted-ca-file/,
     ],
     ['name: [a', /^cannot read --config-file .* line 1, column \d+$/],
-    ['name: { a: 1 }', /must be a single value/],
+    ['name: { a: 1 }', /etcd.yml:1: name must be a single value/],
     ['ETCD_NAME=a', /must have lines such as/],
   ])('is refused with %s', async (line, problem) => {
     await expect(flagsOf(line).then(settingsFrom)).rejects.toThrow(problem)
