@@ -5,6 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { types } from 'node:util'
+import { bytesEqual } from '../base/bytes.ts'
 import { defaultClientOptions, KontikiError } from '../client/index.ts'
 import { checkNames, OptionError } from '../raft/index.ts'
 import {
@@ -17,6 +18,8 @@ import {
   synchronous,
 } from '../state-machine/index.ts'
 import type { OperationSettings, ProposeSettings, QuerySettings } from './operations.ts'
+import { decodeGraph, encodeGraph } from './state-graph.ts'
+import { decodeTree, encodeTree } from './state-tree.ts'
 
 /** Information about a command, the same on every server. */
 export interface CommandContext extends ApplyContext {
@@ -72,8 +75,9 @@ export interface MachineDefinition<
   /** Functions that read the state, and do not change it. */
   readonly queries: Queries
   /**
-   * Returns the state in chunks, as {@link StateMachine.snapshot}. By default, the state is stored
-   * as JSON, and can contain Maps and Sets. Use this and `restore` for more than a few megabytes.
+   * Returns the state in chunks, as {@link StateMachine.snapshot}. The default stores primitives,
+   * plain objects, arrays, Maps, Sets and Dates. Use this and `restore` for other values, and for
+   * more than a few megabytes.
    */
   readonly snapshot?: (state: State) => Iterable<Uint8Array>
   /** Returns the state of a snapshot. */
@@ -274,6 +278,14 @@ async function resultOf(
 /** Commands and queries with these types can be called with any input. */
 type AnyFunction = (state: unknown, input: unknown, context: unknown) => unknown
 
+const json = jsonCodec()
+
+/**
+ * The first chunk of a snapshot in format 2. A release without that format reads it as the active
+ * features, and stops with `PROGRAM_OUTDATED`.
+ */
+const graphMark = json.encode({ version: 1, names: ['snapshot format 2'] })
+
 class DefinedMachine<State> implements StateMachine<Call, Call, Reply> {
   readonly features: ActiveFeatures
   readonly #definition: AnyDefinition<State>
@@ -294,18 +306,22 @@ class DefinedMachine<State> implements StateMachine<Call, Call, Reply> {
   }
 
   snapshot(): Iterable<Uint8Array> {
-    const { snapshot = encodeState } = this.#definition
+    const { snapshot } = this.#definition
     const active = json.encode(this.features.active)
     // The state must be read now, before further commands change it.
-    return joined(active, begun(snapshot(this.#state)))
+    if (snapshot !== undefined) return joined(active, begun(snapshot(this.#state)))
+    const tree = encodeTree(this.#state)
+    return tree === null ? [graphMark, active, ...encodeGraph(this.#state)] : [active, ...tree]
   }
 
   restore(chunks: Iterable<Uint8Array>): void {
     const iterator = chunks[Symbol.iterator]()
-    const active = json.decode(iterator.next().value as Uint8Array) as Features | null
+    const first = iterator.next().value as Uint8Array
+    const isGraph = bytesEqual(first, graphMark)
+    const active = json.decode(isGraph ? iterator.next().value : first) as Features | null
     this.features.restore(active)
-    const { restore = decodeState as (chunks: Iterable<Uint8Array>) => State } = this.#definition
-    this.#state = restore({ [Symbol.iterator]: () => iterator })
+    const restore = isGraph ? decodeGraph : (this.#definition.restore ?? decodeTree)
+    this.#state = restore({ [Symbol.iterator]: () => iterator }) as State
   }
 
   #execute(kind: 'commands' | 'queries', call: Call, context: object): Reply {
@@ -323,44 +339,4 @@ class DefinedMachine<State> implements StateMachine<Call, Call, Reply> {
 function* joined(first: Uint8Array, rest: Iterable<Uint8Array>): Generator<Uint8Array> {
   yield first
   yield* rest
-}
-
-/*
- * The state as JSON. Maps and Sets become objects with a single key, `$map` or `$set`. Objects with
- * a key that begins with `$` are stored as a list, so that they are not mistaken for one of these.
- */
-
-const json = jsonCodec()
-
-function encodeState(state: unknown): Iterable<Uint8Array> {
-  return [json.encode(plain(state))]
-}
-
-function decodeState(chunks: Iterable<Uint8Array>): unknown {
-  return restored(json.decode(Buffer.concat([...chunks])))
-}
-
-function plain(value: unknown): unknown {
-  if (typeof value !== 'object' || value === null) return value
-  if (Array.isArray(value)) return value.map(plain)
-  if (value instanceof Map) return { $map: [...value].map(plain) }
-  if (value instanceof Set) return { $set: [...value].map(plain) }
-  const prototype: unknown = Object.getPrototypeOf(value)
-  // The codec reports other objects, which JSON cannot represent.
-  if (prototype !== Object.prototype && prototype !== null) return value
-  const entries = Object.entries(value).filter(([, member]) => member !== undefined)
-  const members = entries.map(([name, member]) => [name, plain(member)] as const)
-  return entries.some(([name]) => name.startsWith('$'))
-    ? { $object: members }
-    : Object.fromEntries(members)
-}
-
-function restored(value: unknown): unknown {
-  if (typeof value !== 'object' || value === null) return value
-  if (Array.isArray(value)) return value.map(restored)
-  const { $map, $set, $object } = value as Readonly<Record<string, unknown[] | undefined>>
-  if ($map !== undefined) return new Map($map.map(restored) as [unknown, unknown][])
-  if ($set !== undefined) return new Set($set.map(restored))
-  const entries = ($object as [string, unknown][] | undefined) ?? Object.entries(value)
-  return Object.fromEntries(entries.map(([name, member]) => [name, restored(member)]))
 }
