@@ -2,9 +2,11 @@
  * `openAdmin`: changes and inspects a running cluster. Each operation is one call with a promise.
  * After a crash, any operator can repeat the call, which then continues from the current state.
  */
+
 import { createHash, randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { invitationFor, joinTokenBytes } from '../base/invitation.ts'
+import { plainAddress } from '../base/server-address.ts'
 import {
   ClientCore,
   checkTime,
@@ -384,7 +386,8 @@ function idIn(json: string): ServerId | null {
   }
 }
 
-function checkAddress(address: string): string {
+function checkAddress(given: string): string {
+  const address = plainAddress(String(given))
   const { port } = parseAddress('address', address)
   if (port > 0) return address
   throw new OptionError('address', `must have a port from 1 to 65535; ${address} has none`)
