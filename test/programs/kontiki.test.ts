@@ -39,7 +39,7 @@ describe('kontiki', () => {
     [['verify', '--servers', '2'], 'It must be a whole number from 3 to 10.'],
     [['verify', '--servers', '11'], 'It must be a whole number from 3 to 10.'],
     [['verify', '--clients', '-1'], 'It must be a whole number from 1 to 50.'],
-    [['verify', '--commands', '1e3'], 'It must be a whole number from 1 to 1000000.'],
+    [['verify', '--commands', '1.5'], 'It must be a whole number from 1 to 1000000.'],
     [['verify', 'everything'], "too many arguments for 'verify'"],
     [['demo', '--servers'], "unknown option '--servers'"],
   ])('reports wrong usage in one line with a hint, and status 2: %j', async (args, complaint) => {
