@@ -14,11 +14,13 @@ import {
   begun,
   type Features,
   jsonCodec,
+  type StateDigest,
   type StateMachine,
   synchronous,
 } from '../state-machine/index.ts'
 import type { OperationSettings, ProposeSettings, QuerySettings } from './operations.ts'
 import { decodeGraph, encodeGraph } from './state-graph.ts'
+import { stateHasher } from './state-hash.ts'
 import { decodeTree, encodeTree } from './state-tree.ts'
 
 /** Information about a command, the same on every server. */
@@ -288,6 +290,7 @@ const graphMark = json.encode({ version: 1, names: ['snapshot format 2'] })
 
 class DefinedMachine<State> implements StateMachine<Call, Call, Reply> {
   readonly features: ActiveFeatures
+  declare readonly digestState?: () => StateDigest | null
   readonly #definition: AnyDefinition<State>
   #state: State
 
@@ -295,6 +298,10 @@ class DefinedMachine<State> implements StateMachine<Call, Call, Reply> {
     this.features = new ActiveFeatures(features)
     this.#definition = definition
     this.#state = definition.state()
+    // A snapshot function may leave out parts of the state that differ between servers.
+    if (definition.snapshot !== undefined) return
+    const hash = stateHasher(features, this.#state)
+    this.digestState = () => hash(this.#state)
   }
 
   apply(call: Call, context: ApplyContext): Reply {

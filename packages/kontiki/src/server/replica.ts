@@ -33,6 +33,7 @@ import {
 } from '../state-machine/index.ts'
 import {
   type ClientRequestMessage,
+  type DigestReport,
   decodeFromReplica,
   encodeDigestReport,
   MessageEncoder,
@@ -44,6 +45,7 @@ import { RaftDriver } from './driver.ts'
 import { Observations } from './observer.ts'
 import type { Reply } from './responses.ts'
 import { type GivenSnapshotOptions, type SnapshotParts, snapshotOptions } from './snapshots.ts'
+import { StateComparison } from './state-comparison.ts'
 import { Digests, defaultDigestEveryEntries } from './state-digests.ts'
 import {
   type ClusterStatus,
@@ -65,6 +67,7 @@ export class Replica {
   readonly #server: RaftDriver
   readonly #service: ClientService
   readonly #digests: Digests | null
+  readonly #comparison: StateComparison | null
   readonly #administration: Administration
   readonly #observations: Observations
   readonly #recent = new RecentEvents()
@@ -90,6 +93,7 @@ export class Replica {
     })
     this.#server = this.#makeServer()
     this.#digests = this.#makeDigests()
+    this.#comparison = this.#makeComparison()
     const common = {
       server: this.#server,
       nextId: () => this.#nextId(),
@@ -113,6 +117,7 @@ export class Replica {
   /** Starts the timers. */
   start(): void {
     this.#server.start()
+    if (!this.isStopped) this.#comparison?.started()
   }
 
   /**
@@ -122,7 +127,7 @@ export class Replica {
   receive(bytes: Uint8Array, from: ServerId): void {
     const decoded = decodeFromReplica(bytes, from, this.id)
     if (decoded.kind === 'message') this.receiveMessage(decoded.message)
-    else if (decoded.kind === 'digest') this.#digests?.received(decoded.report, from)
+    else if (decoded.kind === 'digest') this.#receiveDigest(decoded.report, from)
     else this.counters.invalidMessages += 1
   }
 
@@ -343,6 +348,31 @@ export class Replica {
     })
   }
 
+  #makeComparison(): StateComparison | null {
+    const { digestEveryEntries: everyEntries = defaultDigestEveryEntries } = this.#parts
+    const { machine, transport } = this.#parts
+    // Only the store has watches. Its snapshots are too large to be read for a comparison.
+    if (everyEntries === null || machine.openWatch !== undefined) return null
+    return new StateComparison({
+      state: this.state,
+      machine,
+      everyEntries,
+      send: (to, index, state) => {
+        // An earlier release skips `state`, and takes the rest as the usual report.
+        const origin = this.#digests?.origin ?? null
+        const report = { index, digest: this.digest, isVerdict: false, origin, state }
+        transport.send(to, encodeDigestReport(report))
+      },
+      diverged: (error) => this.#server.fail(error),
+      differs: (text) => this.#events.statesDiffer?.(text),
+    })
+  }
+
+  #receiveDigest(report: DigestReport, from: ServerId): void {
+    if (report.state === undefined) this.#digests?.received(report, from)
+    else if (!this.isStopped) this.#comparison?.received(report.index, report.state, from)
+  }
+
   #snapshotParts(): SnapshotParts | null {
     const { snapshots } = this.#parts
     if (snapshots == null) return null
@@ -353,6 +383,9 @@ export class Replica {
       options: snapshotOptions(snapshots.options),
       source: {
         take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id),
+        taking: (isTaking) => {
+          if (this.#comparison !== null) this.#comparison.isTakingSnapshot = isTaking
+        },
         restore: (chunks, snapshot) => this.#restore(chunks, snapshot),
         nextBytes: () => this.#parts.machine.nextSnapshotBytes?.() ?? 0,
       },
@@ -360,16 +393,20 @@ export class Replica {
   }
 
   #restore(chunks: Iterable<Uint8Array>, snapshot: Snapshot): void {
+    this.#comparison?.changing()
     const origin = this.#machine.restore(chunks) ?? leaderIdOf(this.state) ?? this.id
     this.#digests?.restored(origin)
+    this.#comparison?.restored(origin, snapshot.size)
     this.#applier.restored(snapshot.lastIndex, snapshot.lastTerm)
     this.#events.restored?.(snapshot)
     this.#service.restored(snapshot.lastIndex)
   }
 
   #apply(entry: Entry): void {
+    this.#comparison?.changing()
     const outcome = this.#applier.apply(entry)
     this.#digests?.applied(entry.index, this.#machine.digest)
+    if (!this.isStopped) this.#comparison?.applied(entry.index)
     if (this.isStopped) return
     this.#events.applied?.(entry, outcome)
     this.#service.applied(entry, outcome)
@@ -459,6 +496,8 @@ export interface ReplicaEvents {
   commandFailed(error: unknown, index: LogIndex): void
   /** The state machine threw `error` when asked for a snapshot. No snapshot was taken. */
   snapshotFailed(error: unknown): void
+  /** The state of another server differs from that of this one, as `text` describes. */
+  statesDiffer(text: string): void
   /** A snapshot replaced the state machine's state, and the log entries that it covers. */
   restored(snapshot: Snapshot): void
   /** The core reported something. Includes role changes. */

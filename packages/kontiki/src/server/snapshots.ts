@@ -33,6 +33,8 @@ export interface SnapshotSource {
    * applied.
    */
   take(): Iterable<Uint8Array>
+  /** Called with true after `take`, and with false when its pieces are no longer read. */
+  taking?(isTaking: boolean): void
   /** Replaces the state by that of the snapshot, as it was after the snapshot's last entry. */
   restore(chunks: Iterable<Uint8Array>, snapshot: Snapshot): void
   /** Estimates the size of the next snapshot; 0 if that is unknown. */
@@ -325,6 +327,7 @@ class SnapshotTaker {
     this.#pulling(writer, () => {
       const taking: Taking = { writer, pieces: source.take()[Symbol.iterator](), rest: noBytes }
       this.#taking = taking
+      source.taking?.(true)
       this.#soon(() => this.#next(taking))
     })
   }
@@ -339,7 +342,7 @@ class SnapshotTaker {
       pull()
     } catch (error) {
       if (threw === undefined) throw error
-      this.#taking = null
+      this.#end()
       this.#failure = `the state machine threw: ${textOf(error)}`
       writer.abandon()
       threw(error)
@@ -349,13 +352,18 @@ class SnapshotTaker {
   /** Abandons the snapshot in progress. */
   abandon(): void {
     const taking = this.#taking
-    this.#taking = null
+    this.#end()
     try {
       taking?.pieces.return?.()
     } catch {
       // A `finally` block of the state machine threw. Its output is no longer needed.
     }
     taking?.writer.abandon()
+  }
+
+  #end(): void {
+    this.#taking = null
+    this.#parts.source.taking?.(false)
   }
 
   #fail(error: Error | null): void {
@@ -397,7 +405,7 @@ class SnapshotTaker {
         this.#fail(failure)
         return
       }
-      this.#taking = null
+      this.#end()
       this.#taken(snapshot)
     })
   }

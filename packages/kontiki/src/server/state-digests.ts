@@ -53,7 +53,7 @@ interface DigestsParts {
 }
 
 /** A server's digest at one index, and the server from which its state originates. */
-interface Voice {
+export interface Voice {
   readonly digest: number
   readonly origin: ServerId
 }
@@ -141,7 +141,10 @@ export class Digests {
  * majority of the voters with independent origins. It is also correct if all voters have reported
  * and every report has the same digest.
  */
-function rightOf(configuration: Configuration, all: ReadonlyMap<ServerId, Voice>): number | null {
+export function rightOf(
+  configuration: Configuration,
+  all: ReadonlyMap<ServerId, Voice>,
+): number | null {
   const digests = new Set([...all.values()].map(({ digest }) => digest))
   for (const digest of digests) {
     if (hasQuorum(configuration, independentOf(configuration, all, digest))) return digest
@@ -165,7 +168,8 @@ function independentOf(
   return new Set(byOrigin.values())
 }
 
-function keep<Value>(map: Map<LogIndex, Value>, index: LogIndex, value: Value): void {
+/** Adds the value of an index, and forgets the oldest one if there are too many. */
+export function keep<Value>(map: Map<LogIndex, Value>, index: LogIndex, value: Value): void {
   map.set(index, value)
   for (const oldest of map.keys()) {
     if (map.size <= reportsMax) return

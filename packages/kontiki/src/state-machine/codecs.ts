@@ -69,6 +69,9 @@ export function withCodecs<Command, Query, Result, Answer>(
     describe: () => machine.describe?.() ?? {},
     nextSnapshotBytes: () => bytes.nextSnapshotBytes?.() ?? 0,
     ...(machine.features === undefined ? {} : { features: machine.features }),
+    ...(machine.digestState === undefined
+      ? {}
+      : { digestState: machine.digestState.bind(machine) }),
     ...(bytes.openWatch === undefined ? {} : { openWatch: bytes.openWatch.bind(machine) }),
   }
 }

@@ -41,6 +41,7 @@ export type {
   MachineStats,
   Outcome,
   Response,
+  StateDigest,
   StateMachine,
   WaitingQuery,
 } from './state-machine.ts'

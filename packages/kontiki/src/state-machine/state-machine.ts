@@ -24,6 +24,16 @@ export interface ApplyContext {
 /** Values that a state machine adds to the status of its server. */
 export type MachineStats = Readonly<Record<string, string | number | boolean>>
 
+/** A digest of a state. */
+export interface StateDigest {
+  /** An unsigned 32-bit number that is the same for equal states. */
+  readonly digest: number
+  /** An unsigned 32-bit number for the program. Digests with different bases are not compared. */
+  readonly basis: number
+  /** The approximate size of what was read. A larger state is digested less often. */
+  readonly bytes: number
+}
+
 /** A deterministic state machine. All its methods are synchronous. */
 export interface StateMachine<
   Command = Uint8Array,
@@ -60,6 +70,12 @@ export interface StateMachine<
 
   /** Returns values for the status of the server, such as the size of the state. */
   describe?(): MachineStats
+
+  /**
+   * Returns a digest by which the servers compare their states, or null if they shall not. A server
+   * stops if a majority has another digest. By default, they compare small snapshots, and warn.
+   */
+  digestState?(): StateDigest | null
 
   /** The commands, queries and rules that may differ between servers. See `defineMachine`. */
   readonly features?: ActiveFeatures

@@ -108,20 +108,32 @@ export interface DigestReport {
    * a verdict.
    */
   readonly origin: ServerId | null
+  readonly state?: StateReport
+}
+
+/** A digest of the state itself: see packages/kontiki/src/server/state-comparison.ts. */
+export interface StateReport {
+  readonly digest: number
+  readonly basis: number
+  readonly origin: ServerId
 }
 
 export function toDigestReport(report: DigestReport): generated.Raft.$Properties {
-  const { index: Index, digest: Digest, isVerdict: IsVerdict, origin } = report
-  return { DigestReport: { Index, Digest, IsVerdict, ...(origin && { Origin: origin }) } }
+  const { index: Index, digest: Digest, isVerdict: IsVerdict, origin, state } = report
+  const State = state ? { Digest: state.digest, Basis: state.basis, Origin: state.origin } : null
+  return { DigestReport: { Index, Digest, IsVerdict, ...(origin && { Origin: origin }), State } }
 }
 
 export function fromDigestReport(report: generated.DigestReport.$Properties): DigestReport {
-  const { Index, Digest, IsVerdict, Origin } = report
+  const { Index, Digest, IsVerdict, Origin, State } = report
   return {
     index: numberOf(Index),
     digest: Digest ?? 0,
     isVerdict: IsVerdict ?? false,
     origin: Origin || null,
+    ...(State && {
+      state: { digest: State.Digest ?? 0, basis: State.Basis ?? 0, origin: State.Origin ?? '' },
+    }),
   }
 }
 

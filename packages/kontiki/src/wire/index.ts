@@ -43,7 +43,7 @@ export {
   clientRequest,
   clientResponse,
 } from './client-methods.ts'
-export type { DecodedEnvelope, DigestReport } from './envelope.ts'
+export type { DecodedEnvelope, DigestReport, StateReport } from './envelope.ts'
 export {
   appendEntriesOverheadMax,
   clientInvalidReasons,

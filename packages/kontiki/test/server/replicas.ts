@@ -17,6 +17,7 @@ import {
   Replica,
   type ReplicaEvents,
 } from '../../src/server/index.ts'
+import type { ByteMachine } from '../../src/state-machine/index.ts'
 import { MemoryStorage } from '../../src/storage/index.ts'
 import {
   type ClientRequestMessage,
@@ -92,6 +93,8 @@ export interface WorldSetup {
   readonly service?: GivenServiceOptions
   readonly raft?: Partial<RaftOptions>
   readonly digestEveryEntries?: number
+  /** Replaces methods of the state machine of a server that starts. */
+  readonly methods?: (id: ServerId, machine: NoteMachine) => Partial<ByteMachine>
   /** Without them, no server takes snapshots. */
   readonly snapshots?: GivenSnapshotOptions
   /** The start and the rate of each clock. */
@@ -132,6 +135,7 @@ export class ReplicaWorld {
   #start(id: ServerId, clock: WildClock, storage: MemoryStorage): TestServer {
     const { ids = ['a', 'b', 'c'], ...setup } = this.#setup
     const machine = new NoteMachine()
+    Object.assign(machine, setup.methods?.(id, machine))
     const events: string[] = []
     const errors: Error[] = []
     const handlers: Partial<ReplicaEvents> = {
@@ -140,6 +144,7 @@ export class ReplicaWorld {
       applied: (entry, outcome) => events.push(`applied ${entry.index} ${outcome.kind}`),
       restored: ({ lastIndex }) => events.push(`restored ${lastIndex}`),
       snapshotFailed: (error) => events.push(`no snapshot: ${(error as Error).message}`),
+      statesDiffer: (text) => events.push(text),
       stopped: (error) => errors.push(error),
     }
     const addresses = new Map(ids.map((member) => [member, `${member}.example:4001`]))

@@ -1,0 +1,65 @@
+/**
+ * Digests the state of a machine by the bytes of its snapshot. Bytes can depend on more than the
+ * state, for example on the clock. So each digest is taken twice, and a machine whose two digests
+ * differ is not compared any more.
+ */
+import { crc32 } from '../base/crc32.ts'
+import { type ByteMachine, begun, type StateDigest } from '../state-machine/index.ts'
+
+/** A snapshot is read in one turn, so a larger one is not compared. */
+const snapshotBytesMax = 1024 * 1024
+
+export class SnapshotDigests {
+  readonly #machine: ByteMachine
+  /** The digest of the state at the start or after a restore; null before the start. */
+  #basis: number | null = null
+  #isVerified = false
+  #isGivenUp = false
+
+  constructor(machine: ByteMachine) {
+    this.#machine = machine
+  }
+
+  /** Digests the state from which this server continues. `bytes` is the size of its snapshot. */
+  begin(bytes: number): void {
+    if (bytes > snapshotBytesMax) this.#isGivenUp = true
+    this.#basis = this.#read()?.digest ?? null
+  }
+
+  restored(bytes: number): void {
+    if (this.#basis !== null) this.begin(bytes)
+  }
+
+  /** Digests the first state again before it changes. Time has passed since the start. */
+  verify(): void {
+    if (this.#isVerified || this.#basis === null) return
+    this.#isVerified = true
+    if (this.#read()?.digest !== this.#basis) this.#isGivenUp = true
+  }
+
+  /** Returns null if the machine cannot be compared. */
+  take(): StateDigest | null {
+    const first = this.#read()
+    if (first === null || this.#basis === null) return null
+    if (this.#read()?.digest !== first.digest) this.#isGivenUp = true
+    return this.#isGivenUp ? null : { ...first, basis: this.#basis }
+  }
+
+  #read(): Omit<StateDigest, 'basis'> | null {
+    if (this.#isGivenUp) return null
+    let digest = 0
+    let bytes = 0
+    try {
+      for (const chunk of begun(this.#machine.snapshot())) {
+        bytes += chunk.length
+        this.#isGivenUp = bytes > snapshotBytesMax
+        if (this.#isGivenUp) return null
+        digest = crc32(chunk, digest)
+      }
+    } catch {
+      // The next snapshot for the disk reports the exception.
+      return null
+    }
+    return { digest, bytes }
+  }
+}

@@ -1,0 +1,119 @@
+/**
+ * Finds servers whose states differ although their results agree. At fixed log indexes, each server
+ * sends a digest of its state to all members, and compares theirs with its own.
+ * docs/internals/sessions.md describes the rules and their limits.
+ */
+import { type LogIndex, type RaftState, type ServerId, serversOf } from '../raft/index.ts'
+import type { ByteMachine, StateDigest } from '../state-machine/index.ts'
+import type { StateReport } from '../wire/index.ts'
+import { SnapshotDigests } from './snapshot-digests.ts'
+import { DivergenceError, keep, rightOf } from './state-digests.ts'
+import { digestText } from './status.ts'
+
+/** A larger state is compared less often, so that each entry pays for at most this much of it. */
+const bytesPerEntry = 32
+
+interface ComparisonParts {
+  readonly state: RaftState
+  readonly machine: ByteMachine
+  readonly everyEntries: number
+  readonly send: (to: ServerId, index: LogIndex, report: StateReport) => void
+  /** A majority has another state than this server. */
+  readonly diverged: (error: DivergenceError) => void
+  /** Another server has another state. Called once for each, until they have agreed again. */
+  readonly differs: (text: string) => void
+}
+
+export class StateComparison {
+  readonly #parts: ComparisonParts
+  /** Null if the machine has a digest of its own. */
+  readonly #snapshots: SnapshotDigests | null
+  /** The reports of all servers, also of this one, by index. */
+  readonly #reports = new Map<LogIndex, Map<ServerId, StateReport>>()
+  /** The basis of each server when its snapshot last agreed with that of this server. */
+  readonly #agreed = new Map<ServerId, number>()
+  readonly #differing = new Set<ServerId>()
+  #origin: ServerId
+  #bytes = 0
+  /** Whether the chunks of a snapshot are being read. A machine need not support two at a time. */
+  isTakingSnapshot = false
+
+  constructor(parts: ComparisonParts) {
+    const { machine, state } = parts
+    this.#parts = parts
+    this.#snapshots = machine.digestState === undefined ? new SnapshotDigests(machine) : null
+    this.#origin = state.id
+  }
+
+  /** Must be called after the start, when the latest snapshot is restored. */
+  started(): void {
+    this.#snapshots?.begin(this.#bytes)
+  }
+
+  /** Must be called before an entry or a snapshot changes the state. */
+  changing(): void {
+    this.#snapshots?.verify()
+  }
+
+  restored(origin: ServerId, bytes: number): void {
+    this.#origin = origin
+    this.#bytes = bytes
+    this.#agreed.clear()
+    this.#snapshots?.restored(bytes)
+  }
+
+  applied(index: LogIndex): void {
+    const { state, everyEntries, send } = this.#parts
+    if (index % everyEntries !== 0) return
+    // By powers of two, so that servers with different sizes still have indexes in common.
+    const doublings = Math.ceil(Math.log2(Math.max(1, this.#bytes / bytesPerEntry / everyEntries)))
+    if (index % (everyEntries * 2 ** doublings) !== 0) return
+    const others = serversOf(state.configuration).filter((id) => id !== state.id)
+    const own = others.length === 0 ? null : this.#digest()
+    if (own === null) return
+    this.#bytes = own.bytes
+    const report = { digest: own.digest, basis: own.basis, origin: this.#origin }
+    for (const id of others) send(id, index, report)
+    this.received(index, report, state.id)
+  }
+
+  received(index: LogIndex, report: StateReport, from: ServerId): void {
+    const { state, diverged } = this.#parts
+    const all = (this.#reports.get(index) ?? new Map<ServerId, StateReport>()).set(from, report)
+    keep(this.#reports, index, all)
+    const own = all.get(state.id)
+    if (own === undefined) return
+    for (const [id, other] of from === state.id ? all : [[from, report] as const]) {
+      this.#compare(index, own, id, other)
+    }
+    // The bytes of snapshots may differ for equal states, so they never stop a server.
+    if (this.#snapshots !== null) return
+    const comparable = new Map([...all].filter(([, { basis }]) => basis === own.basis))
+    const right = rightOf(state.configuration, comparable) ?? own.digest
+    if (right === own.digest) return
+    diverged(new DivergenceError(state.id, index, digestText(own.digest), digestText(right)))
+  }
+
+  #compare(index: LogIndex, own: StateReport, id: ServerId, other: StateReport): void {
+    if (other.digest === own.digest) {
+      if (this.#snapshots !== null) this.#agreed.set(id, other.basis)
+      this.#differing.delete(id)
+      return
+    }
+    const isComparable = other.basis === own.basis || other.basis === this.#agreed.get(id)
+    if (!isComparable || this.#differing.has(id)) return
+    this.#differing.add(id)
+    const doubt = this.#snapshots === null ? '' : ', or equal states give different snapshots'
+    this.#parts.differs(
+      `the states of ${this.#parts.state.id} and ${id} differ after entry ${index}, and their ` +
+        `queries can give different answers: the state machine is not deterministic${doubt}`,
+    )
+  }
+
+  #digest(): StateDigest | null {
+    if (this.#snapshots !== null) return this.isTakingSnapshot ? null : this.#snapshots.take()
+    // A failed attempt can cost as much as a digest, so the next one comes later.
+    this.#bytes = 2 * Math.max(this.#bytes, bytesPerEntry * this.#parts.everyEntries)
+    return this.#parts.machine.digestState?.() ?? null
+  }
+}
