@@ -336,7 +336,7 @@ function prefixOf(keys: KeyRange): Uint8Array | null {
   return latin1Decode(end) === latin1Decode(keys.end) ? keys.first : null
 }
 
-/** A result with changes ends after so many bytes. It always fits into a message to a client. */
+/** A result has at most so many bytes, or only one change. So it fits into a message. */
 const changesBytesMax = 256 * 1024
 
 /** The size of a change, in addition to its key and its value. */
@@ -398,14 +398,18 @@ export class ChangesQuery {
       const reported = revision === this.#from.revision ? this.#from.skip : 0
       for (const [at, { entry }] of message.changes.entries()) {
         if (at < reported) continue
-        if (bytes >= changesBytesMax) return this.#result(changes, { revision, skip: at })
-        changes.push(entry)
         bytes += entry.key.length + entry.value.length + changeBytes
+        if (bytes > changesBytesMax && changes.length > 0) {
+          return this.#result(changes, { revision, skip: at })
+        }
+        changes.push(entry)
       }
     }
     if (message?.kind === 'compacted') return { kind: 'error', code: 'compacted' }
     const next = Math.min(this.#watch.nextRevision, this.#watches.revision + 1)
-    return this.#result(changes, { revision: Math.max(next, this.#from.revision), skip: 0 })
+    // A server that is behind must not forget which changes of a revision the client has.
+    if (next <= this.#from.revision) return this.#result(changes, this.#from)
+    return this.#result(changes, { revision: next, skip: 0 })
   }
 
   #result(changes: readonly KeyValue[], next: HistoryPosition): ChangesResult {

@@ -229,7 +229,7 @@ class Draft {
       case 'changes': {
         const { from } = request
         if (from.revision < this.#before.compactRevision) throw new Refusal('compacted')
-        const next = { revision: Math.max(revision + 1, from.revision), skip: 0 }
+        const next = from.revision > revision ? from : { revision: revision + 1, skip: 0 }
         return { kind: 'changes', revision, changes: changesSince(this.#before, request), next }
       }
       case 'access':
