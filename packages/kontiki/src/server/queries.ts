@@ -38,6 +38,11 @@ interface ReadingParts {
 /** Time for queries in one turn of the event loop, well below a heartbeat interval. */
 const turnMs: Milliseconds = 10
 
+const replaying: Failure = failure(
+  'unavailable',
+  'this server has not applied its log since its start',
+)
+
 export class Reading {
   readonly #parts: ReadingParts
   /** Queries that wait for the core's answer. */
@@ -49,9 +54,19 @@ export class Reading {
   /** Total bytes of the waiting queries. */
   #bytes = 0
   #lastApplied: LogIndex = 0
+  /** The state before a restart included at most the entries up to this index. */
+  #replayIndex: LogIndex
 
   constructor(parts: ReadingParts) {
     this.#parts = parts
+    this.#replayIndex = parts.server.state.log.lastIndex
+  }
+
+  /** Whether the state may be older than before a restart, when it begins with a snapshot. */
+  get #isReplaying(): boolean {
+    // A leader can remove entries from the end of the log. These were never applied.
+    this.#replayIndex = Math.min(this.#replayIndex, this.#parts.server.state.log.lastIndex)
+    return this.#lastApplied < this.#replayIndex
   }
 
   /** Number of queries without an answer. */
@@ -65,7 +80,8 @@ export class Reading {
     const caller = callerOf(request, reply)
     const reader: Reader = { caller, query }
     if (consistency === 'stale') {
-      this.#read(reader)
+      if (this.#isReplaying) fail([caller], replaying)
+      else this.#read(reader)
     } else if (!options.followerReads && server.state.role.kind !== 'leader') {
       fail([caller], refusals.notLeader())
     } else if (
