@@ -7,7 +7,8 @@ import { once } from 'node:events'
 import { constants } from 'node:os'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { type HeldLock, StoreError } from 'kontiki'
-import { firstOf, randomLeaseId, unexpected } from 'kontiki/internal/library/store-connection.js'
+import { withFirstOf } from 'kontiki/internal/library/signals.js'
+import { randomLeaseId, unexpected } from 'kontiki/internal/library/store-connection.js'
 import { duration } from './arguments.ts'
 import {
   base,
@@ -113,9 +114,7 @@ async function revokeLease(
 }
 
 async function listLeases({ connection, settings }: OperationContext): Promise<KvReply> {
-  const result = await connection.ask({ kind: 'leases' }, settings())
-  if (result.kind !== 'leases') return unexpected(result)
-  const leases = result.leaseIds.map(idText)
+  const leases = (await connection.leaseIds(settings())).leaseIds.map(idText)
   return done(leases.map((id) => `${id}\n`).join(''), { kind: 'leases', leases })
 }
 
@@ -162,15 +161,16 @@ async function lock(
   { ttl, timeout }: HoldingSettings,
 ): Promise<KvReply> {
   const ended = context.signal
-  const limit = timeout === undefined ? null : AbortSignal.timeout(timeout)
-  const signal = limit === null ? ended : firstOf(ended, limit)
+  const limit = timeout === undefined ? undefined : AbortSignal.timeout(timeout)
   let isHeld = false
   const action = (lock: HeldLock): Promise<KvReply> => {
     isHeld = true
     return hold(context, `the lock ${name}`, lock, command)
   }
   try {
-    return await context.store.lock(name, action, { ttl, signal })
+    return await withFirstOf([ended, limit], (signal) => {
+      return context.store.lock(name, action, { ttl, signal })
+    })
   } catch (error) {
     if (isHeld || ended.aborted || limit?.aborted !== true) throw error
     return { output: '', json: { kind: 'busy', name }, complaint: `another client holds ${name}` }
@@ -220,15 +220,15 @@ async function hold(
   { fencingToken, signal: lost }: HeldLock,
   command: readonly string[],
 ): Promise<KvReply> {
-  const ended = firstOf(signal, lost)
-  let status = 1
-  if (command.length > 0) {
-    status = await runProgram(command, { KONTIKI_FENCING_TOKEN: String(fencingToken) }, ended)
-  } else {
+  const status = await withFirstOf([signal, lost], async (ended) => {
+    if (command.length > 0) {
+      return runProgram(command, { KONTIKI_FENCING_TOKEN: String(fencingToken) }, ended)
+    }
     process.stdout.write(`${isJson ? JSON.stringify({ fencingToken }) : fencingToken}\n`)
     if (!ended.aborted) await once(ended, 'abort')
-    if (signal.aborted) throw signal.reason
-  }
+    signal.throwIfAborted()
+    return 1
+  })
   const isLost = lost.aborted && !signal.aborted
   const complaint = isLost ? `${what} was lost` : null
   return { output: '', json: null, complaint, status: isLost ? 1 : status }

@@ -146,7 +146,7 @@ export class StoreSimulation {
     return Object.assign(new Store(connection, values), {
       sleep: (ms: number) => {
         checkTime('ms', ms)
-        return connection.sleep(ms, connection.endOf())
+        return connection.sleep(ms, connection.closed)
       },
       crash: () => program.crash(),
       pause: () => program.process.pause(),

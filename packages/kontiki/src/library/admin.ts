@@ -20,7 +20,13 @@ import { checkNames, type LogIndex, OptionError, type ServerId } from '../raft/i
 import { NodeClock } from '../transport/index.ts'
 import type { AdminAnswer, AdminQuestion, MembersAnswer, SnapshotAnswer } from '../wire/index.ts'
 import { type BackupSettings, takeBackup } from './backup.ts'
-import { type CallSettings, call, checkSignal, type OperationSettings } from './operations.ts'
+import {
+  type CallSettings,
+  call,
+  checkSignal,
+  type OperationSettings,
+  operationOptions,
+} from './operations.ts'
 import {
   channelsOf,
   checkName,
@@ -31,6 +37,7 @@ import {
   type ServerList,
   type TlsSetting,
 } from './options.ts'
+import { knownOptions } from './warnings.ts'
 
 /** The settings of `openAdmin`. */
 export interface AdminSettings {
@@ -202,7 +209,8 @@ class TcpAdmin implements Admin {
     else signal?.addEventListener('abort', () => void this.close(), { once: true })
   }
 
-  members({ timeoutMs, signal }: OperationSettings = {}): Promise<MembersAnswer> {
+  members(settings: OperationSettings = {}): Promise<MembersAnswer> {
+    const { timeoutMs, signal } = knownOptions('members', settings, operationOptions)
     if (timeoutMs !== undefined) checkTime('timeoutMs', timeoutMs)
     const limits = { timeoutMs: timeoutMs ?? this.#timeoutMs, signal }
     return ask(this.#core, { kind: 'members' }, ['members'], limits)
@@ -272,7 +280,11 @@ class TcpAdmin implements Admin {
 
   async takeSnapshot(at: string, settings: OperationSettings = {}): Promise<SnapshotAnswer> {
     const address = checkAddress(at)
-    const { timeoutMs = snapshotTimeoutMs, signal } = settings
+    const { timeoutMs = snapshotTimeoutMs, signal } = knownOptions(
+      'takeSnapshot',
+      settings,
+      operationOptions,
+    )
     checkTime('timeoutMs', timeoutMs)
     const deadline = performance.now() + timeoutMs
     let to: LogIndex | null = null
@@ -296,7 +308,7 @@ class TcpAdmin implements Admin {
   }
 
   backup(settings: BackupSettings = {}): AsyncGenerator<Uint8Array, void> {
-    checkSignal(settings.signal)
+    checkSignal(knownOptions('backup', settings, ['signal', 'onProgress']).signal)
     return takeBackup(this.#core, this, settings)
   }
 
@@ -330,6 +342,7 @@ class TcpAdmin implements Admin {
   }
 
   guide(next: NextStep, settings: GuideSettings): Promise<MembersAnswer> {
+    knownOptions<AddSettings & RemoveSettings>('a change of the cluster', settings, guideOptions)
     for (const name of ['timeoutMs', 'stallTimeoutMs'] as const) {
       const given = settings[name]
       if (given !== undefined) checkTime(name, given)
@@ -445,6 +458,16 @@ export interface GuideSettings {
   /** Receives one line of text for each step and each wait. */
   readonly onProgress?: (line: string) => void
 }
+
+const guideOptions = [
+  'timeoutMs',
+  'stallTimeoutMs',
+  'signal',
+  'onProgress',
+  'force',
+  'votes',
+  'known',
+] as const
 
 /** Interval between two steps: far shorter than an election, and a negligible load for a server. */
 const membershipGuideLookIntervalMs = 50

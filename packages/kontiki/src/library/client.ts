@@ -25,14 +25,15 @@ export type {
   QueryContext,
 } from './define-machine.ts'
 export { defineMachine } from './define-machine.ts'
+export type { EverySettings, Slot } from './every.ts'
+export { MissedRunsError } from './every.ts'
+export { Lease } from './lease.ts'
 export type {
   CampaignSettings,
   ElectedLeader,
-  EverySettings,
   HeldLock,
   Leadership,
   LockSettings,
-  Slot,
 } from './locks.ts'
 export { Election } from './locks.ts'
 export type {
@@ -65,5 +66,5 @@ export type {
   WatchSettings,
 } from './store.ts'
 export { Keyspace, Store } from './store.ts'
-export { Lease, StoreError } from './store-connection.ts'
+export { StoreError } from './store-error.ts'
 export type { Telemetry } from './telemetry.ts'

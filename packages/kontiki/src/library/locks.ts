@@ -1,23 +1,16 @@
 /**
- * Locks, elections and periodic tasks. Each client that wants a lock puts a key below the lock's
- * name, with a lease. The oldest key has the lock, and the others wait until all keys before theirs
- * are deleted. In an election, the value of the key is the name of the candidate. The keys are
- * those of etcd's Go package `concurrency`, so programs in both languages can share them.
+ * `store.lock` and `store.election`. Both wait in a {@link LockQueue} with a lease of their own. In
+ * an election, the value of the key is the name of the candidate.
  */
 import { noBytes, utf8Encode } from '../base/bytes.ts'
-import { KontikiError, type KontikiErrorCode } from '../client/index.ts'
-import { keysWithPrefix, wholeRange } from '../store/index.ts'
-import type { QuerySettings } from './operations.ts'
-import type { Keyspace } from './store.ts'
-import {
-  bytesOf,
-  firstOf,
-  type Lease,
-  putOf,
-  type StoreConnection,
-  StoreError,
-  textOf,
-} from './store-connection.ts'
+import type { Lease } from './lease.ts'
+import { LockQueue, type Place } from './lock-queue.ts'
+import { checkSignal, type QuerySettings, queryOptions } from './operations.ts'
+import { changedOrFailed, isTemporary, patiently, retryMs } from './retry.ts'
+import { withFirstOf } from './signals.ts'
+import { bytesOf, type StoreConnection, textOf } from './store-connection.ts'
+import { StoreError } from './store-error.ts'
+import { knownOptions } from './warnings.ts'
 
 /** What the holder of a lock needs to know. */
 export interface HeldLock {
@@ -26,73 +19,92 @@ export interface HeldLock {
    * that they can refuse requests with a lower one.
    */
   readonly fencingToken: number
-  /** Aborts if the lock is lost, for example because this process was paused for too long. */
+  /** Aborts if the lock is lost: its key was deleted, or its lease was not renewed in time. */
   readonly signal: AbortSignal
 }
 
 /** Settings of `lock`. */
 export interface LockSettings {
-  /** The lock is released after this time if its process fails. Default: `10s`. */
+  /**
+   * The lock is released after this time if its process fails: seconds, or a text such as `1m`.
+   * Default: `10s`.
+   */
   readonly ttl?: number | string
   /** Stops waiting for the lock. */
   readonly signal?: AbortSignal
 }
 
-/** Runs an action while this client holds a lock. */
+/** The oldest key of a queue. It is deleted with the lease, and the lease is lost with it. */
+export interface Holding extends Place {
+  readonly lease: Lease
+}
+
+/** Runs an action while this client holds a lock. The action also receives its key and lease. */
 export async function holdLock<Result>(
   connection: StoreConnection,
   name: string,
-  action: (lock: HeldLock) => Promise<Result> | Result,
+  action: (lock: HeldLock, held: Holding) => Promise<Result> | Result,
   settings: LockSettings,
 ): Promise<Result> {
-  const { fencingToken, lease } = await acquire(connection, name, noBytes, settings)
-  try {
-    return await action({ fencingToken, signal: lease.signal })
-  } finally {
-    await lease.close()
-  }
+  const held = await acquire(connection, name, noBytes, settings)
+  const { revision: fencingToken, lease } = held
+  return await connection.holding(lease, () => action({ fencingToken, signal: lease.signal }, held))
 }
 
-/** Waits until this client has the oldest key below a name. It is deleted with the lease. */
+/** Waits until this client has the oldest key below a name. */
 async function acquire(
   connection: StoreConnection,
   name: string,
   value: Uint8Array,
   { ttl = '10s', signal }: LockSettings,
-): Promise<{ readonly fencingToken: number; readonly lease: Lease }> {
+): Promise<Holding> {
+  checkSignal(signal)
+  const queue = new LockQueue(connection, bytesOf(String(name)))
   for (;;) {
     signal?.throwIfAborted()
-    const lease = await connection.lease(ttl, signal === undefined ? {} : { signal })
+    let place: Place | null = null
+    // The watch of `guard` can be on a server that is behind, so each renewal reads the key too.
+    const confirm = async (timeoutMs: number): Promise<void> => {
+      if (place === null || (await queue.find(place, { timeoutMs })) !== null) return
+      throw new StoreError('leaseNotFound')
+    }
+    const lease = await connection.lease(ttl, signal === undefined ? {} : { signal }, confirm)
     try {
-      const key = bytesOf(`${name}/${lease.id.toString(16)}`)
-      const { revision: fencingToken } = await connection.put(putOf(key, value, lease.id))
-      const ended = signal === undefined ? lease.signal : firstOf(lease.signal, signal)
-      await waitForEarlier(connection, bytesOf(`${name}/`), fencingToken, ended)
-      return { fencingToken, lease }
+      return await withFirstOf([lease.signal, signal], async (ended) => {
+        const entered = await queue.enter(lease.id, value, { signal: ended })
+        place = entered
+        void guard(connection, queue, entered, lease)
+        const hasTurn = entered.isFirst || (await queue.waitForTurn(entered, ended)) !== null
+        if (!hasTurn || !lease.isValid) throw new StoreError('leaseNotFound')
+        return { ...entered, lease }
+      })
     } catch (error) {
-      const isLost = lease.signal.aborted
+      const isGone = error instanceof StoreError && error.code === 'leaseNotFound'
+      const isLost = isGone || lease.signal.aborted
       await lease.close()
-      // This process was too slow to keep the lease. It waits again, behind the others.
+      // The key or the lease has ended. This client waits again, behind the others.
       if (!isLost || signal?.aborted === true) throw error
     }
   }
 }
 
-/** Waits until no key with this prefix was created before `revision`. */
-export async function waitForEarlier(
+/** Ends a lease when its key is gone, or cannot be read any more. */
+async function guard(
   connection: StoreConnection,
-  prefix: Uint8Array,
-  revision: number,
-  signal: AbortSignal,
+  queue: LockQueue,
+  place: Place,
+  lease: Lease,
 ): Promise<void> {
-  const last = { limit: 1, sortBy: 'createRevision', descending: true } as const
-  const keys = keysWithPrefix(prefix)
-  const earlier = { ...wholeRange, ...last, keys, maxCreateRevision: revision - 1 }
-  for (;;) {
-    const found = await connection.range(earlier, { signal, timeoutMs: Infinity })
-    const [entry] = found.entries
-    if (entry === undefined) return
-    await connection.changed({ kind: 'key', key: entry.key }, found.revision, signal)
+  const { signal } = lease
+  while (!signal.aborted) {
+    try {
+      await queue.waitForEnd(place, signal)
+      void lease.close()
+    } catch (error) {
+      // After other errors, such as a missing permission, the renewals fail and the lease is lost.
+      if (!isTemporary(error)) return
+      await connection.sleep(retryMs, signal).catch(() => {})
+    }
   }
 }
 
@@ -104,6 +116,8 @@ export interface CampaignSettings extends LockSettings {
    */
   readonly candidate?: string
 }
+
+const campaignOptions = ['ttl', 'signal', 'candidate'] as const
 
 /** The leadership of this client, returned by `campaign`. */
 export interface Leadership extends HeldLock {
@@ -142,10 +156,8 @@ export class Election {
    * ```
    */
   async campaign(settings: CampaignSettings = {}): Promise<Leadership> {
-    const { candidate = this.#connection.name } = settings
-    const { fencingToken, lease } = await patiently(this.#connection, settings.signal, () => {
-      return acquire(this.#connection, this.#name, utf8Encode(candidate), settings)
-    })
+    const known = knownOptions('campaign', settings, campaignOptions)
+    const { revision: fencingToken, lease } = await this.#win(known)
     const resign = () => lease.close()
     return { fencingToken, signal: lease.signal, resign, [Symbol.asyncDispose]: resign }
   }
@@ -166,17 +178,21 @@ export class Election {
     action: (leadership: HeldLock) => Promise<Result> | Result,
     settings: CampaignSettings = {},
   ): Promise<Result> {
+    const known = knownOptions('run', settings, campaignOptions)
     for (;;) {
-      const { fencingToken, signal: lost, resign } = await this.campaign(settings)
-      const signal = settings.signal === undefined ? lost : firstOf(lost, settings.signal)
-      try {
-        const result = await action({ fencingToken, signal })
-        if (!lost.aborted) return result
-      } catch (error) {
-        if (!lost.aborted) throw error
-      } finally {
-        await resign()
-      }
+      const { revision: fencingToken, lease } = await this.#win(known)
+      const outcome = await withFirstOf([lease.signal, known.signal], (signal) => {
+        return this.#connection.holding(lease, async () => {
+          try {
+            const result = await action({ fencingToken, signal })
+            if (!lease.signal.aborted) return { result }
+          } catch (error) {
+            if (!lease.signal.aborted) throw error
+          }
+          return null
+        })
+      })
+      if (outcome !== null) return outcome.result
     }
   }
 
@@ -189,8 +205,8 @@ export class Election {
    * console.log(leader?.candidate ?? 'no leader')
    * ```
    */
-  async leader(settings?: QuerySettings): Promise<ElectedLeader | null> {
-    return (await this.#read(settings)).leader
+  async leader(settings: QuerySettings = {}): Promise<ElectedLeader | null> {
+    return (await this.#read(knownOptions('leader', settings, queryOptions))).leader
   }
 
   /**
@@ -207,154 +223,36 @@ export class Election {
   async *observe(
     settings: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<ElectedLeader | null, void> {
-    const signal = this.#connection.endOf(settings.signal)
+    const { signal } = knownOptions('observe', settings, ['signal'])
     let reported: number | null = null
     for (;;) {
-      signal.throwIfAborted()
-      const { leader, key, revision, modRevision } = await patiently(
-        this.#connection,
-        settings.signal,
-        () => this.#read({ signal }),
-      )
+      const read = (ended: AbortSignal) => this.#read({ signal: ended })
+      const { leader, key, revision, modRevision } = await patiently(this.#connection, signal, read)
       if (modRevision !== reported) yield leader
       reported = modRevision
       // Another candidate can only be elected once the leader's key is deleted.
-      const keys = key === null ? this.#candidates : ({ kind: 'key', key } as const)
-      await this.#connection.changed(keys, revision, signal)
+      const keys = key === null ? this.#queue.keys : ({ kind: 'key', key } as const)
+      await changedOrFailed(this.#connection, keys, revision, signal)
     }
   }
 
-  get #candidates() {
-    return keysWithPrefix(bytesOf(`${this.#name}/`))
+  get #queue(): LockQueue {
+    return new LockQueue(this.#connection, bytesOf(String(this.#name)))
   }
 
-  async #read(settings?: QuerySettings) {
-    const first = { keys: this.#candidates, limit: 1, sortBy: 'createRevision' } as const
-    const found = await this.#connection.range({ ...wholeRange, ...first }, settings)
+  #win(settings: CampaignSettings): Promise<Holding> {
+    const { candidate = this.#connection.name } = settings
+    return patiently(this.#connection, settings.signal, () => {
+      return acquire(this.#connection, this.#name, utf8Encode(candidate), settings)
+    })
+  }
+
+  async #read(settings: QuerySettings) {
+    const found = await this.#connection.range(this.#queue.oldest, settings)
     const [entry] = found.entries
     const { revision } = found
     if (entry === undefined) return { leader: null, key: null, revision, modRevision: 0 }
     const { key, createRevision: fencingToken, modRevision } = entry
     return { leader: { candidate: textOf(entry.value), fencingToken }, key, revision, modRevision }
-  }
-}
-
-/** One run of a periodic task, which no other client of the store gets. */
-export interface Slot extends HeldLock {
-  /** When the slot began: a multiple of the interval since 1970, in UTC. */
-  readonly time: Date
-}
-
-/** Settings of `every`. */
-export interface EverySettings {
-  /** Ends the repetition, and aborts the signal of a running task. */
-  readonly signal?: AbortSignal
-  /** Called with the error of a failed run. Default: the error becomes a warning of the process. */
-  readonly onError?: (error: unknown) => void
-}
-
-interface PeriodicTask {
-  readonly name: string
-  readonly intervalMs: number
-  readonly task: (slot: Slot) => unknown
-}
-
-/**
- * If the last run is recorded for a time further ahead than this, the clock of its server was
- * wrong. Then the record is ignored, so that it cannot prevent all runs until that time.
- */
-const clockErrorMaxMs = 60_000
-
-/** Runs a task once in each slot. `slots` has the time of the last slot, by the task's name. */
-export async function runEvery(
-  connection: StoreConnection,
-  slots: Keyspace<string>,
-  { name, intervalMs, task }: PeriodicTask,
-  { signal: stopped, onError = warn }: EverySettings,
-): Promise<void> {
-  const ended = connection.endOf(stopped)
-  const slotAt = (ms: number): number => ms - (ms % intervalMs)
-  /** The beginning of the last slot that this client has tried to get. */
-  let triedMs = 0
-  const runOnce = async (lock: HeldLock): Promise<void> => {
-    const now = connection.runtime.date()
-    triedMs = slotAt(now)
-    const time = new Date(triedMs)
-    const last = await slots.get(name)
-    const lastMs = last === null ? Number.NaN : Date.parse(last.value)
-    if (lastMs >= time.getTime() && lastMs <= now + clockErrorMaxMs) return
-    // A client that was paused may have lost the lock, so the record decides.
-    const { succeeded, revision } = await slots.transaction({
-      if: [{ key: name, modRevision: last?.modRevision ?? 0 }],
-      do: [{ put: name, value: time.toISOString() }],
-    })
-    if (!succeeded) return
-    const signal = firstOf(lock.signal, ended)
-    try {
-      await task({ time, fencingToken: revision, signal })
-    } catch (error) {
-      if (!signal.aborted) onError(error)
-    }
-  }
-  while (!ended.aborted) {
-    triedMs = slotAt(connection.runtime.date())
-    try {
-      await patiently(connection, stopped, () => {
-        return holdLock(connection, `every/${name}`, runOnce, { signal: ended })
-      })
-    } catch (error) {
-      // A member refuses requests before it has finished closing.
-      if (error instanceof KontikiError && error.code === 'CLOSED') return
-      // A full store can have space again in the next slot.
-      if (!ended.aborted) onError(error)
-    }
-    // If another slot has begun in the meantime, it is not left out.
-    const now = connection.runtime.date()
-    if (slotAt(now) !== triedMs) continue
-    await connection.sleep(triedMs + intervalMs - now, ended).catch(() => {})
-  }
-}
-
-function warn(error: unknown): void {
-  process.emitWarning(error instanceof Error ? error : String(error))
-}
-
-/** After these errors, an attempt can succeed later. */
-const temporary: ReadonlySet<KontikiErrorCode> = new Set([
-  'TIMEOUT',
-  'ABORTED',
-  'OVERLOADED',
-  'SESSION_EXPIRED',
-  'ANSWER_LOST',
-  'UNREACHABLE',
-  'DISK_FULL',
-])
-
-const retryMs = 100
-
-/**
- * Repeats an attempt while the cluster has no leader, or after a lease or the history has ended
- * because of that. Throws the reason of the signal if it aborts.
- */
-export async function patiently<Result>(
-  connection: StoreConnection,
-  signal: AbortSignal | undefined,
-  attempt: () => Promise<Result>,
-): Promise<Result> {
-  const ended = connection.endOf(signal)
-  for (;;) {
-    ended.throwIfAborted()
-    try {
-      await connection.ready({ signal: ended })
-      return await attempt()
-    } catch (error) {
-      ended.throwIfAborted()
-      const isTemporary =
-        error instanceof StoreError
-          ? error.code === 'leaseNotFound' || error.code === 'compacted'
-          : error instanceof KontikiError && temporary.has(error.code)
-      if (!isTemporary) throw error
-    }
-    await connection.sleep(retryMs, ended)
   }
 }

@@ -29,6 +29,7 @@ import {
   type GivenCodecs,
   type OperationSettings,
   Operations,
+  operationOptions,
   type ProposeSettings,
   type QuerySettings,
 } from './operations.ts'
@@ -42,6 +43,7 @@ import {
   type TlsSetting,
 } from './options.ts'
 import { checkTelemetry, reportOperations, type Telemetry } from './telemetry.ts'
+import { knownOptions } from './warnings.ts'
 
 /**
  * The settings of `openClient`. `codecs` is required if the state machine uses `Uint8Array` for
@@ -211,7 +213,8 @@ export class TcpClient<Command, Query, Result, Answer>
     return (await call(this.#core, 'watch', { query }, endless)).changes
   }
 
-  status({ timeoutMs, signal }: OperationSettings = {}): Promise<ServerReport[]> {
+  status(given: OperationSettings = {}): Promise<ServerReport[]> {
+    const { timeoutMs, signal } = knownOptions('status', given, operationOptions)
     const settings = timeoutMs === undefined ? { signal } : { signal, timeoutMs }
     const reports = this.#servers.map(async ({ id = null, address }): Promise<ServerReport> => {
       try {

@@ -10,8 +10,9 @@ import { checkCount } from '../raft/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
 import { firstQuotaBytes, StoreMachine } from '../store/index.ts'
 import { openGuardedServer } from './open-server.ts'
-import { bytesCodecs } from './operations.ts'
+import { bytesCodecs, checkSignal } from './operations.ts'
 import type { ServerSettings } from './options.ts'
+import { withFirstOf } from './signals.ts'
 import { Store } from './store.ts'
 import { requestBytesMax as defaultRequestBytesMax } from './store-connection.ts'
 import { StoreGuard } from './store-guard.ts'
@@ -72,9 +73,14 @@ export type StoreSettings<Value = unknown> = StoreMemberSettings & {
 export async function openStore<Value = unknown>(
   settings: StoreSettings<Value>,
 ): Promise<MemberStore<Value>> {
-  const { values = jsonCodec<Value>(), telemetry, ...others } = settings
+  const { values = jsonCodec<Value>(), telemetry, signal, ...others } = settings
   checkTelemetry(telemetry)
-  const member = await openStoreMember(others)
+  checkSignal(signal)
+  // Once the member runs, the signal closes the store, which revokes its leases first.
+  const member = await withFirstOf([signal], (opening) => {
+    return openStoreMember({ ...others, signal: opening })
+  })
+  member.closeWith(signal)
   reportServer(member.server, telemetry)
   reportStore(member, telemetry)
   return new MemberStore(member, values)

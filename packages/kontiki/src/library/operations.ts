@@ -16,6 +16,8 @@ import {
 import { checkNames, checkSwitch, OptionError } from '../raft/index.ts'
 import { bytesCodec, type Codec, jsonCodec, type MachineCodecs } from '../state-machine/index.ts'
 import type { ClientMethod, Consistency, RequestFields, ResultFields } from '../wire/index.ts'
+import { onAbort } from './signals.ts'
+import { knownOptions } from './warnings.ts'
 
 /** Settings of a single operation. */
 export interface OperationSettings {
@@ -46,6 +48,15 @@ export interface QuerySettings extends OperationSettings {
    */
   readonly consistency?: Consistency
 }
+
+/** The names in {@link OperationSettings}. */
+export const operationOptions = ['timeoutMs', 'signal'] as const
+
+/** The names in {@link ProposeSettings}. */
+export const proposeOptions = ['timeoutMs', 'signal', 'session'] as const
+
+/** The names in {@link QuerySettings}. */
+export const queryOptions = ['timeoutMs', 'signal', 'consistency'] as const
 
 /** Codecs for commands, queries, results and answers. JSON is used for each that is left out. */
 export type GivenCodecs<Command, Query, Result, Answer> = Partial<
@@ -148,7 +159,8 @@ export class Operations<Command, Query, Result, Answer> {
         })
         return
       }
-      const { timeoutMs, signal, session = this.#plain.session } = settings
+      const known = knownOptions('a command', settings, proposeOptions)
+      const { timeoutMs, signal, session = this.#plain.session } = known
       checkSwitch('session', session)
       if (timeoutMs !== undefined) checkTime('timeoutMs', timeoutMs)
       const options = timeoutMs === undefined ? { session } : { session, timeoutMs }
@@ -169,7 +181,8 @@ export class Operations<Command, Query, Result, Answer> {
         })
         return
       }
-      const { timeoutMs, signal, consistency = 'linearizable' } = settings
+      const known = knownOptions('a query', settings, queryOptions)
+      const { timeoutMs, signal, consistency = 'linearizable' } = known
       if (timeoutMs !== undefined) checkTime('timeoutMs', timeoutMs)
       if (!consistencies.includes(consistency)) {
         const problem = `must be linearizable, lease or stale; it is ${String(consistency)}`
@@ -233,13 +246,12 @@ function run<Result extends { readonly error: KontikiError | null }>(
     done({ error: new KontikiError('ABORTED', 'notApplied', problem, signal.reason) })
     return
   }
-  const abort = (): void => operation.cancel()
+  const forget = onAbort(signal, () => operation.cancel())
   const operation = start((result) => {
-    signal.removeEventListener('abort', abort)
+    forget()
     const { error } = result
     done(error?.code === 'ABORTED' ? { error: abortedBy(signal, error) } : result)
   })
-  signal.addEventListener('abort', abort, { once: true })
 }
 
 /**

@@ -4,7 +4,8 @@
  * succeeds or fails by itself. docs/decisions/0017-puts-share-a-log-entry.md has the reasons.
  */
 import { BatchWriter, type PutOutcome, type PutRequest } from '../store/index.ts'
-import type { ProposeSettings } from './operations.ts'
+import { type ProposeSettings, proposeOptions } from './operations.ts'
+import { pick } from './warnings.ts'
 
 /** What the batches need from the connection of their store. */
 export interface BatchSender {
@@ -41,7 +42,10 @@ export class PutBatches {
   add(put: PutRequest, settings: ProposeSettings, caller: PutCaller): void {
     if (this.#open !== null && !accepts(this.#open, put, settings)) this.send()
     if (this.#open !== null) this.#open.writer.add(put)
-    else this.#open = { writer: new BatchWriter(put), settings: { ...settings }, callers: [] }
+    else {
+      const writer = new BatchWriter(put)
+      this.#open = { writer, settings: pick(settings, proposeOptions), callers: [] }
+    }
     this.#open.callers.push(caller)
     if (this.#isScheduled) return
     this.#isScheduled = true

@@ -1,7 +1,7 @@
-/** What the parts of a store share: requests to the cluster, errors, and leases. */
+/** What the parts of a store share: requests to the cluster, their time, and its end. */
 import { randomBytes } from 'node:crypto'
-import { setMaxListeners } from 'node:events'
 import { concatBytes, utf8Encode } from '../base/bytes.ts'
+import { parseDuration } from '../base/quantities.ts'
 import { KontikiError, type Outcome } from '../client/index.ts'
 import { type LogIndex, OptionError } from '../raft/index.ts'
 import {
@@ -10,68 +10,30 @@ import {
   encodeStoreRequest,
   type KeyRange,
   type KeyValue,
+  leasePageMax,
   type PutRequest,
   problemOf,
   type RangeRequest,
   type RangeResult,
   type StoreCommand,
-  type StoreErrorCode,
   type StoreQuery,
   type StoreResult,
 } from '../store/index.ts'
+import { Lease } from './lease.ts'
 import type { ByteClient, OperationSettings, ProposeSettings, QuerySettings } from './operations.ts'
 import { PutBatches, type PutCaller } from './put-batches.ts'
-
-/**
- * The store rejected an operation, and changed nothing. `code` is the reason. `compacted` means
- * that the history of a revision is deleted: read the keys again.
- */
-export class StoreError extends Error {
-  override readonly name = 'StoreError'
-  readonly code: StoreErrorCode
-  /** Always `notApplied`: the operation had no effect. Compare `KontikiError.outcome`. */
-  readonly outcome: Outcome = 'notApplied'
-
-  constructor(code: StoreErrorCode) {
-    super(messages[code])
-    this.code = code
-  }
-}
-
-const messages: { readonly [Code in StoreErrorCode]: string } = {
-  malformed: 'a revision, version or limit is not an integer within its bounds',
-  keyEmpty: 'a key must have at least one character',
-  keyNotFound: 'the key does not exist',
-  leaseNotFound: 'the lease does not exist: it has ended, or was never granted',
-  leaseExists: 'another lease has this id',
-  notLeader: 'this server does not lead the cluster any more',
-  ttlTooLarge: 'a lease lasts at most 9,000,000,000 seconds',
-  compacted: 'the history of this revision is deleted: read the keys again',
-  futureRevision: 'this revision does not exist yet',
-  tooManyOperations: 'the transaction has too many operations',
-  tooManyKeys: 'the transaction reads too many keys: use fewer or smaller ranges',
-  duplicateKey: 'the transaction changes a key twice',
-  noSpace: 'the store has reached its quota: delete keys, or start the servers with a higher one',
-  userEmpty: 'a user is needed: log in with a name and a password, or use a certificate',
-  permissionDenied: 'permission denied: the user needs a role that allows this',
-  invalidToken: 'the login is not valid any more: log in again',
-  wrongPassword: 'the name of the user or the password is wrong',
-  tooManyLogins: 'there were too many attempts to log in: try again in a minute',
-  userExists: 'another user has this name',
-  userNotFound: 'the user does not exist',
-  roleEmpty: 'a role needs a name',
-  roleExists: 'another role has this name',
-  roleNotFound: 'the role does not exist',
-  roleNotGranted: 'the user does not have this role',
-  permissionNotGranted: 'the role has no permission for exactly this range',
-  rootUserMissing: 'access control needs the user root: add it first',
-  rootRoleMissing: 'the user root needs the role root: grant it first',
-  invalidAccessChange: 'the range is empty, or the user root would lose its role',
-  accessLimit: 'too many users, roles or permissions, or a name or password is too long',
-}
+import { onAbort, withFirstOf } from './signals.ts'
+import { StoreError } from './store-error.ts'
+import { WatchBeginnings } from './watch-beginnings.ts'
 
 /** The longest request: a value of 1.5 MiB with its key, as in etcd. */
 export const requestBytesMax: number = 1.5 * 1024 * 1024
+
+/** How long `close` waits for the holders of locks, whose signals it has aborted. */
+const holdersMs = 5000
+
+/** How long `close` waits for the revocation of the leases. Otherwise they expire. */
+const revocationsMs = 1000
 
 /** The clocks and random numbers of a store's client. Simulated clusters have their own. */
 export interface StoreRuntime {
@@ -116,16 +78,22 @@ export abstract class StoreConnection {
       } else caller.reject(new StoreError(outcome))
     },
   })
+  readonly #beginnings = new WatchBeginnings()
+  /** The leases that may still exist. Those of locks are mapped to the end of their use. */
+  readonly #leases = new Map<Lease, Promise<unknown> | null>()
   #seenRevision = 0
+  #closing: Promise<void> | null = null
 
   constructor(client: ByteClient) {
     this.#client = client
-    // Each watch and each lease has a listener.
-    setMaxListeners(0, this.#closed.signal)
   }
 
   /** Returns the first revision that a watch reports if it begins now. */
-  abstract nextRevision(signal?: AbortSignal): number | Promise<number>
+  nextRevision(signal?: AbortSignal): number | Promise<number> {
+    return this.#beginnings.add(this.#seenRevision + 1, () => {
+      return this.until(signal, (ended) => this.ready({ signal: ended }))
+    })
+  }
 
   /**
    * Iterates over the changes of some keys, each converted by `itemOf`. It receives the key after
@@ -138,31 +106,69 @@ export abstract class StoreConnection {
     itemOf: (change: KeyValue) => Item,
   ): AsyncGenerator<Item, void>
 
-  abstract close(): Promise<void>
+  /** Closes the connections, or the server of a member. */
+  protected abstract disconnect(): Promise<void>
+
+  /** Ends all watches, revokes all leases, and disconnects. */
+  close(): Promise<void> {
+    this.#closing ??= this.#close()
+    return this.#closing
+  }
+
+  /** Closes the store when the signal aborts. */
+  closeWith(signal: AbortSignal | undefined): void {
+    onAbort(
+      this.closed,
+      onAbort(signal, () => void this.close()),
+    )
+  }
+
+  /** Aborts when the store is closed. */
+  get closed(): AbortSignal {
+    return this.#closed.signal
+  }
 
   /** The highest revision in an answer. */
   protected get seenRevision(): number {
     return this.#seenRevision
   }
 
-  /** Returns a signal that aborts when the store is closed, or with the given one. */
-  endOf(signal?: AbortSignal): AbortSignal {
-    const closed = this.#closed.signal
-    return signal === undefined ? closed : firstOf(closed, signal)
+  /**
+   * Runs an action with a signal that aborts when the store is closed, or with the given one. After
+   * that, a failure is reported with the reason of the signal.
+   */
+  until<Result>(
+    signal: AbortSignal | undefined,
+    action: (ended: AbortSignal) => Promise<Result>,
+  ): Promise<Result> {
+    return withFirstOf([this.closed, signal], async (ended) => {
+      ended.throwIfAborted()
+      try {
+        return await action(ended)
+      } catch (error) {
+        ended.throwIfAborted()
+        throw error
+      }
+    })
   }
 
   /** Throws if the command is invalid. Each `async` function on this path takes much memory. */
   propose(command: StoreCommand, settings?: ProposeSettings): Promise<StoreResult> {
     this.#batches.send()
     const proposed = this.#client.propose(encoded(command, this.operationsMax), settings)
-    return proposed.then((response) => {
+    const answered = proposed.then((response) => {
       const result = resultOf(response, 'unknown')
       this.answered(result.revision, result.revision)
       return result.kind === 'large' ? this.largeResult(result.index) : result
     })
+    return this.#beginnings.follow(answered, 0)
   }
 
-  async ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
+  ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
+    return this.#beginnings.follow(this.#ask(query, settings), 1)
+  }
+
+  async #ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
     const response = await this.#client.query(encoded(query, this.operationsMax), settings)
     const result = resultOf(response, 'notApplied')
     this.answered(result.revision, result.revision + 1)
@@ -188,8 +194,7 @@ export abstract class StoreConnection {
       try {
         page = await this.range({ ...range, keys, limit, revision }, settings())
       } catch (error) {
-        const isTooLarge = error instanceof KontikiError && error.code === 'TOO_LARGE'
-        if (!isTooLarge || limit === 1) throw error
+        if (!isTooLarge(error) || limit === 1) throw error
         limit = Math.ceil(limit / 4)
         continue
       }
@@ -201,11 +206,31 @@ export abstract class StoreConnection {
     }
   }
 
+  /** Returns the ids of all leases. If they do not fit into one answer, it reads them in parts. */
+  async leaseIds(settings: QuerySettings): Promise<{ revision: number; leaseIds: bigint[] }> {
+    let leaseIds: bigint[] = []
+    for (let query: StoreQuery = { kind: 'leases' }; ; ) {
+      try {
+        const page: StoreResult = await this.ask(query, settings)
+        if (page.kind !== 'leases') return unexpected(page)
+        leaseIds = leaseIds.concat(page.leaseIds)
+        const last = leaseIds.at(-1) ?? 0n
+        const isFull = page.leaseIds.length === leasePageMax && last < 2n ** 63n - 1n
+        if (query.from === undefined || !isFull) return { revision: page.revision, leaseIds }
+        query = { kind: 'leases', from: last + 1n }
+      } catch (error) {
+        if (!isTooLarge(error) || query.from !== undefined) throw error
+        query = { kind: 'leases', from: -(2n ** 63n) }
+      }
+    }
+  }
+
   /** Resolves with the revision of the change. Puts at the same time share a command. */
   put(put: PutRequest, settings: ProposeSettings = {}): Promise<{ revision: number }> {
-    return new Promise((resolve, reject) => {
+    const answered = new Promise<{ revision: number }>((resolve, reject) => {
       this.beginPut(put, settings, { resolve: (revision) => resolve({ revision }), reject })
     })
+    return this.#beginnings.follow(answered, 0)
   }
 
   /** Like `put`, for callers that have a promise of their own. */
@@ -223,34 +248,61 @@ export abstract class StoreConnection {
   /** Resolves after some time, or rejects with the reason of the signal. */
   sleep(ms: number, signal: AbortSignal): Promise<void> {
     return new Promise((resolve, reject) => {
-      signal.throwIfAborted()
-      const abort = (): void => {
-        cancel()
-        reject(signal.reason)
-      }
       const cancel = this.runtime.after(ms, () => {
-        signal.removeEventListener('abort', abort)
+        forget()
         resolve()
       })
-      signal.addEventListener('abort', abort, { once: true })
+      const forget = onAbort(signal, () => {
+        cancel()
+        reject(signal.reason)
+      })
     })
   }
 
-  /** Grants a lease, and keeps it until it is closed. */
-  async lease(ttl: number | string, settings?: OperationSettings): Promise<Lease> {
+  /**
+   * Grants a lease, and keeps it until it is closed. A renewal counts only if `confirm` resolves
+   * too. If that rejects with the code `leaseNotFound`, the lease is lost.
+   */
+  async lease(
+    ttl: number | string,
+    settings?: OperationSettings,
+    confirm?: (timeoutMs: number) => Promise<void>,
+  ): Promise<Lease> {
     const ttlSeconds = secondsOf('ttl', ttl)
     const id = this.runtime.leaseId()
     const grantedAt = this.runtime.now()
+    this.closed.throwIfAborted()
     await this.propose({ kind: 'grantLease', leaseId: id, ttlSeconds }, settings)
-    return new Lease(id, ttlSeconds * 1000, grantedAt, this.#closed.signal, {
+    // The lease has no keys, and expires.
+    this.closed.throwIfAborted()
+    const lease = new Lease(id, ttlSeconds * 1000, grantedAt, this.closed, {
       runtime: this.runtime,
       renew: async (timeoutMs) => {
-        await this.ask({ kind: 'renewLease', leaseId: id }, { timeoutMs })
+        const renewal = this.ask({ kind: 'renewLease', leaseId: id }, { timeoutMs })
+        await Promise.all([renewal, confirm?.(timeoutMs)])
       },
       revoke: async () => {
         await this.propose({ kind: 'revokeLease', leaseId: id, term: null })
       },
+      ended: () => this.#leases.delete(lease),
     })
+    this.#leases.set(lease, null)
+    return lease
+  }
+
+  /** Runs an action, and then closes the lease. `close` does not revoke it before that. */
+  async holding<Result>(lease: Lease, action: () => Promise<Result> | Result): Promise<Result> {
+    let end = (): void => {}
+    const used = new Promise<void>((resolve) => {
+      end = resolve
+    })
+    if (this.#leases.has(lease)) this.#leases.set(lease, used)
+    try {
+      return await action()
+    } finally {
+      end()
+      await lease.close()
+    }
   }
 
   /**
@@ -279,8 +331,9 @@ export abstract class StoreConnection {
   }
 
   /** Called with the revision of each answer, and with the first one that it does not cover. */
-  protected answered(revision: number, _nextRevision: number): void {
+  protected answered(revision: number, nextRevision: number): void {
     this.#seenRevision = Math.max(this.#seenRevision, revision)
+    this.#beginnings.answered(nextRevision)
   }
 
   /** Ends all watches and leases. */
@@ -288,18 +341,36 @@ export abstract class StoreConnection {
     this.#batches.send()
     this.#closed.abort(new KontikiError('CLOSED', 'notApplied', problem))
   }
+
+  /** The waits are limited, because an action can ignore its signal or wait for `close` itself. */
+  async #close(): Promise<void> {
+    this.ended('the store was closed')
+    if (this.#leases.size > 0) {
+      const leases = [...this.#leases]
+      const revocations: Promise<void>[] = []
+      const released = leases.map(async ([lease, used]) => {
+        await used
+        revocations.push(lease.close())
+      })
+      await this.#within(holdersMs, released)
+      await this.#within(revocationsMs, revocations)
+    }
+    await this.disconnect()
+  }
+
+  #within(ms: number, promises: readonly Promise<void>[]): Promise<void> {
+    return new Promise((resolve) => {
+      const cancel = this.runtime.after(ms, resolve)
+      void Promise.all(promises).then(() => {
+        cancel()
+        resolve()
+      })
+    })
+  }
 }
 
-const sources = new WeakMap<AbortSignal, readonly AbortSignal[]>()
-
-/**
- * Returns a signal that aborts with the first of these. That of `AbortSignal.any` alone does not
- * keep them, so Node.js can collect an `AbortSignal.timeout`, which then never aborts.
- */
-export function firstOf(...signals: readonly AbortSignal[]): AbortSignal {
-  const first = AbortSignal.any([...signals])
-  sources.set(first, signals)
-  return first
+function isTooLarge(error: unknown): boolean {
+  return error instanceof KontikiError && error.code === 'TOO_LARGE'
 }
 
 /** Encodes a request. Throws a {@link StoreError} if it is invalid. */
@@ -348,16 +419,13 @@ export function textOf({ buffer, byteOffset, length }: Uint8Array): string {
   return Buffer.from(buffer, byteOffset, length).toString('utf8')
 }
 
-const secondsOfUnit: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3600 }
-
 /** Timers of Node.js cannot be longer. */
 const secondsMax = 2_147_483
 
 /** Returns the seconds of an option such as `10s`. */
 export function secondsOf(option: string, given: number | string): number {
-  const [, digits, unit = ''] = /^(\d+)([smh])$/.exec(String(given)) ?? []
-  const seconds =
-    typeof given === 'number' ? given : Number(digits) * (secondsOfUnit[unit] ?? Number.NaN)
+  const ms = typeof given === 'number' ? given * 1000 : parseDuration(String(given), 1000)
+  const seconds = (ms ?? Number.NaN) / 1000
   if (Number.isSafeInteger(seconds) && seconds > 0 && seconds <= secondsMax) return seconds
   const problem = "must be whole seconds, or a text such as '10s', '5m' or '1h', up to 24 days"
   throw new OptionError(option, `${problem}; it is ${String(given)}`)
@@ -366,93 +434,4 @@ export function secondsOf(option: string, given: number | string): number {
 /** Returns a positive number of 63 bits, as other clients of etcd do. */
 export function randomLeaseId(): bigint {
   return BigInt.asUintN(63, randomBytes(8).readBigUInt64BE()) | 1n
-}
-
-interface LeaseActions {
-  readonly runtime: StoreRuntime
-  /** Rejects if the lease was not renewed. */
-  renew(timeoutMs: number): Promise<void>
-  revoke(): Promise<void>
-}
-
-/**
- * A lease, returned by `store.lease`. It is renewed until it is closed. Keys that were put with it
- * are deleted when it ends.
- */
-export class Lease {
-  readonly id: bigint
-  readonly #ttlMs: number
-  readonly #actions: LeaseActions
-  readonly #ended = new AbortController()
-  readonly #storeClosed: AbortSignal
-  readonly #end = (): void => this.#stop(this.#storeClosed.reason)
-  /** By the clock of this process, the lease cannot end before this time. */
-  #validUntil = 0
-  #cancelDeadline = (): void => {}
-  #cancelRenewal = (): void => {}
-
-  /** Use `store.lease`. */
-  constructor(
-    id: bigint,
-    ttlMs: number,
-    grantedAt: number,
-    storeClosed: AbortSignal,
-    actions: LeaseActions,
-  ) {
-    this.id = id
-    this.#ttlMs = ttlMs
-    this.#actions = actions
-    this.#storeClosed = storeClosed
-    storeClosed.addEventListener('abort', this.#end)
-    this.#extend(grantedAt)
-  }
-
-  /** Aborts when the lease is closed, or lost because it could not be renewed in time. */
-  get signal(): AbortSignal {
-    return this.#ended.signal
-  }
-
-  /** Ends the lease and deletes its keys. If the cluster cannot be reached, it ends by itself. */
-  async close(): Promise<void> {
-    if (this.signal.aborted) return
-    this.#stop(new StoreError('leaseNotFound'))
-    await this.#actions.revoke().catch(() => {})
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.close()
-  }
-
-  async #renew(): Promise<void> {
-    const sentAt = this.#actions.runtime.now()
-    try {
-      await this.#actions.renew(Math.max(1, this.#validUntil - sentAt))
-      if (!this.signal.aborted) this.#extend(sentAt)
-    } catch (error) {
-      if (this.signal.aborted) return
-      if (error instanceof StoreError && error.code === 'leaseNotFound') this.#stop(error)
-      else this.#renewAfter(this.#ttlMs / 20)
-    }
-  }
-
-  /** The lease was renewed after this time, so it lasts for its time to live from then on. */
-  #extend(renewedAt: number): void {
-    this.#validUntil = renewedAt + this.#ttlMs
-    this.#cancelDeadline()
-    const { runtime } = this.#actions
-    const lost = (): void => this.#stop(new StoreError('leaseNotFound'))
-    this.#cancelDeadline = runtime.after(Math.max(0, this.#validUntil - runtime.now()), lost)
-    this.#renewAfter(this.#ttlMs / 3)
-  }
-
-  #renewAfter(ms: number): void {
-    this.#cancelRenewal = this.#actions.runtime.after(ms, () => void this.#renew())
-  }
-
-  #stop(reason: unknown): void {
-    this.#cancelDeadline()
-    this.#cancelRenewal()
-    this.#storeClosed.removeEventListener('abort', this.#end)
-    this.#ended.abort(reason)
-  }
 }

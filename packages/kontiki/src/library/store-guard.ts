@@ -27,7 +27,7 @@ import {
 } from '../wire/index.ts'
 import { Passwords, Tokens } from './logins.ts'
 import type { GuardedServer, ServerGuard } from './open-server.ts'
-import { StoreError } from './store-connection.ts'
+import { StoreError } from './store-error.ts'
 
 export class StoreGuard implements ServerGuard {
   readonly access: AccessControl

@@ -1,7 +1,7 @@
 /** The connection of a store whose server is in this process. */
 import { bytesEqual } from '../base/bytes.ts'
 import { KontikiError } from '../client/index.ts'
-import type { LogIndex } from '../raft/index.ts'
+import type { LogIndex, Term } from '../raft/index.ts'
 import type { ServerStatus } from '../server/index.ts'
 import {
   type AccessControl,
@@ -19,14 +19,16 @@ import {
 } from '../store/index.ts'
 import type { KontikiServer } from './open-server.ts'
 import type { ByteClient } from './operations.ts'
-import { StoreConnection, StoreError, type StoreRuntime } from './store-connection.ts'
+import { onAbort } from './signals.ts'
+import { StoreConnection, type StoreRuntime } from './store-connection.ts'
+import { StoreError } from './store-error.ts'
 import type { StoreGuard } from './store-guard.ts'
 
 export type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 
 /** What a member needs from its server. Simulated clusters have their own. */
-export interface MemberServer extends ByteClient, Pick<ByteServer, 'id' | 'on' | 'close'> {
-  status(): Pick<ServerStatus, 'role' | 'term' | 'leaderId'>
+export interface MemberServer extends ByteClient, Pick<ByteServer, 'id' | 'on' | 'off' | 'close'> {
+  status(): Pick<ServerStatus, 'role' | 'term' | 'leaderId' | 'votedFor'>
 }
 
 export interface UpkeepLimits {
@@ -87,6 +89,7 @@ export class StoreMember<Server extends MemberServer = ByteServer> extends Store
       cancelTick()
       this.ended(`server ${server.id} was closed`)
     })
+    this.#findPresent(term)
   }
 
   /** Returns a connection for the requests of a client. Its `changes` are not checked. */
@@ -98,7 +101,7 @@ export class StoreMember<Server extends MemberServer = ByteServer> extends Store
   async hasUsersOf(accessRevision: number, timeoutMs: number): Promise<boolean> {
     const deadline = this.runtime.now() + timeoutMs
     while (this.machine.access.revision < accessRevision) {
-      if (this.runtime.now() > deadline || this.endOf().aborted) return false
+      if (this.runtime.now() > deadline || this.closed.aborted) return false
       await this.#delay(1)
     }
     return true
@@ -114,9 +117,14 @@ export class StoreMember<Server extends MemberServer = ByteServer> extends Store
     super.answered(revision, nextRevision)
   }
 
-  nextRevision(): number {
-    // This server may not have applied the change with the highest revision in an answer yet.
-    return Math.max(this.machine.watches.revision, this.seenRevision) + 1
+  /** The highest revision that this server has applied, or seen in an answer. */
+  get revision(): number {
+    return Math.max(this.machine.watches.revision, this.seenRevision)
+  }
+
+  /** Before the first answer, the state of this server can be from long before its start. */
+  override nextRevision(signal?: AbortSignal): number | Promise<number> {
+    return this.seenRevision === 0 ? super.nextRevision(signal) : this.revision + 1
   }
 
   async *changes<Item>(
@@ -125,15 +133,15 @@ export class StoreMember<Server extends MemberServer = ByteServer> extends Store
     signal: AbortSignal | undefined,
     itemOf: (change: KeyValue) => Item,
   ): AsyncGenerator<Item, void> {
-    const ended = this.endOf(signal)
     let resume = (): void => {}
     const wake = (): void => resume()
     const wanted = { ...wholeWatch, keys, fromRevision: await fromRevision }
     const watch = this.machine.watches.open(wanted, wake)
-    ended.addEventListener('abort', wake)
+    const cancellations = [onAbort(this.closed, wake), onAbort(signal, wake)]
     try {
       for (;;) {
-        ended.throwIfAborted()
+        this.closed.throwIfAborted()
+        signal?.throwIfAborted()
         const message = watch.take()
         if (message === null) {
           await new Promise<void>((resolve) => {
@@ -148,18 +156,42 @@ export class StoreMember<Server extends MemberServer = ByteServer> extends Store
         }
       }
     } finally {
-      ended.removeEventListener('abort', wake)
+      for (const cancel of cancellations) cancel()
       watch.close()
     }
   }
 
-  close(): Promise<void> {
+  protected disconnect(): Promise<void> {
     return this.server.close()
   }
 
   /** Waits until all sockets are read, so that the puts of different clients share a batch. */
   override soon(send: () => void): void {
     setImmediate(send)
+  }
+
+  /**
+   * Obtains the first answer as early as possible, so that watches miss no change of other clients.
+   * A term in which this server has voted is newer than its start. So the state at the first entry
+   * of that term, which is no command, is as good as an answer, and no change can overtake it.
+   */
+  #findPresent(startTerm: Term): void {
+    const { server } = this
+    const ask = (): void => {
+      if (this.seenRevision > 0 || server.status().leaderId === null) return
+      this.ask({ kind: 'stats' }).catch(() => {})
+    }
+    const applied = (entry: { readonly term: Term }): void => {
+      if (this.seenRevision > 0) server.off('commit', applied)
+      else if (entry.term > startTerm) {
+        const { term, votedFor } = server.status()
+        const { revision } = this
+        if (term === entry.term && votedFor !== null) this.answered(revision, revision + 1)
+      }
+    }
+    server.on('commit', applied)
+    server.on('leader', () => queueMicrotask(ask))
+    ask()
   }
 
   #delay(ms: number): Promise<void> {
@@ -177,7 +209,7 @@ export class StoreMember<Server extends MemberServer = ByteServer> extends Store
     for (;;) {
       const result = this.machine.largeResult(index)
       if (result !== null) return result
-      this.endOf().throwIfAborted()
+      this.closed.throwIfAborted()
       if (this.runtime.now() > deadline) return super.largeResult(index)
       await this.#delay(1)
     }
@@ -236,12 +268,12 @@ class Delegate extends StoreConnection {
     this.#member = member
   }
 
-  nextRevision(): number {
-    return this.#member.nextRevision()
+  override nextRevision(signal?: AbortSignal): number | Promise<number> {
+    return this.#member.nextRevision(signal)
   }
 
   /** The member stays open. */
-  async close(): Promise<void> {}
+  protected async disconnect(): Promise<void> {}
 
   protected override answered(revision: number, nextRevision: number): void {
     this.#member.answered(revision, nextRevision)

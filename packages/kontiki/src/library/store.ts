@@ -13,26 +13,30 @@ import {
   type StoreResult,
   wholeRange,
 } from '../store/index.ts'
+import { type EverySettings, PeriodicTask, type Slot } from './every.ts'
+import type { Lease } from './lease.ts'
+import { Election, type HeldLock, holdLock, type LockSettings } from './locks.ts'
 import {
-  Election,
-  type EverySettings,
-  type HeldLock,
-  holdLock,
-  type LockSettings,
-  patiently,
-  runEvery,
-  type Slot,
-} from './locks.ts'
-import type { OperationSettings, ProposeSettings, QuerySettings } from './operations.ts'
+  checkFunction,
+  checkSignal,
+  type OperationSettings,
+  operationOptions,
+  type ProposeSettings,
+  proposeOptions,
+  type QuerySettings,
+  queryOptions,
+} from './operations.ts'
+import { changedOrFailed, patiently } from './retry.ts'
+import { withFirstOf } from './signals.ts'
 import {
   bytesOf,
-  type Lease,
   putOf,
   type StoreConnection,
   secondsOf,
   textOf,
   unexpected,
 } from './store-connection.ts'
+import { knownOptions, pick, quoted, warnOfIgnored } from './warnings.ts'
 
 /** One key, or all keys that begin with a prefix. */
 export type Keys = string | { readonly prefix: string }
@@ -112,6 +116,24 @@ export interface TransactionOutcome<Value> {
 
 const defaultPageSize = 100
 
+const putOptions = ['lease', ...proposeOptions] as const
+
+/** Like `knownOptions`, for settings that may be left out. */
+function optional<Settings extends object>(
+  what: string,
+  given: Settings | undefined,
+  known: readonly (keyof NoInfer<Settings> & string)[],
+): Settings | undefined {
+  return given === undefined ? given : knownOptions(what, given, known)
+}
+
+function leaseIdOf(lease: Lease | undefined): bigint {
+  if (lease?.id === undefined && lease) {
+    warnOfIgnored(`put ignores the lease ${quoted(lease)}: it must be the result of store.lease`)
+  }
+  return lease?.id ?? 0n
+}
+
 /** All keys of a store, or those with a prefix, with values of one type. */
 export class Keyspace<Value = unknown> {
   readonly #connection: StoreConnection
@@ -161,7 +183,8 @@ export class Keyspace<Value = unknown> {
    */
   async get(key: string, settings?: QuerySettings): Promise<StoreEntry<Value> | null> {
     const query = { ...wholeRange, keys: this.#rangeOf(key) }
-    const [entry] = (await this.#connection.range(query, settings)).entries
+    const known = optional('get', settings, queryOptions)
+    const [entry] = (await this.#connection.range(query, known)).entries
     return entry === undefined ? null : this.#entryOf(entry)
   }
 
@@ -177,7 +200,8 @@ export class Keyspace<Value = unknown> {
    * ```
    */
   async *entries(keys: Keys, settings: EntriesSettings = {}): AsyncGenerator<StoreEntry<Value>> {
-    const { pageSize: limit = defaultPageSize, ...querySettings } = settings
+    const known = knownOptions('entries', settings, ['pageSize', ...queryOptions])
+    const { pageSize: limit = defaultPageSize, ...querySettings } = known
     const range = { ...wholeRange, keys: this.#rangeOf(keys), limit }
     for await (const entry of this.#connection.entries(range, () => querySettings)) {
       yield this.#entryOf(entry)
@@ -194,8 +218,9 @@ export class Keyspace<Value = unknown> {
    * ```
    */
   async put(key: string, value: Value, settings: PutSettings = {}): Promise<{ revision: number }> {
-    const put = putOf(this.#bytesOf(key), this.#values.encode(value), settings.lease?.id ?? 0n)
-    return await this.#connection.put(put, settings)
+    const known = knownOptions('put', settings, putOptions)
+    const put = putOf(this.#bytesOf(key), this.#values.encode(value), leaseIdOf(known.lease))
+    return await this.#connection.put(put, known)
   }
 
   /**
@@ -211,7 +236,8 @@ export class Keyspace<Value = unknown> {
     settings?: ProposeSettings,
   ): Promise<{ revision: number; deleted: number }> {
     const deletion = { kind: 'delete', keys: this.#rangeOf(keys), withPrevious: false } as const
-    const result = await this.#connection.propose(deletion, settings)
+    const known = optional('delete', settings, proposeOptions)
+    const result = await this.#connection.propose(deletion, known)
     if (result.kind !== 'delete') return unexpected(result)
     return { revision: result.revision, deleted: result.deleted }
   }
@@ -231,13 +257,14 @@ export class Keyspace<Value = unknown> {
     settings?: ProposeSettings,
   ): Promise<Value> {
     const read = { ...wholeRange, keys: this.#rangeOf(key) }
-    let entry = await this.get(key, settings)
+    const known = optional('update', settings, proposeOptions)
+    let entry = await this.get(key, known && pick(known, operationOptions))
     for (;;) {
       const value = change(entry?.value)
       const isUnchanged = { key, modRevision: entry?.modRevision ?? 0 }
       // The key keeps its lease.
       const put = putOf(this.#bytesOf(key), this.#values.encode(value), entry === null ? 0n : null)
-      const result = await this.#transact([isUnchanged], [put], [read], settings)
+      const result = await this.#transact([isUnchanged], [put], [read], known)
       if (result.succeeded) return value
       const [found] = result.results
       if (found?.kind !== 'range') return unexpected(result)
@@ -271,7 +298,7 @@ export class Keyspace<Value = unknown> {
       conditions,
       operations(success),
       operations(failure),
-      settings,
+      optional('transaction', settings, proposeOptions),
     )
     const entries = result.results.flatMap((one) => {
       if (one.kind !== 'range') return []
@@ -295,7 +322,9 @@ export class Keyspace<Value = unknown> {
    * ```
    */
   watch(keys: Keys, settings: WatchSettings = {}): AsyncGenerator<StoreChange<Value>, void> {
-    const { signal, fromRevision = this.#connection.nextRevision(signal) } = settings
+    const known = knownOptions('watch', settings, ['fromRevision', 'signal'])
+    checkSignal(known.signal)
+    const { signal, fromRevision = this.#connection.nextRevision(signal) } = known
     return this.#connection.changes(this.#rangeOf(keys), fromRevision, signal, (change) => {
       const { modRevision: revision, createRevision } = change
       if (createRevision === 0) return { kind: 'delete', revision, key: this.#nameOf(change.key) }
@@ -320,9 +349,9 @@ export class Keyspace<Value = unknown> {
     settings: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<StoreEntry<Value>[], void> {
     const connection = this.#connection
-    const signal = connection.endOf(settings.signal)
+    const known = knownOptions('observe', settings, ['signal'])
     const range = { ...wholeRange, keys: this.#rangeOf(keys), limit: defaultPageSize }
-    const read = async () => {
+    const read = async (signal: AbortSignal) => {
       const { revision } = await connection.range({ ...range, countOnly: true }, { signal })
       const entries: StoreEntry<Value>[] = []
       for await (const entry of connection.entries({ ...range, revision }, () => ({ signal }))) {
@@ -331,9 +360,9 @@ export class Keyspace<Value = unknown> {
       return { revision, entries }
     }
     for (;;) {
-      const { revision, entries } = await patiently(connection, settings.signal, read)
+      const { revision, entries } = await patiently(connection, known.signal, read)
       yield entries
-      await connection.changed(range.keys, revision, signal)
+      await changedOrFailed(connection, range.keys, revision, known.signal)
     }
   }
 
@@ -375,7 +404,7 @@ export class Keyspace<Value = unknown> {
       return { kind: 'delete', keys: this.#rangeOf(operation.delete), withPrevious: false }
     }
     const { put, value, lease } = operation
-    return putOf(this.#bytesOf(put), this.#values.encode(value), lease?.id ?? 0n)
+    return putOf(this.#bytesOf(put), this.#values.encode(value), leaseIdOf(lease))
   }
 
   #entryOf({ key, value, ...revisions }: KeyValue): StoreEntry<Value> {
@@ -393,9 +422,10 @@ export class Keyspace<Value = unknown> {
   }
 
   #rangeOf(keys: Keys): KeyRange {
-    return typeof keys === 'string'
-      ? { kind: 'key', key: this.#bytesOf(keys) }
-      : keysWithPrefix(this.#bytesOf(keys.prefix))
+    if (typeof keys === 'string') return { kind: 'key', key: this.#bytesOf(keys) }
+    const prefix = this.#bytesOf(keys.prefix)
+    knownOptions('a range of keys', keys, ['prefix'])
+    return keysWithPrefix(prefix)
   }
 }
 
@@ -418,7 +448,7 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    * ```
    */
   ready(settings: QuerySettings = {}): Promise<void> {
-    return this.#connection.ready(settings)
+    return this.#connection.ready(knownOptions('ready', settings, queryOptions))
   }
 
   /**
@@ -435,7 +465,8 @@ export class Store<Value = unknown> extends Keyspace<Value> {
     action: () => Promise<Result>,
     settings: { readonly signal?: AbortSignal } = {},
   ): Promise<Result> {
-    return patiently(this.#connection, settings.signal, action)
+    const { signal } = knownOptions('retry', settings, ['signal'])
+    return patiently(this.#connection, signal, () => action())
   }
 
   /**
@@ -449,7 +480,7 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    * ```
    */
   lease(ttl: number | string, settings?: OperationSettings): Promise<Lease> {
-    return this.#connection.lease(ttl, settings)
+    return this.#connection.lease(ttl, optional('lease', settings, operationOptions))
   }
 
   /**
@@ -468,7 +499,8 @@ export class Store<Value = unknown> extends Keyspace<Value> {
     action: (lock: HeldLock) => Promise<Result> | Result,
     settings: LockSettings = {},
   ): Promise<Result> {
-    return holdLock(this.#connection, name, action, settings)
+    const known = knownOptions('lock', settings, ['ttl', 'signal'])
+    return holdLock(this.#connection, name, (lock) => action(lock), known)
   }
 
   /**
@@ -505,15 +537,17 @@ export class Store<Value = unknown> extends Keyspace<Value> {
     settings: EverySettings = {},
   ): Promise<void> {
     const intervalMs = secondsOf('interval', interval) * 1000
-    const slots = this.typed('every/', jsonCodec<string>())
-    // The locks of `a` would include the keys of `a/b`.
-    const periodic = { name: encodeURIComponent(name), intervalMs, task }
-    return runEvery(this.#connection, slots, periodic, settings)
+    const { signal, onError } = knownOptions('every', settings, ['signal', 'onError'])
+    checkSignal(signal)
+    checkFunction('onError', onError)
+    const periodic = new PeriodicTask(this.#connection, name, intervalMs, task, onError)
+    return withFirstOf([this.#connection.closed, signal], (ended) => periodic.repeat(ended))
   }
 
   /**
    * Ends all watches and leases, and closes the connections or, after `openStore`, the server of
-   * this member.
+   * this member. It aborts the signals of locks, and releases each when its action has ended. It
+   * waits for that for five seconds at most.
    */
   close(): Promise<void> {
     return this.#connection.close()

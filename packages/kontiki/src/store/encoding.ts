@@ -223,6 +223,7 @@ function writeRequest(writer: ByteWriter, request: Request): void {
     case 'lease':
     case 'renewLease':
       writeLeaseId(writer, request.leaseId)
+      if ('withoutKeys' in request) writer.byte(1)
       break
     case 'changes':
       writeKeys(writer, request.keys)
@@ -230,6 +231,7 @@ function writeRequest(writer: ByteWriter, request: Request): void {
       break
     case 'leases':
     case 'stats':
+      if ('from' in request) writeLeaseId(writer, request.from)
       break
     default:
       unreachable(request)
@@ -257,12 +259,15 @@ function readRequest(reader: ByteReader, depthLeft: number): Request | null {
       return { kind: 'setQuota', quotaBytes: reader.number() }
     case codes.setAlarm:
       return { kind: 'setAlarm', isFull: readFlag(reader) }
-    case codes.lease:
-      return { kind: 'lease', leaseId: readLeaseId(reader) }
+    case codes.lease: {
+      const query = { kind: 'lease', leaseId: readLeaseId(reader) } as const
+      if (reader.remaining === 0) return query
+      return reader.byte() === 1 ? { ...query, withoutKeys: true } : null
+    }
     case codes.renewLease:
       return { kind: 'renewLease', leaseId: readLeaseId(reader) }
     case codes.leases:
-      return { kind: 'leases' }
+      return { kind: 'leases', ...(reader.remaining === 0 ? {} : { from: readLeaseId(reader) }) }
     case codes.stats:
       return { kind: 'stats' }
     case codes.changes:

@@ -54,6 +54,7 @@ export {
   everyKey,
   firstQuotaBytes,
   keysWithPrefix,
+  leasePageMax,
   problemOf,
   storeErrorCodes,
   wholeRange,

@@ -166,14 +166,18 @@ export type StoreCommand =
   /** Changes the users and roles. It has no revision. */
   | { readonly kind: 'access'; readonly change: AccessChange }
 
+/** So many ids of leases fit into an answer. */
+export const leasePageMax = 200_000
+
 /** The queries, which change nothing. A transaction may only read. */
 export type StoreQuery =
   | RangeRequest
   | TransactionRequest
-  | { readonly kind: 'lease'; readonly leaseId: bigint }
+  | { readonly kind: 'lease'; readonly leaseId: bigint; readonly withoutKeys?: true }
   /** Gives a lease its full time again. Only the leader can do this, and it is not in the log. */
   | { readonly kind: 'renewLease'; readonly leaseId: bigint }
-  | { readonly kind: 'leases' }
+  /** With `from`, the answer has only the lowest {@link leasePageMax} ids from that one on. */
+  | { readonly kind: 'leases'; readonly from?: bigint }
   | { readonly kind: 'stats' }
   | ChangesRequest
 

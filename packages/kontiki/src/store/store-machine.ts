@@ -45,6 +45,7 @@ import {
   hasTooManyParts,
   type KeyRange,
   type KeyValue,
+  leasePageMax,
   type Operation,
   type PutRequest,
   type RangeRequest,
@@ -211,7 +212,8 @@ export class StoreMachine implements ByteMachine {
         if (lease === undefined) return refusal('leaseNotFound')
         const { ttlSeconds } = lease
         const remainingMs = this.#leaseClock.remainingMs(query.leaseId)
-        return { kind: 'lease', revision, ttlSeconds, remainingMs, keys: attachedKeys(lease) }
+        const keys = query.withoutKeys === true ? [] : attachedKeys(lease)
+        return { kind: 'lease', revision, ttlSeconds, remainingMs, keys }
       }
       case 'renewLease': {
         const { leaseId } = query
@@ -222,7 +224,7 @@ export class StoreMachine implements ByteMachine {
         return { kind: 'lease', revision, ttlSeconds: lease.ttlSeconds, remainingMs, keys: [] }
       }
       case 'leases':
-        return { kind: 'leases', revision, leaseIds: [...this.#leases.keys()] }
+        return { kind: 'leases', revision, leaseIds: pageOf([...this.#leases.keys()], query.from) }
       case 'stats':
         return { kind: 'stats', ...this.describe() }
       case 'changes':
@@ -763,6 +765,12 @@ class LargeResults {
 
 function refusal(code: StoreErrorCode): StoreResult {
   return { kind: 'error', code }
+}
+
+function pageOf(leaseIds: bigint[], from: bigint | undefined): bigint[] {
+  if (from === undefined) return leaseIds
+  const sorted = new BigInt64Array(leaseIds.filter((id) => id >= from)).sort()
+  return [...sorted.subarray(0, leasePageMax)]
 }
 
 function attachedKeys({ keys }: Lease): Uint8Array[] {

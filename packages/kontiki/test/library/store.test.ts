@@ -2,13 +2,9 @@
  * A store with a real server: keys, watches, leases, locks, elections, tasks. `openStore` and
  * `connectStore` do the same.
  */
-import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
-import { setFlagsFromString } from 'node:v8'
-import { runInNewContext } from 'node:vm'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import {
@@ -22,7 +18,6 @@ import {
   type StoreEntry,
   StoreError,
 } from '../../src/library/index.ts'
-import { firstOf } from '../../src/library/store-connection.ts'
 import { encodeStoreRequest } from '../../src/store/index.ts'
 
 async function all<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
@@ -444,16 +439,6 @@ test('a data directory of another state machine is refused', async () => {
   await expect(openStore(settings)).rejects.toThrow('cluster.json')
   rmSync(join(dataDir, 'store'))
   await expect(openStore(settings)).rejects.toThrow(/has data of another state machine.*empty/)
-})
-
-test('a combined signal keeps a timeout to which nothing else refers', async () => {
-  setFlagsFromString('--expose-gc')
-  const collectGarbage = runInNewContext('gc') as () => void
-  const signal = firstOf(new AbortController().signal, AbortSignal.timeout(100))
-  const aborted = once(signal, 'abort')
-  setTimeout(collectGarbage, 20)
-  await Promise.race([aborted, delay(5000)])
-  expect(signal.aborted).toBe(true)
 })
 
 test('a periodic task ends without an error if its member is closed while it waits', async () => {

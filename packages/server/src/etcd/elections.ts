@@ -5,17 +5,9 @@
  */
 import { GrpcError, Status } from '@kontiki/grpc'
 import { StoreError } from 'kontiki'
-import { concatBytes, noBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
-import { waitForEarlier } from 'kontiki/internal/library/locks.js'
-import {
-  type Condition,
-  type KeyRange,
-  type KeyValue,
-  keysWithPrefix,
-  type Operation,
-  type RangeRequest,
-  wholeRange,
-} from 'kontiki/internal/store'
+import { noBytes } from 'kontiki/internal/base/bytes.js'
+import { exists, LockQueue, type Place } from 'kontiki/internal/library/lock-queue.js'
+import type { KeyRange, KeyValue, Operation } from 'kontiki/internal/store'
 import { keyValueOf } from './key-values.ts'
 import { grantLease } from './leases.ts'
 import type { EtcdMember, Methods, Requester, ResultOf } from './member.ts'
@@ -55,7 +47,7 @@ export function electionMethods(member: EtcdMember): Methods {
       return encode('ResignResponse', { header: member.header(revision) })
     }),
     '/v3electionpb.Election/Leader': member.unary('LeaderRequest', async ({ name }, _, by) => {
-      const { entries, revision } = await by.store.range(oldest(candidates(name)))
+      const { entries, revision } = await by.store.range(new LockQueue(by.store, name).oldest)
       const [leader] = entries
       if (leader === undefined) throw new GrpcError(Status.UNKNOWN, 'election: no leader')
       return encode('LeaderResponse', { header: member.header(revision), kv: keyValueOf(leader) })
@@ -63,7 +55,7 @@ export function electionMethods(member: EtcdMember): Methods {
     '/v3electionpb.Election/Observe': member.serverStreaming(
       'LeaderRequest',
       async ({ name }, call, by) => {
-        for await (const [leader, revision] of leaders(by, candidates(name), call.signal)) {
+        for await (const [leader, revision] of leaders(by, name, call.signal)) {
           const header = member.header(revision)
           call.write(encode('LeaderResponse', { header, kv: keyValueOf(leader) }))
           await call.drained()
@@ -76,16 +68,14 @@ export function electionMethods(member: EtcdMember): Methods {
 /** Yields each value of each leader with a revision. A compaction can skip some. */
 async function* leaders(
   { store }: Requester,
-  keys: KeyRange,
+  name: Uint8Array,
   signal: AbortSignal,
 ): AsyncGenerator<[KeyValue, number]> {
+  const { keys, oldest } = new LockQueue(store, name)
   let reported = 0
   for (let revision = 0; ; ) {
     try {
-      const found = await store.range(
-        { ...oldest(keys), revision },
-        { signal, timeoutMs: Infinity },
-      )
+      const found = await store.range({ ...oldest, revision }, { signal, timeoutMs: Infinity })
       revision ||= found.revision
       const [leader] = found.entries
       if (leader !== undefined && leader.modRevision !== reported) {
@@ -105,25 +95,8 @@ function keyAlone(key: Uint8Array): KeyRange {
   return { kind: 'key', key }
 }
 
-/** The keys of all candidates for a lock or an election. */
-function candidates(name: Uint8Array): KeyRange {
-  return keysWithPrefix(prefixOf(name))
-}
-
-function prefixOf(name: Uint8Array): Uint8Array {
-  return concatBytes([name, utf8Encode('/')])
-}
-
-function oldest(keys: KeyRange): RangeRequest {
-  return { ...wholeRange, keys, limit: 1, sortBy: 'createRevision' }
-}
-
 function deletionOf(key: Uint8Array): Operation {
   return { kind: 'delete', keys: keyAlone(key), withPrevious: false }
-}
-
-function wasCreatedAt(key: Uint8Array, operand: number): Condition {
-  return { keys: keyAlone(key), comparison: 'equal', target: 'createRevision', operand }
 }
 
 interface Candidacy {
@@ -174,39 +147,36 @@ async function compete(
   { name, value, lease }: Candidacy,
   signal: AbortSignal,
 ): Promise<Winner> {
-  const key = concatBytes([prefixOf(name), utf8Encode(lease.toString(16))])
-  const own = { ...wholeRange, keys: keyAlone(key) }
-  const put = { kind: 'put', key, value, leaseId: lease, withPrevious: false } as const
-  const isSame = { keys: own.keys, comparison: 'equal', target: 'value', operand: value } as const
-  const update = { kind: 'transaction', conditions: [isSame], success: [], failure: [put] } as const
-  const again = [own, oldest(candidates(name)), update]
-  const entered = await change(by, wasCreatedAt(key, 0), [put], again)
-  const [rev = entered.revision, holderRev] = entered.results.map((result) => {
-    return result.kind === 'range' ? result.entries[0]?.createRevision : undefined
-  })
+  const queue = new LockQueue(by.store, name)
+  const place = await queue.enter(lease, value, by.proposeSettings)
+  const winner = { name, lease, key: place.key, rev: place.revision }
   // If the holder repeats its call, a failure below must not delete its key.
-  if (rev === holderRev) return { name, lease, key, rev, revision: entered.revision }
+  if (place.isFirst && !(place.isNew && signal.aborted)) {
+    return { ...winner, revision: place.enteredAt }
+  }
   try {
-    await waitForEarlier(by.store, prefixOf(name), rev, signal)
-    const { entries, revision } = await by.store.range(own, { signal })
-    if (entries[0]?.createRevision === rev) return { name, lease, key, rev, revision }
+    const revision = await queue.waitForTurn(place, signal)
+    if (revision !== null) return { ...winner, revision }
     throw new GrpcError(Status.UNKNOWN, 'mutex: session is expired')
   } catch (error) {
     // A client that does not wait any more must not win later. The deletion is not repeated: by
     // then, the client may have won with the same key in another call.
-    await change(by, wasCreatedAt(key, rev), [deletionOf(key)]).catch(() => {})
+    await change(by, place, deletionOf(place.key)).catch(() => {})
     throw error
   }
 }
 
+/** Carries out an operation if the key of a candidate still exists. */
 function change(
   by: Requester,
-  condition: Condition,
-  success: readonly Operation[],
-  failure: readonly Operation[] = [],
+  place: Place,
+  operation: Operation,
 ): Promise<ResultOf<'transaction'>> {
-  const transaction = { kind: 'transaction', conditions: [condition], success, failure } as const
-  return by.propose(transaction, 'transaction')
+  const branches = { success: [operation], failure: [] }
+  return by.propose(
+    { kind: 'transaction', conditions: [exists(place)], ...branches },
+    'transaction',
+  )
 }
 
 function leaderOf({ leader }: Message<'ResignRequest'>): Message<'LeaderKey'> {
@@ -221,5 +191,5 @@ function asLeader(
   operation: Operation,
 ): Promise<ResultOf<'transaction'>> {
   const { key, rev } = leaderOf(request)
-  return change(by, wasCreatedAt(key, rev), [operation])
+  return change(by, { key, revision: rev }, operation)
 }

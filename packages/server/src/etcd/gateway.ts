@@ -285,6 +285,8 @@ class JsonCall implements BidirectionalCall {
     const { method } = this.#route
     const [request = noBytes] = this.#requests
     this.#isStreaming = !('unary' in method)
+    // After a restart, a watch has no message until there is a leader.
+    if (this.path.endsWith('/Watch')) setImmediate(() => this.#response.flushHeaders())
     if ('unary' in method) this.write(await method.unary(request, this))
     else if ('bidirectional' in method) await method.bidirectional(this)
     else await method.serverStreaming(request, this)

@@ -1,6 +1,6 @@
 /** etcd's service `Lease`. The leader keeps the time of all leases. */
-import { randomBytes } from 'node:crypto'
 import { StoreError } from 'kontiki'
+import { randomLeaseId } from 'kontiki/internal/library/store-connection.js'
 import type { StoreQuery } from 'kontiki/internal/store'
 import type { EtcdMember, Methods, Requester, ResultOf } from './member.ts'
 import { decode, encode } from './messages.ts'
@@ -22,6 +22,7 @@ export function leaseMethods(member: EtcdMember): Methods {
     '/etcdserverpb.Lease/LeaseKeepAlive': member.bidirectional(async (call, by) => {
       for await (const bytes of call) {
         const { ID } = decode('LeaseKeepAliveRequest', bytes)
+        await member.replayed()
         const header = member.header(member.revision)
         const lease = await find(by(), { kind: 'renewLease', leaseId: ID })
         call.write(encode('LeaseKeepAliveResponse', { header, ID, TTL: lease?.ttlSeconds ?? 0 }))
@@ -33,11 +34,10 @@ export function leaseMethods(member: EtcdMember): Methods {
       async (request, call) => {
         const { ID } = request
         const by = member.requesterOf(call)
-        const lease = await find(member.itself, { kind: 'lease', leaseId: ID })
+        const lease = await timeOf(member, ID)
         const header = member.header(lease?.revision ?? member.revision)
         if (lease === null) return encode('LeaseTimeToLiveResponse', { header, ID, TTL: -1 })
         by.require('user')
-        const shown = request.keys ? await find(by, { kind: 'lease', leaseId: ID }) : null
         // The server that has answered does not lead any more.
         if (lease.remainingMs === null) throw new StoreError('notLeader')
         return encode('LeaseTimeToLiveResponse', {
@@ -45,12 +45,12 @@ export function leaseMethods(member: EtcdMember): Methods {
           ID,
           TTL: Math.floor(lease.remainingMs / 1000),
           grantedTTL: lease.ttlSeconds,
-          keys: shown?.keys ?? [],
+          keys: request.keys ? await keysOf(member, by, ID) : [],
         })
       },
     ),
     '/etcdserverpb.Lease/LeaseLeases': member.unary('LeaseLeasesRequest', async (_, __, by) => {
-      const { revision, leaseIds } = await by.ask({ kind: 'leases' }, 'leases')
+      const { revision, leaseIds } = await by.store.leaseIds({ timeoutMs: member.timeoutMs })
       const leases = leaseIds.map((ID) => ({ ID }))
       return encode('LeaseLeasesResponse', { header: member.header(revision), leases })
     }),
@@ -64,7 +64,7 @@ export async function grantLease(
   id: bigint,
   ttlSeconds: number,
 ): Promise<{ readonly revision: number; readonly ID: bigint; readonly TTL: number }> {
-  const ID = id === 0n ? randomId() : id
+  const ID = id === 0n ? randomLeaseId() : id
   const [electionTimeoutMs] = member.server.status().electionTimeoutMs
   const TTL = Math.max(ttlSeconds, Math.ceil((electionTimeouts * electionTimeoutMs) / 1000))
   const grant = { kind: 'grantLease', leaseId: ID, ttlSeconds: TTL } as const
@@ -72,9 +72,27 @@ export async function grantLease(
   return { revision, ID, TTL }
 }
 
-/** Returns a positive id. */
-function randomId(): bigint {
-  return BigInt.asUintN(63, randomBytes(8).readBigUInt64BE()) | 1n
+/** Asks the leader for the time of a lease. Returns null if the lease does not exist. */
+async function timeOf({ itself }: EtcdMember, leaseId: bigint): Promise<ResultOf<'lease'> | null> {
+  try {
+    return await find(itself, { kind: 'lease', leaseId, withoutKeys: true })
+  } catch (error) {
+    if (!(error instanceof StoreError && error.code === 'malformed')) throw error
+    // The leader runs an earlier release.
+    return await find(itself, { kind: 'lease', leaseId })
+  }
+}
+
+/** Reads the keys of a lease from this member, because they may not fit into a message. */
+async function keysOf(
+  member: EtcdMember,
+  by: Requester,
+  leaseId: bigint,
+): Promise<readonly Uint8Array[]> {
+  await member.confirm()
+  const lease = member.machine.answer({ kind: 'lease', leaseId }, by.principal)
+  if (lease.kind === 'error' && lease.code !== 'leaseNotFound') throw new StoreError(lease.code)
+  return lease.kind === 'lease' ? lease.keys : []
 }
 
 /** Returns null if the lease does not exist, which is no error here. */

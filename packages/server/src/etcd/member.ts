@@ -294,7 +294,12 @@ export class EtcdMember {
 
   /** The store's revision, as far as this member knows it. */
   get revision(): number {
-    return this.#member.nextRevision() - 1
+    return this.#member.revision
+  }
+
+  /** Resolves when the store is no older than before a restart. Rejects without a majority. */
+  async replayed(): Promise<void> {
+    if (this.isReplaying) await this.confirm()
   }
 
   /** Returns the header of a response. A revision of 0 is left out. */
@@ -336,7 +341,7 @@ export class EtcdMember {
       await this.#member.propose(publication, { timeoutMs: Infinity })
       // The leader can answer before it has begun to send its log to this member.
       await waitBriefly(() => isDeepStrictEqual(this.machine.clientUrls.get(this.server.id), urls))
-      return !this.#member.endOf().aborted && this.server.status().part !== 'removed'
+      return !this.#member.closed.aborted && this.server.status().part !== 'removed'
     } catch (error) {
       // The other members learn the URLs at the next start.
       if (!(error instanceof KontikiError && error.code === 'CLOSED')) throw error
@@ -548,7 +553,7 @@ export class Requester {
   readonly name: string
   readonly store: StoreConnection
   readonly #member: EtcdMember
-  readonly #proposeSettings: ProposeSettings
+  readonly proposeSettings: ProposeSettings
 
   constructor(member: EtcdMember, principal: Principal, store: StoreConnection) {
     this.principal = principal
@@ -556,7 +561,7 @@ export class Requester {
     this.store = store
     this.#member = member
     // A session would send a command again whose answer was lost. Clients of etcd decide that.
-    this.#proposeSettings = { timeoutMs: member.timeoutMs, session: false }
+    this.proposeSettings = { timeoutMs: member.timeoutMs, session: false }
   }
 
   /** Throws unless this member's users and roles allow it. */
@@ -576,9 +581,7 @@ export class Requester {
 
   /** Replicates a command. Throws if it is invalid. */
   propose<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
-    return this.store
-      .propose(command, this.#proposeSettings)
-      .then((result) => checked(result, kind))
+    return this.store.propose(command, this.proposeSettings).then((result) => checked(result, kind))
   }
 
   /**
@@ -587,7 +590,7 @@ export class Requester {
    */
   put(put: PutRequest): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
-      this.store.beginPut(put, this.#proposeSettings, new WaitingPut(this.#member, resolve, reject))
+      this.store.beginPut(put, this.proposeSettings, new WaitingPut(this.#member, resolve, reject))
     })
   }
 

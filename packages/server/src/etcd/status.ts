@@ -38,6 +38,7 @@ export function statusMethods(member: EtcdMember): Methods {
   return {
     ...connectionMethods(),
     '/etcdserverpb.Maintenance/Status': member.unary('StatusRequest', async () => {
+      await member.replayed()
       const { term, leaderId, commitIndex, lastApplied } = member.server.status()
       const { heldBytes, bytes, quotaBytes, isFull, revision } = member.machine.describe()
       const errors = leaderId === null ? ['etcdserver: no leader'] : []
@@ -63,11 +64,13 @@ export function statusMethods(member: EtcdMember): Methods {
       return encode('DefragmentResponse', {})
     }),
     '/etcdserverpb.Maintenance/Hash': member.unary('HashRequest', async () => {
+      await member.replayed()
       const { revision } = member.machine.watches
       const hash = await hashOf(member, revision)
       return encode('HashResponse', { header: member.header(revision), hash })
     }),
     '/etcdserverpb.Maintenance/HashKV': member.unary('HashKVRequest', async (request) => {
+      await member.replayed()
       const { revision: current, compactRevision } = member.machine.watches
       const revision = request.revision > 0 ? request.revision : current
       return encode('HashKVResponse', {

@@ -114,7 +114,10 @@ class WatchStream {
   /** Receives requests until the call ends. */
   async serve(): Promise<void> {
     for await (const bytes of this.#call) {
-      this.#receive(decode('WatchRequest', bytes))
+      const request = decode('WatchRequest', bytes)
+      const next = this.#member.itself.store.nextRevision(this.#call.signal)
+      // A member that has just started waits for the present revision.
+      this.#receive(request, (typeof next === 'number' ? next : await next) - 1)
       await this.#call.drained()
     }
     // The watches continue after the client's last request.
@@ -126,16 +129,16 @@ class WatchStream {
     for (const one of this.#watches.values()) this.#remove(one)
   }
 
-  #receive(request: Message<'WatchRequest'>): void {
+  #receive(request: Message<'WatchRequest'>, revision: number): void {
     const { create_request: create, cancel_request: cancel } = request
-    if (create !== null) this.#create(create)
+    if (create !== null) this.#create(create, revision)
     else if (cancel !== null) this.#cancel(cancel.watch_id)
     else if (request.progress_request !== null) void this.#confirmProgress()
   }
 
-  #create(request: Message<'WatchCreateRequest'>): void {
+  #create(request: Message<'WatchCreateRequest'>, revision: number): void {
     const { key, range_end: end, filters, start_revision: start } = request
-    const { machine, revision } = this.#member
+    const { machine } = this.#member
     // The keys are kept, so they must not be views of a larger buffer.
     const keys = keysOf(new Uint8Array(key.length === 0 ? [0] : key), new Uint8Array(end))
     const denial = this.#denialOf(keys)

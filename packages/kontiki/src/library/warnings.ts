@@ -1,0 +1,72 @@
+/** Warnings of the process about mistakes that must not stop a running program. */
+import { inspect } from 'node:util'
+
+/** Beyond this number of different warnings, earlier ones can be repeated. */
+const rememberedMax = 1000
+
+const emitted = new Set<string>()
+
+/** Emits a warning of the process, unless it had the same one before. */
+export function warnOnce(code: string, text: string): void {
+  if (emitted.has(text)) return
+  if (emitted.size >= rememberedMax) emitted.clear()
+  emitted.add(text)
+  process.emitWarning(text, { type: 'KontikiWarning', code })
+}
+
+/** Quotes text of a user, with its control characters escaped. */
+export function quoted(value: unknown): string {
+  return inspect(value, { depth: 0, breakLength: Infinity, maxStringLength: 200 })
+}
+
+/** Warns that a setting has no effect. */
+export function warnOfIgnored(text: string): void {
+  warnOnce('KONTIKI_IGNORED_OPTION', text)
+}
+
+/**
+ * Returns the settings of a call without unknown options, and warns of each of those. They are no
+ * errors, because programs pass larger objects.
+ */
+export function knownOptions<Settings extends object>(
+  what: string,
+  given: Settings,
+  known: readonly (keyof NoInfer<Settings> & string)[],
+): Settings {
+  if (typeof given !== 'object' || given === null) {
+    warnOfIgnored(`${what} ignores ${quoted(given)}: its settings must be an object`)
+    return {} as Settings
+  }
+  let hasUnknown = false
+  for (const name of Object.keys(given) as (keyof Settings & string)[]) {
+    if (known.includes(name) || given[name] === undefined) continue
+    hasUnknown = true
+    const nearest = known.reduce((a, b) => (distance(name, b) < distance(name, a) ? b : a))
+    warnOfIgnored(`${what} ignores the unknown option ${quoted(name)}; the nearest is '${nearest}'`)
+  }
+  return hasUnknown ? (pick(given, known) as Settings) : given
+}
+
+/** Returns those of the named options that are set. */
+export function pick<Settings extends object, Name extends keyof Settings>(
+  given: Settings,
+  names: readonly Name[],
+): Pick<Settings, Name> {
+  const picked = {} as Pick<Settings, Name>
+  for (const name of names) if (given[name] !== undefined) picked[name] = given[name]
+  return picked
+}
+
+/** Returns how many characters must be added, removed or replaced (Levenshtein's distance). */
+function distance(from: string, to: string): number {
+  let row = Array.from({ length: to.length + 1 }, (_, at) => at)
+  for (const character of from) {
+    const next = [(row[0] as number) + 1]
+    for (let at = 0; at < to.length; at++) {
+      const replaced = (row[at] as number) + (character === to[at] ? 0 : 1)
+      next.push(Math.min(replaced, (row[at + 1] as number) + 1, (next[at] as number) + 1))
+    }
+    row = next
+  }
+  return row[to.length] as number
+}
