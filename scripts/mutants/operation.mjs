@@ -7,7 +7,7 @@ const machine = 'packages/kontiki/src/store/store-machine.ts'
 const upkeep = 'packages/kontiki/src/store/upkeep.ts'
 const backup = 'packages/kontiki/src/library/backup.ts'
 const restore = 'packages/server/src/backup.ts'
-const bump = 'packages/server/src/bump-revision.ts'
+const continuation = 'packages/kontiki/src/member/continuation.ts'
 
 const deploys = ['packages/testing/test/defined-machines.test.ts']
 const testsOfFeatures = ['packages/kontiki/test/state-machine/features.test.ts']
@@ -155,16 +155,16 @@ const backups = [
   {
     name: 'indexes-used-again',
     file: restore,
-    replace: 'const skippedEntries = 1e12',
-    by: 'const skippedEntries = 0',
+    replace: 'continuationOf(Math.max(lastIndex, revision), nowMs)',
+    by: 'Math.max(lastIndex, revision)',
     bug: 'a restored cluster gives the sessions of old clients to new ones',
     tests: restores,
   },
   {
     name: 'revisions-used-again',
-    file: bump,
-    replace: 'header.revision + bump',
-    by: 'header.revision',
+    file: continuation,
+    replace: 'writeStoreSnapshot(raised, entries)',
+    by: 'writeStoreSnapshot(header, entries)',
     bug: 'a restored store repeats the fencing tokens of the old cluster',
     tests: restores,
   },

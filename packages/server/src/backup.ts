@@ -18,7 +18,9 @@ import {
   type ReadableFile,
 } from 'kontiki/internal/library/backup-file.js'
 import { markStore } from 'kontiki/internal/library/open-store.js'
+import { backupMark, continuationOf, revisionIn, withRevision } from 'kontiki/internal/member'
 import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/raft'
+import type { ClusterRecord, SegmentedLog } from 'kontiki/internal/storage'
 import {
   addressList,
   type ClusterFlags,
@@ -27,7 +29,7 @@ import {
   tlsOption,
   userOption,
 } from './arguments.ts'
-import { bumpRevisionOption, withBumpedRevision } from './bump-revision.ts'
+import { bumpRevisionOption } from './bump-revision.ts'
 import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt } from './etcd/index.ts'
 import { createDirectory, saveSnapshot } from './new-directory.ts'
 import { complain, systemReason } from './program.ts'
@@ -115,7 +117,7 @@ async function syncDirectory(path: string): Promise<void> {
 interface RestoreGiven {
   readonly id: string
   readonly dataDir: string
-  readonly bumpRevision: number
+  readonly bumpRevision?: number
 }
 
 export function restoreCommand(): Command {
@@ -141,7 +143,9 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
   const file = openBackupFile(name)
   try {
     const found = isBolt(file) ? checkEtcdSnapshot(file) : checkBackup(file)
-    await writeDirectory(found, given)
+    const { incarnation, write } = restorationOf(found, given.bumpRevision ?? null, Date.now())
+    await createDirectory({ flag: '--data-dir', path: dataDir, serverId: id, incarnation }, write)
+    if (found.isStore) markStore(dataDir)
     const lines = [
       `${dataDir} is server ${id} with the data of ${found.origin}.`,
       'Restore the same file for each server of the new cluster. Then start all of them:',
@@ -190,8 +194,8 @@ function openBackupFile(name: string): ReadableFile & { close(): void } {
 interface CheckedBackup extends Pick<BackupHeader, 'lastIndex' | 'lastTerm' | 'isStore'> {
   /** Describes the source of the data. */
   readonly origin: string
-  /** The snapshot for the server. */
-  readonly content: Iterable<Uint8Array>
+  /** Reads the snapshot for the server. */
+  readonly content: () => Iterable<Uint8Array>
   /** The SHA-256 of the file. Servers with different backups cannot create a cluster. */
   readonly digest: Buffer
 }
@@ -200,7 +204,7 @@ function checkEtcdSnapshot(file: ReadableFile): CheckedBackup {
   const snapshot = new EtcdSnapshot(file)
   const { header, lastIndex, digest } = snapshot
   const origin = `etcd at revision ${header.revision} (${sizeText(file.size)})`
-  const content = snapshot.content()
+  const content = () => snapshot.content()
   const found = { origin, lastIndex, lastTerm: 1, isStore: true, content, digest }
   const [unusable] =
     [...(header.access?.users ?? [])].find(([, { passwordHash }]) => {
@@ -227,7 +231,7 @@ function checkBackup(file: ReadableFile): CheckedBackup {
   if (file.size !== expected)
     throw damaged(file, `it has ${file.size} bytes instead of ${expected}`)
   const origin = `cluster ${clusterId} from ${createdAt} (${sizeText(size)})`
-  const content = partsOf(file, start, start + size)
+  const content = () => partsOf(file, start, start + size)
   return { origin, lastIndex, lastTerm, isStore, content, digest: checkedDigest(file) }
 }
 
@@ -240,30 +244,33 @@ function headerIn(line: Buffer): BackupHeader | null {
   }
 }
 
-/**
- * The log of the new cluster continues so far behind the backup that no entry gets an index that
- * the old cluster has used. Clients of the old cluster could otherwise use the sessions of others,
- * and fencing tokens would be repeated.
- */
-const skippedEntries = 1e12
+interface Restoration {
+  /** The incarnation that the new log must have: the founders skip to the highest one. */
+  readonly incarnation: number
+  readonly write: (log: SegmentedLog) => Promise<ClusterRecord>
+}
 
-async function writeDirectory(
-  { lastIndex, lastTerm, isStore, content, digest }: CheckedBackup,
-  { id, dataDir, bumpRevision }: RestoreGiven,
-): Promise<void> {
-  const hash = digest.toString('hex').slice(0, 16)
-  const point = {
-    lastIndex: lastIndex + skippedEntries,
-    lastTerm,
-    // The servers that are started with the directories become the members.
-    configuration: encodeConfiguration(emptyConfiguration),
-  }
+/**
+ * Decides what a restored directory contains. `bumpRevision` is the number of revisions to skip, or
+ * null for the default.
+ */
+export function restorationOf(
+  { lastIndex, lastTerm, isStore, content, digest }: Omit<CheckedBackup, 'origin'>,
+  bumpRevision: number | null,
+  nowMs: number,
+): Restoration {
   const bump = isStore ? bumpRevision : 0
-  await createDirectory({ flag: '--data-dir', path: dataDir, serverId: id }, async (log) => {
+  const revision = isStore ? revisionIn(content()) : 0
+  const index = continuationOf(Math.max(lastIndex, revision), nowMs)
+  const write = async (log: SegmentedLog): Promise<ClusterRecord> => {
     const state = { currentTerm: lastTerm, votedFor: null, truncateFrom: null }
-    await saveSnapshot(log, state, point, withBumpedRevision(content, bump))
-    // Servers with different revisions must not create a cluster either.
-    return { clusterId: '', founders: null, backup: bump === 0 ? hash : `${hash}+${bump}` }
-  })
-  if (isStore) markStore(dataDir)
+    // The servers that are started with the directories become the members.
+    const configuration = encodeConfiguration(emptyConfiguration)
+    const raised = bump === null ? index : revision + bump
+    const pieces = bump === 0 ? content() : withRevision(content(), raised)
+    await saveSnapshot(log, state, { lastIndex: index, lastTerm, configuration }, pieces)
+    const backup = backupMark(digest.toString('hex').slice(0, 16), bump, index)
+    return { clusterId: '', founders: null, backup }
+  }
+  return { incarnation: index, write }
 }

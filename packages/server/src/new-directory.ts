@@ -21,6 +21,8 @@ interface NewDirectory {
   readonly flag: string
   /** The server that the directory is for. */
   readonly serverId: string
+  /** Identifies the directory. By default it is random. */
+  readonly incarnation?: number
 }
 
 /**
@@ -29,7 +31,7 @@ interface NewDirectory {
  * directory is emptied again.
  */
 export async function createDirectory(
-  { path, flag, serverId }: NewDirectory,
+  { path, flag, serverId, incarnation }: NewDirectory,
   write: (log: SegmentedLog) => Promise<ClusterRecord>,
 ): Promise<void> {
   requireEmpty(flag, path)
@@ -40,6 +42,7 @@ export async function createDirectory(
   try {
     const log = openSegmentedLog(disk, {
       identity: { serverId, servers: [] },
+      incarnation,
       checksum: crc32,
       random: new Random(randomBytes(16).toString('hex')),
       soon: (callback) => setImmediate(callback),

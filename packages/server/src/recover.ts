@@ -5,9 +5,11 @@
 import { randomBytes } from 'node:crypto'
 import { crc32 } from 'node:zlib'
 import { Command, Option } from 'commander'
+import { noBytes } from 'kontiki/internal/base/bytes.js'
 import { hostAndPort, quoted } from 'kontiki/internal/base/server-address.js'
 import { ReadOnlyDisk } from 'kontiki/internal/disk'
 import { hasStore, markStore } from 'kontiki/internal/library/open-store.js'
+import { continuationOf, snapshotAfter, withRevision } from 'kontiki/internal/member'
 import {
   type Configuration,
   decodeConfiguration,
@@ -18,6 +20,7 @@ import {
   incarnationOf,
   majorityOf,
   makeConfiguration,
+  type SnapshotPoint,
 } from 'kontiki/internal/raft'
 import {
   type InspectedLog,
@@ -26,7 +29,9 @@ import {
   type SegmentedLog,
   snapshotContent,
 } from 'kontiki/internal/storage'
+import { StoreMachine } from 'kontiki/internal/store'
 import { addressText, serverName } from './arguments.ts'
+import { bumpRevisionOption } from './bump-revision.ts'
 import { inspect, isBeingRebuilt, problemsOf } from './inspect.ts'
 import { createDirectory, save, saveSnapshot } from './new-directory.ts'
 import { tableLines } from './terminal.ts'
@@ -36,6 +41,7 @@ interface RecoverFlags {
   readonly id?: string
   readonly address?: string
   readonly confirm?: string
+  readonly bumpRevision?: number
 }
 
 export function recoverCommand(): Command {
@@ -55,6 +61,7 @@ export function recoverCommand(): Command {
     )
     .option('--address <host:port>', 'the address of the new voter', addressText)
     .option('--confirm <text>', 'the text that the command prints without this option')
+    .addOption(bumpRevisionOption())
     .action(async (directories: string[], given: RecoverFlags) => {
       const survivors = []
       for (const path of directories)
@@ -63,7 +70,7 @@ export function recoverCommand(): Command {
       const id = given.id ?? plan.best.serverId
       const lines =
         given.confirm === undefined
-          ? [...planLines(plan), ...howLines(plan, id)]
+          ? [...planLines(plan), ...howLines(plan, id, given)]
           : await carryOut(plan, id, given)
       process.stdout.write(`${lines.join('\n')}\n`)
     })
@@ -103,9 +110,12 @@ function votersIn(configuration: Configuration | null): string {
   return `changing from ${votersOld.join(', ')} to ${voters.join(', ')}`
 }
 
-function howLines({ confirmation, best }: RecoveryPlan, id: string): string[] {
+function howLines({ confirmation, best }: RecoveryPlan, id: string, given: RecoverFlags): string[] {
   return [
     `the new cluster will have a new id and one voter, ${id}; ${best.path} will not be changed`,
+    given.bumpRevision === 0
+      ? 'it will use revisions and log indexes again, and so it may repeat fencing tokens'
+      : 'it will skip revisions and log indexes: fencing tokens rise, and old watches fail',
     '',
     'nothing was changed. Make sure that no server of the old cluster ever runs again, then add:',
     `  --into <new directory> --address <host:port of ${id}> --confirm ${confirmation}`,
@@ -113,14 +123,14 @@ function howLines({ confirmation, best }: RecoveryPlan, id: string): string[] {
 }
 
 async function carryOut(plan: RecoveryPlan, id: string, given: RecoverFlags): Promise<string[]> {
-  const { into, address, confirm } = given
+  const { into, address, confirm, bumpRevision = null } = given
   if (confirm !== plan.confirmation) {
     throw new RecoveryError(`--confirm must be ${plan.confirmation}; it is ${confirm}`)
   }
   if (into === undefined || address === undefined) {
     throw new RecoveryError('--confirm also needs --into and --address')
   }
-  const clusterId = await writeDirectory(into, plan, { serverId: id, address })
+  const clusterId = await writeDirectory(into, plan, { serverId: id, address, bumpRevision })
   if (hasStore(plan.best.path)) markStore(into)
   return [
     ...planLines(plan),
@@ -300,15 +310,26 @@ function byLog({ log: one }: Survivor, { log: other }: Survivor): number {
 }
 
 /*
- * Writing the data directory of a new cluster with one voter. It gets the old snapshot and log, and
- * then a configuration entry with that voter. cluster.json is written last. Servers reject a
- * directory without it, so an interrupted recovery cannot be used by mistake.
+ * Writing the data directory of a new cluster with one voter. cluster.json is written last. Servers
+ * reject a directory without it, so an interrupted recovery cannot be used by mistake.
  */
 
 export interface NewCluster {
   /** The name of the only voter. */
   readonly serverId: string
   readonly address: string
+  /** The number of revisions to skip; null for the default. With 0, no index is skipped either. */
+  readonly bumpRevision: number | null
+}
+
+/** The data of the most complete directory. */
+export interface OldData {
+  readonly snapshot: (SnapshotPoint & { readonly content: Iterable<Uint8Array> }) | null
+  /** The entries after the snapshot. */
+  readonly entries: readonly Entry[]
+  readonly isStore: boolean
+  /** Higher than all terms in the remaining directories. */
+  readonly term: number
 }
 
 /** Maximum size of the commands in one save, which is a single write. */
@@ -317,38 +338,58 @@ const saveBytesMax = 4 * 1024 * 1024
 /** Writes the directory and returns the id of the new cluster. `into` must be missing or empty. */
 export async function writeDirectory(
   into: string,
-  plan: RecoveryPlan,
-  { serverId, address }: NewCluster,
+  { best, term }: RecoveryPlan,
+  cluster: NewCluster,
 ): Promise<string> {
   const clusterId = randomBytes(8).toString('hex')
-  await createDirectory({ flag: '--into', path: into, serverId }, async (log) => {
-    await writeState(log, plan, serverId, address)
+  const disk = new ReadOnlyDisk(best.path)
+  const point = best.inspection.snapshot.value
+  const snapshot = point && { ...point, content: snapshotContent(disk, point, crc32) }
+  const old = { snapshot, entries: best.log.entries, isStore: hasStore(best.path), term }
+  await createDirectory({ flag: '--into', path: into, serverId: cluster.serverId }, async (log) => {
+    await writeRecoveredState(log, old, cluster, Date.now())
     return { clusterId, founders: null }
   })
   return clusterId
 }
 
-async function writeState(
+/**
+ * Fills the new log. A store gets one snapshot, at a later index and revision. Any other machine
+ * gets the old snapshot and log, and its server skips the indexes when it first starts.
+ */
+export async function writeRecoveredState(
   log: SegmentedLog,
-  { best, term }: RecoveryPlan,
-  serverId: string,
-  address: string,
+  { snapshot, entries, isStore, term }: OldData,
+  { serverId, address, bumpRevision }: NewCluster,
+  nowMs: number,
 ): Promise<void> {
-  const old = best.inspection.snapshot.value
   const state = { currentTerm: term, votedFor: serverId, truncateFrom: null }
-  if (old !== null) {
-    const snapshot = { ...old, configuration: withoutIncarnations(old.configuration) }
-    const content = snapshotContent(new ReadOnlyDisk(best.path), old, crc32)
-    await saveSnapshot(log, state, snapshot, content)
-  }
-  for (const entries of portions(best.log.entries)) {
-    await save(log, { ...state, entries: entries.map(asOfTheNewCluster) })
-  }
   const incarnations = new Map([[serverId, incarnationOfLog(log.logId)]])
   const addresses = new Map([[serverId, address]])
-  const alone = makeConfiguration([serverId], null, [], addresses, incarnations)
-  const last = entry(best.log.lastIndex + 1, term, 'configuration', encodeConfiguration(alone))
-  await save(log, { ...state, entries: [last] })
+  const alone = encodeConfiguration(
+    makeConfiguration([serverId], null, [], addresses, incarnations),
+  )
+  const lastIndex = entries.at(-1)?.index ?? snapshot?.lastIndex ?? 0
+  if (isStore && bumpRevision !== 0) {
+    const store = new StoreMachine()
+    const content = snapshotAfter(store, snapshot?.content ?? null, entries, crc32)
+    const { revision } = store.describe()
+    const index = continuationOf(Math.max(lastIndex, revision), nowMs)
+    const raised = withRevision(content, bumpRevision === null ? index : revision + bumpRevision)
+    const point = { lastIndex: index, lastTerm: term, configuration: alone }
+    return saveSnapshot(log, state, point, raised)
+  }
+  if (snapshot !== null) {
+    const point = { ...snapshot, configuration: withoutIncarnations(snapshot.configuration) }
+    await saveSnapshot(log, state, point, snapshot.content)
+  }
+  for (const portion of portions(entries)) {
+    await save(log, { ...state, entries: portion.map(asOfTheNewCluster) })
+  }
+  // The server skips indexes only if the configuration is the first entry of its term.
+  const last = bumpRevision === 0 ? [entry(lastIndex + 1, term, 'noop', noBytes)] : []
+  last.push(entry(lastIndex + last.length + 1, term, 'configuration', alone))
+  await save(log, { ...state, entries: last })
 }
 
 /**

@@ -71,10 +71,10 @@ test('a backup of three servers becomes a cluster of two, which can grow', async
   const value = 'x'.repeat(10_000)
   await Promise.all(Array.from({ length: 100 }, (_, at) => a.put(`key ${at}`, value)))
   const { revision } = await a.put('color', 'green')
-  const oldIndex = a.server.status().lastApplied
   expect(await backup(old, 'store.backup')).toMatchObject({ status: 0 })
   await a.put('color', 'too late')
 
+  const restoredAt = Date.now() * 1000
   for (const id of ['x', 'y'])
     expect(await restore('store.backup', id)).toMatchObject({ status: 0 })
   const { x: addressOfX = '', y = '', z = '' } = await addressesOf('x', 'y', 'z')
@@ -84,8 +84,8 @@ test('a backup of three servers becomes a cluster of two, which can grow', async
   await x.ready()
   expect(await x.get('color')).toMatchObject({ value: 'green', modRevision: revision })
   expect((await x.get('key 99'))?.value).toBe(value)
-  expect(await x.put('new', 1)).toEqual({ revision: revision + 1e12 + 1 })
-  expect(x.server.status().lastApplied).toBeGreaterThan(1e12 + oldIndex)
+  expect((await x.put('new', 1)).revision).toBeGreaterThan(restoredAt)
+  expect(x.server.status().lastApplied).toBeGreaterThan(restoredAt)
   expect(x.server.status().cluster?.clusterId).not.toBe(a.server.status().cluster?.clusterId)
 
   const newcomer = await open('z', { ...servers, z }, { join: true })

@@ -2,6 +2,7 @@
  * A server as a member of its cluster: its data directory, its identity and its connections to
  * peers.
  */
+export { continuationOf, revisionIn, snapshotAfter, withRevision } from './continuation.ts'
 export type { DataParts, DataPlan, MemberData, Start } from './data.ts'
 export { openData } from './data.ts'
 export type { MemberParts, MemberPlan } from './member.ts'
@@ -13,3 +14,4 @@ export type {
   RefusedServer,
 } from './peer-transport.ts'
 export { defaultBackoff, PeerTransport } from './peer-transport.ts'
+export { backupMark } from './skip.ts'

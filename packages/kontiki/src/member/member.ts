@@ -39,6 +39,7 @@ import { hasValidToken, missingToken, waitsForLog } from './joining.ts'
 import { PeerAddresses } from './peer-addresses.ts'
 import { defaultBackoff, PeerTransport, type RefusedServer } from './peer-transport.ts'
 import { isLossOfOurs, Refusals, secondClusterError } from './refusals.ts'
+import { Skip } from './skip.ts'
 
 /** The options of a member. */
 export interface MemberPlan extends DataPlan {
@@ -89,6 +90,7 @@ export class ClusterMember {
   readonly #identity: ClusterIdentity
   readonly #addresses: PeerAddresses
   readonly #refusals: Refusals
+  readonly #skip: Skip
   readonly #staleCopies = new StaleCopyDetector((id) => {
     return this.#replica === null ? null : acknowledgedBy(this.#replica.state, id)
   })
@@ -112,13 +114,14 @@ export class ClusterMember {
     const { plan, servers, data } = parts
     this.id = plan.id
     this.#parts = parts
+    this.#skip = new Skip({ ...parts, machine: plan.machine, isClosed: () => this.#isClosed })
     this.#identity = new ClusterIdentity({
       serverId: plan.id,
       incarnation: data.incarnation,
       clusterId: plan.clusterId,
       record: data.record,
       founders: plan.start === 'join' ? null : servers,
-      backup: data.backup,
+      backup: this.#skip.backup,
       hash: parts.hash,
     })
     this.#refusals = new Refusals(plan.id, servers.get(plan.id) as string)
@@ -138,7 +141,7 @@ export class ClusterMember {
     const { record } = this.#parts.data
     // The configuration must be loaded before the first connection, to check the identity of the
     // peers.
-    if (record !== null) this.#takePart(record)
+    if (record !== null && !this.#skip.isDue) this.#takePart(record)
     else if (this.#identity.standing === 'joining') this.#takePart({ founders: null })
     // Peers remember the data with which this server started. If the first hello did not contain
     // it, a later hello would look like an older copy.
@@ -149,6 +152,7 @@ export class ClusterMember {
     this.#replica?.start()
     const founded = this.#identity.founded()
     if (founded !== null) this.#foundAlone(founded)
+    else if (record !== null && this.#skip.isDue) this.#settle(record)
     // Reported in a later turn, when the caller has had time to add its listeners.
     this.#parts.clock.soon(() => {
       if (this.#isClosed) return
@@ -253,7 +257,7 @@ export class ClusterMember {
       configuration,
       machine: plan.machine,
       clock,
-      storage: data?.storage ?? new MemoryStorage((callback) => clock.soon(callback)),
+      storage: data ? this.#skip.storage : new MemoryStorage((callback) => clock.soon(callback)),
       transport: this.transport,
       random: this.#parts.random.fork('replica'),
       raft: plan.raft,
@@ -412,6 +416,10 @@ export class ClusterMember {
 
   /** Stores the record of the cluster. From then on the server belongs to it permanently. */
   #settle(record: ClusterRecord): void {
+    if (this.#skip.isDue) {
+      this.#skip.run(record, (error) => (error ? this.#parts.failed(error) : this.#settle(record)))
+      return
+    }
     try {
       this.#parts.data.settle(record)
     } catch (error) {

@@ -21,8 +21,10 @@ export {
   encodeSessionRequest,
   readFeatures,
   requestOverheadMax,
+  SectionReader,
   SnapshotError,
   writeFeatures,
+  writeSection,
 } from './session-encoding.ts'
 export type { SessionRules } from './session-machine.ts'
 export {

@@ -53,6 +53,8 @@ export interface SegmentedLogOptions {
   readonly checksum: Checksum
   /** Draws the numbers that tell logs and segments apart. Use a seed that never recurs. */
   readonly random: Random
+  /** The incarnation of a new log, below 2^52. By default it is random. */
+  readonly incarnation?: number | undefined
   /** Calls back later: `Clock.soon`. */
   readonly soon: (callback: () => void) => void
   /**
@@ -243,8 +245,9 @@ function isLeftover(name: string): boolean {
 }
 
 function createFirstSegment(disk: Disk, options: SegmentedLogOptions, size: number): void {
-  const { random, checksum } = options
-  const logId = hex32(random.uint32()) + hex32(random.uint32())
+  const { random, checksum, incarnation } = options
+  const drawn = hex32(random.uint32()) + hex32(random.uint32())
+  const logId = incarnation?.toString(16).padStart(13, '0').concat(drawn.slice(13)) ?? drawn
   const header = firstHeader(options, logId, size)
   disk.create(segmentName(1), encodeHeader(header, checksum), size)
 }

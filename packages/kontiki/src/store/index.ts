@@ -24,7 +24,9 @@ export {
   encodeStoreResult,
   hasPrincipal,
   PrincipalPrefix,
+  readStoreSnapshot,
   splitPrincipal,
+  writeStoreSnapshot,
 } from './encoding.ts'
 export type {
   ChangesRequest,

@@ -1,0 +1,78 @@
+/**
+ * Where a cluster continues that is made from old data. Earlier clusters have used the log indexes
+ * and revisions after that data: they are ids of sessions, positions of watches, and fencing tokens
+ * in other systems. See docs/decisions/0015-a-restored-backup-founds-a-cluster.md.
+ */
+import type { Checksum } from '../base/crc32.ts'
+import type { Entry, Milliseconds } from '../raft/index.ts'
+import {
+  type ByteMachine,
+  SectionReader,
+  SessionMachine,
+  writeSection,
+} from '../state-machine/index.ts'
+import { readStoreSnapshot, writeStoreSnapshot } from '../store/index.ts'
+
+/** The changes of 115 days, at 100,000 a second. */
+const blindSkip = 1e12
+
+/** Leaves half of the safe integers for later changes. */
+const continuationMax = 2 ** 52 - 1
+
+/**
+ * Returns the log index and the revision at which a new cluster continues. `used` is the highest of
+ * them in the old data, and `nowMs` counts from 1970.
+ *
+ * It is the time in microseconds. No cluster counts that fast, so the result is above the numbers
+ * of all earlier clusters, also of those that were made from the same data. If the data is ahead of
+ * the clock, one of the clocks was wrong, and only a long skip helps.
+ */
+export function continuationOf(used: number, nowMs: Milliseconds): number {
+  const now = Math.floor(nowMs * 1000)
+  return withinBounds(now > used ? now : used + blindSkip + (now % blindSkip))
+}
+
+function withinBounds(continuation: number): number {
+  if (continuation <= continuationMax) return continuation
+  throw new RangeError(
+    `the new cluster would continue at ${continuation}, above ${continuationMax}; ` +
+      'check the clock of this machine, and --bump-revision',
+  )
+}
+
+/** Applies a snapshot and the entries after it to a new machine, and returns its snapshot. */
+export function snapshotAfter(
+  machine: ByteMachine,
+  snapshot: Iterable<Uint8Array> | null,
+  entries: readonly Entry[],
+  checksum: Checksum,
+): Iterable<Uint8Array> {
+  const sessions = new SessionMachine(machine, checksum)
+  if (snapshot !== null) sessions.restore(snapshot)
+  for (const entry of entries) sessions.apply(entry)
+  return sessions.snapshot()
+}
+
+/** Returns the revision in the snapshot of a store's server. */
+export function revisionIn(snapshot: Iterable<Uint8Array>): number {
+  const reader = new SectionReader(snapshot)
+  // The sessions come before the store.
+  for (const _ of reader.section());
+  return readStoreSnapshot(reader.section()).header.revision
+}
+
+/**
+ * Returns the snapshot of a store's server with a higher revision. All revisions before it are
+ * compacted, so watches from an earlier cluster fail instead of missing changes.
+ */
+export function* withRevision(
+  snapshot: Iterable<Uint8Array>,
+  revision: number,
+): Generator<Uint8Array, void> {
+  const reader = new SectionReader(snapshot)
+  yield* writeSection(reader.section())
+  const { header, entries } = readStoreSnapshot(reader.section())
+  const raised = { ...header, revision: withinBounds(revision), compactRevision: revision }
+  yield* writeSection(writeStoreSnapshot(raised, entries))
+  while (!reader.isAtEnd) yield* writeSection(reader.section())
+}

@@ -1,0 +1,171 @@
+/**
+ * Skips log indexes and revisions (continuation.ts) before a server first takes part in a cluster
+ * that is made from old data. The commands that write the data directory cannot always do that:
+ *
+ * - Each founder is restored at another time, but all need the same snapshot. The incarnation of a
+ *   restored directory is the index of its snapshot, so all founders skip to the highest one.
+ * - `kontiki recover` cannot apply a log to the state machine of another program.
+ */
+import type { Checksum } from '../base/crc32.ts'
+import type { Clock, Recovered, Storage } from '../ports/index.ts'
+import {
+  decodeConfiguration,
+  type Entry,
+  incarnationOf,
+  type SnapshotPoint,
+  serversOf,
+  snapshot,
+} from '../raft/index.ts'
+import type { ByteMachine } from '../state-machine/index.ts'
+import type { ClusterRecord } from '../storage/index.ts'
+import { continuationOf, snapshotAfter, withRevision } from './continuation.ts'
+import type { MemberData } from './data.ts'
+
+/**
+ * Returns the `backup` for the record of a restored directory. `bump` is the number of skipped
+ * revisions, or null if the revision follows the index. Founders do not compare the index at the
+ * end. Earlier versions do, and so found no cluster with different snapshots.
+ */
+export function backupMark(hash: string, bump: number | null, index: number): string {
+  return `${hash}+${bump ?? 'time'} skipped@${index}`
+}
+
+const markPattern = /^(\w+\+(\w+) skipped)@\d+$/
+
+interface SkipParts {
+  readonly data: MemberData
+  readonly machine: ByteMachine
+  readonly clock: Clock
+  readonly checksum: Checksum
+  readonly isClosed: () => boolean
+}
+
+type Done = (error: Error | null) => void
+
+export class Skip {
+  /** The backup that all founders must have; null if there is none. */
+  readonly backup: string | null
+  /** The storage for the replica, which must not be made while the skip is due. */
+  readonly storage: Storage
+  readonly #parts: SkipParts
+  readonly #skipsRevisions: boolean
+  #recovered: Recovered | null
+  #state: 'due' | 'running' | 'over'
+
+  constructor(parts: SkipParts) {
+    const { storage, backup, incarnation } = parts.data
+    const [, compared, bump] = markPattern.exec(backup ?? '') ?? []
+    this.#parts = parts
+    this.backup = compared ?? backup
+    this.#skipsRevisions = bump === 'time'
+    this.#recovered = storage.recover()
+    const isDue = compared !== undefined || isJustRecovered(this.#recovered, incarnation)
+    this.#state = isDue ? 'due' : 'over'
+    this.storage = {
+      space: storage.space ?? null,
+      save: (batches, done) => storage.save(batches, done),
+      close: (closed) => storage.close(closed),
+      recover: () => {
+        const recovered = this.#recovered as Recovered
+        this.#recovered = null
+        return recovered
+      },
+    }
+  }
+
+  get isDue(): boolean {
+    return this.#state !== 'over'
+  }
+
+  /** Starts the skip, unless it is running. After a crash it can be repeated. */
+  run({ founders }: ClusterRecord, done: Done): void {
+    if (this.#state !== 'due') return
+    this.#state = 'running'
+    const ended: Done = (error) => {
+      if (error === null) this.#state = 'over'
+      if (!this.#parts.isClosed()) done(error && failure(error))
+    }
+    this.#attempt(ended, () => {
+      if (this.backup === null) this.#applyLog(ended)
+      else this.#moveSnapshot(Math.max(...(founders ?? []).map((one) => one.incarnation)), ended)
+    })
+  }
+
+  #moveSnapshot(lastIndex: number, done: Done): void {
+    const reader = this.#parts.data.snapshots.open()
+    const ended: Done = (error) => {
+      reader.close()
+      done(error)
+    }
+    if (lastIndex === reader.snapshot.lastIndex) ended(null)
+    else if (lastIndex < reader.snapshot.lastIndex) ended(new Error('restore its backup again'))
+    else {
+      const content = reader.readAll()
+      const point = { ...reader.snapshot, lastIndex }
+      this.#save(point, this.#skipsRevisions ? withRevision(content, lastIndex) : content, ended)
+    }
+  }
+
+  #applyLog(done: Done): void {
+    const { data, machine, clock, checksum } = this.#parts
+    const { entries } = this.#recovered as Recovered
+    const { index, term, command } = entries.at(-1) as Entry
+    const reader = data.snapshots.latest === null ? null : data.snapshots.open()
+    try {
+      const content = snapshotAfter(machine, reader?.readAll() ?? null, entries, checksum)
+      const lastIndex = continuationOf(index, clock.now())
+      this.#save({ lastIndex, lastTerm: term, configuration: command }, content, done)
+    } finally {
+      reader?.close()
+    }
+  }
+
+  /** Replaces the log by a snapshot, as if a leader had sent it. */
+  #save(point: SnapshotPoint, content: Iterable<Uint8Array>, done: Done): void {
+    const { lastIndex, lastTerm, configuration } = point
+    const { snapshots, storage } = this.#parts.data
+    const { currentTerm, votedFor } = this.#recovered as Recovered
+    const writer = snapshots.begin('received', { lastIndex, lastTerm, configuration })
+    const pieces = content[Symbol.iterator]()
+    const then = (step: () => void): Done => {
+      return (error) => (error === null ? this.#attempt(done, step) : done(error))
+    }
+    const replaceLog = (): void => {
+      const saved = snapshot(lastIndex, lastTerm, configuration, writer.size, writer.checksum)
+      const state = { currentTerm, votedFor, snapshot: saved, entries: [] }
+      this.#recovered = state
+      storage.save([{ ...state, truncateFrom: null }], done)
+    }
+    const write = (): void => {
+      const piece = pieces.next()
+      if (piece.done === true) writer.finish(then(replaceLog))
+      else writer.append(piece.value, then(write))
+    }
+    write()
+  }
+
+  #attempt(done: Done, step: () => void): void {
+    try {
+      if (!this.#parts.isClosed()) step()
+    } catch (error) {
+      done(error instanceof Error ? error : new Error(String(error)))
+    }
+  }
+}
+
+/**
+ * Whether a log ends as `kontiki recover` leaves it: a configuration with only this server is the
+ * first entry of its term. A leader begins its term with a no-op.
+ */
+function isJustRecovered({ entries, snapshot }: Recovered, incarnation: number): boolean {
+  const last = entries.at(-1)
+  const termBefore = entries.at(-2)?.term ?? snapshot?.lastTerm ?? 0
+  if (last?.kind !== 'configuration' || last.term === termBefore) return false
+  const configuration = decodeConfiguration(last.command)
+  if (configuration === null) return false
+  return serversOf(configuration).every((id) => incarnationOf(configuration, id) === incarnation)
+}
+
+function failure(cause: Error): Error {
+  return new Error(`cannot skip the log indexes of the old cluster: ${cause.message}`, { cause })
+}
