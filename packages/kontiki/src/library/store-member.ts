@@ -40,9 +40,6 @@ export interface UpkeepLimits {
 /** How long this server may be behind the one that has returned a large result. */
 const largeResultMs = 5000
 
-/** How often the leader looks for leases and history whose time is over. */
-const tickMs = 250
-
 /** How long a login waits for the newest users. It must also work without a majority. */
 const refreshMs = 250
 
@@ -80,13 +77,14 @@ export class StoreMember<Server extends MemberServer = ByteServer> extends Store
     if (role === 'leader') machine.lead(term)
     server.on('role', (event) => machine.lead(event.role === 'leader' ? event.term : null))
     const upkeep = new StoreUpkeep(machine, historyMs, quotaBytes, historyRevisions)
-    const tick = (): void => {
-      cancelTick = this.runtime.after(tickMs, tick)
-      this.#tick(upkeep)
-    }
-    let cancelTick = this.runtime.after(tickMs, tick)
+    const stopUpkeep = upkeep.start({
+      now: () => this.runtime.now(),
+      after: (ms, action) => this.runtime.after(ms, action),
+      isLeader: () => server.status().role === 'leader',
+      propose: (command) => void this.propose(command).catch(() => {}),
+    })
     server.on('closed', () => {
-      cancelTick()
+      stopUpkeep()
       this.ended(`server ${server.id} was closed`)
     })
     this.#findPresent(term)
@@ -196,11 +194,6 @@ export class StoreMember<Server extends MemberServer = ByteServer> extends Store
 
   #delay(ms: number): Promise<void> {
     return new Promise((resolve) => this.runtime.after(ms, resolve))
-  }
-
-  #tick(upkeep: StoreUpkeep): void {
-    const commands = upkeep.tick(this.runtime.now(), this.server.status().role === 'leader')
-    for (const command of commands) this.propose(command).catch(() => {})
   }
 
   /** Waits until this server has applied the command too, and returns the result from there. */

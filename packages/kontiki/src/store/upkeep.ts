@@ -10,6 +10,18 @@ import type { StoreMachine } from './store-machine.ts'
 /** The history is compacted in so many steps during its time. */
 const steps = 10
 
+/** How often a server looks for leases and history whose time is over. */
+const tickMs: Milliseconds = 250
+
+/** What the upkeep needs from the process of its server. */
+interface UpkeepHost {
+  now(): Milliseconds
+  /** Starts a timer, and returns the function that cancels it. */
+  after(ms: Milliseconds, action: () => void): () => void
+  isLeader(): boolean
+  propose(command: StoreCommand): void
+}
+
 /** The commands that the leader proposes without a request. */
 export class StoreUpkeep {
   readonly #machine: StoreMachine
@@ -27,9 +39,19 @@ export class StoreUpkeep {
     this.#quotaBytes = quotaBytes
   }
 
+  /** Proposes commands from now on. Call it on every server. Returns the function that ends it. */
+  start(host: UpkeepHost, everyMs: Milliseconds = tickMs): () => void {
+    const next = (): void => {
+      for (const command of this.tick(host.now(), host.isLeader())) host.propose(command)
+      cancel = host.after(everyMs, next)
+    }
+    let cancel = host.after(everyMs, next)
+    return () => cancel()
+  }
+
   /**
-   * Returns the commands to propose now. Call it four times a second on every server. If a command
-   * fails, it is returned again later, or another one has the same effect.
+   * Returns the commands to propose now. If a command fails, it is returned again later, or another
+   * one has the same effect.
    */
   tick(nowMs: Milliseconds, isLeader: boolean): StoreCommand[] {
     const commands = this.#machine.tick(nowMs)

@@ -48,7 +48,7 @@ const portMax = 9
 /** One write in this many makes the state machine throw. */
 const throwsEvery = 16
 
-/** How often a server looks for leases and history whose time is over. */
+/** The longest time between two ticks with which leases still end in time. */
 const tickMs: Milliseconds = 500
 
 export class Clients {
@@ -98,8 +98,7 @@ export class Clients {
     const { id } = owner
     const host: StoreHost = { owner, life, process, machine }
     this.#hosts.set(id, host)
-    const { historyMs, quotaBytes } = this.#options
-    this.#tick(host, new StoreUpkeep(machine, historyMs, quotaBytes))
+    this.#startUpkeep(host)
     const serving: Serving = { owner, state: life.state, answeredTo: 0 }
     const listener = clientListener(() => ({
       id,
@@ -246,17 +245,23 @@ export class Clients {
   }
 
   /** Ends leases whose time is over, and compacts the history, as `openStore` does. */
-  #tick(host: StoreHost, upkeep: StoreUpkeep): void {
-    const { owner, life, process } = host
+  #startUpkeep(host: StoreHost): void {
+    const { owner, life, process, machine } = host
     const world = this.#world
-    process.at(world.now + tickMs, () => {
-      const isLeader = life.state.role.kind === 'leader'
+    const { historyMs, quotaBytes } = this.#options
+    const upkeep = new StoreUpkeep(machine, historyMs, quotaBytes)
+    const timers: Parameters<StoreUpkeep['start']>[0] = {
+      now: () => owner.clock.now(),
+      after: (ms, action) => {
+        process.at(world.now + ms, action)
+        // The upkeep ends only with its process.
+        return () => {}
+      },
       // Later, compactions would look like progress.
-      const isOver = world.now >= world.options.safetyMs
-      const commands = upkeep.tick(owner.clock.now(), isLeader && !isOver)
-      for (const request of commands) this.#propose(host, request)
-      this.#tick(host, upkeep)
-    })
+      isLeader: () => life.state.role.kind === 'leader' && world.now < world.options.safetyMs,
+      propose: (request) => this.#propose(host, request),
+    }
+    upkeep.start(timers, tickMs)
   }
 
   /** Sends a command of a server to the leader, which can be another server by then. */
