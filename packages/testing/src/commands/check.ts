@@ -3,10 +3,11 @@
  * the verdict. Failures without a verdict have the statuses of sysexits.h, so that a script can
  * distinguish "illegal" from "no such file".
  */
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { wholeNumber } from '@kontiki/server/internal/arguments.js'
 import { systemReason } from '@kontiki/server/internal/program.js'
 import { Command, type CommanderError, InvalidArgumentError, Option } from 'commander'
+import { readTextFile } from 'kontiki/internal/disk'
 import {
   casRegisterCodec,
   casRegisterModel,
@@ -220,7 +221,7 @@ function checkFiles(
 function readFile(file: string, options: CheckCommandOptions): RecordedHistory {
   let text: string
   try {
-    text = readFileSync(file, 'utf8')
+    text = readTextFile(file, 'latin1')
   } catch (error) {
     throw new NoVerdict(checkStatus.unreadableFile, `${file}: ${systemReason(error)}`)
   }

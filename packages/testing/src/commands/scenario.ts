@@ -2,10 +2,11 @@
  * `kontiki scenario`: runs a scenario file and shows what the servers did after each paragraph of
  * commands. `kontiki experiment` shows the scenarios of this package in the same way.
  */
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { systemReason } from '@kontiki/server/internal/program.js'
 import { outputWidth, type Paint, paintFor, wrapped } from '@kontiki/server/internal/terminal.js'
 import { Command } from 'commander'
+import { readTextFile } from 'kontiki/internal/disk'
 import { type Block, parseScenario, runScenario, type Scenario } from '../sim/scenario/index.ts'
 
 export function scenarioCommand(): Command {
@@ -71,7 +72,7 @@ export function performScenario(
 
 function readScenario(path: string): string {
   try {
-    return readFileSync(path, 'utf8').replaceAll('\r\n', '\n')
+    return readTextFile(path)
   } catch (error) {
     throw new Error(`${path} cannot be read: ${systemReason(error)}`)
   }

@@ -5,8 +5,9 @@
 import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { Worker } from 'node:worker_threads'
-import { wholeNumber } from '@kontiki/server/internal/arguments.js'
+import { duration, wholeNumber } from '@kontiki/server/internal/arguments.js'
 import { Command, InvalidArgumentError, Option } from 'commander'
+import { parseDuration } from 'kontiki/internal/base/quantities.js'
 import {
   type FaultKind,
   faultNames,
@@ -75,7 +76,7 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
     .option('--from <seed>', 'first seed', wholeNumber(0, seedMax), 1)
     .addOption(
       new Option('--soak <seconds>', 'run new seeds for this time')
-        .argParser(wholeNumber(1, 30_000_000))
+        .argParser((text) => duration(1000, 30_000_000_000)(text) / 1000)
         .conflicts(['seeds', 'from']),
     )
     .option('--servers <count>', 'number of servers (default: random)', wholeNumber(1, 9))
@@ -146,7 +147,7 @@ function checkForAlpo(
 }
 
 function minutesOf(text: string): number {
-  const minutes = Number(text)
+  const minutes = Number(text) || (parseDuration(text, 60_000) ?? 0) / 60_000
   if (minutes >= 0.001 && minutes <= 1440) return minutes
   throw new InvalidArgumentError('It must be a number of minutes from 0.001 to 1440.')
 }

@@ -2,7 +2,9 @@
  * The commands of a scenario as data, and the words and log notations from which parse.ts builds
  * them. run.ts carries them out. docs/internals/scenarios.md is the manual.
  */
+
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
+import { parseDuration } from 'kontiki/internal/base/quantities.js'
 import {
   type Configuration,
   type Entry,
@@ -324,10 +326,10 @@ export class Words {
 
   milliseconds(what: string): number {
     const text = this.word(what)
-    const digits = /^(\d+(?:\.\d+)?)ms$/.exec(text)
-    if (digits === null)
-      throw new Problem('SYNTAX', `${what} must be written as 40ms, not "${text}"`)
-    return Number(digits[1])
+    // A number without a unit is an error.
+    const ms = parseDuration(text, Number.NaN)
+    if (ms !== null) return ms
+    throw new Problem('SYNTAX', `${what} must be written as 40ms, not "${text}"`)
   }
 
   get isAtServer(): boolean {

@@ -57,7 +57,10 @@ const ruler = /^----(?: (\w+))?$/
  * ```
  */
 export function parseScenario(text: string, file = 'scenario'): Scenario {
-  const lines = text.split('\n')
+  const lines = text
+    .replace(/^\ufeff/, '')
+    .split(/\r\n?|\n/)
+    .map((line) => line.trimEnd())
   if (lines[lines.length - 1] === '') lines.pop()
   const blocks: Block[] = []
   const known: Known = { servers: new Set(), protocols: ['raft'] }
@@ -77,7 +80,7 @@ export function parseScenario(text: string, file = 'scenario'): Scenario {
     const expected = parseOutputs(lines.slice(rulerAt, at), file, rulerAt + 1, known.protocols)
     blocks.push({ steps, source, expected })
   }
-  return { file, text, protocols: known.protocols, blocks }
+  return { file, text: lines.join('\n'), protocols: known.protocols, blocks }
 }
 
 /** Splits the recorded outputs by the `----` line above each. */
@@ -121,8 +124,10 @@ function isOne(protocols: readonly Protocol[]): boolean {
 }
 
 /** Parses the steps of one line, and adds its declarations to `known`. */
-function parseLine(text: string, file: string, line: number, known: Known): Step[] {
-  if (text.startsWith('#')) return []
+function parseLine(written: string, file: string, line: number, known: Known): Step[] {
+  if (/^\s*#/u.test(written)) return []
+  // Without a space after it, `#` selects a message.
+  const [text = ''] = splitOutsideQuotes(written, ' # ')
   try {
     if (/^\s*protocol\s/u.test(text)) {
       known.protocols = parseProtocols(text, known)

@@ -107,3 +107,10 @@ test('terms are read as they are written', () => {
     }),
   )
 })
+
+test('line ends, spaces and comments of other editors change no step', () => {
+  const stepsOf = (text: string) => parseScenario(text).blocks.map(({ steps }) => steps)
+  const written =
+    '\ufeffservers 1 2 3 \r\n  # A comment.\r\npropose 1 "a # b" # Why.\r\nwait 1 1s\r\n'
+  expect(stepsOf(written)).toEqual(stepsOf('servers 1 2 3\n#\npropose 1 "a # b"\nwait 1 1000ms\n'))
+})
