@@ -1,5 +1,6 @@
 #!/usr/bin/env node
 import { load } from './load.js'
 
-const { runAll } = await load('kontiki.js')
-await runAll(process.argv.slice(2))
+const { main, serverCommands } = await load('kontiki.js', 'packages/server')
+const { courseCommands, testingCommandsWithAlpo } = await load('commands.js')
+await main(process.argv.slice(2), [serverCommands, testingCommandsWithAlpo, courseCommands])

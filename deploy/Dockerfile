@@ -4,8 +4,7 @@ FROM node:22-bookworm-slim AS build
 WORKDIR /source
 COPY . .
 RUN npm run pack \
- && npm install --prefix /opt/kontiki --ignore-scripts --no-audit --no-fund \
-      ./kontiki-[0-9]*.tgz ./kontiki-grpc-*.tgz ./kontiki-server-*.tgz
+ && npm install --prefix /opt/kontiki --ignore-scripts --no-audit --no-fund ./kontiki-[0-9]*.tgz
 
 FROM node:22-bookworm-slim
 COPY --from=build /opt/kontiki/node_modules /opt/kontiki/node_modules

@@ -1,7 +1,7 @@
 // Builds dist/ in every package. It generates the protobuf code if the .proto file is newer,
-// compiles what has changed, copies the generated code next to the compiled code, and removes
-// compiled files whose source no longer exists, since they would become part of the package. With
-// --generate it stops after the first step. Other arguments go to tsc.
+// compiles what has changed, copies the generated code next to the compiled code, removes compiled
+// files whose source no longer exists, and turns imports between the workspaces into relative
+// paths. With --generate it stops after the first step. Other arguments go to tsc.
 import { spawnSync } from 'node:child_process'
 import {
   cpSync,
@@ -13,8 +13,8 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs'
-import { basename, dirname, join } from 'node:path'
-import { fileURLToPath } from 'node:url'
+import { basename, dirname, join, posix } from 'node:path'
+import { fileURLToPath, pathToFileURL } from 'node:url'
 import { helpIfAsked } from './help.mjs'
 
 helpIfAsked(import.meta.url)
@@ -82,12 +82,33 @@ function writeTypesForRequire(folder) {
   }
 }
 
+/** An import of a workspace by its name. Lines of doc comments do not match. */
+const importByName = /^(?!\s*\/?\*).*\b(?:from |import ?\(?)['"](?:kontiki|@kontiki\/\w+)['"/].*$/gm
+
+/** The workspaces are installed as one package, in which their names cannot be resolved. */
+function makeImportsRelative(dist) {
+  for (const name of readdirSync(dist, { recursive: true })) {
+    if (!/\.(js|d\.ts)$/.test(name)) continue
+    const path = join(dist, name)
+    const folder = posix.dirname(pathToFileURL(path).pathname)
+    const relative = (target) =>
+      posix.relative(folder, new URL(import.meta.resolve(target)).pathname)
+    const text = readFileSync(path, 'utf8')
+    const changed = text.replace(importByName, (line) =>
+      line.replace(/(?<=(?:from |import ?\(?)['"])@?kontiki[^'"]*/g, relative),
+    )
+    if (changed !== text) writeFileSync(path, changed)
+  }
+}
+
 run('typescript-native/bin/tsc', ['-b', ...process.argv.slice(2)])
 cpSync(generated, join(library, 'dist/wire/generated'), { recursive: true })
 for (const workspace of workspaces) {
   // Vite builds the page when it is needed: see CONTRIBUTING.md.
   if (workspace === 'packages/page') continue
   removeOrphans(join(root, workspace))
-  writeTypesForRequire(join(root, workspace))
+  if (workspace !== 'packages/kontiki') makeImportsRelative(join(root, workspace, 'dist'))
 }
+writeTypesForRequire(root)
+writeTypesForRequire(join(root, 'packages/grpc'))
 writeFileSync(join(root, 'course/dist/.built'), '')

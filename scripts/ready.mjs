@@ -1,6 +1,6 @@
 // Prepares a clone to run: installs the packages of the lock file and builds, each only if
-// necessary. With --install-only it does not build. It has no dependencies, since it runs before
-// the installation.
+// necessary. With --install-only it does not build, and with --page it also builds the page. It has
+// no dependencies, since it runs before the installation.
 import { spawnSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -43,11 +43,10 @@ function isInstalled() {
 }
 
 if (!isInstalled()) {
-  run(
-    'npm',
-    ['ci', '--no-fund', '--no-audit', '--loglevel=error'],
-    'installing from package-lock.json',
-  )
+  // An installation from a git URL passes its own settings on, such as --global.
+  const settings = ['--global=false', '--include=dev', '--ignore-scripts']
+  const quiet = ['--no-fund', '--no-audit', '--loglevel=error']
+  run('npm', ['ci', ...settings, ...quiet], 'installing from package-lock.json')
 }
 
 if (process.argv.includes('--install-only')) process.exit(0)
@@ -67,11 +66,18 @@ const { workspaces } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8
 const parts = ['src', 'proto', 'package.json', 'tsconfig.json', 'tsconfig.pure.json']
 const sources = [
   ...workspaces.flatMap((workspace) => parts.map((part) => `${workspace}/${part}`)),
-  ...['tsconfig.json', 'tsconfig.base.json', 'scripts/build.mjs', installed],
+  ...['package.json', 'tsconfig.json', 'tsconfig.base.json', 'scripts/build.mjs', installed],
 ]
 const changed = Math.max(
   ...sources.map((path) => newest(path.startsWith('/') ? path : join(root, path))),
 )
 if (!existsSync(built) || statSync(built).mtimeMs < changed) {
   run(process.execPath, [join(root, 'scripts/build.mjs')], 'building')
+}
+
+const page = join(root, 'packages/page/dist/site/index.html')
+if (process.argv.includes('--page') && newest(page) <= newest(built)) {
+  const vite = join(root, 'node_modules/vite/bin/vite.js')
+  process.env.NODE_ENV = 'production'
+  run(process.execPath, [vite, 'build', 'packages/page', '--logLevel=error'], 'building the page')
 }

@@ -72,6 +72,15 @@ describe('the content of folders', () => {
   })
 })
 
+test('the package depends on what its programs depend on, and on no name of its own', () => {
+  const needed = packages
+    .filter((folder) => folder !== 'packages/page')
+    .flatMap((folder) => Object.entries(packageFile(folder).dependencies ?? {}))
+    .filter(([name]) => !name.includes('kontiki'))
+  const own = Object.entries(packageFile('.').dependencies ?? {})
+  expect(new Set(own.map(String))).toEqual(new Set(needed.map(String)))
+})
+
 describe('size', () => {
   test(`lines have at most ${rules.lineLengthMax} characters`, () => {
     expectTidy([...source, ...tests, ...scripts, ...bin], rules.lengthViolations)

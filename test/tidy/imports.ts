@@ -131,15 +131,16 @@ export function circleViolations(codes: readonly Code[]): Violation[] {
   return circular.map((folder) => `${folder} imports itself through other folders`)
 }
 
+/** The source files of the entries that users import. */
+export const publicEntries: readonly string[] = ['.', 'packages/grpc'].flatMap((folder) => {
+  return Object.entries(packageFile(folder).exports ?? {})
+    .filter(([name]) => !name.includes('internal'))
+    .flatMap(([, { 'kontiki-source': source }]) => source ?? [])
+    .map((source) => posix.join(folder, source))
+})
+
 /** The files that users or programs load: public exports, and what programs and pages import. */
 export function entries(programs: readonly Code[]): string[] {
-  const published = packages.flatMap((folder) => {
-    const sources = Object.entries(packageFile(folder).exports ?? {})
-    return sources
-      .filter(([name]) => !name.includes('internal'))
-      .flatMap(([, { 'kontiki-source': source }]) => source ?? [])
-      .map((source) => posix.join(folder, source))
-  })
   const loaded = programs.flatMap(({ path, text }) => {
     const folder = path.startsWith('bin/') ? 'course' : posix.dirname(posix.dirname(path))
     const files = text.matchAll(/(?:load\('|from '\.\.\/dist\/)([\w/-]+)\.js'(?:, '([\w/]+)')?/g)
@@ -150,7 +151,7 @@ export function entries(programs: readonly Code[]): string[] {
     const sources = readText(`${folder}/index.html`).matchAll(/src="\/(src\/[^"]+)"/g)
     return [...sources].map(([, path]) => `${folder}/${path}`)
   })
-  return [...published, ...loaded, ...scripts]
+  return [...publicEntries, ...loaded, ...scripts]
 }
 
 /** Reports source files that no entry reaches. */

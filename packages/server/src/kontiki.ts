@@ -3,8 +3,10 @@
  * when it is called. Bad input prints one line on standard error and ends with status 1; wrong
  * usage prints one line and a hint and ends with status 2. There are no stack traces.
  */
+import { fileURLToPath } from 'node:url'
 import { Command, CommanderError, type Option } from 'commander'
 import { releaseVersion } from 'kontiki/internal/base/versions.js'
+import { acceptTypedForms } from './arguments.ts'
 import { reasonFor } from './program.ts'
 import { Interrupted } from './waiting.ts'
 
@@ -93,6 +95,9 @@ export const serverCommands: CommandGroup = {
 
 const usageStatus = 2
 
+/** The clone or the installed package. Help texts name documents by their paths in it. */
+const home = fileURLToPath(new URL('../../../', import.meta.url))
+
 /** Runs the command in `args` and sets the exit status. `program` is its name in messages. */
 export async function main(
   args: readonly string[],
@@ -135,6 +140,9 @@ async function programFor(
     .version(version(), '--version', 'print the version')
     .helpOption('-h, --help', 'print this help')
     .helpCommand('help [command]', 'print the help of a command')
+    .addHelpText('afterAll', ({ command }) => {
+      return /\.md\b/.test(command.helpInformation()) ? `\nThe documents are in ${home}` : ''
+    })
     .exitOverride()
     .configureOutput({
       outputError: (text, write) => write(usageLines(text, args, names, programName)),
@@ -153,6 +161,7 @@ async function programFor(
 /** Gives a command and its subcommands the program's settings for output and errors. */
 function sharing(parent: Command, command: Command): Command {
   command.copyInheritedSettings(parent)
+  acceptTypedForms(command)
   requireOptionsLast(command)
   for (const child of command.commands) sharing(command, child)
   return command

@@ -410,9 +410,7 @@ class EventStream {
 
 const repository = fileURLToPath(new URL('../../../', import.meta.url))
 const isClone = existsSync(join(repository, 'packages/page', 'vite.config.ts'))
-const sitePath = isClone
-  ? join(repository, 'packages/page', 'dist/site')
-  : fileURLToPath(new URL('./site', import.meta.url))
+const sitePath = join(repository, 'packages/page', 'dist/site')
 
 const types: Readonly<Record<string, string>> = {
   '.html': 'text/html',
