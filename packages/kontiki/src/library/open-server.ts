@@ -23,9 +23,17 @@ import {
   lockDirectory,
   NodeDisk,
 } from '../disk/index.ts'
+import { MigratingStore, migrationCommand } from '../key-value/index.ts'
 import { ClusterMember, type MemberData, openData } from '../member/index.ts'
 import type { Clock, Connection, Listener as ConnectionListener, Storage } from '../ports/index.ts'
-import { type LogIndex, type Notice, OptionError, type ServerId, type Term } from '../raft/index.ts'
+import {
+  type LogIndex,
+  leaderIdOf,
+  type Notice,
+  OptionError,
+  type ServerId,
+  type Term,
+} from '../raft/index.ts'
 import {
   type ClientReplica,
   clientListener,
@@ -33,12 +41,17 @@ import {
   type ServerRole,
   type ServerStatus,
 } from '../server/index.ts'
-import type { FeatureStatus } from '../state-machine/index.ts'
-import { incarnationOfLog, MemoryStorage } from '../storage/index.ts'
+import { incarnationOfLog, MemoryStorage, StorageError } from '../storage/index.ts'
 import { NodeClock, type SharedPlaces, TcpDialer, TcpListener } from '../transport/index.ts'
-import type { ClientRequestMessage, ClientResponseMessage } from '../wire/index.ts'
+import {
+  type ClientRequestMessage,
+  type ClientResponseMessage,
+  clientRequest,
+} from '../wire/index.ts'
 import { hasMachine, type MachineCalls, machineOf, realTime } from './define-machine.ts'
 import { type EventLoopWatch, watchEventLoop } from './event-loop.ts'
+import { machineDifference } from './machine-kind.ts'
+import { MachineRecord } from './machine-record.ts'
 import {
   call,
   codecsOf,
@@ -142,7 +155,8 @@ export type MachineServer<Commands, Queries> = Omit<KontikiServer, 'propose' | '
  * wait for both.
  *
  * Rejects with an {@link OptionError} if a setting is invalid, and with a one-line error if the
- * port or the data directory is not available.
+ * port or the data directory is not available, or if the directory has the data of another kind of
+ * state machine.
  *
  * @example
  * ```ts
@@ -169,8 +183,17 @@ export async function openServer(
 ): Promise<unknown> {
   if (!hasMachine(settings)) return openGuardedServer(settings)
   const { machine, ...others } = settings
+  warnOfOverridden('machine', others, ['stateMachine'])
   const server = await openGuardedServer({ ...others, stateMachine: machineOf(machine).create() })
   return Object.assign(server, machine.callsOf(server, realTime(settings.timeoutMs)))
+}
+
+/** Warns if one of these settings is set. An error would stop programs that have worked. */
+export function warnOfOverridden(what: string, settings: object, names: readonly string[]): void {
+  for (const [name, value] of Object.entries(settings)) {
+    if (value === undefined || !names.includes(name)) continue
+    process.emitWarning(`the setting ${name} has no effect with ${what}`, 'KontikiWarning')
+  }
 }
 
 /** Access control for the clients of a server. */
@@ -206,7 +229,9 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
 ): Promise<KontikiServer<Command, Query, Result, Answer>> {
   const plan = serverPlan(settings)
   settings.signal?.throwIfAborted()
-  const place = await takePlace(plan)
+  const { stateMachine } = settings
+  const store = stateMachine instanceof MigratingStore ? stateMachine : null
+  const place = await takePlace(plan, new MachineRecord(plan.machine, store))
   const listener = new TcpListener({ ...plan.connections, tls: plan.tls })
   let server: TcpServer<Command, Query, Result, Answer> | null = null
   let data: Data | null = null
@@ -224,6 +249,7 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
     const servers = withPort(plan, listener.port)
     const clock = new NodeClock({ inputCount: () => server?.member.transport.inputCount ?? 0 })
     data = place.open(clock, (error) => server?.fail(error))
+    data.machine.save()
     server = new TcpServer(plan, settings, { servers, listener, clock, data, guard })
     if (guard !== undefined) guard.server = server
     server.start()
@@ -309,12 +335,16 @@ class TcpServer<Command, Query, Result, Answer>
   readonly places: SharedPlaces
   readonly #listener: TcpListener
   readonly #data: Data
+  /** Whether the server has started without a cluster, to join one. */
+  readonly #isJoining: boolean
   readonly #eventLoop: EventLoopWatch
   readonly #client: ClientCore
   readonly #operations: Operations<Command, Query, Result, Answer>
   #term: Term = 0
   /** Term of the last applied entry. */
   #appliedTerm: Term = 0
+  /** The last leader whose kind of machine was compared with this server's. */
+  #comparedWith: ServerId | null = null
   #featureTimer: NodeJS.Timeout | undefined
   /** Exceptions of the state machine are not reported before this time. */
   #exceptionsFrom = 0
@@ -338,6 +368,7 @@ class TcpServer<Command, Query, Result, Answer>
     this.#listener = listener
     this.places = listener.sharedPlaces
     this.#data = data
+    this.#isJoining = plan.start === 'join' && data.record === null
     this.#eventLoop = watchEventLoop(plan.raft, (text) => this.#warn('EVENT_LOOP', text))
     if (plan.tls !== null) plan.tls.warn = (text) => this.#warn('CERTIFICATE', text)
     if (plan.tls !== null) this.on('closed', plan.tls.watchExpiry())
@@ -350,6 +381,7 @@ class TcpServer<Command, Query, Result, Answer>
       random: makeRandom(),
       checksum: crc32,
       hash: (text) => createHash('sha256').update(text).digest('hex'),
+      migration: data.machine,
       eventLoop: () => this.#eventLoop.status,
       events: {
         roleChanged: (role, term, why) => this.#roleChanged(role, term, why),
@@ -357,10 +389,11 @@ class TcpServer<Command, Query, Result, Answer>
         applied: ({ index, term }) => {
           if (this.has('commit')) this.emit('commit', { index, term })
           // After its first entry, a new leader knows which features are active.
-          if (term > this.#appliedTerm) void this.#activateFeatures()
+          if (term > this.#appliedTerm) queueMicrotask(() => this.#checkMachine())
           this.#appliedTerm = term
         },
         commandFailed: (error, index) => this.#commandFailed(error, index),
+        statesDiffer: (text) => this.#warn('DIVERGED', text),
         snapshotFailed: (error) => {
           const problem = 'the state machine threw at snapshot(), and the log cannot be trimmed'
           this.#warn('SNAPSHOT_FAILED', `${problem}: ${placeOf(error)}`)
@@ -396,7 +429,7 @@ class TcpServer<Command, Query, Result, Answer>
     const { lowLimit } = this.#listener
     if (lowLimit !== null) setImmediate(() => this.#warn('OPEN_FILES', lowLimit))
     this.#isOpen = this.failure === null
-    this.#featureTimer = setInterval(() => void this.#activateFeatures(), featuresEveryMs).unref()
+    this.#featureTimer = setInterval(() => this.#checkMachine(), featuresEveryMs).unref()
   }
 
   propose(command: Command, settings?: ProposeSettings): Promise<Result> {
@@ -459,21 +492,54 @@ class TcpServer<Command, Query, Result, Answer>
     this.#warn('COMMAND_FAILED', `${text}: ${placeOf(error)}`)
   }
 
+  /** Runs in each new term, and regularly. */
+  #checkMachine(): void {
+    if (this.#closed !== null) return
+    void this.#compareMachines()
+    if (!this.#data.machine.isPending) {
+      void this.#activateFeatures()
+    } else if (!this.leadsWithOldState) {
+      // Only a leader accepts the command. If it is lost, the next check repeats it.
+      this.member.replica?.handleClient(clientRequest(0, 0, 0, 0, migrationCommand), () => {})
+    }
+  }
+
   /** On the leader: activates new features of the state machine when all members have them. */
   async #activateFeatures(): Promise<void> {
     const { replica } = this.member
     if (replica === null || !replica.hasInactiveFeatures) return
     const others = Object.entries(this.status().addresses).filter(([id]) => id !== this.id)
-    replica.activateFeatures(await Promise.all(others.map((place) => this.#featuresOf(place))))
+    const statuses = await Promise.all(others.map(([id, address]) => this.#statusOf(id, address)))
+    replica.activateFeatures(statuses.map((status) => status?.features ?? null))
   }
 
-  /** Returns the features of another member; null if it does not answer. */
-  async #featuresOf([id, address]: readonly [string, string]): Promise<FeatureStatus | null> {
+  /**
+   * Reports a leader with another kind of state machine. Only a server that joins stops: among
+   * the others it is unknown which one is wrong.
+   */
+  async #compareMachines(): Promise<void> {
+    const state = this.member.replica?.state
+    const leaderId = state === undefined ? null : leaderIdOf(state)
+    if (leaderId === null || leaderId === this.id || leaderId === this.#comparedWith) return
+    const own = this.status()
+    if (own.leaderAddress === null) return
+    this.#comparedWith = leaderId
+    const leader = await this.#statusOf(leaderId, own.leaderAddress)
+    if (leader === null) this.#comparedWith = null
+    const problem = leader && machineDifference(own, leader)
+    if (problem === null) return
+    if (!this.#isJoining) return this.#warn('OTHER_MACHINE', `${problem}; run one program on both`)
+    const remedy = 'let it join again with the program of the cluster and an empty directory'
+    this.fail(new StorageError('OTHER_MACHINE', `${problem}; ${remedy}`))
+  }
+
+  /** Returns the status of another member; null if it does not answer. */
+  async #statusOf(id: string, address: string): Promise<ServerStatus | null> {
     try {
       const settings = { address, timeoutMs: featuresEveryMs }
       const { json } = await call(this.#client, 'status', {}, settings)
       const status = JSON.parse(json) as ServerStatus
-      return status.id === id ? status.features : null
+      return status.id === id ? status : null
     } catch {
       return null
     }
@@ -561,6 +627,7 @@ function placeOf(error: unknown): string {
  */
 
 interface Data extends MemberData {
+  readonly machine: MachineRecord
   /** A warning that other users can read the directory, with the remedy; null if they cannot. */
   readonly exposure: string | null
   /** Completes pending writes, closes the files and releases the directory. */
@@ -578,14 +645,15 @@ interface Place {
 }
 
 /** Locks the data directory. Rejects with a one-line error if that is impossible. */
-async function takePlace(plan: ServerPlan): Promise<Place> {
+async function takePlace(plan: ServerPlan, machine: MachineRecord): Promise<Place> {
   const { dataDir } = plan
   if (dataDir === null) {
-    return { open: openMemory, release: () => {} }
+    return { open: (clock) => openMemory(clock, machine), release: () => {} }
   }
   const { disk, lock } = await takeDirectory(dataDir)
   const open: Place['open'] = (clock, failed) => {
     const exposure = exposureOf(dataDir)
+    machine.check(disk)
     const data = openData(disk, plan, {
       clock,
       random: makeRandom(),
@@ -594,7 +662,7 @@ async function takePlace(plan: ServerPlan): Promise<Place> {
       failed,
     })
     const close = (): Promise<void> => closeStorage(data.storage).finally(() => lock.release())
-    return { ...data, exposure, close }
+    return { ...data, machine, exposure, close }
   }
   const release = (): void => {
     lock.release()
@@ -618,7 +686,7 @@ async function takeDirectory(path: string): Promise<{ disk: NodeDisk; lock: Dire
   }
 }
 
-function openMemory(clock: Clock): Data {
+function openMemory(clock: Clock, machine: MachineRecord): Data {
   const storage = new MemoryStorage((callback) => clock.soon(callback))
   return {
     storage,
@@ -626,6 +694,7 @@ function openMemory(clock: Clock): Data {
     incarnation: incarnationOfLog(randomBytes(8).toString('hex')),
     start: null,
     damage: null,
+    machine,
     exposure: null,
     record: null,
     backup: null,

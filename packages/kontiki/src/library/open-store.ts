@@ -2,14 +2,13 @@
  * `openStore`: a member of a replicated store, inside this process. `kontiki serve` runs the same
  * member.
  */
-import { existsSync, writeFileSync } from 'node:fs'
 import { totalmem } from 'node:os'
-import { join } from 'node:path'
 import { checkTime } from '../client/index.ts'
+import { MigratingStore } from '../key-value/index.ts'
 import { checkCount } from '../raft/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
-import { firstQuotaBytes, StoreMachine } from '../store/index.ts'
-import { openGuardedServer } from './open-server.ts'
+import { firstQuotaBytes } from '../store/index.ts'
+import { openGuardedServer, warnOfOverridden } from './open-server.ts'
 import { bytesCodecs, checkSignal } from './operations.ts'
 import type { ServerSettings } from './options.ts'
 import { withFirstOf } from './signals.ts'
@@ -18,6 +17,9 @@ import { requestBytesMax as defaultRequestBytesMax } from './store-connection.ts
 import { StoreGuard } from './store-guard.ts'
 import { type ByteServer, StoreMember } from './store-member.ts'
 import { checkTelemetry, reportServer, reportStore } from './telemetry.ts'
+import { withParsedText } from './text-options.ts'
+
+export { hasStore, markStore } from './machine-record.ts'
 
 type ByteServerSettings = ServerSettings<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 
@@ -107,13 +109,13 @@ export const defaultHistoryMs: number = 5 * 60 * 1000
 const logEntriesMax = 500_000
 
 /** Starts a member without the functions of {@link Store}. */
-export async function openStoreMember(settings: StoreMemberSettings): Promise<StoreMember> {
+export async function openStoreMember(given: StoreMemberSettings): Promise<StoreMember> {
+  const settings = withParsedText(given)
   const {
     historyMs = defaultHistoryMs,
     historyRevisions = 0,
     quotaBytes = defaultQuotaBytes(),
     requestBytesMax,
-    dataDir,
     ...others
   } = settings
   // Commands of the members themselves must fit as well.
@@ -121,12 +123,11 @@ export async function openStoreMember(settings: StoreMemberSettings): Promise<St
   checkTime('historyMs', historyMs)
   if (historyRevisions !== 0) checkCount('historyRevisions', historyRevisions)
   checkCount('quotaBytes', quotaBytes)
-  if (dataDir !== undefined) requireStore(dataDir)
-  const machine = new StoreMachine()
+  warnOfOverridden('the store', settings, ['stateMachine', 'codecs'])
+  const machine = new MigratingStore()
   const guard = new StoreGuard(machine.access)
   const serverSettings = {
     ...others,
-    ...(dataDir === undefined ? {} : { dataDir }),
     // The log also stores some bytes about each request.
     raft: { commandBytesMax: requestMax + 1024, ...settings.raft },
     client: { requestBytesMax: requestMax, ...settings.client },
@@ -137,37 +138,5 @@ export async function openStoreMember(settings: StoreMemberSettings): Promise<St
     codecs: bytesCodecs,
   } as ByteServerSettings
   const server = await openGuardedServer(serverSettings, guard)
-  try {
-    // The server has not received any messages yet, so it has no data before there is a mark.
-    if (dataDir !== undefined) markStore(dataDir)
-  } catch (error) {
-    await server.close()
-    throw error
-  }
   return new StoreMember(server, machine, guard, { historyMs, historyRevisions, quotaBytes })
-}
-
-/*
- * A log that is applied to the wrong state machine loses its data. Therefore the directories of the
- * store contain an empty file as a mark.
- */
-
-const markName = 'store'
-
-/** Whether a data directory belongs to a store. */
-export function hasStore(dataDir: string): boolean {
-  return existsSync(join(dataDir, markName))
-}
-
-/** Marks a data directory of a store. */
-export function markStore(dataDir: string): void {
-  if (!hasStore(dataDir)) writeFileSync(join(dataDir, markName), '', { mode: 0o600 })
-}
-
-function requireStore(dataDir: string): void {
-  if (hasStore(dataDir) || !existsSync(join(dataDir, 'cluster.json'))) return
-  throw new Error(
-    `the data directory ${dataDir} has data of another state machine, or of the key-value store ` +
-      'of an earlier version; use an empty directory',
-  )
 }

@@ -42,6 +42,8 @@ interface ClusterStart {
   readonly backup: string | null
   /** Returns the SHA-256 of a text, in hexadecimal. */
   readonly hash: (text: string) => string
+  /** See {@link ServerIdentity.isMigrated}. */
+  readonly isMigrated?: () => boolean
 }
 
 /** Another server's place in the configurations of this server's log. */
@@ -59,6 +61,7 @@ export class ClusterIdentity {
   readonly #serverId: ServerId
   readonly #incarnation: number
   readonly #hash: (text: string) => string
+  readonly #isMigrated: () => boolean
   readonly #founders: ReadonlyMap<ServerId, string>
   readonly #backup: string | null
   /** The server is the only founder of its cluster, which may exist already. */
@@ -76,6 +79,7 @@ export class ClusterIdentity {
   constructor(start: ClusterStart) {
     const { serverId, incarnation, clusterId, record, founders, backup, hash } = start
     this.#hash = hash
+    this.#isMigrated = start.isMigrated ?? (() => false)
     this.#serverId = serverId
     this.#incarnation = incarnation
     this.#founders = founders ?? new Map()
@@ -97,6 +101,7 @@ export class ClusterIdentity {
       ...(this.#standing === 'founding' ? { founders: this.#foundersText } : {}),
       committedConfigurationIndex: this.#committedConfigurationIndex,
       isCurrentMember: this.#isCurrentMember,
+      ...(this.#isMigrated() ? { isMigrated: true } : {}),
       boot: this.#boot,
     }
   }
@@ -140,6 +145,13 @@ export class ClusterIdentity {
    * the incarnation of this server that the peer expects; null if this server made the connection.
    */
   objection(peer: ServerIdentity, wanted: number | null, place: PeerPlace): Objection | null {
+    const isJoining = this.#standing === 'joining' || peer.standing === 'joining'
+    if (!isJoining && this.#isMigrated() !== (peer.isMigrated === true)) {
+      const [id, other] = [this.#serverId, peer.serverId]
+      const [migrated, unmigrated] = this.#isMigrated() ? [id, other] : [other, id]
+      const problem = `${migrated} migrates the key-value machine to the store`
+      return ['OTHER_CLUSTER', `${problem}, and ${unmigrated} does not; run one program on both`]
+    }
     if (this.#standing === 'founding') return this.#objectionOfFounder(peer, wanted)
     if (peer.standing !== 'founding') {
       return wanted === null || this.#isOfOurs(peer, place) ? null : this.#notOfOurs(peer)

@@ -5,7 +5,7 @@
 export { continuationOf, revisionIn, snapshotAfter, withRevision } from './continuation.ts'
 export type { DataParts, DataPlan, MemberData, Start } from './data.ts'
 export { openData } from './data.ts'
-export type { MemberParts, MemberPlan } from './member.ts'
+export type { MemberParts, MemberPlan, Migration } from './member.ts'
 export { ClusterMember } from './member.ts'
 export type {
   KnownPeer,

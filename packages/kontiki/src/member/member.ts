@@ -50,6 +50,16 @@ export interface MemberPlan extends DataPlan {
   readonly snapshots: GivenSnapshotOptions
 }
 
+/** The migration of a cluster from the key-value machine to the store. */
+export interface Migration {
+  /** See {@link ServerIdentity.isMigrated}. */
+  readonly isMigrated: boolean
+  /** Whether this server has not applied the conversion yet. Until then it serves no clients. */
+  readonly isPending: boolean
+  /** Stores that this server joins a migrated cluster. Throws if its machine is not the store. */
+  join(): void
+}
+
 /** The parts of a member. All access to its environment goes through these ports and functions. */
 export interface MemberParts {
   readonly plan: MemberPlan
@@ -63,6 +73,7 @@ export interface MemberParts {
   readonly checksum: Checksum
   /** Returns the SHA-256 of a text, in hexadecimal. */
   readonly hash: (text: string) => string
+  readonly migration?: Migration
   readonly eventLoop?: () => EventLoopStatus
   readonly events: Partial<ReplicaEvents>
   /** Reports a problem to the operator. */
@@ -123,6 +134,7 @@ export class ClusterMember {
       founders: plan.start === 'join' ? null : servers,
       backup: this.#skip.backup,
       hash: parts.hash,
+      isMigrated: () => parts.migration?.isMigrated === true,
     })
     this.#refusals = new Refusals(plan.id, servers.get(plan.id) as string)
     this.transport = this.#makeTransport()
@@ -169,11 +181,12 @@ export class ClusterMember {
   }
 
   handleClient(request: ClientRequestMessage, reply: Reply): void {
-    if (this.#replica !== null || isAboutServer(request)) {
+    const isMigrating = this.#parts.migration?.isPending === true && request.kind !== 'adminRequest'
+    if ((this.#replica !== null && !isMigrating) || isAboutServer(request)) {
       this.#shown.handleClient(request, reply)
       return
     }
-    const why = this.#identity.waiting ?? ''
+    const why = this.#identity.waiting ?? `server ${this.id} has not migrated its keys yet`
     reply(responseTo(request, failure('unavailable', why)))
   }
 
@@ -328,7 +341,7 @@ export class ClusterMember {
     const record = this.#identity.identified(peer, by)
     if (record === null || this.#isClosed) return
     // Another founder already belongs to the cluster, so the cluster exists.
-    if (peer.standing === 'member') this.#settle(record)
+    if (peer.standing === 'member') this.#settle(record, peer.isMigrated)
     else if (this.#isFoundingLater) return
     else if (this.#identity.takeDispute()) this.#foundLater()
     else this.#settle(record)
@@ -415,12 +428,13 @@ export class ClusterMember {
   }
 
   /** Stores the record of the cluster. From then on the server belongs to it permanently. */
-  #settle(record: ClusterRecord): void {
+  #settle(record: ClusterRecord, isMigrated = false): void {
     if (this.#skip.isDue) {
       this.#skip.run(record, (error) => (error ? this.#parts.failed(error) : this.#settle(record)))
       return
     }
     try {
+      if (isMigrated && this.#identity.standing === 'joining') this.#parts.migration?.join()
       this.#parts.data.settle(record)
     } catch (error) {
       this.#parts.failed(error as Error)

@@ -51,6 +51,8 @@ export interface ServerIdentity {
   readonly committedConfigurationIndex: number
   /** Whether the server's newest configuration contains it with this incarnation. */
   readonly isCurrentMember: boolean
+  /** Whether the log of its cluster begins with the commands of the key-value machine. */
+  readonly isMigrated?: boolean
   readonly boot: BootRecord
   /** Only in the welcome of an invited server, if the hello has asked for its token. */
   readonly joinToken?: string

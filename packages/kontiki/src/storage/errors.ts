@@ -7,13 +7,15 @@
 /**
  * Why storage failed. `CORRUPT`: the directory holds something that no crash can leave. `LOST`:
  * files are missing. `IDENTITY_MISMATCH`: the directory belongs to another server or cluster.
- * `FORMAT_UNKNOWN`: a later version wrote it. `FULL`: no space on the disk, or no free file
- * descriptor. `IO`: the disk failed. `TOO_LARGE`: one save is larger than `frameBytesMax`.
+ * `OTHER_MACHINE`: it has the data of another kind of state machine. `FORMAT_UNKNOWN`: a later
+ * version wrote it. `FULL`: no space on the disk, or no free file descriptor. `IO`: the disk
+ * failed. `TOO_LARGE`: one save is larger than `frameBytesMax`.
  */
 export type StorageErrorCode =
   | 'CORRUPT'
   | 'LOST'
   | 'IDENTITY_MISMATCH'
+  | 'OTHER_MACHINE'
   | 'FORMAT_UNKNOWN'
   | 'FULL'
   | 'IO'

@@ -1,6 +1,7 @@
 /** The parts of stable storage that other folders use. */
 export type { ClusterRecord, Founder, Identity, StartRecord } from './directory-files.ts'
 export {
+  clusterRecordName,
   countStart,
   incarnationOfLog,
   readClusterRecord,
@@ -10,7 +11,7 @@ export {
 } from './directory-files.ts'
 export { defaultReserveSegments } from './disk-full.ts'
 export type { StorageErrorCode } from './errors.ts'
-export { StorageError } from './errors.ts'
+export { diskFailed, StorageError } from './errors.ts'
 export type { InspectedLog, Inspection } from './inspection.ts'
 export { inspectDirectory, snapshotContent } from './inspection.ts'
 export { MemorySnapshots, MemoryStorage } from './memory.ts'

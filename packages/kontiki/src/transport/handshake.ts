@@ -38,6 +38,9 @@ const lanes: readonly Lane[] = ['normal', 'bulk']
 /** The standings, by their numbers in an identity. */
 const standings: readonly Standing[] = ['member', 'founding', 'joining']
 
+/** The flags of an identity. Releases that cannot read a migrated log reject the second one. */
+const [memberFlag, migratedFlag] = [1, 2]
+
 /** The numbers of a boot record, in their order on the wire. */
 const bootFields = ['start', 'startId', 'term', 'lastIndex', 'rebuildTerm'] as const
 
@@ -141,7 +144,8 @@ function writeIdentity(writer: ByteWriter, identity: ServerIdentity): ByteWriter
   writeName(writeName(writer, clusterId), serverId).uint(incarnation, 8)
   writer.byte(standings.indexOf(standing))
   if (standing === 'founding') writeName(writer, identity.founders ?? '')
-  writer.uint(committedConfigurationIndex, 8).byte(isCurrentMember ? 1 : 0)
+  const flags = (isCurrentMember ? memberFlag : 0) | (identity.isMigrated ? migratedFlag : 0)
+  writer.uint(committedConfigurationIndex, 8).byte(flags)
   for (const field of bootFields) writer.uint(boot[field], 8)
   return writer
 }
@@ -157,8 +161,8 @@ function readIdentity(reader: ByteReader): ServerIdentity {
   const standing = standings[reader.byte()]
   const founders = standing === 'founding' ? readName(reader) : ''
   const committedConfigurationIndex = reader.uint(8)
-  const named = reader.byte()
-  if (standing === undefined || named > 1) reader.fail()
+  const flags = reader.byte()
+  if (standing === undefined || flags > (memberFlag | migratedFlag)) reader.fail()
   const boot = { ...noBoot }
   for (const field of bootFields) boot[field] = reader.uint(8)
   return {
@@ -168,7 +172,8 @@ function readIdentity(reader: ByteReader): ServerIdentity {
     standing: standing ?? 'member',
     ...(founders === '' ? {} : { founders }),
     committedConfigurationIndex,
-    isCurrentMember: named === 1,
+    isCurrentMember: (flags & memberFlag) !== 0,
+    ...((flags & migratedFlag) === 0 ? {} : { isMigrated: true }),
     boot,
   }
 }

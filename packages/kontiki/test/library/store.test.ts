@@ -2,9 +2,6 @@
  * A store with a real server: keys, watches, leases, locks, elections, tasks. `openStore` and
  * `connectStore` do the same.
  */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import {
@@ -427,18 +424,6 @@ test('a store at its quota refuses new data, and continues after a deletion', as
   } finally {
     await small.close()
   }
-})
-
-test('a data directory of another state machine is refused', async () => {
-  const dataDir = mkdtempSync(join(tmpdir(), 'kontiki-store-'))
-  onTestFinished(() => rmSync(dataDir, { recursive: true }))
-  const settings = { id: 'a', servers: { a: '127.0.0.1:0' }, dataDir, bootstrap: true }
-  const store = await openStore(settings)
-  await store.close()
-  writeFileSync(join(dataDir, 'cluster.json'), '{}')
-  await expect(openStore(settings)).rejects.toThrow('cluster.json')
-  rmSync(join(dataDir, 'store'))
-  await expect(openStore(settings)).rejects.toThrow(/has data of another state machine.*empty/)
 })
 
 test('a periodic task ends without an error if its member is closed while it waits', async () => {

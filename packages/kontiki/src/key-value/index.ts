@@ -1,0 +1,25 @@
+/** The data of the key-value machine of the first release, and its migration to the store. */
+export type {
+  KvCommand,
+  KvEntries,
+  KvEntry,
+  KvError,
+  KvErrorCode,
+  KvExpectation,
+  KvResult,
+  KvRevision,
+} from './commands.ts'
+export { executeKvCommand, keyBytesMax, kvErrorCodes, valueBytesMax } from './commands.ts'
+export {
+  decodeKvCommand,
+  encodeKvResult,
+  kvCommandCodes,
+  kvResultCodes,
+  kvSnapshotCount,
+  readKvEntry,
+  readKvRevision,
+  readKvSnapshot,
+  writeKvEntry,
+  writeKvSnapshot,
+} from './encoding.ts'
+export { MigratingStore, migrationCommand } from './migrating-store.ts'

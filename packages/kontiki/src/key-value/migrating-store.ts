@@ -1,0 +1,90 @@
+/**
+ * A store whose log may begin with the commands of the key-value machine. No file is rewritten: the
+ * old entries are applied with the old rules, and one command in the log converts the keys. So all
+ * members convert the same state, and a crash is like any other.
+ *
+ * The same bytes can be a command of both machines. Therefore servers accept no other command until
+ * they have applied the conversion, and every member must know how the log of its cluster begins.
+ */
+import { bytesEqual, noBytes, utf8Encode } from '../base/bytes.ts'
+import type { LogIndex } from '../raft/index.ts'
+import type { ApplyContext } from '../state-machine/index.ts'
+import {
+  type KeyValue,
+  readStoreSnapshot,
+  StoreMachine,
+  writeStoreSnapshot,
+} from '../store/index.ts'
+import { executeKvCommand, type KvEntry } from './commands.ts'
+import {
+  decodeKvCommand,
+  encodeKvResult,
+  kvSnapshotCount,
+  readKvSnapshot,
+  writeKvSnapshot,
+} from './encoding.ts'
+
+/** The command that converts the keys. It is invalid for both machines, so a repeat is harmless. */
+export const migrationCommand: Uint8Array = utf8Encode('migrate to the store')
+
+export class MigratingStore extends StoreMachine {
+  /** The state of the key-value machine; null if the state is that of the store. */
+  #entries: Map<string, KvEntry> | null = null
+
+  /** Declares that the log begins with the key-value machine. Call it before the first command. */
+  beginAsKeyValue(): void {
+    this.#entries = new Map()
+  }
+
+  /** Whether the keys are not converted yet. The store is empty until they are. */
+  get isMigrating(): boolean {
+    return this.#entries !== null
+  }
+
+  override apply(bytes: Uint8Array, context: Pick<ApplyContext, 'term' | 'index'>): Uint8Array {
+    const entries = this.#entries
+    if (entries === null) return super.apply(bytes, context)
+    if (!bytesEqual(bytes, migrationCommand)) {
+      return encodeKvResult(executeKvCommand(entries, decodeKvCommand(bytes), context.index))
+    }
+    this.#convert([...entries.values()], context.index)
+    return noBytes
+  }
+
+  override snapshot(): Iterable<Uint8Array> {
+    if (this.#entries === null) return super.snapshot()
+    const sorted = [...this.#entries.values()].sort((a, b) => (a.key < b.key ? -1 : 1))
+    return writeKvSnapshot(sorted.length, sorted)
+  }
+
+  override restore(chunks: Iterable<Uint8Array>): void {
+    const iterator = chunks[Symbol.iterator]()
+    const first: Uint8Array = iterator.next().value ?? noBytes
+    const all = joined(first, { [Symbol.iterator]: () => iterator })
+    this.#entries = kvSnapshotCount(first) === null ? null : new Map()
+    if (this.#entries === null) super.restore(all)
+    else for (const entry of readKvSnapshot(all)) this.#entries.set(entry.key, entry)
+  }
+
+  /**
+   * The indexes of a key become its revisions, and the store continues at the index of the
+   * conversion. So every later revision is above all earlier fencing tokens, also of deleted keys.
+   */
+  #convert(entries: KvEntry[], revision: LogIndex): void {
+    const { header } = readStoreSnapshot(super.snapshot())
+    const records = recordsOf(entries.sort((a, b) => a.modificationIndex - b.modificationIndex))
+    this.restore(writeStoreSnapshot({ ...header, revision, compactRevision: revision }, records))
+  }
+}
+
+function* recordsOf(entries: readonly KvEntry[]): Generator<KeyValue> {
+  for (const { key, value, version, createIndex, modificationIndex } of entries) {
+    const revisions = { createRevision: createIndex, modRevision: modificationIndex }
+    yield { key: utf8Encode(key), value, version, ...revisions, leaseId: 0n }
+  }
+}
+
+function* joined(first: Uint8Array, rest: Iterable<Uint8Array>): Generator<Uint8Array> {
+  yield first
+  yield* rest
+}

@@ -1,0 +1,154 @@
+/**
+ * Recognizes the kind of a state machine: that of a program, of another server, and of the data in
+ * a directory. A log that is applied to another kind of machine loses its state.
+ */
+import { crc32 } from 'node:zlib'
+import { bytesEqual, noBytes } from '../base/bytes.ts'
+import { decodeKvCommand, migrationCommand, readKvSnapshot } from '../key-value/index.ts'
+import type { ReadableDisk } from '../ports/index.ts'
+import type { ServerStatus } from '../server/index.ts'
+import {
+  type ByteMachine,
+  decodeSessionCommand,
+  type Features,
+  jsonCodec,
+  SectionReader,
+} from '../state-machine/index.ts'
+import { inspectDirectory, snapshotContent } from '../storage/index.ts'
+import { decodeStoreCommand, readStoreSnapshot, splitPrincipal } from '../store/index.ts'
+
+/** The kinds, with their names in messages. */
+export const machineKinds = {
+  store: 'the store',
+  defineMachine: 'a machine of defineMachine',
+  stateMachine: "a StateMachine of the program's own",
+  keyValueMachine: 'the key-value machine',
+} as const
+
+export type MachineKind = keyof typeof machineKinds
+
+/** Returns the kind of a running server's machine. The key-value machine is not recognized. */
+function kindOfServer({
+  machine,
+  features,
+}: Pick<ServerStatus, 'machine' | 'features'>): MachineKind {
+  if (!features) return 'stateMachine'
+  return 'compactRevision' in machine ? 'store' : 'defineMachine'
+}
+
+/** The query `stats` of the key-value machine, and the answer of an empty one. */
+const [statsQuery, noKeys] = [Uint8Array.of(3), Uint8Array.of(4, 0, 0)]
+
+/** Returns the kind of an empty machine. A program may have wrapped it in an object of its own. */
+export function kindOfMachine(machine: ByteMachine): MachineKind {
+  const { features } = machine
+  if (features !== undefined) return kindOfServer({ machine: machine.describe?.() ?? {}, features })
+  return holds(() => bytesEqual(machine.query(statsQuery), noKeys))
+    ? 'keyValueMachine'
+    : 'stateMachine'
+}
+
+/** Whether two definitions have no command in common. A new version keeps all earlier commands. */
+export function isOtherDefinition(one: Features, other: Features): boolean {
+  const commands = one.names.filter((name) => name.startsWith('commands.'))
+  return commands.length > 0 && !commands.some((name) => other.names.includes(name))
+}
+
+/** Describes how the machines of two servers differ; null if they can be the same. */
+export function machineDifference(one: ServerStatus, other: ServerStatus): string | null {
+  const [kind, otherKind] = [kindOfServer(one), kindOfServer(other)]
+  const runs = `server ${one.id} runs ${machineKinds[kind]}, but ${other.id} runs`
+  if (kind !== otherKind) return `${runs} ${machineKinds[otherKind]}`
+  const [known, otherKnown] = [one.features?.known, other.features?.known]
+  const isOther = known && otherKnown && isOtherDefinition(known, otherKnown)
+  return isOther ? `${runs} one with other commands` : null
+}
+
+/** What the log and the snapshot of a directory show about their machine. */
+export interface StoredMachine {
+  /** Null if there is no command and no snapshot, or if they are damaged. */
+  readonly kind: MachineKind | null
+  /** Whether the log contains the migration from the key-value machine. */
+  readonly isMigrated?: boolean
+  /** The first active features of a machine of `defineMachine`. */
+  readonly features?: Features
+}
+
+/**
+ * Examines the data of a directory, and changes nothing. Short commands of other machines can look
+ * like those of the store, so these count only with `mayBeStore`.
+ */
+export function storedMachine(disk: ReadableDisk, mayBeStore: boolean): StoredMachine {
+  const { log, snapshot } = inspectDirectory(disk, crc32)
+  const commands: Uint8Array[] = []
+  const activated: Features[] = []
+  for (const { kind, command } of log.value?.entries ?? []) {
+    const session = kind === 'session' ? decodeSessionCommand(command) : null
+    if (kind === 'command') commands.push(command)
+    else if (session?.kind === 'request') commands.push(session.command)
+    else if (session?.kind === 'activate') activated.push(session.features)
+  }
+  if (commands.some((command) => bytesEqual(command, migrationCommand))) {
+    return { kind: 'store', isMigrated: true }
+  }
+  const point = snapshot.value
+  const read = <Result>(use: (chunks: Iterable<Uint8Array>) => Result): Result | null => {
+    return point && readMachineSection(snapshotContent(disk, point, crc32), use)
+  }
+  const features = read(featuresIn) ?? activated.find(isOfDefinition)
+  if (features !== undefined) return { kind: 'defineMachine', features }
+  if (point !== null) {
+    if (read(countKeyValues) !== null) return { kind: 'keyValueMachine' }
+    return { kind: mayBeStore && read(readStoreSnapshot) !== null ? 'store' : 'stateMachine' }
+  }
+  if (commands.length === 0) return { kind: null }
+  // Clients can send anything, so a log can contain commands that its machine has rejected.
+  const areMost = (test: (command: Uint8Array) => unknown): boolean => {
+    return 2 * commands.filter(test).length > commands.length
+  }
+  if (areMost((command) => decodeKvCommand(command)?.key)) return { kind: 'keyValueMachine' }
+  const isStore = mayBeStore && areMost((command) => decodeStoreCommand(splitPrincipal(command)[1]))
+  return { kind: isStore ? 'store' : 'stateMachine' }
+}
+
+/** Passes the machine's part of a snapshot to `use`. Returns null if that throws. */
+function readMachineSection<Result>(
+  content: Iterable<Uint8Array>,
+  use: (chunks: Iterable<Uint8Array>) => Result,
+): Result | null {
+  const pieces = content[Symbol.iterator]()
+  try {
+    const reader = new SectionReader({ [Symbol.iterator]: () => pieces })
+    for (const _sessions of reader.section());
+    return use(reader.section())
+  } catch {
+    return null
+  } finally {
+    pieces.return?.()
+  }
+}
+
+function countKeyValues(chunks: Iterable<Uint8Array>): number {
+  let count = 0
+  for (const _ of readKvSnapshot(chunks)) count += 1
+  return count
+}
+
+/** A snapshot of `defineMachine` begins with its features, or with a mark and its features. */
+function featuresIn([first = noBytes, second = noBytes]: Iterable<Uint8Array>): Features | null {
+  const decode = (chunk: Uint8Array) => jsonCodec<Features>().decode(chunk)
+  const found = [first, second].find((chunk) => holds(() => isOfDefinition(decode(chunk))))
+  return found === undefined ? null : decode(found)
+}
+
+function isOfDefinition({ names }: Features): boolean {
+  return names.length > 0 && names.every((name) => /^(commands|queries)\./.test(name))
+}
+
+function holds(test: () => boolean): boolean {
+  try {
+    return test()
+  } catch {
+    return false
+  }
+}
