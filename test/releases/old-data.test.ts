@@ -1,0 +1,69 @@
+/** The data directories and backups of every release open with the current code, and are whole. */
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import * as kontiki from 'kontiki'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import { Workplace } from '../harness/running.ts'
+import { type Place, type Program, programs } from './programs.ts'
+import { newPlaces, recordings, unpack } from './recordings.ts'
+
+const raft = { electionTimeoutMinMs: 30, electionTimeoutMaxMs: 60, heartbeatIntervalMs: 10 }
+
+/** Reads all data, adds more, and expects the same after a restart. */
+async function expectContents(program: Program, place: Place, contents: unknown): Promise<void> {
+  const open = async () => {
+    const running = await programs[program](kontiki, { ...place, raft })
+    onTestFinished(() => running.server.close())
+    return running
+  }
+  const first = await open()
+  expect(await first.read()).toEqual(contents)
+  await first.write(9)
+  const changed = await first.read()
+  expect(changed).not.toEqual(contents)
+  await first.server.close()
+  expect(await (await open()).read()).toEqual(changed)
+}
+
+const successors = { keyValueMachine: ['keyValueMachine', 'openStore'] } as Record<
+  string,
+  Program[]
+>
+const present = (Object.keys(programs) as Program[]).filter((program) => program in kontiki)
+const ofOneServer = [...recordings].filter(([, { directories }]) => directories.b === undefined)
+
+test('each release with a bundle has recorded data', () => {
+  const bundles = readdirSync(import.meta.dirname).filter((name) => name.endsWith('.mjs.gz'))
+  const recorded = ofOneServer.map(([name]) => `${name.split(':')[0]}.mjs.gz`)
+  expect(recorded).toEqual(expect.arrayContaining(['0.1.0.mjs.gz', ...bundles]))
+})
+
+describe.each(ofOneServer)('%s', (_, recording) => {
+  const { program, contents, directories, backup } = recording
+  const readers = successors[program] ?? [program]
+
+  test.each(present.filter((one) => readers.includes(one)))('opens with %s', async (reader) => {
+    await expectContents(reader, (await unpack(recording))[0], contents)
+  })
+
+  test('is refused by every other program, which changes nothing', async () => {
+    const [place] = await unpack(recording)
+    for (const other of present.filter((one) => !readers.includes(one))) {
+      const opened = programs[other](kontiki, place)
+      await expect(opened, other).rejects.toMatchObject({ code: 'OTHER_MACHINE' })
+    }
+    const read = (name: string) => [name, readFileSync(join(place.dataDir, name), 'base64')]
+    expect(Object.fromEntries(readdirSync(place.dataDir).map(read))).toEqual(directories.a)
+  })
+
+  if (backup === undefined) return
+  test('has a backup that is restored', async () => {
+    const workplace = new Workplace()
+    onTestFinished(() => workplace.remove())
+    const [place] = (await newPlaces('z')) as [Place]
+    writeFileSync(join(workplace.folder, 'backup'), backup.file, 'base64')
+    const flags = ['--id', 'z', '--data-dir', place.dataDir]
+    expect(await workplace.run(['restore', 'backup', ...flags])).toMatchObject({ status: 0 })
+    await expectContents(program, place, backup.contents)
+  })
+})
