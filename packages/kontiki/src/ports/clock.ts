@@ -11,6 +11,11 @@ export interface Clock {
    */
   now(): Milliseconds
   /**
+   * Returns the total time that `now` has missed, because the machine was suspended. Omitted if the
+   * clock cannot detect that.
+   */
+  suspendedMs?(): Milliseconds
+  /**
    * Calls `wake` once, at `deadline` or later, and never during this call. There is one alarm: a
    * new call replaces the previous one. If the deadline has passed, `wake` is called as soon as
    * possible, but after all input that is already waiting. So after a pause, messages are processed

@@ -47,6 +47,8 @@ export class RaftDriver {
   #moreIsDue = false
   /** The time for which the timer was last set. */
   #alarmAt = Number.POSITIVE_INFINITY
+  /** The time that the clock had missed at the last drain. */
+  #suspendedMs = 0
   readonly #wakeUp = (): void => this.#wake()
   #state: 'new' | 'running' | 'suspended' | 'stopped' = 'new'
 
@@ -229,15 +231,24 @@ export class RaftDriver {
     this.#inbox = []
     const now = this.#now()
     const { raft } = this.#parts
-    if (now > this.#alarmAt + raft.state.options.heartbeatIntervalMs) {
-      // The process was paused for longer than a heartbeat interval. The clock may not have counted
-      // all of that time, so the core drops its lease.
-      raft.step({ kind: 'paused' }, now)
-    }
+    if (this.#wasPaused(now)) raft.step({ kind: 'paused' }, now)
     for (const input of inputs) raft.step(input, now)
     this.#perform()
     this.#isDraining = false
     this.#arm()
+  }
+
+  /**
+   * Whether the clock may have missed time, so that the core must drop its lease: the machine was
+   * suspended, or the alarm is more than a heartbeat interval late.
+   */
+  #wasPaused(now: number): boolean {
+    const { clock, raft } = this.#parts
+    const before = this.#suspendedMs
+    // Only leases depend on it, and it costs three readings of clocks.
+    const { leaseClockDriftMax, heartbeatIntervalMs } = raft.state.options
+    if (leaseClockDriftMax !== null) this.#suspendedMs = clock.suspendedMs?.() ?? 0
+    return this.#suspendedMs > before || now > this.#alarmAt + heartbeatIntervalMs
   }
 
   #durable(saves: readonly Save[]): void {

@@ -41,6 +41,25 @@ export const defaultNodeClockOptions: NodeClockOptions = {
  */
 const timeoutMaxMs = 2 ** 31 - 1
 
+/** How far the wall clock was ahead of the monotonic one at the last reading, at most. */
+let leadMaxMs = Number.POSITIVE_INFINITY
+let missedMs = 0
+
+/**
+ * Returns the total time that `performance.now()` has missed since the first call. That clock and
+ * all timers stop while the machine is suspended, but the wall clock continues. A wall clock that
+ * is set forward looks the same, which only ends leases early. The result never decreases.
+ */
+export function suspendedMs(): number {
+  const before = performance.now()
+  const wallMs = Date.now()
+  // Only a certain difference counts: the process may be interrupted between these readings, and
+  // the wall clock has no fractions.
+  missedMs += Math.max(0, wallMs - performance.now() - leadMaxMs)
+  leadMaxMs = wallMs + 1 - before
+  return missedMs
+}
+
 export class NodeClock implements Clock {
   readonly #options: NodeClockOptions
   #deadline: number | null = null
@@ -55,6 +74,10 @@ export class NodeClock implements Clock {
 
   now(): number {
     return performance.timeOrigin + performance.now()
+  }
+
+  suspendedMs(): number {
+    return suspendedMs()
   }
 
   wakeAt(deadline: number, wake: () => void): void {

@@ -44,6 +44,17 @@ describe('a leader with a lease', () => {
     expect(readsAtOnce(rig, 2)).toBe(true)
   })
 
+  test('does not read by it after a suspension that its clock has missed', () => {
+    const rig = leased()
+    rig.clock.time += 1
+    Object.assign(rig.clock, { suspendedMs: () => 60_000 })
+    expect(readsAtOnce(rig, 2)).toBe(false)
+    rig.ring()
+    rig.receive(...rig.takeMessages('appendEntriesRequest').map(accepted))
+    rig.clock.turn()
+    expect(readsAtOnce(rig, 3)).toBe(true)
+  })
+
   test.each(['turn first', 'alarm first'] as const)(
     'does not read by it after a pause: %s',
     (order) => {

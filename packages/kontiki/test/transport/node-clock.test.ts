@@ -2,7 +2,7 @@
  * The real clock: one alarm that is never early, never rings during a call, and comes after waiting
  * input.
  */
-import { afterEach, describe, expect, test } from 'vitest'
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { turn, until } from '../../../../test/harness/waiting.ts'
 import { NodeClock, type NodeClockOptions } from '../../src/transport/index.ts'
 
@@ -153,4 +153,20 @@ describe('input first', () => {
     await alarm(it, it.now() - 1000)
     expect(count).toBe(2)
   })
+})
+
+test('a suspension is the time by which the wall clock gains on the monotonic one', () => {
+  const it = clock()
+  const { now } = Date
+  let gainedMs = 0
+  const wall = vi.spyOn(Date, 'now').mockImplementation(() => now() + gainedMs)
+  onTestFinished(() => wall.mockRestore())
+  const first = it.suspendedMs()
+  for (let i = 0; i < 10_000; i++) it.suspendedMs()
+  expect(it.suspendedMs()).toBe(first)
+  // A clock that is set back hides no later suspension.
+  gainedMs -= 3_600_000
+  expect(it.suspendedMs()).toBe(first)
+  gainedMs += 600_000
+  expect(Math.round((it.suspendedMs() - first) / 60_000)).toBe(10)
 })
