@@ -77,8 +77,11 @@ export class Peer {
   /** The number of them that carry entries. */
   #inflightLoads: number
 
-  /** Answers to earlier requests were meant for a former peer of the same name. */
-  readonly firstRequestId: RequestId
+  /**
+   * Answers to earlier requests are ignored. They were meant for a former peer of the same name, or
+   * may be from before the peer lost its log.
+   */
+  firstRequestId: RequestId
   /** The peer certainly knows that entries through here are committed. */
   knownCommit: LogIndex
   /** The progress of a learner; null for voters and for servers that were removed. */
@@ -120,6 +123,11 @@ export class Peer {
     this.#inflight = []
     this.#inflightBytes = 0
     this.#inflightLoads = 0
+  }
+
+  /** The `matchIndex`, or 0 while the peer is known to have lost entries. */
+  get heldIndex(): LogIndex {
+    return this.forgetful ? 0 : this.matchIndex
   }
 
   get inflightMessages(): number {
@@ -189,9 +197,8 @@ export class Peer {
 
   /** Raises nextIndex: the peer probably holds the entries before. Only `probeFrom` lowers it. */
   skipTo(nextIndex: LogIndex): void {
-    const held = this.forgetful ? 0 : this.matchIndex
-    this.nextIndex = Math.max(this.nextIndex, nextIndex, held + 1)
-    if (this.nextIndex > this.matchIndex) this.forgetful = false
+    this.nextIndex = Math.max(this.nextIndex, nextIndex, this.heldIndex + 1)
+    if (nextIndex > this.matchIndex) this.forgetful = false
   }
 
   /**
@@ -220,12 +227,13 @@ export class Peer {
 
   /**
    * Records that the peer has lost entries that it had acknowledged: it runs without a disk, or has
-   * lost it. `matchIndex` remains, since no answer can undo what was counted, but the peer is sent
-   * its log again. Returns whether this is new.
+   * lost it. `matchIndex` remains, since no answer can undo what was committed with it, but it does
+   * not count until the peer has been sent its log again. Returns whether this is new.
    */
   hasForgotten(): boolean {
     const isNews = !this.forgetful
     this.forgetful = true
+    this.firstRequestId = this.nextRequestId
     return isNews
   }
 

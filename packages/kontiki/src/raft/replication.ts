@@ -259,7 +259,7 @@ export function advanceCommitIndex(raft: RaftState): void {
   assert(role.kind === 'leader', 'only a leader commits by counting')
   const { id: ownId, configuration, durableIndex } = raft
   const index = reachedByQuorum(configuration, (id) =>
-    id === ownId ? durableIndex : (role.peers.get(id)?.matchIndex ?? 0),
+    id === ownId ? durableIndex : (role.peers.get(id)?.heldIndex ?? 0),
   )
   if (index <= raft.commitIndex) return
   if (raft.log.termAt(index) !== raft.currentTerm) return

@@ -33,6 +33,7 @@ export class DiskBooks {
   /** The entries that the disk held when its log was discarded. */
   readonly #lost = new Set<string>()
   #rebuildTerm: Term = 0
+  #former: DiskBooks | null = null
   /**
    * Passed to the storage but not acknowledged. After a crash the disk holds all of it, some of the
    * first batches, or nothing.
@@ -47,6 +48,19 @@ export class DiskBooks {
   constructor(id: ServerId, ledger: CommittedLedger = new CommittedLedger()) {
     this.id = id
     this.#ledger = ledger
+  }
+
+  /** Returns the books of the empty directory that replaces this one. */
+  emptied(): DiskBooks {
+    const books = new DiskBooks(this.id, this.#ledger)
+    books.#former = this
+    return books
+  }
+
+  /** Whether an earlier directory of the server held this entry when it was emptied. */
+  formerlyHeld(index: LogIndex, term: Term): boolean {
+    const former = this.#former
+    return former !== null && (former.holds(index, term) || former.formerlyHeld(index, term))
   }
 
   /** Records what the storage is asked to save. */
@@ -339,11 +353,14 @@ export function checkMatchIndex(
     // A peer in a later term may have cut off entries that it had correctly acknowledged in this
     // one.
     if (books.currentTerm > state.currentTerm) continue
-    if (books.holds(matchIndex, log.termAt(matchIndex))) continue
+    const term = log.termAt(matchIndex)
+    if (books.holds(matchIndex, term)) continue
+    // Without an incarnation, a late answer from before the loss looks like any other.
+    if (peer.incarnation === null && books.formerlyHeld(matchIndex, term)) continue
     throw new InvariantError(
       'true durable match',
       `${seen.id}, leader of term ${state.currentTerm}, has matchIndex ${matchIndex} for ${id}, ` +
-        `but ${matchIndex}@${log.termAt(matchIndex)} is not on its disk`,
+        `but ${matchIndex}@${term} is not on its disk`,
     )
   }
 }
