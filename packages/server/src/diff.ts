@@ -1,10 +1,12 @@
 /**
  * `kontiki diff`: finds the first difference between the logs of two data directories. Read-only.
  */
+
 import { Command } from 'commander'
 import { type Entry, isSameEntry, type LogIndex } from 'kontiki/internal/raft'
 import type { InspectedLog, Inspection } from 'kontiki/internal/storage'
 import { entryJson, inspect, noEntriesText, problemsOf } from './inspect.ts'
+import { printLines } from './terminal.ts'
 
 interface DiffFlags {
   readonly json?: true
@@ -30,7 +32,7 @@ export function diffCommand(): Command {
       const lines = given.json
         ? [JSON.stringify(comparisonJson(comparison, logs))]
         : comparisonLines(comparison, [one, other], logs)
-      process.stdout.write(`${lines.join('\n')}\n`)
+      printLines(lines)
       process.exitCode = comparison.kind === 'different' ? 1 : 0
     })
 }

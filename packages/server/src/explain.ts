@@ -21,7 +21,7 @@ import {
   type StatusFlags,
   viewOf,
 } from './status.ts'
-import { type Paint, paintFor } from './terminal.ts'
+import { type Paint, printLines } from './terminal.ts'
 
 export function explainCommand(): Command {
   return askingCommand('explain')
@@ -34,10 +34,8 @@ export function explainCommand(): Command {
       const reports = await askAll(clientsFor(given), addressList(given.servers), given.timeout)
       const view = viewOf(reports)
       const found = findingsOf(clustersIn(reports), view)
-      const lines = given.json
-        ? [JSON.stringify({ findings: found, servers: view.servers })]
-        : textOf(found, given.recent ? view : null, paintFor(process.stdout))
-      process.stdout.write(`${lines.join('\n')}\n`)
+      if (given.json) printLines([JSON.stringify({ findings: found, servers: view.servers })])
+      else printLines((paint) => textOf(found, given.recent ? view : null, paint))
       process.exitCode = found.some(({ weight }) => weight === 'fault') ? 1 : 0
     })
 }

@@ -1,4 +1,5 @@
 /** `kontiki inspect`: shows what a data directory contains. Read-only. */
+
 import { statSync } from 'node:fs'
 import { crc32 } from 'node:zlib'
 import { Command, Option } from 'commander'
@@ -20,7 +21,8 @@ import {
 } from 'kontiki/internal/storage'
 import { decodeStoreCommand } from 'kontiki/internal/store'
 import { wholeNumber } from './arguments.ts'
-import { systemReason } from './program.ts'
+import { complain, systemReason } from './program.ts'
+import { printLines } from './terminal.ts'
 import { unwritable } from './waiting.ts'
 
 interface InspectFlags {
@@ -59,16 +61,12 @@ export function inspectCommand(): Command {
         else unwritable(error)
       })
       if (given.entries) await printEntries(inspection, given)
-      else if (given.json) print([JSON.stringify(summaryJson(dir, inspection))])
-      else print(summaryLines(dir, inspection))
+      else if (given.json) printLines([JSON.stringify(summaryJson(dir, inspection))])
+      else printLines(summaryLines(dir, inspection))
       const problems = problemsOf(inspection)
-      for (const problem of problems) process.stderr.write(`kontiki inspect: ${problem}\n`)
+      for (const problem of problems) complain('kontiki inspect', problem)
       process.exitCode = problems.length === 0 ? 0 : 1
     })
-}
-
-function print(lines: readonly string[]): boolean {
-  return process.stdout.write(`${lines.join('\n')}\n`)
 }
 
 async function printEntries({ log }: Inspection, { from, to }: InspectFlags): Promise<void> {
@@ -77,7 +75,7 @@ async function printEntries({ log }: Inspection, { from, to }: InspectFlags): Pr
     const lines = wanted
       .slice(at, at + linesAtOnce)
       .map((entry) => JSON.stringify(entryJson(entry)))
-    if (!print(lines)) await new Promise((resolve) => process.stdout.once('drain', resolve))
+    if (!printLines(lines)) await new Promise((resolve) => process.stdout.once('drain', resolve))
   }
 }
 

@@ -2,6 +2,7 @@
  * `kontiki kv`: reads and changes a replicated store, with one subcommand per operation. Those that
  * hold something, such as a lock, are in holding.ts.
  */
+
 import type { Readable } from 'node:stream'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import {
@@ -17,6 +18,8 @@ import {
   type StoreOperation,
 } from 'kontiki'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
+import { printable } from 'kontiki/internal/base/printable.js'
+import { decodeText } from 'kontiki/internal/disk'
 import { StoreClient } from 'kontiki/internal/library/connect-store.js'
 import {
   bytesOf,
@@ -44,7 +47,8 @@ import {
   wholeNumber,
 } from './arguments.ts'
 import { electCommand, leaseCommand, leaseId, lockCommand } from './holding.ts'
-import { reasonFor } from './program.ts'
+import { complain, reasonFor } from './program.ts'
+import { printLines } from './terminal.ts'
 import { Interrupted, interruption } from './waiting.ts'
 
 /** Time for about ten elections, in case the leader fails during the operation. */
@@ -179,9 +183,7 @@ hold, the exit status is 3.`,
 function hint({ json }: KvReply): void {
   const { next } = json as { readonly next: string | null }
   if (next === null) return
-  process.stderr.write(
-    `kontiki kv: there are more keys; continue with --after ${JSON.stringify(next)}\n`,
-  )
+  say(`there are more keys; continue with --after ${JSON.stringify(next)}`)
 }
 
 /** Creates a command with the options that all have. `isBrief`: it has a time limit. */
@@ -298,8 +300,8 @@ export async function run(
 }
 
 function answer({ json }: KvSettings, { output, json: object, complaint, status }: KvReply): void {
-  if (json && object !== null) process.stdout.write(`${JSON.stringify(object)}\n`)
-  else if (!json) process.stdout.write(output)
+  if (json && object !== null) printLines([JSON.stringify(object)])
+  else if (!json) process.stdout.write(process.stdout.isTTY ? forTerminal(output) : output)
   if (complaint !== null) say(complaint)
   process.exitCode = status ?? (complaint === null ? 0 : notAsExpectedStatus)
 }
@@ -315,7 +317,7 @@ function failed({ json }: KvSettings, naming: Naming, error: unknown): number {
   const { code, outcome } = error
   const message = reasonFor(error)
   say(`${naming.name} ${naming.key} failed${effect(naming, outcome)}: ${message}`)
-  if (json) process.stdout.write(`${JSON.stringify({ error: { code, outcome, message } })}\n`)
+  if (json) printLines([JSON.stringify({ error: { code, outcome, message } })])
   return error.cause instanceof Interrupted ? error.cause.status : 1
 }
 
@@ -328,7 +330,7 @@ function effect({ isChange }: Naming, outcome: KontikiError['outcome']): string 
 }
 
 function say(line: string): void {
-  process.stderr.write(`kontiki kv: ${line}\n`)
+  complain('kontiki kv', line)
 }
 
 /*
@@ -442,10 +444,8 @@ async function watch(
   const from = fromIndex === undefined ? {} : { fromRevision: fromIndex }
   const changes = store.watch(prefix === true ? { prefix: key } : key, { signal, ...from })
   for await (const change of changes) {
-    const text = isJson
-      ? `${JSON.stringify(changeJson(change, encoding))}\n`
-      : changeLine(change, encoding)
-    process.stdout.write(text)
+    if (isJson) printLines([JSON.stringify(changeJson(change, encoding))])
+    else process.stdout.write(changeLine(change, encoding))
   }
   throw signal.reason
 }
@@ -664,7 +664,7 @@ async function transact(
 function parseTransaction(bytes: Uint8Array, encoding: Encoding): Transaction {
   let given: unknown
   try {
-    given = JSON.parse(Buffer.from(bytes).toString('utf8'))
+    given = JSON.parse(decodeText(bytes, 'refuse'))
   } catch (error) {
     throw new ValueError(`the transaction is not JSON: ${reasonFor(error)}`)
   }
@@ -788,13 +788,16 @@ const named: Readonly<Record<string, string>> = { '\\': '\\\\', '\t': '\\t', '\n
 export function onOneLine(value: Uint8Array, encoding: Encoding): string {
   if (encoding !== 'text') return Buffer.from(value).toString(encoding)
   const text = utf8Decode(value)
-  return (text ?? Buffer.from(value).toString('latin1')).replace(
-    // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is looked for
-    text === null ? /[\0-\x1f\\\x7f-\xff]/g : /[\0-\x1f\\\x7f]/g,
-    (character) => named[character] ?? `\\x${hex(character)}`,
-  )
+  const escapedAs = (bytes: 'utf8' | 'latin1') => (character: string) => {
+    return named[character] ?? Buffer.from(character, bytes).toString('hex').replace(/../g, '\\x$&')
+  }
+  if (text !== null) return printable(text.replaceAll('\\', '\\\\'), escapedAs('utf8'))
+  const characters = Buffer.from(value).toString('latin1')
+  return characters.replace(/[^ -~]|\\/g, escapedAs('latin1'))
 }
 
-function hex(character: string): string {
-  return character.charCodeAt(0).toString(16).padStart(2, '0')
+/** Escapes the control characters of an output, except for its line feeds and tabs. */
+export function forTerminal(output: Uint8Array | string): string {
+  const text = Buffer.from(output).toString()
+  return text.replace(/[^\t\n]+/g, (part) => printable(part))
 }

@@ -2,8 +2,10 @@
  * The server's log on standard error: one line per event, as text or as JSON in the format of pino.
  * docs/operations/logs.md describes it for operators.
  */
+
 import { hostname } from 'node:os'
 import type { ServerEvents } from 'kontiki'
+import { printable } from 'kontiki/internal/base/printable.js'
 
 /** `auto` is text on a terminal, and JSON elsewhere. */
 export const logFormats = ['text', 'json', 'auto'] as const
@@ -63,13 +65,13 @@ export class ServerLog {
     // Only the log has the address of the page, with its token.
     const isNeeded = event === 'page' || event.startsWith('audit')
     if (logLevels[level] < this.#levelMin && !isNeeded) return
-    // A line can contain text from the network, which must not control a terminal.
     const msg = line.replace(/\s*\n\s*/g, ' ').replace(/\p{Cc}/gu, ' ')
     const head = { level: logLevels[level], time: Date.now(), ...this.#source, event }
     const text = this.#isText
       ? `${new Date(head.time).toISOString()} ${level.padEnd(5)} ${msg}`
       : JSON.stringify({ ...head, ...fields, msg })
-    process.stderr.write(`${text}\n`)
+    // The line and the fields can contain text from the network.
+    process.stderr.write(`${printable(text)}\n`)
   }
 }
 

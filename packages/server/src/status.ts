@@ -13,7 +13,7 @@ import {
   tlsOption,
   userOption,
 } from './arguments.ts'
-import { type Column, type Paint, paintFor, sizeText, tableLines } from './terminal.ts'
+import { type Column, type Paint, printLines, sizeText, tableLines } from './terminal.ts'
 import { interruption, sleep } from './waiting.ts'
 
 export interface StatusFlags extends ClusterFlags {
@@ -92,14 +92,14 @@ function show(
   if (json) {
     const several = { clusters: clusters.map((one) => ({ ...one, view: jsonOf(one.view) })) }
     const content = clusters.length === 0 ? jsonOf(view) : several
-    stdout.write(`${JSON.stringify(content)}\n`)
+    printLines([JSON.stringify(content)])
     return
   }
-  const paint = paintFor(stdout)
-  const lines = clusters.length === 0 ? statusLines(view, paint) : clustersLines(clusters, paint)
-  const before = watch !== undefined && stdout.isTTY ? freshScreen : ''
-  const after = watch !== undefined && !stdout.isTTY ? '\n' : ''
-  stdout.write(`${before}${lines.join('\n')}\n${after}`)
+  if (watch !== undefined && stdout.isTTY) stdout.write(freshScreen)
+  printLines((paint) => {
+    return clusters.length === 0 ? statusLines(view, paint) : clustersLines(clusters, paint)
+  })
+  if (watch !== undefined && !stdout.isTTY) stdout.write('\n')
 }
 
 function jsonOf({ leader, ...view }: ClusterView): object {

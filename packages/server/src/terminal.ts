@@ -3,10 +3,12 @@
  * prompt, history and line editing, and diagnostics do not disturb the line being typed. With pipes
  * and files, only the program's own output is written (C16).
  */
+
 import * as readline from 'node:readline'
 import type { Readable, Writable } from 'node:stream'
 import { StringDecoder } from 'node:string_decoder'
 import { stripVTControlCharacters, styleText } from 'node:util'
+import { printable } from 'kontiki/internal/base/printable.js'
 
 interface TerminalParts {
   readonly input: Readable & { readonly isTTY?: boolean }
@@ -186,6 +188,21 @@ export function paintFor(stream: NodeJS.WritableStream): Paint {
 
 /** Never colours: for files, JSON and tests. */
 export const noPaint: Paint = (_format, text) => text
+
+/**
+ * Writes lines to standard output, with their control characters escaped. Lines with colours come
+ * from a function. Returns false if the output is full, like `write`.
+ */
+export function printLines(lines: readonly string[] | ((paint: Paint) => string[])): boolean {
+  const { stdout } = process
+  const plain = typeof lines === 'function' ? lines(noPaint) : lines
+  let shown = plain.map((line) => printable(line))
+  // Escapes in the text could not be distinguished from colours, so such an output has none.
+  if (typeof lines === 'function' && shown.every((line, at) => line === plain[at])) {
+    shown = lines(paintFor(stdout))
+  }
+  return stdout.write(`${shown.join('\n')}\n`)
+}
 
 const gap = '  '
 

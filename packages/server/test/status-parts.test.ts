@@ -4,7 +4,7 @@ import type { ServerReport, ServerStatus } from 'kontiki'
 import { describe, expect, test } from 'vitest'
 import { duration, durationText } from '../src/arguments.ts'
 import { findingsOf } from '../src/explain.ts'
-import { encodeValue, jsonValue, onOneLine } from '../src/kv.ts'
+import { encodeValue, forTerminal, jsonValue, onOneLine } from '../src/kv.ts'
 import {
   askAll,
   clustersIn,
@@ -195,6 +195,8 @@ test('values are shown on one line, or unchanged', () => {
   const text = Buffer.from('a\tb\\c\n\u0001\u00fc\u007f')
   expect(onOneLine(text, 'text')).toBe('a\\tb\\\\c\\n\\x01\u00fc\\x7f')
   expect(onOneLine(Uint8Array.of(0xc3, 0x41, 0xff), 'text')).toBe('\\xc3A\\xff')
+  expect(onOneLine(Buffer.from('\u009b\u202e'), 'text')).toBe('\\xc2\\x9b\\xe2\\x80\\xae')
+  expect(forTerminal(Buffer.from('a\tb\\\n\x1b[2J\r'))).toBe('a\tb\\\n\\u001b[2J\\u000d')
   expect(onOneLine(Uint8Array.of(0, 255), 'hex')).toBe('00ff')
   expect(jsonValue(Uint8Array.of(255), 'text')).toEqual({ value: '/w==', encoding: 'base64' })
   expect(jsonValue(Uint8Array.of(65), 'hex')).toEqual({ value: '41', encoding: 'hex' })
