@@ -331,7 +331,9 @@ function directoryBytes(path: string): number {
  * their process ids and the folder on its standard input, and acts when that ends.
  */
 
-const programPath = fileURLToPath(new URL('../../bin/kontiki-testing.js', import.meta.url))
+export const programPath: string = fileURLToPath(
+  new URL('../../bin/kontiki-testing.js', import.meta.url),
+)
 
 /** Starts the warden and sends it the processes and folders to clean up. */
 export class Warden {

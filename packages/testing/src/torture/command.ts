@@ -5,6 +5,7 @@ import { Command, InvalidArgumentError } from 'commander'
 import { keepWatch, serversMax } from './cluster.ts'
 import { faultKinds, type TortureFaultKind } from './faults.ts'
 import { type FolderRun, runInFolder } from './folder-test.ts'
+import { competeForLock } from './locks.ts'
 import { Torture, type TortureOptions, type TortureResult } from './torture.ts'
 
 /** The whole history stays in memory until it is judged. */
@@ -34,6 +35,7 @@ export function tortureCommand(): Command {
     )
     .option('--churn', 'also add, remove and replace members, with short logs')
     .option('--etcd', "the clients use etcd's API, as Kubernetes does")
+    .option('--no-locks', 'without the client processes that compete for a lock')
     .addOption(
       numberOption(
         '--recovery-seconds <number>',
@@ -51,6 +53,12 @@ export function tortureCommand(): Command {
     .option('--json', 'print the result as JSON')
     .action(runTorture)
     .addCommand(wardenCommand(), { hidden: true })
+    .addCommand(lockClientCommand(), { hidden: true })
+}
+
+/** The hidden command for a process that competes for the lock (locks.ts). */
+function lockClientCommand(): Command {
+  return new Command('lock-client').argument('<servers...>').action(competeForLock)
 }
 
 /** The hidden command for the warden process (cluster.ts). */
@@ -127,6 +135,7 @@ function countLines(result: TortureResult): string[] {
       `(${clientLives} with replacements)`,
     `${total} faults: ${list === '' ? 'none' : list}`,
     ...etcdLines(result),
+    ...lockLines(result),
     ...churnLines(result),
     `longest time without a successful write: ${seconds(longestGapMs)}`,
     `changes with unknown outcome that took effect: ${judgement.unknownApplied}`,
@@ -139,6 +148,14 @@ function etcdLines({ etcd }: TortureResult): string[] {
   return [
     `etcd's API: ${etcd.lists} lists, ${etcd.watches} watches with ${etcd.events} events; ` +
       `${etcd.compactions} compactions ended ${etcd.overtaken} watches`,
+  ]
+}
+
+function lockLines({ locks }: TortureResult): string[] {
+  if (locks === null) return []
+  return [
+    `lock: acquired ${locks.acquired} times; holders: ${locks.paused} paused, ` +
+      `${locks.overtaken} of them until another had the lock, ${locks.killed} killed`,
   ]
 }
 
@@ -157,8 +174,8 @@ function churnLines({ churn, sights }: TortureResult): string[] {
 
 /** Returns the report for JSON. */
 function reportFields(result: TortureResult): object {
-  const { workedMs, longestGapMs, clientLives, faults, churn, etcd, sights } = result
+  const { workedMs, longestGapMs, clientLives, faults, churn, etcd, locks, sights } = result
   const { linearizable, unknownApplied } = result.judgement
   const ofClients = { operations: countOperations(result), linearizable, unknownApplied }
-  return { workedMs, longestGapMs, clientLives, faults, churn, etcd, sights, ...ofClients }
+  return { workedMs, longestGapMs, clientLives, faults, churn, etcd, locks, sights, ...ofClients }
 }

@@ -19,6 +19,7 @@ import {
   type Verdict,
   WatchCheck,
 } from '../linearizability/index.ts'
+import { isLockKey } from './locks.ts'
 import type { Attempt } from './recorder.ts'
 import { firstChange, type Informer, type WatchReport } from './watches.ts'
 
@@ -112,6 +113,8 @@ class RevisionOrder {
     return (this.#history?.revisions ?? []).flatMap(([change], at) => {
       const after = this.#history?.at(firstChange + at) as StoreState
       if (change === undefined || this.#acknowledged.has(after.revision)) return []
+      // The requests of the lock's clients are not recorded.
+      if (after.changes.every(({ key }) => isLockKey(key))) return []
       const serial = latin1Decode(change.value)
       const candidates = unknown.get(serial) ?? []
       const found = candidates.findIndex(

@@ -3,8 +3,10 @@ import { createWriteStream, type WriteStream } from 'node:fs'
 import { finished } from 'node:stream/promises'
 import { KontikiError, StoreError } from 'kontiki'
 import type { StoreClient } from 'kontiki/internal/library/connect-store.js'
-import type { Operation } from 'kontiki/internal/store'
+import { putOf } from 'kontiki/internal/library/store-connection.js'
+import type { KeyValue, Operation } from 'kontiki/internal/store'
 import {
+  type History,
   HistoryBuilder,
   hasChanged,
   jsonLinesHeader,
@@ -14,6 +16,8 @@ import {
   storeModel,
 } from '../linearizability/index.ts'
 import { SeenStore } from '../sim/index.ts'
+import { isLockKey } from './locks.ts'
+import type { WatchReport } from './watches.ts'
 
 /**
  * The answer to an attempt, or why there is none. `notApplied`: the store guarantees that the
@@ -28,10 +32,18 @@ export interface Attempt {
   ending: Ending
 }
 
+/** A call or an end for the history. */
+interface HistoryEvent {
+  /** The revision in the answer; 0 if there is none. */
+  readonly revision: number
+  readonly timeMs: number
+  readonly write: (timeMs: number) => void
+}
+
 export class Recorder {
   /** In the order of their calls. */
   readonly attempts: Attempt[] = []
-  readonly history: HistoryBuilder<StoreInput, StoreOutput> = new HistoryBuilder()
+  readonly #history: HistoryBuilder<StoreInput, StoreOutput> = new HistoryBuilder()
   /** What all clients together have seen of the store. */
   readonly seen: SeenStore = new SeenStore()
   readonly #file: WriteStream
@@ -40,7 +52,15 @@ export class Recorder {
   #lastChangeMs = 0
   #longestGapMs = 0
 
-  constructor(path: string) {
+  readonly #watch: WatchReport | undefined
+  /** The number of the watch's changes that were searched for those of the lock. */
+  #searched = 0
+  /** Events that wait until the watch has reported their revision. */
+  readonly #waiting: HistoryEvent[] = []
+
+  /** `watch` reports the changes of the lock's clients, which run in other processes. */
+  constructor(path: string, watch?: WatchReport) {
+    this.#watch = watch
     this.#file = createWriteStream(path).on('error', () => {})
     this.#file.write(`${jsonLinesHeader(storeModel.name)}\n`)
   }
@@ -77,16 +97,18 @@ export class Recorder {
   call(process: string, request: StoreInput): (ending: Ending) => void {
     const attempt: Attempt = { request, floor: this.seen.revision, ending: 'unknown' }
     this.attempts.push(attempt)
-    const where = this.#write('call', process, storeCodec.writeCall(request))
-    const id = this.history.call(process, request, where)
+    let id = 0
+    this.#add(0, (timeMs) => {
+      id = this.#writeCall(process, request, timeMs)
+    })
     return (ending) => {
       attempt.ending = ending
-      if (typeof ending === 'string') {
-        this.#write(ending === 'unknown' ? 'unknown' : 'fail', process, {})
-        return ending === 'unknown' ? this.history.lose(id) : this.history.fail(id)
-      }
-      const fields = storeCodec.writeReturn(ending, request)
-      this.history.return(id, ending, this.#write('return', process, fields))
+      const revision = typeof ending !== 'string' && 'revision' in ending ? ending.revision : 0
+      const isLast = request.kind === 'history'
+      this.#add(isLast ? Infinity : revision, (timeMs) => {
+        this.#writeEnd(process, id, attempt, timeMs)
+      })
+      if (typeof ending === 'string') return
       if (ending.kind !== 'history') this.seen.learn(ending)
       if (!hasChanged(ending)) return
       this.#longestGapMs = this.longestGapMs
@@ -94,15 +116,74 @@ export class Recorder {
     }
   }
 
+  /** Returns the whole history. */
+  history(): History<StoreInput, StoreOutput> {
+    this.#flush(true)
+    return this.#history.build()
+  }
+
   /** Closes the file, and resolves when it is complete. */
   async close(): Promise<void> {
+    this.#flush(true)
     await finished(this.#file.end()).catch(() => {})
   }
 
+  #add(revision: number, write: HistoryEvent['write']): void {
+    this.#waiting.push({ revision, timeMs: this.nowMs, write })
+    this.#flush(this.#watch === undefined)
+  }
+
+  /**
+   * Writes the waiting events. Each change of the lock becomes a request of unknown outcome, just
+   * before the first answer that includes it.
+   */
+  #flush(isFinal: boolean): void {
+    const changes = this.#watch?.changes ?? []
+    const reported = isFinal ? Infinity : (changes.at(-1)?.modRevision ?? 0)
+    let count = 0
+    for (const { revision, timeMs, write } of this.#waiting) {
+      if (revision > reported) break
+      let change = changes[this.#searched]
+      for (; change && change.modRevision <= revision; change = changes[++this.#searched]) {
+        if (!isLockKey(change.key)) continue
+        const process = `lock ${change.modRevision}`
+        const request = requestFor(change)
+        const id = this.#writeCall(process, request, timeMs)
+        this.#writeEnd(process, id, { request, ending: 'unknown' }, timeMs)
+      }
+      write(timeMs)
+      count += 1
+    }
+    this.#waiting.splice(0, count)
+  }
+
+  #writeCall(process: string, request: StoreInput, timeMs: number): number {
+    const where = this.#write('call', process, storeCodec.writeCall(request), timeMs)
+    return this.#history.call(process, request, where)
+  }
+
+  #writeEnd(process: string, id: number, attempt: Omit<Attempt, 'floor'>, timeMs: number): void {
+    const { request, ending } = attempt
+    if (typeof ending === 'string') {
+      this.#write(ending === 'unknown' ? 'unknown' : 'fail', process, {}, timeMs)
+      if (ending === 'unknown') this.#history.lose(id)
+      else this.#history.fail(id)
+      return
+    }
+    const fields = storeCodec.writeReturn(ending, request)
+    this.#history.return(id, ending, this.#write('return', process, fields, timeMs))
+  }
+
   /** Writes an event, and returns its time for messages. */
-  #write(event: string, process: string, fields: object): string {
-    const time = Math.round(this.nowMs * 1000) / 1000
+  #write(event: string, process: string, fields: object, timeMs: number): string {
+    const time = Math.round(timeMs * 1000) / 1000
     this.#file.write(`${JSON.stringify({ event, process, time, ...fields })}\n`)
     return `${time} ms`
   }
+}
+
+/** Returns a request that makes this change. */
+function requestFor({ key, value, leaseId, createRevision }: KeyValue): Operation {
+  if (createRevision !== 0) return putOf(key, value, leaseId)
+  return { kind: 'delete', keys: { kind: 'key', key }, withPrevious: false }
 }

@@ -34,6 +34,7 @@ import { type FaultCounts, plannedFaults, strike, type TortureFaultKind } from '
 import type { FolderFlags, FolderRun } from './folder-test.ts'
 import { type Judgement, judge } from './judgement.ts'
 import { KubernetesClients, type KubernetesCounts } from './kubernetes.ts'
+import { idleLockProblems, LockClients, type LockCounts } from './locks.ts'
 import { type Attempt, Recorder } from './recorder.ts'
 import {
   type Informer,
@@ -53,6 +54,8 @@ export interface TortureOptions extends FolderFlags {
   readonly churn?: true
   /** The clients use etcd's API, as Kubernetes does. */
   readonly etcd?: true
+  /** Client processes compete for a lock, unless `etcd` is set. */
+  readonly locks: boolean
   /** A server program for Node, instead of `kontiki serve`. */
   readonly program?: string
   /** How long the cluster may take to recover after the last fault has ended. */
@@ -73,6 +76,8 @@ export interface TortureResult {
   readonly churn: ChurnCounts | null
   /** Null without `etcd`. */
   readonly etcd: KubernetesCounts | null
+  /** Null without `locks`. */
+  readonly locks: LockCounts | null
   /** Number of clients, including replacements: hasty clients are often closed and opened again. */
   readonly clientLives: number
   /** The reasons for a failure; empty if the run passed. */
@@ -107,7 +112,10 @@ export class Torture {
     this.#options = options
     this.#run = run
     if (!options.keep) this.#warden.sweep(run.folder)
-    this.#recorder = new Recorder(join(run.folder, 'history.jsonl'))
+    this.#recorder = new Recorder(
+      join(run.folder, 'history.jsonl'),
+      this.#hasLocks ? this.#watches[0] : undefined,
+    )
   }
 
   run(): Promise<TortureResult> {
@@ -138,6 +146,7 @@ export class Torture {
       const worked = await orAborted(this.#work(cluster), signal)
       // Checked before all servers are killed, which causes an additional change of leader.
       const idle = idleChurnProblems(worked.churn, observation.sights, worked.workedMs)
+      idle.push(...idleLockProblems(worked.locks, worked.workedMs))
       await this.#comeToRest(cluster, observation)
       const reports = await orAborted(this.#finish(cluster, watches), signal)
       const { attempts } = this.#recorder
@@ -154,6 +163,10 @@ export class Torture {
       await observation.close()
       await this.#recorder.close()
     }
+  }
+
+  get #hasLocks(): boolean {
+    return this.#options.locks && !this.#options.etcd
   }
 
   get #pace() {
@@ -186,6 +199,7 @@ export class Torture {
     const { calm, churnRestMs } = this.#pace
     this.#run.show(() => `${this.#recorder.attempts.length} operations`)
     const work = this.#runClients(cluster, over)
+    const locking = this.#runLocks(cluster, over)
     const members = churn
       ? new Churn(cluster, new Random(`${seed}/churn`), recoverySeconds * 1000)
       : null
@@ -199,13 +213,22 @@ export class Torture {
       const { longestGapMs } = this.#recorder
       await churning
       // Hasty clients end at once. Patient clients wait for their answers first.
-      const ofClients = await work
+      const ofClients = { ...(await work), locks: await locking }
       const churnCounts = members?.counts ?? null
       return { faults: counts, churn: churnCounts, workedMs, longestGapMs, ...ofClients }
     } finally {
       clearTimeout(timer)
       this.#over.abort()
     }
+  }
+
+  async #runLocks(cluster: TortureCluster, over: AbortSignal): Promise<LockCounts | null> {
+    if (!this.#hasLocks) return null
+    const clients = new LockClients({
+      ...{ servers: cluster.addresses, warden: this.#warden, note: cluster.note },
+      report: (problem) => this.#report(problem),
+    })
+    return clients.run(new Random(`${this.#options.seed}/locks`), over)
   }
 
   async #runClients(cluster: TortureCluster, over: AbortSignal) {
@@ -294,7 +317,7 @@ export class Torture {
 
   /** Lets the checker draw the history, and returns its description of the contradiction. */
   async #explain(): Promise<readonly string[]> {
-    const history = this.#recorder.history.build()
+    const history = this.#recorder.history()
     const end = performance.now() + searchMostMs
     const limit = { shouldStop: () => performance.now() >= end }
     const result = check(storeModel, history, limit)

@@ -22,40 +22,59 @@ interface Result {
   readonly verdict: string
   readonly problems: readonly string[]
   readonly faults: Readonly<Record<string, number>>
+  readonly operations: { readonly all: { readonly done: number } }
+  readonly locks: { readonly acquired: number }
   readonly linearizable: string
   readonly folder: string
 }
 
 /**
- * Runs `kontiki torture` on servers with a defect until it is found, each time for longer, since
+ * Runs `kontiki torture` with a defect until it is found, each time for longer, since
  * the load of the machine determines what happens within a few seconds.
  */
-async function tortured(defect: string, args: readonly string[]): Promise<Ended & Result> {
+async function failing(environment: NodeJS.ProcessEnv, args: string[]): Promise<Ended & Result> {
   for (let seconds = 3; ; seconds *= 3) {
     const plan = ['--seconds', String(seconds), '--seed', 'one', '--program', program, '--json']
-    const ended = await workplace.run(['torture', ...plan, ...args], '', { DEFECT: defect })
+    const ended = await workplace.run(['torture', ...plan, ...args], '', environment)
     expect(ended.stderr).toBe('')
     const result = JSON.parse(ended.stdout) as Result
     if (result.verdict === 'failed' || seconds > 20) return { ...ended, ...result }
   }
 }
 
+function tortured(defect: string, args: readonly string[]): Promise<Ended & Result> {
+  return failing({ DEFECT: defect }, ['--no-locks', ...args])
+}
+
+/** Runs tortures that must pass, each twice as long as the last, until one has done enough. */
+async function passing(args: string[], isEnough: (stdout: string) => boolean): Promise<string> {
+  for (let seconds = 4; ; seconds *= 2) {
+    const ended = await workplace.run(['torture', '--seconds', String(seconds), ...args])
+    expect([ended.status, ended.stderr], ended.stdout).toEqual([0, ''])
+    if (isEnough(ended.stdout)) return ended.stdout
+    expect(seconds, `too little was done:\n${ended.stdout}`).toBeLessThan(64)
+  }
+}
+
+/** Whether a summary has at least 100 puts, ranges and transactions that were done. */
+function hasWorked(stdout: string): boolean {
+  return stdout.match(/^(put|range|transaction) +\d{3,} /gm)?.length === 3
+}
+
 describe('a torture', () => {
   test('of correct servers passes, and leaves nothing behind', async () => {
-    const args = ['--seconds', '4', '--seed', 'one', '--program', program]
-    const { status, stdout, stderr } = await workplace.run(['torture', ...args])
-    expect(stderr).toBe('')
-    expect(stdout).toMatch(/^4 s, 3 servers, 4 clients; seed one\nfolder \S+\n\n/)
-    expect(stdout).toMatch(/^put +[1-9]\d* +0 +\d+ +\d+$/m)
-    expect(stdout).toMatch(/^transaction +[1-9]\d* +\d+ +\d+ +\d+$/m)
+    const hasLocked = /^lock: acquired \d{2,} times; .* [1-9]\d* of them .* [1-9]\d* killed$/m
+    const args = ['--seed', 'one', '--program', program]
+    const stdout = await passing(args, (shown) => hasWorked(shown) && hasLocked.test(shown))
+    expect(stdout).toMatch(/^\d+ s, 3 servers, 4 clients; seed one\nfolder \S+\n\n/)
+    expect(stdout).toMatch(/^put +\d+ +0 +\d+ +\d+$/m)
     expect(stdout).toMatch(/^changes with unknown outcome that took effect: \d+$/m)
     expect(stdout).toMatch(/^[1-9]\d* faults: .*\b[a-z]+ [1-9]/m)
     expect(stdout).toMatch(/^longest time without a successful write: \d+\.\d s$/m)
     expect(stdout).toMatch(/\nlinearizable: ok\nverdict: passed\n$/)
-    expect(status).toBe(0)
     expect(foldersLeft()).toEqual([])
     await workplace.expectNothingLeft()
-  })
+  }, 300_000)
 
   test('with changes of the members passes, too', async () => {
     const faults = ['--faults', 'kill,reset']
@@ -78,15 +97,18 @@ describe('a torture', () => {
   })
 
   test('keeps its files on request, for other checkers', async () => {
-    const args = ['--seconds', '3', '--program', program, '--faults', 'reset', '--keep', '--json']
-    const { stdout } = await workplace.run(['torture', ...args])
+    const args = ['--program', program, '--faults', 'reset', '--keep', '--json']
+    const stdout = await passing(args, (shown) => {
+      const { operations, locks } = JSON.parse(shown) as Result
+      return operations.all.done >= 300 && locks.acquired >= 2
+    })
     const { verdict, faults, folder } = JSON.parse(stdout) as Result
     expect(verdict).toBe('passed')
     expect(Object.entries(faults).filter(([, count]) => count > 0)).toEqual([
       ['reset', expect.any(Number)],
     ])
     const { status, stdout: output } = await workplace.run(['check', join(folder, 'history.jsonl')])
-    expect(output).toMatch(/history\.jsonl: ok \([1-9]\d* operations/)
+    expect(output).toMatch(/history\.jsonl: ok \(\d{3,} operations/)
     expect(status).toBe(0)
     expect(readFileSync(join(folder, 'journal.txt'), 'utf8')).toMatch(
       /"kind":"reset".* strikes [abc]/,
@@ -133,11 +155,20 @@ describe('it detects servers that', () => {
   })
 })
 
+test.each([
+  ['deaf', /held the lock together for \d+ ms, and neither signal had aborted/],
+  ['forgetful', /the fencing token did not rise/],
+])('it detects a lock that is %s', async (LOCK_DEFECT, problem) => {
+  const NODE_OPTIONS = `--import ${new URL('broken-lock.mjs', import.meta.url)}`
+  const { problems } = await failing({ NODE_OPTIONS, LOCK_DEFECT }, ['--faults', 'reset'])
+  expect(problems.join('\n')).toMatch(problem)
+})
+
 describe('with --etcd', () => {
   test('correct servers pass', async () => {
-    const { status, stdout } = await workplace.run(['torture', '--etcd', '--seconds', '8'])
-    expect(stdout).toMatch(/^etcd's API: \d+ lists.*\nverdict: passed\n$/ms)
-    expect(status).toBe(0)
+    const hasWatched = /^etcd's API: [1-9]\d* lists, \d+ watches with \d{3,} events/m
+    const stdout = await passing(['--etcd'], (shown) => hasWorked(shown) && hasWatched.test(shown))
+    expect(stdout).toMatch(/\nverdict: passed\n$/)
   })
 
   test.each([
@@ -160,8 +191,8 @@ describe('the end of a torture', () => {
   async function startedWith(args: readonly string[]) {
     const run = workplace.start(args)
     await run.shows(/^folder .+\n/m)
-    // The command itself, its guard process, and three servers.
-    await waitFor('five processes run', () => workplace.processes().length === 5)
+    // The command itself, its guard process, and three servers. The lock's clients follow.
+    await waitFor('five processes run', () => workplace.processes().length >= 5)
     return run
   }
 
@@ -184,6 +215,7 @@ describe('the end of a torture', () => {
     const servers = () =>
       workplace.processes().filter(({ command }) => /^(?!sh ).*--data-dir/.test(command))
     await waitFor('three servers run', () => servers().length === 3)
+    await waitFor('the clients run', () => workplace.processes().length >= 8)
     for (const { pid } of servers()) process.kill(pid, 'SIGSTOP')
     run.child.kill('SIGKILL')
     await run.ended
