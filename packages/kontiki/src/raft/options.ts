@@ -64,6 +64,8 @@ export interface RaftOptions {
    * and an election does not help, as when all servers share one disk.
    */
   readonly diskStallTimeoutMs: Milliseconds | null
+  /** @deprecated Use `diskStallTimeoutMs`. */
+  readonly diskSilenceMaxMs?: Milliseconds | null
   /** Check the invariants after every step: for tests and the simulator, at twice the cost. */
   readonly verify: boolean
 }
@@ -139,8 +141,10 @@ export function checkCount(option: string, value: unknown): void {
 
 /** Returns the defaults, overridden by `given`. Throws {@link OptionError} for invalid values. */
 export function raftOptions(given: Partial<RaftOptions> = {}): RaftOptions {
-  checkNames('raft', given, Object.keys(defaultOptions))
-  const options = { ...defaultOptions, ...given }
+  const { diskSilenceMaxMs = null, ...present } = given
+  checkNames('raft', present, Object.keys(defaultOptions))
+  const options = { ...defaultOptions, ...present }
+  options.diskStallTimeoutMs ??= diskSilenceMaxMs
   checkSwitch('preVote', options.preVote)
   checkSwitch('verify', options.verify)
   checkNumber('electionTimeoutMinMs', options.electionTimeoutMinMs, 1)

@@ -116,6 +116,8 @@ export interface RaftSetup {
     readonly snapshot?: Snapshot | null
     /** See election.ts; 0 by default. */
     readonly rebuildTerm?: Term
+    /** @deprecated Use `rebuildTerm`. */
+    readonly refillTerm?: Term
   }
 }
 
@@ -158,7 +160,7 @@ export function initialState(setup: RaftSetup): RaftState {
     snapshot: covered,
     trimTo: 0,
     receiving: null,
-    rebuildTerm: recovered.rebuildTerm ?? 0,
+    rebuildTerm: recovered.rebuildTerm ?? recovered.refillTerm ?? 0,
     durableIndex: log.lastIndex,
     durableTerm: recovered.currentTerm,
     acknowledged: new Map(),

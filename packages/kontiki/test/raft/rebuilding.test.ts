@@ -84,3 +84,10 @@ describe('a server whose log was given up', () => {
     expect(isRebuilding(bench.restarted().state)).toBe(true)
   })
 })
+
+test('the former names of the rebuild term and of an option still count', () => {
+  const disk = { currentTerm: rebuildTerm, votedFor: null, entries: [], refillTerm: rebuildTerm }
+  const bench = new Bench({ disk, options: { preVote: false, diskSilenceMaxMs: 700 } })
+  expect(votes(bench, rebuildTerm + 1)).toBe(false)
+  expect(bench.state.options.diskStallTimeoutMs).toBe(700)
+})
