@@ -73,12 +73,12 @@ export abstract class StoreConnection {
     },
     answer: (caller, outcome) => {
       if (typeof outcome === 'number') {
-        this.answered(outcome, outcome)
+        this.answered(outcome)
         caller.resolve(outcome)
       } else caller.reject(new StoreError(outcome))
     },
   })
-  readonly #beginnings = new WatchBeginnings()
+  protected readonly beginnings: WatchBeginnings = new WatchBeginnings()
   /** The leases that may still exist. Those of locks are mapped to the end of their use. */
   readonly #leases = new Map<Lease, Promise<unknown> | null>()
   #seenRevision = 0
@@ -90,8 +90,10 @@ export abstract class StoreConnection {
 
   /** Returns the first revision that a watch reports if it begins now. */
   nextRevision(signal?: AbortSignal): number | Promise<number> {
-    return this.#beginnings.add(this.#seenRevision + 1, () => {
-      return this.until(signal, (ended) => this.ready({ signal: ended }))
+    return this.beginnings.add(this.#seenRevision + 1, () => {
+      return this.until(signal, (ended) => {
+        return this.#ask({ kind: 'stats' }, { timeoutMs: Infinity, signal: ended })
+      })
     })
   }
 
@@ -158,20 +160,20 @@ export abstract class StoreConnection {
     const proposed = this.#client.propose(encoded(command, this.operationsMax), settings)
     const answered = proposed.then((response) => {
       const result = resultOf(response, 'unknown')
-      this.answered(result.revision, result.revision)
+      this.answered(result.revision)
       return result.kind === 'large' ? this.largeResult(result.index) : result
     })
-    return this.#beginnings.follow(answered, 0)
+    return this.beginnings.follow(answered)
   }
 
   ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
-    return this.#beginnings.follow(this.#ask(query, settings), 1)
+    return this.beginnings.follow(this.#ask(query, settings))
   }
 
   async #ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
     const response = await this.#client.query(encoded(query, this.operationsMax), settings)
     const result = resultOf(response, 'notApplied')
-    this.answered(result.revision, result.revision + 1)
+    this.answered(result.revision)
     return result
   }
 
@@ -230,7 +232,7 @@ export abstract class StoreConnection {
     const answered = new Promise<{ revision: number }>((resolve, reject) => {
       this.beginPut(put, settings, { resolve: (revision) => resolve({ revision }), reject })
     })
-    return this.#beginnings.follow(answered, 0)
+    return this.beginnings.follow(answered)
   }
 
   /** Like `put`, for callers that have a promise of their own. */
@@ -282,6 +284,8 @@ export abstract class StoreConnection {
         await Promise.all([renewal, confirm?.(timeoutMs)])
       },
       revoke: async () => {
+        // The result does not show whether keys were deleted, so it cannot limit a beginning.
+        if (this.beginnings.isWaiting) await this.ask({ kind: 'stats' })
         await this.propose({ kind: 'revokeLease', leaseId: id, term: null })
       },
       ended: () => this.#leases.delete(lease),
@@ -330,10 +334,9 @@ export abstract class StoreConnection {
     throw new KontikiError('ANSWER_LOST', 'applied', problem)
   }
 
-  /** Called with the revision of each answer, and with the first one that it does not cover. */
-  protected answered(revision: number, nextRevision: number): void {
+  /** Called with the revision of each answer. */
+  protected answered(revision: number): void {
     this.#seenRevision = Math.max(this.#seenRevision, revision)
-    this.#beginnings.answered(nextRevision)
   }
 
   /** Ends all watches and leases. */

@@ -111,8 +111,8 @@ export class StoreMember<Server extends MemberServer = ByteServer> extends Store
     if (stats?.kind === 'stats') await this.hasUsersOf(stats.accessRevision ?? 0, refreshMs)
   }
 
-  override answered(revision: number, nextRevision: number): void {
-    super.answered(revision, nextRevision)
+  override answered(revision: number): void {
+    super.answered(revision)
   }
 
   /** The highest revision that this server has applied, or seen in an answer. */
@@ -183,8 +183,9 @@ export class StoreMember<Server extends MemberServer = ByteServer> extends Store
       if (this.seenRevision > 0) server.off('commit', applied)
       else if (entry.term > startTerm) {
         const { term, votedFor } = server.status()
-        const { revision } = this
-        if (term === entry.term && votedFor !== null) this.answered(revision, revision + 1)
+        if (term !== entry.term || votedFor === null) return
+        this.answered(this.revision)
+        this.beginnings.limit(this.revision + 1)
       }
     }
     server.on('commit', applied)
@@ -268,8 +269,8 @@ class Delegate extends StoreConnection {
   /** The member stays open. */
   protected async disconnect(): Promise<void> {}
 
-  protected override answered(revision: number, nextRevision: number): void {
-    this.#member.answered(revision, nextRevision)
+  protected override answered(revision: number): void {
+    this.#member.answered(revision)
   }
 
   protected override soon(send: () => void): void {

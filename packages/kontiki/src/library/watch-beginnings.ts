@@ -1,54 +1,57 @@
 /**
  * Finds the revision at which a watch "from now on" begins, if only the cluster has the present
- * revision. The first answer to this client after the call decides, together with the requests that
- * it has overtaken. So a watch reports the later changes of this client, and everything that its
- * later reads do not contain.
+ * revision. The watch asks for it, but later requests of the same client can overtake that query.
+ * So their answers count too: the watch reports the later changes of this client, and everything
+ * that its later reads do not contain.
  */
 import type { StoreResult } from '../store/index.ts'
 
+type Answer = StoreResult | { readonly revision: number }
+
 export class WatchBeginnings {
-  /** Called with the revision from which a watch reports changes, at the next answer. */
-  readonly #waiting = new Set<(revision: number) => void>()
-  /** The lowest beginning that the requests need which were started after these watches. */
-  #lowestNeeded = Promise.resolve(Infinity)
+  /** For each watch whose query is on its way: beginnings that it must not exceed. */
+  readonly #waiting = new Set<(number | Promise<number>)[]>()
 
-  /** Resolves with the beginning of a watch, `least` or more. `ask` must cause an answer. */
-  add(least: number, ask: () => Promise<void>): Promise<number> {
-    const first = new Promise<number>((resolve, reject) => {
-      const begin = (revision: number): void => resolve(Math.max(revision, least))
-      this.#waiting.add(begin)
-      ask().catch((error) => {
-        this.#waiting.delete(begin)
-        reject(error)
+  /** Whether a watch waits for the answer to its query. */
+  get isWaiting(): boolean {
+    return this.#waiting.size > 0
+  }
+
+  /** Resolves with the beginning of a watch, `least` or more. `ask` sends a linearizable query. */
+  add(least: number, ask: () => Promise<StoreResult>): Promise<number> {
+    const bounds: (number | Promise<number>)[] = []
+    this.#waiting.add(bounds)
+    const beginning = ask()
+      .finally(() => this.#waiting.delete(bounds))
+      .then(async (answer) => {
+        let lowest = boundOf(answer)
+        for (const bound of bounds) lowest = Math.min(lowest, await bound)
+        return Math.max(least, lowest)
       })
-    })
     // The changes may never be read.
-    first.catch(() => {})
-    return first
+    beginning.catch(() => {})
+    return beginning
   }
 
-  /** Call it for each answer, with the first revision that the answer does not cover. */
-  answered(nextRevision: number): void {
-    if (this.#waiting.size === 0) return
-    const waiting = [...this.#waiting]
-    this.#waiting.clear()
-    void this.#lowestNeeded.then((lowest) => {
-      for (const begin of waiting) begin(Math.min(lowest, nextRevision))
-    })
-    this.#lowestNeeded = Promise.resolve(Infinity)
+  /** The watches that wait begin at this revision at the latest. */
+  limit(revision: number | Promise<number>): void {
+    for (const bounds of this.#waiting) bounds.push(revision)
   }
 
-  /** Watches without a beginning begin at most `offset` after the revision of this request. */
-  follow<Result extends StoreResult | { revision: number }>(
-    request: Promise<Result>,
-    offset: number,
-  ): Promise<Result> {
-    if (this.#waiting.size === 0) return request
-    const needed = request.then(
-      (result) => ('revision' in result ? result.revision + offset : Infinity),
-      () => Infinity,
-    )
-    this.#lowestNeeded = Promise.all([this.#lowestNeeded, needed]).then((both) => Math.min(...both))
+  /** Call it with each request that begins. Returns the request. */
+  follow<Result extends Answer>(request: Promise<Result>): Promise<Result> {
+    if (this.isWaiting) this.limit(request.then(boundOf, () => Infinity))
     return request
   }
+}
+
+/** Returns the revision of a request's change or, without one, the next revision. */
+function boundOf(answer: Answer): number {
+  if (!('revision' in answer)) return Infinity
+  return !('kind' in answer) || hasChanged(answer) ? answer.revision : answer.revision + 1
+}
+
+function hasChanged(result: StoreResult): boolean {
+  if (result.kind === 'transaction') return result.results.some(hasChanged)
+  return result.kind === 'put' || (result.kind === 'delete' && result.deleted > 0)
 }
