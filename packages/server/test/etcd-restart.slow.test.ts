@@ -4,7 +4,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { Workplace } from '../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 import { EtcdMember, etcdError } from '../src/etcd/member.ts'
-import { bytesOf, EtcdClient, openMember } from './etcd-client.ts'
+import { bytesOf, EtcdClient, openMember, textOf } from './etcd-client.ts'
 
 const key = bytesOf('color')
 
@@ -88,4 +88,24 @@ test('serializable reads never return less than before a restart', async () => {
   await Promise.all(reads.map((read) => expect(read).rejects.toMatchObject(timedOut)))
   await start('b')
   expect(await waitFor('an answer', () => client.range(request))).toMatchObject({ count: 1 })
+})
+
+test('status, hashes and watches begin at the revision from before a restart', async () => {
+  const { a, b, start } = await begin()
+  const revision = (await a.client.range({ key })).header?.revision
+  await Promise.all([a.close(), b.close()])
+  const { client } = await start('a')
+  const watch = client.stream('Watch/Watch', ['WatchRequest', 'WatchResponse'])
+  watch.send({ create_request: { key } })
+  const answers = Promise.all([
+    client.call('Maintenance/Status', ['StatusRequest', 'StatusResponse'], {}),
+    client.call('Maintenance/HashKV', ['HashKVRequest', 'HashKVResponse'], {}),
+    watch.next(),
+  ])
+  // Its answer shows that the calls before it have arrived.
+  await client.call('Maintenance/Defragment', ['DefragmentRequest', 'DefragmentResponse'], {})
+  const other = await start('b')
+  expect((await answers).map(({ header }) => header?.revision)).toEqual(Array(3).fill(revision))
+  await other.client.put('color', 'red')
+  expect((await watch.next()).events.map(({ kv }) => textOf(kv?.value))).toEqual(['red'])
 })

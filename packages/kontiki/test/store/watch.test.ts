@@ -100,6 +100,15 @@ describe('a client that asks for changes', () => {
     expect(answers).toBeGreaterThan(1)
   })
 
+  test('keeps its place within a revision that the server does not have yet', () => {
+    const machine = new StoreMachine()
+    run(machine, put('a'), put('a'))
+    const query = machine.openWatch(changesFrom(9, 2), () => {})
+    run(machine, { kind: 'compact', revision: 3 })
+    const result = decodeStoreResult(query.take() as Uint8Array)
+    expect(result).toMatchObject({ changes: [], next: { revision: 9, skip: 2 } })
+  })
+
   test('gets a later position after each compaction, so that it does not fall behind', () => {
     const machine = new StoreMachine()
     run(machine, put('a'), put('a'), put('a'))
