@@ -9,6 +9,7 @@ import { Command, InvalidArgumentError, Option } from 'commander'
 import { ApplyError, OptionError, type ServerStatus, type TlsSetting } from 'kontiki'
 import { parseSwitch, unquoted } from 'kontiki/internal/base/quantities.js'
 import { addressesIn, type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
+import { isMigratedDirectory } from 'kontiki/internal/library/machine-record.js'
 import { openStoreMember } from 'kontiki/internal/library/open-store.js'
 import { credentialsOf } from 'kontiki/internal/library/options.js'
 import type { ByteServer, StoreMember } from 'kontiki/internal/library/store-member.js'
@@ -463,7 +464,12 @@ async function open(
   const { id, dataDir, electionTimeoutMs, heartbeatMs, leaseClockDrift } = settings
   const servers = readServers(settings.servers)
   requireNames(servers)
-  requireEncryption(settings, findStoreServer(servers, id).address)
+  const problem = encryptionProblem(settings, findStoreServer(servers, id).address)
+  if (problem !== null) {
+    // The release that wrote such a directory had no TLS, and its command line must still work.
+    if (!isMigratedDirectory(dataDir)) throw new Error(problem)
+    log.write('warn', 'flags', problem)
+  }
   const member = await openStoreMember({
     id,
     servers: Object.fromEntries(servers.map((server) => [server.id, server.address])),
@@ -586,21 +592,22 @@ export function isPublic(address: string): boolean {
   return !/^(localhost|127(\.\d+){3}|\[::1\]):\d+$/.test(address)
 }
 
-/** Throws if other machines could connect without a certificate, unless that is allowed. */
-function requireEncryption(settings: ServeSettings, ownAddress: string): void {
+/** Returns the problem if other machines could connect without TLS, and that is not allowed. */
+function encryptionProblem(settings: ServeSettings, ownAddress: string): string | null {
   const { listen = ownAddress, etcdListen, page, tls, insecure } = settings
-  if (insecure === true) return
+  if (insecure === true) return null
   const forEtcd = etcdListen === undefined || etcdListen === 'off' ? [] : etcdListen.split(',')
   const exposed = [listen, ...forEtcd].find(isPublic)
   const otherwise = 'or --insecure in a network that you trust'
   const needsCertificates = credentialsOf(tls)?.serverOptions.requestCert === true
   if (!needsCertificates && exposed !== undefined) {
     const problem = `every machine that reaches ${exposed} would have full access`
-    throw new Error(`${problem}; use --tls (see kontiki certs), ${otherwise}`)
+    return `${problem}; use --tls (see kontiki certs), ${otherwise}`
   }
   if (tls === undefined && page !== undefined && isPublic(page)) {
-    throw new Error(`the page at ${page} would not be encrypted; use --tls, ${otherwise}`)
+    return `the page at ${page} would not be encrypted; use --tls, ${otherwise}`
   }
+  return null
 }
 
 /** Logs what programs that start etcd wait for: `published`, `ready to serve`, `enabled`. */
