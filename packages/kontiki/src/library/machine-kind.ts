@@ -99,7 +99,7 @@ export function storedMachine(disk: ReadableDisk, mayBeStore: boolean): StoredMa
   if (features !== undefined) return { kind: 'defineMachine', features }
   if (point !== null) {
     if (read(countKeyValues) !== null) return { kind: 'keyValueMachine' }
-    return { kind: mayBeStore && read(readStoreSnapshot) !== null ? 'store' : 'stateMachine' }
+    return { kind: read(readStoreSnapshot) === null ? 'stateMachine' : 'store' }
   }
   if (commands.length === 0) return { kind: null }
   // Clients can send anything, so a log can contain commands that its machine has rejected.

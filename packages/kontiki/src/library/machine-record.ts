@@ -168,6 +168,11 @@ export function hasStore(dataDir: string): boolean {
   return existsSync(join(dataDir, storeMarkName))
 }
 
+/** Whether a data directory belongs to a store whose log begins with the key-value machine. */
+export function hasMigratedStore(dataDir: string): boolean {
+  return isMigration(headingIn(new ReadOnlyDisk(dataDir)))
+}
+
 /** Marks a new data directory as that of a store. */
 export function markStore(dataDir: string): void {
   writeFileSync(join(dataDir, storeMarkName), '', { mode: 0o600 })
