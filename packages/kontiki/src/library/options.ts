@@ -175,7 +175,7 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> {
   /** Reports traces and metrics to OpenTelemetry. */
   readonly telemetry?: Telemetry | undefined
   /** Options of the Raft algorithm, such as the election timeout. */
-  readonly raft?: Partial<Omit<RaftOptions, 'sizeOfEntry'>> & FormerRaftOptions
+  readonly raft?: Partial<Omit<RaftOptions, 'sizeOfEntry'>>
   /** Limits for the requests and sessions of clients. */
   readonly service?: GivenServiceOptions
   /** Further timeouts and limits of this object's own `propose` and `query`. */
@@ -191,12 +191,6 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> {
   readonly connections?: Partial<ClientPlaces>
   /** When this server takes a snapshot of the state machine and trims its log. */
   readonly snapshots?: GivenSnapshotOptions
-}
-
-/** Options of the Raft algorithm that were renamed. */
-export interface FormerRaftOptions {
-  /** @deprecated Use `diskStallTimeoutMs`. */
-  readonly diskSilenceMaxMs?: number | null
 }
 
 interface ClientPlaces {
@@ -299,7 +293,7 @@ export function serverPlan<Command, Query, Result, Answer>(
 }
 
 interface ReplicaOptions {
-  readonly raft?: Partial<RaftOptions> & FormerRaftOptions
+  readonly raft?: Partial<RaftOptions>
   readonly service?: GivenServiceOptions
   readonly snapshots?: GivenSnapshotOptions
 }
@@ -314,7 +308,7 @@ export function replicaOptions(
 ): Required<ReplicaOptions> & { readonly snapshots: SnapshotOptions } {
   checkParts({ raft, service, snapshots, sessions: service?.sessions })
   const options = {
-    raft: { ...raftDefaults, ...defaults.raft, ...withPresentNames(raft) },
+    raft: { ...raftDefaults, ...defaults.raft, ...raft },
     service: { ...service, sessions: { responsesMax: windowMax, ...service?.sessions } },
     snapshots: snapshotOptions({ ...defaults.snapshots, ...snapshots }),
   }
@@ -322,12 +316,6 @@ export function replicaOptions(
   raftOptions(options.raft)
   serviceOptions(options.service)
   return options
-}
-
-function withPresentNames(raft: ReplicaOptions['raft']): Partial<RaftOptions> {
-  const { diskSilenceMaxMs, ...present } = raft ?? {}
-  if (diskSilenceMaxMs === undefined) return present
-  return { ...present, diskStallTimeoutMs: present.diskStallTimeoutMs ?? diskSilenceMaxMs }
 }
 
 /** Returns the options of a client that belongs to a server, which answers it at once. */

@@ -3,6 +3,7 @@ import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { serverPlan } from '../../src/library/options.ts'
+import { raftOptions } from '../../src/raft/index.ts'
 
 const stateMachine = { apply() {}, query() {}, snapshot() {}, restore() {} }
 
@@ -13,9 +14,9 @@ function planOf(settings: object) {
 
 test('the former names refill and diskSilenceMaxMs have the effect of the present ones', () => {
   const { rebuild, raft } = planOf({ refill: true, raft: { diskSilenceMaxMs: 7000 } })
-  expect([rebuild, raft.diskStallTimeoutMs]).toEqual([true, 7000])
+  expect([rebuild, raftOptions(raft).diskStallTimeoutMs]).toEqual([true, 7000])
   const both = planOf({ raft: { diskSilenceMaxMs: 7000, diskStallTimeoutMs: 900 } })
-  expect([both.rebuild, both.raft.diskStallTimeoutMs]).toEqual([false, 900])
+  expect([both.rebuild, raftOptions(both.raft).diskStallTimeoutMs]).toEqual([false, 900])
 })
 
 test('switches, times, sizes and paths may be text', () => {
