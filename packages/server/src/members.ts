@@ -17,7 +17,7 @@ import {
   userOption,
 } from './arguments.ts'
 import { complain, reasonFor } from './program.ts'
-import { type Column, type Paint, paintFor, tableLines } from './terminal.ts'
+import { type Column, type Paint, printLines, tableLines } from './terminal.ts'
 import { interruption } from './waiting.ts'
 
 interface MemberFlags extends ClusterFlags {
@@ -206,7 +206,6 @@ async function run(name: string, given: MemberFlags, act: Act): Promise<void> {
   const servers = addressList(given.servers)
   const signal = interruption()
   const admin = openAdmin({ servers, tls: given.tls, login: given.user })
-  const { stdout } = process
   try {
     const members = await act(admin, {
       signal,
@@ -215,12 +214,12 @@ async function run(name: string, given: MemberFlags, act: Act): Promise<void> {
       ...(given.timeout === undefined ? {} : { timeoutMs: given.timeout }),
       ...(given.stall === undefined ? {} : { stallTimeoutMs: given.stall }),
     })
-    if (given.json) stdout.write(`${JSON.stringify(members)}\n`)
+    if (given.json) printLines([JSON.stringify(members)])
     else if ('joinToken' in members) {
       const next = 'start the server with --join and this --join-token, then repeat this command'
       complain(`kontiki ${name}`, next)
-      stdout.write(`${members.joinToken}\n`)
-    } else stdout.write(`${memberLines(members, paintFor(stdout)).join('\n')}\n`)
+      printLines([members.joinToken])
+    } else printLines((paint) => memberLines(members, paint))
   } catch (error) {
     signal.throwIfAborted()
     throw error
@@ -309,14 +308,13 @@ async function snapshot(names: readonly string[], given: CommandGiven): Promise<
     tls: given.tls,
     login: given.user,
   })
-  const { stdout } = process
   try {
     for (const { id: name, address } of chosen) {
       try {
         const taken = await admin.takeSnapshot(address, { timeoutMs: given.timeout, signal })
         const { id, snapshotIndex, snapshotBytes } = taken
         const line = `${id}: snapshot to entry ${snapshotIndex}, ${snapshotBytes} bytes`
-        stdout.write(`${given.json ? JSON.stringify(taken) : line}\n`)
+        printLines([given.json ? JSON.stringify(taken) : line])
       } catch (error) {
         signal.throwIfAborted()
         complain('kontiki snapshot', `${name}: ${reasonFor(error)}`)

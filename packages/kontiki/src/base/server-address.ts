@@ -3,6 +3,7 @@
  * them, and that operators can type and read them.
  */
 import { utf8Length } from './bytes.ts'
+import { printable } from './printable.ts'
 import { unquoted } from './quantities.ts'
 
 /** The length of the longest name or address, in bytes of UTF-8. */
@@ -60,7 +61,7 @@ export function linesWithoutComments(text: string): string[] {
 /** Quotes and shortens a text from outside, so that it fits into one line of a message. */
 export function quoted(text: string): string {
   const shown = text.length > 60 ? `${text.slice(0, 60)}…` : text
-  return `'${JSON.stringify(shown).slice(1, -1)}'`
+  return `'${printable(JSON.stringify(shown).slice(1, -1))}'`
 }
 
 /** The parts of a server's name. */
