@@ -7,6 +7,7 @@ import { once } from 'node:events'
 import { constants } from 'node:os'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { type HeldLock, StoreError } from 'kontiki'
+import { printable } from 'kontiki/internal/base/printable.js'
 import { withFirstOf } from 'kontiki/internal/library/signals.js'
 import { randomLeaseId, unexpected } from 'kontiki/internal/library/store-connection.js'
 import { duration } from './arguments.ts'
@@ -19,6 +20,7 @@ import {
   type OperationContext,
   run,
 } from './kv.ts'
+import { printLines } from './terminal.ts'
 import { Interrupted, sleep } from './waiting.ts'
 
 const hourMs = 60 * 60_000
@@ -207,8 +209,9 @@ interface ElectionSettings extends HoldingSettings {
 
 async function observe({ store, isJson, signal }: OperationContext, name: string): Promise<never> {
   for await (const leader of store.election(name).observe({ signal })) {
-    const text = leader === null ? 'no leader' : `${leader.candidate}\t${leader.fencingToken}`
-    process.stdout.write(`${isJson ? JSON.stringify(leader) : text}\n`)
+    if (isJson) printLines([JSON.stringify(leader)])
+    else if (leader === null) printLines(['no leader'])
+    else process.stdout.write(`${printable(leader.candidate)}\t${leader.fencingToken}\n`)
   }
   throw signal.reason
 }

@@ -1,5 +1,6 @@
 /** Warnings of the process about mistakes that must not stop a running program. */
 import { inspect } from 'node:util'
+import { printable } from '../base/printable.ts'
 
 /** Beyond this number of different warnings, earlier ones can be repeated. */
 const rememberedMax = 1000
@@ -16,7 +17,7 @@ export function warnOnce(code: string, text: string): void {
 
 /** Quotes text of a user, with its control characters escaped. */
 export function quoted(value: unknown): string {
-  return inspect(value, { depth: 0, breakLength: Infinity, maxStringLength: 200 })
+  return printable(inspect(value, { depth: 0, breakLength: Infinity, maxStringLength: 200 }))
 }
 
 /** Warns that a setting has no effect. */
