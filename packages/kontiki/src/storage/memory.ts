@@ -27,15 +27,17 @@ export class MemoryStorage implements Storage {
   /** Calls back later: `Clock.soon`. */
   readonly #soon: (callback: () => void) => void
   readonly #state: ReplayState = new ReplayState()
-  /** The entries after the state's base. */
-  readonly #entries: Entry[] = []
+  /** The entries that are not discarded. */
+  #entries: Entry[] = []
   readonly snapshots: MemorySnapshots
   #isSaving = false
   #closed: ((error: Error | null) => void) | null = null
 
   constructor(soon: (callback: () => void) => void) {
     this.#soon = soon
-    this.snapshots = new MemorySnapshots(soon)
+    this.snapshots = new MemorySnapshots(soon, (last) => {
+      this.#entries = this.#entries.filter(({ index }) => index > last)
+    })
   }
 
   /**
@@ -45,10 +47,11 @@ export class MemoryStorage implements Storage {
   recover(): Recovered {
     assert(!this.#isSaving, 'nothing is recovered while a save is under way')
     this.#closed = null
-    const { currentTerm, votedFor, baseIndex } = this.#state
+    const { currentTerm, votedFor } = this.#state
     const snapshot = this.snapshots.latest
     const covered = snapshot?.lastIndex ?? 0
-    return { currentTerm, votedFor, entries: this.#entries.slice(covered - baseIndex), snapshot }
+    const entries = this.#entries.filter(({ index }) => index > covered)
+    return { currentTerm, votedFor, entries, snapshot }
   }
 
   save(batches: readonly SaveBatch[], done: (error: Error | null) => void): void {
@@ -84,7 +87,7 @@ export class MemoryStorage implements Storage {
     }
     if (truncateFrom !== null && truncateFrom <= state.lastIndex) {
       assertKept(state.truncateFrom(truncateFrom))
-      this.#entries.length = truncateFrom - 1 - state.baseIndex
+      this.#entries.length = this.#entries.findLastIndex(({ index }) => index < truncateFrom) + 1
     }
     for (const entry of entries) {
       assertKept(state.append(entry.index, entry.term))
@@ -102,10 +105,12 @@ interface Held {
 
 export class MemorySnapshots implements SnapshotStore {
   readonly #soon: (callback: () => void) => void
+  readonly #discard: (last: LogIndex) => void
   #held: Held | null = null
   #received: MemoryWriter | null = null
 
-  constructor(soon: (callback: () => void) => void) {
+  constructor(soon: (callback: () => void) => void, discard: (last: LogIndex) => void = () => {}) {
+    this.#discard = discard
     this.#soon = soon
   }
 
@@ -135,14 +140,12 @@ export class MemorySnapshots implements SnapshotStore {
     }
   }
 
-  /**
-   * Only checks the index. `MemoryStorage.recover` leaves out the entries that a snapshot covers.
-   */
   discardPrefix(index: LogIndex): void {
     assert(
       index <= (this.latest?.lastIndex ?? 0),
       'only entries that a snapshot covers are discarded',
     )
+    this.#discard(index)
   }
 
   /** Publishes the received snapshot, which replaces the log. */
