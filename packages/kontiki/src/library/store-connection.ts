@@ -143,7 +143,7 @@ export abstract class StoreConnection {
     signal: AbortSignal | undefined,
     action: (ended: AbortSignal) => Promise<Result>,
   ): Promise<Result> {
-    return withFirstOf([this.closed, signal], async (ended) => {
+    const run = async (ended: AbortSignal): Promise<Result> => {
       ended.throwIfAborted()
       try {
         return await action(ended)
@@ -151,7 +151,8 @@ export abstract class StoreConnection {
         ended.throwIfAborted()
         throw error
       }
-    })
+    }
+    return signal === undefined ? run(this.closed) : withFirstOf([this.closed, signal], run)
   }
 
   /** Throws if the command is invalid. Each `async` function on this path takes much memory. */
