@@ -51,7 +51,11 @@ test.each([
   const { revision } = await store.put('lock', Uint8Array.of(1))
   expect(revision).toBeGreaterThan(Math.max(...oldKeys.map((row) => row[4])) + 2)
   expect(await store.get('lock')).toMatchObject({ version: lock[2] + 1, createRevision: lock[3] })
-  await expectEqualStates([...early, await open(places[late] as Place)])
+  const all = [...early, await open(places[late] as Place)]
+  await expectEqualStates(all)
+  await waitFor('snapshots of the store', () => {
+    return all.every(({ server }) => server.status().snapshotIndex >= revision - 1)
+  })
 })
 
 test('the command of a client that waits during the migration is one of the store', async () => {
@@ -71,7 +75,7 @@ test('the command of a client that waits during the migration is one of the stor
 
 test('a new member replays the old log, unless it has another machine', async () => {
   const places = await unpack(threeServers)
-  // Only a can become leader, and it has no snapshot.
+  // Only a can become leader, and it has the whole log.
   const members = await Promise.all([open(places[0]), open(places[2])])
   const admin = openAdmin({ servers: places[0].servers })
   onTestFinished(() => admin.close())
@@ -84,7 +88,7 @@ test('a new member replays the old log, unless it has another machine', async ()
   const joined = await open({ ...d, join: true })
   await admin.addServer('d', joined.server.address)
   await expectEqualStates([...members, joined])
-  expect(joined.server.status().snapshotIndex).toBe(0)
+  expect(members[0].server.status().firstLogIndex).toBe(1)
   await joined.close()
   await expectEqualStates([...members, await open(d)])
 

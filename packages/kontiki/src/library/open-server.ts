@@ -68,6 +68,7 @@ import {
   serverPlan,
 } from './options.ts'
 import { reportOperations, reportServer } from './telemetry.ts'
+import { warnOfIgnored } from './warnings.ts'
 
 /**
  * The events of a server, with the value that each listener receives. Subscribe with `server.on`.
@@ -192,7 +193,7 @@ export async function openServer(
 export function warnOfOverridden(what: string, settings: object, names: readonly string[]): void {
   for (const [name, value] of Object.entries(settings)) {
     if (value === undefined || !names.includes(name)) continue
-    process.emitWarning(`the setting ${name} has no effect with ${what}`, 'KontikiWarning')
+    warnOfIgnored(`the setting ${name} has no effect with ${what}`)
   }
 }
 
@@ -345,6 +346,7 @@ class TcpServer<Command, Query, Result, Answer>
   #appliedTerm: Term = 0
   /** The last leader whose kind of machine was compared with this server's. */
   #comparedWith: ServerId | null = null
+  #wasMigrating = false
   #featureTimer: NodeJS.Timeout | undefined
   /** Exceptions of the state machine are not reported before this time. */
   #exceptionsFrom = 0
@@ -391,6 +393,7 @@ class TcpServer<Command, Query, Result, Answer>
           // After its first entry, a new leader knows which features are active.
           if (term > this.#appliedTerm) queueMicrotask(() => this.#checkMachine())
           this.#appliedTerm = term
+          this.#snapshotIfMigrated()
         },
         commandFailed: (error, index) => this.#commandFailed(error, index),
         statesDiffer: (text) => this.#warn('DIVERGED', text),
@@ -502,6 +505,13 @@ class TcpServer<Command, Query, Result, Answer>
       // Only a leader accepts the command. If it is lost, the next check repeats it.
       this.member.replica?.handleClient(clientRequest(0, 0, 0, 0, migrationCommand), () => {})
     }
+  }
+
+  /** The first release would misread the store's commands, but it refuses the store's snapshot. */
+  #snapshotIfMigrated(): void {
+    const { isPending } = this.#data.machine
+    if (this.#wasMigrating && !isPending) queueMicrotask(() => this.member.replica?.takeSnapshot())
+    this.#wasMigrating = isPending
   }
 
   /** On the leader: activates new features of the state machine when all members have them. */
