@@ -78,6 +78,16 @@ test.each([true, false])('a client can stop waiting (its own lease: %s)', async 
   else await waitFor('the end of its lease', async () => (await secondsLeft(lease)) === -1, 45_000)
 })
 
+test('a waiting client learns of the end of its lease while the lock is still held', async () => {
+  const { key } = await lock('expired')
+  const second = lock('expired', undefined, await grant())
+  const refused = expect(second).rejects.toMatchObject({ details: 'mutex: session is expired' })
+  const types = ['LeaseRevokeRequest', 'LeaseRevokeResponse'] as const
+  await client.call('Lease/LeaseRevoke', types, { ID: await leaseOfSecond('expired') })
+  await refused
+  await unlock(key)
+})
+
 test('a lock without a lease leaves no key if the answer to its put is lost', async () => {
   const propose = etcd.server.propose.bind(etcd.server)
   const losing = vi.spyOn(etcd.server, 'propose').mockImplementation(async (command, settings) => {

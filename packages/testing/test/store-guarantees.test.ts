@@ -143,6 +143,58 @@ describe('a lock', () => {
   })
 })
 
+describe('an election', () => {
+  /** Returns the names of the programs whose actions run and are not aborted. */
+  function compete(stores: Record<string, SimulatedStore>): string[] {
+    const working: string[] = []
+    for (const [name, store] of Object.entries(stores)) {
+      const work = ({ signal }: HeldLock) => {
+        working.push(name)
+        return new Promise((resolve) => {
+          signal.addEventListener('abort', () => resolve(working.splice(working.indexOf(name), 1)))
+        })
+      }
+      store
+        .election('job')
+        .run(work, { ttl: '3s' })
+        .catch(() => {})
+    }
+    return working
+  }
+
+  test.each([1000, 5000, 20_000])('has one leader after an outage of %d ms', async (ms) => {
+    const { cluster, ada, bob } = open()
+    const working = compete({ ada, bob })
+    await cluster.until(() => working.length > 0)
+    for (const id of cluster.serverIds) cluster.crash(id)
+    await cluster.run(ms)
+    expect(working).toHaveLength(ms < 3000 ? 1 : 0)
+    for (const id of cluster.serverIds) cluster.restart(id)
+    await cluster.run(8000)
+    expect(working).toHaveLength(1)
+  })
+
+  test('keeps its leader when a candidate in the middle fails', async () => {
+    const { cluster, ada, bob, eve } = open()
+    const candidates = []
+    for (const [name, store] of Object.entries({ ada, bob, eve })) {
+      candidates.push(compete({ [name]: store }))
+      await cluster.run(1000)
+    }
+    bob.crash()
+    await cluster.run(6000)
+    expect(candidates).toEqual([['ada'], [], []])
+  })
+
+  test('stops a leader that is cut off before it elects the next one', async () => {
+    const { cluster, ada, bob } = open()
+    const { signal } = await ada.election('job').campaign({ ttl: '3s' })
+    cluster.partition(['ada'])
+    await bob.election('job').campaign()
+    expect(signal.aborted).toBe(true)
+  })
+})
+
 describe('closing a store', () => {
   test('revokes its leases, and ends its leadership and its wait for a lock', async () => {
     const { cluster, ada, bob, keysOf } = open()

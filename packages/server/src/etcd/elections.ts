@@ -7,6 +7,7 @@ import { GrpcError, Status } from '@kontiki/grpc'
 import { StoreError } from 'kontiki'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
 import { exists, LockQueue, type Place } from 'kontiki/internal/library/lock-queue.js'
+import { withFirstOf } from 'kontiki/internal/library/signals.js'
 import type { KeyRange, KeyValue, Operation } from 'kontiki/internal/store'
 import { keyValueOf } from './key-values.ts'
 import { grantLease } from './leases.ts'
@@ -154,8 +155,13 @@ async function compete(
   if (place.isFirst && !(place.isNew && signal.aborted)) {
     return { ...winner, revision: place.enteredAt }
   }
+  const over = new AbortController()
   try {
-    const revision = await queue.waitForTurn(place, signal)
+    // A candidate whose lease has ended learns that at once, and can ask again.
+    const revision = await withFirstOf([signal, over.signal], (ended) => {
+      const gone = queue.waitForEnd(place, ended).then(() => null)
+      return Promise.race([queue.waitForTurn(place, ended), gone]).finally(() => over.abort())
+    })
     if (revision !== null) return { ...winner, revision }
     throw new GrpcError(Status.UNKNOWN, 'mutex: session is expired')
   } catch (error) {
