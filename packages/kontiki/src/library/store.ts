@@ -248,7 +248,7 @@ export class Keyspace<Value = unknown> {
    *
    * @example
    * ```ts
-   * await store.update('visitors', (count = 0) => count + 1)
+   * await store.typed<number>('counters/').update('visitors', (count = 0) => count + 1)
    * ```
    */
   async update(
