@@ -14,7 +14,7 @@ import {
   type ResultOf,
 } from '../client/index.ts'
 import { checkNames, checkSwitch, OptionError } from '../raft/index.ts'
-import { bytesCodec, type Codec, jsonCodec, type MachineCodecs } from '../state-machine/index.ts'
+import { bytesCodec, type Codec, codecFor, type MachineCodecs } from '../state-machine/index.ts'
 import type { ClientMethod, Consistency, RequestFields, ResultFields } from '../wire/index.ts'
 import { onAbort } from './signals.ts'
 import { knownOptions } from './warnings.ts'
@@ -97,10 +97,10 @@ export function codecsOf<Command, Query, Result, Answer>(
     if (codec !== undefined) throw new OptionError(name, 'must have methods encode and decode')
   }
   return {
-    command: given.command ?? jsonCodec<Command>(),
-    query: given.query ?? jsonCodec<Query>(),
-    result: given.result ?? jsonCodec<Result>(),
-    answer: given.answer ?? jsonCodec<Answer>(),
+    command: codecFor('command', given.command),
+    query: codecFor('query', given.query),
+    result: codecFor('result', given.result),
+    answer: codecFor('result', given.answer),
   }
 }
 

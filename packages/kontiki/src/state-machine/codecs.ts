@@ -30,7 +30,11 @@ export interface MachineCodecs<Command, Query, Result, Answer> {
 
 /** Passes bytes through unchanged. */
 export const bytesCodec: Codec<Uint8Array> = {
-  encode: (value) => value,
+  encode: (value) => {
+    // Checked by the size of its elements, because a test runner may have its own Uint8Array.
+    if (value?.BYTES_PER_ELEMENT === 1) return value
+    throw new TypeError('the value must be a Uint8Array')
+  },
   decode: (bytes) => bytes,
 }
 
@@ -106,14 +110,11 @@ export function synchronous<T>(value: T, method: keyof StateMachine<unknown, unk
  * into an empty object. A value that JSON cannot represent causes an error with its position.
  */
 
-/** Maximum nesting depth of a decoded value. */
-export const jsonDepthMax = 200
+/** Maximum nesting depth of a value, the same for writing and reading. */
+export const jsonDepthMax = 1000
 
-/**
- * Maximum nesting depth of an encoded value. It is higher, because a machine may put a decoded
- * value inside another one.
- */
-const encodedDepthMax = 1000
+/** That of a command. It is lower, because a machine may put a command inside another value. */
+const commandDepthMax = 200
 
 /** Thrown for a value that JSON cannot represent, and for bytes that are not valid JSON. */
 export class JsonError extends Error {
@@ -124,9 +125,11 @@ export class JsonError extends Error {
 /**
  * Returns a JSON codec for values of type `T`: null, booleans, finite numbers, strings, arrays and
  * plain objects of these. `undefined` is encoded as no bytes. Undefined members of an object are
- * omitted.
+ * omitted, -0 becomes 0, and an object that occurs twice becomes two. A value can be nested 1,000
+ * levels deep, a command 200.
  *
- * `check` converts a decoded value to a `T`, or throws. A schema's `parse` function can be used.
+ * `check` converts a decoded value to a `T`, or throws. A schema's `parse` function can be used. A
+ * value that it would reject is not written to a store.
  * Without `check`, any JSON value is accepted as a `T`. A client may send anything, and a value of
  * another type could make the machine fail on every server.
  *
@@ -139,28 +142,70 @@ export class JsonError extends Error {
  * const server = await openServer({ id, servers, dataDir, stateMachine, codecs: { command } })
  * ```
  */
-export function jsonCodec<T = unknown>(
-  check: (value: unknown) => T = (value) => value as T,
+export function jsonCodec<T = unknown>(check?: (value: unknown) => T): Codec<T> {
+  const codec = codecWith(valueRules, check)
+  if (check !== undefined) {
+    const { encode, decode } = codec
+    codec.encode = (value) => {
+      const bytes = encode(value)
+      decode(bytes)
+      return bytes
+    }
+  }
+  jsonChecks.set(codec, check)
+  return codec
+}
+
+/** The `check` of each codec that {@link jsonCodec} has returned. */
+const jsonChecks = new WeakMap<object, ((value: unknown) => unknown) | undefined>()
+
+interface JsonRules {
+  readonly depthMax: number
+  /** Whether to refuse properties that JSON leaves out: symbols, and names in an array. */
+  readonly isStrict: boolean
+}
+
+const valueRules: JsonRules = { depthMax: jsonDepthMax, isStrict: true }
+
+/**
+ * What a server decodes of commands and encodes of results decides the outcomes of log entries. It
+ * must be the same in every release.
+ */
+const rulesOfUse = {
+  command: { depthMax: commandDepthMax, isStrict: true },
+  query: valueRules,
+  result: { depthMax: jsonDepthMax, isStrict: false },
+}
+
+/** Returns a JSON codec with the rules of this use. Any other codec is returned as it is. */
+export function codecFor<T>(
+  use: 'command' | 'query' | 'result',
+  codec: Codec<T> = jsonCodec(),
 ): Codec<T> {
-  return { encode, decode: (bytes) => check(decode(bytes)) }
+  if (!jsonChecks.has(codec)) return codec
+  return codecWith(rulesOfUse[use], jsonChecks.get(codec)) as Codec<T>
 }
 
-function encode(value: unknown): Uint8Array {
-  if (value === undefined) return noBytes
-  checkJson(value, 'the value', encodedDepthMax)
-  return utf8Encode(JSON.stringify(value))
+function codecWith<T>(rules: JsonRules, check = (value: unknown) => value as T): Codec<T> {
+  const parsed = { ...rules, isStrict: false }
+  return {
+    encode: (value) => {
+      if (value === undefined) return noBytes
+      checkJson(value, 'the value', 0, rules)
+      return utf8Encode(JSON.stringify(value))
+    },
+    decode: (bytes) => {
+      if (bytes.length === 0) return check(undefined)
+      const value = parse(bytes)
+      checkJson(value, 'the value', 0, parsed)
+      return check(value)
+    },
+  }
 }
 
-function decode(bytes: Uint8Array): unknown {
-  if (bytes.length === 0) return undefined
+function parse(bytes: Uint8Array): unknown {
   const text = utf8Decode(bytes)
   if (text === null) throw new JsonError('the bytes are no UTF-8')
-  const value = parse(text)
-  checkJson(value, 'the value', jsonDepthMax)
-  return value
-}
-
-function parse(text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {
@@ -168,7 +213,7 @@ function parse(text: string): unknown {
   }
 }
 
-function checkJson(value: unknown, where: string, depth: number): void {
+function checkJson(value: unknown, where: string, depth: number, rules: JsonRules): void {
   switch (typeof value) {
     case 'string':
     case 'boolean':
@@ -177,28 +222,43 @@ function checkJson(value: unknown, where: string, depth: number): void {
       if (!Number.isFinite(value)) throw new JsonError(`${where} is ${value}: JSON cannot hold it`)
       return
     case 'object':
-      if (value !== null) checkMembers(value, where, depth)
+      if (value !== null) checkMembers(value, where, depth + 1, rules)
       return
     default:
       throw new JsonError(`${where} is ${withArticle(typeof value)}: JSON cannot hold it`)
   }
 }
 
-function checkMembers(value: object, where: string, depth: number): void {
-  if (depth === 0) throw new JsonError('the value is nested too deep, or contains itself')
+function checkMembers(value: object, where: string, depth: number, rules: JsonRules): void {
+  if (depth > rules.depthMax) {
+    throw new JsonError(`the value is nested deeper than ${rules.depthMax}, or contains itself`)
+  }
   if (Array.isArray(value)) {
     // Not forEach, which would skip the holes of a sparse array.
-    for (let i = 0; i < value.length; i++) checkJson(value[i], `${where}[${i}]`, depth - 1)
-    return
+    for (let i = 0; i < value.length; i++) checkJson(value[i], `${where}[${i}]`, depth, rules)
+  } else {
+    const prototype: unknown = Object.getPrototypeOf(value)
+    if (prototype !== Object.prototype && prototype !== null) {
+      const kind = (value as { constructor?: { name?: string } }).constructor?.name ?? 'object'
+      throw new JsonError(`${where} is ${withArticle(kind)}: JSON cannot hold it`)
+    }
+    for (const [name, member] of Object.entries(value)) {
+      if (member !== undefined) checkJson(member, `${where}.${name}`, depth, rules)
+    }
   }
-  const prototype: unknown = Object.getPrototypeOf(value)
-  if (prototype !== Object.prototype && prototype !== null) {
-    const kind = (value as { constructor?: { name?: string } }).constructor?.name ?? 'object'
-    throw new JsonError(`${where} is ${withArticle(kind)}: JSON cannot hold it`)
+  const lost = rules.isStrict ? lostKeyOf(value) : undefined
+  if (lost !== undefined) {
+    throw new JsonError(`${where} has the property ${String(lost)}: JSON cannot hold it`)
   }
-  for (const [name, member] of Object.entries(value)) {
-    if (member !== undefined) checkJson(member, `${where}.${name}`, depth - 1)
+}
+
+/** Returns the key of an enumerable property that JSON leaves out. An array has no holes here. */
+function lostKeyOf(value: object): string | symbol | undefined {
+  if (Array.isArray(value) && Object.values(value).length > value.length) {
+    return Object.keys(value)[value.length]
   }
+  const isEnumerable = (key: symbol) => Object.prototype.propertyIsEnumerable.call(value, key)
+  return Object.getOwnPropertySymbols(value).find(isEnumerable)
 }
 
 function withArticle(noun: string): string {

@@ -3,6 +3,7 @@ export { Applier, ApplyError } from './applier.ts'
 export type { Codec, MachineCodecs } from './codecs.ts'
 export {
   bytesCodec,
+  codecFor,
   JsonError,
   jsonCodec,
   jsonDepthMax,

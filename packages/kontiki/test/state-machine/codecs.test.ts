@@ -9,6 +9,7 @@ import { entry } from '../../src/raft/index.ts'
 import {
   Applier,
   CommandRefused,
+  codecFor,
   JsonError,
   jsonCodec,
   jsonDepthMax,
@@ -51,6 +52,8 @@ describe('JSON', () => {
       [[undefined], 'the value[0] is undefined'],
       [new Array(1), 'the value[0] is undefined'],
       [{ toJSON: () => 1 }, 'the value.toJSON is a function'],
+      [{ a: 'ab'.match(/a/) }, 'the value.a has the property index'],
+      [{ [Symbol('b')]: 1 }, 'the value has the property Symbol(b)'],
       [cyclic, 'contains itself'],
     ] as const) {
       expect(() => json.encode(value)).toThrow(message)
@@ -69,9 +72,40 @@ describe('JSON', () => {
     expect(() => json.decode(Uint8Array.of(0x22, 0xff, 0x22))).toThrow('no UTF-8')
   })
 
-  test('accepts a decoded value within another one', () => {
-    const deep = JSON.parse('['.repeat(jsonDepthMax) + ']'.repeat(jsonDepthMax))
-    expect(() => json.encode({ answer: [json.decode(json.encode(deep))] })).not.toThrow()
+  const deep = (depth: number): string => '['.repeat(depth) + ']'.repeat(depth)
+
+  test.each([
+    ['a value', json, 1000],
+    ['a result', codecFor('result'), 1000],
+    ['a command', codecFor('command'), 200],
+    [
+      'a command with a check',
+      codecFor(
+        'command',
+        jsonCodec((value) => value),
+      ),
+      200,
+    ],
+  ])('writes and reads %s to the same depth', (_what, codec, depth) => {
+    expect(JSON.stringify(codec.decode(codec.encode(JSON.parse(deep(depth)))))).toBe(deep(depth))
+    expect(() => codec.encode(JSON.parse(deep(depth + 1)))).toThrow(`deeper than ${depth}`)
+    expect(() => codec.decode(utf8Encode(deep(depth + 1)))).toThrow(`deeper than ${depth}`)
+  })
+
+  test('does not write what its check would not read', () => {
+    const codec = jsonCodec<unknown>((value) => (value as string).trim())
+    expect(() => codec.encode(1)).toThrow('trim is not a function')
+    expect(codec.decode(codec.encode(' a'))).toBe('a')
+  })
+
+  test('accepts the results of earlier releases, so that a replay has their outcomes', () => {
+    expect(codecFor('result').encode('ab'.match(/a/))).toEqual(utf8Encode('["a"]'))
+    expect(
+      codecFor(
+        'result',
+        jsonCodec(() => expect.fail()),
+      ).encode(1 as never),
+    ).toHaveLength(1)
   })
 })
 
