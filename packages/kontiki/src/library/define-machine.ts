@@ -22,6 +22,7 @@ import type { OperationSettings, ProposeSettings, QuerySettings } from './operat
 import { decodeGraph, encodeGraph } from './state-graph.ts'
 import { stateHasher } from './state-hash.ts'
 import { decodeTree, encodeTree } from './state-tree.ts'
+import { knownOptions, quoted, warnOfIgnored } from './warnings.ts'
 
 /** Information about a command, the same on every server. */
 export interface CommandContext extends ApplyContext {
@@ -187,6 +188,7 @@ function checkDefinition(definition: object): void {
     if (!given.every((one) => typeof one === 'function')) {
       throw new OptionError(option, 'must be an object of functions')
     }
+    warnOfInherited(option, functions)
     // After its first `await`, such a function would change the state outside of the log.
     const name = Object.entries(functions).find(([, one]) => types.isAsyncFunction(one))?.[0]
     if (name !== undefined) {
@@ -195,6 +197,20 @@ function checkDefinition(definition: object): void {
         'must not be async: a state machine is synchronous',
       )
     }
+  }
+}
+
+/** Warns of functions that `Object.keys` does not list, such as the methods of a class. */
+function warnOfInherited(option: string, functions: object): void {
+  const listed = Object.keys(functions)
+  const names = [functions, Object.getPrototypeOf(functions) ?? {}].flatMap(
+    Object.getOwnPropertyNames,
+  )
+  for (const name of names) {
+    if (listed.includes(name) || name in Object.prototype) continue
+    warnOfIgnored(
+      `defineMachine ignores ${quoted(name)} of ${option}: it must be an own, enumerable property`,
+    )
   }
 }
 
@@ -220,8 +236,14 @@ export class Machine<Commands, Queries> {
     for (const path of this.#features.names) {
       const [kind, name] = path.split(/\.(.*)/s) as ['commands' | 'queries', string]
       const send = kind === 'commands' ? target.propose : target.query
+      const known = [
+        'timeoutMs',
+        'signal',
+        kind === 'commands' ? 'session' : 'consistency',
+      ] as const
       const callers = calls[kind] as Record<string, unknown>
-      callers[name] = (input: unknown, settings?: OperationSettings) => {
+      callers[name] = (input: unknown, given?: ProposeSettings & QuerySettings) => {
+        const settings = given === undefined ? given : knownOptions(path, given, known)
         const call: Call = input === undefined ? [name] : [name, input]
         return resultOf(path, (rest) => send.call(target, call, rest), settings, time)
       }

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, describe, expect, test } from 'vitest'
+import { afterEach, describe, expect, test, vi } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import {
   defineMachine,
@@ -96,6 +96,27 @@ describe('defineMachine', () => {
     expect(() => defineMachine({ ...valid, version: 0 })).toThrow(/version must be a whole number/)
     expect(() => defineMachine({ ...valid, commands: { a: 1 } as never })).toThrow(/of functions/)
     expect(() => defineMachine({ ...valid, snapshot: () => [] })).toThrow(/set together/)
+  })
+
+  test('warns of options and functions that have no effect, and continues', async () => {
+    const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
+    closing.push(() => warn.mockRestore())
+    const servers = { a: `127.0.0.1:${(await freePorts(1))[0]}` }
+    const server = await openServer({ id: 'a', servers, storage: 'memory', machine: version2 })
+    closing.push(() => server.close())
+    const tea = { item: 'tea', euros: 2 }
+    await server.commands.price(tea, { timeoutMs: 30_000, session: true })
+    expect(await server.commands.price(tea, { timeout: 1 } as never)).toBe(1)
+    expect(await server.queries.price('tea', 'coffee' as never)).toBe(2)
+    class Commands {
+      clear(): void {}
+    }
+    defineMachine({ version: 1, state: () => 0, commands: new Commands() as never, queries: {} })
+    expect(warn.mock.calls.map(([text]) => text)).toEqual([
+      "commands.price ignores the unknown option 'timeout'; the nearest is 'timeoutMs'",
+      "queries.price ignores 'coffee': its settings must be an object",
+      "defineMachine ignores 'clear' of commands: it must be an own, enumerable property",
+    ])
   })
 
   test('rejects async functions, which would change the state outside of the log', () => {
