@@ -150,6 +150,25 @@ describe('defineMachine', () => {
   })
 })
 
+test('servers whose states all differ report that, although their results agree', async () => {
+  const ids = ['a', 'b', 'c']
+  const ports = await freePorts(ids.length)
+  const servers = Object.fromEntries(ids.map((id, i) => [id, `127.0.0.1:${ports[i]}`]))
+  const warned = new Set<string>()
+  const open = async (id: string) => {
+    const commands = { mark: (marks: string[]) => void marks.push(id) }
+    const machine = defineMachine({ version: 1, state: (): string[] => [], commands, queries: {} })
+    const server = await openServer({ id, servers, storage: 'memory', machine, timeoutMs: 60_000 })
+    closing.push(() => server.close())
+    server.on('warning', ({ code }) => code === 'DIVERGED' && warned.add(id))
+    return server
+  }
+  const [a] = await Promise.all([open('a'), open('b'), open('c')])
+  await a.commands.mark()
+  await Promise.all(Array.from({ length: 1024 }, () => a.commands.mark()))
+  await waitFor('a warning on each server', () => warned.size === 3)
+})
+
 describe('servers with different programs', () => {
   test('agree at all times, and use new features when all members have them', async () => {
     const ids = ['a', 'b', 'c']
