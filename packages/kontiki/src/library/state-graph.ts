@@ -27,18 +27,27 @@ const chunkLength = 64 * 1024
  * meanwhile. Throws a TypeError with the path of a value that cannot be restored.
  */
 export function* encodeGraph(state: unknown): Generator<Uint8Array> {
-  const encoder = new TextEncoder()
-  let chunk: Token[] = []
-  let length = 0
-  for (const token of tokensOf(state)) {
-    chunk.push(token)
-    length += typeof token === 'string' ? token.length + 3 : 8
-    if (length < chunkLength) continue
-    yield encoder.encode(JSON.stringify(chunk))
-    chunk = []
-    length = 0
+  const writer = new GraphWriter()
+  writer.write(state, null, '')
+  for (const found of writer.queue) {
+    const { prototype, items, properties, isExtensible } = found.parts
+    writer.write(prototype === undefined ? 0 : prototype, found, '__proto__')
+    writer.add(items.length)
+    for (let at = 0; at < items.length; at++) {
+      writer.write(items[at], found, at)
+      if (writer.isFull) yield writer.take()
+    }
+    writer.add(properties.length)
+    for (const [key, value, flags] of properties) {
+      writer.add(key)
+      writer.write(value, found, key)
+      writer.add(flags)
+      if (writer.isFull) yield writer.take()
+    }
+    writer.add(isExtensible)
+    if (writer.isFull) yield writer.take()
   }
-  yield encoder.encode(JSON.stringify(chunk))
+  yield writer.take()
 }
 
 /** An object, and the place where it was found first. */
@@ -49,14 +58,38 @@ interface Found {
   readonly step: string | number
 }
 
-function* tokensOf(state: unknown): Generator<Token> {
-  const numbers = new Map<unknown, number>()
-  const queue: Found[] = []
-  const tokenOf = (value: unknown, parent: Found | null, step: Found['step']): Token => {
-    if (isJsonPrimitive(value)) return value as Token
-    if (value === undefined) return ['undefined']
-    if (!hasIdentity(value)) return [typeof value, Object.is(value, -0) ? '-0' : String(value)]
-    const known = numbers.get(value)
+class GraphWriter {
+  /** All objects that were found so far, in the order of their numbers. */
+  readonly queue: Found[] = []
+  readonly #numbers = new Map<unknown, number>()
+  #chunk: Token[] = []
+  #length = 0
+
+  get isFull(): boolean {
+    return this.#length >= chunkLength
+  }
+
+  take(): Uint8Array {
+    const text = JSON.stringify(this.#chunk)
+    this.#chunk = []
+    this.#length = 0
+    return new TextEncoder().encode(text)
+  }
+
+  add(token: Token): void {
+    this.#chunk.push(token)
+    this.#length += typeof token === 'string' ? token.length + 3 : 8
+  }
+
+  write(value: unknown, parent: Found | null, step: Found['step']): void {
+    if (hasIdentity(value)) this.add(this.#tokenOf(value, parent, step))
+    else if (isJsonPrimitive(value)) this.add(value as Token)
+    else if (value === undefined) this.add(['undefined'])
+    else this.add([typeof value, Object.is(value, -0) ? '-0' : String(value)])
+  }
+
+  #tokenOf(value: object | symbol, parent: Found | null, step: Found['step']): Token {
+    const known = this.#numbers.get(value)
     if (known !== undefined) return ['same', known]
     const parts = partsOf(value)
     if (parts instanceof Unsupported) {
@@ -65,19 +98,9 @@ function* tokensOf(state: unknown): Generator<Token> {
           'keep only data in the state, or define snapshot and restore',
       )
     }
-    numbers.set(value, queue.length)
-    queue.push({ parts, parent, step })
+    this.#numbers.set(value, this.queue.length)
+    this.queue.push({ parts, parent, step })
     return [parts.kind]
-  }
-  yield tokenOf(state, null, '')
-  for (const found of queue) {
-    const { prototype, items, properties, isExtensible } = found.parts
-    yield prototype === undefined ? 0 : tokenOf(prototype, found, '__proto__')
-    yield items.length
-    for (const [at, item] of items.entries()) yield tokenOf(item, found, at)
-    yield properties.length
-    for (const [key, value, flags] of properties) yield* [key, tokenOf(value, found, key), flags]
-    yield isExtensible
   }
 }
 
