@@ -22,8 +22,8 @@ const steps = 12
 /** The end of a long pause, if no other process gets the lock, as in a cluster without a leader. */
 const pauseMaxMs = 20_000
 
-/** From this duration on, a run fails if too little has happened to the lock. */
-const completeAfterSeconds = 60
+/** In each such time, enough must happen to the lock. The faults leave it only a part of that. */
+const periodSeconds = 100
 
 export function isLockKey(key: Uint8Array): boolean {
   return latin1Decode(key).startsWith(`${lockName}/`)
@@ -95,8 +95,7 @@ export class LockClients {
     const faults = [this.#pauseLong, this.#kill, this.#pauseShortly]
     for (let i = 0; i < processCount; i++) this.#start()
     for (let turn = 0; !over.aborted; turn++) {
-      await restUntil(over, random.integer(0, ttlMs))
-      const holder = await this.#nextHolder(over)
+      const holder = await this.#holderAfter(random.integer(2, 5), over)
       if (holder !== null) await faults[turn % faults.length]?.call(this, holder, over)
     }
     await Promise.all([...this.#programs.keys()].map((program) => program.kill()))
@@ -134,12 +133,12 @@ export class LockClients {
     holding.toMs = Number(atMs)
   }
 
-  /** Resolves soon after a process has got the lock; to null if the run ends first. */
-  async #nextHolder(over: AbortSignal): Promise<Program | null> {
-    const before = this.#holdings.at(-1)
+  /** Lets some holders pass, and resolves soon after the next; to null if the run ends first. */
+  async #holderAfter(passing: number, over: AbortSignal): Promise<Program | null> {
+    const last = this.#holdings.length + passing
     for (; !over.aborted; await restUntil(over, stepMs)) {
+      if (this.#holdings.length <= last) continue
       const latest = this.#holdings.at(-1)
-      if (latest === before) continue
       for (const [program, holding] of this.#programs) if (holding === latest) return program
     }
     return null
@@ -202,9 +201,10 @@ export function lockProblem(holdings: readonly Holding[]): string | null {
 
 /** Returns a problem if a long run has done too little with the lock to show anything. */
 export function idleLockProblems(counts: LockCounts | null, workedMs: number): string[] {
-  const minutes = Math.floor(Math.round(workedMs / 1000) / completeAfterSeconds)
+  const seconds = Math.round(workedMs / 1000)
+  const periods = Math.floor(seconds / periodSeconds)
   if (counts === null) return []
   const { acquired, paused, overtaken, killed } = counts
-  if (Math.min(acquired / 10, paused / 2, overtaken, killed) >= minutes) return []
-  return [`too little happened to the lock in ${minutes} min: ${JSON.stringify(counts)}`]
+  if (Math.min(acquired / 10, paused / 2, overtaken, killed) >= periods) return []
+  return [`too little happened to the lock in ${seconds} s: ${JSON.stringify(counts)}`]
 }

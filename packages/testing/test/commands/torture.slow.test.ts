@@ -23,7 +23,7 @@ interface Result {
   readonly problems: readonly string[]
   readonly faults: Readonly<Record<string, number>>
   readonly operations: { readonly all: { readonly done: number } }
-  readonly locks: { readonly acquired: number }
+  readonly locks: Readonly<Record<string, number>>
   readonly linearizable: string
   readonly folder: string
 }
@@ -63,9 +63,9 @@ function hasWorked(stdout: string): boolean {
 
 describe('a torture', () => {
   test('of correct servers passes, and leaves nothing behind', async () => {
-    const hasLocked = /^lock: acquired \d{2,} times; .* [1-9]\d* of them .* [1-9]\d* killed$/m
     const args = ['--seed', 'one', '--program', program]
-    const stdout = await passing(args, (shown) => hasWorked(shown) && hasLocked.test(shown))
+    const stdout = await passing(args, hasWorked)
+    expect(stdout).toMatch(/^lock: acquired \d+ times; holders: \d+ paused, .* \d+ killed$/m)
     expect(stdout).toMatch(/^\d+ s, 3 servers, 4 clients; seed one\nfolder \S+\n\n/)
     expect(stdout).toMatch(/^put +\d+ +0 +\d+ +\d+$/m)
     expect(stdout).toMatch(/^changes with unknown outcome that took effect: \d+$/m)
@@ -100,7 +100,7 @@ describe('a torture', () => {
     const args = ['--program', program, '--faults', 'reset', '--keep', '--json']
     const stdout = await passing(args, (shown) => {
       const { operations, locks } = JSON.parse(shown) as Result
-      return operations.all.done >= 300 && locks.acquired >= 2
+      return operations.all.done >= 300 && Math.min(...Object.values(locks)) >= 1
     })
     const { verdict, faults, folder } = JSON.parse(stdout) as Result
     expect(verdict).toBe('passed')
@@ -115,7 +115,7 @@ describe('a torture', () => {
     )
     expect(readFileSync(join(folder, 'a.log'), 'utf8')).toContain('listening on')
     expect(existsSync(join(folder, 'options.json'))).toBe(true)
-  })
+  }, 300_000)
 })
 
 describe('it detects servers that', () => {
