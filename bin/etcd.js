@@ -1,5 +1,5 @@
 #!/usr/bin/env node
 import { load } from './load.js'
 
-const { main } = await load('etcd-command.js', 'packages/server')
+const { main } = await load('etcd-program/flags.js', 'packages/server')
 await main(process.argv.slice(2))

@@ -12,8 +12,8 @@ import {
   prepareFolder,
   RaftserverProgram,
 } from '@kontiki/course/internal/programs/child-server.js'
-import { Program } from '@kontiki/server/internal/processes.js'
-import { waitFor } from '@kontiki/server/internal/waiting.js'
+import { waitFor } from '@kontiki/server/internal/cli/waiting.js'
+import { Program } from '@kontiki/server/internal/process/processes.js'
 import { makeDirectory } from '../load/group.mjs'
 
 const withinMs = 30_000

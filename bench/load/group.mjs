@@ -6,8 +6,8 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Program } from '@kontiki/server/internal/processes.js'
-import { freePorts, waitFor } from '@kontiki/server/internal/waiting.js'
+import { freePorts, waitFor } from '@kontiki/server/internal/cli/waiting.js'
+import { Program } from '@kontiki/server/internal/process/processes.js'
 
 /** Creates a directory for the data of one benchmark, on the disk under test. */
 export function makeDirectory(name) {

@@ -9,7 +9,7 @@ import {
   problemsOf,
   summaryJson,
   summaryLines,
-} from '@kontiki/server/internal/inspect.js'
+} from '@kontiki/server/internal/commands/inspect.js'
 import { SimDisk } from '@kontiki/testing/internal/sim/disk/disk.js'
 import { SectorFile } from '@kontiki/testing/internal/sim/disk/files.js'
 import { DiskSession } from '@kontiki/testing/internal/sim/disk/session.js'

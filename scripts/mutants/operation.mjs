@@ -6,13 +6,13 @@ const defined = 'packages/kontiki/src/library/define-machine.ts'
 const machine = 'packages/kontiki/src/store/store-machine.ts'
 const upkeep = 'packages/kontiki/src/store/upkeep.ts'
 const backup = 'packages/kontiki/src/library/backup.ts'
-const restore = 'packages/server/src/backup.ts'
+const restore = 'packages/server/src/commands/backup.ts'
 const continuation = 'packages/kontiki/src/member/continuation.ts'
 
 const deploys = ['packages/testing/test/defined-machines.test.ts']
 const testsOfFeatures = ['packages/kontiki/test/state-machine/features.test.ts']
 const testsOfMachine = ['packages/kontiki/test/store/store-machine.test.ts']
-const restores = ['packages/server/test/backup.slow.test.ts']
+const restores = ['packages/server/test/commands/backup.slow.test.ts']
 
 /** @type {import('./list.mjs').Mutant[]} */
 const activation = [

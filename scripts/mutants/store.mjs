@@ -4,13 +4,13 @@
 const machine = 'packages/kontiki/src/store/store-machine.ts'
 const watch = 'packages/kontiki/src/store/watch.ts'
 const clock = 'packages/kontiki/src/store/lease-clock.ts'
-const watches = 'packages/server/src/etcd/watches.ts'
-const leases = 'packages/server/src/etcd/leases.ts'
+const watches = 'packages/server/src/etcd/services/watches.ts'
+const leases = 'packages/server/src/etcd/services/leases.ts'
 
 const tests = 'packages/kontiki/test/store/'
 const model = ['packages/testing/test/store-model.test.ts']
-const watchesOfEtcd = ['packages/server/test/etcd-watches.test.ts']
-const leasesOfEtcd = ['packages/server/test/etcd-leases.test.ts']
+const watchesOfEtcd = ['packages/server/test/etcd/watches.test.ts']
+const leasesOfEtcd = ['packages/server/test/etcd/leases.test.ts']
 
 /** Only clients of the store, because the others do not use it. */
 const overrides = { workload: 'sessions', members: false, servers: 3, safetyMs: 10_000 }

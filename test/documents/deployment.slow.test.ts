@@ -5,7 +5,7 @@
 import { spawnSync } from 'node:child_process'
 import { cpSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { kontikiPath } from '@kontiki/server/internal/program.js'
+import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
 import { validate } from 'dockerfile-utils'
 import { afterEach, beforeEach, expect, type TestContext, test } from 'vitest'
 import { parseAllDocuments } from 'yaml'

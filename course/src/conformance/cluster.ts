@@ -6,7 +6,7 @@
 import type { Socket } from 'node:dgram'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { freePorts, sleep, waitUntil } from '@kontiki/server/internal/waiting.js'
+import { freePorts, sleep, waitUntil } from '@kontiki/server/internal/cli/waiting.js'
 import { concatBytes, utf8Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import { parseAddress } from 'kontiki/internal/base/server-address.js'

@@ -3,20 +3,20 @@
  * any client. The demo's own words suspend, kill and show the servers.
  */
 import { createSocket, type Socket } from 'node:dgram'
-import { ClusterPage, diskView } from '@kontiki/server/internal/page.js'
 import {
   type Column,
   type Paint,
   paintFor,
   Terminal,
   tableLines,
-} from '@kontiki/server/internal/terminal.js'
+} from '@kontiki/server/internal/cli/terminal.js'
 import {
   Interrupted,
   interruption,
   orAborted,
   waitUntil,
-} from '@kontiki/server/internal/waiting.js'
+} from '@kontiki/server/internal/cli/waiting.js'
+import { ClusterPage, diskView } from '@kontiki/server/internal/page/server.js'
 import { Command } from 'commander'
 import { unreachable } from 'kontiki/internal/base/assert.js'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'

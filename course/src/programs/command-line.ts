@@ -4,7 +4,7 @@
  * 2 wrong usage.
  */
 import { type ParseArgsConfig, parseArgs } from 'node:util'
-import { complain, reasonFor } from '@kontiki/server/internal/program.js'
+import { complain, reasonFor } from '@kontiki/server/internal/cli/errors.js'
 import {
   parseAddress,
   type ServerAddress,

@@ -6,9 +6,14 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { wholeNumber } from '@kontiki/server/internal/arguments.js'
-import { systemReason } from '@kontiki/server/internal/program.js'
-import { outputWidth, paintFor, tableLines, wrapped } from '@kontiki/server/internal/terminal.js'
+import { wholeNumber } from '@kontiki/server/internal/cli/arguments.js'
+import { systemReason } from '@kontiki/server/internal/cli/errors.js'
+import {
+  outputWidth,
+  paintFor,
+  tableLines,
+  wrapped,
+} from '@kontiki/server/internal/cli/terminal.js'
 import {
   narrate,
   performScenario,

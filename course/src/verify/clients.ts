@@ -2,8 +2,9 @@
  * The clients of a verification run, and the rate of their commands. Each client is a sequence of
  * `raftclient` processes.
  */
-import { Program } from '@kontiki/server/internal/processes.js'
-import { sleep } from '@kontiki/server/internal/waiting.js'
+
+import { sleep } from '@kontiki/server/internal/cli/waiting.js'
+import { Program } from '@kontiki/server/internal/process/processes.js'
 import { courseCommand } from '../programs/child-server.ts'
 import type { VerifiedCluster } from './cluster.ts'
 import type { Sitting } from './plan.ts'

@@ -2,8 +2,9 @@
  * Runs one verification (C20): starts servers, lets clients send commands, optionally stops servers
  * in the meantime, waits until the servers agree, stops them, and compares their log files.
  */
-import { ProgramError } from '@kontiki/server/internal/processes.js'
-import { orAborted, waitUntil } from '@kontiki/server/internal/waiting.js'
+
+import { orAborted, waitUntil } from '@kontiki/server/internal/cli/waiting.js'
+import { ProgramError } from '@kontiki/server/internal/process/processes.js'
 import type { FolderFlags, FolderRun } from '@kontiki/testing/internal/torture/folder-test.js'
 import { prepareFolder } from '../programs/child-server.ts'
 import { Pacer, runClients } from './clients.ts'

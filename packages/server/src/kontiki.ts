@@ -6,9 +6,9 @@
 import { fileURLToPath } from 'node:url'
 import { Command, CommanderError, type Option } from 'commander'
 import { releaseVersion } from 'kontiki/internal/base/versions.js'
-import { acceptTypedForms } from './arguments.ts'
-import { reasonFor } from './program.ts'
-import { Interrupted } from './waiting.ts'
+import { acceptTypedForms } from './cli/arguments.ts'
+import { reasonFor } from './cli/errors.ts'
+import { Interrupted } from './cli/waiting.ts'
 
 export interface CommandGroup {
   /** The line above the commands in the help. */
@@ -28,67 +28,67 @@ export const serverCommands: CommandGroup = {
     {
       name: 'serve',
       summary: 'run one server of a replicated store',
-      load: async () => (await import('./serve.ts')).serveCommand(),
+      load: async () => (await import('./commands/serve.ts')).serveCommand(),
     },
     {
       name: 'kv',
       summary: 'read, change and watch the store; locks, elections and leases',
-      load: async () => (await import('./kv.ts')).kvCommand(),
+      load: async () => (await import('./commands/kv/command.ts')).kvCommand(),
     },
     {
       name: 'status',
       summary: 'show all servers of a cluster, and its leader',
-      load: async () => (await import('./status.ts')).statusCommand(),
+      load: async () => (await import('./commands/status.ts')).statusCommand(),
     },
     {
       name: 'explain',
       summary: 'find out why there is no leader, a server is behind, or a vote was refused',
-      load: async () => (await import('./explain.ts')).explainCommand(),
+      load: async () => (await import('./commands/explain.ts')).explainCommand(),
     },
     {
       name: 'inspect',
       summary: 'show the contents of a data directory, and verify every checksum',
-      load: async () => (await import('./inspect.ts')).inspectCommand(),
+      load: async () => (await import('./commands/inspect.ts')).inspectCommand(),
     },
     {
       name: 'diff',
       summary: 'find the first difference between the logs of two data directories',
-      load: async () => (await import('./diff.ts')).diffCommand(),
+      load: async () => (await import('./commands/diff.ts')).diffCommand(),
     },
     {
       name: 'member',
       summary: 'change the members: list, add, promote, remove, update, replace',
-      load: async () => (await import('./members.ts')).memberCommand(),
+      load: async () => (await import('./commands/members.ts')).memberCommand(),
     },
     {
       name: 'transfer',
       summary: 'move the leadership to another server',
-      load: async () => (await import('./members.ts')).transferCommand(),
+      load: async () => (await import('./commands/members.ts')).transferCommand(),
     },
     {
       name: 'snapshot',
       summary: 'make servers take a snapshot now, and trim their logs',
-      load: async () => (await import('./members.ts')).snapshotCommand(),
+      load: async () => (await import('./commands/members.ts')).snapshotCommand(),
     },
     {
       name: 'certs',
       summary: 'create certificates for the servers and clients of a cluster',
-      load: async () => (await import('./certs.ts')).certsCommand(),
+      load: async () => (await import('./commands/certs.ts')).certsCommand(),
     },
     {
       name: 'backup',
       summary: 'write a consistent copy of a running cluster to a file',
-      load: async () => (await import('./backup.ts')).backupCommand(),
+      load: async () => (await import('./commands/backup.ts')).backupCommand(),
     },
     {
       name: 'restore',
       summary: 'create a new cluster from a backup',
-      load: async () => (await import('./backup.ts')).restoreCommand(),
+      load: async () => (await import('./commands/backup.ts')).restoreCommand(),
     },
     {
       name: 'recover',
       summary: 'create a new cluster after the majority of the old one was lost',
-      load: async () => (await import('./recover.ts')).recoverCommand(),
+      load: async () => (await import('./commands/recover.ts')).recoverCommand(),
     },
   ],
 }
@@ -117,7 +117,7 @@ export async function main(
 /** Adds the command `completion`, which needs all other commands. */
 function withCompletion(groups: readonly CommandGroup[], program: string): CommandGroup[] {
   const load = async (): Promise<Command> => {
-    const { completionCommand } = await import('./completion.ts')
+    const { completionCommand } = await import('./cli/completion.ts')
     return completionCommand(program, (args) => programFor(args, all, program))
   }
   const summary = 'print the script for completion in bash, zsh or fish'

@@ -1,7 +1,7 @@
 /** Servers that move to other addresses, over TCP: all of them at once, or one. */
 
-import { memberLines } from '@kontiki/server/internal/members.js'
-import { noPaint } from '@kontiki/server/internal/terminal.js'
+import { noPaint } from '@kontiki/server/internal/cli/terminal.js'
+import { memberLines } from '@kontiki/server/internal/commands/members.js'
 import { afterEach, describe, expect, test } from 'vitest'
 import { value } from '../../../../test/harness/machines.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'

@@ -11,7 +11,7 @@ const served = document.getElementById('page')?.dataset.cluster
 /** Whether real servers stand behind this page. */
 export const hasCluster: boolean = served !== undefined
 
-/** What can be done to them: see `words` in packages/server/src/page.ts. */
+/** What can be done to them: see `words` in packages/server/src/page/server.ts. */
 const possible: readonly string[] = served?.split(' ') ?? []
 
 /** The part of the address that shows the cluster. It has the token that changes need. */

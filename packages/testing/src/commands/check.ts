@@ -4,8 +4,8 @@
  * distinguish "illegal" from "no such file".
  */
 import { writeFileSync } from 'node:fs'
-import { wholeNumber } from '@kontiki/server/internal/arguments.js'
-import { systemReason } from '@kontiki/server/internal/program.js'
+import { wholeNumber } from '@kontiki/server/internal/cli/arguments.js'
+import { systemReason } from '@kontiki/server/internal/cli/errors.js'
 import { Command, type CommanderError, InvalidArgumentError, Option } from 'commander'
 import { readTextFile } from 'kontiki/internal/disk'
 import {

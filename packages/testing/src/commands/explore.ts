@@ -1,5 +1,5 @@
 /** `kontiki explore`: searches all states of the core that are reachable within a small scope. */
-import { wholeNumber } from '@kontiki/server/internal/arguments.js'
+import { wholeNumber } from '@kontiki/server/internal/cli/arguments.js'
 import { Command } from 'commander'
 import { defaultScope, type Exploration, explore, type Scope } from '../sim/explore/index.ts'
 

@@ -4,9 +4,9 @@
  * error.
  */
 import { randomBytes } from 'node:crypto'
-import { wholeNumber } from '@kontiki/server/internal/arguments.js'
-import { complain } from '@kontiki/server/internal/program.js'
-import { linesOf } from '@kontiki/server/internal/terminal.js'
+import { wholeNumber } from '@kontiki/server/internal/cli/arguments.js'
+import { complain } from '@kontiki/server/internal/cli/errors.js'
+import { linesOf } from '@kontiki/server/internal/cli/terminal.js'
 import { Command } from 'commander'
 import { utf8Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { Random } from 'kontiki/internal/base/random.js'

@@ -3,8 +3,13 @@
  * commands. `kontiki experiment` shows the scenarios of this package in the same way.
  */
 import { writeFileSync } from 'node:fs'
-import { systemReason } from '@kontiki/server/internal/program.js'
-import { outputWidth, type Paint, paintFor, wrapped } from '@kontiki/server/internal/terminal.js'
+import { systemReason } from '@kontiki/server/internal/cli/errors.js'
+import {
+  outputWidth,
+  type Paint,
+  paintFor,
+  wrapped,
+} from '@kontiki/server/internal/cli/terminal.js'
 import { Command } from 'commander'
 import { readTextFile } from 'kontiki/internal/disk'
 import { type Block, parseScenario, runScenario, type Scenario } from '../sim/scenario/index.ts'

@@ -5,7 +5,7 @@
 import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { Worker } from 'node:worker_threads'
-import { duration, wholeNumber } from '@kontiki/server/internal/arguments.js'
+import { duration, wholeNumber } from '@kontiki/server/internal/cli/arguments.js'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { parseDuration } from 'kontiki/internal/base/quantities.js'
 import {

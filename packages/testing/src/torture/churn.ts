@@ -2,7 +2,7 @@
  * Membership changes during the faults: servers are added, removed and replaced, and leadership is
  * transferred. There is one change at a time, and each one is repeated until it succeeds.
  */
-import { restUntil, sleep } from '@kontiki/server/internal/waiting.js'
+import { restUntil, sleep } from '@kontiki/server/internal/cli/waiting.js'
 import { type Admin, KontikiError, openAdmin } from 'kontiki'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Sights, TortureCluster } from './cluster.ts'

@@ -2,7 +2,7 @@
  * The clients of a torture run, and the requests that they choose. A client has one session with
  * several concurrent operations. From time to time it is replaced by one with new connections.
  */
-import { restUntil } from '@kontiki/server/internal/waiting.js'
+import { restUntil } from '@kontiki/server/internal/cli/waiting.js'
 import { KontikiError, StoreError } from 'kontiki'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'

@@ -3,9 +3,9 @@ import { appendFileSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { reasonFor } from '@kontiki/server/internal/program.js'
-import { type Paint, paintFor, showProgress } from '@kontiki/server/internal/terminal.js'
-import { interruption } from '@kontiki/server/internal/waiting.js'
+import { reasonFor } from '@kontiki/server/internal/cli/errors.js'
+import { type Paint, paintFor, showProgress } from '@kontiki/server/internal/cli/terminal.js'
+import { interruption } from '@kontiki/server/internal/cli/waiting.js'
 
 export interface FolderRun {
   readonly folder: string

@@ -2,8 +2,9 @@
  * The clients of `--etcd`, which use etcd's API as Kubernetes does. Controllers change keys by
  * transactions on their revisions. Informers list keys in pages, and watch them from there.
  */
-import type { Message } from '@kontiki/server/internal/etcd/messages.js'
-import { restUntil } from '@kontiki/server/internal/waiting.js'
+
+import { restUntil } from '@kontiki/server/internal/cli/waiting.js'
+import type { Message } from '@kontiki/server/internal/etcd/protocol/messages.js'
 import { concatBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import { putOf } from 'kontiki/internal/library/store-connection.js'

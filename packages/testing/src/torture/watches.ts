@@ -1,5 +1,5 @@
 /** The watches of a torture run, which follow the changes of the store to the last one. */
-import { restUntil } from '@kontiki/server/internal/waiting.js'
+import { restUntil } from '@kontiki/server/internal/cli/waiting.js'
 import { StoreError } from 'kontiki'
 import { bytesEqual, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { StoreClient } from 'kontiki/internal/library/connect-store.js'

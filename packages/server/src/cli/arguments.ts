@@ -1,0 +1,305 @@
+/** Parsers for command-line arguments: numbers, times, lists of servers, and switches. */
+
+import { randomInt } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { type Argument, type Command, InvalidArgumentError, Option } from 'commander'
+import type { Login } from 'kontiki'
+import {
+  parseDuration,
+  parseSize,
+  parseSwitch,
+  parseWholeNumber,
+  unquoted,
+} from 'kontiki/internal/base/quantities.js'
+import {
+  addressesIn,
+  addressProblem,
+  hostAndPort,
+  linesWithoutComments,
+  listedServers,
+  parseAddress,
+  plainAddress,
+  ServerListError,
+  serversMax,
+} from 'kontiki/internal/base/server-address.js'
+import { readTextFile, userPath } from 'kontiki/internal/disk'
+import { systemReason } from './errors.ts'
+
+/** Lets a command accept choices in any case, and `~` in each `<dir>`, `<file>` and `<path>`. */
+export function acceptTypedForms(command: Command): void {
+  for (const option of command.options) {
+    prepareInput(option, /<(dir|file|path)>/.test(option.flags))
+  }
+  for (const argument of command.registeredArguments) {
+    prepareInput(argument, /^(dir|files?|path)$/.test(argument.name()))
+  }
+}
+
+function prepareInput(input: Option | Argument, isPath: boolean): void {
+  const { argChoices, variadic } = input
+  if (!isPath && argChoices === undefined) return
+  const asGiven = (text: string, earlier: string[] = []) => (variadic ? [...earlier, text] : text)
+  const parse = (input.parseArg ?? asGiven) as typeof asGiven
+  input.argParser((text: string, earlier: unknown) => {
+    const choice = argChoices?.find((one) => one.toLowerCase() === unquoted(text).toLowerCase())
+    return parse(isPath ? userPath(text) : (choice ?? text), earlier as string[])
+  })
+}
+
+/** Returns the problem with a value that was not saved as Unicode; null for any other. */
+export function encodingProblem(value: string): string | null {
+  // A directory with such a name may hold a server's data.
+  if (!value.includes('\ufffd') || existsSync(value)) return null
+  return 'It is not valid UTF-8; save the file as UTF-8.'
+}
+
+/** Returns a parser for commander that accepts whole numbers in [low, high]. */
+export function wholeNumber(low: number, high: number): (text: string) => number {
+  return (text) => {
+    const value = parseWholeNumber(text) ?? Number.NaN
+    if (value >= low && value <= high) return value
+    throw new InvalidArgumentError(`It must be a whole number from ${low} to ${high}.`)
+  }
+}
+
+/** Returns a parser for commander that accepts sizes in [low, high] and returns bytes. */
+export function byteSize(low: number, high: number): (text: string) => number {
+  return (text) => {
+    const bytes = parseSize(text) ?? Number.NaN
+    if (bytes >= low && bytes <= high) return bytes
+    const bounds = `from ${low} to ${high} bytes`
+    throw new InvalidArgumentError(`It must be a size such as 64MiB or 1.5GB, ${bounds}.`)
+  }
+}
+
+/** Creates an option for a whole number, whose help names its limits. */
+export function numberOption(flags: string, what: string, low: number, high: number): Option {
+  return new Option(flags, `${what}, ${low} to ${high}`).argParser(wholeNumber(low, high))
+}
+
+/** Creates the option `--seed` of the tests with real processes. */
+export function seedOption(): Option {
+  const option = new Option('--seed <text>', 'repeat the plan of another run')
+  return option.default(String(randomInt(1_000_000_000)), 'a random one')
+}
+
+/* Times: `5s`, `250ms`, `1h30m`, or a number of seconds. */
+
+/** Returns a parser for commander that accepts times in [low, high] and returns milliseconds. */
+export function duration(lowMs: number, highMs: number): (text: string) => number {
+  return (text) => {
+    const ms = parseDuration(text, 1000) ?? Number.NaN
+    if (ms >= lowMs && ms <= highMs) return ms
+    const bounds = `from ${durationText(lowMs)} to ${durationText(highMs)}`
+    throw new InvalidArgumentError(`It must be a time such as 5s or 250ms, ${bounds}.`)
+  }
+}
+
+/** Formats a time as on the command line, in the largest unit that gives a whole number. */
+export function durationText(ms: number): string {
+  if (ms % 60_000 === 0) return `${ms / 60_000}m`
+  return ms % 1000 === 0 ? `${ms / 1000}s` : `${ms}ms`
+}
+
+/*
+ * The servers of a store: a list, `a=host:port,b=host:port`, or a file with one such entry per
+ * line. If a server has no name, its address is its name.
+ */
+
+export interface StoreServer {
+  readonly id: string
+  /** `host:port`. */
+  readonly address: string
+}
+
+const hint = 'give a file, or a list such as a=host:5001,b=host:5002,c=host:5003'
+
+/** The names that are valid in a list, a file name and a table. */
+const namePattern = /^[A-Za-z0-9][\w.:[\]-]{0,99}$/
+
+/**
+ * Reads the servers from a list or a file. Text with a `/` that is not in a URL, or with neither
+ * `=` nor a port, is the path of a file.
+ * Throws {@link ServerListError} with the position and the problem.
+ */
+export function readServers(given: string): readonly StoreServer[] {
+  if (given.trim() === '') throw new ServerListError(`--servers is empty; ${hint}`)
+  const file = isList(given) ? null : given
+  const text = file === null ? unquoted(given) : readFile(file)
+  const lines = linesWithoutComments(text).map(addressesIn)
+  const servers = listedServers(lines, { file, serversMax, nameProblem, addressProblem })
+  return servers.map(({ id, address }) => ({ id: id ?? address, address }))
+}
+
+function isList(given: string): boolean {
+  if (given.includes('://')) return true
+  return !given.includes('/') && /=|:\d+\s*(,|$)/.test(unquoted(given))
+}
+
+function readFile(file: string): string {
+  try {
+    return readTextFile(file)
+  } catch (error) {
+    throw new ServerListError(`cannot read ${file}: ${systemReason(error)}; ${hint}`)
+  }
+}
+
+/** Returns the problem with a server's name, or null if it is valid. */
+function nameProblem(id: string): string | null {
+  if (namePattern.test(id)) return null
+  const rule =
+    'a name starts with a letter or digit, and has at most 100 letters, digits, dots, dashes and ' +
+    'underscores'
+  return `${JSON.stringify(id)} is not a valid server name; ${rule}`
+}
+
+/** Parses the name of a server that need not be in a list. */
+export function serverName(given: string): string {
+  const text = given.trim()
+  const problem = nameProblem(text)
+  if (problem !== null) throw new InvalidArgumentError(`${problem}.`)
+  return text
+}
+
+/** Returns the server with this name. Throws {@link ServerListError} if there is none. */
+export function findStoreServer(servers: readonly StoreServer[], id: string): StoreServer {
+  const found = servers.find((server) => server.id === id)
+  if (found !== undefined) return found
+  const names = servers.map((server) => server.id).join(', ')
+  throw new ServerListError(`${id} is not one of the servers: ${names}`)
+}
+
+/**
+ * Requires a name for each server. An address may change but a name never does, so an address
+ * cannot serve as a name.
+ */
+export function requireNames(servers: readonly StoreServer[]): void {
+  const unnamed = servers.find(({ id, address }) => id === address)
+  if (unnamed === undefined) return
+  const { address } = unnamed
+  throw new ServerListError(`${address} has no name; give each server one, as in a=${address}`)
+}
+
+/** Creates the option `--servers`, which is the same in all commands. */
+export function serversOption(): Option {
+  return new Option(
+    '--servers <list>',
+    'all servers: a=host:port,b=host:port,... or a file with one server per line',
+  )
+    .env('KONTIKI_SERVERS')
+    .argParser((given: string) => {
+      if (isList(given)) understood(() => readServers(given))
+      return given
+    })
+}
+
+/** Creates the option `--tls`, for servers and for their clients. */
+export function tlsOption(): Option {
+  return new Option('--tls <dir>', 'use TLS, with this folder of kontiki certs')
+    .env('KONTIKI_TLS')
+    .argParser((given: string) => {
+      if (given === '') throw new InvalidArgumentError('It must be a folder of kontiki certs.')
+      return given
+    })
+}
+
+/** Creates the option `--user`. Other users of a machine could read a password in an argument. */
+export function userOption(): Option {
+  return new Option('--user <name>', 'log in as this user, with the password in KONTIKI_PASSWORD')
+    .env('KONTIKI_USER')
+    .argParser((user: string): Login => {
+      const password = process.env.KONTIKI_PASSWORD
+      if (user !== '' && password !== undefined) return { user, password }
+      throw new InvalidArgumentError('It must be a name, with its password in KONTIKI_PASSWORD.')
+    })
+}
+
+/** How a command reaches its cluster. */
+export interface ClusterFlags {
+  readonly servers: string
+  readonly tls?: string
+  readonly user?: Login
+}
+
+/** Parses an option or argument that is an address. */
+export function addressText(given: string): string {
+  const text = plainAddress(given)
+  understood(() => parseAddress(text))
+  return text
+}
+
+/** Parses an address to listen on. Port 0 selects a free one. */
+export function listeningAddress(given: string): string {
+  const text = plainAddress(given)
+  if (hostAndPort(text, 0) !== null) return text
+  throw new InvalidArgumentError('It must be an address and a port, such as 127.0.0.1:8080.')
+}
+
+/** Reports an invalid server list as wrong usage. */
+function understood(parse: () => void): void {
+  try {
+    parse()
+  } catch (error) {
+    if (!(error instanceof ServerListError)) throw error
+    throw new InvalidArgumentError(`${error.message}.`)
+  }
+}
+
+/** Returns the servers as a list for the client, which does not need their names. */
+export function addressList(given: string): string[] {
+  return readServers(given).map(({ id, address }) => (id === address ? id : `${id}=${address}`))
+}
+
+/*
+ * Switches, and their environment variables. commander turns a switch on for any value of its
+ * variable, even `false`. That is dangerous for a switch that creates a new cluster.
+ */
+
+/** An option that is turned on by its flag or by its environment variable. */
+export interface Switch {
+  readonly option: Option
+  readonly variable: string
+}
+
+export function makeSwitch(flag: string, what: string, variable: string): Switch {
+  return { option: new Option(flag, `${what} (env: ${variable})`), variable }
+}
+
+/**
+ * Turns on the switches that the environment enables. Any value but a yes or a no is wrong usage.
+ */
+export function readSwitches(command: Command, switches: readonly Switch[]): void {
+  for (const { option, variable } of switches) {
+    const text = process.env[variable]
+    const isOn = text === undefined ? false : parseSwitch(text)
+    if (isOn === null) {
+      command.error(
+        `error: ${variable} is ${JSON.stringify(text)}; use 1 or true to turn it on, 0 or ` +
+          'false to turn it off',
+      )
+    }
+    const name = option.attributeName()
+    if (isOn && command.getOptionValue(name) === undefined) {
+      command.setOptionValueWithSource(name, true, 'env')
+    }
+  }
+}
+
+/** Rejects two switches that are both on, wherever they were set. */
+export function refuseBoth(command: Command, one: Switch, other: Switch): void {
+  const isGiven = ({ option }: Switch) => command.getOptionValue(option.attributeName()) === true
+  if (!isGiven(one) || !isGiven(other)) return
+  command.error(`error: ${sourceOf(command, one)} cannot be used with ${sourceOf(command, other)}`)
+}
+
+function sourceOf(command: Command, { option, variable }: Switch): string {
+  const source = command.getOptionValueSource(option.attributeName())
+  if (source === 'env') return `environment variable '${variable}'`
+  return source === 'cli' ? `option '${option.flags}'` : `'${option.name()}' in ${source}`
+}
+
+/** Returns `file:line` if the option with this attribute name was set by `--config`. */
+export function placeInConfig(command: Command, name: string): string | undefined {
+  const source = command.getOptionValueSource(name)
+  return source?.includes(':') ? source : undefined
+}

@@ -1,0 +1,106 @@
+/**
+ * `--config`: the options of a command in a YAML file. The names and the checks are those of the
+ * command line, so a new option needs no change here.
+ */
+import { type Command, InvalidArgumentError, type Option } from 'commander'
+import { parseSwitch } from 'kontiki/internal/base/quantities.js'
+import { readTextFile } from 'kontiki/internal/disk'
+import { isMap, isScalar, isSeq, LineCounter, type ParsedNode, parseDocument } from 'yaml'
+import { encodingProblem, type Switch } from './arguments.ts'
+import { systemReason } from './errors.ts'
+
+interface ConfigEntry {
+  /** `file:line`. */
+  readonly place: string
+  readonly name: string
+  readonly node: ParsedNode | null
+}
+
+/**
+ * Sets the options that neither the command line nor the environment has set. Throws an error with
+ * file and line if any entry is invalid.
+ */
+export function applyConfigFile(command: Command, path: string, switches: readonly Switch[]): void {
+  const options = command.options.filter((option) => option.name() !== 'config')
+  for (const { place, name, node } of entriesIn(path)) {
+    const option = options.find((one) => one.name() === name)
+    if (option === undefined) {
+      throw new Error(`${place}: unknown option '${name}'; ${hintFor(name, options)}`)
+    }
+    try {
+      const value = optionValue(option, node)
+      if (value === undefined || isSet(command, option, switches)) continue
+      command.setOptionValueWithSource(option.attributeName(), value, place)
+    } catch (error) {
+      if (!(error instanceof InvalidArgumentError)) throw error
+      throw new Error(`${place}: ${name} is invalid. ${error.message}`)
+    }
+  }
+}
+
+function isSet(command: Command, option: Option, switches: readonly Switch[]): boolean {
+  // The environment can also turn a switch off.
+  if (switches.some((one) => one.option === option && one.variable in process.env)) return true
+  return (command.getOptionValueSource(option.attributeName()) ?? 'default') !== 'default'
+}
+
+function hintFor(name: string, options: readonly Option[]): string {
+  const letters = (text: string): string => text.toLowerCase().replace(/[-_]/g, '')
+  const similar = options.find((option) => letters(option.name()) === letters(name))
+  return similar === undefined ? '--help lists the options' : `write ${similar.name()}`
+}
+
+function entriesIn(path: string): ConfigEntry[] {
+  let text: string
+  try {
+    text = readTextFile(path)
+  } catch (error) {
+    throw new Error(`cannot read --config ${path}: ${systemReason(error)}`)
+  }
+  const lineCounter = new LineCounter()
+  const placeOf = (offset: number): string => `${path}:${lineCounter.linePos(offset).line}`
+  // In this schema all values are text, so that the name 007 does not become the number 7.
+  const document = parseDocument(text, { schema: 'failsafe', prettyErrors: false, lineCounter })
+  const [problem] = [...document.errors, ...document.warnings]
+  if (problem !== undefined) {
+    const reason = problem.code === 'MULTIPLE_DOCS' ? 'use only one document' : problem.message
+    throw new Error(`${placeOf(problem.pos[0])}: invalid YAML: ${reason}`)
+  }
+  const { contents } = document
+  if (contents === null) return []
+  if (!isMap(contents)) {
+    throw new Error(`${placeOf(contents.range[0])}: the file must have lines such as 'id: a'`)
+  }
+  return contents.items.map(({ key, value }) => {
+    return { place: placeOf(key.range[0]), name: String(key), node: value }
+  })
+}
+
+/** Returns undefined for an option that is turned off. */
+function optionValue(option: Option, node: ParsedNode | null): unknown {
+  const isList = /<list>|\.\.\.>/.test(option.flags)
+  const text = isList ? listText(node) : singleText(node)
+  if (!option.required) {
+    const isOn = parseSwitch(text)
+    if (isOn !== null) return isOn ? (option.presetArg ?? true) : undefined
+    if (!option.optional) throw new InvalidArgumentError('It must be true or false.')
+  }
+  return option.parseArg === undefined ? text : option.parseArg(text, undefined)
+}
+
+/** Returns a list or a map as on the command line: `a,b` or `a=1,b=2`. */
+function listText(node: ParsedNode | null): string {
+  if (!isSeq(node) && !isMap(node)) return singleText(node)
+  if (node.items.length === 0) throw new InvalidArgumentError('It must not be empty.')
+  if (isSeq(node)) return node.items.map(singleText).join(',')
+  return node.items.map(({ key, value }) => `${singleText(key)}=${singleText(value)}`).join(',')
+}
+
+function singleText(node: unknown): string {
+  if (!isScalar(node)) throw new InvalidArgumentError('It must not be a list, a map or an alias.')
+  const text = String(node.value ?? '')
+  const problem = encodingProblem(text)
+  if (problem !== null) throw new InvalidArgumentError(problem)
+  if (text !== '' && !(node.type === 'PLAIN' && ['~', 'null'].includes(text))) return text
+  throw new InvalidArgumentError('It must not be empty.')
+}

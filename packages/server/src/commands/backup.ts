@@ -1,0 +1,276 @@
+/** `kontiki backup` copies a running cluster, and `kontiki restore` creates a new one from it. */
+import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs'
+import { open, rename, rm } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { Command, Option } from 'commander'
+import { type Admin, openAdmin } from 'kontiki'
+import {
+  type BackupHeader,
+  backupFormat,
+  backupHashBytes,
+  backupUnit,
+  paddingAfter,
+} from 'kontiki/internal/library/backup.js'
+import {
+  checkedDigest,
+  damaged,
+  partsOf,
+  type ReadableFile,
+} from 'kontiki/internal/library/backup-file.js'
+import { markStore } from 'kontiki/internal/library/open-store.js'
+import { backupMark, continuationOf, revisionIn, withRevision } from 'kontiki/internal/member'
+import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/raft'
+import type { ClusterRecord, SegmentedLog } from 'kontiki/internal/storage'
+import {
+  addressList,
+  type ClusterFlags,
+  serverName,
+  serversOption,
+  tlsOption,
+  userOption,
+} from '../cli/arguments.ts'
+import { complain, systemReason } from '../cli/errors.ts'
+import { sizeText } from '../cli/terminal.ts'
+import { interruption } from '../cli/waiting.ts'
+import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt } from '../etcd/index.ts'
+import { bumpRevisionOption } from './bump-revision.ts'
+import { createDirectory, saveSnapshot } from './new-directory.ts'
+
+export function backupCommand(): Command {
+  return new Command('backup')
+    .description(
+      'Writes a consistent copy of a running cluster to a file. It contains every change that ' +
+        'was completed before. `kontiki restore` creates a new cluster from it.',
+    )
+    .argument('<file>', 'the file to write; an existing one is replaced when the copy is complete')
+    .addOption(serversOption().makeOptionMandatory())
+    .addOption(tlsOption())
+    .addOption(userOption())
+    .action(backup)
+}
+
+async function backup(file: string, { servers, tls, user }: ClusterFlags): Promise<void> {
+  const signal = interruption()
+  const admin = openAdmin({ servers: addressList(servers), tls, login: user })
+  try {
+    const bytes = await writeBackup(file, admin, signal)
+    process.stdout.write(`${file}: ${sizeText(bytes)}\n`)
+  } catch (error) {
+    signal.throwIfAborted()
+    throw error
+  } finally {
+    await admin.close()
+  }
+}
+
+/** Interval between two lines of progress. Most backups are complete before the first. */
+const progressMs = 2000
+
+/** Returns the size of the file. It gets its name when everything is on the disk. */
+async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Promise<number> {
+  const partial = `${file}.part`
+  let shownAt = performance.now()
+  const onProgress = (bytes: number, total: number): void => {
+    if (performance.now() < shownAt + progressMs) return
+    shownAt = performance.now()
+    complain('kontiki backup', `${sizeText(bytes)} of ${sizeText(total)}`)
+  }
+  const output = await writing(file, () => open(partial, 'w', 0o600))
+  let size = 0
+  try {
+    try {
+      for await (const part of admin.backup({ signal, onProgress })) {
+        await writing(file, () => output.writeFile(part))
+        size += part.length
+      }
+      await writing(file, () => output.sync())
+    } finally {
+      await output.close()
+    }
+    await writing(file, () => rename(partial, file))
+  } catch (error) {
+    await rm(partial, { force: true })
+    throw error
+  }
+  await syncDirectory(dirname(file))
+  return size
+}
+
+async function writing<Result>(file: string, action: () => Promise<Result>): Promise<Result> {
+  try {
+    return await action()
+  } catch (error) {
+    throw new Error(`cannot write ${file}: ${systemReason(error)}`)
+  }
+}
+
+/** Makes the new name of a file durable. */
+async function syncDirectory(path: string): Promise<void> {
+  const directory = await open(path)
+  try {
+    await directory.sync()
+  } finally {
+    await directory.close()
+  }
+}
+
+interface RestoreGiven {
+  readonly id: string
+  readonly dataDir: string
+  readonly bumpRevision?: number
+}
+
+export function restoreCommand(): Command {
+  return new Command('restore')
+    .description(
+      'Creates a data directory from a backup. Run it once for each server of the new cluster, ' +
+        'with the same file. Then start the servers together: they create a cluster with the ' +
+        'data. Their number, names and addresses can differ from those of the old cluster.',
+    )
+    .argument('<file>', 'a file that `kontiki backup` or `etcdctl snapshot save` has written')
+    .addOption(
+      new Option('--id <name>', 'name of the server that will use the directory')
+        .argParser(serverName)
+        .makeOptionMandatory(),
+    )
+    .addOption(new Option('--data-dir <dir>', 'the directory to create').makeOptionMandatory())
+    .addOption(bumpRevisionOption())
+    .action((file: string, given: RestoreGiven) => restore(file, given))
+}
+
+async function restore(name: string, given: RestoreGiven): Promise<void> {
+  const { id, dataDir } = given
+  const file = openBackupFile(name)
+  try {
+    const found = isBolt(file) ? checkEtcdSnapshot(file) : checkBackup(file)
+    const { incarnation, write } = restorationOf(found, given.bumpRevision ?? null, Date.now())
+    await createDirectory({ flag: '--data-dir', path: dataDir, serverId: id, incarnation }, write)
+    if (found.isStore) markStore(dataDir)
+    const lines = [
+      `${dataDir} is server ${id} with the data of ${found.origin}.`,
+      'Restore the same file for each server of the new cluster. Then start all of them:',
+      `  kontiki serve --id ${id} --servers ${id}=<host:port>,... --data-dir ${dataDir}`,
+    ]
+    process.stdout.write(`${lines.join('\n')}\n`)
+  } finally {
+    file.close()
+  }
+}
+
+function reading<Result>(file: string, action: () => Result): Result {
+  try {
+    return action()
+  } catch (error) {
+    throw new Error(`cannot read ${file}: ${systemReason(error)}`)
+  }
+}
+
+function openBackupFile(name: string): ReadableFile & { close(): void } {
+  // The file is read more than once, which a pipe does not allow.
+  if (!reading(name, () => statSync(name)).isFile()) {
+    throw new Error(`${name} is not a regular file; save the backup in one, and restore that`)
+  }
+  const descriptor = reading(name, () => openSync(name, 'r'))
+  const read = (position: number, length: number): Buffer => {
+    const buffer = Buffer.alloc(length)
+    for (let filled = 0; filled < length; ) {
+      const rest = length - filled
+      const bytes = reading(name, () =>
+        readSync(descriptor, buffer, filled, rest, position + filled),
+      )
+      if (bytes === 0) throw new Error(`${name} became shorter while it was read`)
+      filled += bytes
+    }
+    return buffer
+  }
+  return {
+    name,
+    size: reading(name, () => fstatSync(descriptor).size),
+    read,
+    close: () => closeSync(descriptor),
+  }
+}
+
+interface CheckedBackup extends Pick<BackupHeader, 'lastIndex' | 'lastTerm' | 'isStore'> {
+  /** Describes the source of the data. */
+  readonly origin: string
+  /** Reads the snapshot for the server. */
+  readonly content: () => Iterable<Uint8Array>
+  /** The SHA-256 of the file. Servers with different backups cannot create a cluster. */
+  readonly digest: Buffer
+}
+
+function checkEtcdSnapshot(file: ReadableFile): CheckedBackup {
+  const snapshot = new EtcdSnapshot(file)
+  const { header, lastIndex, digest } = snapshot
+  const origin = `etcd at revision ${header.revision} (${sizeText(file.size)})`
+  const content = () => snapshot.content()
+  const found = { origin, lastIndex, lastTerm: 1, isStore: true, content, digest }
+  const [unusable] =
+    [...(header.access?.users ?? [])].find(([, { passwordHash }]) => {
+      return passwordHash.startsWith('$2') && !isBcrypt(passwordHash)
+    }) ?? []
+  if (unusable === undefined) return found
+  throw new Error(
+    `the password of ${JSON.stringify(unusable)} in ${file.name} cannot be checked: set it again ` +
+      `in etcd, with a --bcrypt-cost up to ${bcryptCosts.max}`,
+  )
+}
+
+/** Longer than any header. */
+const headerBytesMax = 16 * backupUnit
+
+/** Reads the whole file, and throws if it is not a complete and correct backup. */
+function checkBackup(file: ReadableFile): CheckedBackup {
+  const beginning = file.read(0, Math.min(file.size, headerBytesMax))
+  const start = beginning.indexOf('\n') + 1
+  const header = headerIn(beginning.subarray(0, start))
+  if (header === null) throw new Error(`${file.name} is not a backup of kontiki or etcd`)
+  const { clusterId, createdAt, size, lastIndex, lastTerm, isStore } = header
+  const expected = start + size + paddingAfter(size) + backupHashBytes
+  if (file.size !== expected)
+    throw damaged(file, `it has ${file.size} bytes instead of ${expected}`)
+  const origin = `cluster ${clusterId} from ${createdAt} (${sizeText(size)})`
+  const content = () => partsOf(file, start, start + size)
+  return { origin, lastIndex, lastTerm, isStore, content, digest: checkedDigest(file) }
+}
+
+function headerIn(line: Buffer): BackupHeader | null {
+  try {
+    const header = JSON.parse(line.toString()) as Partial<BackupHeader> | null
+    return header?.format === backupFormat ? (header as BackupHeader) : null
+  } catch {
+    return null
+  }
+}
+
+interface Restoration {
+  /** The incarnation that the new log must have: the founders skip to the highest one. */
+  readonly incarnation: number
+  readonly write: (log: SegmentedLog) => Promise<ClusterRecord>
+}
+
+/**
+ * Decides what a restored directory contains. `bumpRevision` is the number of revisions to skip, or
+ * null for the default.
+ */
+export function restorationOf(
+  { lastIndex, lastTerm, isStore, content, digest }: Omit<CheckedBackup, 'origin'>,
+  bumpRevision: number | null,
+  nowMs: number,
+): Restoration {
+  const bump = isStore ? bumpRevision : 0
+  const revision = isStore ? revisionIn(content()) : 0
+  const index = continuationOf(Math.max(lastIndex, revision), nowMs)
+  const write = async (log: SegmentedLog): Promise<ClusterRecord> => {
+    const state = { currentTerm: lastTerm, votedFor: null, truncateFrom: null }
+    // The servers that are started with the directories become the members.
+    const configuration = encodeConfiguration(emptyConfiguration)
+    const raised = bump === null ? index : revision + bump
+    const pieces = bump === 0 ? content() : withRevision(content(), raised)
+    await saveSnapshot(log, state, { lastIndex: index, lastTerm, configuration }, pieces)
+    const backup = backupMark(digest.toString('hex').slice(0, 16), bump, index)
+    return { clusterId: '', founders: null, backup }
+  }
+  return { incarnation: index, write }
+}

@@ -1,0 +1,263 @@
+/**
+ * `kontiki kv lease`, `lock` and `elect`: commands that hold something in the store, often while
+ * they run another program.
+ */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { constants } from 'node:os'
+import { Command, InvalidArgumentError, Option } from 'commander'
+import { type HeldLock, StoreError } from 'kontiki'
+import { printable } from 'kontiki/internal/base/printable.js'
+import { withFirstOf } from 'kontiki/internal/library/signals.js'
+import { randomLeaseId, unexpected } from 'kontiki/internal/library/store-connection.js'
+import { duration } from '../../cli/arguments.ts'
+import { printLines } from '../../cli/terminal.ts'
+import { Interrupted, sleep } from '../../cli/waiting.ts'
+import {
+  base,
+  done,
+  type KvReply,
+  type KvSettings,
+  missing,
+  type OperationContext,
+  run,
+} from './command.ts'
+
+const hourMs = 60 * 60_000
+
+/** Parses a time to live, which is in whole seconds. */
+function ttlSeconds(text: string): number {
+  return Math.ceil(duration(1000, 24 * hourMs)(text) / 1000)
+}
+
+/* Leases. */
+
+/** Parses the id of a lease, in hexadecimal as `lease grant` prints it. */
+export function leaseId(text: string): bigint {
+  if (/^[0-9a-f]{1,16}$/i.test(text)) return BigInt.asIntN(64, BigInt(`0x${text}`))
+  throw new InvalidArgumentError('It must be the id of a lease, such as 2d8257079fa1bc0c.')
+}
+
+function idText(id: bigint): string {
+  return BigInt.asUintN(64, id).toString(16)
+}
+
+export function leaseCommand(): Command {
+  const command = new Command('lease').description(
+    'Grants, renews and ends leases. When a lease ends, its keys are deleted (put --lease).',
+  )
+  const grant = base('grant', 'Grants a lease, and prints its id.')
+    .argument('<ttl>', 'how long it lasts if it is not renewed, such as 60s', ttlSeconds)
+    .action((ttl: number, given: KvSettings) =>
+      run(given, 'lease grant', `${ttl}s`, true, (context) => grantLease(context, ttl)),
+    )
+  const keepAlive = base('keep-alive', 'Renews a lease until it is interrupted.', false)
+    .argument('<id>', 'the id of the lease', leaseId)
+    .option('--once', 'renew it once')
+    .action((id: bigint, given: KvSettings & { once?: true }) =>
+      run(given, 'lease keep-alive', idText(id), false, (context) => {
+        return renewLease(context, id, given.once === true)
+      }),
+    )
+  const revoke = base('revoke', 'Ends a lease, and deletes its keys.')
+    .argument('<id>', 'the id of the lease', leaseId)
+    .action((id: bigint, given: KvSettings) =>
+      run(given, 'lease revoke', idText(id), true, (context) => revokeLease(context, id)),
+    )
+  const list = base('list', 'Prints the ids of all leases.').action((given: KvSettings) =>
+    run(given, 'lease list', '', false, listLeases),
+  )
+  for (const one of [grant, keepAlive, revoke, list]) command.addCommand(one)
+  return command
+}
+
+async function grantLease(
+  { connection, settings }: OperationContext,
+  ttl: number,
+): Promise<KvReply> {
+  const id = randomLeaseId()
+  await connection.propose({ kind: 'grantLease', leaseId: id, ttlSeconds: ttl }, settings())
+  return done(`${idText(id)}\n`, { kind: 'granted', lease: idText(id), ttlSeconds: ttl })
+}
+
+async function renewLease(
+  { connection, settings, signal }: OperationContext,
+  id: bigint,
+  isOnce: boolean,
+): Promise<KvReply> {
+  for (;;) {
+    try {
+      const lease = await connection.ask({ kind: 'renewLease', leaseId: id }, settings())
+      if (lease.kind !== 'lease') return unexpected(lease)
+      const { ttlSeconds } = lease
+      if (isOnce) return done('', { kind: 'renewed', lease: idText(id), ttlSeconds })
+      await sleep((ttlSeconds * 1000) / 3, signal)
+    } catch (error) {
+      if (!(error instanceof StoreError)) throw error
+      if (error.code === 'leaseNotFound') return noLease(id)
+      // The leader has just changed.
+      if (error.code !== 'notLeader') throw error
+      await sleep(100, signal)
+    }
+  }
+}
+
+async function revokeLease(
+  { connection, settings }: OperationContext,
+  id: bigint,
+): Promise<KvReply> {
+  try {
+    await connection.propose({ kind: 'revokeLease', leaseId: id, term: null }, settings())
+    return done('revoked\n', { kind: 'revoked', lease: idText(id) })
+  } catch (error) {
+    if (error instanceof StoreError && error.code === 'leaseNotFound') return noLease(id)
+    throw error
+  }
+}
+
+async function listLeases({ connection, settings }: OperationContext): Promise<KvReply> {
+  const leases = (await connection.leaseIds(settings())).leaseIds.map(idText)
+  return done(leases.map((id) => `${id}\n`).join(''), { kind: 'leases', leases })
+}
+
+function noLease(id: bigint): KvReply {
+  return missing(`lease ${idText(id)}`, { kind: 'absent', lease: idText(id) })
+}
+
+/* Locks and elections. */
+
+interface HoldingSettings extends KvSettings {
+  readonly ttl: number
+}
+
+function holding(name: string, what: string): Command {
+  return base(name, what, false)
+    .argument('<name>')
+    .argument('[command...]', 'after --: a program with its arguments')
+    .addOption(
+      new Option('--ttl <time>', 'how long it lasts if this program fails')
+        .argParser(ttlSeconds)
+        .default(10, '10s'),
+    )
+}
+
+export function lockCommand(): Command {
+  return holding(
+    'lock',
+    'Waits for a lock, and holds it while a command runs, or until it is interrupted. The exit ' +
+      'status is that of the command, which finds the fencing token in KONTIKI_FENCING_TOKEN.',
+  )
+    .addOption(
+      new Option('--timeout <time>', 'how long to wait for the lock (default: without limit)') //
+        .argParser(duration(1, 24 * hourMs)),
+    )
+    .action((name: string, command: string[], given: HoldingSettings) =>
+      run(given, 'lock', name, false, (context) => lock(context, name, command, given)),
+    )
+}
+
+async function lock(
+  context: OperationContext,
+  name: string,
+  command: readonly string[],
+  { ttl, timeout }: HoldingSettings,
+): Promise<KvReply> {
+  const ended = context.signal
+  const limit = timeout === undefined ? undefined : AbortSignal.timeout(timeout)
+  let isHeld = false
+  const action = (lock: HeldLock): Promise<KvReply> => {
+    isHeld = true
+    return hold(context, `the lock ${name}`, lock, command)
+  }
+  try {
+    return await withFirstOf([ended, limit], (signal) => {
+      return context.store.lock(name, action, { ttl, signal })
+    })
+  } catch (error) {
+    if (isHeld || ended.aborted || limit?.aborted !== true) throw error
+    return { output: '', json: { kind: 'busy', name }, complaint: `another client holds ${name}` }
+  }
+}
+
+export function electCommand(): Command {
+  return holding(
+    'elect',
+    'Takes part in an election. Runs a command while it is the leader, or leads until it is ' +
+      'interrupted. If it is no longer the leader, it stops the command, and starts it again ' +
+      'after the next election.',
+  )
+    .option('--candidate <text>', 'name of this candidate (default: the machine and the process)')
+    .option('--observe', 'only print the leader, and then each new one')
+    .action((name: string, command: string[], given: ElectionSettings) =>
+      run(given, 'elect', name, false, (context) => {
+        if (given.observe === true) return observe(context, name)
+        const { ttl, candidate } = given
+        return context.store
+          .election(name)
+          .run((leadership) => hold(context, `the election ${name}`, leadership, command), {
+            ...{ ttl, signal: context.signal },
+            ...(candidate === undefined ? {} : { candidate }),
+          })
+      }),
+    )
+}
+
+interface ElectionSettings extends HoldingSettings {
+  readonly candidate?: string
+  readonly observe?: true
+}
+
+async function observe({ store, isJson, signal }: OperationContext, name: string): Promise<never> {
+  for await (const leader of store.election(name).observe({ signal })) {
+    if (isJson) printLines([JSON.stringify(leader)])
+    else if (leader === null) printLines(['no leader'])
+    else process.stdout.write(`${printable(leader.candidate)}\t${leader.fencingToken}\n`)
+  }
+  throw signal.reason
+}
+
+/** Runs a program while something is held. Without one, waits for an interruption. */
+async function hold(
+  { isJson, signal }: OperationContext,
+  what: string,
+  { fencingToken, signal: lost }: HeldLock,
+  command: readonly string[],
+): Promise<KvReply> {
+  const status = await withFirstOf([signal, lost], async (ended) => {
+    if (command.length > 0) {
+      return runProgram(command, { KONTIKI_FENCING_TOKEN: String(fencingToken) }, ended)
+    }
+    process.stdout.write(`${isJson ? JSON.stringify({ fencingToken }) : fencingToken}\n`)
+    if (!ended.aborted) await once(ended, 'abort')
+    signal.throwIfAborted()
+    return 1
+  })
+  const isLost = lost.aborted && !signal.aborted
+  const complaint = isLost ? `${what} was lost` : null
+  return { output: '', json: null, complaint, status: isLost ? 1 : status }
+}
+
+/** Runs a program, and stops it when the signal aborts. Resolves with its exit status. */
+async function runProgram(
+  [file = '', ...args]: readonly string[],
+  env: NodeJS.ProcessEnv,
+  ended: AbortSignal,
+): Promise<number> {
+  const child = spawn(file, args, { stdio: 'inherit', env: { ...process.env, ...env } })
+  const stop = (): void => {
+    const { reason } = ended
+    const name = reason instanceof Interrupted ? reason.signal : 'SIGTERM'
+    // A terminal sends Ctrl-C to both programs.
+    if (name !== 'SIGINT' || !process.stdin.isTTY) child.kill(name)
+  }
+  if (ended.aborted) stop()
+  else ended.addEventListener('abort', stop, { once: true })
+  try {
+    const [status, signal] = await once(child, 'exit')
+    return status ?? 128 + constants.signals[signal as NodeJS.Signals]
+  } catch (error) {
+    throw new Error(`cannot run ${file}: ${(error as NodeJS.ErrnoException).code}`)
+  } finally {
+    ended.removeEventListener('abort', stop)
+  }
+}

@@ -1,0 +1,327 @@
+/**
+ * `kontiki member`, `kontiki transfer` and `kontiki snapshot`: their options and output. The
+ * library makes the changes.
+ */
+import { Argument, Command, InvalidArgumentError, Option } from 'commander'
+import { type Admin, type GuideSettings, type Member, type MembersAnswer, openAdmin } from 'kontiki'
+import {
+  addressList,
+  addressText,
+  type ClusterFlags,
+  duration,
+  durationText,
+  findStoreServer,
+  readServers,
+  serversOption,
+  tlsOption,
+  userOption,
+} from '../cli/arguments.ts'
+import { complain, reasonFor } from '../cli/errors.ts'
+import { type Column, type Paint, printLines, tableLines } from '../cli/terminal.ts'
+import { interruption } from '../cli/waiting.ts'
+
+interface MemberFlags extends ClusterFlags {
+  readonly timeout?: number
+  readonly stall?: number
+  readonly force?: true
+  readonly learner?: true
+  readonly token?: boolean
+  readonly json?: true
+}
+
+interface Named {
+  readonly id: string
+  readonly address: string
+}
+
+type Members = MembersAnswer | { readonly joinToken: string }
+type Act = (admin: Admin, settings: GuideSettings & { force: boolean }) => Promise<Members>
+
+/** The longest time limit is a week. Leave the option out to wait without a limit. */
+const longestMs = 7 * 24 * 3_600_000
+
+const defaultStallMs = 30_000
+
+export function memberCommand(): Command {
+  return new Command('member')
+    .description(
+      'Shows and changes the members of a running cluster. A command that was interrupted can be ' +
+        'repeated, and continues where it stopped. See docs/operations/membership.md.',
+    )
+    .addCommand(listCommand())
+    .addCommand(addCommand())
+    .addCommand(promoteCommand())
+    .addCommand(removeCommand())
+    .addCommand(updateCommand())
+    .addCommand(replaceCommand())
+}
+
+export function transferCommand(): Command {
+  return guided('transfer', 'moves the leadership to another server, without an outage')
+    .argument('[server]', 'the new leader (default: the most up-to-date voter)')
+    .action((to: string | undefined, given: MemberFlags) => {
+      return run('transfer', given, (admin, settings) => {
+        return admin.transferLeadership(to ?? null, settings)
+      })
+    })
+}
+
+function listCommand(): Command {
+  return command('list', 'shows the members, as reported by the leader').action(
+    (given: MemberFlags) => {
+      return run('member list', given, (admin) => {
+        return admin.members(given.timeout === undefined ? {} : { timeoutMs: given.timeout })
+      })
+    },
+  )
+}
+
+function addCommand(): Command {
+  return adding('add', 'adds a server that is started with --join, as a voter')
+    .addArgument(newServer())
+    .option('--learner', 'add it as a learner, without a vote (see promote)')
+    .addOption(force())
+    .action(({ id, address }: Named, given: MemberFlags) => {
+      return run('member add', given, async (admin, settings) => {
+        if (await needsToken(admin, id, null, given, settings)) {
+          return { joinToken: await admin.inviteServer(id, address, settings) }
+        }
+        return admin.addServer(id, address, { ...settings, votes: given.learner !== true })
+      })
+    })
+}
+
+function promoteCommand(): Command {
+  return guided('promote', 'makes a learner a voter, once it has caught up')
+    .argument('<server>', 'the name of the server')
+    .addOption(force())
+    .action((id: string, given: MemberFlags) => {
+      return run('member promote', given, (admin, settings) => admin.promoteServer(id, settings))
+    })
+}
+
+function removeCommand(): Command {
+  return guided('remove', 'removes a server; a leader first hands over to another one')
+    .argument('<server>', 'the name of the server')
+    .addOption(force())
+    .action((id: string, given: MemberFlags) => {
+      return run('member remove', given, (admin, settings) => {
+        return admin.removeServer(id, { ...settings, known: true })
+      })
+    })
+}
+
+function updateCommand(): Command {
+  return guided('update', 'records the new address of a server that has moved')
+    .argument('<server>', 'the name of the server')
+    .argument('<address>', 'its new address: host:port', addressText)
+    .option('--force', 'also if the server does not answer at that address')
+    .action((id: string, address: string, given: MemberFlags) => {
+      return run('member update', given, (admin, settings) => {
+        return admin.updateServer(id, address, settings)
+      })
+    })
+}
+
+function replaceCommand(): Command {
+  return adding('replace', 'replaces a server, running or not, with a new one')
+    .argument('<old>', 'the name of the server to remove')
+    .addArgument(newServer())
+    .addOption(force())
+    .action((old: string, { id, address }: Named, given: MemberFlags) => {
+      return run('member replace', given, async (admin, settings) => {
+        if (await needsToken(admin, id, old, given, settings)) {
+          return { joinToken: await admin.inviteServer(id, address, settings) }
+        }
+        return admin.replaceServer(old, id, address, settings)
+      })
+    })
+}
+
+function command(name: string, description: string): Command {
+  return new Command(name)
+    .description(`${(description[0] ?? '').toUpperCase()}${description.slice(1)}.`)
+    .addOption(serversOption().makeOptionMandatory())
+    .addOption(tlsOption())
+    .addOption(userOption())
+    .addOption(
+      new Option('--timeout <time>', 'time limit for the whole command') //
+        .argParser(duration(1, longestMs)),
+    )
+    .option('--json', 'print one JSON object')
+}
+
+function guided(name: string, description: string): Command {
+  return command(name, description).addOption(
+    new Option('--stall <time>', 'give up after this time without progress')
+      .argParser(duration(1, longestMs))
+      .default(defaultStallMs, durationText(defaultStallMs)),
+  )
+}
+
+function adding(name: string, description: string): Command {
+  return guided(name, description)
+    .option('--token', 'first print a token that the server needs to join (default with TLS)')
+    .option('--no-token', 'accept the server that answers at the address')
+}
+
+/** Whether this is the first of two runs of a command: it prints a token, and does nothing else. */
+async function needsToken(
+  admin: Admin,
+  id: string,
+  replaced: string | null,
+  { tls, token = tls !== undefined, stall = defaultStallMs, timeout = stall }: MemberFlags,
+  { signal }: GuideSettings,
+): Promise<boolean> {
+  if (!token) return false
+  const { members } = await admin.members({ timeoutMs: timeout, ...(signal && { signal }) })
+  const names = members.map((member) => member.id)
+  return !names.includes(id) && (replaced === null || names.includes(replaced))
+}
+
+function force(): Option {
+  return new Option('--force', 'also if too few of the new voters answer to form a majority')
+}
+
+function newServer(): Argument {
+  return new Argument('<server>', 'name and address of the new server: d=host:port').argParser(
+    (text) => {
+      const [server] = readServersOf(text)
+      if (server !== undefined && server.id !== server.address) return server
+      throw new InvalidArgumentError('It must be a name and an address, such as d=host:5004.')
+    },
+  )
+}
+
+function readServersOf(text: string): readonly Named[] {
+  try {
+    const servers = readServers(text)
+    return servers.length === 1 ? servers : []
+  } catch {
+    return []
+  }
+}
+
+async function run(name: string, given: MemberFlags, act: Act): Promise<void> {
+  const servers = addressList(given.servers)
+  const signal = interruption()
+  const admin = openAdmin({ servers, tls: given.tls, login: given.user })
+  try {
+    const members = await act(admin, {
+      signal,
+      force: given.force === true,
+      onProgress: (line) => complain(`kontiki ${name}`, line),
+      ...(given.timeout === undefined ? {} : { timeoutMs: given.timeout }),
+      ...(given.stall === undefined ? {} : { stallTimeoutMs: given.stall }),
+    })
+    if (given.json) printLines([JSON.stringify(members)])
+    else if ('joinToken' in members) {
+      const next = 'start the server with --join and this --join-token, then repeat this command'
+      complain(`kontiki ${name}`, next)
+      printLines([members.joinToken])
+    } else printLines((paint) => memberLines(members, paint))
+  } catch (error) {
+    signal.throwIfAborted()
+    throw error
+  } finally {
+    await admin.close()
+  }
+}
+
+/* The table of members. */
+
+const columns: readonly Column[] = [
+  { title: 'server' },
+  { title: 'address' },
+  { title: 'part' },
+  { title: 'entries', align: 'right' },
+  { title: 'lag', align: 'right' },
+  { title: 'answered' },
+]
+
+/** Returns the table, and a line for each change that is not complete. */
+export function memberLines(view: MembersAnswer, paint: Paint): string[] {
+  const rows = view.members.map((member) => row(member, view, paint))
+  const lines = tableLines(columns, rows, paint)
+  const moved = view.members.flatMap(({ id, address, movedTo }) => {
+    if (movedTo === null) return []
+    const remedy = `kontiki member update ${id} ${movedTo}`
+    return [
+      `${id} has moved, but the configuration still has ${address || 'no address'}; run ${remedy}`,
+    ]
+  })
+  const remarks = view.isSettled ? moved : ['a membership change is still in progress', ...moved]
+  return remarks.length === 0 ? lines : [...lines, '', ...remarks]
+}
+
+function row(member: Member, { leaderId, lastLogIndex }: MembersAnswer, paint: Paint): string[] {
+  const { id, address, movedTo, part, matchIndex } = member
+  return [
+    id,
+    movedTo ?? address,
+    id === leaderId ? paint('green', `${part}, leads`) : part,
+    String(matchIndex),
+    String(lastLogIndex - matchIndex),
+    id === leaderId ? '' : answered(member),
+  ]
+}
+
+function answered({ silentMs }: Member): string {
+  if (silentMs === null) return 'never'
+  return silentMs < 1000 ? 'just now' : `${Math.floor(silentMs / 1000)} s ago`
+}
+
+/* `kontiki snapshot`: makes servers take a snapshot now, and prints what it covers. */
+
+interface CommandGiven extends ClusterFlags {
+  readonly timeout: number
+  readonly json?: true
+}
+
+const defaultTimeoutMs = 60_000
+
+export function snapshotCommand(): Command {
+  return new Command('snapshot')
+    .description(
+      'Makes servers take a snapshot now, one after the other, and trim their logs. Servers also ' +
+        'do this by themselves as their logs grow.',
+    )
+    .argument('[servers...]', 'names of the servers (default: all of --servers)')
+    .addOption(serversOption().makeOptionMandatory())
+    .addOption(tlsOption())
+    .addOption(userOption())
+    .addOption(
+      new Option('--timeout <time>', 'time limit for each server')
+        .argParser(duration(1, 24 * 3_600_000))
+        .default(defaultTimeoutMs, durationText(defaultTimeoutMs)),
+    )
+    .option('--json', 'print one JSON object per server')
+    .action((names: readonly string[], given: CommandGiven) => snapshot(names, given))
+}
+
+async function snapshot(names: readonly string[], given: CommandGiven): Promise<void> {
+  const all = readServers(given.servers)
+  const chosen = names.length === 0 ? all : names.map((name) => findStoreServer(all, name))
+  const signal = interruption()
+  const admin = openAdmin({
+    servers: all.map(({ address }) => address),
+    tls: given.tls,
+    login: given.user,
+  })
+  try {
+    for (const { id: name, address } of chosen) {
+      try {
+        const taken = await admin.takeSnapshot(address, { timeoutMs: given.timeout, signal })
+        const { id, snapshotIndex, snapshotBytes } = taken
+        const line = `${id}: snapshot to entry ${snapshotIndex}, ${snapshotBytes} bytes`
+        printLines([given.json ? JSON.stringify(taken) : line])
+      } catch (error) {
+        signal.throwIfAborted()
+        complain('kontiki snapshot', `${name}: ${reasonFor(error)}`)
+        process.exitCode = 1
+      }
+    }
+  } finally {
+    await admin.close()
+  }
+}

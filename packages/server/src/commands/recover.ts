@@ -1,0 +1,425 @@
+/**
+ * `kontiki recover`: creates a new cluster from the data of an old one that has permanently lost
+ * its majority.
+ */
+import { randomBytes } from 'node:crypto'
+import { crc32 } from 'node:zlib'
+import { Command, Option } from 'commander'
+import { noBytes } from 'kontiki/internal/base/bytes.js'
+import { hostAndPort, quoted } from 'kontiki/internal/base/server-address.js'
+import { ReadOnlyDisk } from 'kontiki/internal/disk'
+import { hasStore, markStore } from 'kontiki/internal/library/open-store.js'
+import { continuationOf, snapshotAfter, withRevision } from 'kontiki/internal/member'
+import {
+  type Configuration,
+  decodeConfiguration,
+  type Entry,
+  emptyConfiguration,
+  encodeConfiguration,
+  entry,
+  incarnationOf,
+  majorityOf,
+  makeConfiguration,
+  type SnapshotPoint,
+} from 'kontiki/internal/raft'
+import {
+  type InspectedLog,
+  type Inspection,
+  incarnationOfLog,
+  type SegmentedLog,
+  snapshotContent,
+} from 'kontiki/internal/storage'
+import { StoreMachine } from 'kontiki/internal/store'
+import { addressText, serverName } from '../cli/arguments.ts'
+import { tableLines } from '../cli/terminal.ts'
+import { bumpRevisionOption } from './bump-revision.ts'
+import { inspect, isBeingRebuilt, problemsOf } from './inspect.ts'
+import { createDirectory, save, saveSnapshot } from './new-directory.ts'
+
+interface RecoverFlags {
+  readonly into?: string
+  readonly id?: string
+  readonly address?: string
+  readonly confirm?: string
+  readonly bumpRevision?: number
+}
+
+export function recoverCommand(): Command {
+  return new Command('recover')
+    .description(
+      'Creates a new cluster from the data of one that has lost its majority for good. Name all ' +
+        'data directories that can still be read. First the command only shows what each of ' +
+        'them holds, and what would be lost. With --confirm it copies the most complete one to ' +
+        'a new directory, for a cluster with one voter. The old directories are not changed.',
+    )
+    .argument('<dir...>', 'the remaining data directories; their servers must be stopped')
+    .option('--into <dir>', 'the directory to create')
+    .addOption(
+      new Option('--id <name>', 'the name of the new voter (default: the old name)').argParser(
+        serverName,
+      ),
+    )
+    .option('--address <host:port>', 'the address of the new voter', addressText)
+    .option('--confirm <text>', 'the text that the command prints without this option')
+    .addOption(bumpRevisionOption())
+    .action(async (directories: string[], given: RecoverFlags) => {
+      const survivors = []
+      for (const path of directories)
+        survivors.push(survivorOf(path, await inspect(path, 'refuse')))
+      const plan = planRecovery(survivors)
+      const id = given.id ?? plan.best.serverId
+      const lines =
+        given.confirm === undefined
+          ? [...planLines(plan), ...howLines(plan, id, given)]
+          : await carryOut(plan, id, given)
+      process.stdout.write(`${lines.join('\n')}\n`)
+    })
+}
+
+function planLines(plan: RecoveryPlan): string[] {
+  const { best, survivors, missing, losesNothing } = plan
+  const rows = survivors.map(({ path, serverId, log, inspection }) => {
+    const { snapshot } = inspection
+    const covered = snapshot.value === null ? 'none' : `to ${snapshot.value.lastIndex}`
+    const last = `${log.lastIndex}@${log.lastTerm}`
+    const mark = path === best.path ? 'the most complete: will be used' : ''
+    return [serverId, path, String(log.currentTerm), last, covered, mark]
+  })
+  const titles = ['server', 'directory', 'term', 'last entry', 'snapshot', '']
+  const { configuration, log } = best
+  const gone = missing.join(', ')
+  const end = `entry ${log.lastIndex} of term ${log.lastTerm}`
+  return [
+    ...tableLines(
+      titles.map((title) => ({ title })),
+      rows,
+    ),
+    '',
+    `the voters were ${votersIn(configuration)}; there is no directory of ${gone}`,
+    losesNothing
+      ? 'no committed entry is lost: every majority included one of the remaining servers'
+      : `LOST: all entries that were committed after ${end}, if any; only ${gone} can have them`,
+    `kept: all entries up to ${end}, committed or not`,
+  ]
+}
+
+/** Lists the voters; during a membership change, those before and after it. */
+function votersIn(configuration: Configuration | null): string {
+  const { voters, votersOld } = configuration ?? emptyConfiguration
+  if (votersOld === null) return voters.join(', ')
+  return `changing from ${votersOld.join(', ')} to ${voters.join(', ')}`
+}
+
+function howLines({ confirmation, best }: RecoveryPlan, id: string, given: RecoverFlags): string[] {
+  return [
+    `the new cluster will have a new id and one voter, ${id}; ${best.path} will not be changed`,
+    given.bumpRevision === 0
+      ? 'it will use revisions and log indexes again, and so it may repeat fencing tokens'
+      : 'it will skip revisions and log indexes: fencing tokens rise, and old watches fail',
+    '',
+    'nothing was changed. Make sure that no server of the old cluster ever runs again, then add:',
+    `  --into <new directory> --address <host:port of ${id}> --confirm ${confirmation}`,
+  ]
+}
+
+async function carryOut(plan: RecoveryPlan, id: string, given: RecoverFlags): Promise<string[]> {
+  const { into, address, confirm, bumpRevision = null } = given
+  if (confirm !== plan.confirmation) {
+    throw new RecoveryError(`--confirm must be ${plan.confirmation}; it is ${confirm}`)
+  }
+  if (into === undefined || address === undefined) {
+    throw new RecoveryError('--confirm also needs --into and --address')
+  }
+  const clusterId = await writeDirectory(into, plan, { serverId: id, address, bumpRevision })
+  if (hasStore(plan.best.path)) markStore(into)
+  return [
+    ...planLines(plan),
+    '',
+    `${into} is server ${id} of the new cluster ${clusterId}. Start it, and add the others:`,
+    `  kontiki serve --id ${id} --servers ${id}=${address} --data-dir ${into}`,
+    '  kontiki serve --id <name> --join ... (on an empty directory), kontiki member add ...',
+  ]
+}
+
+/*
+ * The recovery plan, based on the remaining data directories: whether the quorum is lost, which
+ * directory has the most complete log, and what may be lost. This part writes nothing.
+ */
+
+/** A remaining data directory without damage. */
+export interface Survivor {
+  readonly path: string
+  readonly serverId: string
+  readonly logId: string
+  readonly clusterId: string | null
+  readonly log: InspectedLog
+  readonly inspection: Inspection
+  /** The latest configuration in this directory, or null if there is none. */
+  readonly configuration: Configuration | null
+}
+
+export interface RecoveryPlan {
+  /** The most complete of the remaining logs (§3.6.1). */
+  readonly best: Survivor
+  readonly survivors: readonly Survivor[]
+  /** Voters without a directory. */
+  readonly missing: readonly string[]
+  /**
+   * True if the remaining directories have every committed entry: no majority was possible without
+   * one of them (§3.6.1, §4.3).
+   */
+  readonly losesNothing: boolean
+  /** Higher than all terms in the directories. */
+  readonly term: number
+  /** The text that `--confirm` requires. It changes with the contents of the directories. */
+  readonly confirmation: string
+}
+
+/** Recovery is impossible or not allowed. The message is one line. */
+export class RecoveryError extends Error {
+  readonly code = 'RECOVERY'
+  override readonly name = 'RecoveryError'
+}
+
+export function survivorOf(path: string, inspection: Inspection): Survivor {
+  const [problem] = problemsOf(inspection)
+  if (problem !== undefined) throw new RecoveryError(`${path} is damaged; leave it out: ${problem}`)
+  if (isBeingRebuilt(inspection)) {
+    throw new RecoveryError(
+      `${path} has discarded its damaged log, and not received it again; leave it out`,
+    )
+  }
+  const { identity, cluster, log } = inspection
+  if (identity.value === null || log.value === null) {
+    throw new RecoveryError(`${path} holds no log`)
+  }
+  return {
+    path,
+    serverId: identity.value.serverId,
+    logId: identity.value.logId,
+    clusterId: cluster.value?.clusterId ?? null,
+    log: log.value,
+    inspection,
+    configuration: configurationIn(inspection, log.value),
+  }
+}
+
+/**
+ * Returns the latest configuration in the log, committed or not; else that of the snapshot; else
+ * that of the founding servers.
+ */
+function configurationIn(
+  { snapshot, cluster }: Inspection,
+  { entries }: InspectedLog,
+): Configuration | null {
+  const entry = entries.findLast(({ kind }: Entry) => kind === 'configuration')
+  const bytes = entry?.command ?? snapshot.value?.configuration ?? null
+  if (bytes !== null) return decodeConfiguration(bytes)
+  const founders = cluster.value?.founders ?? null
+  if (founders === null) return null
+  const voters = founders.map(({ id }) => id)
+  const incarnations = new Map(founders.map(({ id, incarnation }) => [id, incarnation]))
+  return { voters, votersOld: null, learners: [], addresses: new Map(), incarnations }
+}
+
+/**
+ * Plans the recovery. Throws {@link RecoveryError} if the quorum is not lost, or if the directories
+ * do not belong together.
+ */
+export function planRecovery(survivors: readonly Survivor[]): RecoveryPlan {
+  requireOneCluster(survivors)
+  const [best] = [...survivors].sort(byLog)
+  if (best === undefined) throw new RecoveryError('name at least one data directory')
+  requireMembers(best, survivors)
+  const groups = groupsOf(best)
+  const there = new Set(survivors.map(({ serverId }) => serverId))
+  const left = groups.map((group) => group.filter((id) => there.has(id)).length)
+  if (groups.every((group, i) => (left[i] ?? 0) >= majorityOf(group.length))) {
+    const names = groups[0]?.filter((id) => there.has(id)).join(', ')
+    const remedy = `start these servers${removalOf(unusableMembers(best.configuration))}`
+    throw new RecoveryError(`no recovery is needed, because ${names} are a majority; ${remedy}`)
+  }
+  const { lastIndex, lastTerm } = best.log
+  return {
+    best,
+    survivors,
+    missing: [...new Set(groups.flat())].filter((id) => !there.has(id)),
+    // It is unknown whether the last configuration is committed. If it is joint, the old group may
+    // have continued without it, or the new group may have moved past it. Neither has a majority
+    // without a server whose directory is here.
+    losesNothing: groups.every(
+      (group, i) => (left[i] ?? 0) > group.length - majorityOf(group.length),
+    ),
+    term: Math.max(...survivors.map(({ log }) => log.currentTerm)) + 1,
+    confirmation: `${best.serverId}-${lastIndex}@${lastTerm}-${best.logId.slice(0, 6)}`,
+  }
+}
+
+function requireOneCluster(survivors: readonly Survivor[]): void {
+  const clusters = new Set(survivors.map(({ clusterId }) => clusterId))
+  if (clusters.size > 1) {
+    const list = survivors.map(({ path, clusterId }) => `${path}: ${clusterId ?? 'none'}`)
+    throw new RecoveryError(`the directories belong to different clusters (${list.join(', ')})`)
+  }
+  for (const one of survivors) {
+    const other = survivors.find((it) => it !== one && it.serverId === one.serverId)
+    if (other === undefined) continue
+    throw new RecoveryError(`${one.path} and ${other.path} both belong to server ${one.serverId}`)
+  }
+}
+
+/**
+ * Rejects a directory from before its server was added again with a new one. Such a directory does
+ * not count as a voter: entries committed since then may be missing from it, and the other servers
+ * reject it.
+ */
+function requireMembers({ configuration }: Survivor, survivors: readonly Survivor[]): void {
+  if (configuration === null) return
+  for (const { path, serverId, logId } of survivors) {
+    const expected = incarnationOf(configuration, serverId)
+    if (expected === null || expected === incarnationOfLog(logId)) continue
+    throw new RecoveryError(
+      `${path} is outdated, because ${serverId} has since been added with a new directory; leave ` +
+        'it out',
+    )
+  }
+}
+
+function groupsOf({ configuration, path }: Survivor): (readonly string[])[] {
+  if (configuration === null || configuration.voters.length === 0) {
+    throw new RecoveryError(`${path} has no list of voters`)
+  }
+  const { voters, votersOld } = configuration
+  return votersOld === null ? [voters] : [voters, votersOld]
+}
+
+/** Returns the members whose address cannot be used. */
+function unusableMembers(configuration: Configuration | null): string[] {
+  const addresses = [...(configuration?.addresses ?? [])]
+  return addresses.filter(([, address]) => hostAndPort(address) === null).map(([id]) => quoted(id))
+}
+
+function removalOf(members: readonly string[]): string {
+  if (members.length === 0) return ''
+  const commands = members.map((id) => `kontiki member remove ${id}`).join(', ')
+  return `, and remove the members whose address cannot be used: ${commands}`
+}
+
+function byLog({ log: one }: Survivor, { log: other }: Survivor): number {
+  return other.lastTerm - one.lastTerm || other.lastIndex - one.lastIndex
+}
+
+/*
+ * Writing the data directory of a new cluster with one voter. cluster.json is written last. Servers
+ * reject a directory without it, so an interrupted recovery cannot be used by mistake.
+ */
+
+export interface NewCluster {
+  /** The name of the only voter. */
+  readonly serverId: string
+  readonly address: string
+  /** The number of revisions to skip; null for the default. With 0, no index is skipped either. */
+  readonly bumpRevision: number | null
+}
+
+/** The data of the most complete directory. */
+export interface OldData {
+  readonly snapshot: (SnapshotPoint & { readonly content: Iterable<Uint8Array> }) | null
+  /** The entries after the snapshot. */
+  readonly entries: readonly Entry[]
+  readonly isStore: boolean
+  /** Higher than all terms in the remaining directories. */
+  readonly term: number
+}
+
+/** Maximum size of the commands in one save, which is a single write. */
+const saveBytesMax = 4 * 1024 * 1024
+
+/** Writes the directory and returns the id of the new cluster. `into` must be missing or empty. */
+export async function writeDirectory(
+  into: string,
+  { best, term }: RecoveryPlan,
+  cluster: NewCluster,
+): Promise<string> {
+  const clusterId = randomBytes(8).toString('hex')
+  const disk = new ReadOnlyDisk(best.path)
+  const point = best.inspection.snapshot.value
+  const snapshot = point && { ...point, content: snapshotContent(disk, point, crc32) }
+  const old = { snapshot, entries: best.log.entries, isStore: hasStore(best.path), term }
+  await createDirectory({ flag: '--into', path: into, serverId: cluster.serverId }, async (log) => {
+    await writeRecoveredState(log, old, cluster, Date.now())
+    return { clusterId, founders: null }
+  })
+  return clusterId
+}
+
+/**
+ * Fills the new log. A store gets one snapshot, at a later index and revision. Any other machine
+ * gets the old snapshot and log, and its server skips the indexes when it first starts.
+ */
+export async function writeRecoveredState(
+  log: SegmentedLog,
+  { snapshot, entries, isStore, term }: OldData,
+  { serverId, address, bumpRevision }: NewCluster,
+  nowMs: number,
+): Promise<void> {
+  const state = { currentTerm: term, votedFor: serverId, truncateFrom: null }
+  const incarnations = new Map([[serverId, incarnationOfLog(log.logId)]])
+  const addresses = new Map([[serverId, address]])
+  const alone = encodeConfiguration(
+    makeConfiguration([serverId], null, [], addresses, incarnations),
+  )
+  const lastIndex = entries.at(-1)?.index ?? snapshot?.lastIndex ?? 0
+  if (isStore && bumpRevision !== 0) {
+    const store = new StoreMachine()
+    const content = snapshotAfter(store, snapshot?.content ?? null, entries, crc32)
+    const { revision } = store.describe()
+    const index = continuationOf(Math.max(lastIndex, revision), nowMs)
+    const raised = withRevision(content, bumpRevision === null ? index : revision + bumpRevision)
+    const point = { lastIndex: index, lastTerm: term, configuration: alone }
+    return saveSnapshot(log, state, point, raised)
+  }
+  if (snapshot !== null) {
+    const point = { ...snapshot, configuration: withoutIncarnations(snapshot.configuration) }
+    await saveSnapshot(log, state, point, snapshot.content)
+  }
+  for (const portion of portions(entries)) {
+    await save(log, { ...state, entries: portion.map(asOfTheNewCluster) })
+  }
+  // The server skips indexes only if the configuration is the first entry of its term.
+  const last = bumpRevision === 0 ? [entry(lastIndex + 1, term, 'noop', noBytes)] : []
+  last.push(entry(lastIndex + last.length + 1, term, 'configuration', alone))
+  await save(log, { ...state, entries: last })
+}
+
+/**
+ * Removes from a configuration what does not apply to the new cluster. The incarnations identify
+ * the old data directories: a joining server reads them first, and would reject the server that
+ * sends it the rest of the log. Unusable addresses would cause warnings.
+ */
+function withoutIncarnations(bytes: Uint8Array): Uint8Array {
+  const configuration = decodeConfiguration(bytes)
+  if (configuration === null) return bytes
+  const { voters, votersOld, learners, addresses } = configuration
+  const usable = new Map([...addresses].filter(([, address]) => hostAndPort(address) !== null))
+  return encodeConfiguration(makeConfiguration(voters, votersOld, learners, usable))
+}
+
+function asOfTheNewCluster(old: Entry): Entry {
+  if (old.kind !== 'configuration') return old
+  return { ...old, command: withoutIncarnations(old.command) }
+}
+
+function* portions(entries: readonly Entry[]): Generator<Entry[]> {
+  let portion: Entry[] = []
+  let bytes = 0
+  for (const one of entries) {
+    portion.push(one)
+    bytes += one.command.length
+    if (bytes < saveBytesMax) continue
+    yield portion
+    portion = []
+    bytes = 0
+  }
+  if (portion.length > 0) yield portion
+}

@@ -1,0 +1,468 @@
+/**
+ * `kontiki status`: asks all servers of a cluster for their status, and prints it as a table or as
+ * JSON.
+ */
+import { Command, Option } from 'commander'
+import { bytesCodecs, type Client, openClient, type ServerReport, type ServerStatus } from 'kontiki'
+import {
+  addressList,
+  type ClusterFlags,
+  duration,
+  durationText,
+  serversOption,
+  tlsOption,
+  userOption,
+} from '../cli/arguments.ts'
+import { type Column, type Paint, printLines, sizeText, tableLines } from '../cli/terminal.ts'
+import { interruption, sleep } from '../cli/waiting.ts'
+
+export interface StatusFlags extends ClusterFlags {
+  readonly timeout: number
+  readonly json?: true
+  readonly watch?: number | true
+}
+
+/** A healthy server answers within milliseconds. A longer wait for another one is of no use. */
+const defaultTimeoutMs = 2000
+
+const defaultWatchMs = 1000
+
+/** Moves the cursor to the upper left corner and clears the screen. */
+const freshScreen = '\u001b[H\u001b[2J'
+
+/** Creates a command that asks all servers for their status. */
+export function askingCommand(name: string): Command {
+  return new Command(name)
+    .addOption(serversOption().makeOptionMandatory())
+    .addOption(tlsOption())
+    .addOption(userOption())
+    .addOption(
+      new Option('--timeout <time>', 'how long to wait for the answer of a server')
+        .argParser(duration(1, 60_000))
+        .default(defaultTimeoutMs, durationText(defaultTimeoutMs)),
+    )
+    .option('--json', 'print one JSON object')
+}
+
+export function statusCommand(): Command {
+  return askingCommand('status')
+    .description(
+      'Shows the state of all servers: those listed, and the members that they report. Exit ' +
+        'status: 0 if the leader answers, 1 if there is none or the servers belong to several ' +
+        'clusters.',
+    )
+
+    .addOption(
+      new Option('--watch [time]', 'repeat at this interval, by default every second') //
+        .argParser(duration(100, 3_600_000)),
+    )
+    .action((given: StatusFlags) => status(given))
+}
+
+async function status(given: StatusFlags): Promise<void> {
+  const servers = addressList(given.servers)
+  const signal = interruption()
+  for (;;) {
+    const reports = await askAll(clientsFor(given), servers, given.timeout)
+    signal.throwIfAborted()
+    const clusters = clustersIn(reports)
+    const view = viewOf(reports)
+    show(view, clusters, given)
+    if (given.watch === undefined) {
+      process.exitCode = view.leader === null || clusters.length > 0 ? 1 : 0
+      return
+    }
+    await sleep(given.watch === true ? defaultWatchMs : given.watch, signal)
+  }
+}
+
+export function clientsFor({
+  tls,
+  user,
+}: ClusterFlags): (servers: readonly string[]) => StatusClient {
+  return (servers) => openClient({ servers, tls, login: user, codecs: bytesCodecs })
+}
+
+function show(
+  view: ClusterView,
+  clusters: readonly ClusterPart[],
+  { json, watch }: StatusFlags,
+): void {
+  const { stdout } = process
+  if (json) {
+    const several = { clusters: clusters.map((one) => ({ ...one, view: jsonOf(one.view) })) }
+    const content = clusters.length === 0 ? jsonOf(view) : several
+    printLines([JSON.stringify(content)])
+    return
+  }
+  if (watch !== undefined && stdout.isTTY) stdout.write(freshScreen)
+  printLines((paint) => {
+    return clusters.length === 0 ? statusLines(view, paint) : clustersLines(clusters, paint)
+  })
+  if (watch !== undefined && !stdout.isTTY) stdout.write('\n')
+}
+
+function jsonOf({ leader, ...view }: ClusterView): object {
+  return {
+    leader: leader === null ? null : { id: leader.id, term: leader.term },
+    ...view,
+  }
+}
+
+/*
+ * The view of a cluster, built from the status of each server. It uses only what a server reports
+ * about itself: a follower's report does not prove that its leader is running.
+ */
+
+export type StatusClient = Pick<
+  Client<Uint8Array, Uint8Array, Uint8Array, Uint8Array>,
+  'status' | 'close'
+>
+
+/** The status of one server, or the reason why there is none. */
+export interface ReportedServer {
+  /** The server's name. If it has not answered and the command line has no name: its address. */
+  readonly id: string
+  readonly address: string
+  readonly status: ServerStatus | null
+  /** Number of entries that are committed but not applied on this server; null if unknown. */
+  readonly lag: number | null
+  /** Why `status` is null. */
+  readonly error: { readonly code: string; readonly message: string } | null
+}
+
+export interface ClusterView {
+  readonly servers: readonly ReportedServer[]
+  /** The highest reported term; null if no server answers. */
+  readonly term: number | null
+  /**
+   * The server that reports itself as leader of that term, or null. A leader of an earlier term has
+   * been replaced and has not noticed yet.
+   */
+  readonly leader: ServerStatus | null
+  /** According to the leader, or else to the server with the highest commit index. */
+  readonly voters: readonly string[]
+  readonly votersOld: readonly string[] | null
+  readonly learners: readonly string[]
+}
+
+/**
+ * Asks all listed servers for their status, and then those that their answers mention: other
+ * members, and servers that have moved since the list was written.
+ */
+export async function askAll(
+  open: (servers: readonly string[]) => StatusClient,
+  servers: readonly string[],
+  timeoutMs: number,
+): Promise<ServerReport[]> {
+  const reports = await ask(open, servers, timeoutMs)
+  const further = unasked(reports)
+  if (further.length === 0) return reports
+  return withoutRepetition([...reports, ...(await ask(open, further, timeoutMs))])
+}
+
+/**
+ * Keeps one report of a server that was asked at several addresses: its answer, or the first
+ * failure.
+ */
+function withoutRepetition(reports: readonly ServerReport[]): ServerReport[] {
+  const answered = new Set(reports.map(({ status }) => status?.id))
+  return reports.filter(({ id, status }, i) => {
+    if (id === null || status !== null) return true
+    return !answered.has(id) && reports.findIndex((report) => report.id === id) === i
+  })
+}
+
+async function ask(
+  open: (servers: readonly string[]) => StatusClient,
+  servers: readonly string[],
+  timeoutMs: number,
+): Promise<ServerReport[]> {
+  const client = open(servers)
+  try {
+    return await client.status({ timeoutMs })
+  } finally {
+    await client.close()
+  }
+}
+
+/**
+ * Returns `name=host:port` of each member that has not answered and whose address was not asked
+ * yet.
+ */
+function unasked(reports: readonly ServerReport[]): string[] {
+  const answered = new Set(reports.map(({ status }) => status?.id))
+  const addresses = new Set(reports.map(({ address }) => address))
+  const found = new Set<string>()
+  for (const { status } of reports) {
+    for (const [id, address] of Object.entries(status?.addresses ?? {})) {
+      if (address !== '' && !answered.has(id) && !addresses.has(address)) {
+        found.add(`${id}=${address}`)
+      }
+    }
+  }
+  return [...found]
+}
+
+export function viewOf(reports: readonly ServerReport[]): ClusterView {
+  const statuses = reports.flatMap(({ status }) => (status === null ? [] : [status]))
+  const term = highest(statuses.map((status) => status.term))
+  const commitIndex = highest(statuses.map((status) => status.commitIndex))
+  const leader = statuses.find((status) => status.role === 'leader' && status.term === term)
+  const knowing = leader ?? statuses.find((status) => status.commitIndex === commitIndex)
+  return {
+    servers: reports.map(({ id, address, status, error }) => ({
+      id: status?.id ?? id ?? address,
+      address,
+      status,
+      lag: status === null ? null : Math.max(0, (commitIndex ?? 0) - status.lastApplied),
+      error: error === null ? null : { code: error.code, message: error.message },
+    })),
+    term,
+    leader: leader ?? null,
+    voters: knowing?.voters ?? [],
+    votersOld: knowing?.votersOld ?? null,
+    learners: knowing?.learners ?? [],
+  }
+}
+
+function highest(numbers: readonly number[]): number | null {
+  return numbers.length === 0 ? null : Math.max(...numbers)
+}
+
+/** Returns the voters that answer. */
+export function answering({ servers }: ClusterView, voters: readonly string[]): string[] {
+  return voters.filter((id) => servers.some(({ status }) => status?.id === id))
+}
+
+/** Returns the voters that report this leader, including the leader itself. */
+export function following(view: ClusterView, leader: ServerStatus): string[] {
+  return leader.voters.filter((id) =>
+    view.servers.some(
+      ({ status }) =>
+        status?.id === id && status.leaderId === leader.id && status.term === leader.term,
+    ),
+  )
+}
+
+/** The servers that belong to one cluster, and a view of only these. */
+export interface ClusterPart {
+  readonly clusterId: string
+  readonly ids: readonly string[]
+  readonly view: ClusterView
+}
+
+/**
+ * Groups the servers by cluster if they belong to more than one. Terms, logs and leaders of
+ * different clusters are unrelated. Servers that do not report a cluster are left out.
+ */
+export function clustersIn(reports: readonly ServerReport[]): ClusterPart[] {
+  const byCluster = new Map<string, ServerReport[]>()
+  for (const report of reports) {
+    const clusterId = report.status?.cluster?.clusterId ?? null
+    if (clusterId === null) continue
+    byCluster.set(clusterId, [...(byCluster.get(clusterId) ?? []), report])
+  }
+  if (byCluster.size < 2) return []
+  return [...byCluster].map(([clusterId, own]) => {
+    const view = viewOf(own)
+    return { clusterId, ids: view.servers.map(({ id }) => id), view }
+  })
+}
+
+/** Describes how servers are spread over several clusters, and how to move all into the largest. */
+export function clustersLine(clusters: readonly ClusterPart[]): string {
+  const each = clusters.map(({ clusterId, ids }) => `${clusterId}: ${ids.join(', ')}`)
+  const [largest, ...others] = [...clusters].sort((a, b) => b.ids.length - a.ids.length)
+  const moving = others.flatMap(({ view }) => view.servers)
+  const members = largest?.view.voters ?? []
+  const commands = moving.flatMap(({ id, address }) => {
+    const remove = members.includes(id) ? [`kontiki member remove ${id}`] : []
+    return [...remove, `kontiki member add ${id}=${address}`]
+  })
+  return (
+    `these servers belong to ${clusters.length} clusters: ${each.join('; ')}. To move ` +
+    `${moving.map(({ id }) => id).join(', ')} to cluster ${largest?.clusterId} and discard their ` +
+    'own data, stop them, empty their data directories, start them with --join, and run: ' +
+    commands.join('; ')
+  )
+}
+
+/* The text output: a table, and a summary in words. */
+
+const columns: readonly Column[] = [
+  { title: 'server' },
+  { title: 'address' },
+  { title: 'state' },
+  { title: 'term', align: 'right' },
+  { title: 'leader' },
+  { title: 'commitIndex', align: 'right' },
+  { title: 'lastApplied', align: 'right' },
+  { title: 'lag', align: 'right' },
+  { title: 'sessions', align: 'right' },
+  { title: 'uptime', align: 'right' },
+]
+
+/** Returns the table, a line about the leader, and a line for each problem. */
+export function statusLines(view: ClusterView, paint: Paint): string[] {
+  const rows = view.servers.map((server) => row(server, view, paint))
+  const summary = [leaderLine(view), ...storeLines(view)]
+  return [...tableLines(columns, rows, paint), '', ...summary, ...remarks(view)]
+}
+
+/** Returns a description of the problem, and the status of each cluster. */
+export function clustersLines(clusters: readonly ClusterPart[], paint: Paint): string[] {
+  const each = clusters.flatMap(({ view }) => ['', ...statusLines(view, paint)])
+  return [`${paint('red', '!')} ${clustersLine(clusters)}`, ...each]
+}
+
+function row({ id, address, status, lag, error }: ReportedServer, view: ClusterView, paint: Paint) {
+  if (status === null) {
+    if (error?.code === 'DENIED') return [id, address, paint('red', 'login refused')]
+    const state = error?.code === 'TIMEOUT' ? 'silent' : 'unreachable'
+    return [id, address, paint('red', state)]
+  }
+  const state = stateOf(status, view)
+  return [
+    id,
+    address,
+    state === 'leader' ? paint('green', state) : state,
+    String(status.term),
+    status.leaderId ?? '-',
+    String(status.commitIndex),
+    String(status.lastApplied),
+    String(lag),
+    String(status.sessions),
+    durationOf(status.uptimeMs),
+  ]
+}
+
+function stateOf(status: ServerStatus, { leader, learners }: ClusterView): string {
+  if (status.role === 'leader') return status.id === leader?.id ? 'leader' : 'was leader'
+  if (status.role === 'follower' && learners.includes(status.id)) return 'learner'
+  return status.role
+}
+
+/** Returns the remedy if a server that may be the leader has refused the login, or else null. */
+export function refusedLoginLine({ leader, servers }: ClusterView): string | null {
+  if (leader !== null || !servers.some(({ error }) => error?.code === 'DENIED')) return null
+  return (
+    'the login was refused, so the leader is unknown; use --user with its password in ' +
+    'KONTIKI_PASSWORD, or --tls with the certificate of a user'
+  )
+}
+
+/** Returns the leader and its followers, or the reason why no leader was found. */
+export function leaderLine(view: ClusterView): string {
+  const { leader, voters, term } = view
+  const refused = refusedLoginLine(view)
+  if (refused !== null) return refused
+  if (term === null) return 'no leader: no server answers'
+  if (leader === null) {
+    const answers = `${answering(view, voters).length} of ${voters.length} voters answer`
+    return `no leader: no server leads in term ${term}; ${answers}`
+  }
+  const followers = following(view, leader).length
+  const size = leader.voters.length
+  return `${leader.id} leads in term ${leader.term}, with ${followers} of ${size} voters`
+}
+
+/** Returns the size of the store, as the leader reports it. Other state machines have none. */
+function storeLines({ leader }: ClusterView): string[] {
+  const { keys, revision, compactRevision, ...sizes } = leader?.machine ?? {}
+  const { bytes, historyBytes, quotaBytes, isFull } = sizes
+  if (typeof bytes !== 'number' || typeof quotaBytes !== 'number') return []
+  const size = `${sizeText(bytes)} of ${sizeText(quotaBytes)}`
+  const from = Number(compactRevision) > 0 ? `from revision ${compactRevision}` : 'from the start'
+  const history = `${sizeText(Number(historyBytes))} of it for the history ${from}`
+  const full = 'the store is full and rejects new data: delete keys, or raise --quota-bytes'
+  return [
+    `the store has ${keys} keys at revision ${revision}, ${size}, ${history}`,
+    ...(isFull === true ? [full] : []),
+  ]
+}
+
+function remarks(view: ClusterView): string[] {
+  const { servers, leader, votersOld, voters } = view
+  const change =
+    votersOld === null ? [] : [`a membership change is in progress: from ${votersOld} to ${voters}`]
+  return [
+    ...servers.flatMap(({ id, error }) => (error === null ? [] : [`${id}: ${error.message}`])),
+    ...servers.flatMap((server) => standing(server)),
+    ...servers.flatMap((server) => unwell(server)),
+    ...servers.flatMap((server) => gone(server, leader)),
+    ...servers.flatMap((server) => strangerIn(server)),
+    ...releases(view),
+    ...deployment(view),
+    ...change,
+  ]
+}
+
+/** Reports the release of each server, if they differ. */
+function releases({ servers }: ClusterView): string[] {
+  const each = servers.flatMap(({ id, status }) => {
+    // Builds before 0.2.0 announce none.
+    return status === null ? [] : [{ id, release: status.versions?.release ?? '0.1.0' }]
+  })
+  if (new Set(each.map(({ release }) => release)).size < 2) return []
+  const list = each.map(({ id, release }) => `${id} has ${release}`).join(', ')
+  return [`the servers run different releases: ${list}`]
+}
+
+/** Reports that a new version of a program waits for members that still run an old one. */
+function deployment({ servers, leader }: ClusterView): string[] {
+  const versions = servers.flatMap(({ id, status }) => {
+    const version = status?.features?.known.version
+    return version === undefined ? [] : [{ id, version }]
+  })
+  const newest = highest(versions.map(({ version }) => version))
+  const active = leader?.features?.active?.version
+  if (newest === null || active === undefined || newest <= active) return []
+  const list = versions.map(({ id, version }) => `${id} has ${version}`).join(', ')
+  return [`version ${newest} of the state machine is not active until all members have it: ${list}`]
+}
+
+/** Reports what a server waits for, and which servers reject it or are rejected by it. */
+function standing({ id, status }: ReportedServer): string[] {
+  const cluster = status?.cluster ?? null
+  if (cluster === null) return []
+  const waiting = cluster.waiting === null ? [] : [cluster.waiting]
+  return [...waiting, ...cluster.refusals].map((line) => `${id}: ${line}`)
+}
+
+function unwell({ id, status }: ReportedServer): string[] {
+  if (status?.disk === 'full')
+    return [`${id}: disk full: it accepts no commands until space is free`]
+  if (status?.disk === 'silent') return [`${id}: disk hangs: no write has completed recently`]
+  return []
+}
+
+/** Reports a server that still follows a former leader, or is one. */
+function gone({ id, status }: ReportedServer, leader: ServerStatus | null): string[] {
+  if (status === null || status.leaderId === null || status.leaderId === leader?.id) return []
+  if (status.role === 'leader') return [`${id}: still acts as leader of term ${status.term}`]
+  return [`${id}: last followed ${status.leaderId}, in term ${status.term}`]
+}
+
+/** Reports a server at an address that the configuration has for another server. */
+function strangerIn({ address, status }: ReportedServer): string[] {
+  if (status === null) return []
+  const known = Object.entries(status.addresses).find(([, at]) => at === address)
+  if (known === undefined || known[0] === status.id) return []
+  return [`${address}: this is the address of ${known[0]}, but ${status.id} answers there`]
+}
+
+/** Formats a duration in at most two units: `3d 4h`, `2m 5s`. */
+export function durationOf(ms: number): string {
+  const seconds = Math.floor(ms / 1000)
+  const parts: [number, string][] = [
+    [Math.floor(seconds / 86_400), 'd'],
+    [Math.floor(seconds / 3600) % 24, 'h'],
+    [Math.floor(seconds / 60) % 60, 'm'],
+    [seconds % 60, 's'],
+  ]
+  const first = parts.findIndex(([amount]) => amount > 0)
+  if (first === -1) return '0s'
+  const shown = parts.slice(first, first + 2).filter(([amount]) => amount > 0)
+  return shown.map(([amount, unit]) => `${amount}${unit}`).join(' ')
+}

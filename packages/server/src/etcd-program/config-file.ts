@@ -1,0 +1,90 @@
+/** `--config-file` of `kontiki-etcd`: etcd's file in YAML, as flags. */
+import { existsSync } from 'node:fs'
+import { readTextFile, userPath } from 'kontiki/internal/disk'
+import { isMap, isNode, isScalar, LineCounter, parseDocument, YAMLError } from 'yaml'
+import { encodingProblem } from '../cli/arguments.ts'
+import { systemReason } from '../cli/errors.ts'
+import { belongsTo } from './start.ts'
+import { listOf } from './tls.ts'
+
+export interface FileFlag {
+  readonly name: string
+  readonly value: string
+  /** `file:line`. */
+  readonly place: string
+  /** Whether the value is a map, which no flag accepts. */
+  readonly isMap: boolean
+}
+
+/** The sections of the file, and how the names of their flags begin. */
+const sections: ReadonlyMap<string, string> = new Map([
+  ['client-transport-security', ''],
+  ['peer-transport-security', 'peer-'],
+])
+
+/** Names in these sections that differ from their flags. */
+const flagOfKey: ReadonlyMap<string, string> = new Map([
+  ['allowed-cn', 'client-cert-allowed-cn'],
+  ['allowed-hostname', 'client-cert-allowed-hostname'],
+  ['peer-allowed-cn', 'peer-cert-allowed-cn'],
+  ['peer-allowed-hostname', 'peer-cert-allowed-hostname'],
+])
+
+/** Returns the flags in a file. As in etcd, the first document counts, and the last equal name. */
+export function readEtcdFile(path: string): FileFlag[] {
+  const lineCounter = new LineCounter()
+  const { document, content } = load(path, lineCounter)
+  if (!(content instanceof Map) || !isMap(document.contents)) {
+    throw new Error(`--config-file ${path} must have lines such as 'name: a'`)
+  }
+  const flagOf = (keys: string[], name: string, given: unknown): FileFlag[] => {
+    if (given === null) return []
+    const node = document.getIn(keys, true)
+    const offset = isNode(node) ? node.range?.[0] : undefined
+    const place = offset === undefined ? path : `${path}:${lineCounter.linePos(offset).line}`
+    const written = isScalar(node) ? node.source : undefined
+    const value = textOf(name, given, written, content)
+    const problem = encodingProblem(value)
+    if (problem !== null) throw new Error(`${place}: ${name} is invalid. ${problem}`)
+    return [{ name: flagOfKey.get(name) ?? name, value, place, isMap: given instanceof Map }]
+  }
+  return [...content].flatMap(([key, value]) => {
+    const prefix = sections.get(key)
+    if (prefix === undefined || !(value instanceof Map)) return flagOf([key], `${key}`, value)
+    return [...value].flatMap(([inner, one]) => flagOf([key, inner], `${prefix}${inner}`, one))
+  })
+}
+
+function load(path: string, lineCounter: LineCounter) {
+  try {
+    const options = { lineCounter, merge: true, uniqueKeys: false, logLevel: 'error' } as const
+    const document = parseDocument(readTextFile(path), options)
+    const problem = document.errors.find(({ code }) => code !== 'MULTIPLE_DOCS')
+    if (problem !== undefined) throw problem
+    return { document, content: document.toJS({ mapAsMap: true }) as unknown }
+  } catch (error) {
+    const reason = error instanceof YAMLError ? error.message.split(':\n')[0] : systemReason(error)
+    throw new Error(`cannot read --config-file ${path}: ${reason}`)
+  }
+}
+
+/**
+ * Returns a value as on the command line. YAML turns `01` into the number 1, and etcd makes that
+ * the name `1`. A name or directory stays as written, unless that other one is already in use.
+ */
+function textOf(
+  name: string,
+  value: unknown,
+  written: string | undefined,
+  file: ReadonlyMap<unknown, unknown>,
+): string {
+  const text = `${value}`
+  if (typeof value === 'number' && name.endsWith('progress-notify-interval')) return `${text}ns`
+  if (typeof value === 'string' || written === undefined) return text
+  if (name === 'data-dir') return existsSync(text) ? text : written
+  if (name !== 'name') return text
+  const members = listOf(`${file.get('initial-cluster') ?? ''}`)
+  const isListed = members.some((member) => member.startsWith(`${text}=`))
+  const dataDir = userPath(`${file.get('data-dir') || `${text}.etcd`}`)
+  return isListed || belongsTo(dataDir, text) ? text : written
+}

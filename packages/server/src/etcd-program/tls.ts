@@ -1,0 +1,219 @@
+/**
+ * The flags of `kontiki-etcd` for TLS. They follow the rules of etcd, so that its certificates can
+ * stay in use: clients and peers have separate files, and a certificate proves a host, not the name
+ * of a member. docs/operations/tls.md describes them.
+ */
+import { constants, X509Certificate } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { isIP } from 'node:net'
+import { type DetailedPeerCertificate, getCiphers, type TlsOptions } from 'node:tls'
+import { parseSwitch } from 'kontiki/internal/base/quantities.js'
+import { decodeText } from 'kontiki/internal/disk'
+import { Credentials, type TlsFiles } from 'kontiki/internal/transport'
+import { systemReason } from '../cli/errors.ts'
+import { automaticTls } from '../commands/certs.ts'
+import { isPublic } from '../commands/serve.ts'
+
+type Flags = ReadonlyMap<string, string>
+
+/** The names of the flags for the connections of clients, and for those between the servers. */
+const sides = {
+  client: {
+    cert: 'cert-file',
+    key: 'key-file',
+    ca: 'trusted-ca-file',
+    needsCertificate: 'client-cert-auth',
+    auto: 'auto-tls',
+    revoked: 'client-crl-file',
+    names: 'client-cert-allowed-cn',
+    hosts: 'client-cert-allowed-hostname',
+  },
+  peer: {
+    cert: 'peer-cert-file',
+    key: 'peer-key-file',
+    ca: 'peer-trusted-ca-file',
+    needsCertificate: 'peer-client-cert-auth',
+    auto: 'peer-auto-tls',
+    revoked: 'peer-crl-file',
+    names: 'peer-cert-allowed-cn',
+    hosts: 'peer-cert-allowed-hostname',
+  },
+} as const
+
+type TlsSide = keyof typeof sides
+
+export const tlsFlags: readonly string[] = [
+  ...Object.values(sides).flatMap((side) => Object.values(side)),
+  ...['cipher-suites', 'tls-min-version', 'tls-max-version'],
+]
+
+export function isOn(flags: Flags, name: string): boolean {
+  return !isOff(flags.get(name) ?? '')
+}
+
+export function isOff(value: string): boolean {
+  return parseSwitch(value) === false
+}
+
+export function listOf(text = ''): string[] {
+  return text
+    .split(',')
+    .map((one) => one.trim())
+    .filter((one) => one !== '')
+}
+
+export function isEncrypted(url: string): boolean {
+  return /^(https|unixs):/.test(url)
+}
+
+/** Returns where the URLs to listen on protect less than an operator may expect. */
+export function tlsWarnings(flags: Flags, side: TlsSide, urls: readonly string[]): string[] {
+  const flag = Object.values(sides[side]).find((name) => isOn(flags, name))
+  if (flag === undefined) {
+    const exposed = urls.filter(
+      (url) => url.startsWith('http:') && isPublic(url.split('/')[2] ?? ''),
+    )
+    return exposed.map((url) => `${url} is open to other machines without TLS; use https://`)
+  }
+  return urls.flatMap((url) => {
+    if (!isEncrypted(url)) return [`${url} is not encrypted, despite --${flag}`]
+    const { ca } = sides[side]
+    return isOn(flags, ca) ? [] : [`${url} accepts connections without a certificate; see --${ca}`]
+  })
+}
+
+/** Returns the TLS for the URLs to listen on, if one needs it. Throws if a file is not usable. */
+export function tlsFrom(
+  flags: Flags,
+  side: TlsSide,
+  urls: readonly string[],
+): TlsFiles | undefined {
+  const url = urls.find(isEncrypted)
+  if (url === undefined) return undefined
+  const { cert, key, ca, auto, needsCertificate, revoked, names, hosts } = sides[side]
+  const needs = (needed: string, ...needing: string[]): void => {
+    const name = needing.find((one) => isOn(flags, one))
+    if (name !== undefined && !isOn(flags, needed)) throw new Error(`--${name} needs --${needed}`)
+  }
+  needs(ca, needsCertificate, revoked, names, hosts)
+  needs(cert, key, ca)
+  needs(key, cert)
+  const options = side === 'client' ? protocolOf(flags) : {}
+  const [certFile = '', keyFile = '', caFile = ''] = [cert, key, ca].map((one) => flags.get(one))
+  if (certFile === '') {
+    if (isOn(flags, auto)) return automaticTls(options)
+    throw new Error(`${url} needs --${cert} and --${key}, or --${auto}`)
+  }
+  const rules = { options, checksServers: true, problemOf: checkOf(flags, side) }
+  const files = { caFile, certFile, keyFile, rules }
+  // Fails before the data directory is created.
+  new Credentials(files, null)
+  return files
+}
+
+/** Returns the versions and ciphers for clients. Servers always use TLS 1.3 with each other. */
+function protocolOf(flags: Flags): TlsOptions {
+  const versionOf = (flag: string, usual: string): 'TLSv1.2' | 'TLSv1.3' => {
+    const text = flags.get(flag) || usual
+    if (/^TLS ?v?1\.2$/i.test(text)) return 'TLSv1.2'
+    if (/^TLS ?v?1\.3$/i.test(text)) return 'TLSv1.3'
+    throw new Error(`--${flag} must be TLS1.2 or TLS1.3; it is '${text}'`)
+  }
+  const minVersion = versionOf('tls-min-version', 'TLS1.2')
+  const maxVersion = versionOf('tls-max-version', 'TLS1.3')
+  if (minVersion > maxVersion) throw new Error('--tls-min-version is above --tls-max-version')
+  const ciphers = listOf(flags.get('cipher-suites')).map(cipherOf).join(':')
+  // In a second handshake, a client could change its certificate after the checks.
+  const secureOptions = constants.SSL_OP_NO_RENEGOTIATION
+  return { minVersion, maxVersion, secureOptions, ...(ciphers === '' ? {} : { ciphers }) }
+}
+
+/** Translates the name of a cipher suite from that of IANA to that of OpenSSL. */
+function cipherOf(name: string): string {
+  const short = name
+    .replace(/^TLS_(RSA_)?|WITH_|CBC_|(?<=POLY1305)_SHA256|(?<=AES)_/g, '')
+    .replaceAll('_', '-')
+  const cipher = name.includes('_WITH_') ? short : name
+  if (getCiphers().includes(cipher.toLowerCase())) return cipher
+  throw new Error(`--cipher-suites has ${name}, which is unknown or too weak; remove it`)
+}
+
+/** Returns the checks of a certificate that a trusted authority has signed. */
+function checkOf(flags: Flags, side: TlsSide): (one: DetailedPeerCertificate) => string | null {
+  const names = listOf(flags.get(sides[side].names))
+  const hosts = listOf(flags.get(sides[side].hosts))
+  const path = flags.get(sides[side].revoked) ?? ''
+  if (path !== '') revokedIn(path)
+  return (certificate) => {
+    if (names.length > 0 && !names.includes(certificate.subject?.CN as string)) {
+      return `has no name of --${sides[side].names}`
+    }
+    if (hosts.length > 0 && !hosts.some((host) => isFor(host, certificate.raw))) {
+      return `has no host of --${sides[side].hosts}`
+    }
+    return path === '' ? null : revocationOf(certificate, path)
+  }
+}
+
+function isFor(host: string, bytes: Buffer): boolean {
+  const certificate = new X509Certificate(bytes)
+  if (isIP(host) !== 0) return certificate.checkIP(host) !== undefined
+  return certificate.checkHost(host, { subject: 'never' }) !== undefined
+}
+
+/*
+ * Lists of revoked certificates (RFC 5280, 5.1). As in etcd, the file is read for each connection,
+ * and only its serial numbers count. OpenSSL would refuse all clients once the list is out of date.
+ */
+
+function revocationOf(certificate: DetailedPeerCertificate, path: string): string | null {
+  const revoked = revokedIn(path)
+  const chain = new Set([certificate])
+  for (const { serialNumber, issuerCertificate } of chain) {
+    if (revoked.includes(BigInt(`0x${serialNumber}`))) return `is revoked by ${path}`
+    if (issuerCertificate) chain.add(issuerCertificate)
+  }
+  return null
+}
+
+/** Returns the serial numbers in a file in the format DER or PEM. */
+function revokedIn(path: string): bigint[] {
+  try {
+    const bytes = readFileSync(path)
+    const text = bytes[0] === sequenceTag ? bytes.toString('latin1') : decodeText(bytes)
+    const blocks = [...text.matchAll(/-----BEGIN X509 CRL-----([^-]*)/g)]
+    if (blocks.length === 0) return serialNumbersOf(bytes)
+    return blocks.flatMap(([, body = '']) => serialNumbersOf(Buffer.from(body, 'base64')))
+  } catch (error) {
+    const reason = error instanceof RangeError ? 'it is not a CRL' : systemReason(error)
+    throw new Error(`cannot read the revoked certificates in ${path}: ${reason}`)
+  }
+}
+
+const sequenceTag = 0x30
+const timeTags = [0x17, 0x18]
+
+function serialNumbersOf(list: Buffer): bigint[] {
+  const first = (bytes: Buffer): Buffer => elementsOf(bytes)[0]?.content ?? Buffer.of()
+  const fields = elementsOf(first(first(list)))
+  const issuedAt = fields.findIndex(({ tag }) => timeTags.includes(tag))
+  if (issuedAt < 0) throw new RangeError('no time of issue')
+  const entries = fields.slice(issuedAt).find(({ tag }) => tag === sequenceTag)
+  if (entries === undefined) return []
+  return elementsOf(entries.content).map((one) => BigInt(`0x${first(one.content).toString('hex')}`))
+}
+
+/** Splits bytes in the encoding DER. Throws a RangeError if they are incomplete. */
+function elementsOf(bytes: Buffer): { tag: number; content: Buffer }[] {
+  const elements = []
+  for (let at = 0; at < bytes.length; ) {
+    const short = bytes.readUint8(at + 1)
+    const lengthBytes = short < 0x80 ? 0 : short - 0x80
+    const start = at + 2 + lengthBytes
+    const end = start + (short < 0x80 ? short : bytes.readUintBE(at + 2, lengthBytes))
+    if (end > bytes.length) throw new RangeError('incomplete')
+    elements.push({ tag: bytes.readUint8(at), content: bytes.subarray(start, end) })
+    at = end
+  }
+  return elements
+}

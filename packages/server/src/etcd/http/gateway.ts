@@ -1,0 +1,435 @@
+/**
+ * etcd's JSON gateway: each gRPC method as a POST request below `/v3/`. The paths and the messages
+ * follow from the names of the methods, and the same handlers answer.
+ */
+import { once } from 'node:events'
+import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http'
+import type { Socket } from 'node:net'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import {
+  type BidirectionalCall,
+  GrpcError,
+  type HeaderField,
+  type Method,
+  Status,
+} from '@kontiki/grpc'
+import { noBytes } from 'kontiki/internal/base/bytes.js'
+import { certifiedNameOf } from 'kontiki/internal/transport'
+import { requestsFromJson, responseAsJson } from '../protocol/json.ts'
+import { isMessageName, type MessageName } from '../protocol/messages.ts'
+import type { Methods } from '../services/member.ts'
+
+/* Paths. */
+
+/** Clients of etcd 3.3 to 3.5 may use `/v3beta/`. */
+const prefix = /^\/v3(beta)?\//
+
+/** The methods whose paths do not follow from their names. */
+const otherPaths: Readonly<Record<string, readonly string[]>> = {
+  RangeStream: [],
+  Compact: ['kv/compaction'],
+  LeaseRevoke: ['lease/revoke', 'kv/lease/revoke'],
+  LeaseTimeToLive: ['lease/timetolive', 'kv/lease/timetolive'],
+  LeaseLeases: ['lease/leases', 'kv/lease/leases'],
+  MoveLeader: ['maintenance/transfer-leadership'],
+  UserChangePassword: ['auth/user/changepw'],
+  UserGrantRole: ['auth/user/grant'],
+  UserRevokeRole: ['auth/user/revoke'],
+  RoleGrantPermission: ['auth/role/grant'],
+  RoleRevokePermission: ['auth/role/revoke'],
+  Watch: ['watch'],
+}
+
+/** The methods whose messages have another name. */
+const otherMessages: Readonly<Record<string, string>> = { Compact: 'Compaction', Observe: 'Leader' }
+
+interface Route {
+  /** The path in gRPC. */
+  readonly path: string
+  readonly method: Method
+  /** Null if the method does not read its request. */
+  readonly request: MessageName | null
+  readonly response: MessageName
+}
+
+function routesOf(methods: Methods): ReadonlyMap<string, Route> {
+  const routes = new Map<string, Route>()
+  for (const [path, method] of Object.entries(methods)) {
+    const [, service, name] = /^\/\w+pb\.(\w+)\/(\w+)$/.exec(path) ?? []
+    if (name === undefined) continue
+    const messages = otherMessages[name] ?? name.replace(/^(User|Role)/, 'Auth$1')
+    const request = `${messages}Request`
+    const own = `${messages}Response`
+    const response = isMessageName(own) ? own : 'AuthChangeResponse'
+    const route = { path, method, request: isMessageName(request) ? request : null, response }
+    const action = name.replace(/^(Lease|Auth)(?=[A-Z])/, '').replace(/^(Member|User|Role)/, '$1/')
+    const usual = `${service}/${action}`
+    for (const one of otherPaths[name] ?? [usual.toLowerCase()]) routes.set(one, route)
+  }
+  return routes
+}
+
+/* Requests. */
+
+export interface GatewaySettings {
+  /** The longest request in protobuf. A body can be half as long again, for base64 and names. */
+  readonly messageBytesMax: number
+  /** The most memory for all requests and responses. Default: 256 MiB. */
+  readonly heldBytesMax?: number
+  /** The most calls that run at a time. Others wait. Default: no limit. */
+  readonly callsMax?: number
+  readonly onError: (error: unknown) => void
+}
+
+const defaultHeldBytesMax = 256 * 1024 * 1024
+
+export class Gateway {
+  readonly #routes: ReadonlyMap<string, Route>
+  readonly #settings: GatewaySettings
+  readonly #memory: CallMemory
+  readonly #queue: CallQueue
+
+  constructor(methods: Methods, settings: GatewaySettings) {
+    this.#routes = routesOf(methods)
+    this.#settings = settings
+    this.#queue = new CallQueue(settings.callsMax ?? Infinity)
+    this.#memory = new CallMemory(settings.heldBytesMax ?? defaultHeldBytesMax)
+  }
+
+  serves(path: string): boolean {
+    return prefix.test(path)
+  }
+
+  async answer(path: string, request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const route = this.#routes.get(path.replace(prefix, ''))
+    // Browsers add this header to every POST. Any web page could otherwise change the store.
+    if (request.headers.origin !== undefined) {
+      const problem = 'web pages cannot use this API: send the request without the header Origin'
+      sendError(response, new GrpcError(Status.PERMISSION_DENIED, problem))
+    } else if (route === undefined) {
+      sendError(response, new GrpcError(Status.NOT_FOUND, 'there is no method at this path'))
+    } else if (request.method !== 'POST') {
+      response.setHeader('allow', 'POST')
+      sendError(response, new GrpcError(Status.UNIMPLEMENTED, 'use the method POST'), 405)
+    } else await this.#run(new JsonCall(route, request, response, this.#memory))
+  }
+
+  async #run(call: JsonCall): Promise<void> {
+    const { messageBytesMax, onError } = this.#settings
+    let failure: GrpcError | null = null
+    try {
+      await call.receive(messageBytesMax)
+      await this.#queue.handle(call)
+    } catch (error) {
+      if (!(error instanceof GrpcError) && call.isOpen) onError(error)
+      failure = error instanceof GrpcError ? error : new GrpcError(Status.UNKNOWN, String(error))
+    } finally {
+      await call.end(failure)
+    }
+  }
+}
+
+/** Limits the calls that run. In etcd, the whole gateway has the limit of one connection. */
+class CallQueue {
+  readonly #waiting = new Set<() => void>()
+  #free: number
+
+  constructor(callsMax: number) {
+    this.#free = callsMax
+  }
+
+  async handle(call: JsonCall): Promise<void> {
+    if (this.#free > 0) this.#free -= 1
+    else await this.#wait(call.signal)
+    try {
+      await call.handle()
+    } finally {
+      const [next] = this.#waiting
+      if (next === undefined) this.#free += 1
+      else {
+        this.#waiting.delete(next)
+        next()
+      }
+    }
+  }
+
+  #wait(signal: AbortSignal): Promise<void> {
+    signal.throwIfAborted()
+    return new Promise((resolve, reject) => {
+      this.#waiting.add(resolve)
+      signal.addEventListener('abort', () => this.#waiting.delete(resolve) && reject(callEnded))
+    })
+  }
+}
+
+/** Counts the memory of calls. Above the limit, those that hold most lose their connections. */
+class CallMemory {
+  readonly #held = new Map<JsonCall, number>()
+  #freeBytes: number
+
+  constructor(bytesMax: number) {
+    this.#freeBytes = bytesMax
+  }
+
+  hold(call: JsonCall, bytes: number): void {
+    if (!call.isOpen) return
+    this.#held.set(call, (this.#held.get(call) ?? 0) + bytes)
+    this.#freeBytes -= bytes
+    while (this.#freeBytes < 0) {
+      const [largest] = [...this.#held].reduce((a, b) => (b[1] > a[1] ? b : a))
+      largest.disconnect()
+    }
+  }
+
+  release(call: JsonCall): void {
+    this.#freeBytes += this.#held.get(call) ?? 0
+    this.#held.delete(call)
+  }
+}
+
+/** Precedes the name of a header that is metadata of the call. */
+const metadataPrefix = 'grpc-metadata-'
+
+/** Above this size of waiting responses, `write` asks the handler to wait. */
+const waitingBytesMax = 64 * 1024
+
+/** Longer responses are split. Some clients need each message of a stream in one chunk of HTTP. */
+const chunkBytesMax = 8 * 1024 * 1024
+
+/** How many pieces of JSON are written in one turn of the event loop. */
+const piecesMax = 2000
+
+/** A client loses its connection if it does not read a chunk in this time. */
+const stalledMs = 60_000
+
+/** After this time without traffic, TCP checks whether the client of a call still exists. */
+const silentMs = 120_000
+
+const callEnded = new GrpcError(Status.CANCELLED, 'the call has ended')
+
+/** A request over HTTP, as the handlers of gRPC see it. */
+class JsonCall implements BidirectionalCall {
+  readonly path: string
+  readonly headers: readonly HeaderField[]
+  readonly remoteAddress: string
+  readonly timeLeftMs: number = Infinity
+  readonly #route: Route
+  readonly #request: IncomingMessage
+  readonly #response: ServerResponse
+  readonly #socket: Socket
+  readonly #memory: CallMemory
+  readonly #abort = new AbortController()
+  #requests: Uint8Array[] = []
+  #isStreaming = false
+  #isEnding = false
+  #waitingBytes = 0
+  /** Resolves when the socket has taken all responses, or the call has ended. */
+  #sent: Promise<void> = Promise.resolve()
+
+  constructor(
+    route: Route,
+    request: IncomingMessage,
+    response: ServerResponse,
+    memory: CallMemory,
+  ) {
+    this.path = route.path
+    this.headers = Object.entries(request.headers).map(([name, value]) => {
+      return { name: name.replace(metadataPrefix, ''), value: String(value) }
+    })
+    this.remoteAddress = request.socket.remoteAddress ?? ''
+    this.#route = route
+    this.#request = request
+    this.#response = response
+    this.#memory = memory
+    this.#socket = request.socket.setKeepAlive(true, silentMs).on('close', this.#close)
+    response.setHeader('content-type', 'application/json')
+  }
+
+  get signal(): AbortSignal {
+    return this.#abort.signal
+  }
+
+  get certifiedName(): string {
+    return certifiedNameOf(this.#socket)
+  }
+
+  get isOpen(): boolean {
+    return !this.signal.aborted
+  }
+
+  header(name: string): string | undefined {
+    return this.headers.find((field) => field.name === name)?.value
+  }
+
+  addHeader(name: string, value: string): void {
+    this.#response.appendHeader(metadataPrefix + name, value)
+  }
+
+  addTrailer(name: string, value: string): void {
+    this.#response.addTrailers({ [`grpc-trailer-${name}`]: value })
+  }
+
+  /** Reads the whole body. Throws if it is too long, or if a request in it is not valid. */
+  async receive(messageBytesMax: number): Promise<void> {
+    const text = await this.#readBody(Math.ceil(1.5 * messageBytesMax))
+    const { request, method } = this.#route
+    this.#requests = request === null ? [] : requestsFromJson(request, text)
+    const large = this.#requests.find(({ length }) => length > messageBytesMax)
+    if (large !== undefined) throw tooLarge(large.length, messageBytesMax)
+    if (this.#requests.length > 1 && !('bidirectional' in method)) {
+      throw new GrpcError(Status.INVALID_ARGUMENT, 'the request must be exactly one object')
+    }
+  }
+
+  async handle(): Promise<void> {
+    const { method } = this.#route
+    const [request = noBytes] = this.#requests
+    this.#isStreaming = !('unary' in method)
+    // After a restart, a watch has no message until there is a leader.
+    if (this.path.endsWith('/Watch')) setImmediate(() => this.#response.flushHeaders())
+    if ('unary' in method) this.write(await method.unary(request, this))
+    else if ('bidirectional' in method) await method.bidirectional(this)
+    else await method.serverStreaming(request, this)
+  }
+
+  async read(): Promise<Uint8Array | null> {
+    this.signal.throwIfAborted()
+    return this.#requests.shift() ?? null
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<Uint8Array, void, undefined> {
+    for (let next = await this.read(); next !== null; next = await this.read()) yield next
+  }
+
+  write(message: Uint8Array): boolean {
+    if (!this.isOpen || this.#isEnding) return false
+    this.#hold(message.length)
+    this.#sent = this.#sent.then(() => this.#send(message)).catch(() => this.disconnect())
+    return this.#waitingBytes < waitingBytesMax
+  }
+
+  async drained(): Promise<void> {
+    await this.#sent
+    this.signal.throwIfAborted()
+  }
+
+  /** Ends the response after the messages that wait. */
+  async end(error: GrpcError | null): Promise<void> {
+    this.#isEnding = true
+    await this.#sent
+    if (!this.isOpen) return
+    if (error === null) this.#response.end()
+    else if (this.#isStreaming) sendStreamError(this.#response, error)
+    else sendError(this.#response, error)
+    this.#close()
+  }
+
+  disconnect(): void {
+    this.#socket.destroy()
+    this.#close()
+  }
+
+  readonly #close = (): void => {
+    this.#socket.off('close', this.#close)
+    this.#memory.release(this)
+    this.#abort.abort(callEnded)
+  }
+
+  /** A body that is too long is still read to its end, so that the client receives the error. */
+  async #readBody(bytesMax: number): Promise<string> {
+    let body = Buffer.alloc(0)
+    let length = 0
+    // One buffer, because a client can send each byte as a chunk of its own.
+    this.#request.on('data', (chunk: Buffer) => {
+      length += chunk.length
+      if (length > bytesMax) return
+      if (length > body.length) {
+        const size = Math.min(Math.max(length, 2 * body.length), bytesMax)
+        this.#memory.hold(this, size - body.length)
+        body = Buffer.concat([body], size)
+      }
+      chunk.copy(body, length - chunk.length)
+    })
+    await once(this.#request, 'end', { signal: this.signal }).catch(() => this.disconnect())
+    this.signal.throwIfAborted()
+    if (length > bytesMax) throw tooLarge(length, bytesMax)
+    return body.toString('utf8', 0, length)
+  }
+
+  #hold(bytes: number): void {
+    this.#waitingBytes += bytes
+    this.#memory.hold(this, bytes)
+  }
+
+  async #send(message: Uint8Array): Promise<void> {
+    let text = this.#isStreaming ? '{"result":' : ''
+    let heldBytes = 0
+    let pieces = 0
+    for (const piece of responseAsJson(this.#route.response, message)) {
+      if (!this.isOpen) return
+      text += piece
+      heldBytes += piece.length
+      this.#hold(piece.length)
+      if (heldBytes >= chunkBytesMax) {
+        await this.#sendChunk(text)
+        this.#hold(-heldBytes)
+        text = ''
+        heldBytes = 0
+      }
+      pieces += 1
+      if (pieces % piecesMax === 0 || heldBytes === 0) await nextTurn()
+    }
+    if (this.#isStreaming) text += '}\n'
+    else if (!this.#response.headersSent) {
+      this.#response.setHeader('content-length', Buffer.byteLength(text))
+    }
+    await this.#sendChunk(text)
+    this.#hold(-heldBytes - message.length)
+  }
+
+  async #sendChunk(text: string): Promise<void> {
+    if (this.#response.write(text)) return
+    const timer = setTimeout(() => this.disconnect(), stalledMs)
+    await once(this.#response, 'drain', { signal: this.signal }).finally(() => clearTimeout(timer))
+  }
+}
+
+/* Errors. They have the fields of etcd 3.6, and those that clients of earlier versions read. */
+
+const httpStatuses: Readonly<Partial<Record<Status, number>>> = {
+  [Status.CANCELLED]: 499,
+  [Status.INVALID_ARGUMENT]: 400,
+  [Status.DEADLINE_EXCEEDED]: 504,
+  [Status.NOT_FOUND]: 404,
+  [Status.ALREADY_EXISTS]: 409,
+  [Status.PERMISSION_DENIED]: 403,
+  [Status.RESOURCE_EXHAUSTED]: 429,
+  [Status.FAILED_PRECONDITION]: 400,
+  [Status.ABORTED]: 409,
+  [Status.OUT_OF_RANGE]: 400,
+  [Status.UNIMPLEMENTED]: 501,
+  [Status.UNAVAILABLE]: 503,
+  [Status.UNAUTHENTICATED]: 401,
+}
+
+function tooLarge(bytes: number, bytesMax: number): GrpcError {
+  const problem = `grpc: received message larger than max (${bytes} vs. ${bytesMax})`
+  return new GrpcError(Status.RESOURCE_EXHAUSTED, problem)
+}
+
+function sendError(
+  response: ServerResponse,
+  { code, message }: GrpcError,
+  status: number = httpStatuses[code] ?? 500,
+): void {
+  response.statusCode = status
+  response.setHeader('content-type', 'application/json')
+  response.end(JSON.stringify({ error: message, message, code }))
+}
+
+function sendStreamError(response: ServerResponse, { code, message }: GrpcError): void {
+  const status = httpStatuses[code] ?? 500
+  const earlier = { grpc_code: code, http_code: status, http_status: STATUS_CODES[status] }
+  if (!response.headersSent) response.writeHead(status)
+  response.end(`${JSON.stringify({ error: { code, message, ...earlier } })}\n`)
+}

@@ -1,0 +1,110 @@
+/** The HTTP paths of etcd for operators: version, health, probes for containers, and metrics. */
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { type EtcdMember, etcdErrorOf } from '../services/member.ts'
+import { minorVersion, version } from '../services/status.ts'
+import type { Gateway } from './gateway.ts'
+import type { Metrics } from './metrics.ts'
+
+const sharedHeaders = {
+  'access-control-allow-origin': '*',
+  'access-control-allow-methods': 'POST, GET, OPTIONS, PUT, DELETE',
+  'access-control-allow-headers': 'accept, content-type, authorization',
+}
+
+interface Page {
+  readonly status: number
+  readonly type: 'application/json' | 'text/plain; charset=utf-8'
+  readonly text: string
+}
+
+function json(status: number, body: Readonly<Record<string, string>>): Page {
+  return { status, type: 'application/json', text: JSON.stringify(body) }
+}
+
+function plain(status: number, text: string): Page {
+  return { status, type: 'text/plain; charset=utf-8', text }
+}
+
+/** The addresses for metrics have no gateway. */
+export function httpListener(
+  member: EtcdMember,
+  metrics: Metrics,
+  gateway?: Gateway,
+): (request: IncomingMessage, response: ServerResponse) => Promise<void> {
+  return async (request, response) => {
+    const [path = '', query] = (request.url ?? '').split('?')
+    if (gateway?.serves(path)) return gateway.answer(path, request, response)
+    const { status, type, text } =
+      path === '/metrics'
+        ? plain(200, metrics.text())
+        : await pageAt(member, path, new URLSearchParams(query))
+    response.writeHead(status, { ...sharedHeaders, 'content-type': type }).end(text)
+  }
+}
+
+async function pageAt(member: EtcdMember, path: string, query: URLSearchParams): Promise<Page> {
+  const [, name = '', check] = path.split('/')
+  const checks = probes.get(name)
+  if (checks !== undefined && (check === undefined || checks.includes(check))) {
+    return probe(member, check === undefined ? checks : [check], query)
+  }
+  switch (path) {
+    case '/version':
+      return json(200, {
+        etcdserver: version,
+        etcdcluster: minorVersion,
+        storage: minorVersion,
+      })
+    case '/health': {
+      const isLocal = query.get('serializable') === 'true'
+      const isFull =
+        member.machine.describe().isFull && !query.getAll('exclude').includes('NOSPACE')
+      const reason = isFull ? 'ALARM NOSPACE' : isLocal ? '' : await illness(member)
+      return json(reason === '' ? 200 : 503, { health: String(reason === ''), reason })
+    }
+    default:
+      return plain(404, 'there is nothing at this path\n')
+  }
+}
+
+/** Returns why the cluster does not answer, or an empty text. */
+async function illness(member: EtcdMember): Promise<string> {
+  if (member.leaderId === null) return 'RAFT NO LEADER'
+  try {
+    await member.confirm()
+    return ''
+  } catch (error) {
+    return `RANGE ERROR:${(etcdErrorOf(error) as Error).message}`
+  }
+}
+
+/* Probes, which containers use to restart a server, or to send it no clients for some time. */
+
+const probes: ReadonlyMap<string, readonly string[]> = new Map([
+  ['livez', ['serializable_read']],
+  ['readyz', ['data_corruption', 'serializable_read', 'linearizable_read', 'non_learner']],
+])
+
+async function probe(
+  member: EtcdMember,
+  checks: readonly string[],
+  query: URLSearchParams,
+): Promise<Page> {
+  const excluded = query.getAll('exclude')
+  const lines: string[] = []
+  let hasFailed = false
+  for (const name of checks.filter((one) => !excluded.includes(one))) {
+    const problem = await problemOf(member, name)
+    if (problem !== '') hasFailed = true
+    lines.push(problem === '' ? `[+]${name} ok\n` : `[-]${name} failed: ${problem}\n`)
+  }
+  if (hasFailed) return plain(503, lines.join(''))
+  return plain(200, query.has('verbose') ? `${lines.join('')}ok\n` : 'ok\n')
+}
+
+/** Returns why a check fails, or an empty text. A server that answers can read its own data. */
+async function problemOf(member: EtcdMember, check: string): Promise<string> {
+  if (check === 'linearizable_read') return illness(member)
+  const isLearner = check === 'non_learner' && member.server.status().part !== 'voter'
+  return isLearner ? 'this server has no vote' : ''
+}

@@ -1,0 +1,223 @@
+/**
+ * Metrics in the format of Prometheus. Those that etcd has too have its names, for its dashboards.
+ * See docs/operations/monitoring.md.
+ */
+import { X509Certificate } from 'node:crypto'
+import { type CallCounts, Status } from '@kontiki/grpc'
+import type { ServerStatus } from 'kontiki'
+import type { Credentials } from 'kontiki/internal/transport'
+import { type EtcdMember, idOf } from '../services/member.ts'
+
+/** What follows the name in a line, such as labels, and the value. */
+type Sample = readonly [suffix: string, value: number]
+
+/** The description and the values of metrics, by their names. */
+type Table = Readonly<Record<string, readonly [string, number | boolean | readonly Sample[]]>>
+
+/** Counts durations in buckets. The upper bound of each is twice that of the one before. */
+class Histogram {
+  readonly #buckets: { readonly bound: number; count: number }[]
+  #seconds = 0
+
+  constructor(firstBoundSeconds: number, length: number) {
+    const bounds = [...Array.from({ length }, (_, i) => firstBoundSeconds * 2 ** i), Infinity]
+    this.#buckets = bounds.map((bound) => ({ bound, count: 0 }))
+  }
+
+  add(durationMs: number): void {
+    const seconds = durationMs / 1000
+    this.#seconds += seconds
+    for (const bucket of this.#buckets) if (seconds <= bucket.bound) bucket.count += 1
+  }
+
+  samples(label?: string): Sample[] {
+    const [first, only] = label === undefined ? ['', ''] : [`${label},`, `{${label}}`]
+    const buckets = this.#buckets.map(({ bound, count }): Sample => {
+      return [`_bucket{${first}le="${bound === Infinity ? '+Inf' : bound}"}`, count]
+    })
+    const count = this.#buckets.at(-1)?.count ?? 0
+    return [...buckets, [`_sum${only}`, this.#seconds], [`_count${only}`, count]]
+  }
+}
+
+/** The calls of etcd's API over gRPC, by the paths of their methods. */
+export type CountedCalls = Map<string, CallCounts>
+
+export class Metrics {
+  readonly #member: EtcdMember
+  readonly #credentials: Credentials | null
+  readonly #calls: CountedCalls
+  /** As in etcd: 1 ms to 8 s. */
+  readonly #saves = new Histogram(0.001, 14)
+  /** By the ids of the other servers. */
+  readonly #roundTrips = new Map<string, Histogram>()
+
+  constructor(member: EtcdMember, credentials: Credentials | null, calls: CountedCalls) {
+    this.#member = member
+    this.#credentials = credentials
+    this.#calls = calls
+    member.server.on('saved', ({ durationMs }) => this.#saves.add(durationMs))
+  }
+
+  /** Returns the metrics, and measures the round trips for the next call. */
+  text(): string {
+    // Later, so that the time for this response does not count.
+    setImmediate(() => this.#measureRoundTrips())
+    const member = this.#member
+    const status = member.server.status()
+    const gauges = { ...raftGauges(status), ...storeGauges(member), ...processGauges(status) }
+    return (
+      textOf('gauge', { ...gauges, ...this.#certificate() }) +
+      textOf('counter', counters(member, status)) +
+      textOf('counter', { ...peerCounters(member), ...callCounters(this.#calls) }) +
+      textOf('histogram', this.#histograms())
+    )
+  }
+
+  #certificate(): Table {
+    if (this.#credentials === null) return {}
+    const { validTo } = new X509Certificate(this.#credentials.serverOptions.cert as string)
+    const help = 'When the certificate of this member expires.'
+    return { kontiki_certificate_expiry_timestamp_seconds: [help, Date.parse(validTo) / 1000] }
+  }
+
+  #measureRoundTrips(): void {
+    this.#member.guard.server?.member.transport.measureRoundTrips((id, durationMs) => {
+      // As in etcd: 0.1 ms to 3 s.
+      const histogram = this.#roundTrips.get(id) ?? new Histogram(0.0001, 16)
+      this.#roundTrips.set(id, histogram)
+      histogram.add(durationMs)
+    })
+  }
+
+  #histograms(): Table {
+    const peers = this.#member.guard.server?.member.transport.status ?? []
+    const trips = peers.flatMap(({ id }) => {
+      return this.#roundTrips.get(id)?.samples(`To="${idOf(id).toString(16)}"`) ?? []
+    })
+    const saves = this.#saves.samples()
+    return {
+      etcd_disk_wal_fsync_duration_seconds: ['Time to write and sync the log.', saves],
+      etcd_network_peer_round_trip_time_seconds: ['Time until a member answers a ping.', trips],
+    }
+  }
+}
+
+function raftGauges(status: ServerStatus): Table {
+  const peers = (status.peers ?? []).map((peer) => {
+    return { ...peer, label: `{peer="${peer.id.replace(/["\\]/g, '\\$&')}"}` }
+  })
+  // A running follower answers several heartbeats in this time.
+  const [, contactMaxMs] = status.electionTimeoutMs
+  return {
+    etcd_server_has_leader: ['1 if a leader is known.', status.leaderId !== null],
+    etcd_server_is_leader: ['1 on the leader.', status.role === 'leader'],
+    etcd_server_is_learner: ['1 on a member without a vote.', status.part === 'learner'],
+    etcd_server_proposals_committed_total: ['The commit index.', status.commitIndex],
+    etcd_server_proposals_applied_total: ['The last applied index.', status.lastApplied],
+    etcd_server_proposals_pending: ['Commands without an answer.', status.requestsWaiting],
+    kontiki_term: ['The current term.', status.term],
+    kontiki_voters: ['Members with a vote.', status.voters.length],
+    kontiki_log_entries: ['Entries in the log.', status.lastLogIndex - status.firstLogIndex + 1],
+    kontiki_queries_waiting: ['Queries without an answer.', status.queriesWaiting],
+    kontiki_disk_is_full: ['1 if the disk has no space for the log.', status.disk === 'full'],
+    kontiki_disk_is_stalled: ['1 if the disk completes no write.', status.disk === 'silent'],
+    kontiki_peer_lag_entries: [
+      'On the leader: entries that a member has not acknowledged.',
+      peers.map(({ label, lag }) => [label, lag]),
+    ],
+    kontiki_peer_is_reachable: [
+      'On the leader: 1 if a member has answered within the longest election timeout.',
+      peers.map(({ label, contactMs }) => [label, Number((contactMs ?? Infinity) <= contactMaxMs)]),
+    ],
+  }
+}
+
+function storeGauges({ machine }: EtcdMember): Table {
+  const stats = machine.describe()
+  return {
+    etcd_server_quota_backend_bytes: ['Maximum size of the store.', stats.quotaBytes],
+    etcd_mvcc_db_total_size_in_bytes: ['Memory that the store holds.', stats.heldBytes],
+    etcd_mvcc_db_total_size_in_use_in_bytes: ['Size of the store.', stats.bytes],
+    etcd_debugging_mvcc_keys_total: ['Keys in the store.', stats.keys],
+    etcd_debugging_mvcc_current_revision: ['The revision of the store.', stats.revision],
+    etcd_debugging_mvcc_compact_revision: ['Where the history begins.', stats.compactRevision],
+    etcd_debugging_mvcc_watcher_total: ['Watches on this server.', machine.watches.size],
+    kontiki_leases: ['Leases in the store.', stats.leases],
+    kontiki_history_bytes: ['Size of the history.', stats.historyBytes],
+    kontiki_store_is_full: ['1 if the store has reached its quota.', stats.isFull],
+  }
+}
+
+function processGauges({ eventLoop }: ServerStatus): Table {
+  const delay = (eventLoop?.longestDelayMs ?? 0) / 1000
+  return {
+    process_resident_memory_bytes: ['Memory of the process.', process.memoryUsage.rss()],
+    process_start_time_seconds: ['When the process started.', performance.timeOrigin / 1000],
+    kontiki_event_loop_delay_max_seconds: ['The longest pause of the last minute.', delay],
+  }
+}
+
+function counters(member: EtcdMember, { eventLoop }: ServerStatus): Table {
+  const { leaderChanges, failedProposals } = member
+  const { user, system } = process.cpuUsage()
+  return {
+    etcd_server_leader_changes_seen_total: ['New leaders since the start.', leaderChanges],
+    etcd_server_proposals_failed_total: ['Commands that got no answer.', failedProposals],
+    process_cpu_seconds_total: ['CPU time of the process.', (user + system) / 1e6],
+    kontiki_event_loop_pauses_total: ['Pauses beyond an election timeout.', eventLoop?.pauses ?? 0],
+  }
+}
+
+function peerCounters({ guard }: EtcdMember): Table {
+  if (guard.server === null) return {}
+  const { counters } = guard.server.member.transport
+  const dropped = counters.sendDroppedNotConnected + counters.sendDroppedQueueFull
+  return {
+    etcd_network_peer_sent_bytes_total: ['Messages of Raft to members.', counters.sentBytes],
+    etcd_network_peer_received_bytes_total: ['Messages from members.', counters.receivedBytes],
+    etcd_network_peer_sent_failures_total: ['Messages that could not be sent.', dropped],
+  }
+}
+
+/* The labels of gRPC, as servers in Go spell them. */
+const kindNames = { unary: 'unary', serverStreaming: 'server_stream', bidirectional: 'bidi_stream' }
+const statusNames = Object.keys(Status).map((name) => {
+  if (name === 'OK') return name
+  if (name === 'CANCELLED') return 'Canceled'
+  return name.toLowerCase().replace(/(?:^|_)(.)/g, (_, letter: string) => letter.toUpperCase())
+})
+
+function callCounters(calls: CountedCalls): Table {
+  const started: Sample[] = []
+  const ended: Sample[] = []
+  let [received, sent] = [0, 0]
+  for (const [path, counts] of calls) {
+    const [, service, method] = path.split('/')
+    const type = kindNames[counts.kind]
+    const labels = `grpc_method="${method}",grpc_service="${service}",grpc_type="${type}"`
+    started.push([`{${labels}}`, counts.started])
+    // Prometheus sees the first failure as an increase only if it has seen a 0 before.
+    for (const [code, name] of statusNames.entries()) {
+      ended.push([`{grpc_code="${name}",${labels}}`, counts.ended[code] ?? 0])
+    }
+    received += counts.receivedBytes
+    sent += counts.sentBytes
+  }
+  return {
+    grpc_server_started_total: ['Calls that have started.', started],
+    grpc_server_handled_total: ['Calls that have ended, by their status.', ended],
+    etcd_network_client_grpc_received_bytes_total: ['Requests over gRPC.', received],
+    etcd_network_client_grpc_sent_bytes_total: ['Responses over gRPC.', sent],
+  }
+}
+
+function textOf(type: 'gauge' | 'counter' | 'histogram', table: Table): string {
+  let text = ''
+  for (const [name, [help, values]] of Object.entries(table)) {
+    const samples = typeof values === 'object' ? values : [['', Number(values)]]
+    text += `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n`
+    for (const [suffix, value] of samples) text += `${name}${suffix} ${value}\n`
+  }
+  return text
+}

@@ -1,0 +1,74 @@
+/**
+ * `--metrics-listen`: metrics and probes on a port of their own. It has no TLS, because the probes
+ * of Kubernetes cannot present a certificate. It has no access to keys or values.
+ */
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo, Socket } from 'node:net'
+import type { ConnectionPlaces } from '@kontiki/grpc'
+import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
+import { credentialsOf, type TlsSetting } from 'kontiki/internal/library/options.js'
+import type { StoreMember } from 'kontiki/internal/library/store-member.js'
+import { defaultTcpListenerOptions, Places } from 'kontiki/internal/transport'
+import { EtcdMember } from '../services/member.ts'
+import { httpListener } from './http.ts'
+import { type CountedCalls, Metrics } from './metrics.ts'
+
+export interface MonitoringSettings extends HostAndPort {
+  /** The files for TLS with which the member was opened. A metric has their expiry. */
+  readonly tls?: TlsSetting | undefined
+  /** The same map as that of `serveEtcd`. */
+  readonly calls: CountedCalls
+  readonly onError: (error: unknown) => void
+}
+
+/** Beyond this number, the oldest connection is closed. So idle ones cannot lock out a probe. */
+export const connectionsMax = 64
+
+/**
+ * Returns places for the connections of ports for metrics. They are separate from those of clients,
+ * so that a full server still answers its probes.
+ */
+export function monitoringPlaces(): ConnectionPlaces {
+  const max = Math.min(connectionsMax, Math.ceil(defaultTcpListenerOptions.openFilesMax() / 32))
+  const places = new Places<{ address: string; socket: Socket }>(max, Math.ceil((3 / 4) * max))
+  return {
+    add(socket) {
+      const guest = { address: socket.remoteAddress ?? 'unknown', socket }
+      const [oldest] = places.inTheWayOf(guest.address) ?? []
+      if (oldest !== undefined) {
+        oldest.socket.destroy()
+        places.delete(oldest)
+      }
+      places.add(guest)
+      socket.on('close', () => places.delete(guest))
+    },
+  }
+}
+
+/** Serves until the member closes. Resolves with the port, or closes the member and rejects. */
+export async function serveMonitoring(
+  member: StoreMember,
+  { host, port, tls, calls, onError }: MonitoringSettings,
+): Promise<number> {
+  const etcd = new EtcdMember(member, tls)
+  const answer = httpListener(etcd, new Metrics(etcd, credentialsOf(tls, member.server.id), calls))
+  const http = createServer((request, response) => {
+    answer(request, response).catch((error: unknown) => {
+      response.destroy()
+      onError(error)
+    })
+  })
+  // Otherwise one connection could start any number of checks at the same time.
+  http.maxRequestsPerSocket = 1
+  http.on('connection', monitoringPlaces().add)
+  member.server.on('closed', () => http.close().closeAllConnections())
+  try {
+    await once(http.listen(port, host), 'listening')
+  } catch (error) {
+    await member.close()
+    const { code } = error as NodeJS.ErrnoException
+    throw new Error(`cannot listen on ${host}:${port} (${code}); use another --metrics-listen`)
+  }
+  return (http.on('error', onError).address() as AddressInfo).port
+}

@@ -1,0 +1,301 @@
+/**
+ * etcd's service `Cluster`, on the membership changes of Raft.
+ *
+ * etcd adds a member before it has a name. Such a member is a learner whose server id is only a
+ * tag, such as `.v1f…`. Its server puts its name before the tag when it starts, and takes its vote
+ * when it has caught up. See docs/decisions/0018-members-of-etcd-have-tags.md.
+ */
+import { randomBytes } from 'node:crypto'
+import { type Call, type GrpcError, Status } from '@kontiki/grpc'
+import { type AdminSettings, KontikiError, type Member, type MembersAnswer } from 'kontiki'
+import { hostAndPort } from 'kontiki/internal/base/server-address.js'
+import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client'
+import { type NextStep, takeSteps } from 'kontiki/internal/library/admin.js'
+import type { AdminQuestion } from 'kontiki/internal/wire'
+import { encode, type Given } from '../protocol/messages.ts'
+import {
+  type EtcdMember,
+  etcdError,
+  idOf,
+  type Methods,
+  nameOf,
+  type Requester,
+  tagOf,
+  waitBriefly,
+  wantsVote,
+} from './member.ts'
+
+export interface MembershipRules {
+  /** Whether a change needs enough members that have started, and that answer. */
+  readonly checksChanges: boolean
+  readonly learnersMax: number
+  /** Whether the certificate of a member must contain its id. */
+  readonly provesNames: boolean
+}
+
+const refusals = {
+  invalidUrls: [Status.INVALID_ARGUMENT, 'given member URLs are invalid'],
+  urlExists: [Status.FAILED_PRECONDITION, 'Peer URLs already exists'],
+  notFound: [Status.NOT_FOUND, 'member not found'],
+  tooManyLearners: [Status.FAILED_PRECONDITION, 'too many learner members in cluster'],
+  notLearner: [Status.FAILED_PRECONDITION, 'can only promote a learner member'],
+  behind: [
+    Status.FAILED_PRECONDITION,
+    'can only promote a learner member which is in sync with leader',
+  ],
+  tooFewStarted: [Status.UNKNOWN, 're-configuration failed due to not enough started members'],
+  unhealthy: [Status.UNAVAILABLE, 'unhealthy cluster'],
+} as const
+
+function refusal(name: keyof typeof refusals): GrpcError {
+  const [code, text] = refusals[name]
+  return etcdError(code, text)
+}
+
+export function clusterMethods(member: EtcdMember, rules: MembershipRules): Methods {
+  member.guard.isPublic = (question) => isOfNewServer(member, question)
+  const changed = async (id: bigint, next: NextStep, call: Call, by: Requester) => {
+    const members = await change(member, await by.admin('root'), next, call.signal)
+    const details = { address: call.remoteAddress, member: BigInt.asUintN(64, id).toString(16) }
+    member.guard.onMembers(call.path.replace(/.*\//, ''), by.principal, details)
+    return listOf(member, members)
+  }
+  const answer = (list: Given<'MemberListResponse'>) => encode('MemberListResponse', list)
+  return {
+    '/etcdserverpb.Cluster/MemberList': member.unary(
+      'MemberListRequest',
+      async (request, call, by) => {
+        await waitForUrls(member)
+        if (!request.linearizable) return answer(listOf(member, knownMembers(member)))
+        await member.confirm()
+        const done: NextStep = () => ({ kind: 'done' })
+        return answer(
+          listOf(member, await change(member, await by.admin('user'), done, call.signal)),
+        )
+      },
+    ),
+    '/etcdserverpb.Cluster/MemberAdd': member.unary(
+      'MemberAddRequest',
+      async (request, call, by) => {
+        if (rules.provesNames) {
+          // The id of such a member is not the name in its certificate.
+          throw etcdError(Status.UNIMPLEMENTED, 'with TLS, add members by kontiki member add')
+        }
+        const id = tagOf(randomBytes(8).toString('hex'), !request.isLearner)
+        const added = { id, address: addressOf(request.peerURLs), part: 'learner' } as const
+        const list = await changed(idOf(id), addition(added, rules), call, by)
+        return encode('MemberAddResponse', { ...list, member: describe(member, added) })
+      },
+    ),
+    '/etcdserverpb.Cluster/MemberRemove': member.unary(
+      'MemberRemoveRequest',
+      ({ ID }, call, by) => {
+        return changed(ID, removal(ID, rules), call, by).then(answer)
+      },
+    ),
+    '/etcdserverpb.Cluster/MemberUpdate': member.unary(
+      'MemberUpdateRequest',
+      async (request, call, by) => {
+        return answer(
+          await changed(request.ID, update(request.ID, addressOf(request.peerURLs)), call, by),
+        )
+      },
+    ),
+    '/etcdserverpb.Cluster/MemberPromote': member.unary(
+      'MemberPromoteRequest',
+      ({ ID }, call, by) => {
+        return changed(ID, promotion(ID), call, by).then(answer)
+      },
+    ),
+  }
+}
+
+/**
+ * Whether a request is one that the server of an added member makes, before it can prove that it is
+ * a member: it lists the members, and puts its name before its tag. Nothing else may change.
+ */
+function isOfNewServer({ server, machine }: EtcdMember, question: AdminQuestion): boolean {
+  const { voters, learners, addresses } = server.status()
+  if (question.kind === 'members') {
+    return learners.some((id) => nameOf(id) !== id && !machine.clientUrls.has(id))
+  }
+  if (question.kind !== 'change' || question.force || question.invited !== undefined) return false
+  const named = question.learners.find((id) => !learners.includes(id)) ?? ''
+  const tag = named.slice(nameOf(named).length)
+  const isKept = (present: readonly string[], wanted: readonly string[]): boolean => {
+    return (
+      present.length === wanted.length &&
+      present.every((id) => {
+        const after = id === tag ? named : id
+        return wanted.includes(after) && question.addresses[after] === addresses[id]
+      })
+    )
+  }
+  return (
+    learners.includes(tag) && isKept(voters, question.voters) && isKept(learners, question.learners)
+  )
+}
+
+type ListedMember = Pick<Member, 'id' | 'address' | 'part'>
+
+/** Returns the members in the log of this server. */
+function knownMembers({ server }: EtcdMember): ListedMember[] {
+  const { voters, learners, addresses, configuredAddress } = server.status()
+  return [...voters, ...learners].map((id) => {
+    const address = (id === server.id ? configuredAddress : null) ?? addresses[id] ?? ''
+    return { id, address, part: voters.includes(id) ? 'voter' : 'learner' }
+  })
+}
+
+/**
+ * Clients expect the URLs of every member that is ready. A follower can have them in its log, and
+ * learn only from the next heartbeat that they are committed.
+ */
+async function waitForUrls({ server, machine }: EtcdMember): Promise<void> {
+  const { voters, learners, lastLogIndex, leaderId } = server.status()
+  const isComplete = [...voters, ...learners].every((id) => machine.clientUrls.has(id))
+  if (isComplete || leaderId === null) return
+  await waitBriefly(() => server.status().lastApplied >= lastLogIndex)
+}
+
+function listOf(member: EtcdMember, listed: readonly ListedMember[]): Given<'MemberListResponse'> {
+  return { header: member.header(0), members: listed.map((one) => describe(member, one)) }
+}
+
+function describe(member: EtcdMember, listed: ListedMember): Given<'Member'> {
+  return {
+    ID: idOf(listed.id),
+    name: nameOf(listed.id),
+    peerURLs: [`${member.scheme}://${listed.address}`],
+    clientURLs: member.clientUrlsOf(listed.id),
+    isLearner: isLearner(listed),
+  }
+}
+
+function isLearner({ id, part }: ListedMember): boolean {
+  return part === 'learner' && !wantsVote(id)
+}
+
+/** Returns the address in the first URL, because a server has only one. All must be valid. */
+function addressOf(urls: readonly string[]): string {
+  const addresses = urls.map((url) => /^https?:\/\/([^/?#@]+)$/.exec(url.trim())?.[1] ?? '')
+  const [first] = addresses
+  if (first !== undefined && addresses.every((one) => hostAndPort(one) !== null)) return first
+  throw refusal('invalidUrls')
+}
+
+/** Carries out a change. Returns the members after it. */
+async function change(
+  { server, timeoutMs }: EtcdMember,
+  admin: AdminSettings,
+  next: NextStep,
+  signal: AbortSignal,
+): Promise<readonly Member[]> {
+  const servers = [...new Set([server.address, ...Object.values(server.status().addresses)])]
+  try {
+    const { members, index } = await takeSteps({ ...admin, servers }, next, { timeoutMs, signal })
+    // The client may list the members next.
+    await waitBriefly(() => server.status().lastLogIndex >= index)
+    return members
+  } catch (error) {
+    if (!(error instanceof KontikiError)) throw error
+    if (error.code === 'REFUSED') throw etcdError(Status.FAILED_PRECONDITION, error.message)
+    throw signal.aborted ? etcdError(Status.CANCELLED, 'request canceled') : error
+  }
+}
+
+/*
+ * The changes, with the checks of etcd. The leader takes a step only if the members are still those
+ * for which it was planned. So the checks also hold for requests that arrive at the same time.
+ */
+
+function addition(added: ListedMember, rules: MembershipRules): NextStep {
+  const { id, address } = added
+  return (view): MembershipStep => {
+    const known = find(view, idOf(id))
+    // Its server may have started already, and changed the id.
+    if (known !== undefined && view.isSettled) return { kind: 'done' }
+    if (view.isSettled) checkAddition(view, added, rules)
+    return nextMembershipStep({ kind: 'add', id, address, votes: false }, view, false)
+  }
+}
+
+function checkAddition(view: MembersAnswer, added: ListedMember, rules: MembershipRules): void {
+  const { members } = view
+  const voters = members.filter((one) => !isLearner(one))
+  if (members.some(({ address }) => address === added.address)) throw refusal('urlExists')
+  if (isLearner(added) && members.length - voters.length >= rules.learnersMax) {
+    throw refusal('tooManyLearners')
+  }
+  if (!rules.checksChanges) return
+  // A single voter can always get a second one.
+  if (!isLearner(added) && voters.length > 1 && !isMajority([...voters, added], hasStarted)) {
+    throw refusal('tooFewStarted')
+  }
+  if (!voters.every((one) => answers(view, one))) throw refusal('unhealthy')
+}
+
+function removal(memberId: bigint, rules: MembershipRules): NextStep {
+  let id: string | undefined
+  return (view) => {
+    const leaving = find(view, memberId)
+    id = leaving?.id ?? id
+    if (id === undefined) throw refusal('notFound')
+    if (leaving?.part === 'voter' && view.isSettled) checkRemoval(view, leaving, rules)
+    return nextMembershipStep({ kind: 'remove', id }, view, false)
+  }
+}
+
+/** A removal that would stop the cluster is refused even without `checksChanges`. */
+function checkRemoval(view: MembersAnswer, leaving: Member, rules: MembershipRules): void {
+  const staying = view.members.filter((one) => one !== leaving && !isLearner(one))
+  const voters = staying.filter(({ part }) => part === 'voter')
+  if (voters.length === 0 || (rules.checksChanges && !isMajority(staying, hasStarted))) {
+    throw refusal('tooFewStarted')
+  }
+  if (!isMajority(voters, (one) => answers(view, one))) throw refusal('unhealthy')
+}
+
+/** The server need not answer at the address: operators of etcd move it after the update. */
+function update(memberId: bigint, address: string): NextStep {
+  return (view) => {
+    const { id } = required(view, memberId)
+    if (view.members.some((one) => one.id !== id && one.address === address)) {
+      throw refusal('urlExists')
+    }
+    return nextMembershipStep({ kind: 'update', id, address }, view, false)
+  }
+}
+
+function promotion(memberId: bigint): NextStep {
+  let wasLearner = false
+  return (view) => {
+    const learner = required(view, memberId)
+    wasLearner ||= isLearner(learner)
+    if (!wasLearner) throw refusal('notLearner')
+    if (learner.catchUp?.isCaughtUp === false) throw refusal('behind')
+    return nextMembershipStep({ kind: 'promote', id: learner.id }, view, false)
+  }
+}
+
+function find({ members }: MembersAnswer, memberId: bigint): Member | undefined {
+  return members.find(({ id }) => idOf(id) === BigInt.asUintN(64, memberId))
+}
+
+function required(view: MembersAnswer, memberId: bigint): Member {
+  const found = find(view, memberId)
+  if (found === undefined) throw refusal('notFound')
+  return found
+}
+
+function hasStarted({ id }: ListedMember): boolean {
+  return nameOf(id) !== ''
+}
+
+function answers({ electionTimeoutMaxMs }: MembersAnswer, { silentMs }: Member): boolean {
+  return silentMs !== null && silentMs < electionTimeoutMaxMs
+}
+
+function isMajority<One>(all: readonly One[], counts: (one: One) => boolean): boolean {
+  return 2 * all.filter(counts).length > all.length
+}

@@ -1,0 +1,201 @@
+/**
+ * etcd's services `Lock` and `Election`, for clients that do not implement them on transactions and
+ * watches. Each candidate has a key with a lease below a name, and the oldest key wins. The keys
+ * are those of `store.lock` and `store.election`, and of etcd's Go package `concurrency`.
+ */
+import { GrpcError, Status } from '@kontiki/grpc'
+import { StoreError } from 'kontiki'
+import { noBytes } from 'kontiki/internal/base/bytes.js'
+import { exists, LockQueue, type Place } from 'kontiki/internal/library/lock-queue.js'
+import { withFirstOf } from 'kontiki/internal/library/signals.js'
+import type { KeyRange, KeyValue, Operation } from 'kontiki/internal/store'
+import { encode, type Message } from '../protocol/messages.ts'
+import { keyValueOf } from './key-values.ts'
+import { grantLease } from './leases.ts'
+import type { EtcdMember, Methods, Requester, ResultOf } from './member.ts'
+
+/** The time to live of a lock without a lease of its client. */
+const ttlSeconds = 60
+const ttlMs = ttlSeconds * 1000
+
+export function electionMethods(member: EtcdMember): Methods {
+  return {
+    '/v3lockpb.Lock/Lock': member.unary('LockRequest', async ({ name, lease }, call, by) => {
+      const candidacy = { name, lease, value: noBytes }
+      const { revision, key } = await win(member, by, candidacy, call.signal)
+      return encode('LockResponse', { header: member.header(revision), key })
+    }),
+    '/v3lockpb.Lock/Unlock': member.unary('UnlockRequest', async ({ key }, _, by) => {
+      const { revision } = await by.propose(deletionOf(key), 'delete')
+      return encode('UnlockResponse', { header: member.header(revision) })
+    }),
+    '/v3electionpb.Election/Campaign': member.unary(
+      'CampaignRequest',
+      async (request, call, by) => {
+        const { revision, ...leader } = await win(member, by, request, call.signal)
+        return encode('CampaignResponse', { header: member.header(revision), leader })
+      },
+    ),
+    '/v3electionpb.Election/Proclaim': member.unary('ProclaimRequest', async (request, _, by) => {
+      const { key, lease: leaseId } = leaderOf(request)
+      const put = { kind: 'put', key, value: request.value, leaseId, withPrevious: false } as const
+      const { succeeded, revision } = await asLeader(by, request, put)
+      if (!succeeded) throw new GrpcError(Status.UNKNOWN, 'election: not leader')
+      return encode('ProclaimResponse', { header: member.header(revision) })
+    }),
+    '/v3electionpb.Election/Resign': member.unary('ResignRequest', async (request, _, by) => {
+      const { revision } = await asLeader(by, request, deletionOf(leaderOf(request).key))
+      return encode('ResignResponse', { header: member.header(revision) })
+    }),
+    '/v3electionpb.Election/Leader': member.unary('LeaderRequest', async ({ name }, _, by) => {
+      const { entries, revision } = await by.store.range(new LockQueue(by.store, name).oldest)
+      const [leader] = entries
+      if (leader === undefined) throw new GrpcError(Status.UNKNOWN, 'election: no leader')
+      return encode('LeaderResponse', { header: member.header(revision), kv: keyValueOf(leader) })
+    }),
+    '/v3electionpb.Election/Observe': member.serverStreaming(
+      'LeaderRequest',
+      async ({ name }, call, by) => {
+        for await (const [leader, revision] of leaders(by, name, call.signal)) {
+          const header = member.header(revision)
+          call.write(encode('LeaderResponse', { header, kv: keyValueOf(leader) }))
+          await call.drained()
+        }
+      },
+    ),
+  }
+}
+
+/** Yields each value of each leader with a revision. A compaction can skip some. */
+async function* leaders(
+  { store }: Requester,
+  name: Uint8Array,
+  signal: AbortSignal,
+): AsyncGenerator<[KeyValue, number]> {
+  const { keys, oldest } = new LockQueue(store, name)
+  let reported = 0
+  for (let revision = 0; ; ) {
+    try {
+      const found = await store.range({ ...oldest, revision }, { signal, timeoutMs: Infinity })
+      revision ||= found.revision
+      const [leader] = found.entries
+      if (leader !== undefined && leader.modRevision !== reported) {
+        reported = leader.modRevision
+        yield [leader, revision]
+      }
+      const watched = leader === undefined ? keys : keyAlone(leader.key)
+      revision = await store.changed(watched, revision, signal)
+    } catch (error) {
+      if (!(error instanceof StoreError && error.code === 'compacted')) throw error
+      revision = 0
+    }
+  }
+}
+
+function keyAlone(key: Uint8Array): KeyRange {
+  return { kind: 'key', key }
+}
+
+function deletionOf(key: Uint8Array): Operation {
+  return { kind: 'delete', keys: keyAlone(key), withPrevious: false }
+}
+
+interface Candidacy {
+  readonly name: Uint8Array
+  /** The lease of the client; 0n if it has none. */
+  readonly lease: bigint
+  readonly value: Uint8Array
+}
+
+/** The fields of etcd's `LeaderKey`, and the revision of the store. */
+interface Winner extends Omit<Candidacy, 'value'> {
+  readonly key: Uint8Array
+  readonly rev: number
+  readonly revision: number
+}
+
+/** Waits until a candidate wins. If it has no lease, this member keeps one for it until then. */
+async function win(
+  member: EtcdMember,
+  by: Requester,
+  { name, value, lease }: Candidacy,
+  signal: AbortSignal,
+): Promise<Winner> {
+  if (lease !== 0n) return compete(by, { name, value, lease }, signal)
+  const { ID: leaseId } = await grantLease(member, by, 0n, ttlSeconds)
+  const { itself } = member
+  const renew = () => itself.ask({ kind: 'renewLease', leaseId }, 'lease')
+  const renewals = setInterval(() => renew().catch(() => {}), ttlMs / 3).unref()
+  try {
+    const winner = await compete(by, { name, value, lease: leaseId }, signal)
+    await renew()
+    signal.throwIfAborted()
+    return winner
+  } catch (error) {
+    // This also removes a key whose put has an unknown outcome. No other call uses the lease, so
+    // the revocation can wait for the next leader.
+    const revocation = { kind: 'revokeLease', leaseId, term: null } as const
+    itself.store.propose(revocation, { timeoutMs: ttlMs }).catch(() => {})
+    throw error
+  } finally {
+    clearInterval(renewals)
+  }
+}
+
+/** Puts the key of a candidate, and waits until it is the oldest. */
+async function compete(
+  by: Requester,
+  { name, value, lease }: Candidacy,
+  signal: AbortSignal,
+): Promise<Winner> {
+  const queue = new LockQueue(by.store, name)
+  const place = await queue.enter(lease, value, by.proposeSettings)
+  const winner = { name, lease, key: place.key, rev: place.revision }
+  // If the holder repeats its call, a failure below must not delete its key.
+  if (place.isFirst && !(place.isNew && signal.aborted)) {
+    return { ...winner, revision: place.enteredAt }
+  }
+  const over = new AbortController()
+  try {
+    // A candidate whose lease has ended learns that at once, and can ask again.
+    const revision = await withFirstOf([signal, over.signal], (ended) => {
+      const gone = queue.waitForEnd(place, ended).then(() => null)
+      return Promise.race([queue.waitForTurn(place, ended), gone]).finally(() => over.abort())
+    })
+    if (revision !== null) return { ...winner, revision }
+    throw new GrpcError(Status.UNKNOWN, 'mutex: session is expired')
+  } catch (error) {
+    // A client that does not wait any more must not win later. The deletion is not repeated: by
+    // then, the client may have won with the same key in another call.
+    await change(by, place, deletionOf(place.key)).catch(() => {})
+    throw error
+  }
+}
+
+/** Carries out an operation if the key of a candidate still exists. */
+function change(
+  by: Requester,
+  place: Place,
+  operation: Operation,
+): Promise<ResultOf<'transaction'>> {
+  const branches = { success: [operation], failure: [] }
+  return by.propose(
+    { kind: 'transaction', conditions: [exists(place)], ...branches },
+    'transaction',
+  )
+}
+
+function leaderOf({ leader }: Message<'ResignRequest'>): Message<'LeaderKey'> {
+  if (leader !== null) return leader
+  throw new GrpcError(Status.UNKNOWN, '"leader" field must be provided')
+}
+
+/** Carries out an operation if the client is still the leader. */
+function asLeader(
+  by: Requester,
+  request: Message<'ResignRequest'>,
+  operation: Operation,
+): Promise<ResultOf<'transaction'>> {
+  const { key, rev } = leaderOf(request)
+  return change(by, { key, revision: rev }, operation)
+}

@@ -1,0 +1,260 @@
+/** etcd's service `KV`: ranges, puts, deletions, transactions and compactions. */
+import { Status } from '@kontiki/grpc'
+import { StoreError } from 'kontiki'
+import { ByteReader } from 'kontiki/internal/base/byte-reader.js'
+import type {
+  Comparison,
+  Condition,
+  KeyRange,
+  KeyValue,
+  Operation,
+  PutRequest,
+  RangeRequest,
+  SortTarget,
+  StoreResult,
+  TransactionRequest,
+} from 'kontiki/internal/store'
+import { decode, encode, type Given, type Message } from '../protocol/messages.ts'
+import {
+  type EtcdMember,
+  etcdError,
+  type Methods,
+  type Requester,
+  type ResultOf,
+  throwEtcdError,
+} from './member.ts'
+import { Ranges } from './ranges.ts'
+
+/** A request that changes something may have `requestBytesMax`. */
+export function keyValueMethods(member: EtcdMember, requestBytesMax: number): Methods {
+  const ranges = new Ranges(member)
+  return {
+    '/etcdserverpb.KV/Range': member.unary('RangeRequest', async (request, call, by) => {
+      const range = rangeOf(request)
+      if (!request.serializable) member.requireVoter(call)
+      if (!request.serializable || member.isReplaying) await member.confirm()
+      return ranges.read(range, call, by)
+    }),
+    '/etcdserverpb.KV/RangeStream': member.serverStreaming(
+      'RangeRequest',
+      async (request, call, by) => {
+        const range = rangeOf(request)
+        if (!request.serializable) member.requireVoter(call)
+        if (!request.serializable || member.isReplaying) await member.confirm()
+        await ranges.send(range, call, by)
+      },
+    ),
+    '/etcdserverpb.KV/Put': member.unaryOfBytes((bytes, _, by) => {
+      const plain = plainPutOf(bytes)
+      return plain === null ? put(member, by, bytes).catch(throwEtcdError) : by.put(plain)
+    }, requestBytesMax),
+    '/etcdserverpb.KV/DeleteRange': member.unary(
+      'DeleteRangeRequest',
+      async (request, _, by) => {
+        const result = await by.propose(deletionOf(request), 'delete')
+        return encode('DeleteRangeResponse', deleteResponse(result, member.header(result.revision)))
+      },
+      requestBytesMax,
+    ),
+    '/etcdserverpb.KV/Txn': member.unary(
+      'TxnRequest',
+      async (request, _, by) => {
+        const result = await transact(member, by, request)
+        return encode('TxnResponse', txnResponse(result, member.header(result.revision)))
+      },
+      requestBytesMax,
+    ),
+    '/etcdserverpb.KV/Compact': member.unary('CompactionRequest', async ({ revision }, _, by) => {
+      if (revision < 0) throw new StoreError('compacted')
+      const result = await by.propose({ kind: 'compact', revision }, 'done')
+      return encode('CompactionResponse', { header: member.header(result.revision) })
+    }),
+  }
+}
+
+async function put(member: EtcdMember, by: Requester, bytes: Uint8Array): Promise<Uint8Array> {
+  const request = putOf(decode('PutRequest', bytes))
+  if (!request.withPrevious) return by.put(request)
+  const result = await by.propose(request, 'put')
+  return encode('PutResponse', putResponse(result, member.header(result.revision)))
+}
+
+/** A transaction that only reads does not go through the log. */
+async function transact(
+  member: EtcdMember,
+  by: Requester,
+  request: Message<'TxnRequest'>,
+): Promise<ResultOf<'transaction'>> {
+  const transaction = transactionOf(request)
+  const ranges = [...request.success, ...request.failure].map((one) => one.request_range)
+  if (ranges.includes(null)) return by.propose(transaction, 'transaction')
+  if (!ranges.every((range) => range?.serializable) || member.isReplaying) await member.confirm()
+  return by.read(transaction, 'transaction')
+}
+
+/* Requests, as the store understands them. */
+
+/** Returns the keys from `key` to `end`, as all requests of etcd describe them. */
+export function keysOf(key: Uint8Array, end: Uint8Array): KeyRange {
+  if (key.length === 0) throw new StoreError('keyEmpty')
+  if (end.length === 0) return { kind: 'key', key }
+  return { kind: 'range', first: key, end: end.length === 1 && end[0] === 0 ? null : end }
+}
+
+function invalid(text: string): Error {
+  return etcdError(Status.INVALID_ARGUMENT, text)
+}
+
+/* The enums of etcd, by their numbers. */
+const sortTargets: readonly SortTarget[] = [
+  'key',
+  'version',
+  'createRevision',
+  'modRevision',
+  'value',
+]
+const ascending = 1
+const descending = 2
+const comparisons: readonly Comparison[] = ['equal', 'greater', 'less', 'notEqual']
+
+function rangeOf(request: Message<'RangeRequest'>): RangeRequest {
+  const { sort_order: order, sort_target: target } = request
+  const keys = keysOf(request.key, request.range_end)
+  const sortBy = sortTargets[target]
+  if (sortBy === undefined || ![0, ascending, descending].includes(order)) {
+    throw invalid('invalid sort option')
+  }
+  return {
+    kind: 'range',
+    keys,
+    revision: Math.max(0, request.revision),
+    limit: Math.max(0, request.limit),
+    sortBy,
+    descending: order === descending,
+    minModRevision: Math.max(0, request.min_mod_revision),
+    maxModRevision: Math.max(0, request.max_mod_revision),
+    minCreateRevision: Math.max(0, request.min_create_revision),
+    maxCreateRevision: Math.max(0, request.max_create_revision),
+    keysOnly: request.keys_only,
+    countOnly: request.count_only,
+  }
+}
+
+function putOf(request: Message<'PutRequest'>): PutRequest {
+  const { key, value, lease, ignore_value: keepsValue, ignore_lease: keepsLease } = request
+  if (key.length === 0) throw new StoreError('keyEmpty')
+  if (keepsValue && value.length > 0) throw invalid('value is provided')
+  if (keepsLease && lease !== 0n) throw invalid('lease is provided')
+  return {
+    kind: 'put',
+    key,
+    value: keepsValue ? null : value,
+    leaseId: keepsLease ? null : lease,
+    withPrevious: request.prev_kv,
+  }
+}
+
+/* What precedes the key and the value of a put: fields 1 and 2, each with a length. */
+const keyTag = 0x0a
+const valueTag = 0x12
+
+/** Reads a put of only a key and a value, faster than `decode`. Returns null for any other. */
+export function plainPutOf(bytes: Uint8Array): PutRequest | null {
+  const reader = new ByteReader(bytes)
+  if (reader.byte() !== keyTag) return null
+  const key = reader.bytes()
+  if (reader.byte() !== valueTag) return null
+  const value = reader.bytes()
+  return reader.isComplete ? { kind: 'put', key, value, leaseId: 0n, withPrevious: false } : null
+}
+
+function deletionOf(request: Message<'DeleteRangeRequest'>): Operation {
+  const keys = keysOf(request.key, request.range_end)
+  return { kind: 'delete', keys, withPrevious: request.prev_kv }
+}
+
+function transactionOf(request: Message<'TxnRequest'>): TransactionRequest {
+  return {
+    kind: 'transaction',
+    conditions: request.compare.map(conditionOf),
+    success: request.success.map(operationOf),
+    failure: request.failure.map(operationOf),
+  }
+}
+
+function operationOf(operation: Message<'RequestOp'>): Operation {
+  if (operation.request_range !== null) return rangeOf(operation.request_range)
+  if (operation.request_put !== null) return putOf(operation.request_put)
+  if (operation.request_delete_range !== null) return deletionOf(operation.request_delete_range)
+  if (operation.request_txn !== null) return transactionOf(operation.request_txn)
+  throw new StoreError('keyNotFound')
+}
+
+function conditionOf(compare: Message<'Compare'>): Condition {
+  const keys = keysOf(compare.key, compare.range_end)
+  const comparison = comparisons[compare.result] ?? 'equal'
+  // Adding properties to a copy of an object would take much longer.
+  switch (compare.target) {
+    case 1:
+      return { keys, comparison, target: 'createRevision', operand: compare.create_revision }
+    case 2:
+      return { keys, comparison, target: 'modRevision', operand: compare.mod_revision }
+    case 3:
+      return { keys, comparison, target: 'value', operand: compare.value }
+    case 4:
+      return { keys, comparison, target: 'leaseId', operand: compare.lease }
+    default:
+      return { keys, comparison, target: 'version', operand: compare.version }
+  }
+}
+
+/* Results, as etcd returns them. */
+
+type Header = Uint8Array | Given<'ResponseHeader'>
+
+export function keyValueOf(entry: KeyValue): Given<'KeyValue'> {
+  return {
+    key: entry.key,
+    create_revision: entry.createRevision,
+    mod_revision: entry.modRevision,
+    version: entry.version,
+    value: entry.value,
+    lease: entry.leaseId,
+  }
+}
+
+export function rangeResponse(result: ResultOf<'range'>, header: Header): Given<'RangeResponse'> {
+  const { entries, more, count } = result
+  return { header, kvs: entries.map(keyValueOf), more, count }
+}
+
+function putResponse({ previous }: ResultOf<'put'>, header: Header): Given<'PutResponse'> {
+  return { header, prev_kv: previous === null ? null : keyValueOf(previous) }
+}
+
+function deleteResponse(
+  { deleted, previous }: ResultOf<'delete'>,
+  header: Header,
+): Given<'DeleteRangeResponse'> {
+  return { header, deleted, prev_kvs: previous.map(keyValueOf) }
+}
+
+function txnResponse(result: ResultOf<'transaction'>, header: Header): Given<'TxnResponse'> {
+  return { header, succeeded: result.succeeded, responses: result.results.map(responseOf) }
+}
+
+function responseOf(result: StoreResult): Given<'ResponseOp'> {
+  switch (result.kind) {
+    case 'range':
+      return { response_range: rangeResponse(result, { revision: result.revision }) }
+    case 'put':
+      return { response_put: putResponse(result, { revision: result.revision }) }
+    case 'delete':
+      return { response_delete_range: deleteResponse(result, { revision: result.revision }) }
+    case 'transaction':
+      return { response_txn: txnResponse(result, { revision: result.revision }) }
+    default:
+      // The results of a transaction are those of its operations.
+      return {}
+  }
+}

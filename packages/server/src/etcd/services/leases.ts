@@ -1,0 +1,106 @@
+/** etcd's service `Lease`. The leader keeps the time of all leases. */
+import { StoreError } from 'kontiki'
+import { randomLeaseId } from 'kontiki/internal/library/store-connection.js'
+import type { StoreQuery } from 'kontiki/internal/store'
+import { decode, encode } from '../protocol/messages.ts'
+import type { EtcdMember, Methods, Requester, ResultOf } from './member.ts'
+
+/** A lease lasts at least so many election timeouts, so that it survives an election. */
+const electionTimeouts = 1.5
+
+export function leaseMethods(member: EtcdMember): Methods {
+  return {
+    '/etcdserverpb.Lease/LeaseGrant': member.unary('LeaseGrantRequest', async (request, _, by) => {
+      const { revision, ID, TTL } = await grantLease(member, by, request.ID, request.TTL)
+      return encode('LeaseGrantResponse', { header: member.header(revision), ID, TTL })
+    }),
+    '/etcdserverpb.Lease/LeaseRevoke': member.unary('LeaseRevokeRequest', async ({ ID }, _, by) => {
+      const revocation = { kind: 'revokeLease', leaseId: ID, term: null } as const
+      const { revision } = await by.propose(revocation, 'done')
+      return encode('LeaseRevokeResponse', { header: member.header(revision) })
+    }),
+    '/etcdserverpb.Lease/LeaseKeepAlive': member.bidirectional(async (call, by) => {
+      for await (const bytes of call) {
+        const { ID } = decode('LeaseKeepAliveRequest', bytes)
+        await member.replayed()
+        const header = member.header(member.revision)
+        const lease = await find(by(), { kind: 'renewLease', leaseId: ID })
+        call.write(encode('LeaseKeepAliveResponse', { header, ID, TTL: lease?.ttlSeconds ?? 0 }))
+        await call.drained()
+      }
+    }),
+    '/etcdserverpb.Lease/LeaseTimeToLive': member.unary(
+      'LeaseTimeToLiveRequest',
+      async (request, call) => {
+        const { ID } = request
+        const by = member.requesterOf(call)
+        const lease = await timeOf(member, ID)
+        const header = member.header(lease?.revision ?? member.revision)
+        if (lease === null) return encode('LeaseTimeToLiveResponse', { header, ID, TTL: -1 })
+        by.require('user')
+        // The server that has answered does not lead any more.
+        if (lease.remainingMs === null) throw new StoreError('notLeader')
+        return encode('LeaseTimeToLiveResponse', {
+          header,
+          ID,
+          TTL: Math.floor(lease.remainingMs / 1000),
+          grantedTTL: lease.ttlSeconds,
+          keys: request.keys ? await keysOf(member, by, ID) : [],
+        })
+      },
+    ),
+    '/etcdserverpb.Lease/LeaseLeases': member.unary('LeaseLeasesRequest', async (_, __, by) => {
+      const { revision, leaseIds } = await by.store.leaseIds({ timeoutMs: member.timeoutMs })
+      const leases = leaseIds.map((ID) => ({ ID }))
+      return encode('LeaseLeasesResponse', { header: member.header(revision), leases })
+    }),
+  }
+}
+
+/** Grants a lease. An id of 0n selects a free one. */
+export async function grantLease(
+  member: EtcdMember,
+  by: Requester,
+  id: bigint,
+  ttlSeconds: number,
+): Promise<{ readonly revision: number; readonly ID: bigint; readonly TTL: number }> {
+  const ID = id === 0n ? randomLeaseId() : id
+  const [electionTimeoutMs] = member.server.status().electionTimeoutMs
+  const TTL = Math.max(ttlSeconds, Math.ceil((electionTimeouts * electionTimeoutMs) / 1000))
+  const grant = { kind: 'grantLease', leaseId: ID, ttlSeconds: TTL } as const
+  const { revision } = await by.propose(grant, 'done')
+  return { revision, ID, TTL }
+}
+
+/** Asks the leader for the time of a lease. Returns null if the lease does not exist. */
+async function timeOf({ itself }: EtcdMember, leaseId: bigint): Promise<ResultOf<'lease'> | null> {
+  try {
+    return await find(itself, { kind: 'lease', leaseId, withoutKeys: true })
+  } catch (error) {
+    if (!(error instanceof StoreError && error.code === 'malformed')) throw error
+    // The leader runs an earlier release.
+    return await find(itself, { kind: 'lease', leaseId })
+  }
+}
+
+/** Reads the keys of a lease from this member, because they may not fit into a message. */
+async function keysOf(
+  member: EtcdMember,
+  by: Requester,
+  leaseId: bigint,
+): Promise<readonly Uint8Array[]> {
+  await member.confirm()
+  const lease = member.machine.answer({ kind: 'lease', leaseId }, by.principal)
+  if (lease.kind === 'error' && lease.code !== 'leaseNotFound') throw new StoreError(lease.code)
+  return lease.kind === 'lease' ? lease.keys : []
+}
+
+/** Returns null if the lease does not exist, which is no error here. */
+async function find(by: Requester, query: StoreQuery): Promise<ResultOf<'lease'> | null> {
+  try {
+    return await by.ask(query, 'lease')
+  } catch (error) {
+    if (error instanceof StoreError && error.code === 'leaseNotFound') return null
+    throw error
+  }
+}

@@ -1,0 +1,648 @@
+/**
+ * What all services of the API share: this member's store, the header of each response, and etcd's
+ * errors. Clients compare the texts of errors, so these must not change.
+ */
+import { createHash } from 'node:crypto'
+import { setTimeout as delay } from 'node:timers/promises'
+import { isDeepStrictEqual } from 'node:util'
+import {
+  type BidirectionalCall,
+  type Call,
+  GrpcError,
+  type Method,
+  type ServerStreamingCall,
+  Status,
+} from '@kontiki/grpc'
+import {
+  type AdminSettings,
+  KontikiError,
+  type KontikiErrorCode,
+  type ProposeSettings,
+  StoreError,
+  type TlsSetting,
+} from 'kontiki'
+import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
+import type { PutCaller } from 'kontiki/internal/library/put-batches.js'
+import type { StoreConnection } from 'kontiki/internal/library/store-connection.js'
+import { certifiedUser, type StoreGuard } from 'kontiki/internal/library/store-guard.js'
+import type { ByteServer, StoreMember } from 'kontiki/internal/library/store-member.js'
+import {
+  anonymous,
+  clusterMember,
+  type Principal,
+  type PutRequest,
+  problemOf,
+  type StoreCommand,
+  type StoreErrorCode,
+  type StoreMachine,
+  type StoreQuery,
+  type StoreResult,
+  wholeWatch,
+} from 'kontiki/internal/store'
+import { putVarint, varintLength } from 'kontiki/internal/wire/fast-fields.js'
+import { decode, encode, type Message, type MessageName } from '../protocol/messages.ts'
+
+/** The handlers of a service by their paths. */
+export type Methods = Readonly<Record<string, Method>>
+
+type Success = Exclude<StoreResult, { readonly kind: 'error' }>
+
+type Kind = Success['kind']
+
+/** A result of the store that is not an error. */
+export type ResultOf<K extends Kind> = Extract<Success, { readonly kind: K }>
+
+/** As in etcd, a request waits for the cluster for this time and two election timeouts. */
+const waitingMs = 5000
+
+/** An error with a text of etcd, which has a prefix on the wire. */
+export function etcdError(code: Status, text: string): GrpcError {
+  return new GrpcError(code, `etcdserver: ${text}`)
+}
+
+const noSpace = [Status.RESOURCE_EXHAUSTED, 'mvcc: database space exceeded'] as const
+
+const storeErrors: Readonly<Record<StoreErrorCode, readonly [Status, string]>> = {
+  malformed: [Status.INVALID_ARGUMENT, 'a number is out of range'],
+  keyEmpty: [Status.INVALID_ARGUMENT, 'key is not provided'],
+  keyNotFound: [Status.INVALID_ARGUMENT, 'key not found'],
+  leaseNotFound: [Status.NOT_FOUND, 'requested lease not found'],
+  leaseExists: [Status.FAILED_PRECONDITION, 'lease already exists'],
+  notLeader: [Status.UNAVAILABLE, 'leader changed'],
+  ttlTooLarge: [Status.OUT_OF_RANGE, 'too large lease TTL'],
+  compacted: [Status.OUT_OF_RANGE, 'mvcc: required revision has been compacted'],
+  futureRevision: [Status.OUT_OF_RANGE, 'mvcc: required revision is a future revision'],
+  tooManyOperations: [Status.INVALID_ARGUMENT, 'too many operations in txn request'],
+  tooManyKeys: [Status.INVALID_ARGUMENT, 'too many keys in txn request'],
+  duplicateKey: [Status.INVALID_ARGUMENT, 'duplicate key given in txn request'],
+  noSpace,
+  userEmpty: [Status.INVALID_ARGUMENT, 'user name is empty'],
+  permissionDenied: [Status.PERMISSION_DENIED, 'permission denied'],
+  invalidToken: [Status.UNAUTHENTICATED, 'invalid auth token'],
+  wrongPassword: [Status.INVALID_ARGUMENT, 'authentication failed, invalid user ID or password'],
+  tooManyLogins: [Status.UNKNOWN, 'too many requests'],
+  userExists: [Status.FAILED_PRECONDITION, 'user name already exists'],
+  userNotFound: [Status.FAILED_PRECONDITION, 'user name not found'],
+  roleEmpty: [Status.INVALID_ARGUMENT, 'role name is empty'],
+  roleExists: [Status.FAILED_PRECONDITION, 'role name already exists'],
+  roleNotFound: [Status.FAILED_PRECONDITION, 'role name not found'],
+  roleNotGranted: [Status.FAILED_PRECONDITION, 'role is not granted to the user'],
+  permissionNotGranted: [Status.FAILED_PRECONDITION, 'permission is not granted to the role'],
+  rootUserMissing: [Status.FAILED_PRECONDITION, 'root user does not exist'],
+  rootRoleMissing: [Status.FAILED_PRECONDITION, 'root user does not have root role'],
+  invalidAccessChange: [Status.INVALID_ARGUMENT, 'invalid auth management'],
+  accessLimit: [
+    Status.INVALID_ARGUMENT,
+    'too many users, roles or permissions, or a name, key or password is too long',
+  ],
+}
+
+/** Clients of etcd read this as an unknown outcome. */
+const timedOut = [Status.UNAVAILABLE, 'request timed out'] as const
+
+const tooLarge = [Status.INVALID_ARGUMENT, 'request is too large'] as const
+
+/** Errors of the cluster. Those without an entry do not occur, and are reported. */
+const clusterErrors: Readonly<Partial<Record<KontikiErrorCode, readonly [Status, string]>>> = {
+  TIMEOUT: timedOut,
+  CLOSED: [Status.UNAVAILABLE, 'server stopped'],
+  SERVER_FAILED: [Status.UNAVAILABLE, 'server stopped'],
+  ANSWER_LOST: timedOut,
+  OVERLOADED: [Status.UNKNOWN, 'too many requests'],
+  TOO_LARGE: tooLarge,
+  DISK_FULL: noSpace,
+  DENIED: storeErrors.permissionDenied,
+}
+
+/** Returns an error of the store or the cluster as etcd reports it, and any other unchanged. */
+export function etcdErrorOf(error: unknown): unknown {
+  if (error instanceof StoreError) return etcdError(...storeErrors[error.code])
+  const known = error instanceof KontikiError ? clusterErrors[error.code] : undefined
+  return known === undefined ? error : etcdError(...known)
+}
+
+export function throwEtcdError(error: unknown): never {
+  throw etcdErrorOf(error)
+}
+
+/** The end of the id of a server that `MemberAdd` has added: voter or learner, and etcd's id. */
+const tagPattern = /\.([vl])([0-9a-f]{16})$/
+
+export function tagOf(hexId: string, votes: boolean): string {
+  return `.${votes ? 'v' : 'l'}${hexId}`
+}
+
+/** Returns the name of a member. It is empty until its server has started. */
+export function nameOf(serverId: string): string {
+  return serverId.replace(tagPattern, '')
+}
+
+/** Whether a server was added as a voter. Clients never see it as a learner. */
+export function wantsVote(serverId: string): boolean {
+  return tagPattern.exec(serverId)?.[1] === 'v'
+}
+
+/** Returns etcd's id of a server or a cluster, which has 64 bits. */
+export function idOf(name: string): bigint {
+  const hexId = tagPattern.exec(name)?.[2]
+  if (hexId !== undefined) return BigInt(`0x${hexId}`)
+  return createHash('sha256').update(name).digest().readBigUInt64BE()
+}
+
+/** It has 16 digits, because etcdctl pads shorter ones with spaces, which scripts do not expect. */
+function clusterIdOf(name: string): bigint {
+  const id = idOf(name)
+  return id < 2n ** 60n ? id + 2n ** 60n : id
+}
+
+/** The methods that a learner serves. Ranges must also be serializable. */
+const learnerMethods = /\/(Range|RangeStream|Status|Snapshot|Authenticate)$/
+
+/** The methods that any user can call. Their handlers check more. All others need the role root. */
+const userMethods =
+  /\.(KV|Lease|Lock|Election)\/|\/(Status|Alarm|MemberList|AuthStatus|UserGet|RoleGet)$/
+
+/** The methods whose handlers decide whether they need a user. */
+const openMethods = /\/(Authenticate|LeaseTimeToLive|Watch)$/
+
+/** Beyond this number of users with requests, all of them are forgotten. */
+const requestersMax = 10_000
+
+function tokenOf(call: Call): string {
+  return (call.header('token') ?? call.header('authorization'))?.replace(/^Bearer /, '') ?? ''
+}
+
+/** The result is of the right kind, unless another state machine has answered. */
+function checked<K extends Kind>(result: StoreResult, kind: K): ResultOf<K> {
+  if (result.kind === kind) return result as ResultOf<K>
+  if (result.kind === 'error') throw new StoreError(result.code)
+  throw new GrpcError(Status.INTERNAL, `the store answered another question: '${result.kind}'`)
+}
+
+function notApplied(): GrpcError {
+  const problem = 'request timed out, waiting for the applied index took too long'
+  return etcdError(Status.UNAVAILABLE, problem)
+}
+
+function noLeader(): GrpcError {
+  return etcdError(Status.UNAVAILABLE, 'no leader')
+}
+
+/** How long a member waits for an entry that is on its way. The member may have been cut off. */
+const arrivalMs = 1000
+
+/** Resolves when an entry has arrived at this member, or after {@link arrivalMs} without it. */
+export async function waitBriefly(hasArrived: () => boolean): Promise<void> {
+  const deadline = performance.now() + arrivalMs
+  while (!hasArrived() && performance.now() < deadline) await delay(5)
+}
+
+/** Precedes the header in a response: field 1, with a length. */
+const headerTag = 0x0a
+
+/** Precedes the revision in a header: field 3, a varint. */
+const revisionTag = 0x18
+
+/** After so many election timeouts without a leader, streams that need one end. */
+const electionTimeouts = 3
+
+/** The cluster's member that serves the API. */
+export class EtcdMember {
+  readonly server: ByteServer
+  readonly machine: StoreMachine
+  /** The time after which a request fails if the cluster does not answer. */
+  readonly timeoutMs: number
+  readonly guard: StoreGuard
+  /** Makes the requests of this member, which are always allowed. */
+  readonly itself: Requester
+  readonly #anonymous: Requester
+  /** One for each user, so that the puts of its clients share batches. */
+  readonly #requesters = new Map<string, Requester>()
+  /** How requests for administration reach the cluster. */
+  readonly admin: AdminSettings
+  readonly scheme: 'http' | 'https'
+  readonly #member: StoreMember
+  /** How often this member has got to know a new leader. */
+  leaderChanges = 0
+  #clientUrls: readonly string[] = []
+  #leaderId: string | null
+  #term: number
+  /** A voter stays one. Remembering that saves each request a look at the status. */
+  #isVoter = false
+  /** Ends the streams whose clients need a leader, after some time without one. */
+  #leaderless: NodeJS.Timeout | undefined
+  readonly #ledCalls = new Set<(error: GrpcError) => void>()
+  /** The fields of a header that rarely change; null if they have to be encoded. */
+  #headerStart: Uint8Array | null = null
+  /** The query that reads wait for, until it is sent. */
+  #confirmation: Promise<void> | null = null
+  /** The end of the log at the start; 0 once it is applied. */
+  #replayIndex: number
+
+  constructor(member: StoreMember, tls?: TlsSetting) {
+    const { server, machine } = member
+    this.admin = { servers: server.address, tls }
+    this.scheme = tls === undefined ? 'http' : 'https'
+    this.server = server
+    this.machine = machine
+    this.#member = member
+    const { leaderId, term, electionTimeoutMs, lastLogIndex } = server.status()
+    this.#replayIndex = lastLogIndex
+    this.timeoutMs = waitingMs + 2 * electionTimeoutMs[0]
+    this.guard = member.guard
+    this.itself = new Requester(this, clusterMember, member)
+    this.#anonymous = new Requester(this, anonymous, member.actingFor(anonymous))
+    this.#leaderId = leaderId
+    this.#term = term
+    server.on('leader', (event) => this.#leaderChanged(event.leaderId))
+    server.on('added', () => {
+      this.#isVoter = false
+    })
+    server.on('term', (event) => {
+      this.#term = event.term
+      this.#headerStart = null
+    })
+  }
+
+  get leaderId(): string | null {
+    return this.#leaderId
+  }
+
+  get failedProposals(): number {
+    return this.#member.failedProposals
+  }
+
+  get isLearner(): boolean {
+    if (this.#isVoter) return false
+    const { id, part } = this.server.status()
+    this.#isVoter = part === 'voter' || wantsVote(id)
+    // A server with a tag was added, even if its log does not contain that yet.
+    return !this.#isVoter && (part === 'learner' || (part === 'joining' && nameOf(id) !== id))
+  }
+
+  /**
+   * Whether the store may be older than before a restart. A server begins with its last snapshot,
+   * and applies its log only when a leader has sent the commit index.
+   */
+  get isReplaying(): boolean {
+    if (this.#replayIndex === 0) return false
+    const { lastApplied, lastLogIndex } = this.server.status()
+    // A leader can remove entries from the end of the log. These were never applied.
+    if (lastApplied >= Math.min(this.#replayIndex, lastLogIndex)) this.#replayIndex = 0
+    return this.#replayIndex > 0
+  }
+
+  /** The store's revision, as far as this member knows it. */
+  get revision(): number {
+    return this.#member.revision
+  }
+
+  /** Resolves when the store is no older than before a restart. Rejects without a majority. */
+  async replayed(): Promise<void> {
+    if (this.isReplaying) await this.confirm()
+  }
+
+  /** Returns the header of a response. A revision of 0 is left out. */
+  header(revision: number): Uint8Array {
+    const start = this.#headerStart ?? this.#encodeHeaderStart()
+    if (revision === 0) return start
+    // The fields of a message can be in any order.
+    return new ByteWriter().raw(start).byte(revisionTag).number(revision).finish()
+  }
+
+  /** Returns a response with nothing but a header, faster than `encode`. The revision is not 0. */
+  plainResponse(revision: number): Uint8Array {
+    const start = this.#headerStart ?? this.#encodeHeaderStart()
+    // A header has fewer than 128 bytes, so its length needs only one.
+    const length = start.length + 1 + varintLength(revision)
+    const response = new Uint8Array(2 + length)
+    response[0] = headerTag
+    response[1] = length
+    response.set(start, 2)
+    response[2 + start.length] = revisionTag
+    putVarint(response, 3 + start.length, revision)
+    return response
+  }
+
+  /** The URLs at which clients reach a member. */
+  clientUrlsOf(serverId: string): readonly string[] {
+    const isOwn = serverId === this.server.id
+    return (isOwn ? this.#clientUrls : this.machine.clientUrls.get(serverId)) ?? []
+  }
+
+  /**
+   * Stores in the cluster where clients reach this member. Returns false if it closes or is removed
+   * first.
+   */
+  async publish(urls: readonly string[]): Promise<boolean> {
+    this.#clientUrls = urls
+    const publication = { kind: 'publish', serverId: this.server.id, urls } as const
+    try {
+      await this.#member.propose(publication, { timeoutMs: Infinity })
+      // The leader can answer before it has begun to send its log to this member.
+      await waitBriefly(() => isDeepStrictEqual(this.machine.clientUrls.get(this.server.id), urls))
+      return !this.#member.closed.aborted && this.server.status().part !== 'removed'
+    } catch (error) {
+      // The other members learn the URLs at the next start.
+      if (!(error instanceof KontikiError && error.code === 'CLOSED')) throw error
+      return false
+    }
+  }
+
+  /** Returns a method with one request of limited size and one response. */
+  unary<Name extends MessageName>(
+    name: Name,
+    handle: (request: Message<Name>, call: Call, by: Requester) => Promise<Uint8Array>,
+    bytesMax: number = Infinity,
+  ): Method {
+    return this.unaryOfBytes(
+      (bytes, call, by) => handle(decode(name, bytes), call, by).catch(throwEtcdError),
+      bytesMax,
+    )
+  }
+
+  /** Like `unary`, but the handler decodes the request, and rejects with the errors of etcd. */
+  unaryOfBytes(
+    handle: (request: Uint8Array, call: Call, by: Requester) => Promise<Uint8Array>,
+    bytesMax: number,
+  ): Method {
+    return {
+      unary: (bytes, call) => {
+        if (bytes.length > bytesMax) throw etcdError(...tooLarge)
+        this.#admit(call)
+        return this.machine.access.isEnabled || tokenOf(call) !== '' || this.guard.hasOldUsers
+          ? this.#authorize(call).then((by) => handle(bytes, call, by), throwEtcdError)
+          : handle(bytes, call, this.#anonymous)
+      },
+    }
+  }
+
+  /** Returns a method with one request and any number of responses. */
+  serverStreaming<Name extends MessageName>(
+    name: Name,
+    handle: (request: Message<Name>, call: ServerStreamingCall, by: Requester) => Promise<void>,
+  ): Method {
+    return {
+      serverStreaming: async (bytes, call) => {
+        this.#admit(call)
+        const served = this.#authorize(call).then((by) => handle(decode(name, bytes), call, by))
+        await this.#whileLed(call, served).catch(throwEtcdError)
+      },
+    }
+  }
+
+  /** Returns a method with any number of requests and responses. */
+  bidirectional(handle: (call: BidirectionalCall, by: () => Requester) => Promise<void>): Method {
+    return {
+      bidirectional: (call) => {
+        this.#admit(call)
+        const served = this.#authorize(call).then((first) => {
+          let by = first
+          // A stream keeps its user when the token expires. It can be older than access control.
+          return handle(call, () => {
+            if (by === this.#anonymous) by = this.requesterOf(call)
+            return by
+          })
+        })
+        return this.#whileLed(call, served).catch(throwEtcdError)
+      },
+    }
+  }
+
+  /** Identifies a client by its token, or else by its certificate. Throws for an invalid token. */
+  requesterOf(call: Call): Requester {
+    if (!this.machine.access.isEnabled) return this.#anonymous
+    const token = tokenOf(call)
+    const user = token === '' ? certifiedUser(call.certifiedName) : this.guard.tokens.check(token)
+    if (user.kind !== 'user') return this.#anonymous
+    const key = `${user.passwordRevision} ${user.name}`
+    const known = this.#requesters.get(key)
+    if (known !== undefined) return known
+    if (this.#requesters.size >= requestersMax) this.#requesters.clear()
+    const requester = new Requester(this, user, this.#member.actingFor(user))
+    this.#requesters.set(key, requester)
+    return requester
+  }
+
+  /** Rejects if the client may not call the method at all. */
+  async #authorize(call: Call): Promise<Requester> {
+    if (this.guard.hasOldUsers && !call.path.endsWith('/Status')) await this.#waitForUsers(call)
+    if (this.guard.tokens.isAhead(tokenOf(call))) await this.confirm()
+    if (openMethods.test(call.path)) return this.#anonymous
+    const by = this.requesterOf(call)
+    const needed = userMethods.test(call.path) ? 'user' : 'root'
+    const isDenied = this.machine.access.refusalOf(by.principal, needed) === 'permissionDenied'
+    // This member may not have applied a new user or role yet.
+    if (isDenied && this.#leaderId !== null) await this.confirm()
+    by.require(needed)
+    return by
+  }
+
+  async #waitForUsers({ signal }: Call): Promise<void> {
+    const deadline = performance.now() + this.timeoutMs
+    while (this.guard.hasOldUsers) {
+      if (signal.aborted || performance.now() > deadline) throw noLeader()
+      await delay(20)
+    }
+  }
+
+  #admit(call: Call): void {
+    if (!this.#isVoter && !learnerMethods.test(call.path)) this.requireVoter(call)
+    this.requireLeader(call)
+  }
+
+  /** Throws on a learner. Clients then try another member, if the code is that of their version. */
+  requireVoter(call: Call): void {
+    if (!this.isLearner) return
+    const isOld = /^3\.[45](\.|$)/.test(call.header('client-api-version') ?? '')
+    const code = isOld ? Status.UNAVAILABLE : Status.FAILED_PRECONDITION
+    throw etcdError(code, 'rpc not supported for learner')
+  }
+
+  /** Throws if there is no leader, and the client does not want to wait for one. */
+  requireLeader(call: Call): void {
+    if (this.#leaderId !== null || call.header('hasleader') !== 'true') return
+    throw noLeader()
+  }
+
+  /**
+   * Resolves when this member has applied every change that was completed before the call. Then
+   * `read` is linearizable.
+   */
+  confirm(): Promise<void> {
+    // All reads that arrive in the same turn wait for one query.
+    this.#confirmation ??= Promise.resolve().then(async () => {
+      this.#confirmation = null
+      const stats = await this.itself.ask({ kind: 'stats' }, 'stats')
+      const { compactRevision, accessRevision = 0 } = stats
+      await this.catchUp()
+      // A compaction has no revision of its own.
+      while (this.machine.watches.compactRevision < compactRevision) await this.#compacted()
+      if (this.machine.access.revision >= accessRevision) return
+      if (!(await this.#member.hasUsersOf(accessRevision, this.timeoutMs))) throw notApplied()
+    })
+    return this.#confirmation
+  }
+
+  /** Resolves when this member has applied every change that its clients know. */
+  async catchUp(): Promise<void> {
+    const { revision } = this
+    if (this.machine.watches.revision < revision) await this.#applied(revision)
+  }
+
+  /** Rejects if there is no leader for some time, and the client needs one. */
+  async #whileLed(call: Call, served: Promise<void>): Promise<void> {
+    if (call.header('hasleader') !== 'true') return served
+    const { promise, reject } = promiseParts()
+    this.#ledCalls.add(reject)
+    try {
+      await Promise.race([served, promise])
+    } finally {
+      this.#ledCalls.delete(reject)
+    }
+  }
+
+  #leaderChanged(leaderId: string | null): void {
+    this.#leaderId = leaderId
+    clearTimeout(this.#leaderless)
+    if (leaderId !== null) {
+      this.leaderChanges += 1
+      return
+    }
+    const [, electionTimeoutMs] = this.server.status().electionTimeoutMs
+    this.#leaderless = setTimeout(() => {
+      for (const end of this.#ledCalls) end(noLeader())
+    }, electionTimeouts * electionTimeoutMs).unref()
+  }
+
+  /** Resolves when this member, which is a follower, has applied a change. */
+  async #applied(revision: number): Promise<void> {
+    const wait = promiseParts()
+    const watch = this.machine.watches.open({ ...wholeWatch, fromRevision: revision }, wait.resolve)
+    await this.#inTime(wait).finally(() => watch.close())
+  }
+
+  /** Resolves when this member has applied its next compaction. */
+  async #compacted(): Promise<void> {
+    const wait = promiseParts()
+    const listeners = this.machine.watches.onCompaction.add(wait.resolve)
+    await this.#inTime(wait).finally(() => listeners.delete(wait.resolve))
+  }
+
+  async #inTime({ promise, reject }: PromiseParts): Promise<void> {
+    const timer = setTimeout(() => reject(notApplied()), this.timeoutMs)
+    await promise.finally(() => clearTimeout(timer))
+  }
+
+  #encodeHeaderStart(): Uint8Array {
+    const clusterId = this.server.status().cluster?.clusterId ?? null
+    const start = encode('ResponseHeader', {
+      cluster_id: clusterIdOf(clusterId ?? ''),
+      member_id: idOf(this.server.id),
+      raft_term: this.#term,
+    })
+    if (clusterId !== null) this.#headerStart = start
+    return start
+  }
+}
+
+/** The store, with the permissions of the sender of a call. */
+export class Requester {
+  readonly principal: Principal
+  /** The name of the user; '' if there is none. */
+  readonly name: string
+  readonly store: StoreConnection
+  readonly #member: EtcdMember
+  readonly proposeSettings: ProposeSettings
+
+  constructor(member: EtcdMember, principal: Principal, store: StoreConnection) {
+    this.principal = principal
+    this.name = principal.kind === 'user' ? principal.name : ''
+    this.store = store
+    this.#member = member
+    // A session would send a command again whose answer was lost. Clients of etcd decide that.
+    this.proposeSettings = { timeoutMs: member.timeoutMs, session: false }
+  }
+
+  /** Throws unless this member's users and roles allow it. */
+  require(needed: StoreQuery | 'user' | 'root'): void {
+    const refusal = this.#member.machine.access.refusalOf(this.principal, needed)
+    if (refusal !== null) throw new StoreError(refusal)
+  }
+
+  /** Returns how requests for administration reach the leader. Those without a user stay so. */
+  async admin(needed: 'user' | 'root'): Promise<AdminSettings> {
+    const { admin, guard } = this.#member
+    if (this.principal.kind === 'anonymous') return admin
+    await this.#member.confirm()
+    this.require(needed)
+    return { ...admin, login: guard.memberProof }
+  }
+
+  /** Replicates a command. Throws if it is invalid. */
+  propose<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
+    return this.store.propose(command, this.proposeSettings).then((result) => checked(result, kind))
+  }
+
+  /**
+   * Replicates a put that does not return the previous value. Resolves with etcd's response, or
+   * rejects with its error. Each further promise would add to the time of the most frequent call.
+   */
+  put(put: PutRequest): Promise<Uint8Array> {
+    return new Promise((resolve, reject) => {
+      this.store.beginPut(put, this.proposeSettings, new WaitingPut(this.#member, resolve, reject))
+    })
+  }
+
+  /** Asks the leader. */
+  async ask<K extends Kind>(query: StoreQuery, kind: K): Promise<ResultOf<K>> {
+    return checked(await this.store.ask(query, { timeoutMs: this.#member.timeoutMs }), kind)
+  }
+
+  /** Reads this member's store as it is. The result contains views of the store's memory. */
+  read<K extends Kind>(query: StoreQuery, kind: K): ResultOf<K> {
+    const problem = problemOf(query, this.store.operationsMax)
+    if (problem !== null) throw new StoreError(problem)
+    return checked(this.#member.machine.answer(query, this.principal), kind)
+  }
+}
+
+class WaitingPut implements PutCaller {
+  readonly #member: EtcdMember
+  readonly #respond: (response: Uint8Array) => void
+  readonly #fail: (error: unknown) => void
+
+  constructor(
+    member: EtcdMember,
+    respond: (response: Uint8Array) => void,
+    fail: (error: unknown) => void,
+  ) {
+    this.#member = member
+    this.#respond = respond
+    this.#fail = fail
+  }
+
+  resolve(revision: number): void {
+    this.#respond(this.#member.plainResponse(revision))
+  }
+
+  reject(error: unknown): void {
+    this.#fail(etcdErrorOf(error))
+  }
+}
+
+interface PromiseParts {
+  readonly promise: Promise<void>
+  readonly resolve: () => void
+  readonly reject: (error: unknown) => void
+}
+
+function promiseParts(): PromiseParts {
+  let resolve = (): void => {}
+  let reject = (_: unknown): void => {}
+  const promise = new Promise<void>((settle, fail) => {
+    resolve = settle
+    reject = fail
+  })
+  return { promise, resolve, reject }
+}

@@ -1,0 +1,345 @@
+/**
+ * Snapshots in the format of etcd: a file of bbolt, followed by its SHA-256. These buckets contain
+ * the state of a store:
+ *
+ * - `key`: each change by its revision and its number in that revision;
+ * - `lease`: each lease by its id;
+ * - `authUsers`, `authRoles`: each user and role by its name; `auth`: whether they are in effect;
+ * - `meta`: the revision of the last compaction, and the index of the last applied entry.
+ */
+import { createHash } from 'node:crypto'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import type { ServerStreamingCall } from '@kontiki/grpc'
+import { noBytes } from 'kontiki/internal/base/bytes.js'
+import { backupHashBytes, backupUnit } from 'kontiki/internal/library/backup.js'
+import {
+  checkedDigest,
+  damaged,
+  partsOf,
+  type ReadableFile,
+} from 'kontiki/internal/library/backup-file.js'
+import { SessionMachine } from 'kontiki/internal/state-machine'
+import { SectionReader, writeSection } from 'kontiki/internal/state-machine/session-encoding.js'
+import {
+  type AccessState,
+  accessFeature,
+  firstFeatures,
+  firstQuotaBytes,
+  type KeyValue,
+  StoreMachine,
+  type User,
+} from 'kontiki/internal/store'
+import {
+  readStoreSnapshot,
+  type SnapshotHeader,
+  writeStoreSnapshot,
+} from 'kontiki/internal/store/encoding.js'
+import { firstRevision, ttlSecondsMax } from 'kontiki/internal/store/requests.js'
+import {
+  type BoltItem,
+  type BoltNode,
+  BoltReader,
+  type Buckets,
+  layOut,
+  pageBytes,
+  writeBolt,
+} from '../protocol/bbolt.ts'
+import { decode, encode, type Message, type MessageName } from '../protocol/messages.ts'
+import { permissionMessage, permissionOf } from './auth.ts'
+import { keyValueOf } from './key-values.ts'
+
+/** A revision as a key: eight bytes, `_`, and eight bytes for the number of the change. */
+const revisionBytes = 17
+
+/** Follows the revision of a deletion. */
+const deletionMark = 't'
+
+/** etcd deletes the history in steps. Clients cannot read it once that is scheduled. */
+const compactionKeys = ['finishedCompactRev', 'scheduledCompactRev']
+
+const indexKey = 'consistent_index'
+const enabledKey = 'authEnabled'
+const accessRevisionKey = 'authRevision'
+
+/* From a store to a file. */
+
+/** About so many bytes are encoded in one turn of the event loop, and sent in one message. */
+const turnBytes = 64 * 1024
+
+/** Sends the store as it is now. It can change meanwhile, and is not copied. */
+export async function sendSnapshot(
+  machine: StoreMachine,
+  lastIndex: number,
+  call: Pick<ServerStreamingCall, 'write' | 'drained'>,
+): Promise<void> {
+  const { header } = readStoreSnapshot(machine.snapshot())
+  const capture = (): Buckets => {
+    return bucketsOf(header, lastIndex, machine.watches.records.capture(header.compactRevision))
+  }
+  // A file begins with its size, so the changes are read twice.
+  const [measured, written] = [capture(), capture()]
+  const pause = (): Promise<void> => call.drained().then(() => nextTurn())
+  const root = await rootOf(measured, pause)
+  const hash = createHash('sha256')
+  let remaining_bytes = (root.page + root.pages) * pageBytes
+  for (const pages of batchesOf(writeBolt(written, root), ({ length }) => length)) {
+    const bytes = Buffer.concat(pages)
+    hash.update(bytes)
+    for (let at = 0; at < bytes.length; at += turnBytes) {
+      const blob = bytes.subarray(at, at + turnBytes)
+      remaining_bytes -= blob.length
+      call.write(encode('SnapshotResponse', { remaining_bytes, blob }))
+    }
+    await pause()
+  }
+  call.write(encode('SnapshotResponse', { blob: hash.digest() }))
+}
+
+async function rootOf(buckets: Buckets, pause: () => Promise<void>): Promise<BoltNode> {
+  let root: BoltNode | undefined
+  for (const nodes of batchesOf(layOut(buckets), ({ pages }) => pages * pageBytes)) {
+    root = nodes.at(-1)
+    await pause()
+  }
+  return root as BoltNode
+}
+
+function* batchesOf<Item>(
+  items: Iterable<Item>,
+  sizeOf: (item: Item) => number,
+): Generator<Item[]> {
+  let batch: Item[] = []
+  let bytes = 0
+  for (const item of items) {
+    batch.push(item)
+    bytes += sizeOf(item)
+    if (bytes < turnBytes) continue
+    yield batch
+    batch = []
+    bytes = 0
+  }
+  if (batch.length > 0) yield batch
+}
+
+/** These are the buckets of etcd 3.4. Its tools add the members when they restore the file. */
+function bucketsOf(
+  header: SnapshotHeader,
+  lastIndex: number,
+  changes: Iterable<KeyValue>,
+): Buckets {
+  const { leases, compactRevision } = header
+  const compaction = (compactRevision > 0 ? compactionKeys : []).map((name) => {
+    return { key: Buffer.from(name), value: revisionKey(compactRevision, 0, '') }
+  })
+  return {
+    alarm: [],
+    ...accessBuckets(header.access),
+    cluster: [],
+    key: changeItems(changes),
+    lease: leaseItems(leases),
+    members: [],
+    members_removed: [],
+    meta: [{ key: Buffer.from(indexKey), value: eightBytes(BigInt(lastIndex)) }, ...compaction],
+  }
+}
+
+/** etcd keeps a hash of scrypt, but accepts no password for it. */
+function accessBuckets(access: AccessState | undefined): Buckets {
+  if (access === undefined) return { auth: [], authRoles: [], authUsers: [] }
+  const users = [...access.users].map(([name, { passwordHash: password, roles }]) => {
+    const options = { no_password: password === '' }
+    return {
+      key: Buffer.from(name),
+      value: encode('StoredUser', { name, password, roles, options }),
+    }
+  })
+  const roles = [...access.roles].map(([name, permissions]) => {
+    const keyPermission = permissions.map(permissionMessage)
+    return { key: Buffer.from(name), value: encode('StoredRole', { name, keyPermission }) }
+  })
+  const byKey = (a: BoltItem, b: BoltItem): number => Buffer.compare(a.key, b.key)
+  return {
+    auth: [
+      { key: Buffer.from(enabledKey), value: Uint8Array.of(Number(access.isEnabled)) },
+      { key: Buffer.from(accessRevisionKey), value: eightBytes(BigInt(access.revision + 1)) },
+    ],
+    authRoles: roles.sort(byKey),
+    authUsers: users.sort(byKey),
+  }
+}
+
+function eightBytes(value: bigint): Buffer {
+  const bytes = Buffer.alloc(8)
+  bytes.writeBigInt64BE(value)
+  return bytes
+}
+
+function revisionKey(revision: number, number: number, mark: string): Buffer {
+  const key = Buffer.alloc(revisionBytes + mark.length)
+  key.writeBigInt64BE(BigInt(revision))
+  key[8] = '_'.charCodeAt(0)
+  key.writeUInt32BE(number, revisionBytes - 4)
+  if (mark !== '') key[revisionBytes] = mark.charCodeAt(0)
+  return key
+}
+
+function* changeItems(changes: Iterable<KeyValue>): Generator<BoltItem> {
+  let revision = 0
+  let number = 0
+  for (const change of changes) {
+    number = change.modRevision === revision ? number + 1 : 0
+    revision = change.modRevision
+    const isDeletion = change.createRevision === 0
+    yield {
+      key: revisionKey(revision, number, isDeletion ? deletionMark : ''),
+      value: encode('KeyValue', isDeletion ? { key: change.key } : keyValueOf(change)),
+    }
+  }
+}
+
+function* leaseItems(leases: SnapshotHeader['leases']): Generator<BoltItem> {
+  const seconds = new Map(leases.map(({ leaseId, ttlSeconds }) => [leaseId, ttlSeconds]))
+  // The keys are in the order of ids without a sign.
+  for (const ID of new BigInt64Array(BigUint64Array.from(seconds.keys()).sort())) {
+    yield { key: eightBytes(ID), value: encode('StoredLease', { ID, TTL: seconds.get(ID) ?? 0 }) }
+  }
+}
+
+/* From a file to a store. */
+
+/** Leaves half of the safe integers for later changes. */
+const numberMax = 2 ** 52
+
+/** A snapshot of etcd that was checked completely. */
+export class EtcdSnapshot {
+  /** The SHA-256 of the file. */
+  readonly digest: Buffer
+  readonly header: SnapshotHeader
+  readonly lastIndex: number
+  readonly #file: ReadableFile
+  readonly #bolt: BoltReader
+
+  /** Throws if the file is damaged. */
+  constructor(file: ReadableFile) {
+    requireChecksum(file)
+    this.digest = checkedDigest(file)
+    this.#file = file
+    this.#bolt = new BoltReader(file)
+    if (!this.#bolt.has('key')) throw damaged(file, 'it has no bucket for the keys of etcd')
+    const index = [...this.#bolt.items('meta')].find(({ key }) => key.toString() === indexKey)
+    this.lastIndex = index === undefined ? 0 : this.#numberIn(Buffer.from(index.value))
+    const compactRevision = this.#compactRevision()
+    // A compaction can remove the last change, if that is a deletion.
+    let revision = Math.max(firstRevision, compactRevision)
+    for (const { modRevision } of this.#changes()) revision = Math.max(revision, modRevision)
+    const others = { clientUrls: new Map(), quotaBytes: firstQuotaBytes, isFull: false }
+    const access = this.#access()
+    this.header = {
+      features: { ...firstFeatures, names: access === undefined ? [] : [accessFeature] },
+      revision,
+      compactRevision,
+      leases: this.#leases(),
+      access,
+      ...others,
+    }
+  }
+
+  /** Yields the snapshot of a server with this store, and without sessions. */
+  *content(): Generator<Uint8Array> {
+    const empty = new SectionReader(new SessionMachine(new StoreMachine()).snapshot())
+    yield* writeSection(empty.section())
+    yield* writeSection(writeStoreSnapshot(this.header, this.#changes()))
+  }
+
+  #compactRevision(): number {
+    const revisions = [...this.#bolt.items('meta')]
+      .filter(({ key }) => compactionKeys.includes(key.toString()))
+      .map(({ value }) => this.#revisionIn(Buffer.from(value)))
+    return Math.max(-1, ...revisions)
+  }
+
+  #leases(): SnapshotHeader['leases'] {
+    return Array.from(this.#bolt.items('lease'), ({ value }) => {
+      const { ID, TTL } = this.#decode('StoredLease', value)
+      if (ID !== 0n && TTL >= 0 && TTL <= ttlSecondsMax) return { leaseId: ID, ttlSeconds: TTL }
+      throw damaged(this.#file, 'a lease is not valid')
+    })
+  }
+
+  #access(): AccessState | undefined {
+    const settings = [...this.#bolt.items('auth')]
+    const setting = (name: string) => settings.find(({ key }) => key.toString() === name)?.value
+    const isEnabled = setting(enabledKey)?.[0] === 1
+    const users = Array.from(this.#bolt.items('authUsers'), ({ value }): [string, User] => {
+      const { name, password, roles, options } = this.#decode('StoredUser', value)
+      return [
+        name,
+        { passwordHash: options?.no_password ? '' : password, passwordRevision: 1, roles },
+      ]
+    })
+    const roles = Array.from(this.#bolt.items('authRoles'), ({ value }) => {
+      const { name, keyPermission } = this.#decode('StoredRole', value)
+      return [name, keyPermission.flatMap((one) => permissionOf(one) ?? [])] as const
+    })
+    if (!isEnabled && users.length + roles.length === 0) return undefined
+    const stored = this.#numberIn(Buffer.from(setting(accessRevisionKey) ?? eightBytes(0n)))
+    const revision = Math.max(1, stored - 1)
+    const secret = isEnabled ? this.#secret() : ''
+    return { isEnabled, revision, secret, users: new Map(users), roles: new Map(roles) }
+  }
+
+  /** All servers need the same secret. It must not follow from the digest, which is not secret. */
+  #secret(): string {
+    const hash = createHash('sha256').update('secret')
+    for (const part of partsOf(this.#file, 0, this.#file.size)) hash.update(part)
+    return hash.digest('base64url')
+  }
+
+  *#changes(): Generator<KeyValue> {
+    const compactRevision = this.#compactRevision()
+    for (const item of this.#bolt.items('key')) {
+      const modRevision = this.#revisionIn(item.key)
+      // etcd's `--bump-revision` adds a change without content, and compacts it.
+      if (item.value.length === 0 && modRevision <= compactRevision) continue
+      const stored = this.#decode('KeyValue', item.value)
+      const { key, value, version, create_revision: createRevision, lease: leaseId } = stored
+      const isDeletion = item.key.length > revisionBytes
+      const isPut = stored.mod_revision === modRevision && createRevision > 0 && version > 0
+      if (key.length === 0 || modRevision < firstRevision || !(isDeletion || isPut)) {
+        throw damaged(this.#file, `a change in revision ${modRevision} is not valid`)
+      }
+      yield isDeletion
+        ? { key, value: noBytes, createRevision: 0, modRevision, version: 0, leaseId: 0n }
+        : { key, value, createRevision, modRevision, version, leaseId }
+    }
+  }
+
+  #revisionIn(key: Buffer): number {
+    const mark = key.toString('latin1', revisionBytes)
+    if (key.length === revisionBytes || mark === deletionMark) return this.#numberIn(key)
+    throw damaged(this.#file, 'a revision is not valid')
+  }
+
+  #numberIn(bytes: Buffer): number {
+    const value = bytes.length < 8 ? Infinity : Number(bytes.readBigUInt64BE())
+    if (value <= numberMax) return value
+    throw damaged(this.#file, `a revision or an index is not a number up to ${numberMax}`)
+  }
+
+  #decode<Name extends MessageName>(name: Name, bytes: Uint8Array): Message<Name> {
+    try {
+      return decode(name, bytes)
+    } catch {
+      throw damaged(this.#file, 'a key, lease, user or role cannot be decoded')
+    }
+  }
+}
+
+function requireChecksum(file: ReadableFile): void {
+  if (file.size % backupUnit !== backupHashBytes) {
+    throw new Error(
+      `${file.name} does not end with a checksum: it is incomplete, or a copy from a data ` +
+        'directory; use a file from `etcdctl snapshot save`',
+    )
+  }
+}

@@ -1,0 +1,203 @@
+/** The state of the cluster: etcd's service `Maintenance`, and that of gRPC. */
+import { once } from 'node:events'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { crc32 } from 'node:zlib'
+import { type Call, GrpcError, type ServerStreamingCall, Status } from '@kontiki/grpc'
+import { openAdmin, StoreError } from 'kontiki'
+import { decode, encode, type Message } from '../protocol/messages.ts'
+import { keyValueOf } from './key-values.ts'
+import { type EtcdMember, etcdError, idOf, type Methods, type Requester } from './member.ts'
+import { sendSnapshot } from './snapshots.ts'
+
+/** The version of etcd whose API this is. Clients use it to select features. */
+export const version = '3.6.14'
+export const minorVersion = '3.6.0'
+
+/** A status of gRPC's service `Health`. */
+const serving = encode('HealthCheckResponse', { status: 1 })
+
+/** What clients and load balancers ask when they connect. */
+function connectionMethods(): Methods {
+  return {
+    '/grpc.health.v1.Health/Check': {
+      unary: (request) => {
+        if (decode('HealthCheckRequest', request).service === '') return serving
+        throw new GrpcError(Status.NOT_FOUND, 'unknown service')
+      },
+    },
+    '/grpc.health.v1.Health/Watch': {
+      serverStreaming: async (_, call) => {
+        call.write(serving)
+        if (!call.signal.aborted) await once(call.signal, 'abort')
+      },
+    },
+  }
+}
+
+export function statusMethods(member: EtcdMember): Methods {
+  return {
+    ...connectionMethods(),
+    '/etcdserverpb.Maintenance/Status': member.unary('StatusRequest', async () => {
+      await member.replayed()
+      const { term, leaderId, commitIndex, lastApplied } = member.server.status()
+      const { heldBytes, bytes, quotaBytes, isFull, revision } = member.machine.describe()
+      const errors = leaderId === null ? ['etcdserver: no leader'] : []
+      if (isFull) errors.push(`memberID:${alarmOf(member).memberID} alarm:NOSPACE `)
+      return encode('StatusResponse', {
+        header: member.header(revision),
+        version,
+        // etcdctl 3.6 divides by the size.
+        dbSize: Math.max(heldBytes, bytes, 1),
+        dbSizeInUse: Math.max(bytes, 1),
+        dbSizeQuota: quotaBytes,
+        leader: leaderId === null ? 0n : idOf(leaderId),
+        raftIndex: commitIndex,
+        raftTerm: term,
+        raftAppliedIndex: lastApplied,
+        errors,
+        isLearner: member.isLearner,
+        storageVersion: minorVersion,
+      })
+    }),
+    // The store reclaims its memory by itself.
+    '/etcdserverpb.Maintenance/Defragment': member.unary('DefragmentRequest', async () => {
+      return encode('DefragmentResponse', {})
+    }),
+    '/etcdserverpb.Maintenance/Hash': member.unary('HashRequest', async () => {
+      await member.replayed()
+      const { revision } = member.machine.watches
+      const hash = await hashOf(member, revision)
+      return encode('HashResponse', { header: member.header(revision), hash })
+    }),
+    '/etcdserverpb.Maintenance/HashKV': member.unary('HashKVRequest', async (request) => {
+      await member.replayed()
+      const { revision: current, compactRevision } = member.machine.watches
+      const revision = request.revision > 0 ? request.revision : current
+      return encode('HashKVResponse', {
+        header: member.header(current),
+        hash: await hashOf(member, revision),
+        compact_revision: compactRevision,
+        hash_revision: revision,
+      })
+    }),
+    '/etcdserverpb.Maintenance/Snapshot': member.serverStreaming('SnapshotRequest', (_, call, by) =>
+      sendBackup(member, call, by),
+    ),
+    '/etcdserverpb.Maintenance/MoveLeader': member.unary('MoveLeaderRequest', (request, call, by) =>
+      moveLeader(member, request.targetID, call, by),
+    ),
+    '/etcdserverpb.Maintenance/Alarm': member.unary('AlarmRequest', async (request, _, by) => {
+      const { revision, isFull } = await by.ask({ kind: 'stats' }, 'stats')
+      if (request.action === alarmActions.activate) {
+        by.require('root')
+        // It would not stop changes, because the store ends its alarm whenever it has space.
+        throw etcdError(Status.UNIMPLEMENTED, 'alarms cannot be activated by a request')
+      }
+      const isEnded = request.alarm === noSpaceAlarm && request.action !== alarmActions.get
+      const isAsked = request.alarm === noSpaceAlarm || request.alarm === anyAlarm
+      if (isEnded) await by.propose({ kind: 'setAlarm', isFull: false }, 'done')
+      const alarms = isFull && isAsked ? [alarmOf(member)] : []
+      return encode('AlarmResponse', { header: member.header(revision), alarms })
+    }),
+    '/etcdserverpb.Maintenance/Downgrade': member.unary('DowngradeRequest', refuseDowngrade),
+  }
+}
+
+async function sendBackup(
+  member: EtcdMember,
+  call: ServerStreamingCall,
+  by: Requester,
+): Promise<void> {
+  await requireNewestData(member)
+  by.require('root')
+  await sendSnapshot(member.machine, member.server.status().lastApplied, call)
+}
+
+const notLoaded =
+  'this member has not reached a majority since its start, so a snapshot would lack data; ' +
+  "start the other members, or use 'kontiki recover' if they are lost"
+
+/**
+ * Resolves when this member has every completed change. Without a majority, the data that it has
+ * applied is enough, because etcd's recovery relies on that.
+ */
+async function requireNewestData(member: EtcdMember): Promise<void> {
+  const isLoaded = (): boolean => !member.isReplaying && member.server.status().lastApplied > 0
+  if (member.leaderId === null && isLoaded()) return
+  try {
+    await member.confirm()
+  } catch (error) {
+    if (member.leaderId !== null) throw error
+    // With the code UNAVAILABLE, etcdctl would try again without showing the text.
+    if (!isLoaded()) throw etcdError(Status.FAILED_PRECONDITION, notLoaded)
+  }
+}
+
+/** Resolves when the server with this id is the leader. */
+async function moveLeader(
+  { server, guard }: EtcdMember,
+  id: bigint,
+  { signal, remoteAddress: address }: Call,
+  by: Requester,
+): Promise<Uint8Array> {
+  const { role, voters } = server.status()
+  if (role !== 'leader') throw etcdError(Status.FAILED_PRECONDITION, 'not leader')
+  const target = voters.find((name) => idOf(name) === BigInt.asUintN(64, id))
+  if (target === undefined) throw etcdError(Status.FAILED_PRECONDITION, 'bad leader transferee')
+  const admin = openAdmin({ ...(await by.admin('root')), signal })
+  try {
+    await admin.transferLeadership(target)
+    guard.onMembers('MoveLeader', by.principal, { address, member: target })
+    return encode('MoveLeaderResponse', {})
+  } finally {
+    await admin.close()
+  }
+}
+
+const cancelDowngrade = 2
+
+/** No version of etcd can continue with the data of these servers. */
+async function refuseDowngrade(request: Message<'DowngradeRequest'>): Promise<never> {
+  if (request.action === cancelDowngrade) {
+    throw etcdError(Status.FAILED_PRECONDITION, 'no inflight downgrade job')
+  }
+  const isVersion = /^\d+\.\d+(\.\d+)?$/.test(request.version)
+  const problem = isVersion
+    ? 'invalid downgrade target version'
+    : 'wrong downgrade target version format'
+  throw etcdError(Status.INVALID_ARGUMENT, problem)
+}
+
+const alarmActions = { get: 0, activate: 1 } as const
+
+/** The only kind of alarm: the store has reached its quota. */
+const noSpaceAlarm = 1
+const anyAlarm = 0
+
+/** Returns the alarm of the cluster as one of the leader, because etcd has alarms of members. */
+function alarmOf({ leaderId, server }: EtcdMember) {
+  return { memberID: idOf(leaderId ?? server.id), alarm: noSpaceAlarm }
+}
+
+/** How many changes are hashed in one turn of the event loop. */
+const hashedMax = 1000
+
+/**
+ * Returns a checksum of the history up to a revision. It is equal on all members that have the same
+ * last compaction, but it is not that of etcd.
+ */
+async function hashOf({ machine }: EtcdMember, revision: number): Promise<number> {
+  const { records, revision: current, compactRevision } = machine.watches
+  if (revision > current) throw new StoreError('futureRevision')
+  if (revision < compactRevision) throw new StoreError('compacted')
+  // Clients take 0 for a missing checksum.
+  let hash = 1
+  let hashed = 0
+  for (const change of records.capture(compactRevision)) {
+    if (change.modRevision > revision) break
+    hash = crc32(encode('KeyValue', keyValueOf(change)), hash)
+    hashed += 1
+    if (hashed % hashedMax === 0) await nextTurn()
+  }
+  return hash
+}

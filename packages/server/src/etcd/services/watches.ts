@@ -1,0 +1,337 @@
+/**
+ * etcd's service `Watch`: a stream with any number of watches. Each of them takes its changes from
+ * the history of the store when the client can receive them. So a slow client holds one message.
+ */
+import { once } from 'node:events'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { type BidirectionalCall, GrpcError, Status } from '@kontiki/grpc'
+import { compareBytes } from 'kontiki/internal/base/bytes.js'
+import {
+  bytesOfChange,
+  type Change,
+  type KeyRange,
+  type Watch,
+  type WatchMessage,
+  wholeRange,
+} from 'kontiki/internal/store'
+import { decode, encode, type Given, type Message } from '../protocol/messages.ts'
+import { keysOf, keyValueOf } from './key-values.ts'
+import { type EtcdMember, etcdErrorOf, type Methods, type Requester } from './member.ts'
+
+/** An idle watch reports its progress at this interval, if the client asks for that. */
+export function watchMethods(
+  member: EtcdMember,
+  progressMs: number,
+  watchesMax: number = defaultWatchesMax,
+): Methods {
+  const places: WatchPlaces = { free: watchesMax, largeSender: null }
+  return {
+    '/etcdserverpb.Watch/Watch': member.bidirectional(async (call, by) => {
+      const stream = new WatchStream(member, call, by, progressMs, places)
+      try {
+        await stream.serve()
+      } finally {
+        stream.close()
+      }
+    }),
+  }
+}
+
+/** Maximum number of watches in all streams of a server. */
+const defaultWatchesMax = 250_000
+
+/** A watch keeps its keys in memory, so it takes one more place for each so many bytes of them. */
+const keyBytesPerPlace = 1024
+
+/** The limits that all streams of a server share. */
+interface WatchPlaces {
+  /** How many more watches the server accepts. */
+  free: number
+  /** The stream that may send large messages. Many clients can ask for them after a failover. */
+  largeSender: WatchStream | null
+}
+
+/** The id in responses that belong to no watch. */
+const noWatch = -1
+
+/** How many messages are sent in one turn of the event loop. */
+const messagesMax = 100
+
+/** Messages are split above this size if the client asks for it. */
+const partBytesMax = 1.5 * 1024 * 1024
+
+/**
+ * Revisions of the history share a message up to about this size. Many clients refuse more than
+ * 4 MiB, unless the message is split.
+ */
+const historyBytes = { small: 256 * 1024, large: 8 * partBytesMax }
+
+/** Clients for Go compare the reason of a cancellation with their own text for an error. */
+const statusNames: Readonly<Partial<Record<Status, string>>> = {
+  [Status.INVALID_ARGUMENT]: 'InvalidArgument',
+  [Status.PERMISSION_DENIED]: 'PermissionDenied',
+  [Status.UNAUTHENTICATED]: 'Unauthenticated',
+}
+
+interface OpenWatch {
+  readonly id: number
+  readonly watch: Watch
+  readonly places: number
+  readonly isSplit: boolean
+  /** The revision at which the watch was created. Changes up to it are history. */
+  readonly createdAt: number
+  readonly progressTimer: NodeJS.Timeout | undefined
+  /** Whether changes were sent since the last report of progress. */
+  hasSent: boolean
+}
+
+class WatchStream {
+  readonly #member: EtcdMember
+  readonly #call: BidirectionalCall
+  readonly #by: () => Requester
+  readonly #progressMs: number
+  readonly #places: WatchPlaces
+  readonly #watches = new Map<number, OpenWatch>()
+  /** The watches that may have messages, in the order in which they are served. */
+  readonly #ready = new Set<OpenWatch>()
+  #isSending = false
+  #nextId = 0
+
+  constructor(
+    member: EtcdMember,
+    call: BidirectionalCall,
+    by: () => Requester,
+    progressMs: number,
+    places: WatchPlaces,
+  ) {
+    this.#member = member
+    this.#call = call
+    this.#by = by
+    this.#progressMs = progressMs
+    this.#places = places
+  }
+
+  /** Receives requests until the call ends. */
+  async serve(): Promise<void> {
+    for await (const bytes of this.#call) {
+      const request = decode('WatchRequest', bytes)
+      const next = this.#member.itself.store.nextRevision(this.#call.signal)
+      // A member that has just started waits for the present revision.
+      this.#receive(request, (typeof next === 'number' ? next : await next) - 1)
+      await this.#call.drained()
+    }
+    // The watches continue after the client's last request.
+    const { signal } = this.#call
+    if (!signal.aborted) await once(signal, 'abort')
+  }
+
+  close(): void {
+    for (const one of this.#watches.values()) this.#remove(one)
+  }
+
+  #receive(request: Message<'WatchRequest'>, revision: number): void {
+    const { create_request: create, cancel_request: cancel } = request
+    if (create !== null) this.#create(create, revision)
+    else if (cancel !== null) this.#cancel(cancel.watch_id)
+    else if (request.progress_request !== null) void this.#confirmProgress()
+  }
+
+  #create(request: Message<'WatchCreateRequest'>, revision: number): void {
+    const { key, range_end: end, filters, start_revision: start } = request
+    const { machine } = this.#member
+    // The keys are kept, so they must not be views of a larger buffer.
+    const keys = keysOf(new Uint8Array(key.length === 0 ? [0] : key), new Uint8Array(end))
+    const denial = this.#denialOf(keys)
+    const header = this.#member.header(denial === null ? revision : 0)
+    const refusal = denial ?? this.#refusalOf(request, keys)
+    if (refusal !== null) {
+      const refused = { created: true, canceled: true, cancel_reason: refusal }
+      this.#send({ header, watch_id: noWatch, ...refused })
+      return
+    }
+    const wanted = {
+      keys,
+      fromRevision: start === 0 ? revision + 1 : start,
+      withPrevious: request.prev_kv,
+      withoutPuts: filters.includes(0),
+      withoutDeletions: filters.includes(1),
+    }
+    const reportProgress = (): void => this.#reportProgress(one)
+    const one: OpenWatch = {
+      id: request.watch_id === 0 ? this.#freeId() : request.watch_id,
+      watch: machine.watches.open(wanted, () => this.#wake(one)),
+      places: placesFor(request),
+      isSplit: request.fragment,
+      createdAt: revision,
+      progressTimer: request.progress_notify
+        ? setInterval(reportProgress, this.#progressMs).unref()
+        : undefined,
+      hasSent: false,
+    }
+    this.#watches.set(one.id, one)
+    this.#places.free -= one.places
+    // Clients ignore changes of a watch that they do not know yet.
+    this.#send({ header, watch_id: one.id, created: true })
+    this.#wake(one)
+  }
+
+  /** Returns why a watch cannot be created, or null. */
+  #refusalOf(request: Message<'WatchCreateRequest'>, keys: KeyRange): string | null {
+    const { watch_id: id, start_revision: start } = request
+    if (keys.kind === 'range' && keys.end !== null && compareBytes(keys.first, keys.end) >= 0) {
+      return 'mvcc: watcher range is empty'
+    }
+    if (id !== 0 && this.#watches.has(id)) {
+      return 'mvcc: duplicate watch ID provided on the WatchStream'
+    }
+    if (placesFor(request) > this.#places.free) return 'etcdserver: too many watches'
+    return start < 0 ? 'etcdserver: mvcc: required revision has been compacted' : null
+  }
+
+  /** Returns why the client is no user or may not read these keys, or null. */
+  #denialOf(keys?: KeyRange): string | null {
+    if (!this.#member.machine.access.isEnabled) return null
+    try {
+      this.#by().require(keys === undefined ? 'user' : { ...wholeRange, keys })
+      return null
+    } catch (cause) {
+      const error = etcdErrorOf(cause)
+      if (!(error instanceof GrpcError)) throw error
+      return `rpc error: code = ${statusNames[error.code]} desc = ${error.message}`
+    }
+  }
+
+  #freeId(): number {
+    while (this.#watches.has(this.#nextId)) this.#nextId += 1
+    return this.#nextId++
+  }
+
+  #cancel(id: number): void {
+    const one = this.#watches.get(id)
+    if (one === undefined) return
+    this.#remove(one)
+    const header = this.#member.header(this.#denialOf() === null ? this.#member.revision : 0)
+    this.#send({ header, watch_id: id, canceled: true })
+  }
+
+  #remove(one: OpenWatch): void {
+    clearInterval(one.progressTimer)
+    one.watch.close()
+    if (this.#watches.delete(one.id)) this.#places.free += one.places
+    this.#ready.delete(one)
+  }
+
+  /** Called while a command is applied, so it only remembers the watch. */
+  #wake(one: OpenWatch): void {
+    this.#ready.add(one)
+    if (this.#isSending) return
+    this.#isSending = true
+    queueMicrotask(() => void this.#sendReady())
+  }
+
+  async #sendReady(): Promise<void> {
+    let sent = 0
+    // The iteration also visits watches that are added to its end meanwhile.
+    for (const one of this.#ready) {
+      this.#ready.delete(one)
+      const isHistory = one.watch.nextRevision < one.createdAt
+      const message = one.watch.take(isHistory ? this.#historyBytesFor(one) : 0)
+      if (message === null) continue
+      this.#ready.add(one)
+      const canSend = message.kind === 'searching' || this.#report(one, message)
+      sent += 1
+      if (isHistory || message.kind === 'searching' || sent % messagesMax === 0) await nextTurn()
+      // It rejects if the call has ended.
+      if (!canSend) await this.#call.drained().catch(() => this.close())
+    }
+    this.#isSending = false
+    if (this.#places.largeSender === this) this.#places.largeSender = null
+  }
+
+  #historyBytesFor({ isSplit }: OpenWatch): number {
+    if (!isSplit) return historyBytes.small
+    this.#places.largeSender ??= this
+    return this.#places.largeSender === this ? historyBytes.large : historyBytes.small
+  }
+
+  /** Returns false if the client does not read fast enough. */
+  #report(one: OpenWatch, message: Exclude<WatchMessage, { kind: 'searching' }>): boolean {
+    const { id: watch_id } = one
+    const cancel_reason = this.#denialOf(one.watch.request.keys)
+    if (cancel_reason !== null) {
+      this.#remove(one)
+      return this.#send({ header: this.#member.header(0), watch_id, canceled: true, cancel_reason })
+    }
+    if (message.kind === 'compacted') {
+      this.#remove(one)
+      const { compactRevision: compact_revision } = message
+      const header = this.#member.header(0)
+      return this.#send({ header, watch_id, canceled: true, compact_revision })
+    }
+    one.hasSent = true
+    const header = this.#member.header(message.revision)
+    const parts = one.isSplit ? partsOf(message.changes) : [message.changes]
+    const canSend = parts.map((part, at) => {
+      const fragment = at < parts.length - 1
+      return this.#send({ header, watch_id, fragment, events: part.map(eventOf) })
+    })
+    return canSend.every(Boolean)
+  }
+
+  /** Whether a watch has reported every change up to the present revision of this member. */
+  #isCurrent({ watch }: OpenWatch): boolean {
+    const { revision } = this.#member.machine.watches
+    return watch.isUpToDate && (watch.request.fromRevision ?? 0) <= revision + 1
+  }
+
+  #reportProgress(one: OpenWatch): void {
+    if (!one.hasSent && this.#isCurrent(one)) this.#sendProgress(one.id)
+    one.hasSent = false
+  }
+
+  /** Without an answer, clients ask again. */
+  async #confirmProgress(): Promise<void> {
+    // The client may have made a change that this member has not applied yet.
+    await this.#member.catchUp().catch(() => {})
+    const watches = [...this.#watches.values()]
+    if (watches.every((one) => this.#isCurrent(one))) this.#sendProgress(noWatch)
+  }
+
+  #sendProgress(id: number): void {
+    if (this.#denialOf() !== null) return
+    const { revision } = this.#member.machine.watches
+    this.#send({ header: this.#member.header(revision), watch_id: id })
+  }
+
+  #send(response: Given<'WatchResponse'>): boolean {
+    return this.#call.write(encode('WatchResponse', response))
+  }
+}
+
+function placesFor({ key, range_end: end }: Message<'WatchCreateRequest'>): number {
+  return 1 + Math.floor((key.length + end.length) / keyBytesPerPlace)
+}
+
+/** Divides changes into parts for messages of a limited size. */
+function partsOf(changes: readonly Change[]): Change[][] {
+  const parts: Change[][] = []
+  let bytes = partBytesMax
+  for (const change of changes) {
+    const size = bytesOfChange(change)
+    if (bytes + size > partBytesMax) {
+      parts.push([])
+      bytes = 0
+    }
+    parts.at(-1)?.push(change)
+    bytes += size
+  }
+  return parts
+}
+
+function eventOf({ kind, entry, previous }: Change): Given<'Event'> {
+  return {
+    type: kind === 'put' ? 0 : 1,
+    kv: keyValueOf(entry),
+    prev_kv: previous === null ? null : keyValueOf(previous),
+  }
+}

@@ -1,0 +1,491 @@
+/**
+ * The page that shows a running cluster: an HTTP server, which serves the built page and streams
+ * what the servers do as Server-Sent Events. `kontiki serve --page` uses it, and the demo.
+ *
+ * The page needs the token in the address that is printed. Requests that come from other web pages
+ * are rejected. The servers report only while a page is open.
+ */
+import { randomBytes, timingSafeEqual } from 'node:crypto'
+import { once } from 'node:events'
+import { existsSync, renameSync, rmSync, statSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import {
+  createServer,
+  type IncomingMessage,
+  type RequestListener,
+  type Server,
+  type ServerResponse,
+} from 'node:http'
+import { createServer as createTlsServer } from 'node:https'
+import { type AddressInfo, isIP } from 'node:net'
+import { setPriority } from 'node:os'
+import { extname, join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { crc32 } from 'node:zlib'
+import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
+import { ReadOnlyDisk } from 'kontiki/internal/disk'
+import { type Observation, observedEntriesMax, observedEntry } from 'kontiki/internal/server'
+import { inspectDirectory } from 'kontiki/internal/storage'
+import {
+  type Credentials,
+  certifiedNameOf,
+  defaultTcpListenerOptions,
+} from 'kontiki/internal/transport'
+import { Program } from '../process/processes.ts'
+
+/** Strangers must not use up the files that the server may open. */
+const connectionsMax = 128
+
+/** Time between two events of the stream. An event has everything that was reported since then. */
+const streamEveryMs = 50
+
+/**
+ * Time between two reports of the whole state of all servers. A recording whose beginning was
+ * deleted starts with the next one.
+ */
+const wholeEveryMs = 30_000
+
+/** Time between two looks for servers that have joined or left the cluster. */
+const membersEveryMs = 1000
+
+/** How long the servers still report after the last page was closed. It may connect again. */
+const graceMs = 10_000
+
+const viewersMax = 16
+
+/** Longer lines are cut off, and then rejected as commands that are too long. */
+const lineLengthMax = 4096
+
+/** A server on the page. */
+export interface ShownServer {
+  /** Its id in messages. */
+  readonly id: string
+  /** Its name on the page. */
+  readonly name: string
+  readonly isRunning: boolean
+  /** What its disk contains while it does not run; null if that cannot be read. */
+  disk(): DiskView | null
+  /** Calls `observer` with what the server does, beginning with its whole state. Null ends that. */
+  observe(observer: ((observation: Observation) => void) | null): void
+}
+
+export type DiskView = Pick<Observation, 'changed' | 'log'>
+
+type Report = Observation & { readonly server: string; readonly isRemoved?: boolean }
+
+export interface PageParts {
+  /** Returns the servers. Called often while a page is open, since the members may change. */
+  readonly servers: () => readonly ShownServer[]
+  /** The first words of the lines that `perform` accepts, such as `kill`. */
+  readonly words: readonly string[]
+  /** Carries out a line that the page has sent. Rejects with the reason if that is impossible. */
+  readonly perform: (line: string) => Promise<void>
+  /** Reports of several servers arrive in any order. They are sorted, and sent after this time. */
+  readonly sortingMs: number
+  /** Access control, in addition to the token. Resolves with whether a request is still allowed. */
+  readonly admit?: (request: IncomingMessage) => Promise<() => boolean>
+  /** Encrypts the page with this certificate. */
+  readonly tls?: Credentials | null
+  readonly site?: Pick<Site, 'answer' | 'close'>
+}
+
+export class ClusterPage {
+  readonly #parts: PageParts
+  readonly #site: Pick<Site, 'answer' | 'close'>
+  readonly #token = randomBytes(16).toString('hex')
+  readonly #stream = new EventStream()
+  readonly #http: Server
+  readonly #scheme: 'http' | 'https'
+  /** The addresses of this page in a browser; null if the server listens on all addresses. */
+  #hosts: readonly string[] | null = null
+  #servers: readonly ShownServer[] = []
+  #reports: Report[] = []
+  readonly #admitted = new Map<ServerResponse, () => boolean>()
+  /** Servers that have ended, which the stream has reported. */
+  readonly #ended = new Set<ShownServer>()
+  #timer: NodeJS.Timeout | null = null
+  #lastViewerAt = 0
+  #lastWholeAt = 0
+  #lastMembersAt = 0
+
+  constructor(parts: PageParts) {
+    this.#parts = parts
+    const answer: RequestListener = (request, response) => this.#answer(request, response)
+    this.#http = parts.tls ? encryptedServer(parts.tls, answer) : createServer(answer)
+    const filesMax = defaultTcpListenerOptions.openFilesMax()
+    this.#http.maxConnections = Math.min(connectionsMax, Math.ceil(filesMax / 32))
+    this.#scheme = parts.tls ? 'https' : 'http'
+    this.#site = parts.site ?? new Site(parts.words)
+  }
+
+  /** Starts the HTTP server. Resolves to the address of the page. */
+  async open({ host, port }: HostAndPort): Promise<string> {
+    this.#http.listen(port, host)
+    await once(this.#http, 'listening')
+    const isEverywhere = host === '0.0.0.0' || host === '::'
+    const name = isEverywhere ? '127.0.0.1' : host.includes(':') ? `[${host}]` : host
+    const actualPort = (this.#http.address() as AddressInfo).port
+    const address = `${name}:${actualPort}`
+    const isLocal = name === '127.0.0.1' || name === '[::1]'
+    this.#hosts = isEverywhere ? null : [address, ...(isLocal ? [`localhost:${actualPort}`] : [])]
+    return `${this.#scheme}://${address}/#cluster=${this.#token}`
+  }
+
+  close(): void {
+    this.#stopReports()
+    this.#site.close()
+    this.#http.close()
+    this.#http.closeAllConnections()
+  }
+
+  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const [path = ''] = (request.url ?? '').split('?', 1)
+    // A browser may close its connection at any time.
+    response.on('error', () => {})
+    response.setHeader('cache-control', 'no-store')
+    response.setHeader('content-security-policy', "frame-ancestors 'none'")
+    response.setHeader('referrer-policy', 'no-referrer')
+    response.setHeader('x-content-type-options', 'nosniff')
+    if (!this.#isOwn(request, path)) return end(response, 403, 'Open the address that was printed.')
+    const isAdmitted = (await this.#parts.admit?.(request)) ?? (() => true)
+    if (request.socket.destroyed) return
+    this.#admitted.set(response, isAdmitted)
+    response.on('close', () => this.#admitted.delete(response))
+    if (!isAdmitted()) {
+      response.setHeader('www-authenticate', 'Basic realm="Kontiki", charset="UTF-8"')
+      end(response, 401, 'Log in as a user with the role root.')
+    } else if (request.method === 'POST' && path === '/act') void this.#act(request, response)
+    else if (request.method !== 'GET') end(response, 405, 'This can only be read.')
+    else if (path === '/events') this.#show(request, response)
+    else void this.#site.answer(path, response)
+  }
+
+  /**
+   * Returns whether a request comes from this page, or from the address bar. A name of another host
+   * that leads here is rejected, as is any request of another web page. Only a link may lead to the
+   * page itself.
+   */
+  #isOwn({ headers }: IncomingMessage, path: string): boolean {
+    const { host = '', origin, 'sec-fetch-site': site = 'none' } = headers
+    const isHere =
+      this.#hosts === null
+        ? isIP(host.replace(/:\d+$/, '').replace(/^\[|\]$/g, '')) !== 0
+        : this.#hosts.includes(host)
+    if (!isHere) return false
+    if (origin !== undefined && origin !== `${this.#scheme}://${host}`) return false
+    return path === '/' || site === 'none' || site === 'same-origin'
+  }
+
+  /** Returns whether the request has the token. If not, it is answered. */
+  #isAllowed(token: string, response: ServerResponse): boolean {
+    const [given, needed] = [Buffer.from(token), Buffer.from(this.#token)]
+    if (given.length === needed.length && timingSafeEqual(given, needed)) return true
+    end(response, 401, 'Open the whole address that was printed: it ends with a token.')
+    return false
+  }
+
+  async #act(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const token = tokenOf(request)
+    if (!this.#isAllowed(token, response)) return
+    try {
+      let line = ''
+      for await (const text of request.setEncoding('utf8')) {
+        line = (line + text).slice(0, lineLengthMax)
+      }
+      await this.#parts.perform(line)
+      end(response, 200, '')
+    } catch (error) {
+      end(response, 400, error instanceof Error ? error.message : String(error))
+    }
+  }
+
+  #show(request: IncomingMessage, response: ServerResponse): void {
+    const token = tokenOf(request)
+    if (!this.#isAllowed(token, response)) return
+    if (this.#stream.viewers >= viewersMax) {
+      end(response, 503, `The page is open ${viewersMax} times. Close one of them.`)
+      return
+    }
+    const isFirst = this.#timer === null
+    if (isFirst) this.#servers = this.#parts.servers()
+    const names = JSON.stringify(this.#servers.map(({ name }) => name))
+    const isResumed = this.#stream.add(response, request.headers['last-event-id'], names)
+    this.#timer ??= setInterval(() => this.#send(), streamEveryMs)
+    if (isFirst || !isResumed) this.#observe()
+  }
+
+  /** Asks for the whole state of all servers, and for what they do from now on. */
+  #observe(): void {
+    this.#lastWholeAt = now()
+    this.#ended.clear()
+    for (const server of this.#servers) this.#observeOne(server)
+  }
+
+  #observeOne(server: ShownServer): void {
+    server.observe((observation) => {
+      this.#reports.push({ ...observation, server: server.name })
+    })
+  }
+
+  #dropRemoved(members: readonly ShownServer[], time: number): void {
+    const ids = new Set(members.map(({ id }) => id))
+    for (const server of this.#servers.filter(({ id }) => !ids.has(id))) {
+      server.observe(null)
+      // Its clock may be ahead, and a report after the removal would bring it back.
+      this.#reports = this.#reports.filter((one) => one.server !== server.name || one.at <= time)
+      this.#reports.push({ ...endOf(server, time), isRemoved: true })
+    }
+    this.#servers = this.#servers.filter(({ id }) => ids.has(id))
+  }
+
+  #addJoined(members: readonly ShownServer[]): void {
+    const known = new Set(this.#servers.map(({ id }) => id))
+    const joined = members.filter(({ id }) => !known.has(id))
+    this.#servers = [...this.#servers, ...joined]
+    for (const server of joined) this.#observeOne(server)
+  }
+
+  #send(): void {
+    for (const [response, isAdmitted] of this.#admitted) if (!isAdmitted()) response.destroy()
+    const time = now()
+    if (this.#stream.viewers > 0) this.#lastViewerAt = time
+    if (time - this.#lastViewerAt > graceMs) {
+      this.#stopReports()
+      return
+    }
+    if (time - this.#lastWholeAt > wholeEveryMs) this.#observe()
+    if (time - this.#lastMembersAt > membersEveryMs) {
+      this.#lastMembersAt = time
+      const members = this.#parts.servers()
+      this.#dropRemoved(members, time)
+      this.#addJoined(members)
+    }
+    for (const server of this.#servers) {
+      if (server.isRunning) this.#ended.delete(server)
+      else if (!this.#ended.has(server)) {
+        this.#ended.add(server)
+        this.#reports.push(endOf(server, time))
+      }
+    }
+    this.#reports.sort((one, other) => one.at - other.at)
+    const later = this.#reports.findIndex(({ at }) => at > time - this.#parts.sortingMs)
+    const ready = this.#reports.splice(0, later === -1 ? this.#reports.length : later)
+    if (ready.length > 0) this.#stream.send(this.#withNames(JSON.stringify(ready)))
+  }
+
+  /** Replaces the servers' ids by their names, if these differ. No command contains such an id. */
+  #withNames(text: string): string {
+    return this.#servers.reduce((result, { id, name }) => {
+      return id === name ? result : result.replaceAll(`"${id}"`, `"${name}"`)
+    }, text)
+  }
+
+  #stopReports(): void {
+    if (this.#timer !== null) clearInterval(this.#timer)
+    this.#timer = null
+    this.#reports = []
+    this.#stream.forget()
+    for (const server of this.#servers) server.observe(null)
+  }
+}
+
+/** The page sends its token in the address, since a browser needs the header for a password. */
+function tokenOf({ url = '', headers }: IncomingMessage): string {
+  const inAddress = new URLSearchParams(url.split('?')[1]).get('token')
+  return inAddress ?? headers.authorization?.replace(/^Bearer /, '') ?? ''
+}
+
+/** A browser needs no certificate, because it has the token. A valid one names its user. */
+function encryptedServer(tls: Credentials, answer: RequestListener): Server {
+  let options = tls.serverOptions
+  const forBrowsers = { rejectUnauthorized: false, handshakeTimeout: 10_000 }
+  const server = createTlsServer({ ...options, ...forBrowsers }, answer)
+  server.on('secureConnection', (socket) => {
+    if (certifiedNameOf(socket) !== '' && !tls.admits(socket)) socket.destroy()
+  })
+  return server.prependListener('connection', () => {
+    const before = options
+    options = tls.serverOptions
+    if (options !== before) server.setSecureContext(options)
+  })
+}
+
+/** The time of the servers' clocks. */
+function now(): number {
+  return performance.timeOrigin + performance.now()
+}
+
+function endOf(server: ShownServer, at: number): Report {
+  const { changed, log } = server.disk() ?? { changed: {}, log: null }
+  const nothing = { isFirst: false, received: [], sent: [], timeLeft: null }
+  return { ...nothing, log, server: server.name, at, changed: { ...changed, status: 'stopped' } }
+}
+
+/** Reads what the disk of a stopped server contains. Returns null if that is impossible. */
+export function diskView(dataDir: string): DiskView | null {
+  try {
+    const { value } = inspectDirectory(new ReadOnlyDisk(dataDir), crc32).log
+    if (value === null) return null
+    const { currentTerm, votedFor, lastIndex, entries } = value
+    const shown = entries.slice(-observedEntriesMax)
+    const after = lastIndex - shown.length
+    const changed = { currentTerm, votedFor, durableIndex: lastIndex }
+    const state = { ...changed, commitIndex: 0, lastApplied: 0 }
+    return { changed: state, log: { after, entries: shown.map(observedEntry) } }
+  } catch {
+    // There is no directory yet, or the server is being started again.
+    return null
+  }
+}
+
+function end(response: ServerResponse, status: number, text: string, type = 'text/plain'): void {
+  response.writeHead(status, { 'content-type': `${type}; charset=utf-8` }).end(text)
+}
+
+/*
+ * Server-Sent Events. Recent events are kept, so that a viewer can continue after an interruption.
+ */
+
+/** Maximum length of the recent events: some minutes of a quiet cluster. */
+const recentLengthMax = 8 * 1024 * 1024
+
+/** A viewer that leaves more than this unread is disconnected. It continues when it returns. */
+const unreadBytesMax = 2 * recentLengthMax
+
+class EventStream {
+  readonly #viewers = new Set<ServerResponse>()
+  /** Part of all ids, since a browser may return to the stream of an earlier demo. */
+  readonly #name = randomBytes(4).toString('hex')
+  #recent: { readonly id: string; readonly text: string }[] = []
+  #recentLength = 0
+  #count = 0
+
+  get viewers(): number {
+    return this.#viewers.size
+  }
+
+  /**
+   * Adds a viewer. It first receives the events after `lastId`. If these are no longer known, it
+   * receives the event `start` with the data `start` and then all recent events, and the result is
+   * false.
+   */
+  add(response: ServerResponse, lastId: unknown, start: string): boolean {
+    const last = this.#recent.findIndex(({ id }) => id === lastId)
+    const missed = this.#recent.slice(last + 1).map(({ text }) => text)
+    response.writeHead(200, { 'content-type': 'text/event-stream' })
+    response.write('retry: 1000\n\n')
+    if (last === -1) response.write(`event: start\ndata: ${start}\n\n`)
+    response.write(missed.join(''))
+    this.#viewers.add(response)
+    response.on('close', () => this.#viewers.delete(response))
+    return last !== -1
+  }
+
+  /** Deletes the recent events. The next viewer begins with the state of that moment. */
+  forget(): void {
+    this.#recent = []
+    this.#recentLength = 0
+  }
+
+  send(data: string): void {
+    this.#count += 1
+    const id = `${this.#name}-${this.#count}`
+    const text = `id: ${id}\ndata: ${data}\n\n`
+    this.#recent.push({ id, text })
+    this.#recentLength += text.length
+    while (this.#recentLength > recentLengthMax) {
+      this.#recentLength -= this.#recent.shift()?.text.length ?? 0
+    }
+    for (const viewer of this.#viewers) {
+      viewer.write(text)
+      if (viewer.writableLength > unreadBytesMax) viewer.destroy()
+    }
+  }
+}
+
+/*
+ * The files of the page. The installed package contains them. In a clone, Vite builds them in the
+ * background if they are missing or older than the code, which takes some seconds.
+ */
+
+const repository = fileURLToPath(new URL('../../../../', import.meta.url))
+const isClone = existsSync(join(repository, 'packages/page', 'vite.config.ts'))
+const sitePath = join(repository, 'packages/page', 'dist/site')
+
+const types: Readonly<Record<string, string>> = {
+  '.html': 'text/html',
+  '.js': 'text/javascript',
+  '.css': 'text/css',
+}
+
+const waitingPage = `<!doctype html>
+<title>Kontiki</title>
+<style>:root { color-scheme: light dark; font: 16px system-ui; padding: 15vh 10vw }</style>
+<p>The page is being built. This takes a few seconds, once.</p>
+<script>setTimeout(() => location.reload(), 500)</script>`
+
+/** Returns when a file was written, or 0 if it does not exist. */
+function timeOf(path: string): number {
+  return statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0
+}
+
+export class Site {
+  #build: Program | null = null
+  #problem: string | null = null
+  readonly #words: string
+
+  /** `words`: what the page can do to the servers. */
+  constructor(words: readonly string[]) {
+    this.#words = words.join(' ')
+    if (!isClone) return
+    const codeBuiltAt = timeOf(join(repository, 'course/dist/.built'))
+    if (timeOf(join(sitePath, 'index.html')) <= codeBuiltAt) void this.#buildFiles()
+  }
+
+  async #buildFiles(): Promise<void> {
+    const vite = join(repository, 'node_modules/vite/bin/vite.js')
+    // Another demo may be building too, so the finished folder is moved to its place.
+    const output = `${sitePath}-${process.pid}`
+    const options = ['--outDir', output, '--emptyOutDir', '--logLevel', 'error']
+    try {
+      const build = new Program([process.execPath, vite, 'build', 'packages/page', ...options], {
+        cwd: repository,
+        env: { NODE_ENV: 'production' },
+        hasGroup: true,
+      })
+      this.#build = build
+      // The raftservers need the processor more.
+      if (build.child.pid !== undefined) setPriority(build.child.pid, 19)
+      const { status } = await build.ended
+      if (status !== 0) throw new Error(build.lastWords)
+      rmSync(sitePath, { recursive: true, force: true })
+      renameSync(output, sitePath)
+    } catch (error) {
+      this.#problem = `The page could not be built. Try npm run page:build. ${error}`
+      rmSync(output, { recursive: true, force: true })
+    }
+    this.#build = null
+  }
+
+  async answer(path: string, response: ServerResponse): Promise<void> {
+    if (this.#problem !== null) return end(response, 500, this.#problem)
+    if (this.#build !== null) return end(response, 200, waitingPage, 'text/html')
+    const name = path === '/' ? '/index.html' : path
+    const type = types[extname(name)]
+    if (type === undefined || !/^(\/assets)?\/[\w-][\w.-]*$/.test(name)) {
+      return end(response, 404, 'There is no such file.')
+    }
+    try {
+      const text = await readFile(join(sitePath, name), 'utf8')
+      // The page then shows the cluster.
+      const shown = text.replace('id="page"', `id="page" data-cluster="${this.#words}"`)
+      end(response, 200, name === '/index.html' ? shown : text, type)
+    } catch {
+      end(response, 404, 'There is no such file.')
+    }
+  }
+
+  close(): void {
+    void this.#build?.kill()
+  }
+}

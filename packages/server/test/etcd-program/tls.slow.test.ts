@@ -1,0 +1,141 @@
+/** The flags of `kontiki-etcd` for TLS: which clients and peers a server accepts. */
+import { X509Certificate } from 'node:crypto'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { request } from 'node:https'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { fileURLToPath } from 'node:url'
+import { credentialsOf, type TlsSetting } from 'kontiki/internal/library/options.js'
+import { TcpDialer, TcpListener } from 'kontiki/internal/transport'
+import { afterAll, expect, onTestFinished, test } from 'vitest'
+import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { writeCertificates } from '../../src/commands/certs.ts'
+import { flagsFrom, settingsFrom } from '../../src/etcd-program/flags.ts'
+import { Program } from '../../src/process/processes.ts'
+
+const program = fileURLToPath(new URL('../../../../bin/etcd.js', import.meta.url))
+const host = '127.0.0.1'
+const cwd = mkdtempSync(join(tmpdir(), 'etcd-tls-'))
+afterAll(() => rmSync(cwd, { recursive: true }))
+
+for (const authority of ['ours', 'theirs']) {
+  const holders = ['one', 'two', 'three'].map((name) => ({ name, host: `${name}.example` }))
+  writeCertificates(join(cwd, authority), holders, 30)
+}
+
+function filesOf(prefix: string, folder: string, trusted = 'ours'): string[] {
+  const path = join(cwd, folder)
+  const ca = `--${prefix}trusted-ca-file=${join(cwd, trusted)}/authority/ca.crt`
+  return [`--${prefix}cert-file=${path}/tls.crt`, `--${prefix}key-file=${path}/tls.key`, ca]
+}
+
+const keysOf = (folder: string) => credentialsOf(join(cwd, folder))?.serverOptions ?? {}
+
+async function start(peerUrl: string, ...flags: string[]): Promise<void> {
+  const urls = ['--listen-peer-urls', peerUrl, '--initial-advertise-peer-urls', peerUrl]
+  const data = `--data-dir=${mkdtempSync(join(cwd, 'data-'))}`
+  const run = new Program([process.execPath, program, data, ...urls, ...flags], { cwd })
+  onTestFinished(async () => void (await run.kill()))
+  await run.says(/ready to serve client requests/)
+}
+
+/** Returns the response; null if the connection was refused. */
+function post(options: object, path = 'maintenance/status', body = {}): Promise<string | null> {
+  const usual = { host, method: 'POST', agent: false, rejectUnauthorized: false }
+  return new Promise((resolve) => {
+    request({ ...options, ...usual, path: `/v3/${path}` }, (response) => resolve(text(response)))
+      .on('error', () => resolve(null))
+      .end(JSON.stringify(body))
+  })
+}
+
+/** Returns a list without a signature, which is out of date and revokes one certificate. */
+function revoking(folder: string): Buffer {
+  const der = (tag: number, ...parts: Buffer[]): Buffer => {
+    return Buffer.concat([Buffer.of(tag, 0x81, Buffer.concat(parts).length), ...parts])
+  }
+  const { serialNumber } = new X509Certificate(readFileSync(join(cwd, folder, 'tls.crt')))
+  const time = der(0x17, Buffer.from('200101000000Z'))
+  const entry = der(0x30, der(2, Buffer.from(serialNumber, 'hex')), time)
+  return der(0x30, der(0x30, der(0x30), der(0x30), time, time, der(0x30, entry)))
+}
+
+test('a client needs a trusted certificate that is allowed and not revoked', async () => {
+  const [peerPort, port, plainPort] = await freePorts(3)
+  const list = join(cwd, 'revoked.crl')
+  writeFileSync(list, revoking('ours/two'))
+  await start(
+    `http://${host}:${peerPort}`,
+    `--listen-client-urls=https://localhost:${port},unixs://s,http://localhost:${plainPort}`,
+    ...filesOf('', 'theirs/one'),
+    `--client-crl-file=${list}`,
+    '--client-cert-allowed-hostname=one.example,two.example',
+    '--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256',
+  )
+  const accepts = async (folder: string, more = {}) => {
+    return (await post({ port, ...keysOf(folder), ...more })) !== null
+  }
+  const accepted = () => Promise.all(['one', 'two', 'three'].map((one) => accepts(`ours/${one}`)))
+  expect(await accepted()).toEqual([true, false, false])
+  expect(await accepts('theirs/one')).toBe(false)
+  expect(await post({ port })).toBeNull()
+  expect(await accepts('ours/one', { socketPath: join(cwd, 's') })).toBe(true)
+  expect((await fetch(`http://${host}:${plainPort}/version`)).ok).toBe(true)
+
+  const old = { minVersion: 'TLSv1.2', maxVersion: 'TLSv1.2' }
+  expect(await accepts('ours/one', { ...old, ciphers: 'CHACHA20' })).toBe(true)
+  expect(await accepts('ours/one', { ...old, ciphers: 'AES' })).toBe(false)
+
+  const base64 = revoking('ours/one').toString('base64')
+  writeFileSync(list, `-----BEGIN X509 CRL-----\n${base64}\n-----END X509 CRL-----\n`)
+  expect(await accepted()).toEqual([false, true, false])
+  writeFileSync(list, 'damaged')
+  expect(await accepted()).toEqual([false, false, false])
+})
+
+test.each([
+  ['one certificate', filesOf('peer-', 'ours/one')],
+  ['automatic certificates', ['--peer-auto-tls']],
+])('a member is added to peers with %s', async (_, flags) => {
+  const ports = await freePorts(4)
+  const [clientsA, clientsB, a = '', b = ''] = ports.map((port) => `https://${host}:${port}`)
+  await start(a, '--name=a', ...flags, '--auto-tls', `--listen-client-urls=${clientsA}`)
+  expect(await post({ port: ports[0] }, 'cluster/member/add', { peerURLs: [b] })).toContain(b)
+  const joining = [`--initial-cluster=a=${a},b=${b}`, '--initial-cluster-state=existing']
+  await start(b, '--name=b', ...flags, '--auto-tls', `--listen-client-urls=${clientsB}`, ...joining)
+  await waitFor('a write through the new member', async () => {
+    return (
+      (await post({ port: ports[1] }, 'kv/put', { key: 'YQ==' }))?.includes('revision') === true
+    )
+  })
+})
+
+test('peers check the certificates of each other', async () => {
+  const tlsOf = (flags: string[]): TlsSetting | undefined => {
+    return settingsFrom(flagsFrom(['--listen-peer-urls=https://a:1', ...flags], {})).tls
+  }
+  const own = tlsOf([...filesOf('peer-', 'ours/one'), '--peer-cert-allowed-cn=two'])
+  const listener = new TcpListener({ tls: credentialsOf(own) })
+  await listener.start('0.0.0.0', 0, {
+    client: (connection) => ({ frame: () => connection.close(), closed: () => {} }),
+    server: null,
+  })
+  onTestFinished(() => listener.stop())
+  const send = (flags: string[], to = host) => {
+    const limits = { connectTimeoutMs: 10_000 }
+    const dialer = new TcpDialer({ tls: credentialsOf(tlsOf(flags)), limits })
+    return new Promise((closed) => {
+      const events = { opened: () => {}, frame: () => {}, closed }
+      dialer.connect(`${to}:${listener.port}`, events).send(Uint8Array.of(7))
+    })
+  }
+  await send(['--peer-auto-tls'])
+  await send(filesOf('peer-', 'theirs/two'))
+  await send(filesOf('peer-', 'ours/three'))
+  await send(filesOf('peer-', 'ours/two', 'theirs'))
+  await send(filesOf('peer-', 'ours/two'), '127.0.0.2')
+  expect(listener.counters.clients).toBe(0)
+  await send(filesOf('peer-', 'ours/two'))
+  expect(listener.counters.clients).toBe(1)
+})

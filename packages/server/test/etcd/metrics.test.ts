@@ -1,0 +1,32 @@
+/** The metrics that need several members. */
+import { expect, onTestFinished, test } from 'vitest'
+import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { idOf } from '../../src/etcd/services/member.ts'
+import { openMember } from './client.ts'
+
+test('each member measures the round trips to the members that answer', async () => {
+  const [a, b, absent] = await freePorts(3)
+  const servers = { a: `127.0.0.1:${a}`, b: `127.0.0.1:${b}`, c: `127.0.0.1:${absent}` }
+  const openedMs = performance.now()
+  const open = async (id: string, other: string) => {
+    const { server, port } = await openMember({ id, servers })
+    onTestFinished(() => server.close())
+    return { port, label: `To="${idOf(other).toString(16)}"` }
+  }
+  const name = 'etcd_network_peer_round_trip_time_seconds'
+  for (const { port, label } of [await open('a', 'b'), await open('b', 'a')]) {
+    let lines: string[] = []
+    const sample = (suffix: string) => {
+      return Number(lines.find((line) => line.startsWith(name + suffix))?.split(' ')[1])
+    }
+    await waitFor('two round trips', async () => {
+      lines = (await (await fetch(`http://127.0.0.1:${port}/metrics`)).text()).split('\n')
+      return sample(`_count{${label}}`) >= 2
+    })
+    expect(lines).toContain(`# TYPE ${name} histogram`)
+    expect(lines.filter((line) => line.startsWith(name) && !line.includes(label))).toEqual([])
+    expect(sample(`_bucket{${label},le="+Inf"}`)).toBe(sample(`_count{${label}}`))
+    expect(sample(`_sum{${label}}`)).toBeGreaterThan(0)
+    expect(sample(`_sum{${label}}`)).toBeLessThan((performance.now() - openedMs) / 1000)
+  }
+})

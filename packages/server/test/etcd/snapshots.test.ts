@@ -1,0 +1,121 @@
+/** Snapshots in the format of etcd, written and read without etcd. */
+import { createHash } from 'node:crypto'
+import { SessionMachine } from 'kontiki/internal/state-machine'
+import { everyKey, StoreMachine } from 'kontiki/internal/store'
+import { expect, test } from 'vitest'
+import { type BoltNode, type Buckets, layOut, writeBolt } from '../../src/etcd/protocol/bbolt.ts'
+import { decode } from '../../src/etcd/protocol/messages.ts'
+import { EtcdSnapshot, sendSnapshot } from '../../src/etcd/services/snapshots.ts'
+
+function put(machine: StoreMachine, name: string, bytes: number, leaseId = 0n): void {
+  const [key, value] = [Buffer.from(name), Buffer.alloc(bytes, name)]
+  machine.execute({ kind: 'put', key, value, leaseId, withPrevious: false }, 1)
+}
+
+/** Returns a store with leases, deletions, a compaction, and then so many puts. */
+function storeWith(puts: number): StoreMachine {
+  const machine = new StoreMachine()
+  for (const leaseId of [7n, -7n]) {
+    machine.execute({ kind: 'grantLease', leaseId, ttlSeconds: 60 }, 1)
+  }
+  for (const name of ['a', 'a', 'b']) put(machine, name, 1, -7n)
+  machine.execute({ kind: 'delete', keys: everyKey, withPrevious: false }, 1)
+  machine.execute({ kind: 'compact', revision: 3 }, 1)
+  for (let at = 0; at < puts; at++) put(machine, `key ${at % 100}`, 20 * at, 7n)
+  return machine
+}
+
+async function save(machine: StoreMachine, drained = async () => {}): Promise<Buffer> {
+  const blobs: Uint8Array[] = []
+  const write = (bytes: Uint8Array) => blobs.push(decode('SnapshotResponse', bytes).blob) > 0
+  await sendSnapshot(machine, 12, { write, drained })
+  return Buffer.concat(blobs)
+}
+
+function open(bytes: Buffer): EtcdSnapshot {
+  const read = (position: number, length: number) => bytes.subarray(position, position + length)
+  return new EtcdSnapshot({ name: 'file', size: bytes.length, read })
+}
+
+function restore(bytes: Buffer): StoreMachine {
+  const machine = new StoreMachine()
+  new SessionMachine(machine).restore(open(bytes).content())
+  return machine
+}
+
+function sha256(bytes: Buffer): Buffer {
+  return createHash('sha256').update(bytes).digest()
+}
+
+const withHash = (bytes: Buffer): Buffer => Buffer.concat([bytes, sha256(bytes)])
+const stateOf = (machine: StoreMachine): Buffer => sha256(Buffer.concat([...machine.snapshot()]))
+
+test('an empty store is restored', async () => {
+  expect(stateOf(restore(await save(new StoreMachine())))).toEqual(stateOf(new StoreMachine()))
+})
+
+test('a snapshot has the state of its start, while the store changes in other turns', async () => {
+  const machine = storeWith(400)
+  const before = stateOf(machine)
+  let turns = 0
+  const change = (): void => {
+    put(machine, `key ${turns++ % 100}`, 30_000)
+    machine.execute({ kind: 'compact', revision: machine.describe().revision }, 1)
+    next = setImmediate(change)
+  }
+  let next = setImmediate(change)
+  const bytes = await save(machine).finally(() => clearImmediate(next))
+  expect(turns).toBeGreaterThan(bytes.length / 65_536)
+  expect(stateOf(restore(bytes))).toEqual(before)
+  expect(open(bytes).lastIndex).toBe(12)
+})
+
+test('a snapshot ends with its call', async () => {
+  await expect(save(storeWith(0), () => Promise.reject(new Error('ended')))).rejects.toThrow(
+    'ended',
+  )
+})
+
+test('a revision that the tools of etcd have raised is restored', () => {
+  const revision = Buffer.from('00000000000010005f0000000000000000', 'hex')
+  const buckets: Buckets = {
+    key: [{ key: revision, value: Buffer.alloc(0) }],
+    meta: [{ key: Buffer.from('scheduledCompactRev'), value: revision }],
+  }
+  const pages = writeBolt(buckets, [...layOut(buckets)].at(-1) as BoltNode)
+  const stats = restore(withHash(Buffer.concat([...pages]))).describe()
+  expect(stats).toMatchObject({ revision: 4096, compactRevision: 4096, keys: 0 })
+})
+
+test('no node below a root has a single item', () => {
+  const item = { key: Buffer.alloc(1300), value: Buffer.alloc(0) }
+  for (let count = 2; count < 40; count++) {
+    const nodes = [...layOut({ key: Array(count).fill(item) })].slice(0, -1)
+    expect(nodes.filter(({ items }) => items.length < 2)).toEqual([])
+  }
+})
+
+test('files that are incomplete or changed are refused', async () => {
+  const bytes = await save(storeWith(0))
+  expect(() => restore(bytes.subarray(0, -32))).toThrow('file does not end with a checksum')
+  expect(() => restore(withHash(bytes.subarray(0, 16_384)))).toThrow('a page is missing')
+  expect(() => restore(bytes.fill(1, 9000, 9001))).toThrow('file is damaged: its checksum is wrong')
+})
+
+test('a database that was damaged before its snapshot causes no other error', async () => {
+  const good = (await save(storeWith(20))).subarray(0, -32)
+  const problems = new Set<string>()
+  for (let at = 0; at < good.length; at++) {
+    // The headers of pages, and a part of the content.
+    if (good[at] === 0 || (at % 4096 > 64 && at % 23 !== 0)) continue
+    try {
+      restore(withHash(Buffer.from(good).fill(0xff, at, at + 1)))
+    } catch (error) {
+      problems.add((error as Error).message)
+    }
+  }
+  for (const problem of ['outside its page', 'wrong place', 'first pages', 'cannot be decoded']) {
+    expect([...problems].join()).toContain(problem)
+  }
+  expect([...problems].filter((one) => !one.startsWith('file is damaged: '))).toEqual([])
+})

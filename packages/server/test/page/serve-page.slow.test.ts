@@ -1,0 +1,61 @@
+/** `kontiki serve --page`: one server streams what all servers of the cluster do. */
+import { get } from 'node:http'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { Store } from '../store.ts'
+
+let store: Store
+beforeEach(async () => {
+  store = await Store.make()
+})
+afterEach(() => store.remove())
+
+interface Report {
+  readonly server: string
+  readonly changed: Readonly<Record<string, unknown>>
+}
+
+test('shows elections, commands, and stopped and moved servers of the whole cluster', async () => {
+  const [first] = await Promise.all([
+    store.start('a', '--page'),
+    store.start('b'),
+    store.start('c'),
+  ])
+  const url = await waitFor('the page has an address', () => {
+    return /showing the cluster at (http:\S+)/.exec(first.stderr)?.[1]
+  })
+  const { origin, hash } = new URL(url)
+  const stream = { text: '' }
+  const request = get(`${origin}/events?token=${hash.replace('#cluster=', '')}`, (response) => {
+    response.setEncoding('utf8').on('data', (more: string) => {
+      stream.text += more
+    })
+  })
+  request.on('error', () => {})
+  const reports = (): Report[] => {
+    return [...stream.text.matchAll(/^id: .*\ndata: (.*)$/gm)].flatMap(([, json = '']) => {
+      return JSON.parse(json) as Report[]
+    })
+  }
+  const hasReported = (server: string, name: string, value: unknown): boolean =>
+    reports().some((report) => report.server === server && report.changed[name] === value)
+
+  const leader = await store.leader()
+  await waitFor('the page knows the leader', () => hasReported(leader, 'role', 'leader'))
+  expect(stream.text).toContain('event: start\ndata: ["a","b","c"]\n\n')
+  await store.run(['kv', 'put', 'color', 'green'])
+  await waitFor('the page shows the command', () => stream.text.includes('"text":"color green"'))
+  await store.kill('c')
+  await waitFor('the page shows the end of c', () => hasReported('c', 'status', 'stopped'))
+
+  const [port] = await freePorts(1)
+  const moved = `127.0.0.1:${port}`
+  const before = reports().length
+  await store.start('c', '--servers', store.list.replace(/c=.*/, `c=${moved}`))
+  await store.runUntil(['member', 'update', 'c', moved], ({ status }) => status === 0)
+  await waitFor('the page finds c at its new address', () => {
+    const later = reports().slice(before)
+    return later.some(({ server, changed }) => server === 'c' && changed.status === 'running')
+  })
+  request.destroy()
+})

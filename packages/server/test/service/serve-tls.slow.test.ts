@@ -1,0 +1,51 @@
+/** `kontiki serve` with `--auto-tls`, and its page with TLS. */
+import { X509Certificate } from 'node:crypto'
+import { once } from 'node:events'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import type { IncomingMessage } from 'node:http'
+import { get } from 'node:https'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { TLSSocket } from 'node:tls'
+import { expect, onTestFinished, test } from 'vitest'
+import { waitFor } from '../../../../test/harness/waiting.ts'
+import { writeCertificates } from '../../src/commands/certs.ts'
+import { Store } from '../store.ts'
+
+test('servers with --auto-tls form a cluster, which answers only with TLS', async () => {
+  const store = await Store.make(['a', 'b'])
+  onTestFinished(() => store.remove())
+  await Promise.all(['a', 'b'].map((name) => store.start(name, '--auto-tls')))
+  const put = ['kv', 'put', 'color', 'green']
+  await store.runUntil([...put, '--tls', 'unverified'], ({ status }) => status === 0)
+  expect((await store.run([...put, '--timeout', '1s'])).status).not.toBe(0)
+  expect((await store.run(store.serveArguments('a', '--auto-tls', '--tls', 'a'))).status).toBe(2)
+})
+
+test('the page has the certificate of its server, also after a renewal', async () => {
+  const store = await Store.make(['a'])
+  const certs = mkdtempSync(join(tmpdir(), 'serve-tls-'))
+  onTestFinished(() => {
+    store.remove()
+    rmSync(certs, { recursive: true })
+  })
+  const renew = () => writeCertificates(certs, [{ name: 'a', host: '127.0.0.1' }], 30)
+  renew()
+  const run = await store.start('a', '--tls', join(certs, 'a'), '--page', '0.0.0.0:0')
+  const [, origin = '', token = ''] = await waitFor('the address of the page', () => {
+    return /(https:\S+)\/#cluster=(\w+)/.exec(run.stderr)
+  })
+  const options = { ca: readFileSync(join(certs, 'a/ca.crt')), headers: { origin }, agent: false }
+  const ask = async (given: string) => {
+    const request = get(`${origin}/events?token=${given}`, options).on('error', () => {})
+    const [{ statusCode, socket }] = (await once(request, 'response')) as [IncomingMessage]
+    const { serialNumber } = (socket as TLSSocket).getPeerCertificate()
+    request.destroy()
+    return { statusCode, serialNumber }
+  }
+  expect((await ask(token)).statusCode).toBe(200)
+  expect((await ask('guessed')).statusCode).toBe(401)
+  renew()
+  const { serialNumber } = new X509Certificate(readFileSync(join(certs, 'a/tls.crt')))
+  await waitFor('the new certificate', async () => (await ask('')).serialNumber === serialNumber)
+})
