@@ -149,7 +149,7 @@ export class Keyspace<Value = unknown> {
 
   /**
    * Returns the keys with a prefix as a keyspace of their own. In it, their names do not contain
-   * the prefix. `values` is a codec, or a function that checks each value that is read from JSON
+   * the prefix. `values` is a codec, or a function that checks each JSON value, read or written,
    * and returns it, such as the `parse` of a schema. Without it, values are encoded as before, and
    * have the type that you name.
    *
