@@ -8,7 +8,8 @@ import { Command, Option } from 'commander'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
 import { hostAndPort, quoted } from 'kontiki/internal/base/server-address.js'
 import { ReadOnlyDisk } from 'kontiki/internal/disk'
-import { hasStore, markStore } from 'kontiki/internal/library/open-store.js'
+import { MigratingStore, migrationCommand } from 'kontiki/internal/key-value'
+import { hasMigratedStore, hasStore, markStore } from 'kontiki/internal/library/machine-record.js'
 import { continuationOf, snapshotAfter, withRevision } from 'kontiki/internal/member'
 import {
   type Configuration,
@@ -29,7 +30,6 @@ import {
   type SegmentedLog,
   snapshotContent,
 } from 'kontiki/internal/storage'
-import { StoreMachine } from 'kontiki/internal/store'
 import { addressText, serverName } from '../cli/arguments.ts'
 import { tableLines } from '../cli/terminal.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
@@ -131,7 +131,9 @@ async function carryOut(plan: RecoveryPlan, id: string, given: RecoverFlags): Pr
     throw new RecoveryError('--confirm also needs --into and --address')
   }
   const clusterId = await writeDirectory(into, plan, { serverId: id, address, bumpRevision })
-  if (hasStore(plan.best.path)) markStore(into)
+  // The new log of a migrated store keeps its old entries only if nothing is skipped.
+  const { path } = plan.best
+  if (hasStore(path) || (hasMigratedStore(path) && bumpRevision !== 0)) markStore(into)
   return [
     ...planLines(plan),
     '',
@@ -328,6 +330,8 @@ export interface OldData {
   /** The entries after the snapshot. */
   readonly entries: readonly Entry[]
   readonly isStore: boolean
+  /** Whether the log of the store begins with the key-value machine. */
+  readonly isMigrated?: boolean
   /** Higher than all terms in the remaining directories. */
   readonly term: number
 }
@@ -345,7 +349,9 @@ export async function writeDirectory(
   const disk = new ReadOnlyDisk(best.path)
   const point = best.inspection.snapshot.value
   const snapshot = point && { ...point, content: snapshotContent(disk, point, crc32) }
-  const old = { snapshot, entries: best.log.entries, isStore: hasStore(best.path), term }
+  const isMigrated = hasMigratedStore(best.path)
+  const isStore = isMigrated || hasStore(best.path)
+  const old = { snapshot, entries: best.log.entries, isStore, isMigrated, term }
   await createDirectory({ flag: '--into', path: into, serverId: cluster.serverId }, async (log) => {
     await writeRecoveredState(log, old, cluster, Date.now())
     return { clusterId, founders: null }
@@ -359,7 +365,7 @@ export async function writeDirectory(
  */
 export async function writeRecoveredState(
   log: SegmentedLog,
-  { snapshot, entries, isStore, term }: OldData,
+  { snapshot, entries, isStore, isMigrated = false, term }: OldData,
   { serverId, address, bumpRevision }: NewCluster,
   nowMs: number,
 ): Promise<void> {
@@ -371,8 +377,12 @@ export async function writeRecoveredState(
   )
   const lastIndex = entries.at(-1)?.index ?? snapshot?.lastIndex ?? 0
   if (isStore && bumpRevision !== 0) {
-    const store = new StoreMachine()
-    const content = snapshotAfter(store, snapshot?.content ?? null, entries, crc32)
+    const store = new MigratingStore()
+    if (isMigrated) store.beginAsKeyValue()
+    // The old log may end before the conversion. A second one has no effect.
+    const conversion = isMigrated ? [entry(lastIndex + 1, term, 'command', migrationCommand)] : []
+    const all = entries.concat(conversion)
+    const content = snapshotAfter(store, snapshot?.content ?? null, all, crc32)
     const { revision } = store.describe()
     const index = continuationOf(Math.max(lastIndex, revision), nowMs)
     const raised = withRevision(content, bumpRevision === null ? index : revision + bumpRevision)
