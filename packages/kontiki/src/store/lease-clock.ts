@@ -24,6 +24,8 @@ interface Timer {
   readonly leaseId: bigint
   readonly ttlMs: Milliseconds
   deadlineMs: Milliseconds
+  /** The slot in which it is examined next. */
+  slot: number
 }
 
 export class LeaseClock {
@@ -36,7 +38,7 @@ export class LeaseClock {
    * By the slot in which each timer must be examined. A renewal does not move its timer here, so
    * that it takes little time.
    */
-  readonly #slots = new Map<number, Timer[]>()
+  readonly #slots = new Map<number, Set<Timer>>()
   #examinedSlot = 0
   #expired: Timer[] = []
 
@@ -56,13 +58,18 @@ export class LeaseClock {
 
   granted(leaseId: bigint, ttlMs: Milliseconds): void {
     if (this.#term === null) return
-    const timer = { leaseId, ttlMs, deadlineMs: this.#deadlineAfter(ttlMs) }
+    const timer = { leaseId, ttlMs, deadlineMs: this.#deadlineAfter(ttlMs), slot: 0 }
     this.#timers.set(leaseId, timer)
     this.#examineAt(timer, timer.deadlineMs)
   }
 
   ended(leaseId: bigint): void {
+    const timer = this.#timers.get(leaseId)
+    if (timer === undefined) return
     this.#timers.delete(leaseId)
+    // Otherwise it would take memory for the rest of its time to live, which can be years.
+    const timers = this.#slots.get(timer.slot)
+    if (timers?.delete(timer) === true && timers.size === 0) this.#slots.delete(timer.slot)
   }
 
   /** Returns false if the lease does not exist, or if its time is over. */
@@ -99,16 +106,15 @@ export class LeaseClock {
   }
 
   #examine(timer: Timer): void {
-    if (!this.#isCurrent(timer)) return
     if (timer.deadlineMs <= this.#timeMs) this.#expired.push(timer)
     else this.#examineAt(timer, timer.deadlineMs)
   }
 
   #examineAt(timer: Timer, timeMs: Milliseconds): void {
-    const slot = Math.ceil(timeMs / slotMs)
-    const timers = this.#slots.get(slot)
-    if (timers === undefined) this.#slots.set(slot, [timer])
-    else timers.push(timer)
+    timer.slot = Math.ceil(timeMs / slotMs)
+    const timers = this.#slots.get(timer.slot)
+    if (timers === undefined) this.#slots.set(timer.slot, new Set([timer]))
+    else timers.add(timer)
   }
 
   /** False if the lease has ended, even if another one has the same id now. */
