@@ -2,16 +2,12 @@
  * Benchmark of adding a server to a cluster with a large state. Two `kontiki serve` processes have
  * the state. The third is added and receives a snapshot while clients write.
  */
-import { readFileSync, rmSync } from 'node:fs'
-import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
-import { freePorts } from '@kontiki/server/internal/cli/waiting.js'
-import { Program } from '@kontiki/server/internal/process/processes.js'
+import { readFileSync } from 'node:fs'
+import { StoreProcesses } from '@kontiki/testing/internal/process'
 import { bytesCodec, connectStore, openAdmin } from 'kontiki'
 import { makeDirectory } from './load/group.mjs'
 import { summaryOf } from './load/histogram.mjs'
 
-const program = fileURLToPath(new URL('../bin/kontiki.js', import.meta.url))
 const stateMiB = Number(process.env.KONTIKI_BENCH_STATE_MIB ?? 200)
 const valueBytes = 16 * 1024
 const loaders = 16
@@ -23,41 +19,31 @@ export const about =
   'joined, and the latency of the writes before and meanwhile'
 
 export async function run() {
-  const ports = await freePorts(3)
-  const directory = makeDirectory('install')
-  const ids = ['a', 'b', 'c']
-  const addresses = Object.fromEntries(ids.map((id, i) => [id, `127.0.0.1:${ports[i]}`]))
-  const processes = new Map()
-  const founders = { a: addresses.a, b: addresses.b }
-  const start = (id, how) => processes.set(id, serve(id, how, founders, join(directory, id)))
-  const admin = openAdmin({ servers: founders })
-  const store = connectStore({ servers: founders, timeoutMs: 60_000, values: bytesCodec })
+  const cluster = await StoreProcesses.onFreePorts(['a', 'b', 'c'], makeDirectory('install'))
+  const onLine = process.env.KONTIKI_BENCH_LOG === undefined ? () => {} : console.error
+  const options = { members: ['a', 'b'], onLine }
+  const servers = cluster.list(options.members)
+  const admin = openAdmin({ servers })
+  const store = connectStore({ servers, timeoutMs: 60_000, values: bytesCodec })
   try {
-    start('a', '--bootstrap')
-    start('b', '--bootstrap')
+    await cluster.startAll(options)
     await load(store)
     const before = await writesFor(store, (isOver) => setTimeout(isOver, 5000))
-    processes.set('c', serve('c', '--join', { c: addresses.c }, join(directory, 'c')))
+    await cluster.start('c', options)
     const began = performance.now()
     const during = await writesFor(store, async (isOver) => {
-      await admin.addServer('c', addresses.c, { timeoutMs: 300_000, stallTimeoutMs: 120_000 })
+      await admin.addServer('c', cluster.addresses.c, {
+        timeoutMs: 300_000,
+        stallTimeoutMs: 120_000,
+      })
       isOver()
     })
     const installMs = performance.now() - began
-    return rowsOf({ before, during, installMs, processes })
+    return rowsOf({ before, during, installMs, processes: cluster.running })
   } finally {
     await Promise.all([store.close(), admin.close()])
-    await Promise.all([...processes.values()].map((one) => one.kill()))
-    rmSync(directory, { recursive: true, force: true, maxRetries: 5 })
+    await cluster.remove()
   }
-}
-
-function serve(id, how, addresses, directory) {
-  const servers = Object.entries(addresses).map(([name, address]) => `${name}=${address}`)
-  const args = ['serve', how, '--id', id, '--servers', servers.join(','), '--data-dir', directory]
-  const env = { KONTIKI_ETCD_LISTEN: 'off' }
-  const onLine = process.env.KONTIKI_BENCH_LOG === undefined ? () => {} : console.error
-  return new Program([process.execPath, program, ...args], { name: id, env, onLine })
 }
 
 async function load(store) {

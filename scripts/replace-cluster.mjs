@@ -6,45 +6,29 @@
 //
 //   node scripts/replace-cluster.mjs          prints text
 //   node scripts/replace-cluster.mjs --json   prints one JSON object
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
-import { freePorts } from '@kontiki/server/internal/cli/waiting.js'
-import { Program } from '@kontiki/server/internal/process/processes.js'
+import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
+import { Program, StoreProcesses } from '@kontiki/testing/internal/process'
 import { connectStore } from 'kontiki'
 import { helpIfAsked } from './help.mjs'
 
 helpIfAsked(import.meta.url)
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)))
-const kontiki = join(root, 'bin/kontiki.js')
-const folder = mkdtempSync(join(tmpdir(), 'kontiki-replace-'))
 const writers = 4
 const electionTimeoutMs = 400
 const gapMaxMs = 2 * (2 * electionTimeoutMs)
-const servers = new Map()
+const flags = ['--election-timeout', `${electionTimeoutMs}ms`]
+const initial = ['a', 'b', 'c']
+const cluster = await StoreProcesses.onFreePorts([...initial, 'd', 'e', 'f'])
 
-function run(name, ...args) {
-  return new Program([process.execPath, kontiki, ...args], { name, cwd: folder })
-}
-
-async function serve(id, list, how) {
-  const place = ['--id', id, '--servers', list, '--data-dir', id, '--etcd-listen', 'off']
-  const server = run(id, 'serve', ...place, how, '--election-timeout', `${electionTimeoutMs}ms`)
-  servers.set(id, server)
-  await server.listens()
-}
-
-async function replace(list, old, id, address) {
-  const { status, stdout, stderr } = await run(
-    ...[id, 'member', 'replace', old, `${id}=${address}`, '--servers', list, '--json'],
-  ).ended
+async function replace(old, id) {
+  await cluster.start(id, { members: initial, flags })
+  const servers = cluster.list([...cluster.running.keys()])
+  const args = ['member', 'replace', old, cluster.list([id]), '--servers', servers, '--json']
+  const { status, stdout, stderr } = await new Program([process.execPath, kontikiPath, ...args])
+    .ended
   if (status !== 0) throw new Error(`replacing ${old} by ${id}: ${stderr}`)
-  const before = servers.get(old)
-  before.signal('SIGTERM')
-  await before.ended
+  await cluster.stop(old)
   return JSON.parse(stdout)
 }
 
@@ -63,13 +47,8 @@ async function write(store, name, seen) {
 }
 
 async function main() {
-  const names = ['a', 'b', 'c', 'd', 'e', 'f']
-  const ports = await freePorts(names.length)
-  const address = Object.fromEntries(names.map((id, i) => [id, `127.0.0.1:${ports[i]}`]))
-  const list = (ids) => ids.map((id) => `${id}=${address[id]}`).join(',')
-  const founders = list(['a', 'b', 'c'])
-  await Promise.all(['a', 'b', 'c'].map((id) => serve(id, founders, '--bootstrap')))
-  const store = connectStore({ servers: founders, timeoutMs: 10_000 })
+  await cluster.startAll({ members: initial, flags })
+  const store = connectStore({ servers: cluster.list(initial), timeoutMs: 10_000 })
   await store.put('first', 'there')
   const seen = { written: 0, failed: [], longestMs: 0, isOver: false }
   const writing = Array.from({ length: writers }, (_, i) => write(store, `writer${i}`, seen))
@@ -79,11 +58,7 @@ async function main() {
     ['b', 'e'],
     ['c', 'f'],
   ]
-  for (const [old, id] of pairs) {
-    await serve(id, list([id]), '--join')
-    members = await replace(list(names.filter((name) => servers.has(name))), old, id, address[id])
-    servers.delete(old)
-  }
+  for (const [old, id] of pairs) members = await replace(old, id)
   const enough = seen.written + 100
   while (seen.written < enough) await sleep(10)
   seen.isOver = true
@@ -111,6 +86,5 @@ try {
   console.error(`replace-cluster: ${error.message}`)
   process.exitCode = 1
 } finally {
-  await Promise.all([...servers.values()].map((server) => server.kill()))
-  rmSync(folder, { recursive: true, force: true })
+  await cluster.remove()
 }

@@ -6,15 +6,13 @@
 //   npm run rolling-upgrade                   from the newest release
 //   npm run rolling-upgrade -- --from 0.2.0   from this one
 //   npm run rolling-upgrade -- --json         prints one JSON object
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
-import { freePorts, waitFor } from '@kontiki/server/internal/cli/waiting.js'
 import { writeCertificates } from '@kontiki/server/internal/commands/certs.js'
-import { Program } from '@kontiki/server/internal/process/processes.js'
+import { StoreProcesses, waitFor } from '@kontiki/testing/internal/process'
 import { connectStore, openAdmin, openClient } from 'kontiki'
 import { bundledReleases, readRelease } from './bundle.mjs'
 import { helpIfAsked } from './help.mjs'
@@ -33,19 +31,14 @@ const timeoutMs = 120_000
 
 const names = ['a', 'b', 'c']
 const host = '127.0.0.1'
-const ports = await freePorts(names.length)
-const addressOf = (id) => `${host}:${ports[names.indexOf(id)]}`
-const servers = names.map((id) => `${id}=${addressOf(id)}`).join()
-const folder = mkdtempSync(join(tmpdir(), 'kontiki-upgrade-'))
-const running = new Map()
+const processes = await StoreProcesses.onFreePorts(names)
+const { folder, addresses, running } = processes
+const servers = processes.list()
 
-async function serve(id, program) {
-  const flags = ['--id', id, '--servers', servers, '--data-dir', `data-${id}`, '--tls', id]
+function serve(id, program) {
   // Release 0.2.0 rejects `off`, and opens no port for etcd by default.
-  if (basename(program) !== '0.2.0.mjs') flags.push('--etcd-listen', 'off')
-  const command = [process.execPath, program, 'serve', ...flags, '--bootstrap']
-  running.set(id, new Program(command, { name: id, cwd: folder }))
-  await running.get(id).listens()
+  const env = basename(program) === '0.2.0.mjs' ? { KONTIKI_ETCD_LISTEN: undefined } : {}
+  return processes.start(id, { program: [process.execPath, program], flags: ['--tls', id], env })
 }
 
 /** Writes at a fixed rate. Returns a function that ends it, and returns the measurements. */
@@ -88,10 +81,9 @@ function statusesWhen(client, what, isWanted) {
 }
 
 async function restart(id, program, admin, client) {
-  await waitFor(`${id} has a snapshot`, () => admin.takeSnapshot(addressOf(id)), timeoutMs)
+  await waitFor(`${id} has a snapshot`, () => admin.takeSnapshot(addresses[id]), timeoutMs)
   await sleep(stepMs)
-  running.get(id).signal('SIGTERM')
-  await running.get(id).ended
+  await processes.stop(id)
   await serve(id, program)
   const { commitIndex } = await admin.members({ timeoutMs })
   const hasAll = ({ lastApplied }) => lastApplied >= commitIndex
@@ -138,6 +130,5 @@ try {
   for (const { name, death } of running.values()) if (death) console.error(`${name} ended ${death}`)
   process.exitCode = error.code?.startsWith('ERR_PARSE_ARGS') ? 2 : 1
 }
-await Promise.all([...running.values()].map((server) => server.kill()))
-rmSync(folder, { recursive: true, force: true })
+await processes.remove()
 process.exit()

@@ -12,8 +12,7 @@ import {
   prepareFolder,
   RaftserverProgram,
 } from '@kontiki/course/internal/programs/child-server.js'
-import { waitFor } from '@kontiki/server/internal/cli/waiting.js'
-import { Program } from '@kontiki/server/internal/process/processes.js'
+import { Program, waitFor } from '@kontiki/testing/internal/process'
 import { makeDirectory } from '../load/group.mjs'
 
 const withinMs = 30_000

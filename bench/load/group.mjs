@@ -6,8 +6,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { freePorts, waitFor } from '@kontiki/server/internal/cli/waiting.js'
-import { Program } from '@kontiki/server/internal/process/processes.js'
+import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process'
 
 /** Creates a directory for the data of one benchmark, on the disk under test. */
 export function makeDirectory(name) {

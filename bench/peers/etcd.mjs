@@ -1,7 +1,6 @@
 import { readFileSync, rmSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { freePorts, waitFor } from '@kontiki/server/internal/cli/waiting.js'
-import { Program } from '@kontiki/server/internal/process/processes.js'
+import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process'
 import { makeDirectory } from '../load/group.mjs'
 import { summaryOf } from '../load/histogram.mjs'
 import { buildDriver, LineProcess, MissingPeer } from './line-process.mjs'

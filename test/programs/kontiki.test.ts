@@ -2,7 +2,7 @@
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
-import { tableLines } from '@kontiki/server/internal/cli/terminal.js'
+import { tableLines } from '@kontiki/server/internal/cli/output.js'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { Workplace } from '../harness/running.ts'
 

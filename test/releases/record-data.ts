@@ -12,7 +12,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
-import { freePorts } from '@kontiki/server/internal/cli/waiting.js'
+import { freePorts } from '@kontiki/testing/internal/process'
 import { type Kontiki, type Place, type Program, programs, type Recording } from './programs.ts'
 
 const [project = '', file = ''] = process.argv.slice(2)

@@ -1,6 +1,6 @@
 /** The checks of the conformance test. Each one sends messages to a server and tests one rule. */
 
-import { sleep } from '@kontiki/server/internal/cli/waiting.js'
+import { sleep } from '@kontiki/server/internal/cli/signals.js'
 import type { AppendEntriesRequest } from 'kontiki/internal/raft'
 import type { Rule } from './rules.ts'
 import { commandsIn, type FakePeer, type LogLine, type Stage } from './stage.ts'

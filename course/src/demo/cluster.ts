@@ -5,7 +5,7 @@
 
 import { existsSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { isFree } from '@kontiki/server/internal/cli/waiting.js'
+import { isFree } from '@kontiki/testing/internal/process'
 import { type ServerAddress, ServerListError } from 'kontiki/internal/base/server-address.js'
 import { readTextFile } from 'kontiki/internal/disk'
 import {

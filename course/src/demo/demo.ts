@@ -7,16 +7,11 @@ import {
   type Column,
   type Paint,
   paintFor,
-  Terminal,
   tableLines,
-} from '@kontiki/server/internal/cli/terminal.js'
-import {
-  Interrupted,
-  interruption,
-  orAborted,
-  waitUntil,
-} from '@kontiki/server/internal/cli/waiting.js'
+} from '@kontiki/server/internal/cli/output.js'
+import { Interrupted, interruption } from '@kontiki/server/internal/cli/signals.js'
 import { ClusterPage, diskView } from '@kontiki/server/internal/page/server.js'
+import { orAborted, Terminal, waitUntil } from '@kontiki/testing/internal/process'
 import { Command } from 'commander'
 import { unreachable } from 'kontiki/internal/base/assert.js'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'

@@ -5,12 +5,12 @@
 import { closeSync, mkdirSync, openSync, readSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { freePorts } from '@kontiki/server/internal/cli/waiting.js'
 import {
+  freePorts,
   Program,
   ProgramError,
   type ProgramOptions,
-} from '@kontiki/server/internal/process/processes.js'
+} from '@kontiki/testing/internal/process'
 import { parseAddress, type ServerAddress } from 'kontiki/internal/base/server-address.js'
 import type { Observation } from 'kontiki/internal/server'
 import { fileNameFor } from '../server/index.ts'

@@ -8,12 +8,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { wholeNumber } from '@kontiki/server/internal/cli/arguments.js'
 import { systemReason } from '@kontiki/server/internal/cli/errors.js'
-import {
-  outputWidth,
-  paintFor,
-  tableLines,
-  wrapped,
-} from '@kontiki/server/internal/cli/terminal.js'
+import { outputWidth, paintFor, tableLines, wrapped } from '@kontiki/server/internal/cli/output.js'
 import {
   narrate,
   performScenario,

@@ -3,8 +3,8 @@
  * `raftclient` processes.
  */
 
-import { sleep } from '@kontiki/server/internal/cli/waiting.js'
-import { Program } from '@kontiki/server/internal/process/processes.js'
+import { sleep } from '@kontiki/server/internal/cli/signals.js'
+import { Program } from '@kontiki/testing/internal/process'
 import { courseCommand } from '../programs/child-server.ts'
 import type { VerifiedCluster } from './cluster.ts'
 import type { Sitting } from './plan.ts'

@@ -3,7 +3,7 @@
  * wait for their agreement.
  */
 import { readFile } from 'node:fs/promises'
-import { sleep } from '@kontiki/server/internal/cli/waiting.js'
+import { sleep } from '@kontiki/server/internal/cli/signals.js'
 import type { FolderRun } from '@kontiki/testing/internal/torture/folder-test.js'
 import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
 import { fieldsOf, ServerCluster } from '../programs/child-server.ts'

@@ -2,7 +2,7 @@
  * Stops and restarts servers as planned while the clients send. At most a minority is down at once.
  * A server counts as down until it is up again, however long that takes.
  */
-import { restUntil } from '@kontiki/server/internal/cli/waiting.js'
+import { restUntil } from '@kontiki/testing/internal/process'
 import { minorityOf, type Outage } from './plan.ts'
 
 /** A server that can be taken down. Each call resolves when the action is complete. */

@@ -1,5 +1,5 @@
 /** The final report of `kontiki verify`: a table and a verdict, or JSON. */
-import { type Column, type Paint, tableLines } from '@kontiki/server/internal/cli/terminal.js'
+import { type Column, type Paint, tableLines } from '@kontiki/server/internal/cli/output.js'
 import { commonLength, quoted } from './comparison.ts'
 import type { VerifyResult } from './verify.ts'
 

@@ -3,8 +3,7 @@
  * in the meantime, waits until the servers agree, stops them, and compares their log files.
  */
 
-import { orAborted, waitUntil } from '@kontiki/server/internal/cli/waiting.js'
-import { ProgramError } from '@kontiki/server/internal/process/processes.js'
+import { orAborted, ProgramError, waitUntil } from '@kontiki/testing/internal/process'
 import type { FolderFlags, FolderRun } from '@kontiki/testing/internal/torture/folder-test.js'
 import { prepareFolder } from '../programs/child-server.ts'
 import { Pacer, runClients } from './clients.ts'

@@ -1,7 +1,7 @@
 /** The parts of the demo that need no servers: its input, its output, and the place of its data. */
 import { appendFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { noPaint } from '@kontiki/server/internal/cli/terminal.js'
+import { noPaint } from '@kontiki/server/internal/cli/output.js'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { Workplace } from '../../../test/harness/running.ts'
 import {

@@ -8,7 +8,7 @@ import { Command, CommanderError, type Option } from 'commander'
 import { releaseVersion } from 'kontiki/internal/base/versions.js'
 import { acceptTypedForms } from './cli/arguments.ts'
 import { reasonFor } from './cli/errors.ts'
-import { Interrupted } from './cli/waiting.ts'
+import { Interrupted } from './cli/signals.ts'
 
 export interface CommandGroup {
   /** The line above the commands in the help. */

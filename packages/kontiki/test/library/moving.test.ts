@@ -1,6 +1,6 @@
 /** Servers that move to other addresses, over TCP: all of them at once, or one. */
 
-import { noPaint } from '@kontiki/server/internal/cli/terminal.js'
+import { noPaint } from '@kontiki/server/internal/cli/output.js'
 import { memberLines } from '@kontiki/server/internal/commands/members.js'
 import { afterEach, describe, expect, test } from 'vitest'
 import { value } from '../../../../test/harness/machines.ts'

@@ -30,8 +30,8 @@ import {
   userOption,
 } from '../cli/arguments.ts'
 import { complain, systemReason } from '../cli/errors.ts'
-import { sizeText } from '../cli/terminal.ts'
-import { interruption } from '../cli/waiting.ts'
+import { sizeText } from '../cli/output.ts'
+import { interruption } from '../cli/signals.ts'
 import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt } from '../etcd/index.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
 import { createDirectory, saveSnapshot } from './new-directory.ts'

@@ -5,7 +5,7 @@
 import { Command } from 'commander'
 import { type Entry, isSameEntry, type LogIndex } from 'kontiki/internal/raft'
 import type { InspectedLog, Inspection } from 'kontiki/internal/storage'
-import { printLines } from '../cli/terminal.ts'
+import { printLines } from '../cli/output.ts'
 import { entryJson, inspect, noEntriesText, problemsOf } from './inspect.ts'
 
 interface DiffFlags {

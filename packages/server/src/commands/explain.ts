@@ -6,7 +6,7 @@ import type { Command } from 'commander'
 import type { ServerStatus } from 'kontiki'
 import { majorityOf } from 'kontiki/internal/raft'
 import { addressList } from '../cli/arguments.ts'
-import { type Paint, printLines } from '../cli/terminal.ts'
+import { type Paint, printLines } from '../cli/output.ts'
 import {
   answering,
   askAll,

@@ -22,8 +22,8 @@ import {
 import { decodeStoreCommand } from 'kontiki/internal/store'
 import { wholeNumber } from '../cli/arguments.ts'
 import { complain, systemReason } from '../cli/errors.ts'
-import { printLines } from '../cli/terminal.ts'
-import { unwritable } from '../cli/waiting.ts'
+import { printLines } from '../cli/output.ts'
+import { unwritable } from '../cli/signals.ts'
 
 interface InspectFlags {
   readonly entries?: true

@@ -17,8 +17,8 @@ import {
   userOption,
 } from '../cli/arguments.ts'
 import { complain, reasonFor } from '../cli/errors.ts'
-import { type Column, type Paint, printLines, tableLines } from '../cli/terminal.ts'
-import { interruption } from '../cli/waiting.ts'
+import { type Column, type Paint, printLines, tableLines } from '../cli/output.ts'
+import { interruption } from '../cli/signals.ts'
 
 interface MemberFlags extends ClusterFlags {
   readonly timeout?: number

@@ -31,7 +31,7 @@ import {
   snapshotContent,
 } from 'kontiki/internal/storage'
 import { addressText, serverName } from '../cli/arguments.ts'
-import { tableLines } from '../cli/terminal.ts'
+import { tableLines } from '../cli/output.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
 import { inspect, isBeingRebuilt, problemsOf } from './inspect.ts'
 import { createDirectory, save, saveSnapshot } from './new-directory.ts'

@@ -13,8 +13,8 @@ import {
   tlsOption,
   userOption,
 } from '../cli/arguments.ts'
-import { type Column, type Paint, printLines, sizeText, tableLines } from '../cli/terminal.ts'
-import { interruption, sleep } from '../cli/waiting.ts'
+import { type Column, type Paint, printLines, sizeText, tableLines } from '../cli/output.ts'
+import { interruption, sleep } from '../cli/signals.ts'
 
 export interface StatusFlags extends ClusterFlags {
   readonly timeout: number

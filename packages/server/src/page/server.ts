@@ -5,6 +5,7 @@
  * The page needs the token in the address that is printed. Requests that come from other web pages
  * are rejected. The servers report only while a page is open.
  */
+import { type ChildProcess, execFile } from 'node:child_process'
 import { randomBytes, timingSafeEqual } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync, renameSync, rmSync, statSync } from 'node:fs'
@@ -21,6 +22,7 @@ import { type AddressInfo, isIP } from 'node:net'
 import { setPriority } from 'node:os'
 import { extname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
 import { crc32 } from 'node:zlib'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { ReadOnlyDisk } from 'kontiki/internal/disk'
@@ -31,7 +33,6 @@ import {
   certifiedNameOf,
   defaultTcpListenerOptions,
 } from 'kontiki/internal/transport'
-import { Program } from '../process/processes.ts'
 
 /** Strangers must not use up the files that the server may open. */
 const connectionsMax = 128
@@ -430,7 +431,7 @@ function timeOf(path: string): number {
 }
 
 export class Site {
-  #build: Program | null = null
+  #build: ChildProcess | null = null
   #problem: string | null = null
   readonly #words: string
 
@@ -448,16 +449,18 @@ export class Site {
     const output = `${sitePath}-${process.pid}`
     const options = ['--outDir', output, '--emptyOutDir', '--logLevel', 'error']
     try {
-      const build = new Program([process.execPath, vite, 'build', 'packages/page', ...options], {
-        cwd: repository,
-        env: { NODE_ENV: 'production' },
-        hasGroup: true,
-      })
-      this.#build = build
+      const build = promisify(execFile)(
+        process.execPath,
+        [vite, 'build', 'packages/page', ...options],
+        {
+          cwd: repository,
+          env: { ...process.env, NODE_ENV: 'production' },
+        },
+      )
+      this.#build = build.child
       // The raftservers need the processor more.
       if (build.child.pid !== undefined) setPriority(build.child.pid, 19)
-      const { status } = await build.ended
-      if (status !== 0) throw new Error(build.lastWords)
+      await build
       rmSync(sitePath, { recursive: true, force: true })
       renameSync(output, sitePath)
     } catch (error) {
@@ -486,6 +489,6 @@ export class Site {
   }
 
   close(): void {
-    void this.#build?.kill()
+    this.#build?.kill('SIGKILL')
   }
 }

@@ -1,6 +1,6 @@
 /** Users' text reaches no terminal or log with control characters. */
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { printLines } from '../../src/cli/terminal.ts'
+import { printLines } from '../../src/cli/output.ts'
 import { ServerLog } from '../../src/service/log.ts'
 import { Store } from '../store.ts'
 

@@ -3,7 +3,7 @@
 import type { ServerReport, ServerStatus } from 'kontiki'
 import { describe, expect, test } from 'vitest'
 import { duration, durationText } from '../../src/cli/arguments.ts'
-import { noPaint } from '../../src/cli/terminal.ts'
+import { noPaint } from '../../src/cli/output.ts'
 import { findingsOf } from '../../src/commands/explain.ts'
 import { encodeValue, forTerminal, jsonValue, onOneLine } from '../../src/commands/kv/command.ts'
 import {

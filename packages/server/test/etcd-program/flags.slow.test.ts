@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { Program } from '@kontiki/testing/internal/process'
 import { expect, onTestFinished, test } from 'vitest'
 import { freePorts } from '../../../../test/harness/waiting.ts'
-import { Program } from '../../src/process/processes.ts'
 import { EtcdClient, textOf } from '../etcd/client.ts'
 
 const path = fileURLToPath(new URL('../../../../bin/etcd.js', import.meta.url))

@@ -3,9 +3,9 @@ import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { Program } from '@kontiki/testing/internal/process'
 import { expect, onTestFinished, type TestContext } from 'vitest'
 import { freePorts } from '../../../../test/harness/waiting.ts'
-import { Program } from '../../src/process/processes.ts'
 import { JsonClient } from './json.ts'
 
 export function isInstalled(program: string): boolean {

@@ -6,7 +6,6 @@
 import { randomBytes } from 'node:crypto'
 import { wholeNumber } from '@kontiki/server/internal/cli/arguments.js'
 import { complain } from '@kontiki/server/internal/cli/errors.js'
-import { linesOf } from '@kontiki/server/internal/cli/terminal.js'
 import { Command } from 'commander'
 import { utf8Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { Random } from 'kontiki/internal/base/random.js'
@@ -36,6 +35,7 @@ import {
   decodeEnvelope,
   encodeClientMessage,
 } from 'kontiki/internal/wire'
+import { linesOf } from '../process/index.ts'
 
 interface MaelstromFlags {
   readonly electionTimeoutMs: number

@@ -2,9 +2,11 @@
  * Membership changes during the faults: servers are added, removed and replaced, and leadership is
  * transferred. There is one change at a time, and each one is repeated until it succeeds.
  */
-import { restUntil, sleep } from '@kontiki/server/internal/cli/waiting.js'
+
+import { sleep } from '@kontiki/server/internal/cli/signals.js'
 import { type Admin, KontikiError, openAdmin } from 'kontiki'
 import type { Random } from 'kontiki/internal/base/random.js'
+import { restUntil } from '../process/index.ts'
 import type { Sights, TortureCluster } from './cluster.ts'
 
 type WishKind = 'add' | 'remove' | 'replace' | 'transfer'

@@ -2,13 +2,14 @@
  * The clients of a torture run, and the requests that they choose. A client has one session with
  * several concurrent operations. From time to time it is replaced by one with new connections.
  */
-import { restUntil } from '@kontiki/server/internal/cli/waiting.js'
+
 import { KontikiError, StoreError } from 'kontiki'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import { StoreClient } from 'kontiki/internal/library/connect-store.js'
 import { putOf } from 'kontiki/internal/library/store-connection.js'
 import { everyKey, type Operation, wholeRange } from 'kontiki/internal/store'
+import { restUntil } from '../process/index.ts'
 import type { Recorder } from './recorder.ts'
 
 /**

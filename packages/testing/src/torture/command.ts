@@ -1,6 +1,6 @@
 /** `kontiki torture`: its options, and its output during and after the run. */
 import { numberOption, seedOption } from '@kontiki/server/internal/cli/arguments.js'
-import { type Column, type Paint, tableLines } from '@kontiki/server/internal/cli/terminal.js'
+import { type Column, type Paint, tableLines } from '@kontiki/server/internal/cli/output.js'
 import { Command, InvalidArgumentError } from 'commander'
 import { keepWatch, serversMax } from './cluster.ts'
 import { faultKinds, type TortureFaultKind } from './faults.ts'

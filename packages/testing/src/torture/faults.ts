@@ -3,8 +3,9 @@
  * what happens. The plan follows from the seed, but the timing on the machine does not: a seed
  * repeats a plan, not a run.
  */
-import { restUntil } from '@kontiki/server/internal/cli/waiting.js'
+
 import type { Random } from 'kontiki/internal/base/random.js'
+import { restUntil } from '../process/index.ts'
 import type { TortureCluster } from './cluster.ts'
 import {
   type Breakage,

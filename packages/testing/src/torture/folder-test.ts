@@ -4,8 +4,8 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { reasonFor } from '@kontiki/server/internal/cli/errors.js'
-import { type Paint, paintFor, showProgress } from '@kontiki/server/internal/cli/terminal.js'
-import { interruption } from '@kontiki/server/internal/cli/waiting.js'
+import { type Paint, paintFor, showProgress } from '@kontiki/server/internal/cli/output.js'
+import { interruption } from '@kontiki/server/internal/cli/signals.js'
 
 export interface FolderRun {
   readonly folder: string

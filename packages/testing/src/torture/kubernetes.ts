@@ -3,7 +3,6 @@
  * transactions on their revisions. Informers list keys in pages, and watch them from there.
  */
 
-import { restUntil } from '@kontiki/server/internal/cli/waiting.js'
 import type { Message } from '@kontiki/server/internal/etcd/protocol/messages.js'
 import { concatBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
@@ -18,6 +17,7 @@ import {
   type StoreResult,
   wholeRange,
 } from 'kontiki/internal/store'
+import { restUntil } from '../process/index.ts'
 import type { ClientSurroundings } from './client.ts'
 import { CallFailure, EtcdConnection, entryOf, rangeFields } from './etcd-connection.ts'
 import type { Informer } from './watches.ts'

@@ -3,11 +3,10 @@
  * is paused or killed. Each holder reports the times at which its signal had not aborted.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { restUntil } from '@kontiki/server/internal/cli/waiting.js'
-import { Program } from '@kontiki/server/internal/process/processes.js'
 import { connectStore, type HeldLock, KontikiError, StoreError } from 'kontiki'
 import { latin1Decode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
+import { Program, restUntil } from '../process/index.ts'
 import { programPath, type Warden } from './cluster.ts'
 
 const lockName = 'lock'

@@ -7,7 +7,6 @@ import { setMaxListeners } from 'node:events'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { kontikiPath, reasonFor } from '@kontiki/server/internal/cli/errors.js'
-import { orAborted, waitFor, waitUntil } from '@kontiki/server/internal/cli/waiting.js'
 import type { ServerStatus } from 'kontiki'
 import { Random } from 'kontiki/internal/base/random.js'
 import { StoreClient } from 'kontiki/internal/library/connect-store.js'
@@ -21,6 +20,7 @@ import {
   explain,
   storeModel,
 } from '../linearizability/index.ts'
+import { orAborted, waitFor, waitUntil } from '../process/index.ts'
 import { Churn, type ChurnCounts, churnSpares, idleChurnProblems } from './churn.ts'
 import { compactHistory, holdLeases, TortureClient } from './client.ts'
 import {

@@ -1,10 +1,11 @@
 /** The watches of a torture run, which follow the changes of the store to the last one. */
-import { restUntil } from '@kontiki/server/internal/cli/waiting.js'
+
 import { StoreError } from 'kontiki'
 import { bytesEqual, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { StoreClient } from 'kontiki/internal/library/connect-store.js'
 import { everyKey, type KeyRange, type KeyValue, keysWithPrefix } from 'kontiki/internal/store'
 import type { WatchCheck } from '../linearizability/index.ts'
+import { restUntil } from '../process/index.ts'
 
 /** The revision of the first change. */
 export const firstChange = 2

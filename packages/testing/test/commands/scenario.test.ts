@@ -1,7 +1,7 @@
 /** `kontiki scenario`: its output, what it records, and its exit status. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { wrapped } from '@kontiki/server/internal/cli/terminal.js'
+import { wrapped } from '@kontiki/server/internal/cli/output.js'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
 

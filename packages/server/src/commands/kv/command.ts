@@ -47,8 +47,8 @@ import {
   wholeNumber,
 } from '../../cli/arguments.ts'
 import { complain, reasonFor } from '../../cli/errors.ts'
-import { printLines } from '../../cli/terminal.ts'
-import { Interrupted, interruption } from '../../cli/waiting.ts'
+import { printLines } from '../../cli/output.ts'
+import { Interrupted, interruption } from '../../cli/signals.ts'
 import { electCommand, leaseCommand, leaseId, lockCommand } from './locks.ts'
 
 /** Time for about ten elections, in case the leader fails during the operation. */

@@ -11,8 +11,8 @@ import { printable } from 'kontiki/internal/base/printable.js'
 import { withFirstOf } from 'kontiki/internal/library/signals.js'
 import { randomLeaseId, unexpected } from 'kontiki/internal/library/store-connection.js'
 import { duration } from '../../cli/arguments.ts'
-import { printLines } from '../../cli/terminal.ts'
-import { Interrupted, sleep } from '../../cli/waiting.ts'
+import { printLines } from '../../cli/output.ts'
+import { Interrupted, sleep } from '../../cli/signals.ts'
 import {
   base,
   done,

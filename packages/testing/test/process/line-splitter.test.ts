@@ -1,7 +1,8 @@
 /** Lines from text that arrives in pieces. */
+
+import { LineSplitter } from '@kontiki/testing/internal/process'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { LineSplitter } from '../../src/cli/terminal.ts'
 
 function split(splitter: LineSplitter, bytes: Uint8Array, cuts: readonly number[]): string[] {
   const places = [...new Set(cuts.map((cut) => cut % (bytes.length + 1)))].sort((a, b) => a - b)

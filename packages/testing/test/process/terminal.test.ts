@@ -1,9 +1,9 @@
 /** The terminal with simulated streams: with pipes, and as a person sees it. */
 import { PassThrough } from 'node:stream'
 import { stripVTControlCharacters } from 'node:util'
+import { Terminal } from '@kontiki/testing/internal/process'
 import { describe, expect, test } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { Terminal } from '../../src/cli/terminal.ts'
 
 class FakeTerminal extends PassThrough {
   readonly isTTY: boolean

@@ -1,0 +1,64 @@
+/**
+ * Interruption by Ctrl-C and similar signals. One abort signal serves a whole command: each wait
+ * ends, and cleans up in its own `finally`. A second signal ends the process at once.
+ */
+import { setMaxListeners } from 'node:events'
+import { constants } from 'node:os'
+import { setTimeout as delay } from 'node:timers/promises'
+
+/** Resolves after the time. If the signal is aborted first, rejects with its reason. */
+export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+  signal?.throwIfAborted()
+  try {
+    await delay(ms, undefined, signal === undefined ? {} : { signal })
+  } catch (error) {
+    signal?.throwIfAborted()
+    throw error
+  }
+}
+
+/**
+ * The command was interrupted by a signal. It prints no error and ends with the signal's status.
+ */
+export class Interrupted extends Error {
+  readonly code = 'INTERRUPTED'
+  override readonly name = 'Interrupted'
+  readonly signal: NodeJS.Signals
+  /** 128 plus the number of the signal, as in shells. */
+  readonly status: number
+
+  constructor(signal: NodeJS.Signals) {
+    super(`interrupted by ${signal}`)
+    this.signal = signal
+    this.status = 128 + constants.signals[signal]
+  }
+}
+
+/**
+ * Returns an abort signal for the command. SIGINT, SIGTERM, SIGHUP or a closed output pipe aborts
+ * it, with {@link Interrupted} as the reason.
+ */
+export function interruption(): AbortSignal {
+  const controller = new AbortController()
+  // Each waiting client adds a listener, and removes it afterwards. There may be many.
+  setMaxListeners(0, controller.signal)
+  const stop = (signal: NodeJS.Signals): void => {
+    const reason = new Interrupted(signal)
+    // The exit also kills the child processes of a `Program`.
+    if (controller.signal.aborted) process.exit(reason.status)
+    controller.abort(reason)
+  }
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, stop)
+  // The reader of our output has ended (`kontiki verify | head`), so the command stops too.
+  process.stdout.on('error', (error: NodeJS.ErrnoException) => {
+    if (error.code === 'EPIPE') stop('SIGPIPE')
+    else unwritable(error)
+  })
+  return controller.signal
+}
+
+/** Ends the process with status 1, because its output is incomplete. */
+export function unwritable(error: Error): never {
+  process.stderr.write(`kontiki: cannot write the output: ${error.message}\n`)
+  process.exit(1)
+}

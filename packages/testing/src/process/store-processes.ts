@@ -1,0 +1,87 @@
+/** A cluster of `kontiki serve` processes on this machine, for tools, benchmarks and tests. */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
+import { freePorts } from './ports.ts'
+import { Program, type ProgramOptions } from './program.ts'
+
+/** How one server is started. */
+export interface StartOptions extends Pick<ProgramOptions, 'env' | 'onLine'> {
+  /** The initial members, which bootstrap the cluster. Default: all. Any other server joins. */
+  readonly members?: readonly string[]
+  /** Further flags of `serve`. */
+  readonly flags?: readonly string[]
+  /** The words before `serve`, such as Node.js and another release. Default: this program. */
+  readonly program?: readonly string[]
+}
+
+export class StoreProcesses {
+  /** The address of each server that can be started. */
+  readonly addresses: Readonly<Record<string, string>>
+  /** The working directory of the servers. The data of server `a` is in its folder `data-a`. */
+  readonly folder: string
+  /** The latest process of each server that has not been stopped or killed. */
+  readonly running: Map<string, Program> = new Map()
+
+  constructor(
+    addresses: Readonly<Record<string, string>>,
+    folder: string = mkdtempSync(join(tmpdir(), 'kontiki-store-')),
+  ) {
+    this.addresses = addresses
+    this.folder = folder
+  }
+
+  /** Reserves a port of 127.0.0.1 for each server, and starts none. */
+  static async onFreePorts(ids: readonly string[], folder?: string): Promise<StoreProcesses> {
+    const ports = await freePorts(ids.length)
+    const addresses = ids.map((id, at) => [id, `127.0.0.1:${ports[at]}`] as const)
+    return new StoreProcesses(Object.fromEntries(addresses), folder)
+  }
+
+  /** Returns servers as `--servers` accepts them. */
+  list(ids: readonly string[] = Object.keys(this.addresses)): string {
+    return ids.map((id) => `${id}=${this.addresses[id]}`).join(',')
+  }
+
+  /** Starts a server, or starts it again on its data. Resolves when it listens. */
+  async start(id: string, options: StartOptions = {}): Promise<Program> {
+    const { members, flags = [], program = [process.execPath, kontikiPath], ...others } = options
+    const joins = members?.includes(id) === false
+    const place = [
+      '--id',
+      id,
+      '--data-dir',
+      `data-${id}`,
+      '--servers',
+      this.list(joins ? [id] : members),
+    ]
+    const command = [...program, 'serve', ...place, joins ? '--join' : '--bootstrap', ...flags]
+    // Port 2379 may belong to an etcd of this machine.
+    const env = { KONTIKI_ETCD_LISTEN: 'off', ...others.env }
+    const server = new Program(command, { ...others, env, name: id, cwd: this.folder })
+    this.running.set(id, server)
+    await server.listens()
+    return server
+  }
+
+  /** Starts all initial members. */
+  startAll(options: StartOptions = {}): Promise<Program[]> {
+    const ids = options.members ?? Object.keys(this.addresses)
+    return Promise.all(ids.map((id) => this.start(id, options)))
+  }
+
+  /** Ends a server with a signal, and resolves when it has ended. */
+  async stop(id: string, signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
+    const server = this.running.get(id)
+    this.running.delete(id)
+    server?.signal(signal)
+    await server?.ended
+  }
+
+  /** Kills all servers, and deletes the folder. */
+  async remove(): Promise<void> {
+    await Promise.all([...this.running.keys()].map((id) => this.stop(id, 'SIGKILL')))
+    rmSync(this.folder, { recursive: true, force: true, maxRetries: 5 })
+  }
+}
