@@ -55,7 +55,8 @@ test.each(rounds)('$name is killed at random moments (seed $seed)', async ({ nam
       expect(signal).toBe('SIGKILL')
     }
   }
-  start()
+  const running = start()
+  onTestFinished(async () => void (await Promise.all(running.map((server) => server.kill()))))
   expect(committed(await keysAt(places[0]))).toEqual(recording.contents)
   const client = openClient({ servers: places[0].servers })
   onTestFinished(() => client.close())
