@@ -75,7 +75,7 @@ if (!existsSync(built) || statSync(built).mtimeMs < changed) {
   run(process.execPath, [join(root, 'scripts/build.mjs')], 'building')
 }
 
-const page = join(root, 'packages/page/dist/site/index.html')
+const page = join(root, 'packages/page', 'dist/site/index.html')
 if (process.argv.includes('--page') && newest(page) <= newest(built)) {
   const vite = join(root, 'node_modules/vite/bin/vite.js')
   process.env.NODE_ENV = 'production'
