@@ -10,6 +10,7 @@ import { packageFile, packages, sourceFolders } from './tidy/folders.ts'
 import {
   circleViolations,
   deadFileViolations,
+  deprecatedViolations,
   entries,
   importViolations,
   testImportViolations,
@@ -37,6 +38,10 @@ describe('imports', () => {
 
   test('lead to declared dependencies, and into other folders through index.ts', () => {
     expectTidy(source, importViolations)
+  })
+
+  test('of deprecated code are only in the public entries', () => {
+    expectTidy(source, deprecatedViolations)
   })
 
   test('of tests do not lead to the tests of another package', () => {

@@ -9,6 +9,7 @@ import { exists, readText, root } from './tree.ts'
 
 interface PackageFile {
   readonly name: string
+  readonly bin?: Readonly<Record<string, string>>
   readonly exports?: Readonly<Record<string, { readonly 'kontiki-source'?: string }>>
   readonly dependencies?: Readonly<Record<string, string>>
   readonly devDependencies?: Readonly<Record<string, string>>

@@ -107,7 +107,7 @@ export class LeaderSearch {
     this.#isHinted = isHinted
     this.#isConfirmed = false
     const reason = isHinted ? 'hint' : 'turn'
-    this.#parts.trace?.({ kind: 'target', server: server.address, reason })
+    this.#parts.trace?.({ kind: 'target', server: server.address, reason, because: reason })
   }
 
   #advance(): void {

@@ -35,7 +35,13 @@ export type ClientEvent =
   /**
    * The client now sends its operations to this server, following a hint or taking servers in turn.
    */
-  | { readonly kind: 'target'; readonly server: string; readonly reason: 'hint' | 'turn' }
+  | {
+      readonly kind: 'target'
+      readonly server: string
+      readonly reason: 'hint' | 'turn'
+      /** @deprecated Use `reason`. */
+      readonly because: 'hint' | 'turn'
+    }
   /** All servers have been asked without success. The next round begins after this time. */
   | { readonly kind: 'pause'; readonly ms: Milliseconds }
   | { readonly kind: 'session'; readonly clientId: number }

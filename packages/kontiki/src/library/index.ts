@@ -4,6 +4,7 @@
  *
  * @module kontiki
  */
+export { keyValueMachine } from '../deprecated/key-value-machine.ts'
 export { DirectoryError } from '../disk/index.ts'
 export type { ApplyContext, ByteMachine, StateMachine } from '../state-machine/index.ts'
 export {

@@ -5,6 +5,7 @@
  * @module kontiki/raft
  */
 export { Random } from '../base/random.ts'
+export * from '../deprecated/raft.ts'
 export type {
   Answer,
   AppendEntriesRequest,
@@ -47,6 +48,5 @@ export {
   describeNotice,
   entry,
   OptionError,
-  Raft,
   saved,
 } from '../raft/index.ts'
