@@ -1,4 +1,4 @@
-/** Parsers for command-line arguments: numbers, times, lists of servers, and switches. */
+/** Parsers for command-line arguments: numbers, times, addresses and lists of servers. */
 
 import { randomInt } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -7,7 +7,6 @@ import type { Login } from 'kontiki'
 import {
   parseDuration,
   parseSize,
-  parseSwitch,
   parseWholeNumber,
   unquoted,
 } from 'kontiki/internal/base/quantities.js'
@@ -180,27 +179,32 @@ export function requireNames(servers: readonly StoreServer[]): void {
   throw new ServerListError(`${address} has no name; give each server one, as in a=${address}`)
 }
 
-/** Creates the option `--servers`, which is the same in all commands. */
+/** Creates the option `--servers`, for the commands that use a cluster. */
 export function serversOption(): Option {
   return new Option(
     '--servers <list>',
     'all servers: a=host:port,b=host:port,... or a file with one server per line',
   )
     .env('KONTIKI_SERVERS')
-    .argParser((given: string) => {
-      if (isList(given)) understood(() => readServers(given))
-      return given
-    })
+    .argParser(serverList)
 }
 
-/** Creates the option `--tls`, for servers and for their clients. */
+/** Parses a list of servers. A file with one is read later. */
+export function serverList(given: string): string {
+  if (isList(given)) understood(() => readServers(given))
+  return given
+}
+
+/** Creates the option `--tls`, for the clients of a cluster. */
 export function tlsOption(): Option {
   return new Option('--tls <dir>', 'use TLS, with this folder of kontiki certs')
     .env('KONTIKI_TLS')
-    .argParser((given: string) => {
-      if (given === '') throw new InvalidArgumentError('It must be a folder of kontiki certs.')
-      return given
-    })
+    .argParser(tlsFolder)
+}
+
+export function tlsFolder(given: string): string {
+  if (given === '') throw new InvalidArgumentError('It must be a folder of kontiki certs.')
+  return given
 }
 
 /** Creates the option `--user`. Other users of a machine could read a password in an argument. */
@@ -250,56 +254,7 @@ export function addressList(given: string): string[] {
   return readServers(given).map(({ id, address }) => (id === address ? id : `${id}=${address}`))
 }
 
-/*
- * Switches, and their environment variables. commander turns a switch on for any value of its
- * variable, even `false`. That is dangerous for a switch that creates a new cluster.
- */
-
-/** An option that is turned on by its flag or by its environment variable. */
-export interface Switch {
-  readonly option: Option
-  readonly variable: string
-}
-
-export function makeSwitch(flag: string, what: string, variable: string): Switch {
-  return { option: new Option(flag, `${what} (env: ${variable})`), variable }
-}
-
-/**
- * Turns on the switches that the environment enables. Any value but a yes or a no is wrong usage.
- */
-export function readSwitches(command: Command, switches: readonly Switch[]): void {
-  for (const { option, variable } of switches) {
-    const text = process.env[variable]
-    const isOn = text === undefined ? false : parseSwitch(text)
-    if (isOn === null) {
-      command.error(
-        `error: ${variable} is ${JSON.stringify(text)}; use 1 or true to turn it on, 0 or ` +
-          'false to turn it off',
-      )
-    }
-    const name = option.attributeName()
-    if (isOn && command.getOptionValue(name) === undefined) {
-      command.setOptionValueWithSource(name, true, 'env')
-    }
-  }
-}
-
-/** Rejects two switches that are both on, wherever they were set. */
-export function refuseBoth(command: Command, one: Switch, other: Switch): void {
-  const isGiven = ({ option }: Switch) => command.getOptionValue(option.attributeName()) === true
-  if (!isGiven(one) || !isGiven(other)) return
-  command.error(`error: ${sourceOf(command, one)} cannot be used with ${sourceOf(command, other)}`)
-}
-
-function sourceOf(command: Command, { option, variable }: Switch): string {
-  const source = command.getOptionValueSource(option.attributeName())
-  if (source === 'env') return `environment variable '${variable}'`
-  return source === 'cli' ? `option '${option.flags}'` : `'${option.name()}' in ${source}`
-}
-
-/** Returns `file:line` if the option with this attribute name was set by `--config`. */
-export function placeInConfig(command: Command, name: string): string | undefined {
-  const source = command.getOptionValueSource(name)
-  return source?.includes(':') ? source : undefined
+/** Returns the environment variable of an option: `KONTIKI_DATA_DIR` for `data-dir`. */
+export function variableOf(name: string): string {
+  return `KONTIKI_${name.toUpperCase().replaceAll('-', '_')}`
 }

@@ -6,7 +6,7 @@ import { type Command, InvalidArgumentError, type Option } from 'commander'
 import { parseSwitch } from 'kontiki/internal/base/quantities.js'
 import { readTextFile } from 'kontiki/internal/disk'
 import { isMap, isScalar, isSeq, LineCounter, type ParsedNode, parseDocument } from 'yaml'
-import { encodingProblem, type Switch } from './arguments.ts'
+import { encodingProblem, variableOf } from './arguments.ts'
 import { systemReason } from './errors.ts'
 
 interface ConfigEntry {
@@ -20,7 +20,7 @@ interface ConfigEntry {
  * Sets the options that neither the command line nor the environment has set. Throws an error with
  * file and line if any entry is invalid.
  */
-export function applyConfigFile(command: Command, path: string, switches: readonly Switch[]): void {
+export function applyConfigFile(command: Command, path: string): void {
   const options = command.options.filter((option) => option.name() !== 'config')
   for (const { place, name, node } of entriesIn(path)) {
     const option = options.find((one) => one.name() === name)
@@ -29,7 +29,7 @@ export function applyConfigFile(command: Command, path: string, switches: readon
     }
     try {
       const value = optionValue(option, node)
-      if (value === undefined || isSet(command, option, switches)) continue
+      if (value === undefined || isSet(command, option)) continue
       command.setOptionValueWithSource(option.attributeName(), value, place)
     } catch (error) {
       if (!(error instanceof InvalidArgumentError)) throw error
@@ -38,9 +38,9 @@ export function applyConfigFile(command: Command, path: string, switches: readon
   }
 }
 
-function isSet(command: Command, option: Option, switches: readonly Switch[]): boolean {
+function isSet(command: Command, option: Option): boolean {
   // The environment can also turn a switch off.
-  if (switches.some((one) => one.option === option && one.variable in process.env)) return true
+  if (option.isBoolean() && variableOf(option.name()) in process.env) return true
   return (command.getOptionValueSource(option.attributeName()) ?? 'default') !== 'default'
 }
 

@@ -16,10 +16,10 @@ import {
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { userPath } from 'kontiki/internal/disk'
 import { complain, reasonFor } from '../cli/errors.ts'
-import type { ServeSettings } from '../commands/serve.ts'
 import { bcryptCosts, type EtcdOptions, etcdVersion } from '../etcd/index.ts'
 import { version } from '../kontiki.ts'
-import { type LogFormat, type LogLevel, ServerLog } from '../service/log.ts'
+import { type LogLevel, ServerLog } from '../service/log.ts'
+import type { ServeSettings } from '../service/settings.ts'
 import { startMember } from './start.ts'
 import { isEncrypted, isOff, isOn, listOf, tlsFlags, tlsFrom, tlsWarnings } from './tls.ts'
 
@@ -211,12 +211,11 @@ async function startFromFile(path: string): Promise<void> {
 
 async function start(flags: ReadonlyMap<string, string>): Promise<void> {
   const settings = settingsFrom(flags)
-  const format: LogFormat = flags.get('log-format') === 'json' ? 'json' : 'text'
-  const log = new ServerLog(format, settings.id, settings.logLevel)
+  const log = new ServerLog(settings.logFormat, settings.id, settings.logLevel)
   for (const line of warnings(flags)) log.write('warn', 'flags', line)
   const [url] = listOf(flags.get('initial-advertise-peer-urls') ?? '')
   const advertised = url === undefined ? null : addressOf('initial-advertise-peer-urls', url)
-  await startMember(settings, advertised, format)
+  await startMember(settings, advertised)
 }
 
 /** Returns the given flags by their names. */
@@ -312,7 +311,7 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
   return lines
 }
 
-/** Translates the flags into the settings of `kontiki serve`. */
+/** Translates the flags into the settings of the service. */
 export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings {
   const given = (name: UsedFlag): string => flags.get(name) || defaults[name]
   checkSwitches(flags)
@@ -354,6 +353,7 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
     etcd: { ...optionsFrom(given, addresses), ...clientTlsFrom(flags, given) },
     ...loginsFrom(given),
     ...placesFrom(given),
+    logFormat: given('log-format') === 'json' ? 'json' : 'text',
     logLevel: logLevelOf(given('log-level')),
     // With data, these have no effect.
     ...(state === 'new' ? { bootstrap: true } : { join: true }),

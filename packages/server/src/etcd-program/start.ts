@@ -15,9 +15,10 @@ import type { StoreMember } from 'kontiki/internal/library/store-member.js'
 import { inspectDirectory, writeIdentity } from 'kontiki/internal/storage'
 import { findStoreServer, readServers } from '../cli/arguments.ts'
 import { reasonFor, systemReason } from '../cli/errors.ts'
-import { type ServeSettings, serve } from '../commands/serve.ts'
 import { nameOf, wantsVote } from '../etcd/index.ts'
-import { type LogFormat, ServerLog } from '../service/log.ts'
+import { ServerLog } from '../service/log.ts'
+import { serve } from '../service/run.ts'
+import type { ServeSettings } from '../service/settings.ts'
 
 /** The id of a server in the configuration of Raft, and where the other servers reach it. */
 interface OwnPlace {
@@ -41,7 +42,6 @@ const stopAfterRemovalMs = 2000
 export async function startMember(
   settings: ServeSettings,
   advertised: string | null,
-  format: LogFormat,
 ): Promise<void> {
   const { id: name, dataDir } = settings
   const { address } = findStoreServer(readServers(settings.servers), name)
@@ -64,10 +64,10 @@ export async function startMember(
     if (known?.address !== place.address) writePlace(dataDir, place)
   }
   const own = { ...(known === null ? {} : alone), onReady, stopAfterRemovalMs }
-  const member = await serve({ ...settings, ...own }, format)
+  const member = await serve({ ...settings, ...own })
   member.server.on('removed', () => writePlace(dataDir, { ...place, isRemoved: true }))
   if (!wantsVote(place.id)) return
-  await takeVote(member, settings, new ServerLog(format, place.id, settings.logLevel))
+  await takeVote(member, settings, new ServerLog(settings.logFormat, place.id, settings.logLevel))
 }
 
 /** Whether a data directory is that of the server with this name. */

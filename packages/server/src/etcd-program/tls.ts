@@ -12,7 +12,7 @@ import { decodeText } from 'kontiki/internal/disk'
 import { Credentials, type TlsFiles } from 'kontiki/internal/transport'
 import { systemReason } from '../cli/errors.ts'
 import { automaticTls } from '../commands/certs.ts'
-import { isPublic } from '../commands/serve.ts'
+import { isPublic } from '../service/ports.ts'
 
 type Flags = ReadonlyMap<string, string>
 

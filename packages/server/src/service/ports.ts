@@ -1,0 +1,135 @@
+/** The ports beside the server's own: for the clients of etcd, for metrics and for the page. */
+import { once } from 'node:events'
+import { connect } from 'node:net'
+import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
+import { credentialsOf } from 'kontiki/internal/library/options.js'
+import type { StoreMember } from 'kontiki/internal/library/store-member.js'
+import { readServers } from '../cli/arguments.ts'
+import { reasonFor } from '../cli/errors.ts'
+import { type CountedCalls, minorVersion, serveEtcd, serveMonitoring } from '../etcd/index.ts'
+import type { ServerLog } from './log.ts'
+import type { ServeSettings } from './settings.ts'
+
+/** The default of etcd. Other machines cannot reach it. */
+const defaultEtcd = { host: '127.0.0.1', port: 2379 }
+const defaultEtcdAddress = `${defaultEtcd.host}:${defaultEtcd.port}`
+
+/** Opens the ports for the clients of etcd and for metrics. */
+export async function openPorts(
+  member: StoreMember,
+  settings: ServeSettings,
+  calls: CountedCalls,
+  log: ServerLog,
+): Promise<void> {
+  const { etcdListen, metricsListen, tls } = settings
+  const common = { tls, calls }
+  const partsOf = (address: string) => hostAndPort(address, 0) as HostAndPort
+  if (etcdListen !== undefined && etcdListen !== 'off') {
+    const clients = etcdListen.split(',').filter(Boolean).map(partsOf)
+    const onError = (error: unknown): void => log.write('warn', 'etcd', reasonFor(error))
+    const onReady = (urls: readonly string[]): void => {
+      settings.onReady?.()
+      readyForEtcd(log, urls.join(','))
+    }
+    await serveEtcd(member, { ...settings.etcd, ...common, clients, onError, onReady })
+  }
+  if (metricsListen !== undefined) {
+    const onError = (error: unknown): void => log.write('warn', 'metrics', reasonFor(error))
+    await serveMonitoring(member, { ...partsOf(metricsListen), ...common, onError })
+  }
+}
+
+/**
+ * Serves etcd's API at its default address, with the TLS of the server. The server continues
+ * without it if the port is taken, so that it can run beside other servers or an etcd.
+ */
+export async function openDefaultPort(
+  member: StoreMember,
+  { servers, tls }: ServeSettings,
+  calls: CountedCalls,
+  log: ServerLog,
+): Promise<void> {
+  const onError = (error: unknown): void => log.write('warn', 'etcd', reasonFor(error))
+  const onReady = ([url = '']: readonly string[]): void => {
+    log.write('info', 'etcdPort', `serving the clients of etcd at ${url}`, { url })
+  }
+  const warn = (problem: string): void => {
+    const remedy = 'set --etcd-listen to another address, or to off'
+    const line = `the clients of etcd are not served: ${defaultEtcdAddress} ${problem}; ${remedy}`
+    log.write('warn', 'etcdPort', line)
+  }
+  // A listed server on this machine may start later.
+  const isListed = readServers(servers).some((one) => one.address.endsWith(`:${defaultEtcd.port}`))
+  if (isListed) return warn('has the port of a server in --servers')
+  if (await acceptsConnections(defaultEtcd)) return warn('is in use')
+  const clients = [defaultEtcd]
+  try {
+    await serveEtcd(member, { clients, isDefault: true, tls, calls, onError, onReady })
+  } catch (error) {
+    const { code, syscall } = error as NodeJS.ErrnoException
+    if (syscall !== 'listen') throw error
+    warn(code === 'EADDRINUSE' ? 'is in use' : `is not available (${code})`)
+  }
+}
+
+/**
+ * Whether a program listens at an address. On macOS and BSD, a server can bind 127.0.0.1 although
+ * an etcd listens on all addresses, and would then receive its local clients.
+ */
+async function acceptsConnections(address: HostAndPort): Promise<boolean> {
+  const socket = connect(address)
+  try {
+    await once(socket, 'connect', { signal: AbortSignal.timeout(1000) })
+    return true
+  } catch {
+    return false
+  } finally {
+    socket.destroy()
+  }
+}
+
+/** Without its page, the server still works. */
+export async function openPage(
+  address: string,
+  { servers, tls }: ServeSettings,
+  member: StoreMember,
+  log: ServerLog,
+): Promise<void> {
+  try {
+    const { openStorePage } = await import('../page/store.ts')
+    const url = await openStorePage(address, member, readServers(servers), tls)
+    log.write('info', 'page', `showing the cluster at ${url}`, { url })
+  } catch (error) {
+    log.write('warn', 'page', `there is no page: ${reasonFor(error)}`)
+  }
+}
+
+/** Whether other machines may reach a `host:port`. */
+export function isPublic(address: string): boolean {
+  return !/^(localhost|127(\.\d+){3}|\[::1\]):\d+$/.test(address)
+}
+
+/** Returns the problem if other machines could connect without TLS, and that is not allowed. */
+export function encryptionProblem(settings: ServeSettings, ownAddress: string): string | null {
+  const { listen = ownAddress, etcdListen, page, tls, insecure } = settings
+  if (insecure === true) return null
+  const forEtcd = etcdListen === undefined || etcdListen === 'off' ? [] : etcdListen.split(',')
+  const exposed = [listen, ...forEtcd].find(isPublic)
+  const otherwise = 'or --insecure in a network that you trust'
+  const needsCertificates = credentialsOf(tls)?.serverOptions.requestCert === true
+  if (!needsCertificates && exposed !== undefined) {
+    const problem = `every machine that reaches ${exposed} would have full access`
+    return `${problem}; use --tls (see kontiki certs), ${otherwise}`
+  }
+  if (tls === undefined && page !== undefined && isPublic(page)) {
+    return `the page at ${page} would not be encrypted; use --tls, ${otherwise}`
+  }
+  return null
+}
+
+/** Logs what programs that start etcd wait for: `published`, `ready to serve`, `enabled`. */
+function readyForEtcd(log: ServerLog, urls: string): void {
+  log.write('info', 'published', `published the address for clients of etcd: ${urls}`, { urls })
+  const version = `enabled capabilities for version ${minorVersion}`
+  log.write('info', 'readyForEtcd', `ready to serve client requests; ${version} of etcd`)
+}

@@ -1,0 +1,188 @@
+/**
+ * Runs one server of the store in this process, for `kontiki serve` and `kontiki-etcd`. The library
+ * provides the server; this folder handles the process around it.
+ */
+import { setFlagsFromString } from 'node:v8'
+import { OptionError, type ServerStatus } from 'kontiki'
+import { isMigratedDirectory } from 'kontiki/internal/library/machine-record.js'
+import { openStoreMember } from 'kontiki/internal/library/open-store.js'
+import type { ByteServer, StoreMember } from 'kontiki/internal/library/store-member.js'
+import { defaultOptions } from 'kontiki/internal/raft'
+import { defaultSnapshotOptions, type GivenSnapshotOptions } from 'kontiki/internal/server'
+import { findStoreServer, readServers, requireNames } from '../cli/arguments.ts'
+import { bcryptHashes, type CountedCalls } from '../etcd/index.ts'
+import { audit } from './audit.ts'
+import { ElectionLines, ServerLog } from './log.ts'
+import { encryptionProblem, openDefaultPort, openPage, openPorts } from './ports.ts'
+import { flagName, type ServeSettings, type SettingName, serveFlags } from './settings.ts'
+import { Shutdown } from './shutdown.ts'
+
+/** Codes of library warnings that need no action: a first start, and the end of a problem. */
+const goodNews: readonly string[] = ['WAITING', 'DISK_SPACE']
+
+/**
+ * Settings of the engine for servers; docs/internals/performance.md has their effect.
+ *
+ * The heap may grow to three times its size before its old part is collected. The engine also
+ * counts the log and the store, which are outside of the heap, and would otherwise do this several
+ * times a second under load.
+ *
+ * Node.js 20 optimizes a function only after thousands of calls. Functions that run once for many
+ * requests would stay slow for minutes.
+ */
+const engineFlags = [
+  '--heap-growing-percent=200',
+  ...(process.versions.node.startsWith('20.') ? ['--interrupt-budget=20000'] : []),
+]
+
+/** Starts the server, and resolves when it runs. The process ends on a signal or a failure. */
+export async function serve(settings: ServeSettings): Promise<StoreMember> {
+  const log = new ServerLog(settings.logFormat, settings.id, settings.logLevel)
+  const shutdown = new Shutdown(log)
+  for (const flag of engineFlags) setFlagsFromString(flag)
+  try {
+    const calls: CountedCalls = new Map()
+    const member = await open(settings, log)
+    prepareLogins(member, settings, log)
+    await openPorts(member, settings, calls, log)
+    const { server } = member
+    logEventsOf(server, log)
+    shutdown.runs(server, settings)
+    log.write('info', 'listening', listeningLine(settings, server), {
+      address: settings.listen ?? server.address,
+    })
+    if (settings.page !== undefined) await openPage(settings.page, settings, member, log)
+    // This is the last port, because an option may have selected its number for another one.
+    if (settings.etcdListen === undefined) await openDefaultPort(member, settings, calls, log)
+    return member
+  } catch (error) {
+    return shutdown.failed(inFlags(error, settings))
+  }
+}
+
+async function open(settings: ServeSettings, log: ServerLog): Promise<StoreMember> {
+  const { id, dataDir, electionTimeoutMs, heartbeatMs, leaseClockDrift } = settings
+  const servers = readServers(settings.servers)
+  requireNames(servers)
+  const problem = encryptionProblem(settings, findStoreServer(servers, id).address)
+  if (problem !== null) {
+    // The release that wrote such a directory had no TLS, and its command line must still work.
+    if (!isMigratedDirectory(dataDir)) throw new Error(problem)
+    log.write('warn', 'flags', problem)
+  }
+  return openStoreMember({
+    id,
+    servers: Object.fromEntries(servers.map((server) => [server.id, server.address])),
+    dataDir,
+    raft: {
+      preVote: true,
+      electionTimeoutMinMs: electionTimeoutMs,
+      electionTimeoutMaxMs: 2 * electionTimeoutMs,
+      heartbeatIntervalMs: heartbeatMs,
+      leaseClockDriftMax: leaseClockDrift ?? null,
+      diskStallTimeoutMs: settings.diskStallTimeoutMs ?? null,
+      ...trailing(settings.snapshotLogBytes),
+    },
+    ...given('bootstrap', settings.bootstrap),
+    ...given('snapshots', snapshotBounds(settings.snapshotLogBytes)),
+    ...given('join', settings.join),
+    joinToken: settings.joinToken,
+    ...given('rebuild', settings.rebuildFromPeers),
+    ...given('listen', settings.listen),
+    tls: settings.tls,
+    ...given('clusterId', settings.clusterId),
+    ...given('segmentBytes', settings.segmentBytes),
+    ...given('reserveBytes', settings.reserveBytes),
+    ...given('historyMs', settings.etcd?.historyMs),
+    ...given('historyRevisions', settings.etcd?.historyRevisions),
+    ...given('quotaBytes', settings.quotaBytes ?? settings.etcd?.quotaBytes),
+    ...given('requestBytesMax', settings.etcd?.requestBytesMax),
+    connections: {
+      ...given('clientsMax', settings.clientsMax),
+      ...given('clientsPerAddressMax', settings.clientsPerAddress),
+    },
+  })
+}
+
+function prepareLogins({ guard }: StoreMember, settings: ServeSettings, log: ServerLog): void {
+  guard.passwords.otherHashes = bcryptHashes(settings.bcryptCost)
+  if (settings.authTokenTtl !== undefined) guard.tokens.ttlMs = settings.authTokenTtl
+  audit(guard, log)
+}
+
+/** Returns an error about an option of the library as one about the flag of this program. */
+function inFlags(error: unknown, { id, dataDir, placeOf }: ServeSettings): unknown {
+  if (!(error instanceof OptionError)) return error
+  if (error.option === 'bootstrap') {
+    return new Error(
+      `--bootstrap or --join must be given, since the data directory ${dataDir} of server ${id} ` +
+        'is empty: --bootstrap creates a new cluster of the listed servers, --join waits to be ' +
+        'added to an existing one; a server that has lost its data must join',
+    )
+  }
+  // `kontiki-etcd` has no flag --join.
+  if (error.option === 'join' || !Object.hasOwn(serveFlags, error.option)) return error
+  const setting = error.option as SettingName
+  const name = flagName(serveFlags[setting].flag)
+  const place = placeOf?.(setting)
+  return new Error(`${place === undefined ? '--' : `${place}: `}${name} ${error.problem}`)
+}
+
+/**
+ * Returns the snapshot options for a log limit. The log size from which snapshots are taken must
+ * not be above that limit.
+ */
+function snapshotBounds(logBytesMax: number | undefined): GivenSnapshotOptions | undefined {
+  if (logBytesMax === undefined) return undefined
+  return { logBytesMax, logBytesMin: Math.min(logBytesMax, defaultSnapshotOptions.logBytesMin) }
+}
+
+/** The part of the log that stays for slow followers is at most a quarter of the limit. */
+function trailing(logBytesMax: number | undefined): { trailingBytesMax?: number } {
+  if (logBytesMax === undefined) return {}
+  const { trailingBytesMax } = defaultOptions
+  return { trailingBytesMax: Math.min(trailingBytesMax, Math.floor(logBytesMax / 4)) }
+}
+
+function given<Name extends string, T>(name: Name, value: T | undefined): { [N in Name]?: T } {
+  return (value === undefined ? {} : { [name]: value }) as { [N in Name]?: T }
+}
+
+function logEventsOf(server: ByteServer, log: ServerLog): void {
+  const elections = new ElectionLines()
+  server.on('role', (event) => {
+    // The signal or failure that stopped the server is logged separately.
+    if (event.role === 'stopped') return
+    const line = elections.line(event, performance.now())
+    if (line !== null) log.write(elections.isStuck ? 'warn' : 'info', 'role', line, event)
+  })
+  server.on('warning', ({ code, text }) => {
+    log.write(goodNews.includes(code) ? 'info' : 'warn', 'warning', text, { code })
+  })
+  server.on('leader', ({ leaderId }) => {
+    if (leaderId !== null) elections.leaderIsKnown()
+  })
+  server.on('removed', ({ index }) => {
+    const line = `this server was removed from the cluster by entry ${index}, and can be stopped`
+    log.write('info', 'removed', line, { index })
+  })
+  server.on('added', ({ index }) => {
+    log.write('info', 'added', `this server was added to the cluster by entry ${index}`, { index })
+  })
+}
+
+function listeningLine({ listen, dataDir }: ServeSettings, server: ByteServer): string {
+  const { voters, part, cluster } = server.status()
+  const known = listen === undefined ? '' : `, reachable at ${server.address}`
+  const isFounding = cluster?.standing === 'founding'
+  const size = isFounding ? 'bootstrapping a new cluster' : sizeText(voters.length, part)
+  const where = `${listen ?? server.address}${known}`
+  return `listening on ${where}: ${server.id}, ${size}, data in ${dataDir}`
+}
+
+function sizeText(voters: number, part: ServerStatus['part']): string {
+  if (part === 'joining') return 'waiting to be added (kontiki member add)'
+  if (part === 'removed') return 'removed from the cluster'
+  if (part === 'learner') return `a learner in a cluster of ${voters} voters`
+  return voters === 1 ? 'the only voter' : `one of ${voters} voters`
+}

@@ -1,0 +1,343 @@
+/**
+ * The settings of a server, with one row for each flag of `kontiki serve`. The flag's parser, help,
+ * variable, name in `--config` and line in docs/reference/command-line.md follow from its row, and
+ * so does the type of the setting.
+ */
+import type { TlsSetting } from 'kontiki'
+import { bcryptCosts, type EtcdOptions } from '../etcd/index.ts'
+import type { LogFormat, LogLevel } from './log.ts'
+
+/** The types of flags, and the value that each gives to its setting. */
+export interface FlagTypes {
+  switch: boolean
+  text: string
+  /** Without quotes and spaces around it. */
+  word: string
+  /** Without spaces around it. */
+  clusterId: string
+  /** A list of servers, or the path of a file with one. */
+  servers: string
+  tls: TlsSetting | undefined
+  address: string
+  /** Port 0 selects a free one. */
+  listeningAddress: string
+  /** With commas between them, or `off`. */
+  addresses: string
+  fraction: number
+  /** In milliseconds. */
+  time: number
+  /** In bytes. */
+  size: number
+  count: number
+  logFormat: LogFormat
+  logLevel: LogLevel
+}
+
+export interface FlagRow {
+  /** The flag and its placeholder. `--data-dir <dir>` has the variable `KONTIKI_DATA_DIR`. */
+  readonly flag: string
+  /** Its former name, which still works and is not in the help. */
+  readonly alias?: string
+  /** The heading in the help. */
+  readonly group: string
+  readonly type: keyof FlagTypes
+  /** The lowest and the highest time, size or count. */
+  readonly range?: readonly [string, string]
+  readonly isRequired?: true
+  /** The value if the flag is not given. */
+  readonly default?: string
+  /** Describes the default, if the code that uses the setting selects it. */
+  readonly otherwise?: string
+  /** The value if the flag is given without one. */
+  readonly preset?: string
+  /** Line breaks count as spaces, also in `details`. */
+  readonly help: string
+  /** Further sentences for the reference. */
+  readonly details?: string
+  /** The document that explains the flag. */
+  readonly see?: string
+}
+
+/**
+ * The flags, by the names of their settings. If the library has an option of the same name, its
+ * errors name the flag. The rows are literals, because `isolatedDeclarations` infers no other type.
+ */
+const rows = {
+  id: {
+    flag: '--id <name>',
+    group: 'Server',
+    type: 'word',
+    isRequired: true,
+    help: 'name of this server in --servers',
+    details: 'It never changes, even if the server moves.',
+  },
+  servers: {
+    flag: '--servers <list>',
+    group: 'Server',
+    type: 'servers',
+    isRequired: true,
+    help: 'all servers: a=host:port,b=host:port,... or a file with one server per line',
+  },
+  dataDir: {
+    flag: '--data-dir <dir>',
+    group: 'Server',
+    type: 'text',
+    isRequired: true,
+    help: 'directory for the data of this server alone',
+    details: 'It is locked while the server runs.',
+  },
+  config: {
+    flag: '--config <file>',
+    group: 'Server',
+    type: 'text',
+    help: 'YAML file with any of the other options',
+    see: 'docs/guide/serve.md',
+  },
+  clusterId: {
+    flag: '--cluster-id <name>',
+    group: 'Server',
+    type: 'clusterId',
+    otherwise: 'generated',
+    help: 'id of the cluster, the same on all servers; rejects servers with another one',
+  },
+
+  bootstrap: {
+    flag: '--bootstrap',
+    group: 'Starting without data',
+    type: 'switch',
+    help: 'with an empty --data-dir: create a new cluster of all --servers',
+  },
+  join: {
+    flag: '--join',
+    group: 'Starting without data',
+    type: 'switch',
+    help: `with an empty --data-dir: wait to be added to a cluster (kontiki member add); only this
+      server has to be listed`,
+  },
+  joinToken: {
+    flag: '--join-token <token>',
+    group: 'Starting without data',
+    type: 'word',
+    help: 'with --join: the token that kontiki member add has printed',
+    see: 'docs/operations/identity.md',
+  },
+  rebuildFromPeers: {
+    flag: '--rebuild-from-peers',
+    alias: '--refill',
+    group: 'Starting without data',
+    type: 'switch',
+    help: 'with a damaged log: discard it, and copy it from the other servers; for one start only',
+    see: 'docs/operations/runbook.md',
+  },
+
+  listen: {
+    flag: '--listen <host:port>',
+    group: 'Network',
+    type: 'address',
+    otherwise: 'its address in --servers, or all addresses if that is a host name',
+    help: 'address to listen on',
+  },
+  etcdListen: {
+    flag: '--etcd-listen <host:port,...>',
+    group: 'Network',
+    type: 'addresses',
+    otherwise: '127.0.0.1:2379, if it is free',
+    help: 'addresses for the clients of etcd, or off',
+    see: 'docs/guide/etcd.md',
+  },
+  clientsMax: {
+    flag: '--clients-max <number>',
+    group: 'Network',
+    type: 'count',
+    range: ['1', '1000000'],
+    otherwise: '4096',
+    help: 'maximum number of clients; at most half of the limit of open files',
+    see: 'docs/operations/limits.md',
+  },
+  clientsPerAddress: {
+    flag: '--clients-per-address <number>',
+    group: 'Network',
+    type: 'count',
+    range: ['1', '1000000'],
+    otherwise: 'three quarters of --clients-max',
+    help: 'maximum number of clients from one address, such as a load balancer',
+  },
+
+  tls: {
+    flag: '--tls <dir>',
+    group: 'Security',
+    type: 'tls',
+    help: "use TLS, with this server's folder of kontiki certs",
+    see: 'docs/operations/tls.md',
+  },
+  autoTls: {
+    flag: '--auto-tls',
+    group: 'Security',
+    type: 'switch',
+    help: 'encrypt without certificates, which proves no identity; clients use --tls unverified',
+  },
+  insecure: {
+    flag: '--insecure',
+    group: 'Security',
+    type: 'switch',
+    help: 'let other machines connect without a certificate; each of them has full access',
+  },
+  authTokenTtl: {
+    flag: '--auth-token-ttl <time>',
+    group: 'Security',
+    type: 'time',
+    range: ['1s', '24h'],
+    otherwise: '5m',
+    help: "how long an unused token of etcd's API stays valid",
+    see: 'docs/operations/access.md',
+  },
+  bcryptCost: {
+    flag: '--bcrypt-cost <number>',
+    group: 'Security',
+    type: 'count',
+    range: [`${bcryptCosts.min}` as string, `${bcryptCosts.max}` as string],
+    otherwise: 'scrypt',
+    help: 'store new passwords with bcrypt, which etcd can check',
+  },
+
+  electionTimeoutMs: {
+    flag: '--election-timeout <time>',
+    group: 'Timing',
+    type: 'time',
+    range: ['50ms', '1m'],
+    // As in openServer: longer than a network round trip, even if the machine does other work.
+    default: '200ms',
+    help: 'T: elections start after T to 2T without a leader; the same on all servers',
+    details: 'Lease reads depend on it: turn them off before you change it.',
+  },
+  heartbeatMs: {
+    flag: '--heartbeat <time>',
+    group: 'Timing',
+    type: 'time',
+    range: ['5ms', '30s'],
+    otherwise: 'a fifth of T',
+    help: 'interval between heartbeats of the leader',
+  },
+  leaseClockDrift: {
+    flag: '--lease-clock-drift <fraction>',
+    group: 'Timing',
+    type: 'fraction',
+    otherwise: 'no lease reads',
+    help: `allow lease reads, if clock speeds differ by at most this fraction; the same on all
+      servers`,
+    details: '0.01 is one per cent (§6.4.1).',
+  },
+  diskStallTimeoutMs: {
+    flag: '--disk-stall-timeout <time>',
+    alias: '--disk-silence',
+    group: 'Timing',
+    type: 'time',
+    range: ['50ms', '10m'],
+    otherwise: '2T',
+    help: 'a leader steps down if its disk completes no pending write for this time',
+    details: 'Raise it if all servers share a disk that stalls.',
+  },
+
+  quotaBytes: {
+    flag: '--quota-bytes <number>',
+    group: 'Storage',
+    type: 'size',
+    range: ['1MiB', '1TiB'],
+    otherwise: '2GiB, or a quarter of the memory if that is less',
+    help: 'maximum size of all keys, values and their history, the same on all servers',
+    see: 'docs/operations/limits.md',
+  },
+  segmentBytes: {
+    flag: '--segment-bytes <number>',
+    group: 'Storage',
+    type: 'size',
+    range: ['16KiB', '1GiB'],
+    otherwise: '8MiB',
+    help: 'size of each log file',
+  },
+  reserveBytes: {
+    flag: '--reserve-bytes <number>',
+    group: 'Storage',
+    type: 'size',
+    range: ['0', '1GiB'],
+    otherwise: 'twice --segment-bytes',
+    help: 'size of a file that reserves space for a full disk',
+  },
+  snapshotLogBytes: {
+    flag: '--snapshot-log-bytes <number>',
+    group: 'Storage',
+    type: 'size',
+    range: ['4KiB', '1GiB'],
+    otherwise: '256MiB',
+    help: 'take a snapshot at the latest when the log has grown by this size',
+    details: `With the flag, at most a quarter of this size then stays in the log. A small store
+      takes snapshots earlier, from 4 MiB.`,
+    see: 'docs/internals/snapshots.md',
+  },
+
+  metricsListen: {
+    flag: '--metrics-listen <host:port>',
+    group: 'Monitoring',
+    type: 'address',
+    help: 'serve /metrics, /livez and /readyz at this address, without TLS',
+    see: 'docs/operations/monitoring.md',
+  },
+  page: {
+    flag: '--page [host:port]',
+    group: 'Monitoring',
+    type: 'listeningAddress',
+    preset: '127.0.0.1:0',
+    help: `show the cluster on a web page, whose address is logged; without a value, on a free port
+      of 127.0.0.1`,
+  },
+  logFormat: {
+    flag: '--log <format>',
+    group: 'Monitoring',
+    type: 'logFormat',
+    default: 'text',
+    help: 'format of the log; json is that of pino; auto is text only on a terminal',
+    see: 'docs/operations/logs.md',
+  },
+  logLevel: {
+    flag: '--log-level <level>',
+    group: 'Monitoring',
+    type: 'logLevel',
+    default: 'info',
+    help: 'lowest level that is logged',
+  },
+} as const
+
+type Rows = typeof rows
+
+export type SettingName = keyof Rows
+
+export const serveFlags: Readonly<Record<SettingName, FlagRow>> = rows
+
+type Values = { readonly [Name in SettingName]: FlagTypes[Rows[Name]['type']] }
+
+type AlwaysSet = {
+  [Name in SettingName]: Rows[Name] extends { isRequired: true } | { default: string }
+    ? Name
+    : never
+}[SettingName]
+
+/** The values of the flags. */
+export type FlagSettings = Pick<Values, AlwaysSet> & Partial<Values>
+
+/** What a reader of flags passes to the service. */
+export type ServeSettings = FlagSettings & {
+  readonly heartbeatMs: number
+  /** Options of etcd's API that only the program `kontiki-etcd` has. */
+  readonly etcd?: EtcdOptions
+  /** Called when the cluster serves the clients of etcd. */
+  readonly onReady?: () => void
+  /** The process ends this time after the server was removed. Default: it continues. */
+  readonly stopAfterRemovalMs?: number
+  /** Returns `file:line` for a setting from `--config`. */
+  readonly placeOf?: (name: SettingName) => string | undefined
+}
+
+/** Returns `data-dir` for the flag `--data-dir <dir>`. */
+export function flagName(flag: string): string {
+  return flag.replace(/^--| .*/g, '')
+}
