@@ -1,9 +1,6 @@
-/**
- * Benchmark of the linearizability checker with recorded histories. It uses the collection next to
- * the repository if there is one, and otherwise the small histories of the tests.
- */
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
-import { basename, join } from 'node:path'
+/** Benchmark of the linearizability checker with the recorded histories of its tests. */
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import {
   casRegisterModel,
@@ -13,21 +10,20 @@ import {
   parseKvLines,
 } from '@kontiki/testing/linearizability'
 
-const collection = fileURLToPath(new URL('../../shared/data/linearizability/', import.meta.url))
-const own = fileURLToPath(
+const directory = fileURLToPath(
   new URL('../packages/testing/test/linearizability/histories/', import.meta.url),
 )
 
-export const about =
-  'time to check recorded histories, without reading the files: those in ' +
-  '../shared/data/linearizability if it exists, otherwise those of the tests, a hundred times'
+export const about = 'time to check the small recorded histories of the tests, a hundred times each'
+
+const times = 100
 
 /** One round is enough: the benchmark has the CPU to itself, and measures only CPU time. */
 export const roundsMax = 1
 
 export async function run() {
   const rows = []
-  for (const [kind, { files, times }] of Object.entries(histories())) {
+  for (const [kind, files] of Object.entries(histories())) {
     let [operations, verdicts] = [0, 0]
     let slowest = { ms: 0, name: '' }
     const began = process.cpuUsage()
@@ -56,23 +52,15 @@ export async function run() {
 }
 
 function histories() {
-  const isThere = existsSync(collection)
-  const jepsen = isThere ? filesIn(join(collection, 'jepsen')) : filesIn(own, '.jepsen.log')
-  const kv = isThere ? filesIn(join(collection, 'kv')) : filesIn(own, '.kv.txt')
-  const times = isThere ? 1 : 100
-  const read = (paths, model, parse) => ({
-    files: paths.map((path) => {
-      return { name: basename(path), model, history: parse(readFileSync(path, 'utf8')) }
-    }),
-    times,
-  })
   return {
-    registers: read(jepsen, casRegisterModel, parseJepsen),
-    'key-value': read(kv, keyValueModel, parseKvLines),
+    registers: read('.jepsen.log', casRegisterModel, parseJepsen),
+    'key-value': read('.kv.txt', keyValueModel, parseKvLines),
   }
 }
 
-function filesIn(directory, end = '') {
+function read(end, model, parse) {
   const names = readdirSync(directory).filter((name) => name.endsWith(end))
-  return names.sort().map((name) => join(directory, name))
+  return names.sort().map((name) => {
+    return { name, model, history: parse(readFileSync(join(directory, name), 'utf8')) }
+  })
 }

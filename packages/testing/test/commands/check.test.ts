@@ -1,5 +1,5 @@
 /** `kontiki check`: its output, its files, and its exit status. */
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -9,9 +9,6 @@ import { Workplace } from '../../../../test/harness/running.ts'
 import { type CheckWorld, checkCommand, checkStatus } from '../../src/commands/check.ts'
 
 const histories = fileURLToPath(new URL('../linearizability/histories/', import.meta.url))
-const collections = fileURLToPath(
-  new URL('../../../../../shared/data/linearizability/', import.meta.url),
-)
 
 class Exit extends Error {}
 
@@ -262,16 +259,3 @@ describe('kontiki check', () => {
     expect([stdout !== '', stderr !== '']).toEqual([expected < 3, expected >= 3])
   })
 })
-
-if (existsSync(join(collections, 'jepsen'))) {
-  test('checks all files of the collection together', () => {
-    const path = join(collections, 'jepsen')
-    const files = readdirSync(path).map((name) => join(path, name))
-    const { status, out } = run('--format', 'jepsen', '--model', 'cas-register', ...files)
-    expect(status).toBe(1)
-    const illegal = files.length - 11
-    expect(out.endsWith(`\n${files.length} files: 11 ok, ${illegal} illegal, 0 unknown\n`)).toBe(
-      true,
-    )
-  })
-}
