@@ -45,6 +45,8 @@ type SystemCalls = Pick<
  * How a write becomes durable. `dsync`: one write to a descriptor opened with O_DSYNC, one trip
  * through the thread pool. `fdatasync`: a write and an fdatasync, two trips. `blocking`: both as
  * synchronous calls, which is the least work, but blocks the whole process while the disk is busy.
+ *
+ * A worker thread for the log would not save the one trip, and would need a copy of each record.
  */
 export type Durability = 'dsync' | 'fdatasync' | 'blocking'
 
