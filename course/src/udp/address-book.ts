@@ -1,7 +1,7 @@
 /**
  * Resolves the servers' names to addresses. They determine where to bind, where to send, and which
  * server a datagram comes from (rule C5 in course/src/conformance/rules.ts). A name is resolved
- * again only after a failure. docs/internals/wire.md explains the choice of addresses.
+ * again only after a failure. course/udp.md explains the choice of addresses.
  */
 import { isIP, isIPv4, SocketAddress } from 'node:net'
 import { assert } from 'kontiki/internal/base/assert.js'
