@@ -1,4 +1,4 @@
-/** Every test to which docs/guide/guarantees.md links exists with the title in the link. */
+/** The page of guarantees has every error code, and the tests that guarantees.md lists exist. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
@@ -7,8 +7,9 @@ import { root } from '../tidy/tree.ts'
 const page = readFileSync(join(root, 'docs/guide/guarantees.md'), 'utf8')
 
 describe('docs/guide/guarantees.md', () => {
-  test('links only to existing tests', () => {
-    const named = [...page.matchAll(/\[([^\]]+)\]\(\.\.\/\.\.\/([^)]+\.test\.ts)\)/g)]
+  test('has a list of tests that all exist', () => {
+    const list = readFileSync(join(root, 'test/documents/guarantees.md'), 'utf8')
+    const named = [...list.matchAll(/\[([^\]]+)\]\(\.\.\/\.\.\/([^)]+\.test\.ts)\)/g)]
     expect(named.length).toBeGreaterThan(30)
     const missing = named.filter(([, title, path]) => {
       const text = readFileSync(join(root, path as string), 'utf8')
