@@ -25,15 +25,12 @@ import { root } from '../tidy/tree.ts'
 
 const run = promisify(execFile)
 
-/** The published packages, by the folder in packages/. */
+/** The packed packages, by their folders. */
 const published = {
-  ...{ kontiki: 'kontiki', server: '@kontiki/server', testing: '@kontiki/testing' },
-  grpc: '@kontiki/grpc',
-}
-/** What their tarballs contain beside the code. */
-const otherFolders: Readonly<Record<string, readonly string[]>> = {
-  ...{ kontiki: ['proto'], '@kontiki/server': ['bin', 'proto'], '@kontiki/testing': ['bin'] },
-  '@kontiki/grpc': [],
+  '.': 'kontiki',
+  './packages/grpc': '@kontiki/grpc',
+  './packages/server/alias': '@kontiki/server',
+  './packages/testing/alias': '@kontiki/testing',
 }
 
 let folder: string
@@ -46,8 +43,7 @@ interface Manifest {
 }
 
 interface Entry {
-  readonly 'kontiki-source': string
-  readonly types?: { readonly require: string; readonly default: string }
+  readonly types?: string | { readonly require: string; readonly default: string }
   readonly default: string
 }
 
@@ -83,8 +79,8 @@ beforeAll(() => {
     npm_config_cache: join(folder, 'cache'),
     npm_config_offline: 'true',
   }
-  const workspaces = Object.keys(published).flatMap((name) => ['--workspace', `packages/${name}`])
-  const pack = ['pack', '--ignore-scripts', '--json', '--pack-destination', folder, ...workspaces]
+  const options = ['--json', '--foreground-scripts=false', '--pack-destination', folder]
+  const pack = ['pack', ...options, ...Object.keys(published)]
   const packed = execFileSync('npm', pack, {
     cwd: root,
     env,
@@ -110,32 +106,74 @@ describe.each(Object.values(published))('the tarball of %s', (name) => {
     const { bin = {}, exports } = manifest(name)
     const named = Object.values(exports).flatMap((entry) => {
       if (typeof entry === 'string') return [entry]
-      return [...Object.values(entry.types ?? {}), entry.default]
+      const { types = [] } = entry
+      return [
+        ...(typeof types === 'string' ? [types] : Object.values<string>(types)),
+        entry.default,
+      ]
     })
     const files = [...named, ...Object.values(bin)].filter((path) => !path.includes('*'))
-    expect(files.length).toBeGreaterThan(1)
+    expect(files).toContain('./package.json')
     for (const path of files) expect(existsSync(join(modules, name, path)), path).toBe(true)
   })
 
-  test('contains only what programs need', () => {
-    const files = filesOf(name)
-    const kinds = new Set(files.map((path) => path.split(/[\\/]/)[0] ?? ''))
-    const expected = ['LICENSE', 'README.md', 'dist', 'package.json']
-    const others = [...kinds].filter((kind) => !expected.includes(kind))
-    expect(others).toEqual(otherFolders[name])
-    expect(files.filter((path) => /\.test\.|\.map$|tsbuildinfo|\.built|\.log$/.test(path))).toEqual(
-      [],
-    )
+  test('contains no sources, tests or files of the build', () => {
+    const unneeded = /(^|\/)src\/|\.test\.|\.map$|tsbuildinfo|\.built|\.log$/
+    expect(filesOf(name).filter((path) => unneeded.test(path))).toEqual([])
   })
 })
 
-test('the installed programs run', async () => {
-  const program = (name: string, args: string[]) =>
-    run(process.execPath, [join(modules, name, 'bin', ...args.slice(0, 1)), ...args.slice(1)])
-  const help = await program('@kontiki/server', ['kontiki.js', '--help'])
-  expect(help.stdout).toContain('  serve ')
-  const seed = ['kontiki-testing.js', 'sim', '--seeds', '1', '--minutes', '0.05']
-  expect((await program('@kontiki/testing', seed)).stdout).toMatch(/passed\n$/)
+/** Runs a module in the project, and returns its output. */
+async function evaluate(code: string): Promise<string> {
+  const args = ['--input-type=module', '--eval', code]
+  return (await run(process.execPath, args, { cwd: join(folder, 'user') })).stdout
+}
+
+test('the former packages have the same classes, and the same .proto files', async () => {
+  const code = `
+    for (const path of ['', '/sim', '/linearizability']) {
+      const former = await import('@kontiki/testing' + path)
+      const present = Object.entries(await import('kontiki' + (path || '/testing')))
+      console.log(present.every(([name, value]) => former[name] === value))
+    }
+    const [library, testing] = [await import('kontiki'), await import('@kontiki/testing')]
+    console.log(library.OptionError === testing.OptionError)`
+  expect(await evaluate(code)).toBe('true\n'.repeat(4))
+  const protos = readdirSync(join(root, 'packages/server/proto'))
+  expect(readdirSync(join(modules, '@kontiki/server/proto'))).toEqual(protos)
+})
+
+test('the library loads nothing of the other workspaces', () => {
+  // A copy without them, and with only the library's dependency.
+  const copy = join(folder, 'embedded/node_modules')
+  for (const path of ['kontiki/package.json', 'kontiki/packages/kontiki']) {
+    cpSync(join(modules, path), join(copy, path), { recursive: true })
+  }
+  symlinkSync(join(root, 'node_modules/protobufjs'), join(copy, 'protobufjs'), 'dir')
+  const code = "for (const path of ['', '/client', '/raft']) require('kontiki' + path)"
+  const options = { cwd: dirname(copy), stdio: 'pipe' } as const
+  expect(() => execFileSync(process.execPath, ['--eval', code], options)).not.toThrow()
+})
+
+test('the program has the commands of a clone, and the files that they name', async () => {
+  const help = async (home: string, ...words: string[]) =>
+    (await run(process.execPath, [join(home, 'bin/kontiki.js'), ...words, '--help'])).stdout
+  const home = join(modules, 'kontiki')
+  const overview = await help(home)
+  expect(overview).toBe(await help(root))
+  const commands = overview.match(/(?<=^ {2})[a-z]+(?= {2})/gm) ?? []
+  expect(commands).toEqual(expect.arrayContaining(['serve', 'check', 'demo']))
+  const named = new Set<string>()
+  for (const command of commands) {
+    const text = await help(home, command)
+    for (const path of text.match(/\b(bin|course|docs|test)\/[\w/-]+\.\w+/g) ?? []) named.add(path)
+  }
+  expect(named).toContain('docs/guide/serve.md')
+  expect([...named].filter((path) => !existsSync(join(home, path)))).toEqual([])
+  expect(await help(home, 'serve')).toMatch(/The documents are in .*node_modules.kontiki.\n$/)
+  const sim = ['sim', '--seeds', '1', '--minutes', '0.05']
+  const program = join(home, manifest('kontiki').bin?.['kontiki-testing'] ?? '')
+  expect((await run(process.execPath, [program, ...sim])).stdout).toMatch(/passed\n$/)
 })
 
 describe('the examples, copied beside the installed tarball,', () => {
@@ -232,7 +270,8 @@ import {
 import { connectStore, openClient } from 'kontiki/client'
 import { Raft } from 'kontiki/raft'
 import { runSeed } from '@kontiki/testing/sim'
-import { openCluster } from '@kontiki/testing'
+import { openCluster } from 'kontiki/testing'
+import 'kontiki/sim'
 import '@kontiki/testing/linearizability'
 import { GrpcError, openGrpcServer, Status } from '@kontiki/grpc'
 

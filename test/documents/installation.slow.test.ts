@@ -1,0 +1,123 @@
+/**
+ * The README's ways to install, each in an empty project. They need the npm registry. pnpm and yarn
+ * come from installers/package.json, and are installed when they are missing.
+ */
+import { execFile } from 'node:child_process'
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { delimiter, join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { Program } from '../harness/running.ts'
+import { freePorts } from '../harness/waiting.ts'
+import { readText, root } from '../tidy/tree.ts'
+
+const installers = join(import.meta.dirname, 'installers')
+const folder = mkdtempSync(join(tmpdir(), 'kontiki-installation-'))
+const clone = join(folder, 'clone')
+/** An installation from a git URL downloads the build tools and compiles. */
+const timeoutMs = 600_000
+
+const env = {
+  // `npm run` passes the settings of this repository on.
+  ...Object.fromEntries(
+    Object.entries(process.env).filter(
+      ([name]) => !/^npm_(package|lifecycle|config_(local_prefix|user_agent))/.test(name),
+    ),
+  ),
+  PATH: join(installers, 'node_modules/.bin') + delimiter + process.env.PATH,
+  npm_config_prefer_offline: 'true',
+}
+
+async function run(cwd: string, command: string, ...args: string[]): Promise<string> {
+  return (await promisify(execFile)(command, args, { cwd, env })).stdout
+}
+
+let url = ''
+let packed: string[] = []
+
+beforeAll(async () => {
+  if (!existsSync(join(installers, 'node_modules/.package-lock.json'))) {
+    await run(installers, 'npm', 'ci', '--ignore-scripts')
+  }
+  // A repository with the files of the working tree, committed or not.
+  await run(folder, 'git', 'init', '--bare', clone)
+  const git = [
+    '--git-dir',
+    clone,
+    '--work-tree',
+    root,
+    '-c',
+    'user.name=test',
+    '-c',
+    'user.email=test@example.org',
+  ]
+  await run(root, 'git', ...git, 'add', '--all')
+  await run(root, 'git', ...git, 'commit', '--no-verify', '--no-gpg-sign', '--message', 'Test')
+  url = `git+${pathToFileURL(clone)}#${(await run(clone, 'git', 'rev-parse', 'HEAD')).trim()}`
+  await run(root, 'npm', 'run', 'pack', '--', '--pack-destination', folder)
+  packed = readdirSync(folder).flatMap((name) => (name.endsWith('.tgz') ? join(folder, name) : []))
+}, timeoutMs)
+
+afterAll(() => rmSync(folder, { recursive: true, force: true }))
+
+test.each([
+  ['npm', 'packed files', () => ['install', ...packed]],
+  ['pnpm', 'packed files', () => ['add', '--store-dir', join(folder, 'store'), ...packed]],
+  ['yarn', 'packed files', () => ['add', '--cache-folder', join(folder, 'cache'), ...packed]],
+  ['npm', 'a git URL', () => ['install', url]],
+  [
+    'pnpm',
+    'a git URL',
+    () => ['add', '--store-dir', join(folder, 'store'), `--allow-build=kontiki@${url}`, url],
+  ],
+  ['yarn', 'a git URL', () => ['add', url]],
+])(
+  '%s installs from %s: the quick start and the demo run',
+  async (installer, source, args) => {
+    const project = join(folder, `${installer} ${source}`)
+    mkdirSync(project)
+    writeFileSync(join(project, 'package.json'), '{ "private": true }')
+    await run(project, installer, ...args())
+    expect(existsSync(join(project, 'node_modules/kontiki/packages/kontiki/src'))).toBe(false)
+    await runQuickStart(project)
+    await runDemo(project)
+    for (const name of ['raftserver', 'raftclient', 'kontiki-etcd', 'kontiki-testing']) {
+      expect(await run(project, join(project, 'node_modules/.bin', name), '--help')).toContain(name)
+    }
+    if (source === 'packed files') {
+      await run(
+        project,
+        process.execPath,
+        '--eval',
+        "require('@kontiki/testing'), require('@kontiki/grpc')",
+      )
+    }
+  },
+  timeoutMs,
+)
+
+async function runQuickStart(project: string): Promise<void> {
+  const section = /## Quick start.*?```js\n(.*?)```\s+```\n\$ node seats.mjs\n(.*?)```/s
+  const [, code = '', printed] = section.exec(readText('README.md')) ?? []
+  const ports = await freePorts(3)
+  writeFileSync(
+    join(project, 'seats.mjs'),
+    code.replace(/:710(\d)/g, (_, n) => `:${ports[n - 1]}`),
+  )
+  expect(await run(project, process.execPath, 'seats.mjs')).toBe(printed)
+}
+
+async function runDemo(project: string): Promise<void> {
+  const command = [join(project, 'node_modules/.bin/kontiki'), 'demo', '--page']
+  const demo = new Program(command, { cwd: project, hasGroup: true })
+  onTestFinished(async () => void (await demo.kill()))
+  const [, address = ''] = await demo.shows(/^see the servers in a browser: (http:\S+)$/m)
+  const [script = 'no script'] =
+    /assets\/[\w-]+\.js/.exec(await (await fetch(address)).text()) ?? []
+  expect((await fetch(new URL(script, address))).status).toBe(200)
+  demo.child.stdin?.end('alpha\n')
+  const { status, stdout } = await demo.ended
+  expect([status, stdout]).toEqual([0, expect.stringMatching(/^committed alpha at /m)])
+}
