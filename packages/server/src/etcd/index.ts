@@ -26,7 +26,7 @@ export type { CountedCalls } from './http/metrics.ts'
 export { serveMonitoring } from './http/monitoring.ts'
 export { isBolt } from './protocol/bbolt.ts'
 export { bcryptCosts, bcryptHashes, isBcrypt } from './services/bcrypt.ts'
-export { nameOf, wantsVote } from './services/member.ts'
+export { nameOf, wantsVote } from './services/ids.ts'
 export { EtcdSnapshot } from './services/snapshots.ts'
 export { minorVersion, version as etcdVersion } from './services/status.ts'
 

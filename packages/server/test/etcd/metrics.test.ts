@@ -1,7 +1,7 @@
 /** The metrics that need several members. */
 import { expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
-import { idOf } from '../../src/etcd/services/member.ts'
+import { idOf } from '../../src/etcd/services/ids.ts'
 import { openMember } from './client.ts'
 
 test('each member measures the round trips to the members that answer', async () => {

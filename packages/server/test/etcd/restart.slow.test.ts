@@ -3,7 +3,8 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
-import { EtcdMember, etcdError } from '../../src/etcd/services/member.ts'
+import { etcdError } from '../../src/etcd/services/errors.ts'
+import { EtcdMember } from '../../src/etcd/services/member.ts'
 import { bytesOf, EtcdClient, openMember, textOf } from './client.ts'
 
 const key = bytesOf('color')

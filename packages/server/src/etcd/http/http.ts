@@ -1,6 +1,7 @@
 /** The HTTP paths of etcd for operators: version, health, probes for containers, and metrics. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { type EtcdMember, etcdErrorOf } from '../services/member.ts'
+import { etcdErrorOf } from '../services/errors.ts'
+import type { EtcdMember } from '../services/member.ts'
 import { minorVersion, version } from '../services/status.ts'
 import type { Gateway } from './gateway.ts'
 import type { Metrics } from './metrics.ts'

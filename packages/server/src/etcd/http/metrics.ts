@@ -6,7 +6,8 @@ import { X509Certificate } from 'node:crypto'
 import { type CallCounts, Status } from '@kontiki/grpc'
 import type { ServerStatus } from 'kontiki'
 import type { Credentials } from 'kontiki/internal/transport'
-import { type EtcdMember, idOf } from '../services/member.ts'
+import { idOf } from '../services/ids.ts'
+import type { EtcdMember } from '../services/member.ts'
 
 /** What follows the name in a line, such as labels, and the value. */
 type Sample = readonly [suffix: string, value: number]

@@ -14,7 +14,9 @@ import {
 } from 'kontiki/internal/store'
 import { encode, type Given, type Message, type MessageName } from '../protocol/messages.ts'
 import { isBcrypt } from './bcrypt.ts'
-import { type EtcdMember, etcdError, type Methods, type Requester } from './member.ts'
+import { etcdError } from './errors.ts'
+import type { EtcdMember, Methods } from './member.ts'
+import type { Requester } from './requester.ts'
 
 export function authMethods(member: EtcdMember): Methods {
   const methods = Object.entries({ ...questions(member), ...changes(member) })

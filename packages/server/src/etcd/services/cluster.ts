@@ -13,17 +13,10 @@ import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client
 import { type NextStep, takeSteps } from 'kontiki/internal/library/admin.js'
 import type { AdminQuestion } from 'kontiki/internal/wire'
 import { encode, type Given } from '../protocol/messages.ts'
-import {
-  type EtcdMember,
-  etcdError,
-  idOf,
-  type Methods,
-  nameOf,
-  type Requester,
-  tagOf,
-  waitBriefly,
-  wantsVote,
-} from './member.ts'
+import { etcdError } from './errors.ts'
+import { idOf, nameOf, tagOf, wantsVote } from './ids.ts'
+import { type EtcdMember, type Methods, waitBriefly } from './member.ts'
+import type { Requester } from './requester.ts'
 
 export interface MembershipRules {
   /** Whether a change needs enough members that have started, and that answer. */

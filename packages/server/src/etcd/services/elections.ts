@@ -12,7 +12,8 @@ import type { KeyRange, KeyValue, Operation } from 'kontiki/internal/store'
 import { encode, type Message } from '../protocol/messages.ts'
 import { keyValueOf } from './key-values.ts'
 import { grantLease } from './leases.ts'
-import type { EtcdMember, Methods, Requester, ResultOf } from './member.ts'
+import type { EtcdMember, Methods } from './member.ts'
+import type { Requester, ResultOf } from './requester.ts'
 
 /** The time to live of a lock without a lease of its client. */
 const ttlSeconds = 60

@@ -15,15 +15,10 @@ import type {
   TransactionRequest,
 } from 'kontiki/internal/store'
 import { decode, encode, type Given, type Message } from '../protocol/messages.ts'
-import {
-  type EtcdMember,
-  etcdError,
-  type Methods,
-  type Requester,
-  type ResultOf,
-  throwEtcdError,
-} from './member.ts'
+import { etcdError, throwEtcdError } from './errors.ts'
+import type { EtcdMember, Methods } from './member.ts'
 import { Ranges } from './ranges.ts'
+import type { Requester, ResultOf } from './requester.ts'
 
 /** A request that changes something may have `requestBytesMax`. */
 export function keyValueMethods(member: EtcdMember, requestBytesMax: number): Methods {

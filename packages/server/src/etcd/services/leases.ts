@@ -3,7 +3,8 @@ import { StoreError } from 'kontiki'
 import { randomLeaseId } from 'kontiki/internal/library/store-connection.js'
 import type { StoreQuery } from 'kontiki/internal/store'
 import { decode, encode } from '../protocol/messages.ts'
-import type { EtcdMember, Methods, Requester, ResultOf } from './member.ts'
+import type { EtcdMember, Methods } from './member.ts'
+import type { Requester, ResultOf } from './requester.ts'
 
 /** A lease lasts at least so many election timeouts, so that it survives an election. */
 const electionTimeouts = 1.5

@@ -1,159 +1,34 @@
 /**
- * What all services of the API share: this member's store, the header of each response, and etcd's
- * errors. Clients compare the texts of errors, so these must not change.
+ * What all services of the API share: this member's store, the checks before each call, and the
+ * header of each response.
  */
-import { createHash } from 'node:crypto'
+
 import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import {
   type BidirectionalCall,
   type Call,
-  GrpcError,
+  type GrpcError,
   type Method,
   type ServerStreamingCall,
   Status,
 } from '@kontiki/grpc'
-import {
-  type AdminSettings,
-  KontikiError,
-  type KontikiErrorCode,
-  type ProposeSettings,
-  StoreError,
-  type TlsSetting,
-} from 'kontiki'
+import { type AdminSettings, KontikiError, type TlsSetting } from 'kontiki'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
-import type { PutCaller } from 'kontiki/internal/library/put-batches.js'
-import type { StoreConnection } from 'kontiki/internal/library/store-connection.js'
 import { certifiedUser, type StoreGuard } from 'kontiki/internal/library/store-guard.js'
 import type { ByteServer, StoreMember } from 'kontiki/internal/library/store-member.js'
-import {
-  anonymous,
-  clusterMember,
-  type Principal,
-  type PutRequest,
-  problemOf,
-  type StoreCommand,
-  type StoreErrorCode,
-  type StoreMachine,
-  type StoreQuery,
-  type StoreResult,
-  wholeWatch,
-} from 'kontiki/internal/store'
+import { anonymous, clusterMember, type StoreMachine, wholeWatch } from 'kontiki/internal/store'
 import { putVarint, varintLength } from 'kontiki/internal/wire/fast-fields.js'
 import { decode, encode, type Message, type MessageName } from '../protocol/messages.ts'
+import { etcdError, noLeader, notApplied, throwEtcdError, tooLarge } from './errors.ts'
+import { clusterIdOf, idOf, nameOf, wantsVote } from './ids.ts'
+import { Requester } from './requester.ts'
 
 /** The handlers of a service by their paths. */
 export type Methods = Readonly<Record<string, Method>>
 
-type Success = Exclude<StoreResult, { readonly kind: 'error' }>
-
-type Kind = Success['kind']
-
-/** A result of the store that is not an error. */
-export type ResultOf<K extends Kind> = Extract<Success, { readonly kind: K }>
-
 /** As in etcd, a request waits for the cluster for this time and two election timeouts. */
 const waitingMs = 5000
-
-/** An error with a text of etcd, which has a prefix on the wire. */
-export function etcdError(code: Status, text: string): GrpcError {
-  return new GrpcError(code, `etcdserver: ${text}`)
-}
-
-const noSpace = [Status.RESOURCE_EXHAUSTED, 'mvcc: database space exceeded'] as const
-
-const storeErrors: Readonly<Record<StoreErrorCode, readonly [Status, string]>> = {
-  malformed: [Status.INVALID_ARGUMENT, 'a number is out of range'],
-  keyEmpty: [Status.INVALID_ARGUMENT, 'key is not provided'],
-  keyNotFound: [Status.INVALID_ARGUMENT, 'key not found'],
-  leaseNotFound: [Status.NOT_FOUND, 'requested lease not found'],
-  leaseExists: [Status.FAILED_PRECONDITION, 'lease already exists'],
-  notLeader: [Status.UNAVAILABLE, 'leader changed'],
-  ttlTooLarge: [Status.OUT_OF_RANGE, 'too large lease TTL'],
-  compacted: [Status.OUT_OF_RANGE, 'mvcc: required revision has been compacted'],
-  futureRevision: [Status.OUT_OF_RANGE, 'mvcc: required revision is a future revision'],
-  tooManyOperations: [Status.INVALID_ARGUMENT, 'too many operations in txn request'],
-  tooManyKeys: [Status.INVALID_ARGUMENT, 'too many keys in txn request'],
-  duplicateKey: [Status.INVALID_ARGUMENT, 'duplicate key given in txn request'],
-  noSpace,
-  userEmpty: [Status.INVALID_ARGUMENT, 'user name is empty'],
-  permissionDenied: [Status.PERMISSION_DENIED, 'permission denied'],
-  invalidToken: [Status.UNAUTHENTICATED, 'invalid auth token'],
-  wrongPassword: [Status.INVALID_ARGUMENT, 'authentication failed, invalid user ID or password'],
-  tooManyLogins: [Status.UNKNOWN, 'too many requests'],
-  userExists: [Status.FAILED_PRECONDITION, 'user name already exists'],
-  userNotFound: [Status.FAILED_PRECONDITION, 'user name not found'],
-  roleEmpty: [Status.INVALID_ARGUMENT, 'role name is empty'],
-  roleExists: [Status.FAILED_PRECONDITION, 'role name already exists'],
-  roleNotFound: [Status.FAILED_PRECONDITION, 'role name not found'],
-  roleNotGranted: [Status.FAILED_PRECONDITION, 'role is not granted to the user'],
-  permissionNotGranted: [Status.FAILED_PRECONDITION, 'permission is not granted to the role'],
-  rootUserMissing: [Status.FAILED_PRECONDITION, 'root user does not exist'],
-  rootRoleMissing: [Status.FAILED_PRECONDITION, 'root user does not have root role'],
-  invalidAccessChange: [Status.INVALID_ARGUMENT, 'invalid auth management'],
-  accessLimit: [
-    Status.INVALID_ARGUMENT,
-    'too many users, roles or permissions, or a name, key or password is too long',
-  ],
-}
-
-/** Clients of etcd read this as an unknown outcome. */
-const timedOut = [Status.UNAVAILABLE, 'request timed out'] as const
-
-const tooLarge = [Status.INVALID_ARGUMENT, 'request is too large'] as const
-
-/** Errors of the cluster. Those without an entry do not occur, and are reported. */
-const clusterErrors: Readonly<Partial<Record<KontikiErrorCode, readonly [Status, string]>>> = {
-  TIMEOUT: timedOut,
-  CLOSED: [Status.UNAVAILABLE, 'server stopped'],
-  SERVER_FAILED: [Status.UNAVAILABLE, 'server stopped'],
-  ANSWER_LOST: timedOut,
-  OVERLOADED: [Status.UNKNOWN, 'too many requests'],
-  TOO_LARGE: tooLarge,
-  DISK_FULL: noSpace,
-  DENIED: storeErrors.permissionDenied,
-}
-
-/** Returns an error of the store or the cluster as etcd reports it, and any other unchanged. */
-export function etcdErrorOf(error: unknown): unknown {
-  if (error instanceof StoreError) return etcdError(...storeErrors[error.code])
-  const known = error instanceof KontikiError ? clusterErrors[error.code] : undefined
-  return known === undefined ? error : etcdError(...known)
-}
-
-export function throwEtcdError(error: unknown): never {
-  throw etcdErrorOf(error)
-}
-
-/** The end of the id of a server that `MemberAdd` has added: voter or learner, and etcd's id. */
-const tagPattern = /\.([vl])([0-9a-f]{16})$/
-
-export function tagOf(hexId: string, votes: boolean): string {
-  return `.${votes ? 'v' : 'l'}${hexId}`
-}
-
-/** Returns the name of a member. It is empty until its server has started. */
-export function nameOf(serverId: string): string {
-  return serverId.replace(tagPattern, '')
-}
-
-/** Whether a server was added as a voter. Clients never see it as a learner. */
-export function wantsVote(serverId: string): boolean {
-  return tagPattern.exec(serverId)?.[1] === 'v'
-}
-
-/** Returns etcd's id of a server or a cluster, which has 64 bits. */
-export function idOf(name: string): bigint {
-  const hexId = tagPattern.exec(name)?.[2]
-  if (hexId !== undefined) return BigInt(`0x${hexId}`)
-  return createHash('sha256').update(name).digest().readBigUInt64BE()
-}
-
-/** It has 16 digits, because etcdctl pads shorter ones with spaces, which scripts do not expect. */
-function clusterIdOf(name: string): bigint {
-  const id = idOf(name)
-  return id < 2n ** 60n ? id + 2n ** 60n : id
-}
 
 /** The methods that a learner serves. Ranges must also be serializable. */
 const learnerMethods = /\/(Range|RangeStream|Status|Snapshot|Authenticate)$/
@@ -170,22 +45,6 @@ const requestersMax = 10_000
 
 function tokenOf(call: Call): string {
   return (call.header('token') ?? call.header('authorization'))?.replace(/^Bearer /, '') ?? ''
-}
-
-/** The result is of the right kind, unless another state machine has answered. */
-function checked<K extends Kind>(result: StoreResult, kind: K): ResultOf<K> {
-  if (result.kind === kind) return result as ResultOf<K>
-  if (result.kind === 'error') throw new StoreError(result.code)
-  throw new GrpcError(Status.INTERNAL, `the store answered another question: '${result.kind}'`)
-}
-
-function notApplied(): GrpcError {
-  const problem = 'request timed out, waiting for the applied index took too long'
-  return etcdError(Status.UNAVAILABLE, problem)
-}
-
-function noLeader(): GrpcError {
-  return etcdError(Status.UNAVAILABLE, 'no leader')
 }
 
 /** How long a member waits for an entry that is on its way. The member may have been cut off. */
@@ -543,91 +402,6 @@ export class EtcdMember {
     })
     if (clusterId !== null) this.#headerStart = start
     return start
-  }
-}
-
-/** The store, with the permissions of the sender of a call. */
-export class Requester {
-  readonly principal: Principal
-  /** The name of the user; '' if there is none. */
-  readonly name: string
-  readonly store: StoreConnection
-  readonly #member: EtcdMember
-  readonly proposeSettings: ProposeSettings
-
-  constructor(member: EtcdMember, principal: Principal, store: StoreConnection) {
-    this.principal = principal
-    this.name = principal.kind === 'user' ? principal.name : ''
-    this.store = store
-    this.#member = member
-    // A session would send a command again whose answer was lost. Clients of etcd decide that.
-    this.proposeSettings = { timeoutMs: member.timeoutMs, session: false }
-  }
-
-  /** Throws unless this member's users and roles allow it. */
-  require(needed: StoreQuery | 'user' | 'root'): void {
-    const refusal = this.#member.machine.access.refusalOf(this.principal, needed)
-    if (refusal !== null) throw new StoreError(refusal)
-  }
-
-  /** Returns how requests for administration reach the leader. Those without a user stay so. */
-  async admin(needed: 'user' | 'root'): Promise<AdminSettings> {
-    const { admin, guard } = this.#member
-    if (this.principal.kind === 'anonymous') return admin
-    await this.#member.confirm()
-    this.require(needed)
-    return { ...admin, login: guard.memberProof }
-  }
-
-  /** Replicates a command. Throws if it is invalid. */
-  propose<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
-    return this.store.propose(command, this.proposeSettings).then((result) => checked(result, kind))
-  }
-
-  /**
-   * Replicates a put that does not return the previous value. Resolves with etcd's response, or
-   * rejects with its error. Each further promise would add to the time of the most frequent call.
-   */
-  put(put: PutRequest): Promise<Uint8Array> {
-    return new Promise((resolve, reject) => {
-      this.store.beginPut(put, this.proposeSettings, new WaitingPut(this.#member, resolve, reject))
-    })
-  }
-
-  /** Asks the leader. */
-  async ask<K extends Kind>(query: StoreQuery, kind: K): Promise<ResultOf<K>> {
-    return checked(await this.store.ask(query, { timeoutMs: this.#member.timeoutMs }), kind)
-  }
-
-  /** Reads this member's store as it is. The result contains views of the store's memory. */
-  read<K extends Kind>(query: StoreQuery, kind: K): ResultOf<K> {
-    const problem = problemOf(query, this.store.operationsMax)
-    if (problem !== null) throw new StoreError(problem)
-    return checked(this.#member.machine.answer(query, this.principal), kind)
-  }
-}
-
-class WaitingPut implements PutCaller {
-  readonly #member: EtcdMember
-  readonly #respond: (response: Uint8Array) => void
-  readonly #fail: (error: unknown) => void
-
-  constructor(
-    member: EtcdMember,
-    respond: (response: Uint8Array) => void,
-    fail: (error: unknown) => void,
-  ) {
-    this.#member = member
-    this.#respond = respond
-    this.#fail = fail
-  }
-
-  resolve(revision: number): void {
-    this.#respond(this.#member.plainResponse(revision))
-  }
-
-  reject(error: unknown): void {
-    this.#fail(etcdErrorOf(error))
   }
 }
 

@@ -10,7 +10,8 @@ import { concatBytes, noBytes } from 'kontiki/internal/base/bytes.js'
 import { isPlainRange, type KeyValue, type RangeRequest } from 'kontiki/internal/store'
 import { encode } from '../protocol/messages.ts'
 import { keyValueOf, rangeResponse } from './key-values.ts'
-import type { EtcdMember, Requester, ResultOf } from './member.ts'
+import type { EtcdMember } from './member.ts'
+import type { Requester, ResultOf } from './requester.ts'
 
 /** The most keys that are read in one turn. */
 const keysMax = 1000

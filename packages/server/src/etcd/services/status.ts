@@ -5,8 +5,11 @@ import { crc32 } from 'node:zlib'
 import { type Call, GrpcError, type ServerStreamingCall, Status } from '@kontiki/grpc'
 import { openAdmin, StoreError } from 'kontiki'
 import { decode, encode, type Message } from '../protocol/messages.ts'
+import { etcdError } from './errors.ts'
+import { idOf } from './ids.ts'
 import { keyValueOf } from './key-values.ts'
-import { type EtcdMember, etcdError, idOf, type Methods, type Requester } from './member.ts'
+import type { EtcdMember, Methods } from './member.ts'
+import type { Requester } from './requester.ts'
 import { sendSnapshot } from './snapshots.ts'
 
 /** The version of etcd whose API this is. Clients use it to select features. */

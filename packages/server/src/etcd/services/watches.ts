@@ -15,8 +15,10 @@ import {
   wholeRange,
 } from 'kontiki/internal/store'
 import { decode, encode, type Given, type Message } from '../protocol/messages.ts'
+import { etcdErrorOf } from './errors.ts'
 import { keysOf, keyValueOf } from './key-values.ts'
-import { type EtcdMember, etcdErrorOf, type Methods, type Requester } from './member.ts'
+import type { EtcdMember, Methods } from './member.ts'
+import type { Requester } from './requester.ts'
 
 /** An idle watch reports its progress at this interval, if the client asks for that. */
 export function watchMethods(

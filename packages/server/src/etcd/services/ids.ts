@@ -1,0 +1,32 @@
+/** Converts the ids of servers and clusters to etcd's ids and names. */
+import { createHash } from 'node:crypto'
+
+/** The end of the id of a server that `MemberAdd` has added: voter or learner, and etcd's id. */
+const tagPattern = /\.([vl])([0-9a-f]{16})$/
+
+export function tagOf(hexId: string, votes: boolean): string {
+  return `.${votes ? 'v' : 'l'}${hexId}`
+}
+
+/** Returns the name of a member. It is empty until its server has started. */
+export function nameOf(serverId: string): string {
+  return serverId.replace(tagPattern, '')
+}
+
+/** Whether a server was added as a voter. Clients never see it as a learner. */
+export function wantsVote(serverId: string): boolean {
+  return tagPattern.exec(serverId)?.[1] === 'v'
+}
+
+/** Returns etcd's id of a server or a cluster, which has 64 bits. */
+export function idOf(name: string): bigint {
+  const hexId = tagPattern.exec(name)?.[2]
+  if (hexId !== undefined) return BigInt(`0x${hexId}`)
+  return createHash('sha256').update(name).digest().readBigUInt64BE()
+}
+
+/** It has 16 digits, because etcdctl pads shorter ones with spaces, which scripts do not expect. */
+export function clusterIdOf(name: string): bigint {
+  const id = idOf(name)
+  return id < 2n ** 60n ? id + 2n ** 60n : id
+}

@@ -1,0 +1,115 @@
+/** Sends the commands and queries of a call to the store, with the permissions of its sender. */
+
+import { GrpcError, Status } from '@kontiki/grpc'
+import { type AdminSettings, type ProposeSettings, StoreError } from 'kontiki'
+import type { PutCaller } from 'kontiki/internal/library/put-batches.js'
+import type { StoreConnection } from 'kontiki/internal/library/store-connection.js'
+import {
+  type Principal,
+  type PutRequest,
+  problemOf,
+  type StoreCommand,
+  type StoreQuery,
+  type StoreResult,
+} from 'kontiki/internal/store'
+import { etcdErrorOf } from './errors.ts'
+import type { EtcdMember } from './member.ts'
+
+type Success = Exclude<StoreResult, { readonly kind: 'error' }>
+
+type Kind = Success['kind']
+
+/** A result of the store that is not an error. */
+export type ResultOf<K extends Kind> = Extract<Success, { readonly kind: K }>
+
+/** The result is of the right kind, unless another state machine has answered. */
+function checked<K extends Kind>(result: StoreResult, kind: K): ResultOf<K> {
+  if (result.kind === kind) return result as ResultOf<K>
+  if (result.kind === 'error') throw new StoreError(result.code)
+  throw new GrpcError(Status.INTERNAL, `the store answered another question: '${result.kind}'`)
+}
+
+/** The store, with the permissions of the sender of a call. */
+export class Requester {
+  readonly principal: Principal
+  /** The name of the user; '' if there is none. */
+  readonly name: string
+  readonly store: StoreConnection
+  readonly #member: EtcdMember
+  readonly proposeSettings: ProposeSettings
+
+  constructor(member: EtcdMember, principal: Principal, store: StoreConnection) {
+    this.principal = principal
+    this.name = principal.kind === 'user' ? principal.name : ''
+    this.store = store
+    this.#member = member
+    // A session would send a command again whose answer was lost. Clients of etcd decide that.
+    this.proposeSettings = { timeoutMs: member.timeoutMs, session: false }
+  }
+
+  /** Throws unless this member's users and roles allow it. */
+  require(needed: StoreQuery | 'user' | 'root'): void {
+    const refusal = this.#member.machine.access.refusalOf(this.principal, needed)
+    if (refusal !== null) throw new StoreError(refusal)
+  }
+
+  /** Returns how requests for administration reach the leader. Those without a user stay so. */
+  async admin(needed: 'user' | 'root'): Promise<AdminSettings> {
+    const { admin, guard } = this.#member
+    if (this.principal.kind === 'anonymous') return admin
+    await this.#member.confirm()
+    this.require(needed)
+    return { ...admin, login: guard.memberProof }
+  }
+
+  /** Replicates a command. Throws if it is invalid. */
+  propose<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
+    return this.store.propose(command, this.proposeSettings).then((result) => checked(result, kind))
+  }
+
+  /**
+   * Replicates a put that does not return the previous value. Resolves with etcd's response, or
+   * rejects with its error. Each further promise would add to the time of the most frequent call.
+   */
+  put(put: PutRequest): Promise<Uint8Array> {
+    return new Promise((resolve, reject) => {
+      this.store.beginPut(put, this.proposeSettings, new WaitingPut(this.#member, resolve, reject))
+    })
+  }
+
+  /** Asks the leader. */
+  async ask<K extends Kind>(query: StoreQuery, kind: K): Promise<ResultOf<K>> {
+    return checked(await this.store.ask(query, { timeoutMs: this.#member.timeoutMs }), kind)
+  }
+
+  /** Reads this member's store as it is. The result contains views of the store's memory. */
+  read<K extends Kind>(query: StoreQuery, kind: K): ResultOf<K> {
+    const problem = problemOf(query, this.store.operationsMax)
+    if (problem !== null) throw new StoreError(problem)
+    return checked(this.#member.machine.answer(query, this.principal), kind)
+  }
+}
+
+class WaitingPut implements PutCaller {
+  readonly #member: EtcdMember
+  readonly #respond: (response: Uint8Array) => void
+  readonly #fail: (error: unknown) => void
+
+  constructor(
+    member: EtcdMember,
+    respond: (response: Uint8Array) => void,
+    fail: (error: unknown) => void,
+  ) {
+    this.#member = member
+    this.#respond = respond
+    this.#fail = fail
+  }
+
+  resolve(revision: number): void {
+    this.#respond(this.#member.plainResponse(revision))
+  }
+
+  reject(error: unknown): void {
+    this.#fail(etcdErrorOf(error))
+  }
+}
