@@ -21,7 +21,7 @@ import {
   missing,
   type OperationContext,
   run,
-} from './command.ts'
+} from './run.ts'
 
 const hourMs = 60 * 60_000
 

@@ -1,0 +1,278 @@
+/** The operations on keys. Each one calls the store and formats the result. */
+import type { Consistency, StoreChange, StoreEntry } from 'kontiki'
+import { bytesOf, putOf, textOf, unexpected } from 'kontiki/internal/library/store-connection.js'
+import {
+  type Condition,
+  type KeyRange,
+  type KeyValue,
+  keysWithPrefix,
+  type Operation,
+  wholeRange,
+} from 'kontiki/internal/store'
+import { printLines } from '../../cli/output.ts'
+import { done, type KvReply, missing, NumberError, type OperationContext } from './run.ts'
+import { type Encoding, encodeValue, jsonValue, onOneLine } from './values.ts'
+
+export const defaultLimit = 1000
+
+export interface KeyExpectation {
+  readonly expectVersion?: number
+  readonly expectIndex?: number
+}
+
+export interface ListOptions {
+  readonly consistency: Consistency
+  readonly limit: number
+  readonly after: string
+  readonly keysOnly: boolean
+}
+
+export interface WatchOptions {
+  readonly prefix?: true
+  readonly fromIndex?: number
+}
+
+export async function get(
+  { store, encoding, settings }: OperationContext,
+  key: string,
+  options: { readonly consistency: Consistency; readonly raw: boolean },
+): Promise<KvReply> {
+  const entry = await store.get(key, { ...settings(), consistency: options.consistency })
+  if (entry === null) return absent(key)
+  const value = encodeValue(entry.value, encoding)
+  return done(options.raw ? value : Buffer.concat([value, newline]), entryJson(entry, encoding))
+}
+
+const newline = Buffer.from('\n')
+
+/** Lists up to `limit` keys, all as of the same moment. */
+export async function list(
+  { connection, encoding, settings }: OperationContext,
+  prefix: string,
+  { consistency, limit, after, keysOnly }: ListOptions,
+): Promise<KvReply> {
+  const range = {
+    ...wholeRange,
+    keys: keysAfter(prefix, after),
+    limit: Math.min(limit + 1, defaultLimit),
+    keysOnly,
+  }
+  const entries: StoreEntry<Uint8Array>[] = []
+  let next: string | null = null
+  for await (const entry of connection.entries(range, () => ({ consistency, ...settings() }))) {
+    if (entries.length === limit) {
+      next = entries.at(-1)?.key ?? null
+      break
+    }
+    entries.push(entryOf(entry))
+  }
+  const lines = entries.map((entry) => listLine(entry, encoding, keysOnly))
+  const shown = entries.map((entry) => (keysOnly ? keyJson(entry) : entryJson(entry, encoding)))
+  return done(lines.join(''), { kind: 'page', entries: shown, next })
+}
+
+/** Returns the keys with a prefix that come after another key. */
+function keysAfter(prefix: string, after: string): KeyRange {
+  const keys = keysWithPrefix(bytesOf(prefix))
+  if (keys.kind === 'key' || after < prefix) return keys
+  return after === '' ? keys : { ...keys, first: bytesOf(`${after}\0`) }
+}
+
+export function listLine(
+  { key, value }: StoreEntry<Uint8Array>,
+  encoding: Encoding,
+  keysOnly: boolean,
+): string {
+  const name = onOneLine(Buffer.from(key), 'text')
+  return keysOnly ? `${name}\n` : `${name}\t${onOneLine(value, encoding)}\n`
+}
+
+/** Prints the changes until the command is interrupted. */
+export async function watch(
+  { store, encoding, isJson, signal }: OperationContext,
+  key: string,
+  { prefix, fromIndex }: WatchOptions,
+): Promise<never> {
+  const from = fromIndex === undefined ? {} : { fromRevision: fromIndex }
+  const changes = store.watch(prefix === true ? { prefix: key } : key, { signal, ...from })
+  for await (const change of changes) {
+    if (isJson) printLines([JSON.stringify(changeJson(change, encoding))])
+    else process.stdout.write(changeLine(change, encoding))
+  }
+  throw signal.reason
+}
+
+function changeLine(change: StoreChange<Uint8Array>, encoding: Encoding): string {
+  if (change.kind === 'put') return `put\t${listLine(change.entry, encoding, false)}`
+  return `delete\t${onOneLine(Buffer.from(change.key), 'text')}\n`
+}
+
+function changeJson(change: StoreChange<Uint8Array>, encoding: Encoding): object {
+  if (change.kind === 'put') return { kind: 'put', ...entryJson(change.entry, encoding) }
+  return { kind: 'delete', key: change.key, modificationIndex: change.revision }
+}
+
+export async function put(
+  context: OperationContext,
+  key: string,
+  value: Uint8Array,
+  { lease = 0n, ...expected }: KeyExpectation & { readonly lease?: bigint },
+): Promise<KvReply> {
+  const change = putOf(bytesOf(key), value, lease)
+  return changed(key, await changeIf(context, key, conditionsOf(key, expected), change))
+}
+
+export async function compareAndSet(
+  context: OperationContext,
+  key: string,
+  expected: Uint8Array,
+  value: Uint8Array,
+): Promise<KvReply> {
+  const keys = keyRange(key)
+  const isExpected = { keys, comparison: 'equal', target: 'value', operand: expected } as const
+  const change = putOf(bytesOf(key), value, 0n)
+  return changed(key, await changeIf(context, key, [isExpected], change))
+}
+
+export async function append(
+  context: OperationContext,
+  key: string,
+  value: Uint8Array,
+): Promise<KvReply> {
+  const entry = await update(context, key, (before) => {
+    return before === null ? value : Buffer.concat([before, value])
+  })
+  return changed(key, { succeeded: true, entry })
+}
+
+export async function increment(
+  context: OperationContext,
+  key: string,
+  by: number,
+): Promise<KvReply> {
+  let sum = 0
+  const entry = await update(context, key, (before) => {
+    sum = sumOf(before, by)
+    return Buffer.from(String(sum))
+  })
+  return done(`${sum}\n`, { kind: 'incremented', key, value: sum, ...revisionsOf(entry) })
+}
+
+/** Adds to a whole number in decimal digits. A missing value counts as 0. */
+function sumOf(value: Uint8Array | null, by: number): number {
+  const text = value === null ? '0' : Buffer.from(value).toString('latin1')
+  const before = Number(text)
+  if (String(before) !== text) {
+    throw new NumberError('notANumber', 'the value is not a whole number in decimal digits')
+  }
+  const sum = before + by
+  if (Number.isSafeInteger(before) && Number.isSafeInteger(sum)) return sum
+  throw new NumberError('outOfRange', 'the number would be above 2^53 - 1, or below its negative')
+}
+
+export async function remove(
+  context: OperationContext,
+  key: string,
+  expected: KeyExpectation,
+): Promise<KvReply> {
+  const change = { kind: 'delete', keys: keyRange(key), withPrevious: false } as const
+  const result = await changeIf(context, key, conditionsOf(key, expected), change)
+  if (!result.succeeded) return conflict(key, result.entry)
+  return result.entry === null ? absent(key) : done('deleted\n', { kind: 'deleted', key })
+}
+
+/** The result of a change: the key after a put, but before a deletion; null if it did not exist. */
+interface Changed {
+  readonly succeeded: boolean
+  readonly entry: StoreEntry<Uint8Array> | null
+}
+
+/**
+ * Makes a change if the conditions hold. The returned entry has its value only if they do not hold.
+ */
+async function changeIf(
+  { connection, settings }: OperationContext,
+  key: string,
+  conditions: readonly Condition[],
+  change: Operation,
+): Promise<Changed> {
+  const look = { ...wholeRange, keys: keyRange(key), keysOnly: true }
+  const failure = [{ ...look, keysOnly: false }]
+  const success = change.kind === 'put' ? [change, look] : [look, change]
+  const transaction = { kind: 'transaction', conditions, success, failure } as const
+  const result = await connection.propose(transaction, settings())
+  if (result.kind !== 'transaction') return unexpected(result)
+  const found = result.results.find((one) => one.kind === 'range')
+  const [entry] = found?.kind === 'range' ? found.entries : []
+  return { succeeded: result.succeeded, entry: entry === undefined ? null : entryOf(entry) }
+}
+
+/**
+ * Changes a value depending on the present one, which is null if the key does not exist. The key
+ * keeps its lease.
+ */
+async function update(
+  context: OperationContext,
+  key: string,
+  changeOf: (before: Uint8Array | null) => Uint8Array,
+): Promise<StoreEntry<Uint8Array>> {
+  let before = await context.store.get(key, context.settings())
+  for (;;) {
+    const value = changeOf(before?.value ?? null)
+    const isUnchanged = conditionsOf(key, { expectIndex: before?.modRevision ?? 0 })
+    const change = putOf(bytesOf(key), value, before === null ? 0n : null)
+    const { succeeded, entry } = await changeIf(context, key, isUnchanged, change)
+    if (succeeded && entry !== null) return entry
+    before = entry
+  }
+}
+
+function keyRange(key: string): KeyRange {
+  return { kind: 'key', key: bytesOf(key) }
+}
+
+function conditionsOf(key: string, { expectVersion, expectIndex }: KeyExpectation): Condition[] {
+  const common = { keys: keyRange(key), comparison: 'equal' } as const
+  if (expectVersion !== undefined) {
+    return [{ ...common, target: 'version', operand: expectVersion }]
+  }
+  return expectIndex === undefined
+    ? []
+    : [{ ...common, target: 'modRevision', operand: expectIndex }]
+}
+
+function entryOf({ key, ...entry }: KeyValue): StoreEntry<Uint8Array> {
+  return { ...entry, key: textOf(key) }
+}
+
+function changed(key: string, { succeeded, entry }: Changed): KvReply {
+  if (!succeeded || entry === null) return conflict(key, entry)
+  return done(`${revisionText(entry)}\n`, { kind: 'changed', key, ...revisionsOf(entry) })
+}
+
+function revisionText({ version, modRevision }: StoreEntry<Uint8Array>): string {
+  return `version ${version} index ${modRevision}`
+}
+
+function conflict(key: string, entry: StoreEntry<Uint8Array> | null): KvReply {
+  const found = entry === null ? 'does not exist' : `has ${revisionText(entry)}`
+  const complaint = `conflict: ${key} ${found}; nothing was changed`
+  const current = entry === null ? null : revisionsOf(entry)
+  return { output: '', json: { kind: 'conflict', key, current }, complaint }
+}
+
+function absent(key: string): KvReply {
+  return missing(key, { kind: 'absent', key })
+}
+
+function revisionsOf({ version, createRevision, modRevision }: StoreEntry<Uint8Array>): object {
+  return { version, createIndex: createRevision, modificationIndex: modRevision }
+}
+
+function keyJson(entry: StoreEntry<Uint8Array>): object {
+  return { key: entry.key, ...revisionsOf(entry) }
+}
+
+export function entryJson(entry: StoreEntry<Uint8Array>, encoding: Encoding): object {
+  return { key: entry.key, ...jsonValue(entry.value, encoding), ...revisionsOf(entry) }
+}

@@ -1,0 +1,179 @@
+/**
+ * Runs one operation, from its options to the exit status: 0 if it was done, 1 if it failed, 3 if
+ * the key is missing or not as expected. The message of a failure states whether anything may have
+ * been changed.
+ */
+import { Command, Option } from 'commander'
+import { bytesCodec, describeClientEvent, KontikiError, Store, StoreError } from 'kontiki'
+import { StoreClient } from 'kontiki/internal/library/connect-store.js'
+import {
+  addressList,
+  type ClusterFlags,
+  duration,
+  durationText,
+  serversOption,
+  tlsOption,
+  userOption,
+} from '../../cli/arguments.ts'
+import { complain, reasonFor } from '../../cli/errors.ts'
+import { printLines } from '../../cli/output.ts'
+import { Interrupted, interruption } from '../../cli/signals.ts'
+import { type Encoding, encodings, forTerminal } from './values.ts'
+
+/** Time for about ten elections, in case the leader fails during the operation. */
+const defaultTimeoutMs = 5000
+const timeoutMostMs = 60 * 60_000
+
+/** Creates a command with the options that all have. `isBrief`: it has a time limit. */
+export function base(name: string, what: string, isBrief = true): Command {
+  const command = new Command(name)
+    .description(what)
+    .addOption(serversOption().makeOptionMandatory())
+    .addOption(tlsOption())
+    .addOption(userOption())
+  if (isBrief) {
+    command.addOption(
+      new Option('--timeout <time>', 'time limit for the operation')
+        .argParser(duration(1, timeoutMostMs))
+        .default(defaultTimeoutMs, durationText(defaultTimeoutMs)),
+    )
+  }
+  return command
+    .addOption(
+      new Option('--encoding <name>', 'encoding of values in arguments and in the output')
+        .choices(encodings)
+        .default('text'),
+    )
+    .option('--json', 'print one JSON object, also after a failure')
+    .option('--verbose', 'log each step to standard error')
+}
+
+export interface KvSettings extends ClusterFlags {
+  /** Undefined for an operation without a time limit. */
+  readonly timeout?: number
+  readonly encoding: Encoding
+  readonly json?: true
+  readonly verbose?: true
+}
+
+/** The name and key of an operation, for messages. */
+interface Naming {
+  readonly name: string
+  readonly key: string
+  readonly isChange: boolean
+}
+
+const notAsExpectedStatus = 3
+
+export async function run(
+  settings: KvSettings,
+  name: string,
+  key: string,
+  isChange: boolean,
+  operation: (context: OperationContext) => Promise<KvReply>,
+): Promise<void> {
+  const servers = addressList(settings.servers)
+  const signal = interruption()
+  const connection = new StoreClient({
+    servers,
+    tls: settings.tls,
+    login: settings.user,
+    ...(settings.verbose ? { trace: (event) => say(describeClientEvent(event)) } : {}),
+  })
+  const deadline = performance.now() + (settings.timeout ?? Number.POSITIVE_INFINITY)
+  const context: OperationContext = {
+    connection,
+    store: new Store(connection, bytesCodec),
+    encoding: settings.encoding,
+    isJson: settings.json === true,
+    signal,
+    settings: () => ({ timeoutMs: Math.max(1, deadline - performance.now()), signal }),
+  }
+  try {
+    answer(settings, await operation(context))
+  } catch (error) {
+    process.exitCode = failed(settings, { name, key, isChange }, error)
+  } finally {
+    await connection.close()
+  }
+}
+
+function answer({ json }: KvSettings, { output, json: object, complaint, status }: KvReply): void {
+  if (json && object !== null) printLines([JSON.stringify(object)])
+  else if (!json) process.stdout.write(process.stdout.isTTY ? forTerminal(output) : output)
+  if (complaint !== null) say(complaint)
+  process.exitCode = status ?? (complaint === null ? 0 : notAsExpectedStatus)
+}
+
+/**
+ * Reports a failure of the cluster or the store, and returns the exit status. Rethrows other
+ * errors.
+ */
+function failed({ json }: KvSettings, naming: Naming, error: unknown): number {
+  const isKnown =
+    error instanceof KontikiError || error instanceof StoreError || error instanceof NumberError
+  if (!isKnown) throw error
+  const { code, outcome } = error
+  const message = reasonFor(error)
+  say(`${naming.name} ${naming.key} failed${effect(naming, outcome)}: ${message}`)
+  if (json) printLines([JSON.stringify({ error: { code, outcome, message } })])
+  return error.cause instanceof Interrupted ? error.cause.status : 1
+}
+
+function effect({ isChange }: Naming, outcome: KontikiError['outcome']): string {
+  if (!isChange) return ''
+  if (outcome === 'applied') return ' after it was applied'
+  return outcome === 'notApplied'
+    ? ', and nothing was changed'
+    : ', and it is unknown whether it was or will be applied'
+}
+
+export function say(line: string): void {
+  complain('kontiki kv', line)
+}
+
+/** The result of an operation. */
+export interface KvReply {
+  /** For standard output: raw bytes, or lines. */
+  readonly output: Uint8Array | string
+  /** Null if there is nothing to print. */
+  readonly json: object | null
+  /**
+   * Why the exit status is 3: the key is missing or not as expected. Null: the exit status is 0.
+   */
+  readonly complaint: string | null
+  /** Another exit status, such as that of a program. */
+  readonly status?: number
+}
+
+export interface OperationContext {
+  readonly connection: StoreClient
+  readonly store: Store<Uint8Array>
+  readonly encoding: Encoding
+  readonly isJson: boolean
+  /** Aborts when the command is interrupted. */
+  readonly signal: AbortSignal
+  /** Returns the options for one request: the time that is left, and the signal. */
+  readonly settings: () => { readonly timeoutMs: number; readonly signal: AbortSignal }
+}
+
+/** `incr` cannot change this value. */
+export class NumberError extends Error {
+  override readonly name = 'NumberError'
+  readonly code: 'notANumber' | 'outOfRange'
+  readonly outcome = 'notApplied'
+
+  constructor(code: 'notANumber' | 'outOfRange', message: string) {
+    super(message)
+    this.code = code
+  }
+}
+
+/** The reply if something does not exist. */
+export function missing(what: string, json: object): KvReply {
+  return { output: '', json, complaint: `${what} does not exist` }
+}
+
+export function done(output: Uint8Array | string, json: object): KvReply {
+  return { output, json, complaint: null }
+}
