@@ -2,7 +2,7 @@
 // order at a time, and answers with the result.
 import { connect, createServer } from 'node:net'
 import { join } from 'node:path'
-import { writeCertificates } from '@kontiki/server/internal/commands/certs.js'
+import { writeCertificates } from '@kontiki/server/internal/certificates/authority.js'
 import { connectStore, openAdmin, openStore } from 'kontiki'
 import { tlsFilesIn } from 'kontiki/internal/library/options.js'
 import { etcdPort, get, hosts, ip, port, put, secret, strangerHost } from './network.mjs'

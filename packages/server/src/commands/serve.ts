@@ -10,6 +10,7 @@ import {
   unquoted,
 } from 'kontiki/internal/base/quantities.js'
 import { addressesIn } from 'kontiki/internal/base/server-address.js'
+import { automaticTls } from '../certificates/authority.ts'
 import {
   addressText,
   byteSize,
@@ -31,7 +32,6 @@ import {
   type SettingName,
   serveFlags,
 } from '../service/settings.ts'
-import { automaticTls } from './certs.ts'
 
 /** Several heartbeats fit into an election timeout, so that losing one does no harm. */
 const heartbeatsPerTimeout = 5

@@ -2,6 +2,7 @@
  * `kontiki status`: asks all servers of a cluster for their status, and prints it as a table or as
  * JSON.
  */
+
 import { Command, Option } from 'commander'
 import { bytesCodecs, type Client, openClient, type ServerReport, type ServerStatus } from 'kontiki'
 import {
@@ -15,6 +16,18 @@ import {
 } from '../cli/arguments.ts'
 import { type Column, type Paint, printLines, sizeText, tableLines } from '../cli/output.ts'
 import { interruption, sleep } from '../cli/signals.ts'
+import {
+  answering,
+  type ClusterPart,
+  type ClusterView,
+  clustersIn,
+  clustersLine,
+  following,
+  highest,
+  type ReportedServer,
+  refusedLoginLine,
+  viewOf,
+} from '../diagnosis/cluster-view.ts'
 
 export interface StatusFlags extends ClusterFlags {
   readonly timeout: number
@@ -109,42 +122,12 @@ function jsonOf({ leader, ...view }: ClusterView): object {
   }
 }
 
-/*
- * The view of a cluster, built from the status of each server. It uses only what a server reports
- * about itself: a follower's report does not prove that its leader is running.
- */
+/* Asking the servers. */
 
 export type StatusClient = Pick<
   Client<Uint8Array, Uint8Array, Uint8Array, Uint8Array>,
   'status' | 'close'
 >
-
-/** The status of one server, or the reason why there is none. */
-export interface ReportedServer {
-  /** The server's name. If it has not answered and the command line has no name: its address. */
-  readonly id: string
-  readonly address: string
-  readonly status: ServerStatus | null
-  /** Number of entries that are committed but not applied on this server; null if unknown. */
-  readonly lag: number | null
-  /** Why `status` is null. */
-  readonly error: { readonly code: string; readonly message: string } | null
-}
-
-export interface ClusterView {
-  readonly servers: readonly ReportedServer[]
-  /** The highest reported term; null if no server answers. */
-  readonly term: number | null
-  /**
-   * The server that reports itself as leader of that term, or null. A leader of an earlier term has
-   * been replaced and has not noticed yet.
-   */
-  readonly leader: ServerStatus | null
-  /** According to the leader, or else to the server with the highest commit index. */
-  readonly voters: readonly string[]
-  readonly votersOld: readonly string[] | null
-  readonly learners: readonly string[]
-}
 
 /**
  * Asks all listed servers for their status, and then those that their answers mention: other
@@ -204,90 +187,6 @@ function unasked(reports: readonly ServerReport[]): string[] {
   return [...found]
 }
 
-export function viewOf(reports: readonly ServerReport[]): ClusterView {
-  const statuses = reports.flatMap(({ status }) => (status === null ? [] : [status]))
-  const term = highest(statuses.map((status) => status.term))
-  const commitIndex = highest(statuses.map((status) => status.commitIndex))
-  const leader = statuses.find((status) => status.role === 'leader' && status.term === term)
-  const knowing = leader ?? statuses.find((status) => status.commitIndex === commitIndex)
-  return {
-    servers: reports.map(({ id, address, status, error }) => ({
-      id: status?.id ?? id ?? address,
-      address,
-      status,
-      lag: status === null ? null : Math.max(0, (commitIndex ?? 0) - status.lastApplied),
-      error: error === null ? null : { code: error.code, message: error.message },
-    })),
-    term,
-    leader: leader ?? null,
-    voters: knowing?.voters ?? [],
-    votersOld: knowing?.votersOld ?? null,
-    learners: knowing?.learners ?? [],
-  }
-}
-
-function highest(numbers: readonly number[]): number | null {
-  return numbers.length === 0 ? null : Math.max(...numbers)
-}
-
-/** Returns the voters that answer. */
-export function answering({ servers }: ClusterView, voters: readonly string[]): string[] {
-  return voters.filter((id) => servers.some(({ status }) => status?.id === id))
-}
-
-/** Returns the voters that report this leader, including the leader itself. */
-export function following(view: ClusterView, leader: ServerStatus): string[] {
-  return leader.voters.filter((id) =>
-    view.servers.some(
-      ({ status }) =>
-        status?.id === id && status.leaderId === leader.id && status.term === leader.term,
-    ),
-  )
-}
-
-/** The servers that belong to one cluster, and a view of only these. */
-export interface ClusterPart {
-  readonly clusterId: string
-  readonly ids: readonly string[]
-  readonly view: ClusterView
-}
-
-/**
- * Groups the servers by cluster if they belong to more than one. Terms, logs and leaders of
- * different clusters are unrelated. Servers that do not report a cluster are left out.
- */
-export function clustersIn(reports: readonly ServerReport[]): ClusterPart[] {
-  const byCluster = new Map<string, ServerReport[]>()
-  for (const report of reports) {
-    const clusterId = report.status?.cluster?.clusterId ?? null
-    if (clusterId === null) continue
-    byCluster.set(clusterId, [...(byCluster.get(clusterId) ?? []), report])
-  }
-  if (byCluster.size < 2) return []
-  return [...byCluster].map(([clusterId, own]) => {
-    const view = viewOf(own)
-    return { clusterId, ids: view.servers.map(({ id }) => id), view }
-  })
-}
-
-/** Describes how servers are spread over several clusters, and how to move all into the largest. */
-export function clustersLine(clusters: readonly ClusterPart[]): string {
-  const each = clusters.map(({ clusterId, ids }) => `${clusterId}: ${ids.join(', ')}`)
-  const [largest, ...others] = [...clusters].sort((a, b) => b.ids.length - a.ids.length)
-  const moving = others.flatMap(({ view }) => view.servers)
-  const members = largest?.view.voters ?? []
-  const commands = moving.flatMap(({ id, address }) => {
-    const remove = members.includes(id) ? [`kontiki member remove ${id}`] : []
-    return [...remove, `kontiki member add ${id}=${address}`]
-  })
-  return (
-    `these servers belong to ${clusters.length} clusters: ${each.join('; ')}. To move ` +
-    `${moving.map(({ id }) => id).join(', ')} to cluster ${largest?.clusterId} and discard their ` +
-    'own data, stop them, empty their data directories, start them with --join, and run: ' +
-    commands.join('; ')
-  )
-}
-
 /* The text output: a table, and a summary in words. */
 
 const columns: readonly Column[] = [
@@ -341,15 +240,6 @@ function stateOf(status: ServerStatus, { leader, learners }: ClusterView): strin
   if (status.role === 'leader') return status.id === leader?.id ? 'leader' : 'was leader'
   if (status.role === 'follower' && learners.includes(status.id)) return 'learner'
   return status.role
-}
-
-/** Returns the remedy if a server that may be the leader has refused the login, or else null. */
-export function refusedLoginLine({ leader, servers }: ClusterView): string | null {
-  if (leader !== null || !servers.some(({ error }) => error?.code === 'DENIED')) return null
-  return (
-    'the login was refused, so the leader is unknown; use --user with its password in ' +
-    'KONTIKI_PASSWORD, or --tls with the certificate of a user'
-  )
 }
 
 /** Returns the leader and its followers, or the reason why no leader was found. */

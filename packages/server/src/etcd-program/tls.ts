@@ -10,8 +10,8 @@ import { type DetailedPeerCertificate, getCiphers, type TlsOptions } from 'node:
 import { parseSwitch } from 'kontiki/internal/base/quantities.js'
 import { decodeText } from 'kontiki/internal/disk'
 import { Credentials, type TlsFiles } from 'kontiki/internal/transport'
+import { automaticTls } from '../certificates/authority.ts'
 import { systemReason } from '../cli/errors.ts'
-import { automaticTls } from '../commands/certs.ts'
 import { isPublic } from '../service/ports.ts'
 
 type Flags = ReadonlyMap<string, string>

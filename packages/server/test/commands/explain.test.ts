@@ -5,8 +5,9 @@
 
 import type { ServerReport, ServerStatus } from 'kontiki'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { findings } from '../../src/commands/explain.ts'
-import { statusLines, viewOf } from '../../src/commands/status.ts'
+import { statusLines } from '../../src/commands/status.ts'
+import { viewOf } from '../../src/diagnosis/cluster-view.ts'
+import { findings } from '../../src/diagnosis/findings.ts'
 import { answering, leads, silent, status } from '../statuses.ts'
 import { Store } from '../store.ts'
 

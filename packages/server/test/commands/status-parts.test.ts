@@ -4,18 +4,17 @@ import type { ServerReport, ServerStatus } from 'kontiki'
 import { describe, expect, test } from 'vitest'
 import { duration, durationText } from '../../src/cli/arguments.ts'
 import { noPaint } from '../../src/cli/output.ts'
-import { findingsOf } from '../../src/commands/explain.ts'
-import { encodeValue, forTerminal, jsonValue, onOneLine } from '../../src/commands/kv/command.ts'
+import { encodeValue, forTerminal, jsonValue, onOneLine } from '../../src/commands/kv/values.ts'
 import {
   askAll,
-  clustersIn,
   clustersLines,
   durationOf,
   leaderLine,
   type StatusClient,
   statusLines,
-  viewOf,
 } from '../../src/commands/status.ts'
+import { clustersIn, viewOf } from '../../src/diagnosis/cluster-view.ts'
+import { findingsOf } from '../../src/diagnosis/findings.ts'
 import { answering, leads, silent, status } from '../statuses.ts'
 
 function lines(...reports: readonly ServerReport[]): string[] {

@@ -11,7 +11,7 @@ import { credentialsOf, type TlsSetting } from 'kontiki/internal/library/options
 import { TcpDialer, TcpListener } from 'kontiki/internal/transport'
 import { afterAll, expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
-import { writeCertificates } from '../../src/commands/certs.ts'
+import { writeCertificates } from '../../src/certificates/authority.ts'
 import { flagsFrom, settingsFrom } from '../../src/etcd-program/flags.ts'
 
 const program = fileURLToPath(new URL('../../../../bin/etcd.js', import.meta.url))

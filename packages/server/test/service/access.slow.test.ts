@@ -20,7 +20,7 @@ import {
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
-import { writeCertificates } from '../../src/commands/certs.ts'
+import { writeCertificates } from '../../src/certificates/authority.ts'
 import { serveEtcd } from '../../src/etcd/index.ts'
 import { openStorePage } from '../../src/page/store.ts'
 import { audit } from '../../src/service/audit.ts'

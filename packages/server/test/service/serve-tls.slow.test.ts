@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import type { TLSSocket } from 'node:tls'
 import { expect, onTestFinished, test } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { writeCertificates } from '../../src/commands/certs.ts'
+import { writeCertificates } from '../../src/certificates/authority.ts'
 import { Store } from '../store.ts'
 
 test('servers with --auto-tls form a cluster, which answers only with TLS', async () => {

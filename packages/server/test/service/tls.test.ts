@@ -13,7 +13,7 @@ import { credentialsOf, tlsFilesIn } from 'kontiki/internal/library/options.js'
 import { type Hello, noBoot } from 'kontiki/internal/ports'
 import { Credentials, TcpDialer, TcpListener } from 'kontiki/internal/transport'
 import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { writeCertificates } from '../../src/commands/certs.ts'
+import { writeCertificates } from '../../src/certificates/authority.ts'
 import { serveEtcd } from '../../src/etcd/index.ts'
 
 const host = '127.0.0.1'

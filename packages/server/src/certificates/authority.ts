@@ -1,0 +1,127 @@
+/** A small certificate authority for one cluster, with its keys and certificates in folders. */
+
+import { createPrivateKey, generateKeyPairSync, type KeyObject, X509Certificate } from 'node:crypto'
+import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import type { TlsOptions } from 'node:tls'
+import type { TlsFiles } from 'kontiki'
+import { readTextFile } from 'kontiki/internal/disk'
+import { tlsFilesIn } from 'kontiki/internal/library/options.js'
+import { root } from 'kontiki/internal/store'
+import { clusterOf } from 'kontiki/internal/transport'
+import { systemReason } from '../cli/errors.ts'
+import { authorityName, authorityPurposes, certificateOf, dayMs, purposesOf } from './x509.ts'
+
+/** A server or a client. A client has no host. */
+export interface CertificateHolder {
+  readonly name: string
+  readonly host?: string
+}
+
+const authorityFolder = 'authority'
+const authorityDays = 20 * 365
+
+/** Writes a folder for each holder. Returns a line about each folder. */
+export function writeCertificates(
+  directory: string,
+  holders: readonly CertificateHolder[],
+  days: number,
+  clusterId?: string,
+): string[] {
+  if (holders.some(({ name, host }) => name === root && host !== undefined)) {
+    throw new Error(`a server named ${root} would act as the user ${root}; use another name`)
+  }
+  requireOwnFolders(directory, holders)
+  const authority = openAuthority(join(directory, authorityFolder))
+  const until = new Date(Date.now() + days * dayMs)
+  const lines = holders.map((holder) => {
+    const folder = join(directory, holder.name)
+    const { caFile, certFile, keyFile } = tlsFilesIn(folder)
+    // A renewal changes one file, so a server never reads a certificate with the wrong key.
+    const key = openKey(keyFile)
+    if (!existsSync(caFile)) replace(caFile, authority.certificate)
+    const [purposes, cluster] = [purposesOf(holder.host), clusterId ?? formerCluster(certFile)]
+    replace(certFile, certificateOf(holder.name, key, until, purposes, authority.key, cluster))
+    const kind = holder.host === undefined ? 'client' : 'server'
+    return `${folder}: for the ${kind} ${holder.name}, until ${until.toISOString().slice(0, 10)}`
+  })
+  return [...lines, `${join(directory, authorityFolder)}: signs certificates; keep it secret`]
+}
+
+/** Returns TLS with a new key that is only in memory. It encrypts, and proves nothing. */
+export function automaticTls(protocol: TlsOptions = {}): TlsFiles {
+  const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
+  const name = authorityName(privateKey)
+  const until = new Date(Date.now() + authorityDays * dayMs)
+  const purposes = purposesOf('localhost')
+  const cert = certificateOf(name, privateKey, until, purposes, privateKey)
+  const options = { ...protocol, cert, key: privateKey.export({ type: 'pkcs8', format: 'pem' }) }
+  return { caFile: '', certFile: '', keyFile: '', rules: { options, checksServers: false } }
+}
+
+/** Throws if a folder belongs to another holder, or to an authority that is not there. */
+function requireOwnFolders(directory: string, holders: readonly CertificateHolder[]): void {
+  const taken = new Set([authorityFolder])
+  const authorityKey = join(directory, authorityFolder, 'ca.key')
+  const requireAuthorityOf = (file: string): void => {
+    if (!existsSync(file) || existsSync(authorityKey)) return
+    throw new Error(`${authorityKey} is missing; put it back, or use a new directory`)
+  }
+  requireAuthorityOf(join(directory, authorityFolder, 'ca.crt'))
+  for (const { name, host } of holders) {
+    const { certFile } = tlsFilesIn(join(directory, name))
+    requireAuthorityOf(certFile)
+    const former = existsSync(certFile) ? load(certFile, (pem) => new X509Certificate(pem)) : null
+    const isOtherKind = former !== null && !former.subjectAltName !== (host === undefined)
+    if (taken.has(name) || isOtherKind) throw new Error(`the name ${name} is taken; use another`)
+    taken.add(name)
+  }
+}
+
+/** A renewed certificate stays bound to its cluster. */
+function formerCluster(certFile: string): string {
+  if (!existsSync(certFile)) return ''
+  return clusterOf(load(certFile, (pem) => new X509Certificate(pem)).toLegacyObject())
+}
+
+function openAuthority(folder: string): { key: KeyObject; certificate: string } {
+  const key = openKey(join(folder, 'ca.key'))
+  const path = join(folder, 'ca.crt')
+  if (!existsSync(path)) {
+    const until = new Date(Date.now() + authorityDays * dayMs)
+    replace(path, certificateOf(authorityName(key), key, until, authorityPurposes(), key))
+  }
+  const certificate = load(path, (pem) => new X509Certificate(pem))
+  if (certificate.subject !== `CN=${authorityName(key)}`) {
+    throw new Error(`${folder} is not an authority of kontiki certs; use a new directory`)
+  }
+  return { key, certificate: certificate.toString() }
+}
+
+/** Reads a private key, after creating it if necessary. */
+function openKey(path: string): KeyObject {
+  if (!existsSync(path)) {
+    const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
+    replace(path, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString())
+  }
+  return load(path, createPrivateKey)
+}
+
+function load<Content>(path: string, parse: (pem: string) => Content): Content {
+  try {
+    return parse(readTextFile(path))
+  } catch (error) {
+    throw new Error(`cannot read ${path}: ${systemReason(error)}`)
+  }
+}
+
+/** Writes a file that only this user can read. Readers see the old or the new one as a whole. */
+function replace(path: string, text: string): void {
+  try {
+    mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
+    writeFileSync(`${path}.new`, text, { mode: 0o600, flush: true })
+    renameSync(`${path}.new`, path)
+  } catch (error) {
+    throw new Error(`cannot write ${path}: ${systemReason(error)}`)
+  }
+}

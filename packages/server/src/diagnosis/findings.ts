@@ -1,0 +1,319 @@
+/**
+ * The findings about a cluster, in this order: the leader or what prevents an election, each server
+ * with a problem, and recently refused votes. There are no guesses about the state of a server that
+ * does not answer.
+ */
+
+import type { ServerStatus } from 'kontiki'
+import { majorityOf } from 'kontiki/internal/raft'
+import {
+  answering,
+  type ClusterPart,
+  type ClusterView,
+  clustersLine,
+  following,
+  type ReportedServer,
+  refusedLoginLine,
+} from './cluster-view.ts'
+
+/**
+ * Returns the findings. If the servers belong to several clusters, each cluster is examined alone.
+ */
+export function findingsOf(clusters: readonly ClusterPart[], view: ClusterView): Finding[] {
+  if (clusters.length === 0) return findings(view)
+  const each = clusters.flatMap((cluster) => findings(cluster.view))
+  return [{ server: null, weight: 'fault', text: clustersLine(clusters) }, ...each]
+}
+
+/** Older refusals are left out: they no longer explain the present state. */
+const refusalAgeMaxMs = 60_000
+
+/** A follower with a smaller lag is only waiting for the next messages. */
+const lagWorthTelling = 100
+
+export function findings(view: ClusterView): Finding[] {
+  return [
+    ...leaderFindings(view),
+    ...view.servers.flatMap((server) => serverFindings(server, view)),
+    ...divergence(view),
+    ...refusals(view),
+  ]
+}
+
+function serverFindings(
+  { id, address, status, error }: ReportedServer,
+  view: ClusterView,
+): Finding[] {
+  if (status === null) {
+    if (error?.code === 'DENIED') return [fault(id, `refused the login: ${error.message}`)]
+    const how = error?.code === 'TIMEOUT' ? 'does not answer' : 'cannot be reached'
+    const what = view.voters.includes(id) ? '(a voter) ' : ''
+    return [fault(id, `${what}${how}: ${error?.message ?? address}`)]
+  }
+  return [
+    ...standing(status),
+    ...membership(status),
+    ...diskFindings(status, view),
+    ...standstill(status),
+    ...behind(status, view),
+    ...unheard(status, view),
+  ]
+}
+
+/**
+ * Reports what the server waits for before it takes part, and which servers reject it or are
+ * rejected by it.
+ */
+function standing({ id, cluster }: ServerStatus): Finding[] {
+  if (cluster === null) return []
+  const { waiting, refusals: refused } = cluster
+  const lines = waiting === null ? refused : [waiting, ...refused]
+  return lines.map((line) => fault(id, `reports: ${line}`))
+}
+
+function membership({ id, part, cluster, voters }: ServerStatus): Finding[] {
+  if (cluster !== null && cluster.waiting !== null) return []
+  switch (part) {
+    case 'voter':
+      return []
+    case 'learner':
+      return [note(id, 'is a learner: it receives the log, but does not vote')]
+    case 'joining':
+      return [fault(id, `waits to be added to a cluster: ${heard(voters)}`)]
+    case 'removed':
+      return [note(id, 'was removed from the cluster, and can be shut down')]
+  }
+}
+
+/** Describes what a server that waits to be added has heard from the cluster. */
+function heard(voters: readonly string[]): string {
+  if (voters.length === 0) return 'no server has contacted it'
+  return `it is not a member of the cluster of ${voters.join(', ')}; run kontiki member add`
+}
+
+/** Reports a server whose disk is slow to store its entries. */
+function standstill({ id, savesPending, lastLogIndex, durableIndex }: ServerStatus): Finding[] {
+  const unsaved = lastLogIndex - durableIndex
+  if (savesPending === 0 || unsaved < lagWorthTelling) return []
+  const text = `waits for its disk: ${unsaved} entries are not durable, in ${savesPending} writes`
+  return [fault(id, text)]
+}
+
+function behind(status: ServerStatus, { leader }: ClusterView): Finding[] {
+  const { id, lastApplied, lastLogIndex } = status
+  if (leader === null || id === leader.id) return []
+  const lag = leader.commitIndex - lastApplied
+  if (lag < lagWorthTelling) return []
+  const known = leader.peers?.find((peer) => peer.id === id)
+  if (known === undefined) {
+    return [
+      fault(id, `is ${lag} entries behind: it is not a member of the cluster of ${leader.id}`),
+    ]
+  }
+  if (known.install !== null) {
+    const { bytes, bytesTotal } = known.install
+    const text = `is ${lag} entries behind, and receives a snapshot, since the log begins later`
+    return [note(id, `${text}: ${bytes} of ${bytesTotal} bytes so far`)]
+  }
+  if (lastLogIndex - lastApplied > lag / 2) {
+    return [note(id, `is ${lag} entries behind: it has received them, and is applying them`)]
+  }
+  const { contactMs, nextIndex, matchIndex } = known
+  const contact =
+    contactMs === null ? 'has never answered' : `last answered ${seconds(contactMs)} ago`
+  const sent = `${leader.id} has sent entries up to ${nextIndex - 1}`
+  const text = `is ${lag} entries behind: ${sent}; it has acknowledged ${matchIndex}`
+  return [note(id, `${text}, and ${contact}`)]
+}
+
+/** Reports a server that does not hear the existing leader. */
+function unheard(status: ServerStatus, { leader }: ClusterView): Finding[] {
+  const { id, part, leaderId, role, term, leaderContactMs, electionTimeoutMs } = status
+  if (leader === null || id === leader.id || part === 'joining' || part === 'removed') return []
+  if (role === 'leader') {
+    return [
+      note(
+        id,
+        `still acts as leader of term ${term}, and has not heard from ${leader.id}, the new leader`,
+      ),
+    ]
+  }
+  const hears = leaderId === leader.id && term === leader.term
+  const isLate = leaderContactMs === null || leaderContactMs > electionTimeoutMs[1]
+  if (hears && !isLate) return []
+  const when =
+    leaderContactMs === null ? 'has never heard from a leader' : lastHeard(leaderContactMs)
+  const contact = leader.peers?.find((peer) => peer.id === id)?.contactMs ?? null
+  const side =
+    contact !== null && contact <= electionTimeoutMs[1]
+      ? `gets its answers: messages from ${leader.id} arrive late`
+      : 'gets no answers: check the network between them'
+  return [fault(id, `${when}; ${leader.id} leads, and ${side}`)]
+}
+
+function lastHeard(ms: number): string {
+  return `last heard from a leader ${seconds(ms)} ago`
+}
+
+/** Reports servers that have applied the same entries and have different digests. */
+function divergence({ servers }: ClusterView): Finding[] {
+  const byIndex = new Map<number, ServerStatus[]>()
+  for (const { status } of servers) {
+    if (status === null || status.part === 'joining') continue
+    byIndex.set(status.lastApplied, [...(byIndex.get(status.lastApplied) ?? []), status])
+  }
+  return [...byIndex].flatMap(([index, statuses]) => {
+    const digests = new Map<string, string[]>()
+    for (const { digest, id } of statuses) digests.set(digest, [...(digests.get(digest) ?? []), id])
+    if (digests.size < 2) return []
+    const groups = [...digests].map(([digest, ids]) => `${ids.join(', ')} (${digest})`).join('; ')
+    return [fault(null, `the states of the servers differ after entry ${index}: ${groups}`)]
+  })
+}
+
+function refusals({ servers }: ClusterView): Finding[] {
+  return servers.flatMap(({ id, status }) =>
+    (status?.recent ?? [])
+      .filter(({ kind, agoMs }) => kind === 'voteRefused' && agoMs <= refusalAgeMaxMs)
+      .map(({ text, agoMs, count }) => {
+        const often = count === 1 ? '' : `, ${count} times`
+        return note(id, `${text} (${seconds(agoMs)} ago${often})`)
+      }),
+  )
+}
+
+/*
+ * The leader. If there is none, the reason is one of these: too few voters answer, an election is
+ * in progress, or the candidates cannot win because other voters have more up-to-date logs.
+ */
+
+export function leaderFindings(view: ClusterView): Finding[] {
+  const { leader, servers } = view
+  if (leader !== null) return [led(view, leader)]
+  const refused = refusedLoginLine(view)
+  if (refused !== null) return [fault(null, refused)]
+  const statuses = servers.flatMap(({ status }) => (status === null ? [] : [status]))
+  if (statuses.length === 0) return [fault(null, 'there is no leader: no server answers')]
+  const groups = view.votersOld === null ? [view.voters] : [view.voters, view.votersOld]
+  const missing = groups.flatMap((group) => missingIn(view, group))
+  if (missing.length > 0) return missing
+  const intro = fault(null, `there is no leader in term ${view.term}, though a majority answers`)
+  return [intro, ...elections(view, statuses)]
+}
+
+function led(view: ClusterView, leader: ServerStatus): Finding {
+  const followers = following(view, leader)
+  const { id, term, voters, peers } = leader
+  const size = voters.length
+  const text = `${id} leads in term ${term}, with ${followers.length} of ${size} voters`
+  const heard = (peers ?? []).filter(({ id: peer, contactMs }) => {
+    return voters.includes(peer) && contactMs !== null && contactMs <= leader.electionTimeoutMs[1]
+  })
+  const itself = voters.includes(id) ? 1 : 0
+  const majority = majorityOf(size)
+  if (heard.length + itself >= majority) return note(null, text)
+  return fault(null, `${text}, but too few answer it to commit anything: ${majority} are needed`)
+}
+
+function missingIn(view: ClusterView, group: readonly string[]): Finding[] {
+  const there = answering(view, group)
+  const needed = majorityOf(group.length)
+  if (group.length > 0 && there.length >= needed) return []
+  if (group.length === 0) {
+    return [fault(null, 'there is no leader: no server that answers knows the voters')]
+  }
+  const gone = group.filter((id) => !there.includes(id))
+  const list = `${there.length} of ${group.length} voters answer, and ${needed} are needed`
+  const remedy = `start ${needed - there.length} of ${gone.join(', ')}`
+  return [fault(null, `there is no leader: ${list}; ${remedy}`)]
+}
+
+/**
+ * Reports which voters can win the election, which are candidates, and which still wait for a
+ * leader.
+ */
+function elections(view: ClusterView, statuses: readonly ServerStatus[]): Finding[] {
+  const voters = statuses.filter(({ id }) => view.voters.includes(id))
+  const [best, ...rest] = [...voters].sort(byLog)
+  if (best === undefined) return []
+  const equals = [best, ...rest.filter((other) => byLog(best, other) === 0)]
+  return [electable(equals, voters), ...voters.flatMap((status) => trying(status, equals))]
+}
+
+/** Sorts the most up-to-date log first (§3.6.1). */
+function byLog(one: ServerStatus, other: ServerStatus): number {
+  return other.lastLogTerm - one.lastLogTerm || other.lastLogIndex - one.lastLogIndex
+}
+
+function electable(best: readonly ServerStatus[], voters: readonly ServerStatus[]): Finding {
+  const names = best.map(({ id }) => id).join(', ')
+  const [{ lastLogIndex, lastLogTerm }] = best as readonly [ServerStatus]
+  if (best.length === voters.length) {
+    return note(null, `any of ${names} can win the election: their logs are equal`)
+  }
+  const log = `the most up-to-date log (to ${lastLogIndex}@${lastLogTerm})`
+  return note(null, `${names} can win every vote, with ${log}`)
+}
+
+function trying(status: ServerStatus, best: readonly ServerStatus[]): Finding[] {
+  const { id, role, leaderId, leaderContactMs, electionTimeoutMs, lastLogIndex, lastLogTerm } =
+    status
+  const [least, most] = electionTimeoutMs
+  if (role === 'follower') {
+    const heard = leaderContactMs === null ? '' : `, last heard ${seconds(leaderContactMs)} ago`
+    const awaited = leaderId === null ? 'a leader' : `${leaderId}${heard}`
+    const when = `after ${seconds(least)} to ${seconds(most)} without a leader`
+    return [note(id, `waits for ${awaited}; ${when} it starts an election`)]
+  }
+  const canWin = best.some((one) => one.id === id)
+  const log = canWin ? '' : `, but its log is behind: it ends at ${lastLogIndex}@${lastLogTerm}`
+  const what = role === 'preCandidate' ? 'asks for pre-votes' : 'asks for votes'
+  return [note(id, `${what}${log}`)]
+}
+
+/* Full or hanging disks, and their effect on the cluster. */
+
+export function diskFindings(status: ServerStatus, { leader }: ClusterView): Finding[] {
+  const { id, disk, savesPending } = status
+  switch (disk) {
+    case 'full':
+      return [fault(id, `disk full: ${whatFullMeans(status, leader)}; free some space`)]
+    case 'silent':
+      return [
+        fault(id, `disk hangs: no write has completed recently, and ${savesPending} are waiting`),
+      ]
+    default:
+      return []
+  }
+}
+
+function whatFullMeans({ id, voters }: ServerStatus, leader: ServerStatus | null): string {
+  if (leader?.id === id) return 'it leads, rejects commands, and knows no server with free space'
+  const full = (leader?.peers ?? []).filter((peer) => peer.diskIsFull && voters.includes(peer.id))
+  const most = Math.floor((voters.length - 1) / 2)
+  if (leader === null || full.length <= most) return 'it stores no more commands'
+  return `too many voters have this problem, so ${leader.id}, the leader, rejects commands`
+}
+
+/* Findings. */
+
+export interface Finding {
+  /** The server that the finding is about; null if it is about the cluster. */
+  readonly server: string | null
+  /** `fault`: needs attention. `note`: an explanation, or a temporary state. */
+  readonly weight: 'fault' | 'note'
+  readonly text: string
+}
+
+export function fault(server: string | null, text: string): Finding {
+  return { server, weight: 'fault', text }
+}
+
+export function note(server: string | null, text: string): Finding {
+  return { server, weight: 'note', text }
+}
+
+/** Formats a time span in seconds. */
+export function seconds(ms: number): string {
+  return `${(ms / 1000).toFixed(ms < 10_000 ? 1 : 0)} s`
+}
