@@ -6,11 +6,14 @@ import { pathToFileURL } from 'node:url'
 
 const [root, text] = process.argv.slice(2)
 const { overrides, from, to } = JSON.parse(text)
-const { runSeed } = await import(pathToFileURL(join(root, 'packages/testing/dist/sim/run.js')).href)
+const load = (path) => import(pathToFileURL(join(root, 'packages/testing/dist', path)).href)
+const run = overrides.programs
+  ? (await load('programs/index.js')).runWithPrograms
+  : (await load('sim/run.js')).runSeed
 
 let found = null
 for (let seed = from; seed <= to && found === null; seed++) {
-  const { failure } = runSeed(seed, overrides)
+  const { failure } = await run(seed, overrides)
   if (failure !== null) found = { seed, broken: failure.broken, detail: failure.detail }
 }
 process.stdout.write(`${JSON.stringify({ found })}\n`)

@@ -14,7 +14,7 @@ import { mutantsOfReads } from './reads.mjs'
 import { mutantsOfRebuild } from './rebuild.mjs'
 import { mutantsOfSessions } from './sessions.mjs'
 import { mutantsOfSnapshots } from './snapshots.mjs'
-import { mutantsOfTheStore } from './store.mjs'
+import { mutantsOfPrograms, mutantsOfTheStore } from './store.mjs'
 import { mutantsOfTls } from './tls.mjs'
 
 /**
@@ -41,6 +41,7 @@ export const chapters = [
   { title: 'Sessions and the service:', mutants: mutantsOfSessions },
   { title: 'Reads, leases and the client:', mutants: mutantsOfReads },
   { title: 'The store, its watches and leases:', mutants: mutantsOfTheStore },
+  { title: 'What programs see of the library:', mutants: mutantsOfPrograms },
   { title: 'Rolling deploys, the quota and backups:', mutants: mutantsOfOperation },
   { title: 'Users and permissions:', mutants: mutantsOfAccess },
   { title: 'Servers whose states have parted:', mutants: mutantsOfDigests },

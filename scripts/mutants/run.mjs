@@ -195,9 +195,12 @@ function tell(folder, seed, overrides) {
   const foreign = overrides.foreign == null ? [] : ['--foreign', String(overrides.foreign)]
   const minutes = ['--minutes', String(overrides.safetyMs / 60_000)]
   const members = overrides.members === true ? ['--members'] : []
-  const options = [...servers, ...foreign, ...minutes, ...members]
+  const programs = overrides.programs === true ? ['--programs'] : []
+  const options = [...servers, ...foreign, ...minutes, ...members, ...programs]
   const args = ['bin/kontiki.js', 'sim', '--seed', String(seed), ...options]
   spawnSync(process.execPath, args, { cwd: folder, stdio: ['ignore', 'inherit', 'inherit'] })
+  // Scenarios have no programs.
+  if (overrides.programs === true) return
   const job = JSON.stringify({
     seed,
     servers: overrides.servers ?? 3,

@@ -300,3 +300,99 @@ const apiOfEtcd = [
 
 /** @type {import('./list.mjs').Mutant[]} */
 export const mutantsOfTheStore = [...revisions, ...watchesOfStore, ...leasesOfStore, ...apiOfEtcd]
+
+const library = (name) => `packages/kontiki/src/library/${name}.ts`
+const ofPrograms = { programs: true }
+
+const withoutGuard = {
+  file: library('locks'),
+  replace: '        void guard(connection, queue, entered, lease)\n',
+  by: '',
+}
+
+/** @type {import('./list.mjs').Mutant[]} */
+export const mutantsOfPrograms = [
+  {
+    name: 'lock-without-its-key',
+    edits: [
+      withoutGuard,
+      { file: library('locks'), replace: '        place = entered\n', by: '' },
+      { file: library('lock-queue'), replace: '      if (!succeeded) return null\n', by: '' },
+    ],
+    bug: 'a candidate never reads its own key again: after a deletion, a lock has two holders',
+    overrides: ofPrograms,
+  },
+  {
+    name: 'holder-without-a-watch',
+    ...withoutGuard,
+    bug: 'a holder learns of the deletion of its key only with the next renewal',
+    overrides: ofPrograms,
+  },
+  {
+    name: 'shared-object-copied',
+    file: library('state-tree'),
+    replace: '  seen.add(value)\n',
+    by: '',
+    bug: 'an object in two Maps is restored as two objects: servers differ after a snapshot',
+    overrides: ofPrograms,
+  },
+  {
+    name: 'watch-from-before-the-restart',
+    file: library('store-member'),
+    replace: 'this.seenRevision === 0 ? super.nextRevision(signal) : this.revision + 1',
+    by: 'this.revision + 1',
+    bug: 'a watch that is opened before the log is applied again reports old changes as new',
+    overrides: ofPrograms,
+  },
+  {
+    name: 'watch-loses-its-place',
+    file: watch,
+    replace: 'return this.#result(changes, this.#from)',
+    by: 'return this.#result(changes, { ...this.#from, skip: 0 })',
+    bug: 'a server that is behind makes a remote watch repeat the first changes of a revision',
+    overrides: ofPrograms,
+  },
+  {
+    name: 'interval-dropped-in-silence',
+    edits: [
+      { file: library('every'), replace: '{ timeoutMs: Infinity, signal }', by: '{ signal }' },
+      { file: library('every'), replace: "error.outcome !== 'notApplied'", by: 'false' },
+    ],
+    bug: 'an interval is recorded, the answer is lost, and there is neither a run nor an error',
+    overrides: ofPrograms,
+  },
+  {
+    name: 'interval-run-twice',
+    edits: [
+      {
+        file: library('every'),
+        replace: '    const now = this.#connection.runtime.date()\n',
+        by: '',
+      },
+      {
+        file: library('every'),
+        replace: '    const [last] = (',
+        by: '    const now = this.#connection.runtime.date()\n    const [last] = (',
+      },
+      { file: library('every'), replace: '[exists(held), isUnchanged]', by: '[isUnchanged]' },
+    ],
+    bug: 'after a long outage, a newer record counts as a wrong clock, and an interval runs again',
+    overrides: ofPrograms,
+  },
+  {
+    name: 'close-keeps-leases',
+    file: library('store-connection'),
+    replace: 'if (this.#leases.size > 0) {',
+    by: 'if (false) {',
+    bug: 'a lock stays taken for its time to live after its holder has closed the store',
+    overrides: ofPrograms,
+  },
+  {
+    name: 'recovery-repeats-revisions',
+    file: 'packages/server/src/commands/recover.ts',
+    replace: 'withRevision(content, bumpRevision === null ? index : revision + bumpRevision)',
+    by: 'content',
+    bug: 'a recovered store repeats fencing tokens, and open watches miss changes',
+    overrides: ofPrograms,
+  },
+]

@@ -78,6 +78,8 @@ type Step = RangeRequest | PutRequest | DeleteRequest | Branch
 export interface StoreSizes {
   readonly blockUnits: number
   readonly leafKeys: number
+  /** The size of one answer to a remote watch. */
+  readonly changesBytes?: number
 }
 
 /**
@@ -228,7 +230,7 @@ export class StoreMachine implements ByteMachine {
       case 'stats':
         return { kind: 'stats', ...this.describe() }
       case 'changes':
-        return new ChangesQuery(this.watches, query, () => {}).takeAll()
+        return new ChangesQuery(this.watches, query, () => {}, this.#sizes.changesBytes).takeAll()
       default:
         return this.#operate(query)
     }
@@ -265,7 +267,7 @@ export class StoreMachine implements ByteMachine {
     const [by, rest] = splitPrincipal(bytes)
     const query = decodeStoreQuery(rest)
     if (query?.kind !== 'changes') return { take: () => this.query(bytes), close: () => {} }
-    const changes = new ChangesQuery(this.watches, query, ready)
+    const changes = new ChangesQuery(this.watches, query, ready, this.#sizes.changesBytes)
     return {
       take: () => {
         const denial = this.access.refusalOf(by, query)

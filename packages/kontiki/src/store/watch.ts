@@ -352,8 +352,15 @@ export class ChangesQuery {
   readonly #ready: () => void
   readonly #watch: Watch
   readonly #compactRevision: number
+  readonly #bytesMax: number
 
-  constructor(watches: Watches, { keys, from }: ChangesRequest, ready: () => void) {
+  constructor(
+    watches: Watches,
+    { keys, from }: ChangesRequest,
+    ready: () => void,
+    bytesMax: number = changesBytesMax,
+  ) {
+    this.#bytesMax = bytesMax
     this.#watches = watches
     this.#from = from
     this.#ready = ready
@@ -399,7 +406,7 @@ export class ChangesQuery {
       for (const [at, { entry }] of message.changes.entries()) {
         if (at < reported) continue
         bytes += entry.key.length + entry.value.length + changeBytes
-        if (bytes > changesBytesMax && changes.length > 0) {
+        if (bytes > this.#bytesMax && changes.length > 0) {
           return this.#result(changes, { revision, skip: at })
         }
         changes.push(entry)

@@ -2,16 +2,17 @@
  * A thread of `kontiki sim --jobs`: runs each seed that it receives, and answers with its counts.
  */
 import { parentPort, workerData } from 'node:worker_threads'
-import { type Overrides, runSeed, Summary, type SummaryCounts } from '../sim/index.ts'
+import { runWithPrograms } from '../programs/index.ts'
+import { type Overrides, Summary, type SummaryCounts } from '../sim/index.ts'
 
 /** The counts of a run, without its story: a failed seed is repeated to get that. */
 export interface SeedReport extends SummaryCounts {
   readonly hasFailed: boolean
 }
 
-parentPort?.on('message', (seed: number) => {
+parentPort?.on('message', async (seed: number) => {
   const summary = new Summary()
-  const result = runSeed(seed, workerData as Overrides)
+  const result = await runWithPrograms(seed, workerData as Overrides)
   summary.add(result)
   const { marks, ...counts } = summary
   const hasFailed = result.failure !== null

@@ -8,6 +8,7 @@ import { Worker } from 'node:worker_threads'
 import { duration, wholeNumber } from '@kontiki/server/internal/cli/arguments.js'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { parseDuration } from 'kontiki/internal/base/quantities.js'
+import { runWithPrograms } from '../programs/index.ts'
 import {
   type FaultKind,
   faultNames,
@@ -15,7 +16,6 @@ import {
   type Overrides,
   type RunResult,
   replayCommand,
-  runSeed,
   Summary,
   tellStory,
   traceHeading,
@@ -36,6 +36,7 @@ interface SimOptions {
   readonly workload?: WorkloadKind
   readonly faults?: readonly FaultKind[]
   readonly members?: true
+  readonly programs?: true
   readonly expectKnown?: true
   readonly jobs: number
   readonly trace?: true
@@ -98,6 +99,12 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
       'test only membership and admission (default: in addition, for every fifth seed)',
     )
     .addOption(
+      new Option(
+        '--programs',
+        'test only programs that use the store (default: in addition, for every second seed)',
+      ).conflicts(['members', 'foreign', 'workload', 'faults']),
+    )
+    .addOption(
       new Option('--jobs <count>', 'number of threads that run seeds in parallel')
         .argParser(wholeNumber(1, jobsMax))
         .default(1)
@@ -106,19 +113,7 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
     .option('--trace', 'print every event')
     .option('--json', 'print one JSON object')
     .action(async (options: SimOptions, command: Command) => {
-      const { servers, foreign } = options
-      if (servers !== undefined && foreign !== undefined && foreign > servers) {
-        command.error(`error: --foreign ${foreign} is more than --servers ${servers}`)
-      }
-      if (options.workload === 'sessions' && (foreign ?? 0) > 0) {
-        command.error(
-          'error: --foreign cannot be used with --workload sessions: such servers have no sessions',
-        )
-      }
-      if (options.protocol === 'alpo') checkForAlpo(options, alpo?.faults ?? [], command)
-      else if (options.expectKnown === true) {
-        command.error('error: --expect-known needs --protocol alpo')
-      }
+      checkOptions(options, alpo, command)
       process.exitCode = (await simulate(options, alpo)) ? 0 : 1
     })
   return alpo === null ? command : withProtocols(command)
@@ -134,15 +129,33 @@ function withProtocols(command: Command): Command {
     .option('--expect-known', "exit with status 0 if exactly ALPO's three known errors are found")
 }
 
+/** Rejects options that contradict each other. */
+function checkOptions(options: SimOptions, alpo: AlpoSimulation | null, command: Command): void {
+  const { servers, foreign } = options
+  if (servers !== undefined && foreign !== undefined && foreign > servers) {
+    command.error(`error: --foreign ${foreign} is more than --servers ${servers}`)
+  }
+  if (options.workload === 'sessions' && (foreign ?? 0) > 0) {
+    command.error(
+      'error: --foreign cannot be used with --workload sessions: such servers have no sessions',
+    )
+  }
+  if (options.protocol === 'alpo') checkForAlpo(options, alpo?.faults ?? [], command)
+  else if (options.expectKnown === true) {
+    command.error('error: --expect-known needs --protocol alpo')
+  }
+}
+
 /** Rejects options that ALPO does not have. */
 function checkForAlpo(
-  { faults, foreign, jobs }: SimOptions,
+  { faults, foreign, jobs, programs }: SimOptions,
   alpoFaults: readonly FaultKind[],
   command: Command,
 ): void {
   const unknown = faults?.find((kind) => !alpoFaults.includes(kind))
   if (unknown !== undefined) command.error(`error: the simulation of ALPO has no fault ${unknown}`)
   if (foreign !== undefined) command.error('error: --foreign cannot be used with --protocol alpo')
+  if (programs === true) command.error('error: --programs cannot be used with --protocol alpo')
   if (jobs > 1) command.error('error: --jobs cannot be used with --protocol alpo')
 }
 
@@ -171,6 +184,7 @@ async function simulate(options: SimOptions, alpo: AlpoSimulation | null): Promi
     faults: options.faults ?? null,
     workload: options.workload ?? null,
     members: options.members ?? null,
+    programs: options.programs ?? null,
   }
   const summary = new Summary()
   const startedAt = performance.now()
@@ -181,21 +195,21 @@ async function simulate(options: SimOptions, alpo: AlpoSimulation | null): Promi
   const failed =
     options.jobs > 1
       ? await runInThreads(options, overrides, summary, seconds)
-      : runHere(options, overrides, summary, seconds)
+      : await runHere(options, overrides, summary, seconds)
   if (process.stderr.isTTY) process.stderr.write('\r\u001b[K')
   report(summary, failed, seconds(), options)
   return failed === null
 }
 
 /** Runs the seeds in this process, one after another. Returns the first failure, or null. */
-function runHere(
+async function runHere(
   options: SimOptions,
   overrides: Overrides,
   summary: Summary,
   seconds: () => number,
-): RunResult | null {
+): Promise<RunResult | null> {
   for (const seed of seedsOf(options, seconds)) {
-    const result = run(seed, overrides, options)
+    const result = await run(seed, overrides, options)
     summary.add(result)
     if (result.failure !== null) return result
     progress(summary, seconds())
@@ -236,7 +250,7 @@ async function runInThreads(
     for (const worker of workers) void worker.terminate()
   }
   if (failedSeed === Number.POSITIVE_INFINITY) return null
-  const result = runSeed(failedSeed, overrides)
+  const result = await runWithPrograms(failedSeed, overrides)
   if (result.failure !== null) return result
   throw new Error(`seed ${failedSeed} failed in another thread, but not when it was repeated`)
 }
@@ -257,15 +271,20 @@ function* seedsOf(options: SimOptions, seconds: () => number): Generator<number>
   }
 }
 
-function run(seed: number, overrides: Overrides, { trace, json }: SimOptions): RunResult {
-  if (trace === undefined || json !== undefined) return runSeed(seed, overrides)
+async function run(
+  seed: number,
+  overrides: Overrides,
+  { trace, json }: SimOptions,
+): Promise<RunResult> {
+  if (trace === undefined || json !== undefined) return runWithPrograms(seed, overrides)
   let isFirst = true
-  const result = runSeed(seed, overrides, (event) => {
+  const result = await runWithPrograms(seed, overrides, (event) => {
     if (isFirst) console.log(traceHeading(Array.from({ length: 9 }, (_, i) => `s${i + 1}`)))
     isFirst = false
     console.log(traceLine(event))
   })
   for (const line of result.members?.told ?? []) console.log(line)
+  for (const line of result.programs?.told ?? []) console.log(line)
   return result
 }
 

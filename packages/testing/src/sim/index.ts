@@ -1,6 +1,7 @@
 /** The simulator; see docs/internals/simulation.md. `simulation.ts` publishes a part of it. */
 export type { Invariant } from './checkers/index.ts'
 export { InvariantError } from './checkers/index.ts'
+export type { CrashKind } from './disk/disk.ts'
 export { faultNames, isFaultKind } from './faults/faults.ts'
 export type {
   ConnectionOptions,
@@ -13,7 +14,7 @@ export { parseScenario, runScenario, ScenarioError } from './scenario/index.ts'
 export { defaultHunt, hunt, writeScenario } from './shrink/index.ts'
 export { replayCommand, tellStory } from './story.ts'
 export type { Overrides } from './swarm.ts'
-export type { TestClusterOptions } from './test-cluster/test-cluster.ts'
+export type { ServerProgram, TestClusterOptions, TestServer } from './test-cluster/test-cluster.ts'
 export { TestCluster, Unrest } from './test-cluster/test-cluster.ts'
 export type { Mark } from './trace/coverage.ts'
 export { Marks, markNames } from './trace/coverage.ts'

@@ -53,6 +53,8 @@ export interface RunResult extends Counts {
   readonly world: World
   /** Null if this seed does not run the members' world. */
   readonly members: MembersWorld | null
+  /** The run of programs that use the store, if `kontiki sim` has added one. */
+  readonly programs?: { readonly failure: Failure | null; readonly told: readonly string[] }
 }
 
 const membersEverySeeds = 5
@@ -73,7 +75,8 @@ export function runSeed(
 ): RunResult {
   const world = new World(seed, (random) => drawOptions(random, overrides), sink)
   const nemesis = new RaftNemesis(world)
-  const healedMs = overrides.members === true ? null : play(world, nemesis)
+  const isLeftOut = overrides.members === true || overrides.programs === true
+  const healedMs = isLeftOut ? null : play(world, nemesis)
   const members =
     world.failure === null && playsMembers(seed, overrides)
       ? new MembersWorld(seed, world.marks)
@@ -130,11 +133,11 @@ function play(world: World, nemesis: RaftNemesis): Milliseconds | null {
  */
 function playsMembers(
   seed: number,
-  { members, servers, foreign, faults, workload }: Overrides,
+  { members, servers, foreign, faults, workload, programs }: Overrides,
 ): boolean {
   if (members != null) return members
   const isPlain = [servers, foreign, faults, workload ?? null].every((wish) => wish === null)
-  return isPlain && seed % membersEverySeeds === 0
+  return isPlain && programs !== true && seed % membersEverySeeds === 0
 }
 
 /** Sends the clients' proposals until the safety phase ends. */

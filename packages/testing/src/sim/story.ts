@@ -14,21 +14,25 @@ const toldMax = 80
 /** Number of events considered before idle ones are removed. */
 const lookedAtMax = 2000
 
+/** The runs that follow that of the cluster for some seeds. */
+const addedRuns = ['members', 'programs'] as const
+
 /**
  * Returns the command that repeats the run.
  *
  * @example
  * ```ts
- * replayCommand(runSeed(7, overrides)) // 'bin/kontiki.js sim --seed 7 --minutes 0.5'
+ * replayCommand(runSeed(7, overrides)) // 'kontiki sim --seed 7 --minutes 0.5'
  * ```
  */
 export function replayCommand({ seed, overrides }: Pick<RunResult, 'seed' | 'overrides'>): string {
-  const words = ['bin/kontiki.js sim', `--seed ${seed}`]
+  const words = ['kontiki sim', `--seed ${seed}`]
   if (overrides.servers !== null) words.push(`--servers ${overrides.servers}`)
   if (overrides.foreign !== null) words.push(`--foreign ${overrides.foreign}`)
   words.push(`--minutes ${overrides.safetyMs / 60_000}`)
   if (overrides.workload != null) words.push(`--workload ${overrides.workload}`)
   if (overrides.members === true) words.push('--members')
+  if (overrides.programs === true) words.push('--programs')
   if (overrides.faults !== null) words.push(`--faults ${overrides.faults.join(',') || 'none'}`)
   return words.join(' ')
 }
@@ -43,11 +47,12 @@ export function replayCommand({ seed, overrides }: Pick<RunResult, 'seed' | 'ove
  * ```
  */
 export function tellStory(result: RunResult, commit: string | null): string {
-  const { failure, seed, members, overrides } = result
+  const { failure, seed, overrides } = result
   if (failure === null) return `seed ${seed} passed`
-  const isOfMembers = members?.failure != null
-  const replayed = isOfMembers ? { ...overrides, members: true } : overrides
-  const part = isOfMembers ? 'the test of members' : 'simulated time'
+  const added = addedRuns.find((name) => result[name]?.failure != null)
+  const replayed = added === undefined ? overrides : { ...overrides, [added]: true }
+  const part = added === undefined ? 'simulated time' : `the test of ${added}`
+  const told = added === undefined ? undefined : result[added]?.told
   const lines = [
     `seed ${seed} failed after ${(failure.atMs / 1000).toFixed(3)} s of ${part}`,
     '',
@@ -55,7 +60,7 @@ export function tellStory(result: RunResult, commit: string | null): string {
     `  seen     ${failure.detail}`,
     `  code     ${commit ?? 'unknown'}`,
     `  replay   ${replayCommand({ seed, overrides: replayed })} --trace`,
-    ...(isOfMembers ? ['', ...members.told.slice(-toldMax)] : clusterLines(result)),
+    ...(told === undefined ? clusterLines(result) : ['', ...told.slice(-toldMax)]),
   ]
   if (failure.stack !== null) lines.push('', failure.stack)
   return lines.join('\n')

@@ -12,22 +12,26 @@ import {
   channelsOver,
   type OpenChannel,
 } from 'kontiki/internal/client'
+import type { SnapshotStore } from 'kontiki/internal/ports'
 import {
   type Configuration,
+  type Entry,
   type Milliseconds,
   makeConfiguration,
   type RaftOptions,
   type ServerId,
+  type Term,
 } from 'kontiki/internal/raft'
 import {
   clientListener,
   type GivenServiceOptions,
   type GivenSnapshotOptions,
   Replica,
+  type ServerRole,
 } from 'kontiki/internal/server'
 import type { ByteMachine } from 'kontiki/internal/state-machine'
-import { openSegmentedLog } from 'kontiki/internal/storage'
-import { type CrashKind, SimDisk } from '../disk/disk.ts'
+import { openSegmentedLog, type SegmentedLog } from 'kontiki/internal/storage'
+import { type CrashKind, type Schedule, SimDisk } from '../disk/disk.ts'
 import { DiskSession } from '../disk/session.ts'
 import { SimConnections } from '../network/connections.ts'
 import { faultless, type Link, SimNetwork } from '../network/messages.ts'
@@ -54,6 +58,16 @@ export interface TestClusterOptions {
   readonly trace: ((line: string) => void) | null
 }
 
+/** The program around a server: it shares the server's process, and so its faults. */
+export interface ServerProgram {
+  roleChanged(role: ServerRole, term: Term, why: string): void
+  leaderChanged(leaderId: ServerId | null, term: Term): void
+  applied(entry: Entry): void
+  crash(kind: CrashKind): void
+  pause(): void
+  resume(): void
+}
+
 /** The client's host name. */
 export const clientHost = 'client'
 
@@ -76,10 +90,10 @@ export class TestCluster extends Simulation {
   failure: { readonly problem: string; readonly cause: Error | null } | null = null
   /** The hosts of the clients, which a partition can name. */
   readonly clientHosts: string[] = [clientHost]
-  /** Called with the term of a server that becomes leader, and with null for its other roles. */
-  onLead: (id: ServerId, term: number | null) => void = () => {}
+  /** Called after each start of a server. */
+  onStart: (server: TestServer) => void = () => {}
   readonly #network: SimNetwork<Packet>
-  readonly #agreement: Agreement
+  #agreement: Agreement
   readonly #places = new Map<ServerId, number>()
   #cutLinks: Link[] = []
   #blocked: [string, string][] = []
@@ -125,7 +139,9 @@ export class TestCluster extends Simulation {
     const groupOf = (name: string): number => groups.findIndex((group) => group.includes(name))
     for (const { id } of this.servers) {
       for (const other of this.servers) {
-        if (groupOf(id) !== groupOf(other.id)) this.#cutLinks.push(this.#link(id, other.id))
+        if (groupOf(id) === groupOf(other.id)) continue
+        this.#cutLinks.push(this.#link(id, other.id))
+        this.#blocked.push([id, other.id])
       }
       for (const host of this.clientHosts) {
         if (groupOf(host) < 0 || groupOf(host) === groupOf(id)) continue
@@ -146,18 +162,25 @@ export class TestCluster extends Simulation {
     this.told('healed')
   }
 
+  /** Forgets the servers' results and messages. Call it when they become a new cluster. */
+  forgetCluster(): void {
+    this.#agreement = new Agreement((problem) => this.problem(problem))
+  }
+
   /** Creates the process of a client. */
   makeProcess(host: string): ClusterProcess {
     return new ClusterProcess(this, host, 1)
   }
 
   makeClient(process: ClusterProcess, limits: Partial<ClientOptions> = {}): ClientCore {
+    const own = this.server(process.host)
     return new ClientCore({
       openChannel: this.#channelsOf(process),
       clock: process,
       random: this.random.fork(process.host),
       servers: [...this.configuration.addresses].map(([id, address]) => ({ id, address })),
       options: { ...this.options.client, ...limits },
+      ...(own === null ? {} : { preferred: own.address }),
     })
   }
 
@@ -200,7 +223,10 @@ export class TestCluster extends Simulation {
       this.random.fork('network'),
       servers,
       (to, { from, bytes }, delayMs) => {
-        this.later(delayMs, () => this.servers[to]?.receive(bytes, from))
+        const agreement = this.#agreement
+        this.later(delayMs, () => {
+          if (agreement === this.#agreement) this.servers[to]?.receive(bytes, from)
+        })
       },
     )
   }
@@ -262,12 +288,17 @@ const segmentBytes = 256 * 1024
 export class TestServer {
   readonly id: ServerId
   readonly address: string
+  /** Null while the server is down, or if it runs alone. */
+  program: ServerProgram | null = null
+  /** Additional delay of the messages from other servers. */
+  lagMs: Milliseconds = 0
   readonly #world: TestCluster
   readonly #random: Random
   readonly #disk: SimDisk
   #process: ClusterProcess | null = null
   #replica: Replica | null = null
   #examiner: Examiner | null = null
+  #snapshots: SnapshotStore | null = null
   #lives = 0
 
   constructor(world: TestCluster, id: ServerId, random: Random) {
@@ -287,6 +318,11 @@ export class TestServer {
   /** Null while the server is down. */
   get replica(): Replica | null {
     return this.#replica
+  }
+
+  /** Null while the server is down. */
+  get snapshots(): SnapshotStore | null {
+    return this.#snapshots
   }
 
   get isUp(): boolean {
@@ -313,11 +349,12 @@ export class TestServer {
     )
     world.told(`${this.id} starts`)
     this.#replica.start()
+    world.onStart(this)
   }
 
   /** Handles a message from another server. */
   receive(bytes: Uint8Array, from: ServerId): void {
-    this.#process?.at(this.#world.now, () => this.#replica?.receive(bytes, from))
+    this.#process?.at(this.#world.now + this.lagMs, () => this.#replica?.receive(bytes, from))
   }
 
   /** Ends the process at once. If the power fails, unsynced data is lost too. */
@@ -328,6 +365,9 @@ export class TestServer {
     this.#process = null
     this.#replica = null
     this.#examiner = null
+    this.#snapshots = null
+    this.program?.crash(kind)
+    this.program = null
     this.#world.connections.ended(process, kind)
     this.#disk.crash(kind)
     this.#world.told(`${this.id} ${kind === 'kill' ? 'is killed' : 'loses power'}`)
@@ -336,18 +376,37 @@ export class TestServer {
   pause(): void {
     if (this.#process === null) return
     this.#process.pause()
+    this.program?.pause()
     this.#world.told(`${this.id} is paused`)
   }
 
   resume(): void {
     if (this.#process === null) return
     this.#process.resume()
+    this.program?.resume()
     this.#world.told(`${this.id} continues`)
   }
 
   /** Compares the server's current state with that of the others. */
   look(): void {
     if (this.#replica !== null) this.#examiner?.look(this.#replica.lastApplied)
+  }
+
+  /** Deletes all files of a server that is down. */
+  wipe(): void {
+    assert(this.#process === null, 'a server whose files are deleted is down')
+    this.#disk.wipe()
+  }
+
+  /** Opens the log, for the server itself or for a tool while the server is down. */
+  openLog(later: Schedule, soon: (callback: () => void) => void, random: Random): SegmentedLog {
+    return openSegmentedLog(new DiskSession(this.#disk, later), {
+      identity: { serverId: this.id, servers: [...this.#world.configuration.voters] },
+      checksum: crc32,
+      random,
+      soon,
+      segmentBytes,
+    })
   }
 
   #makeReplica(process: ClusterProcess, random: Random): Replica {
@@ -357,13 +416,9 @@ export class TestServer {
     const later = (delayMs: number, callback: () => void): void => {
       process.at(world.now + delayMs, callback)
     }
-    const storage = openSegmentedLog(new DiskSession(this.#disk, later), {
-      identity: { serverId: id, servers: [...world.configuration.voters] },
-      checksum: crc32,
-      random: random.fork('storage'),
-      soon: (callback) => process.soon(callback),
-      segmentBytes,
-    })
+    const soon = (callback: () => void): void => process.soon(callback)
+    const storage = this.openLog(later, soon, random.fork('storage'))
+    this.#snapshots = storage.snapshots
     const machine = world.options.makeMachine(id)
     const examiner = world.examine(id, machine)
     this.#examiner = examiner
@@ -379,15 +434,19 @@ export class TestServer {
       service,
       snapshots: { store: storage.snapshots, options: snapshots },
       events: {
-        applied: (entry, outcome) => examiner.applied(entry, outcome),
+        applied: (entry, outcome) => {
+          examiner.applied(entry, outcome)
+          this.program?.applied(entry)
+        },
         restored: ({ lastIndex }) => {
           world.told(`${id} restores a snapshot through index ${lastIndex}`)
           examiner.restored()
         },
-        roleChanged: (role, term) => {
+        roleChanged: (role, term, why) => {
           world.told(`${id} is ${role} in term ${term}`)
-          world.onLead(id, role === 'leader' ? term : null)
+          this.program?.roleChanged(role, term, why)
         },
+        leaderChanged: (leaderId, term) => this.program?.leaderChanged(leaderId, term),
         stopped: (error) => world.problem(`${id} has stopped: ${error.message}`, error),
       },
     })
@@ -403,10 +462,13 @@ const everyMs = 1500
 export class Unrest {
   readonly #cluster: TestCluster
   readonly #random: Random
+  readonly #pace: number
   #isOver = false
 
-  constructor(cluster: TestCluster) {
+  /** `pace` is the factor of all times. */
+  constructor(cluster: TestCluster, pace: number = 1) {
     this.#cluster = cluster
+    this.#pace = pace
     this.#random = cluster.random.fork('unrest')
     this.#wait()
   }
@@ -457,7 +519,7 @@ export class Unrest {
   }
 
   #later(delayMs: Milliseconds, action: () => void): void {
-    this.#cluster.later(delayMs, () => {
+    this.#cluster.later(delayMs * this.#pace, () => {
       if (!this.#isOver) action()
     })
   }

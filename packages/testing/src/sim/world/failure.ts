@@ -25,6 +25,15 @@ export type Broken =
   | 'watches are complete'
   /** A lease ended before its time was over, or did not end after it. */
   | 'leases last'
+  /** A program held a lock beside another one, or for too long after its key was deleted. */
+  | 'one holder'
+  | 'fencing tokens rise'
+  /** A lock was still taken some time after its holder had closed the store. */
+  | 'close releases locks'
+  /** An interval of `every` had two runs, or neither a run nor an error. */
+  | 'one run in each interval'
+  /** `observe` reported a state that never existed, or not the last one. */
+  | 'observe reports the state'
   /** Two servers have different outcomes for the same entry. */
   | 'one outcome on all servers'
   /**

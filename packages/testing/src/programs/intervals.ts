@@ -1,0 +1,122 @@
+/**
+ * Checks `every`. No interval has two runs, and later intervals have higher tokens. An interval
+ * needs a run or an error in three cases: a program has recorded it and has not ended; the program
+ * with the next run was already waiting for it; there were no faults.
+ */
+import { MissedRunsError, type Slot } from 'kontiki/internal/library/every.js'
+import { textOf } from 'kontiki/internal/library/store-connection.js'
+import type { Milliseconds } from 'kontiki/internal/raft'
+import { decodeStoreCommand } from 'kontiki/internal/store'
+import type { SimulatedProgram } from '../simulated-program.ts'
+import type { Stage } from './stage.ts'
+
+export const taskName = 'task'
+
+/** The interval, at a pace of 1. */
+export const intervalSeconds = 2
+
+/** The key with the time of the last interval. */
+const recordKey = `every/${taskName}`
+
+interface Run {
+  readonly timeMs: Milliseconds
+  readonly token: number
+  readonly generation: number | undefined
+}
+
+export class Intervals {
+  readonly #stage: Stage
+  readonly #runs: Run[] = []
+  /** The last interval that each program has tried to record. */
+  readonly #claims = new Map<SimulatedProgram, Milliseconds>()
+  /** Intervals without a record that need an error. */
+  readonly #skipped: Milliseconds[] = []
+  readonly #intervalMs: Milliseconds
+  /** The intervals that need no run. */
+  readonly #excused = new Set<Milliseconds>()
+
+  constructor(stage: Stage) {
+    this.#stage = stage
+    this.#intervalMs = intervalSeconds * 1000 * stage.options.pace
+  }
+
+  /** Called with each command that a program sends. */
+  sent(program: SimulatedProgram, bytes: Uint8Array): void {
+    const command = decodeStoreCommand(bytes)
+    const [put] = command?.kind === 'transaction' ? command.success : []
+    if (put?.kind !== 'put' || put.value === null || textOf(put.key) !== recordKey) return
+    this.#claims.set(program, timeOf(textOf(put.value)))
+  }
+
+  /** `sinceMs` is the time at which the program has called `every`. */
+  ran(
+    { process }: SimulatedProgram,
+    { time, fencingToken: token }: Slot,
+    sinceMs: Milliseconds,
+  ): void {
+    const stage = this.#stage
+    const timeMs = time.getTime()
+    const what = `${process.host} runs the interval of ${timeMs} ms with the token ${token}`
+    stage.tell(what)
+    stage.marks.hit('interval ran')
+    const record = stage.history.changes.findLast(({ revision }) => revision === token)
+    const generation = record?.generation
+    for (const run of this.#runs) {
+      // Old data does not have the record of the last runs.
+      if (run.generation === generation && run.timeMs === timeMs) {
+        stage.fail('one run in each interval', `${what}, after a run with the token ${run.token}`)
+      } else if (run.timeMs < timeMs && run.token >= token && run.generation === generation) {
+        stage.fail('fencing tokens rise', `${what}, after ${run.token}`)
+      }
+    }
+    this.#runs.push({ timeMs, token, generation })
+    const afterMs = Math.max(sinceMs, ...this.#recorded().filter((ms) => ms < timeMs))
+    for (let ms = timeMs - this.#intervalMs; ms > afterMs; ms -= this.#intervalMs) {
+      this.#skipped.push(ms)
+    }
+  }
+
+  reported(program: SimulatedProgram, error: unknown): void {
+    this.#stage.tell(`${program.process.host} reports of its task: ${String(error)}`)
+    this.#stage.marks.hit('interval reported an error')
+    if (!(error instanceof MissedRunsError)) {
+      this.#stage.fail('one run in each interval', `a task has failed with ${String(error)}`)
+      return
+    }
+    for (let at = 0; at < error.count; at++) {
+      this.#excused.add(error.first.getTime() + at * this.#intervalMs)
+    }
+  }
+
+  /** Notes that a program closes or has crashed. */
+  ended(program: SimulatedProgram): void {
+    const claim = this.#claims.get(program)
+    if (claim !== undefined) this.#excused.add(claim)
+  }
+
+  /** Whether an interval after this time has had its run. */
+  hasRunSince(ms: Milliseconds): boolean {
+    return this.#runs.some(({ timeMs }) => timeMs > ms)
+  }
+
+  /** Returns an interval that needs a run or an error and has none; null if there is none. */
+  missing(): Milliseconds | null {
+    const { faultsFromMs } = this.#stage.options
+    const intervalMs = this.#intervalMs
+    for (const program of this.#claims.keys()) if (program.process.isGone) this.ended(program)
+    const due = [...this.#recorded(), ...this.#skipped]
+    for (let ms = intervalMs; ms + intervalMs < faultsFromMs; ms += intervalMs) due.push(ms)
+    const hasRun = (ms: Milliseconds): boolean => this.#runs.some(({ timeMs }) => timeMs === ms)
+    return due.find((ms) => !hasRun(ms) && !this.#excused.has(ms)) ?? null
+  }
+
+  #recorded(): Milliseconds[] {
+    return this.#stage.history.changes.flatMap(({ key, value }) => {
+      return key === recordKey && value !== null ? [timeOf(value)] : []
+    })
+  }
+}
+
+function timeOf(record: string): Milliseconds {
+  return Date.parse(JSON.parse(record) as string)
+}

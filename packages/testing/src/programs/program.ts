@@ -1,0 +1,226 @@
+/** The programs of a run: what they do with their store, and what they report to the checkers. */
+import { KontikiError } from 'kontiki/internal/client'
+import type { HeldLock } from 'kontiki/internal/library/locks.js'
+import { Store } from 'kontiki/internal/library/store.js'
+import type { StoreConnection } from 'kontiki/internal/library/store-connection.js'
+import { StoreError } from 'kontiki/internal/library/store-error.js'
+import type { Milliseconds } from 'kontiki/internal/raft'
+import { jsonCodec } from 'kontiki/internal/state-machine'
+import type { SimulatedProgram } from '../simulated-program.ts'
+import { Holders, ttlSeconds } from './holders.ts'
+import { Intervals, intervalSeconds, taskName } from './intervals.ts'
+import type { ActivityName, Stage } from './stage.ts'
+import { dataPrefix, stateText, WatchCheck } from './watches.ts'
+
+export const lockName = 'lock'
+export const electionName = 'election'
+
+/** The checkers that all programs of a run share. */
+export class Checks {
+  readonly holders: Holders
+  readonly intervals: Intervals
+  /** Each state that the watched keys have had. */
+  readonly states: Set<string> = new Set([stateText([])])
+
+  constructor(stage: Stage) {
+    const { history } = stage
+    this.holders = new Holders(stage)
+    this.intervals = new Intervals(stage)
+    history.onState = () => this.states.add(stateText(history.existing(dataPrefix)))
+  }
+}
+
+/** Whether an operation may fail with this error during an outage, or after a close. */
+export function isOutage(error: unknown): boolean {
+  if (error instanceof StoreError) return ['leaseNotFound', 'compacted'].includes(error.code)
+  if (!(error instanceof KontikiError)) return false
+  return ['TIMEOUT', 'ABORTED', 'CLOSED', 'SESSION_EXPIRED', 'UNREACHABLE'].includes(error.code)
+}
+
+export class Program {
+  readonly name: string
+  readonly runtime: SimulatedProgram
+  /** Called once, when the program sends its next request. */
+  ambush: (() => void) | null = null
+  isClosing = false
+  /** The open watch. */
+  watch: WatchCheck | null = null
+  /** The last report of `observe`, and the token in that of the election. Null: it has none. */
+  observed: string | null = null
+  observedLeader: number | null = null
+  readonly #stage: Stage
+  readonly #checks: Checks
+  readonly #store: Store
+  /** The changes that were acknowledged before the program started, or to the program itself. */
+  #acknowledged: number
+
+  constructor(
+    stage: Stage,
+    checks: Checks,
+    connection: StoreConnection,
+    runtime: SimulatedProgram,
+  ) {
+    this.name = connection.name
+    this.runtime = runtime
+    this.#stage = stage
+    this.#checks = checks
+    this.#acknowledged = stage.history.acknowledged
+    this.#store = new Store(connection, jsonCodec())
+    runtime.onRequest = (command) => {
+      if (command !== null) checks.intervals.sent(runtime, command)
+      const { ambush } = this
+      this.ambush = null
+      ambush?.()
+    }
+  }
+
+  get isRunning(): boolean {
+    return !this.isClosing && !this.runtime.process.isGone
+  }
+
+  start(activities: readonly ActivityName[]): void {
+    const tasks: Record<ActivityName, readonly (() => Promise<void>)[]> = {
+      lock: [() => this.#lock()],
+      election: [() => this.#lead(), () => this.#observeLeader()],
+      every: [() => this.#every()],
+      watch: [() => this.#watch(), () => this.#write()],
+      observe: [() => this.#observe(), () => this.#write()],
+    }
+    for (const task of activities.flatMap((name) => tasks[name])) {
+      this.#stage.spawn(this.#repeat(task))
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#stage.tell(`${this.name} closes its store`)
+    this.isClosing = true
+    this.#checks.intervals.ended(this.runtime)
+    const closed = this.#checks.holders.closing(this.runtime)
+    await this.#store.close()
+    closed()
+  }
+
+  async #repeat(task: () => Promise<void>): Promise<void> {
+    while (this.isRunning) {
+      try {
+        await task()
+      } catch (error) {
+        if (!isOutage(error)) throw error
+      }
+      await this.#work(this.#stage.drawMs(10, 1200))
+    }
+  }
+
+  /** Resolves after some time, or when the signal aborts. */
+  #work(ms: Milliseconds, signal?: AbortSignal): Promise<void> {
+    return new Promise((resolve) => {
+      if (signal?.aborted === true) resolve()
+      signal?.addEventListener('abort', () => resolve())
+      this.runtime.after(ms, resolve)
+    })
+  }
+
+  get #lockSettings() {
+    return { ttl: ttlSeconds * this.#stage.options.pace }
+  }
+
+  async #hold(name: string, lock: HeldLock, askedAtMs: Milliseconds): Promise<void> {
+    const stage = this.#stage
+    const released = this.#checks.holders.acquired(this.runtime, name, lock, askedAtMs)
+    await this.#work(stage.drawMs(0, stage.random.pick([300, 300, 6000])), lock.signal)
+    released()
+  }
+
+  #lock(): Promise<void> {
+    const { now } = this.#stage
+    return this.#store.lock(lockName, (lock) => this.#hold(lockName, lock, now), this.#lockSettings)
+  }
+
+  #lead(): Promise<void> {
+    let askedAtMs = this.#stage.now
+    return this.#store.election(electionName).run(async (leadership) => {
+      await this.#hold(electionName, leadership, askedAtMs)
+      askedAtMs = this.#stage.now
+    }, this.#lockSettings)
+  }
+
+  async #observeLeader(): Promise<void> {
+    this.observedLeader = -1
+    for await (const leader of this.#store.election(electionName).observe()) {
+      this.observedLeader = leader?.fencingToken ?? 0
+    }
+  }
+
+  #every(): Promise<void> {
+    const { intervals } = this.#checks
+    const stage = this.#stage
+    const sinceMs = stage.now
+    return this.#store.every(
+      taskName,
+      intervalSeconds * stage.options.pace,
+      (slot) => {
+        intervals.ran(this.runtime, slot, sinceMs)
+        return this.#work(stage.drawMs(0, 300), slot.signal)
+      },
+      { onError: (error) => intervals.reported(this.runtime, error) },
+    )
+  }
+
+  async #write(): Promise<void> {
+    const { random, history, isSettling, now } = this.#stage
+    if (isSettling) return
+    const keys = random.shuffle(['a', 'b', 'c', 'd', 'e']).map((name) => dataPrefix + name)
+    const [key = dataPrefix] = keys
+    const value = `${this.name} at ${now}`
+    const write = random.pick([
+      () => this.#store.put(key, value),
+      () => this.#store.delete(key),
+      () => this.#store.transaction({ do: keys.slice(1).map((put) => ({ put, value })) }),
+    ])
+    const count = history.acknowledge((await write()).revision)
+    this.#acknowledged = Math.max(this.#acknowledged, count)
+  }
+
+  async #watch(): Promise<void> {
+    const stage = this.#stage
+    const { random, history } = stage
+    const recent = random.chance(0.3) ? history.changes.at(-random.integer(1, 8)) : undefined
+    const from = recent === undefined ? {} : { fromRevision: recent.revision }
+    // A member's server can be behind the answers that other programs have received.
+    const isMember = stage.world.server(this.name) !== null
+    const acknowledged = isMember ? this.#acknowledged : history.acknowledged
+    const check = new WatchCheck(stage, this.name, acknowledged, recent?.revision)
+    stage.tell(`${this.name} watches from ${recent?.revision ?? 'now'}`)
+    const changes = this.#store.watch({ prefix: dataPrefix }, from)
+    this.#store.ready().then(
+      () => check.begun(),
+      () => {},
+    )
+    const slowMs = random.pick([0, 0, 150])
+    let left = random.pick([3, 30, Infinity])
+    this.watch = check
+    try {
+      for await (const change of changes) {
+        check.reported(change)
+        left -= 1
+        if (left <= 0 && !stage.isSettling) break
+        if (slowMs > 0) await this.#work(stage.drawMs(0, slowMs))
+      }
+    } catch (error) {
+      if (!(error instanceof StoreError && error.code === 'compacted')) throw error
+      check.compacted()
+    } finally {
+      this.watch = null
+    }
+  }
+
+  async #observe(): Promise<void> {
+    this.observed = 'nothing'
+    for await (const entries of this.#store.observe({ prefix: dataPrefix })) {
+      this.observed = stateText(entries)
+      if (this.#checks.states.has(this.observed)) continue
+      const detail = `${this.name} observes ${this.observed}, which the store has never had`
+      this.#stage.fail('observe reports the state', detail)
+    }
+  }
+}

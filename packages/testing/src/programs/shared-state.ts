@@ -1,0 +1,90 @@
+/**
+ * Checks the default snapshots of `defineMachine`. A machine has objects in two collections and
+ * without a prototype. Its servers restart and receive snapshots, and must keep the state of a
+ * program that has never left its memory.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { defineMachine } from 'kontiki/internal/library/define-machine.js'
+import { ClusterError, openCluster } from '../open-cluster.ts'
+import type { Stage } from './stage.ts'
+
+interface Account {
+  balance: number
+}
+
+function emptyState() {
+  return {
+    byName: new Map<string, Account>(),
+    byCard: new Map<string, Account>(),
+    /** Without a prototype, `constructor` is a name like any other. */
+    visits: null as Record<string, number> | null,
+  }
+}
+
+type State = ReturnType<typeof emptyState>
+
+const commands = {
+  issue: ({ byName, byCard }: State, { name, card }: Input): void => {
+    const account = byName.get(name) ?? { balance: 0 }
+    byName.set(name, account)
+    byCard.set(card, account)
+  },
+  pay: ({ byCard }: State, { card }: Input): void => {
+    const account = byCard.get(card)
+    if (account !== undefined) account.balance += 1
+  },
+  visit: (state: State, { name }: Input): void => {
+    state.visits ??= Object.create(null) as Record<string, number>
+    state.visits[name] = (state.visits[name] ?? 0) + 1
+  },
+}
+
+interface Input {
+  readonly name: string
+  readonly card: string
+}
+
+function summary({ byName, byCard, visits }: State): unknown {
+  return [[...byName], [...byCard], Object.entries(visits ?? {})]
+}
+
+const bank = defineMachine({ version: 1, state: emptyState, commands, queries: { summary } })
+
+const commandCount = 40
+
+export async function checkSharedState(stage: Stage, seed: number): Promise<void> {
+  const { random, options, marks } = stage
+  const cluster = openCluster(options.servers, {
+    machine: bank,
+    seed,
+    snapshots: { logEntriesMax: 8 },
+    raft: { trailingEntriesMax: 2 },
+    trace: (line) => {
+      stage.told.push(`defineMachine, ${line}`)
+      if (line.includes('restores a snapshot')) marks.hit('state with shared objects restored')
+    },
+  })
+  const expected = emptyState()
+  // Either peculiarity changes how the whole state is encoded, and can hide a bug of the other.
+  const used = random.pick([['issue', 'pay'], ['visit'], ['issue', 'pay', 'visit']] as const)
+  try {
+    for (let count = 0; count < commandCount; count++) {
+      const command = random.pick<keyof typeof commands>(used)
+      const name = random.pick(['ada', 'bob', 'constructor', 'toString'])
+      const input = { name, card: random.pick(['1', '2', '3']) }
+      commands[command](expected, input)
+      await cluster.commands[command](input)
+      if (random.chance(0.1)) cluster.restart(random.pick(cluster.serverIds))
+    }
+    await cluster.settle()
+    const found = await cluster.queries.summary()
+    if (isDeepStrictEqual(found, summary(expected))) return
+    const [one, other] = [found, summary(expected)].map((value) => JSON.stringify(value))
+    stage.fail('one outcome on all servers', `defineMachine has the state ${one}, not ${other}`)
+  } catch (error) {
+    if (!(error instanceof ClusterError)) throw error
+    stage.fail('one outcome on all servers', error.message)
+  } finally {
+    await cluster.close()
+  }
+}

@@ -1,0 +1,91 @@
+/** Checks what `watch` and `observe` report about the keys with one prefix. */
+import type { StoreChange } from 'kontiki/internal/library/store.js'
+import type { RecordedChange } from './history.ts'
+import type { Stage } from './stage.ts'
+
+export const dataPrefix = 'data/'
+
+/** Checks one watch: each change once, in order, and none from before its beginning. */
+export class WatchCheck {
+  readonly #stage: Stage
+  readonly #host: string
+  /** The positions in the history between which the next report must be. */
+  #earliest: number
+  #latest = Infinity
+  #last: RecordedChange | null = null
+  /** The watch needs no history before this revision. */
+  #neededRevision: number
+
+  /** Without `fromRevision`, the first `acknowledged` changes are before the watch. */
+  constructor(stage: Stage, host: string, acknowledged: number, fromRevision?: number) {
+    const { changes } = stage.history
+    this.#stage = stage
+    this.#host = host
+    this.#earliest = acknowledged
+    if (fromRevision !== undefined) {
+      this.#earliest = changes.findLastIndex(({ revision }) => revision < fromRevision) + 1
+      this.#latest = this.#earliest
+    }
+    this.#neededRevision = fromRevision ?? changes[acknowledged - 1]?.revision ?? 0
+  }
+
+  /** Notes that `ready` has resolved. The watch must report all later changes. */
+  begun(): void {
+    this.#latest = Math.min(this.#latest, this.#stage.history.changes.length)
+  }
+
+  /** The next change that must be reported; undefined if the watch is up to date. */
+  get missing(): RecordedChange | undefined {
+    return this.#stage.history.changes.slice(this.#latest).find(isWatched)
+  }
+
+  reported(change: StoreChange<unknown>): void {
+    const { changes } = this.#stage.history
+    const { revision } = change
+    const key = change.kind === 'put' ? change.entry.key : change.key
+    const value = change.kind === 'put' ? JSON.stringify(change.entry.value) : null
+    const at = changes.findLastIndex((one) => {
+      return one.revision === revision && one.key === key && one.value === value
+    })
+    const problem = this.#problemOf(at)
+    if (problem !== null) this.#fail(`reports ${key} of revision ${revision}, ${problem}`)
+    this.#last = changes[at] ?? null
+    this.#earliest = at + 1
+    this.#latest = at + 1
+    this.#neededRevision = revision
+  }
+
+  /** Notes that the watch has thrown `compacted`. */
+  compacted(): void {
+    this.#stage.marks.hit('watch of a program ended by a compaction')
+    if (this.#stage.history.compactRevision > this.#neededRevision) return
+    this.#fail(`ends with compacted, but the history from ${this.#neededRevision} on exists`)
+  }
+
+  #problemOf(at: number): string | null {
+    const { changes } = this.#stage.history
+    if (at < 0) return 'which the store has not changed like that'
+    if (at < this.#earliest) {
+      return this.#last === null ? 'which is from before its beginning' : 'again or out of order'
+    }
+    if (this.#last !== null && this.#last.generation !== changes[at]?.generation) {
+      return 'without an error for the data that was replaced'
+    }
+    const missed = changes.slice(this.#latest, at).find(isWatched)
+    return missed === undefined ? null : `but not ${missed.key} of revision ${missed.revision}`
+  }
+
+  #fail(detail: string): void {
+    this.#stage.fail('watches are complete', `a watch of ${this.#host} ${detail}`)
+  }
+}
+
+function isWatched({ key }: RecordedChange): boolean {
+  return key.startsWith(dataPrefix)
+}
+
+/** Returns a text that is equal for equal sets of entries. */
+export function stateText(entries: readonly { key: string; modRevision: number }[]): string {
+  const texts = entries.map(({ key, modRevision }) => `${key}@${modRevision}`)
+  return `[${texts.sort().join(' ')}]`
+}

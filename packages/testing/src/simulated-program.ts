@@ -1,0 +1,232 @@
+/**
+ * Programs in simulated processes, with the production code of `connectStore` and of `openStore`.
+ * Their clocks, timers and connections are those of a test cluster.
+ */
+import { EventEmitter } from 'node:events'
+import type { Random } from 'kontiki/internal/base/random.js'
+import type { ClientCore } from 'kontiki/internal/client'
+import { RemoteConnection, type WatchingClient } from 'kontiki/internal/library/connect-store.js'
+import {
+  bytesCodecs,
+  call,
+  Operations,
+  type ProposeSettings,
+  type QuerySettings,
+} from 'kontiki/internal/library/operations.js'
+import { requestBytesMax, type StoreRuntime } from 'kontiki/internal/library/store-connection.js'
+import { StoreGuard } from 'kontiki/internal/library/store-guard.js'
+import {
+  type MemberServer,
+  StoreMember,
+  type UpkeepLimits,
+} from 'kontiki/internal/library/store-member.js'
+import type { Entry, ServerId, Term } from 'kontiki/internal/raft'
+import type { Replica, ServerRole, ServerStatus } from 'kontiki/internal/server'
+import type { StoreMachine } from 'kontiki/internal/store'
+import type { CrashKind, ServerProgram, TestCluster, TestServer } from './sim/index.ts'
+import type { SimulatedTime } from './simulated-time.ts'
+
+type Waits = Pick<SimulatedTime, 'begin' | 'end'>
+
+/** The connection of `connectStore`. */
+export class SimulatedConnection extends RemoteConnection {
+  readonly name: string
+  override readonly runtime: SimulatedProgram
+
+  constructor(program: SimulatedProgram) {
+    super(program)
+    this.name = program.process.host
+    this.runtime = program
+  }
+
+  end(problem: string): void {
+    if (this.runtime.process.isGone) return
+    this.ended(problem)
+    void this.runtime.close(problem)
+  }
+}
+
+/** A process with a client. Simulated time passes while it waits for an answer or a timer. */
+export class SimulatedProgram implements WatchingClient, StoreRuntime {
+  readonly process: ReturnType<TestCluster['makeProcess']>
+  /** Called before the program sends a command, and with null before a query. */
+  onRequest: (command: Uint8Array | null) => void = () => {}
+  readonly #world: TestCluster
+  readonly #time: Waits
+  readonly #random: Random
+  readonly #core: ClientCore
+  readonly #operations: Operations<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
+  readonly #waits = new Set<() => boolean>()
+
+  constructor(world: TestCluster, time: Waits, name: string) {
+    this.#world = world
+    this.#time = time
+    this.#random = world.random.fork(`leases of ${name}`)
+    this.process = world.makeProcess(name)
+    const core = world.makeClient(this.process, { requestBytesMax })
+    this.#core = core
+    this.#operations = new Operations(
+      {
+        request: (command, options, done) => core.request(command, options, this.#awaited(done)),
+        query: (query, options, done) => core.query(query, options, this.#awaited(done)),
+      },
+      bytesCodecs,
+      true,
+    )
+  }
+
+  propose(command: Uint8Array, settings?: ProposeSettings): Promise<Uint8Array> {
+    this.onRequest(command)
+    return this.#operations.propose(command, settings)
+  }
+
+  query(query: Uint8Array, settings?: QuerySettings): Promise<Uint8Array> {
+    this.onRequest(null)
+    return this.#operations.query(query, settings)
+  }
+
+  async watch(query: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+    const awaited: ClientCore['call'] = (method, fields, options, done) => {
+      return this.#core.call(method, fields, options, this.#awaited(done))
+    }
+    const endless = { timeoutMs: Infinity, signal }
+    return (await call({ call: awaited }, 'watch', { query }, endless)).changes
+  }
+
+  async close(problem = 'the store was closed'): Promise<void> {
+    this.process.resume()
+    this.#core.fail('CLOSED', problem)
+  }
+
+  pause(): void {
+    this.process.pause()
+  }
+
+  resume(): void {
+    this.process.resume()
+  }
+
+  crash(kind: CrashKind = 'kill'): void {
+    this.process.isGone = true
+    this.#world.connections.ended(this.process, kind)
+    this.#core.fail('CLOSED', 'the program has crashed')
+    for (const end of this.#waits) end()
+  }
+
+  now(): number {
+    return this.#world.now
+  }
+
+  date(): number {
+    return Math.floor(this.#world.now)
+  }
+
+  after(ms: number, action: () => void): () => void {
+    const end = this.#beginWait()
+    this.process.at(this.#world.now + ms, () => {
+      if (end()) action()
+    })
+    return end
+  }
+
+  leaseId(): bigint {
+    return (BigInt(this.#random.uint32()) << 31n) | BigInt(this.#random.uint32() >>> 1) | 1n
+  }
+
+  #awaited<Result>(done: (result: Result) => void): (result: Result) => void {
+    const end = this.#beginWait()
+    return (result) => {
+      if (end()) done(result)
+    }
+  }
+
+  /** Returns the function that ends the wait. That returns whether the program continues. */
+  #beginWait(): () => boolean {
+    if (this.process.isGone) return () => false
+    const end = (): boolean => {
+      if (!this.#waits.delete(end)) return false
+      this.#time.end()
+      return !this.process.isGone
+    }
+    this.#waits.add(end)
+    this.#time.begin()
+    return end
+  }
+}
+
+/** The member of `openStore`. */
+export class SimulatedMember extends StoreMember<EmbeddedServer> {
+  /** Starts the member of a server that has just started. It ends with that server. */
+  static start(
+    world: TestCluster,
+    time: SimulatedTime,
+    server: TestServer,
+    machine: StoreMachine,
+    limits: UpkeepLimits,
+  ): SimulatedMember {
+    const program = new EmbeddedServer(world, time, server)
+    server.program = program
+    return new SimulatedMember(program, machine, new StoreGuard(machine.access), limits, program)
+  }
+
+  override soon(send: () => void): void {
+    this.runtime.after(0, send)
+  }
+}
+
+/** A server with the client and the events that `openServer` adds to it. */
+class EmbeddedServer extends SimulatedProgram implements MemberServer, ServerProgram {
+  readonly id: ServerId
+  readonly #server: TestServer
+  readonly #replica: Replica
+  readonly #time: SimulatedTime
+  readonly #events = new EventEmitter()
+
+  constructor(world: TestCluster, time: SimulatedTime, server: TestServer) {
+    // A member always has a timer. That alone must not let time pass.
+    super(world, { begin: () => {}, end: () => time.interrupt() }, server.id)
+    this.id = server.id
+    this.#server = server
+    this.#replica = server.replica as Replica
+    this.#time = time
+  }
+
+  readonly on: MemberServer['on'] = (name, listener) => {
+    this.#events.on(name, listener)
+  }
+
+  readonly off: MemberServer['off'] = (name, listener) => {
+    this.#events.off(name, listener)
+  }
+
+  status(): ServerStatus {
+    return this.#replica.status()
+  }
+
+  roleChanged(role: ServerRole, term: Term, why: string): void {
+    this.#events.emit('role', { role, term, why })
+  }
+
+  leaderChanged(leaderId: ServerId | null, term: Term): void {
+    this.#events.emit('leader', { leaderId, term })
+    this.#time.interrupt()
+  }
+
+  applied({ index, term }: Entry): void {
+    this.#events.emit('commit', { index, term })
+    // A watch of the member may have a change to report.
+    this.#time.interrupt()
+  }
+
+  override async close(): Promise<void> {
+    await super.close(`server ${this.id} was closed`)
+    await new Promise<void>((resolve) => {
+      this.#replica.handOver(() => {
+        this.#time.interrupt()
+        resolve()
+      })
+    })
+    this.#events.emit('closed')
+    this.#server.crash('kill')
+  }
+}
