@@ -24,7 +24,7 @@ const formatVersion = 1
  * ```
  */
 export function jsonLinesModel(text: string): string | null {
-  const [first] = linesOf(text)
+  const [first] = jsonLinesOf(text)
   if (first === undefined || !isHeader(first)) return null
   const fields = new Fields(first.text, first.number)
   const format = fields.text('history')
@@ -52,15 +52,21 @@ export function parseJsonLines<Input, Output>(
   const builder = new HistoryBuilder<Input, Output>()
   const recorder = new ProcessRecorder(builder)
   const hasHeader = jsonLinesModel(text) !== null
-  for (const line of linesOf(text).slice(hasHeader ? 1 : 0)) {
+  for (const line of jsonLinesOf(text).slice(hasHeader ? 1 : 0)) {
     record(line, codec, builder, recorder)
   }
   recorder.assertCalls()
   return builder.build()
 }
 
+/** Returns the lines that are not comments. */
+function jsonLinesOf(text: string): readonly Line[] {
+  return linesOf(text).filter((line) => !/^(#|\/\/)/.test(line.text))
+}
+
+/** The fields may have any order, because tools such as `jq -S` sort them. */
 function isHeader(line: Line): boolean {
-  return /^\{\s*"history"/.test(line.text)
+  return /^\{.*"history"\s*:/.test(line.text) && !/"event"\s*:/.test(line.text)
 }
 
 function record<Input, Output>(
