@@ -136,7 +136,7 @@ export class Checkers {
   emptied(id: ServerId, incarnation: number): void {
     const watched = this.#watched(id)
     watched.pastBooks.set(incarnation, watched.books)
-    watched.books = new DiskBooks(id, this.ledger)
+    watched.books = watched.books.emptied()
     this.#votes.emptied(id)
   }
 
