@@ -75,10 +75,15 @@ export class Fleet {
   }
 
   #startRemote(name: string): void {
-    const { world, time, options } = this.#stage
+    const { world, time, options, random } = this.#stage
     const runtime = new SimulatedProgram(world, time, name)
     const program = new Program(this.#stage, this.checks, new SimulatedConnection(runtime), runtime)
     this.#programs.set(name, program)
+    program.onMoment = (moment) => {
+      if (this.#stage.isCalm || this.#stage.isSettling) return
+      if (moment === 'records an interval' && random.chance(0.3)) this.#ambush(program, 0)
+      if (moment === 'is inside a revision' && random.chance(0.02)) this.#restartServers()
+    }
     world.told(`${name} starts`)
     program.start(options.activities)
   }
@@ -127,6 +132,16 @@ export class Fleet {
       for (const { id } of world.servers) this.#block(id, name, ms)
       if (kind === 'is cut off') for (const { id } of world.servers) this.#block(name, id, ms)
     }
+  }
+
+  /** Afterwards each server is behind its clients, until it has applied its log again. */
+  #restartServers(): void {
+    this.#undoLater(0, () => {
+      for (const server of this.#stage.servers) {
+        server.crash('kill')
+        server.start()
+      }
+    })
   }
 
   /** Lets a server fall behind, while a program reaches only that one. */

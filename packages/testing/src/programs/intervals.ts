@@ -40,12 +40,13 @@ export class Intervals {
     this.#intervalMs = intervalSeconds * 1000 * stage.options.pace
   }
 
-  /** Called with each command that a program sends. */
-  sent(program: SimulatedProgram, bytes: Uint8Array): void {
+  /** Called with each command that a program sends. Returns whether it records an interval. */
+  sent(program: SimulatedProgram, bytes: Uint8Array): boolean {
     const command = decodeStoreCommand(bytes)
     const [put] = command?.kind === 'transaction' ? command.success : []
-    if (put?.kind !== 'put' || put.value === null || textOf(put.key) !== recordKey) return
+    if (put?.kind !== 'put' || put.value === null || textOf(put.key) !== recordKey) return false
     this.#claims.set(program, timeOf(textOf(put.value)))
+    return true
   }
 
   /** `sinceMs` is the time at which the program has called `every`. */

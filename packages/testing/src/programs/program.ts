@@ -42,6 +42,8 @@ export class Program {
   readonly runtime: SimulatedProgram
   /** Called once, when the program sends its next request. */
   ambush: (() => void) | null = null
+  /** Called at moments at which a fault is rare by chance, and hard to handle. */
+  onMoment: (moment: 'records an interval' | 'is inside a revision') => void = () => {}
   isClosing = false
   /** The open watch. */
   watch: WatchCheck | null = null
@@ -67,7 +69,9 @@ export class Program {
     this.#acknowledged = stage.history.acknowledged
     this.#store = new Store(connection, jsonCodec())
     runtime.onRequest = (command) => {
-      if (command !== null) checks.intervals.sent(runtime, command)
+      if (command !== null && checks.intervals.sent(runtime, command)) {
+        this.onMoment('records an interval')
+      }
       const { ambush } = this
       this.ambush = null
       ambush?.()
@@ -202,6 +206,7 @@ export class Program {
     try {
       for await (const change of changes) {
         check.reported(change)
+        if (check.isInsideRevision) this.onMoment('is inside a revision')
         left -= 1
         if (left <= 0 && !stage.isSettling) break
         if (slowMs > 0) await this.#work(stage.drawMs(0, slowMs))

@@ -83,6 +83,7 @@ export class Stage {
       electionTimeoutMaxMs: 400 * pace,
       heartbeatIntervalMs: 100 * pace,
       trailingEntriesMax: this.random.pick([16, 1000]),
+      applyEntriesMax: this.random.pick([2, 4096]),
       appendEntriesBytesMax: this.random.pick([256, 65_536]),
     }
     const snapshots = { logEntriesMax: this.random.pick([48, 400]) }

@@ -39,6 +39,11 @@ export class WatchCheck {
     return this.#stage.history.changes.slice(this.#latest).find(isWatched)
   }
 
+  /** Whether the watch has reported only some changes of a revision. */
+  get isInsideRevision(): boolean {
+    return this.#last !== null && this.missing?.revision === this.#last.revision
+  }
+
   reported(change: StoreChange<unknown>): void {
     const { changes } = this.#stage.history
     const { revision } = change
