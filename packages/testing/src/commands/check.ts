@@ -8,6 +8,7 @@ import { wholeNumber } from '@kontiki/server/internal/cli/arguments.js'
 import { systemReason } from '@kontiki/server/internal/cli/errors.js'
 import { Command, type CommanderError, InvalidArgumentError, Option } from 'commander'
 import { readTextFile } from 'kontiki/internal/disk'
+import { versionedKvCodec, versionedKvModel } from '../deprecated/linearizability.ts'
 import {
   casRegisterCodec,
   casRegisterModel,
@@ -291,6 +292,7 @@ const readers = {
   'cas-register': readerOf(casRegisterModel, casRegisterCodec),
   kv: readerOf(keyValueModel, keyValueCodec),
   store: readerOf(storeModel, storeCodec),
+  'versioned-kv': readerOf(versionedKvModel, versionedKvCodec),
   'command-log': readerOf(commandLogModel('dense'), commandLogCodec),
   'growing-command-log': readerOf(commandLogModel('growing'), commandLogCodec),
 }
