@@ -1,7 +1,7 @@
 /**
- * The package entry `@kontiki/testing`: tests state machines, and programs that use etcd.
+ * The package entry `kontiki/testing`: tests state machines, and programs that use etcd.
  *
- * @module @kontiki/testing
+ * @module kontiki/testing
  */
 export { OptionError } from 'kontiki/internal/raft'
 export type {

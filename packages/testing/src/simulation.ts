@@ -3,7 +3,7 @@
  * and scenarios, which are text files with commands for a few servers. See
  * docs/internals/simulation.md and docs/internals/scenarios.md.
  *
- * @module @kontiki/testing/sim
+ * @module kontiki/sim
  */
 export type {
   Failure,

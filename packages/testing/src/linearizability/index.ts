@@ -4,7 +4,7 @@
  * verdict, `diagnose` finds the cause of a failure, `explain` describes it, and `drawPicture` draws
  * it. The guide is docs/guide/linearizability.md.
  *
- * @module @kontiki/testing/linearizability
+ * @module kontiki/linearizability
  */
 export type { CheckOptions, CheckResult, Exhausted, PartitionResult, Verdict } from './checker.ts'
 export { check, memoryBytesMaxDefault, stepsMaxDefault } from './checker.ts'
