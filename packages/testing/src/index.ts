@@ -3,7 +3,7 @@
  *
  * @module kontiki/testing
  */
-export { OptionError } from 'kontiki/internal/raft'
+export { OptionError } from 'kontiki/internal/base/options.js'
 export type {
   ClusterSettings,
   MachineCluster,

@@ -3,6 +3,8 @@
  * client and the storage are the production code. The clock, the network and the disks are
  * simulated, and all randomness comes from a seed.
  */
+
+import { checkNames, checkSwitch, OptionError } from 'kontiki/internal/base/options.js'
 import { checkTime, KontikiError } from 'kontiki/internal/client'
 import {
   hasMachine,
@@ -21,13 +23,7 @@ import {
   type Synchronous,
 } from 'kontiki/internal/library/operations.js'
 import { checkMachine, ownClientOptions, replicaOptions } from 'kontiki/internal/library/options.js'
-import {
-  checkNames,
-  checkSwitch,
-  OptionError,
-  type RaftOptions,
-  type ServerId,
-} from 'kontiki/internal/raft'
+import type { RaftOptions, ServerId } from 'kontiki/internal/raft'
 import type {
   GivenServiceOptions,
   GivenSnapshotOptions,

@@ -1,6 +1,8 @@
 /** The options of a client, with their defaults and limits. */
+
+import { checkNames, OptionError } from '../base/options.ts'
 import type { Random } from '../base/random.ts'
-import { checkNames, type Milliseconds, OptionError } from '../raft/index.ts'
+import type { Milliseconds } from '../raft/index.ts'
 import { clientPayloadBytesMax } from '../wire/index.ts'
 
 /** Timeouts and limits of a client. */

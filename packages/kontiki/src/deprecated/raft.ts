@@ -13,6 +13,7 @@ import {
   type Term,
 } from '../raft/index.ts'
 
+export { checkNames, checkSwitch } from '../base/options.ts'
 export type {
   Candidate,
   ChangeId,
@@ -52,8 +53,6 @@ export {
   appendEntriesRefused,
   appendEntriesRequest,
   ConfigurationHistory,
-  checkNames,
-  checkSwitch,
   configurationBytesMax,
   configurationProblem,
   decodeConfiguration,

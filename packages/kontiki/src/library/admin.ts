@@ -6,6 +6,7 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { invitationFor, joinTokenBytes } from '../base/invitation.ts'
+import { checkNames, OptionError } from '../base/options.ts'
 import { plainAddress } from '../base/server-address.ts'
 import {
   ClientCore,
@@ -16,7 +17,7 @@ import {
   type MembershipStep,
   nextMembershipStep,
 } from '../client/index.ts'
-import { checkNames, type LogIndex, OptionError, type ServerId } from '../raft/index.ts'
+import type { LogIndex, ServerId } from '../raft/index.ts'
 import { NodeClock } from '../transport/index.ts'
 import type { AdminAnswer, AdminQuestion, MembersAnswer, SnapshotAnswer } from '../wire/index.ts'
 import { type BackupSettings, takeBackup } from './backup.ts'

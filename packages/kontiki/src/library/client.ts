@@ -4,10 +4,11 @@
  *
  * @module kontiki/client
  */
+
+export { OptionError } from '../base/options.ts'
 export type { ClientEvent, ClientOptions, KontikiErrorCode, Outcome } from '../client/index.ts'
 export { describeClientEvent, KontikiError } from '../client/index.ts'
 export * from '../deprecated/key-value-store.ts'
-export { OptionError } from '../raft/index.ts'
 export type { ServerStatus } from '../server/index.ts'
 export type {
   Codec,

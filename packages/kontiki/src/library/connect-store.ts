@@ -12,7 +12,8 @@ import {
   StoreConnection,
   unexpected,
 } from './store-connection.ts'
-import { checkTelemetry, reportStore } from './telemetry.ts'
+import { reportStore } from './store-telemetry.ts'
+import { checkTelemetry } from './telemetry.ts'
 
 type ByteClientSettings = ClientSettings<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 

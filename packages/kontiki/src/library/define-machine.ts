@@ -6,8 +6,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { types } from 'node:util'
 import { bytesEqual } from '../base/bytes.ts'
+import { checkNames, OptionError } from '../base/options.ts'
 import { defaultClientOptions, KontikiError } from '../client/index.ts'
-import { checkNames, OptionError } from '../raft/index.ts'
 import {
   ActiveFeatures,
   type ApplyContext,

@@ -2,6 +2,8 @@
  * `openClient`: a client of a cluster over TCP, with promises. It connects when the first operation
  * is started.
  */
+
+import { checkNames, checkSwitch, OptionError } from '../base/options.ts'
 import {
   ClientCore,
   type ClientEvent,
@@ -10,7 +12,6 @@ import {
   type GivenServer,
   KontikiError,
 } from '../client/index.ts'
-import { checkNames, checkSwitch, OptionError } from '../raft/index.ts'
 import type { ServerStatus } from '../server/index.ts'
 import { NodeClock } from '../transport/index.ts'
 import {

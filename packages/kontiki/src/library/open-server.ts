@@ -3,53 +3,29 @@
  * its log on disk. `propose` and `query` of the server object use the same client code as
  * `openClient`, but reach their own server without the network.
  */
-import { createHash, randomBytes } from 'node:crypto'
+
+import { createHash } from 'node:crypto'
 import { inspect } from 'node:util'
 import { crc32 } from 'node:zlib'
-import {
-  type Channel,
-  type ChannelEvents,
-  ClientCore,
-  channelsOver,
-  withinCluster,
-  withMemberProof,
-} from '../client/index.ts'
-import {
-  DirectoryError,
-  type DirectoryLock,
-  directoryProblem,
-  exposureOf,
-  later,
-  lockDirectory,
-  NodeDisk,
-} from '../disk/index.ts'
+import { OptionError } from '../base/options.ts'
+import { ClientCore, channelsOver, withinCluster, withMemberProof } from '../client/index.ts'
 import { MigratingStore, migrationCommand } from '../key-value/index.ts'
-import { ClusterMember, type MemberData, openData } from '../member/index.ts'
-import type { Clock, Connection, Listener as ConnectionListener, Storage } from '../ports/index.ts'
-import {
-  type LogIndex,
-  leaderIdOf,
-  type Notice,
-  OptionError,
-  type ServerId,
-  type Term,
-} from '../raft/index.ts'
+import { ClusterMember } from '../member/index.ts'
+import type { Connection, Listener as ConnectionListener, Storage } from '../ports/index.ts'
+import { type LogIndex, leaderIdOf, type Notice, type ServerId, type Term } from '../raft/index.ts'
 import {
   type ClientReplica,
   clientListener,
-  type Replica,
   type ServerRole,
   type ServerStatus,
 } from '../server/index.ts'
-import { incarnationOfLog, MemoryStorage, StorageError } from '../storage/index.ts'
+import { StorageError } from '../storage/index.ts'
 import { NodeClock, type SharedPlaces, TcpDialer, TcpListener } from '../transport/index.ts'
-import {
-  type ClientRequestMessage,
-  type ClientResponseMessage,
-  clientRequest,
-} from '../wire/index.ts'
+import { clientRequest } from '../wire/index.ts'
+import { type Data, takePlace } from './data-directory.ts'
 import { hasMachine, type MachineCalls, machineOf, realTime } from './define-machine.ts'
 import { type EventLoopWatch, watchEventLoop } from './event-loop.ts'
+import { LocalChannel } from './local-channel.ts'
 import { machineDifference } from './machine-kind.ts'
 import { MachineRecord } from './machine-record.ts'
 import {
@@ -631,97 +607,6 @@ function placeOf(error: unknown): string {
   return lines.map((line) => line.trim()).join(' ')
 }
 
-/*
- * Storage of the log and of the cluster's identity: a directory that is locked while the server
- * runs, or memory.
- */
-
-interface Data extends MemberData {
-  readonly machine: MachineRecord
-  /** A warning that other users can read the directory, with the remedy; null if they cannot. */
-  readonly exposure: string | null
-  /** Completes pending writes, closes the files and releases the directory. */
-  close(): Promise<void>
-}
-
-/** A locked directory whose files have not been read yet, or memory. */
-interface Place {
-  /**
-   * Opens the log. If it throws, it first removes the files that it created in an unused directory.
-   */
-  open(clock: Clock, failed: (error: Error) => void): Data
-  /** Releases the directory without opening it, and restores its former state. */
-  release(): void
-}
-
-/** Locks the data directory. Rejects with a one-line error if that is impossible. */
-async function takePlace(plan: ServerPlan, machine: MachineRecord): Promise<Place> {
-  const { dataDir } = plan
-  if (dataDir === null) {
-    return { open: (clock) => openMemory(clock, machine), release: () => {} }
-  }
-  const { disk, lock } = await takeDirectory(dataDir)
-  const open: Place['open'] = (clock, failed) => {
-    const exposure = exposureOf(dataDir)
-    machine.check(disk)
-    const data = openData(disk, plan, {
-      clock,
-      random: makeRandom(),
-      checksum: crc32,
-      later,
-      failed,
-    })
-    const close = (): Promise<void> => closeStorage(data.storage).finally(() => lock.release())
-    return { ...data, machine, exposure, close }
-  }
-  const release = (): void => {
-    lock.release()
-    disk.unmake()
-  }
-  return { open, release }
-}
-
-async function takeDirectory(path: string): Promise<{ disk: NodeDisk; lock: DirectoryLock }> {
-  let disk: NodeDisk
-  try {
-    disk = new NodeDisk(path)
-  } catch (error) {
-    throw directoryProblem(path, error)
-  }
-  try {
-    return { disk, lock: await lockDirectory(path) }
-  } catch (error) {
-    disk.unmake()
-    throw error instanceof DirectoryError ? error : directoryProblem(path, error)
-  }
-}
-
-function openMemory(clock: Clock, machine: MachineRecord): Data {
-  const storage = new MemoryStorage((callback) => clock.soon(callback))
-  return {
-    storage,
-    snapshots: storage.snapshots,
-    incarnation: incarnationOfLog(randomBytes(8).toString('hex')),
-    start: null,
-    damage: null,
-    machine,
-    exposure: null,
-    record: null,
-    backup: null,
-    settle: () => {},
-    close: () => closeStorage(storage),
-  }
-}
-
-function closeStorage(storage: Storage): Promise<void> {
-  return new Promise((resolve, reject) => {
-    storage.close((error) => {
-      if (error === null) resolve()
-      else reject(error)
-    })
-  })
-}
-
 /* Warnings about the server's own disk: it is full, it hangs, or it has space again. */
 
 /** Returns the warning for a notice of the core; null if the notice is not about the disk. */
@@ -740,54 +625,4 @@ function diskWarning(id: ServerId, notice: Notice): { code: string; text: string
   if (notice.kind !== 'roleChanged' || notice.cause !== 'diskStalled') return null
   const text = `the disk of ${id} hangs: it has saved nothing for an election timeout`
   return { code: 'DISK_HANGS', text: `${text}, so the server stepped down as leader` }
-}
-
-/*
- * The channel from a server's own client to the server itself. It passes message objects directly,
- * without encoding them. The client reaches the other servers over TCP.
- */
-
-class LocalChannel implements Channel {
-  readonly #replica: Pick<Replica, 'handleClient'>
-  readonly #events: ChannelEvents
-  #responses: ClientResponseMessage[] = []
-  #isOver = false
-
-  constructor(replica: Pick<Replica, 'handleClient'>, events: ChannelEvents) {
-    this.#replica = replica
-    this.#events = events
-    queueMicrotask(() => {
-      if (!this.#isOver) events.opened()
-    })
-  }
-
-  send(message: ClientRequestMessage): boolean {
-    if (this.#isOver) return false
-    this.#replica.handleClient(message, (response) => this.#take(response))
-    return true
-  }
-
-  close(): void {
-    if (this.#isOver) return
-    this.#isOver = true
-    queueMicrotask(() => this.#events.closed(null))
-  }
-
-  /**
-   * Collects responses and delivers them together. The service may answer from inside `send`, and
-   * often settles many requests at a time.
-   */
-  #take(response: ClientResponseMessage): void {
-    this.#responses.push(response)
-    if (this.#responses.length === 1) queueMicrotask(() => this.#deliver())
-  }
-
-  #deliver(): void {
-    const responses = this.#responses
-    this.#responses = []
-    for (const response of responses) {
-      if (this.#isOver) return
-      this.#events.message(response)
-    }
-  }
 }

@@ -3,9 +3,9 @@
  * member.
  */
 import { totalmem } from 'node:os'
+import { checkCount } from '../base/options.ts'
 import { checkTime } from '../client/index.ts'
 import { MigratingStore } from '../key-value/index.ts'
-import { checkCount } from '../raft/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
 import { firstQuotaBytes } from '../store/index.ts'
 import { openGuardedServer, warnOfOverridden } from './open-server.ts'
@@ -16,7 +16,8 @@ import { Store } from './store.ts'
 import { requestBytesMax as defaultRequestBytesMax } from './store-connection.ts'
 import { StoreGuard } from './store-guard.ts'
 import { type ByteServer, StoreMember } from './store-member.ts'
-import { checkTelemetry, reportServer, reportStore } from './telemetry.ts'
+import { reportStore } from './store-telemetry.ts'
+import { checkTelemetry, reportServer } from './telemetry.ts'
 import { withParsedText } from './text-options.ts'
 
 export { hasStore, markStore } from './machine-record.ts'

@@ -4,6 +4,7 @@
  * promise.
  */
 import { inspect } from 'node:util'
+import { checkNames, checkSwitch, OptionError } from '../base/options.ts'
 import {
   type CallOptions,
   type Cancel,
@@ -13,7 +14,6 @@ import {
   type RequestResult,
   type ResultOf,
 } from '../client/index.ts'
-import { checkNames, checkSwitch, OptionError } from '../raft/index.ts'
 import { bytesCodec, type Codec, codecFor, type MachineCodecs } from '../state-machine/index.ts'
 import type { ClientMethod, Consistency, RequestFields, ResultFields } from '../wire/index.ts'
 import { onAbort } from './signals.ts'

@@ -6,6 +6,7 @@ import { randomBytes } from 'node:crypto'
 import { isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { isJoinToken, joinTokenBytes } from '../base/invitation.ts'
+import { checkCount, checkNames, checkSwitch, OptionError } from '../base/options.ts'
 import { Random } from '../base/random.ts'
 import {
   addressesIn,
@@ -30,15 +31,7 @@ import {
 } from '../client/index.ts'
 import { userPath } from '../disk/index.ts'
 import type { MemberPlan, Start } from '../member/index.ts'
-import {
-  checkCount,
-  checkNames,
-  checkSwitch,
-  defaultOptions,
-  OptionError,
-  type RaftOptions,
-  raftOptions,
-} from '../raft/index.ts'
+import { defaultOptions, type RaftOptions, raftOptions } from '../raft/index.ts'
 import {
   type GivenServiceOptions,
   type GivenSnapshotOptions,

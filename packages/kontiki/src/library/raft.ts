@@ -4,6 +4,8 @@
  *
  * @module kontiki/raft
  */
+
+export { OptionError } from '../base/options.ts'
 export { Random } from '../base/random.ts'
 export * from '../deprecated/raft.ts'
 export type {
@@ -47,6 +49,5 @@ export {
   describeMessage,
   describeNotice,
   entry,
-  OptionError,
   saved,
 } from '../raft/index.ts'

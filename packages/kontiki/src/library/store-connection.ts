@@ -1,9 +1,10 @@
 /** What the parts of a store share: requests to the cluster, their time, and its end. */
 import { randomBytes } from 'node:crypto'
 import { concatBytes, utf8Encode } from '../base/bytes.ts'
+import { OptionError } from '../base/options.ts'
 import { parseDuration } from '../base/quantities.ts'
 import { KontikiError, type Outcome } from '../client/index.ts'
-import { type LogIndex, OptionError } from '../raft/index.ts'
+import type { LogIndex } from '../raft/index.ts'
 import {
   decodeStoreResult,
   defaultOperationsMax,

@@ -2,7 +2,7 @@
  * The replicated store, as programs use it: keys with revisions and history, watches, leases, locks
  * and elections. `openStore` and `connectStore` return it.
  */
-import { checkNames, OptionError } from '../raft/index.ts'
+import { checkNames, OptionError } from '../base/options.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
 import {
   type Condition,

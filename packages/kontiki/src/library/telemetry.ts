@@ -3,10 +3,9 @@
  * the library does not depend on it. Methods are replaced only on objects that have the setting
  * `telemetry`, so that the operations of others run none of this code.
  */
-import { checkNames, OptionError } from '../raft/index.ts'
+import { checkNames, OptionError } from '../base/options.ts'
 import type { ServerStatus } from '../server/index.ts'
 import type { KontikiServer } from './open-server.ts'
-import type { StoreConnection } from './store-connection.ts'
 
 /** Where a server, a client or a store reports its operations. See docs/guide/telemetry.md. */
 export interface Telemetry {
@@ -78,7 +77,7 @@ export function checkTelemetry(telemetry: Telemetry = {}): void {
 
 type Send<Request, Settings, Result> = (request: Request, settings?: Settings) => Promise<Result>
 
-class OperationReporter {
+export class OperationReporter {
   readonly #prefix: string
   readonly #tracer: TelemetryTracer | undefined
   readonly #durations: ReturnType<TelemetryMeter['createHistogram']> | undefined
@@ -129,15 +128,6 @@ export function reportOperations(
   const reporter = new OperationReporter('kontiki', telemetry)
   target.propose = reporter.around(target.propose.bind(target), () => 'propose')
   target.query = reporter.around(target.query.bind(target), () => 'query')
-}
-
-/** Makes a store report its requests instead of its commands, because puts share a command. */
-export function reportStore(store: StoreConnection, telemetry: Telemetry | undefined): void {
-  if (telemetry === undefined) return
-  const reporter = new OperationReporter('kontiki.store', telemetry)
-  store.put = reporter.around(store.put.bind(store), ({ kind }) => kind)
-  store.propose = reporter.around(store.propose.bind(store), ({ kind }) => kind)
-  store.ask = reporter.around(store.ask.bind(store), ({ kind }) => kind)
 }
 
 /* The state of a server. */

@@ -1,8 +1,9 @@
 /** Converts options that a program passes as text, as it reads them from variables and files. */
+
+import { OptionError } from '../base/options.ts'
 import { parseDuration, parseSize, parseSwitch } from '../base/quantities.ts'
 import { plainAddress } from '../base/server-address.ts'
 import { userPath } from '../disk/index.ts'
-import { OptionError } from '../raft/index.ts'
 
 const switches = ['bootstrap', 'join', 'rebuild', 'refill', 'preVote', 'verify']
 

@@ -4,9 +4,9 @@
  * found a cluster or to join one.
  */
 import type { Checksum } from '../base/crc32.ts'
+import { OptionError } from '../base/options.ts'
 import type { Random } from '../base/random.ts'
 import type { Clock, Disk, SnapshotStore, Storage } from '../ports/index.ts'
-import { OptionError } from '../raft/index.ts'
 import {
   type ClusterRecord,
   countStart,

@@ -10,6 +10,7 @@
  */
 import { assert } from '../base/assert.ts'
 import { hintOf, isInvitation } from '../base/invitation.ts'
+import { OptionError } from '../base/options.ts'
 import { hostAndPort, isName, nameBytesMax } from '../base/server-address.ts'
 import type {
   ConnectionProblem,
@@ -24,7 +25,6 @@ import type {
   Source,
   Transport,
 } from '../ports/index.ts'
-import { OptionError } from '../raft/index.ts'
 import { isAboutIdentity, objectionTo, refusalOf } from './admission.ts'
 import { type Backoff, type LinkState, PeerLink } from './peer-link.ts'
 

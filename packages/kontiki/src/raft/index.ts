@@ -103,15 +103,7 @@ export {
   timeoutNowRequest,
 } from './message.ts'
 export type { RaftOptions } from './options.ts'
-export {
-  checkCount,
-  checkNames,
-  checkNumber,
-  checkSwitch,
-  defaultOptions,
-  OptionError,
-  raftOptions,
-} from './options.ts'
+export { defaultOptions, raftOptions } from './options.ts'
 export type { Peer } from './peer.ts'
 export { hasQuorum, majorityOf, reachedByMajority, reachedByQuorum } from './quorum.ts'
 export { Raft } from './raft.ts'

@@ -2,6 +2,7 @@
  * The options of the core, with their limits and defaults. They are checked once, at the start.
  * Which servers vote is not an option, but part of the configuration.
  */
+import { checkNames, checkNumber, checkSwitch, OptionError } from '../base/options.ts'
 import type { Entry, Milliseconds } from './types.ts'
 
 export interface RaftOptions {
@@ -90,53 +91,6 @@ export const defaultOptions: RaftOptions = {
   leaseClockDriftMax: null,
   diskStallTimeoutMs: null,
   verify: false,
-}
-
-/** An invalid option. The message names the option and the values that it accepts. */
-export class OptionError extends Error {
-  readonly code = 'INVALID_OPTION'
-  override readonly name = 'OptionError'
-  readonly option: string
-  /** The message without the name of the option. */
-  readonly problem: string
-
-  constructor(option: string, problem: string) {
-    super(`${option} ${problem}`)
-    this.option = option
-    this.problem = problem
-  }
-}
-
-/**
- * Throws if `given` has an option that does not exist, since a misspelt name would otherwise have
- * no effect. Options that are undefined count as omitted.
- */
-export function checkNames(what: string, given: unknown, known: readonly string[]): void {
-  if (typeof given !== 'object' || given === null || Array.isArray(given)) {
-    throw new OptionError(what, `must be an object; it is ${String(given)}`)
-  }
-  for (const [name, value] of Object.entries(given)) {
-    if (value === undefined || known.includes(name)) continue
-    throw new OptionError(name, `is no option of ${what}, which are ${known.join(', ')}`)
-  }
-}
-
-/** Throws unless the value is true, false or undefined. */
-export function checkSwitch(option: string, value: unknown): void {
-  if (value === undefined || typeof value === 'boolean') return
-  throw new OptionError(option, `must be true or false; it is ${String(value)}`)
-}
-
-/** Throws unless the value is a number from `least` up. */
-export function checkNumber(option: string, value: unknown, least: number): void {
-  if (Number.isFinite(value) && (value as number) >= least) return
-  throw new OptionError(option, `must be a number from ${least} up; it is ${String(value)}`)
-}
-
-/** Throws unless the value is a whole number from 1 up. */
-export function checkCount(option: string, value: unknown): void {
-  if (Number.isSafeInteger(value) && (value as number) >= 1) return
-  throw new OptionError(option, `must be a whole number from 1 up; it is ${String(value)}`)
 }
 
 /** Returns the defaults, overridden by `given`. Throws {@link OptionError} for invalid values. */

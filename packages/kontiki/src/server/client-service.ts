@@ -5,20 +5,17 @@
  * through the log again before it is answered.
  */
 import { assert, broken, unreachable } from '../base/assert.ts'
+import { checkCount, checkNames, checkSwitch, OptionError } from '../base/options.ts'
 import { Slab } from '../base/slab.ts'
 import type { Clock, Listener } from '../ports/index.ts'
-import {
-  type Answer,
-  checkCount,
-  checkNames,
-  checkSwitch,
-  type Entry,
-  type LogIndex,
-  type Notice,
-  OptionError,
-  type ProposalId,
-  type ProposedKind,
-  type ServerId,
+import type {
+  Answer,
+  Entry,
+  LogIndex,
+  Notice,
+  ProposalId,
+  ProposedKind,
+  ServerId,
 } from '../raft/index.ts'
 import {
   ClusterClock,

@@ -5,23 +5,22 @@
  */
 import { assert } from '../base/assert.ts'
 import { noBytes } from '../base/bytes.ts'
+import { checkNames, checkNumber } from '../base/options.ts'
 import type {
   SnapshotChunk,
   SnapshotReader,
   SnapshotStore,
   SnapshotWriter,
 } from '../ports/index.ts'
-import {
-  checkNames,
-  checkNumber,
-  type Effects,
-  type Entry,
-  type Input,
-  type LogIndex,
-  type Milliseconds,
-  type Raft,
-  type Snapshot,
-  type SnapshotPoint,
+import type {
+  Effects,
+  Entry,
+  Input,
+  LogIndex,
+  Milliseconds,
+  Raft,
+  Snapshot,
+  SnapshotPoint,
 } from '../raft/index.ts'
 import { textOf } from '../state-machine/index.ts'
 import { SnapshotChunks } from './snapshot-chunks.ts'

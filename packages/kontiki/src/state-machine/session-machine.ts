@@ -8,14 +8,8 @@ import { ByteWriter } from '../base/byte-writer.ts'
 import { noBytes, utf8Decode, utf8Encode, utf8Length } from '../base/bytes.ts'
 import { type Checksum, crc32 } from '../base/crc32.ts'
 import { NumberRing } from '../base/number-ring.ts'
-import {
-  checkNames,
-  type Entry,
-  type LogIndex,
-  type Milliseconds,
-  OptionError,
-  type ServerId,
-} from '../raft/index.ts'
+import { checkNames, OptionError } from '../base/options.ts'
+import type { Entry, LogIndex, Milliseconds, ServerId } from '../raft/index.ts'
 import {
   type ClientId,
   decodeSessionCommand,

@@ -5,9 +5,9 @@
  */
 import { AssertionError, assert } from '../base/assert.ts'
 import type { Checksum } from '../base/crc32.ts'
+import { checkNumber, OptionError } from '../base/options.ts'
 import type { Random } from '../base/random.ts'
 import { type Disk, type ReadableDisk, temporarySuffix } from '../ports/index.ts'
-import { checkNumber, OptionError } from '../raft/index.ts'
 import {
   clusterRecordName,
   type Identity,

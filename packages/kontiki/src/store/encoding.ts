@@ -1,5 +1,5 @@
 /**
- * The bytes of the store's commands, queries, results and snapshots. Each message is a version, a
+ * The bytes of the store's commands, queries and results. Each message is a version, a
  * code, and its fields in order, written by a ByteWriter.
  */
 import { unreachable } from '../base/assert.ts'
@@ -8,18 +8,11 @@ import { ByteWriter } from '../base/byte-writer.ts'
 import { bytesEqual, concatBytes, noBytes } from '../base/bytes.ts'
 import { Slab } from '../base/slab.ts'
 import {
-  type Features,
-  readFeatures,
-  SnapshotError,
-  writeFeatures,
-} from '../state-machine/index.ts'
-import {
   type AccessAction,
   type AccessChange,
   type AccessFields,
   type AccessState,
   accessActions,
-  accessFeature,
   anonymous,
   clusterMember,
   type Principal,
@@ -29,7 +22,6 @@ import {
   type Condition,
   comparisons,
   conditionTargets,
-  firstRevision,
   type HistoryPosition,
   type KeyRange,
   type KeyValue,
@@ -47,9 +39,6 @@ import {
 } from './requests.ts'
 
 const formatVersion = 1
-
-/** Snapshots of version 1 have no features. */
-const snapshotVersion = 2
 
 /** Room for everything in a put except the key and the value. */
 const besideKeyAndValue = 40
@@ -89,7 +78,7 @@ export function encodeStoreRequest(request: Request): Uint8Array {
   return writer.finishIn(slab)
 }
 
-function roomFor({ key, value }: PutRequest | KeyValue): number {
+export function roomFor({ key, value }: PutRequest | KeyValue): number {
   return key.length + (value?.length ?? 0) + besideKeyAndValue
 }
 
@@ -323,7 +312,7 @@ function readPosition(reader: ByteReader): HistoryPosition {
 }
 
 /** Reads a number and so many items. An item is null only if the reader has failed. */
-function readList<Item>(reader: ByteReader, read: () => Item | null): Item[] {
+export function readList<Item>(reader: ByteReader, read: () => Item | null): Item[] {
   const items: Item[] = []
   for (let count = reader.number(); count > 0 && !reader.hasFailed; count--) {
     items.push(read() as Item)
@@ -427,11 +416,11 @@ function readKeys(reader: ByteReader): KeyRange {
   }
 }
 
-function writeFlag(writer: ByteWriter, flag: boolean): void {
+export function writeFlag(writer: ByteWriter, flag: boolean): void {
   writer.byte(flag ? 1 : 0)
 }
 
-function readFlag(reader: ByteReader): boolean {
+export function readFlag(reader: ByteReader): boolean {
   const byte = reader.byte()
   if (byte > 1) reader.fail()
   return byte === 1
@@ -455,7 +444,7 @@ function readName<Name>(reader: ByteReader, names: readonly Name[]): Name {
 }
 
 /** Writes the id as two halves, because a client can choose any 64 bits. Mostly there is none. */
-function writeLeaseId(writer: ByteWriter, leaseId: bigint): void {
+export function writeLeaseId(writer: ByteWriter, leaseId: bigint): void {
   if (leaseId === 0n) {
     writer.byte(0).byte(0)
     return
@@ -464,19 +453,19 @@ function writeLeaseId(writer: ByteWriter, leaseId: bigint): void {
   writer.number(Number(bits >> 32n)).number(Number(bits & 0xffff_ffffn))
 }
 
-function readLeaseId(reader: ByteReader): bigint {
+export function readLeaseId(reader: ByteReader): bigint {
   const high = reader.number()
   const low = reader.number()
   if (high > 0xffff_ffff || low > 0xffff_ffff) reader.fail()
   return high === 0 && low === 0 ? 0n : BigInt.asIntN(64, (BigInt(high) << 32n) | BigInt(low))
 }
 
-function writeUrls(writer: ByteWriter, serverId: string, urls: readonly string[]): void {
+export function writeUrls(writer: ByteWriter, serverId: string, urls: readonly string[]): void {
   writer.text(serverId).number(urls.length)
   for (const url of urls) writer.text(url)
 }
 
-function readUrls(reader: ByteReader): [string, string[]] {
+export function readUrls(reader: ByteReader): [string, string[]] {
   return [reader.text(), readList(reader, () => reader.text())]
 }
 
@@ -510,7 +499,7 @@ function readKeptKeys(reader: ByteReader): KeyRange {
   return { kind: 'range', first: keys.first.slice(), end: keys.end?.slice() ?? null }
 }
 
-function writeAccessState(writer: ByteWriter, state: AccessState): void {
+export function writeAccessState(writer: ByteWriter, state: AccessState): void {
   writeFlag(writer, state.isEnabled)
   writer.number(state.revision).text(state.secret).number(state.users.size)
   for (const [name, { passwordHash, passwordRevision, roles }] of state.users) {
@@ -526,7 +515,7 @@ function writeAccessState(writer: ByteWriter, state: AccessState): void {
   }
 }
 
-function readAccessState(reader: ByteReader): AccessState {
+export function readAccessState(reader: ByteReader): AccessState {
   const byName = <Item>(read: () => Item): Map<string, Item> => {
     return new Map(readList(reader, () => [reader.text(), read()] as const))
   }
@@ -759,13 +748,13 @@ function readEntries(reader: ByteReader): KeyValue[] {
 }
 
 /** Writes a key, in results and in snapshots. In a snapshot it can be a deletion. */
-function writeEntry(writer: ByteWriter, entry: KeyValue): void {
+export function writeEntry(writer: ByteWriter, entry: KeyValue): void {
   writer.number(entry.modRevision).number(entry.createRevision).number(entry.version)
   writeLeaseId(writer, entry.leaseId)
   writer.bytes(entry.key).bytes(entry.value)
 }
 
-function readEntry(reader: ByteReader): KeyValue {
+export function readEntry(reader: ByteReader): KeyValue {
   return {
     modRevision: reader.number(),
     createRevision: reader.number(),
@@ -774,134 +763,4 @@ function readEntry(reader: ByteReader): KeyValue {
     key: reader.bytes(),
     value: reader.bytes(),
   }
-}
-
-/*
- * Snapshots: a chunk with the revisions and the leases, then chunks of records in the order of
- * their revisions.
- */
-
-/** Approximate size of a chunk. An entry is never split. */
-const chunkBytes = 64 * 1024
-
-/** What a snapshot contains beside the records. */
-export interface SnapshotHeader {
-  /** The active features. The log no longer has the entries that activated them. */
-  readonly features: Features
-  readonly revision: number
-  readonly compactRevision: number
-  /** In the order in which they were granted. */
-  readonly leases: readonly { readonly leaseId: bigint; readonly ttlSeconds: number }[]
-  /** The URLs at which clients reach each server. */
-  readonly clientUrls: ReadonlyMap<string, readonly string[]>
-  readonly quotaBytes: number
-  readonly isFull: boolean
-  /** The users and roles, exactly if their feature is active. */
-  readonly access?: AccessState | undefined
-}
-
-/** Writes a snapshot. `entries` must be as of the same moment as the header. */
-export function* writeStoreSnapshot(
-  {
-    features,
-    revision,
-    compactRevision,
-    leases,
-    clientUrls,
-    quotaBytes,
-    isFull,
-    access,
-  }: SnapshotHeader,
-  entries: Iterable<KeyValue>,
-): Generator<Uint8Array> {
-  const header = new ByteWriter().number(snapshotVersion)
-  writeFeatures(header, features)
-  header
-    .number(revision)
-    .number(compactRevision + 1)
-    .number(leases.length)
-  for (const { leaseId, ttlSeconds } of leases) {
-    writeLeaseId(header, leaseId)
-    header.number(ttlSeconds)
-  }
-  header.number(clientUrls.size)
-  for (const [serverId, urls] of clientUrls) writeUrls(header, serverId, urls)
-  writeFlag(header.number(quotaBytes), isFull)
-  if (access !== undefined) writeAccessState(header, access)
-  yield header.finish()
-  let writer = new ByteWriter(chunkBytes)
-  for (const entry of entries) {
-    if (writer.length > 0 && writer.length + roomFor(entry) > chunkBytes) {
-      yield writer.finish()
-      writer = new ByteWriter(chunkBytes)
-    }
-    writeEntry(writer, entry)
-  }
-  if (writer.length > 0) yield writer.finish()
-}
-
-/**
- * Reads a snapshot: the header now, and the records as they are asked for. Throws SnapshotError if
- * {@link writeStoreSnapshot} did not write it.
- */
-export function readStoreSnapshot(chunks: Iterable<Uint8Array>): {
-  readonly header: SnapshotHeader
-  readonly entries: Iterable<KeyValue>
-} {
-  const iterator = chunks[Symbol.iterator]()
-  const first = iterator.next()
-  if (first.done === true) throw damaged()
-  const reader = new ByteReader(first.value)
-  const header = readHeader(reader)
-  if (!reader.isComplete) throw damaged()
-  return { header, entries: snapshotEntries({ [Symbol.iterator]: () => iterator }, header) }
-}
-
-/** Reads the records, and checks that they are in order and that the last one is there. */
-function* snapshotEntries(
-  chunks: Iterable<Uint8Array>,
-  { revision, compactRevision }: SnapshotHeader,
-): Generator<KeyValue> {
-  let lastRevision = firstRevision
-  for (const chunk of chunks) {
-    const reader = new ByteReader(chunk)
-    while (reader.remaining > 0) {
-      const entry = readEntry(reader)
-      if (reader.hasFailed || entry.modRevision < lastRevision) throw damaged()
-      lastRevision = entry.modRevision
-      yield entry
-    }
-    if (!reader.isComplete) throw damaged()
-  }
-  // A restored backup can continue at a compacted revision that has no change.
-  const isSkipped = lastRevision < revision && compactRevision === revision
-  if (lastRevision !== revision && !isSkipped) throw damaged()
-}
-
-function readHeader(reader: ByteReader): SnapshotHeader {
-  const version = reader.number()
-  if (version < 1 || version > snapshotVersion) {
-    throw new SnapshotError(`version ${version} of the store's snapshot is not known`)
-  }
-  const features = version === 1 ? { version, names: [] } : readFeatures(reader)
-  const [revision, compactRevision] = [reader.number(), reader.number() - 1]
-  const leases = readList(reader, () => {
-    return { leaseId: readLeaseId(reader), ttlSeconds: reader.number() }
-  })
-  const clientUrls = new Map(readList(reader, () => readUrls(reader)))
-  const quotaBytes = reader.number()
-  return {
-    features,
-    revision,
-    compactRevision,
-    leases,
-    clientUrls,
-    quotaBytes,
-    isFull: readFlag(reader),
-    access: features.names.includes(accessFeature) ? readAccessState(reader) : undefined,
-  }
-}
-
-function damaged(): SnapshotError {
-  return new SnapshotError("the snapshot's keys are damaged")
 }

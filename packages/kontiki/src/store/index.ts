@@ -24,9 +24,7 @@ export {
   encodeStoreResult,
   hasPrincipal,
   PrincipalPrefix,
-  readStoreSnapshot,
   splitPrincipal,
-  writeStoreSnapshot,
 } from './encoding.ts'
 export type {
   ChangesRequest,
@@ -61,6 +59,7 @@ export {
   storeErrorCodes,
   wholeRange,
 } from './requests.ts'
+export { readStoreSnapshot, writeStoreSnapshot } from './snapshot.ts'
 export type { StoreSizes } from './store-machine.ts'
 export { firstFeatures, isPlainRange, StoreMachine } from './store-machine.ts'
 export { PeriodicCompaction, StoreUpkeep } from './upkeep.ts'

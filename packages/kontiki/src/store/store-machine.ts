@@ -28,9 +28,7 @@ import {
   encodeStoreAnswer,
   encodeStoreResult,
   hasPrincipal,
-  readStoreSnapshot,
   splitPrincipal,
-  writeStoreSnapshot,
 } from './encoding.ts'
 import { KeyIndex, leafKeysMax } from './key-index.ts'
 import { LeaseClock } from './lease-clock.ts'
@@ -57,6 +55,7 @@ import {
   type StoreStats,
   type TransactionRequest,
 } from './requests.ts'
+import { readStoreSnapshot, writeStoreSnapshot } from './snapshot.ts'
 import { ChangesQuery, Watches } from './watch.ts'
 
 interface Lease {

@@ -3,7 +3,8 @@
  * broadcasts take much less than an election timeout.
  */
 import { describe, expect, test } from 'vitest'
-import { defaultOptions, OptionError, raftOptions } from '../../src/raft/index.ts'
+import { OptionError } from '../../src/base/options.ts'
+import { defaultOptions, raftOptions } from '../../src/raft/index.ts'
 import { Cluster } from '../raft/cluster.ts'
 import { Bench } from '../raft/harness.ts'
 import { accepted, appendEntries } from '../raft/messages.ts'

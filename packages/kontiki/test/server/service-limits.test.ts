@@ -3,7 +3,7 @@
  * are not affected.
  */
 import { describe, expect, test } from 'vitest'
-import { OptionError } from '../../src/raft/index.ts'
+import { OptionError } from '../../src/base/options.ts'
 import { serviceOptions } from '../../src/server/index.ts'
 import { clientQueryRequest } from '../../src/wire/index.ts'
 import { ReplicaWorld, resultOf } from './replicas.ts'

@@ -1,7 +1,8 @@
 // Which servers may open a directory, and with which options.
 import { describe, expect, test } from 'vitest'
+import { OptionError } from '../../src/base/options.ts'
 import { Random } from '../../src/base/random.ts'
-import { entry, OptionError } from '../../src/raft/index.ts'
+import { entry } from '../../src/raft/index.ts'
 import {
   openSegmentedLog,
   type SegmentedLog,

@@ -29,12 +29,12 @@ import {
   StoreMachine,
   type User,
 } from 'kontiki/internal/store'
+import { firstRevision, ttlSecondsMax } from 'kontiki/internal/store/requests.js'
 import {
   readStoreSnapshot,
   type SnapshotHeader,
   writeStoreSnapshot,
-} from 'kontiki/internal/store/encoding.js'
-import { firstRevision, ttlSecondsMax } from 'kontiki/internal/store/requests.js'
+} from 'kontiki/internal/store/snapshot.js'
 import {
   type BoltItem,
   type BoltNode,

@@ -3,8 +3,9 @@
  * would be recorded, and the error that ended the run.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
+import { OptionError } from 'kontiki/internal/base/options.js'
 import type { Recovered } from 'kontiki/internal/ports'
-import { OptionError, type RaftOptions, type ServerId } from 'kontiki/internal/raft'
+import type { RaftOptions, ServerId } from 'kontiki/internal/raft'
 import type { Breach } from '../checkers/index.ts'
 import { ScenarioCluster } from './cluster.ts'
 import { type Command, givenEntry, type SetupCommand } from './commands.ts'

@@ -1,0 +1,48 @@
+import type { Channel, ChannelEvents } from '../client/index.ts'
+import type { Replica } from '../server/index.ts'
+import type { ClientRequestMessage, ClientResponseMessage } from '../wire/index.ts'
+
+export class LocalChannel implements Channel {
+  readonly #replica: Pick<Replica, 'handleClient'>
+  readonly #events: ChannelEvents
+  #responses: ClientResponseMessage[] = []
+  #isOver = false
+
+  constructor(replica: Pick<Replica, 'handleClient'>, events: ChannelEvents) {
+    this.#replica = replica
+    this.#events = events
+    queueMicrotask(() => {
+      if (!this.#isOver) events.opened()
+    })
+  }
+
+  send(message: ClientRequestMessage): boolean {
+    if (this.#isOver) return false
+    this.#replica.handleClient(message, (response) => this.#take(response))
+    return true
+  }
+
+  close(): void {
+    if (this.#isOver) return
+    this.#isOver = true
+    queueMicrotask(() => this.#events.closed(null))
+  }
+
+  /**
+   * Collects responses and delivers them together. The service may answer from inside `send`, and
+   * often settles many requests at a time.
+   */
+  #take(response: ClientResponseMessage): void {
+    this.#responses.push(response)
+    if (this.#responses.length === 1) queueMicrotask(() => this.#deliver())
+  }
+
+  #deliver(): void {
+    const responses = this.#responses
+    this.#responses = []
+    for (const response of responses) {
+      if (this.#isOver) return
+      this.#events.message(response)
+    }
+  }
+}

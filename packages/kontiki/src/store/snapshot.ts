@@ -1,0 +1,152 @@
+import { ByteReader } from '../base/byte-reader.ts'
+import { ByteWriter } from '../base/byte-writer.ts'
+import {
+  type Features,
+  readFeatures,
+  SnapshotError,
+  writeFeatures,
+} from '../state-machine/index.ts'
+import { type AccessState, accessFeature } from './access.ts'
+import {
+  readAccessState,
+  readEntry,
+  readFlag,
+  readLeaseId,
+  readList,
+  readUrls,
+  roomFor,
+  writeAccessState,
+  writeEntry,
+  writeFlag,
+  writeLeaseId,
+  writeUrls,
+} from './encoding.ts'
+import { firstRevision, type KeyValue } from './requests.ts'
+
+/** Snapshots of version 1 have no features. */
+const snapshotVersion = 2
+
+/** Approximate size of a chunk. An entry is never split. */
+const chunkBytes = 64 * 1024
+
+/** What a snapshot contains beside the records. */
+export interface SnapshotHeader {
+  /** The active features. The log no longer has the entries that activated them. */
+  readonly features: Features
+  readonly revision: number
+  readonly compactRevision: number
+  /** In the order in which they were granted. */
+  readonly leases: readonly { readonly leaseId: bigint; readonly ttlSeconds: number }[]
+  /** The URLs at which clients reach each server. */
+  readonly clientUrls: ReadonlyMap<string, readonly string[]>
+  readonly quotaBytes: number
+  readonly isFull: boolean
+  /** The users and roles, exactly if their feature is active. */
+  readonly access?: AccessState | undefined
+}
+
+/** Writes a snapshot. `entries` must be as of the same moment as the header. */
+export function* writeStoreSnapshot(
+  {
+    features,
+    revision,
+    compactRevision,
+    leases,
+    clientUrls,
+    quotaBytes,
+    isFull,
+    access,
+  }: SnapshotHeader,
+  entries: Iterable<KeyValue>,
+): Generator<Uint8Array> {
+  const header = new ByteWriter().number(snapshotVersion)
+  writeFeatures(header, features)
+  header
+    .number(revision)
+    .number(compactRevision + 1)
+    .number(leases.length)
+  for (const { leaseId, ttlSeconds } of leases) {
+    writeLeaseId(header, leaseId)
+    header.number(ttlSeconds)
+  }
+  header.number(clientUrls.size)
+  for (const [serverId, urls] of clientUrls) writeUrls(header, serverId, urls)
+  writeFlag(header.number(quotaBytes), isFull)
+  if (access !== undefined) writeAccessState(header, access)
+  yield header.finish()
+  let writer = new ByteWriter(chunkBytes)
+  for (const entry of entries) {
+    if (writer.length > 0 && writer.length + roomFor(entry) > chunkBytes) {
+      yield writer.finish()
+      writer = new ByteWriter(chunkBytes)
+    }
+    writeEntry(writer, entry)
+  }
+  if (writer.length > 0) yield writer.finish()
+}
+
+/**
+ * Reads a snapshot: the header now, and the records as they are asked for. Throws SnapshotError if
+ * {@link writeStoreSnapshot} did not write it.
+ */
+export function readStoreSnapshot(chunks: Iterable<Uint8Array>): {
+  readonly header: SnapshotHeader
+  readonly entries: Iterable<KeyValue>
+} {
+  const iterator = chunks[Symbol.iterator]()
+  const first = iterator.next()
+  if (first.done === true) throw damaged()
+  const reader = new ByteReader(first.value)
+  const header = readHeader(reader)
+  if (!reader.isComplete) throw damaged()
+  return { header, entries: snapshotEntries({ [Symbol.iterator]: () => iterator }, header) }
+}
+
+/** Reads the records, and checks that they are in order and that the last one is there. */
+function* snapshotEntries(
+  chunks: Iterable<Uint8Array>,
+  { revision, compactRevision }: SnapshotHeader,
+): Generator<KeyValue> {
+  let lastRevision = firstRevision
+  for (const chunk of chunks) {
+    const reader = new ByteReader(chunk)
+    while (reader.remaining > 0) {
+      const entry = readEntry(reader)
+      if (reader.hasFailed || entry.modRevision < lastRevision) throw damaged()
+      lastRevision = entry.modRevision
+      yield entry
+    }
+    if (!reader.isComplete) throw damaged()
+  }
+  // A restored backup can continue at a compacted revision that has no change.
+  const isSkipped = lastRevision < revision && compactRevision === revision
+  if (lastRevision !== revision && !isSkipped) throw damaged()
+}
+
+function readHeader(reader: ByteReader): SnapshotHeader {
+  const version = reader.number()
+  if (version < 1 || version > snapshotVersion) {
+    throw new SnapshotError(`version ${version} of the store's snapshot is not known`)
+  }
+  const features = version === 1 ? { version, names: [] } : readFeatures(reader)
+  const [revision, compactRevision] = [reader.number(), reader.number() - 1]
+  const leases = readList(reader, () => {
+    return { leaseId: readLeaseId(reader), ttlSeconds: reader.number() }
+  })
+  const clientUrls = new Map(readList(reader, () => readUrls(reader)))
+  const quotaBytes = reader.number()
+  return {
+    features,
+    revision,
+    compactRevision,
+    leases,
+    clientUrls,
+    quotaBytes,
+    isFull: readFlag(reader),
+    access: features.names.includes(accessFeature) ? readAccessState(reader) : undefined,
+  }
+}
+
+function damaged(): SnapshotError {
+  return new SnapshotError("the snapshot's keys are damaged")
+}
