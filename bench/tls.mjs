@@ -1,6 +1,6 @@
 /** Benchmark of what TLS costs: the puts of `kv`, with it and without it. */
 import { rmSync } from 'node:fs'
-import { writeCertificates } from '@kontiki/server/internal/certificates/authority.js'
+import { writeCertificates } from '../packages/server/dist/certificates/authority.js'
 import * as kv from './kv.mjs'
 import { makeDirectory } from './load/group.mjs'
 

@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { addAlpo } from '@kontiki/course/internal/alpo-sim'
-import { parseScenario, runScenario } from '@kontiki/testing/internal/sim/scenario'
+import { parseScenario, runScenario } from '@kontiki/testing/internal/sim'
 import { describe, expect, test } from 'vitest'
 
 addAlpo()

@@ -5,14 +5,14 @@
  */
 import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { Program, waitFor } from '@kontiki/testing/internal/process'
 import {
   courseCommand,
   fieldsOf,
   listName,
   prepareFolder,
   RaftserverProgram,
-} from '@kontiki/course/internal/programs/child-server.js'
-import { Program, waitFor } from '@kontiki/testing/internal/process'
+} from '../../course/dist/programs/child-server.js'
 import { makeDirectory } from '../load/group.mjs'
 
 const withinMs = 30_000

@@ -1,6 +1,6 @@
 /** The commands of the course project, and those of the tests that can also run ALPO. */
 import type { CommandGroup } from '@kontiki/server/internal/kontiki.js'
-import { testingCommands } from '@kontiki/testing/internal/commands'
+import { testingCommands } from '@kontiki/testing/internal/commands/list.js'
 
 export const courseCommands: CommandGroup = {
   heading: 'The course project:',

@@ -1,9 +1,9 @@
 /** Targets of the fuzzer that decode network data, without a server. */
 import { isDeepStrictEqual } from 'node:util'
-import { ByteAccount, ByteBudget } from 'kontiki/internal/transport/framed-socket.js'
-import { FrameReader } from 'kontiki/internal/transport/framing.js'
-import * as controls from 'kontiki/internal/transport/handshake.js'
 import * as wire from 'kontiki/internal/wire'
+import { ByteAccount, ByteBudget } from '../../packages/kontiki/dist/transport/framed-socket.js'
+import { FrameReader } from '../../packages/kontiki/dist/transport/framing.js'
+import * as controls from '../../packages/kontiki/dist/transport/handshake.js'
 import { clientRequest, edges, joined, mutated, oddTexts, peerMessage } from './inputs.mjs'
 
 /** Checks that decoded messages are the same after they are encoded and decoded again. */

@@ -1,8 +1,8 @@
 /** Target of the fuzzer for etcd's API. The JSON gateway leads to the same handlers as gRPC. */
 import { request } from 'node:http'
 import { serveEtcd } from '@kontiki/server/internal/etcd'
-import { openStoreMember } from 'kontiki/internal/library/open-store.js'
 import { StoreMachine } from 'kontiki/internal/store'
+import { openStoreMember } from 'kontiki/internal/store-api'
 import { edges, mutated, mutatedJson } from './inputs.mjs'
 
 const host = '127.0.0.1'

@@ -4,20 +4,25 @@
  * contents cannot be predicted, but the error must still be a regular one.
  */
 import { crc32 } from 'node:zlib'
+import { ClusterProcess } from '@kontiki/testing/internal/sim'
+import { Random } from 'kontiki/internal/base/random.js'
+import { openData } from 'kontiki/internal/member'
+import { inspectDirectory, MemoryStorage, openSegmentedLog } from 'kontiki/internal/storage'
+import {
+  frameExtent,
+  markBytes,
+  readMark,
+  sectorBytes,
+} from '../../packages/kontiki/dist/storage/format.js'
 import {
   entryJson,
   problemsOf,
   summaryJson,
   summaryLines,
-} from '@kontiki/server/internal/commands/inspect.js'
-import { SimDisk } from '@kontiki/testing/internal/sim/disk/disk.js'
-import { SectorFile } from '@kontiki/testing/internal/sim/disk/files.js'
-import { DiskSession } from '@kontiki/testing/internal/sim/disk/session.js'
-import { ClusterProcess } from '@kontiki/testing/internal/sim/time/process.js'
-import { Random } from 'kontiki/internal/base/random.js'
-import { openData } from 'kontiki/internal/member'
-import { inspectDirectory, MemoryStorage, openSegmentedLog } from 'kontiki/internal/storage'
-import { frameExtent, markBytes, readMark, sectorBytes } from 'kontiki/internal/storage/format.js'
+} from '../../packages/server/dist/commands/inspect.js'
+import { SimDisk } from '../../packages/testing/dist/sim/disk/disk.js'
+import { SectorFile } from '../../packages/testing/dist/sim/disk/files.js'
+import { DiskSession } from '../../packages/testing/dist/sim/disk/session.js'
 import { edges, joined, logEntries, mutated, mutatedJson, noise } from './inputs.mjs'
 import { World } from './servers.mjs'
 

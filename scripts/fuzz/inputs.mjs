@@ -7,7 +7,7 @@ import * as raft from 'kontiki/internal/raft'
 import * as states from 'kontiki/internal/state-machine'
 import * as store from 'kontiki/internal/store'
 import * as wire from 'kontiki/internal/wire'
-import { contradictionIn } from 'kontiki/internal/wire/validation.js'
+import { contradictionIn } from '../../packages/kontiki/dist/wire/validation.js'
 
 /** Numbers at the limits of fields, lengths and counts. */
 export const edges = [

@@ -5,15 +5,14 @@
  */
 import { crc32 } from 'node:zlib'
 import { CourseServer, defaultCourseOptions } from '@kontiki/course/internal/server'
-import { ClusterProcess } from '@kontiki/testing/internal/sim/time/process.js'
-import { Simulation } from '@kontiki/testing/internal/sim/time/simulation.js'
+import { ClusterProcess, Simulation } from '@kontiki/testing/internal/sim'
 import { Random } from 'kontiki/internal/base/random.js'
 import { ClusterMember } from 'kontiki/internal/member'
-import { clientListener } from 'kontiki/internal/server'
+import { clientListener } from 'kontiki/internal/replica'
 import { MemoryStorage } from 'kontiki/internal/storage'
 import { StoreMachine } from 'kontiki/internal/store'
-import { decodeControlFrame, encodeHello } from 'kontiki/internal/transport/handshake.js'
 import * as wire from 'kontiki/internal/wire'
+import { decodeControlFrame, encodeHello } from '../../packages/kontiki/dist/transport/handshake.js'
 import { hello, strangerAddress } from './decoders.mjs'
 import * as inputs from './inputs.mjs'
 

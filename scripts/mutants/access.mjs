@@ -1,10 +1,10 @@
 // Mutants of access control. list.mjs describes the fields. The simulator has no users.
 
 const access = 'packages/kontiki/src/store/access.ts'
-const logins = 'packages/kontiki/src/library/logins.ts'
+const logins = 'packages/kontiki/src/store-api/logins.ts'
 
 const ofAccess = ['packages/kontiki/test/store/access.test.ts']
-const ofLogins = ['packages/kontiki/test/library/logins.test.ts']
+const ofLogins = ['packages/kontiki/test/store-api/logins.test.ts']
 
 /** @type {import('./list.mjs').Mutant[]} */
 export const mutantsOfAccess = [

@@ -169,7 +169,7 @@ export const mutantsOfTheCore = [
   },
   {
     name: 'sends-before-storage-is-done',
-    file: 'packages/kontiki/src/server/driver.ts',
+    file: 'packages/kontiki/src/replica/driver.ts',
     replace: '    this.#waiting.push(save)\n',
     by: '    this.#waiting.push(save)\n    this.#durable([{ ...save }])\n    return\n',
     bug: 'the driver reports a save durable when it is only queued',
@@ -264,7 +264,7 @@ export const mutantsOfTheCore = [
   },
   {
     name: 'any-term-believed',
-    file: 'packages/kontiki/src/server/replica.ts',
+    file: 'packages/kontiki/src/replica/replica.ts',
     replace: '  return term <= termMaxAt(now)',
     by: '  return term <= Number.MAX_SAFE_INTEGER + now',
     bug: 'a damaged message, or a broken peer, uses up all terms: no leader can be elected again',

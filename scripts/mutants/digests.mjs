@@ -1,7 +1,7 @@
 // Mutants of the detection of servers whose states differ. list.mjs describes the fields. States
 // never differ in the simulator as long as the code is correct, so tests create the differences.
 
-const tests = ['packages/kontiki/test/server/digests.test.ts']
+const tests = ['packages/kontiki/test/replica/digests.test.ts']
 
 /** @type {import('./list.mjs').Mutant[]} */
 export const mutantsOfDigests = [
@@ -15,7 +15,7 @@ export const mutantsOfDigests = [
   },
   {
     name: 'digest-judged-without-a-majority',
-    file: 'packages/kontiki/src/server/state-digests.ts',
+    file: 'packages/kontiki/src/replica/state-digests.ts',
     replace: 'if (hasQuorum(configuration, independentOf(configuration, all, digest))) return',
     by: 'if (independentOf(configuration, all, digest).size > 0) return',
     bug: 'the first server that reports a digest decides, and the others stop',
@@ -23,7 +23,7 @@ export const mutantsOfDigests = [
   },
   {
     name: 'digest-of-a-sent-state-counts',
-    file: 'packages/kontiki/src/server/state-digests.ts',
+    file: 'packages/kontiki/src/replica/state-digests.ts',
     replace: 'byOrigin.set(voice.origin, id)',
     by: 'byOrigin.set(id, id)',
     bug: 'a wrong server and the one with its snapshot outvote the correct one',
@@ -31,7 +31,7 @@ export const mutantsOfDigests = [
   },
   {
     name: 'digest-origin-forgotten',
-    file: 'packages/kontiki/src/server/replica.ts',
+    file: 'packages/kontiki/src/replica/replica.ts',
     replace: 'take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id)',
     by: 'take: () => this.#machine.snapshot(this.id)',
     bug: "after a restart, a received state counts as the server's own",
@@ -39,7 +39,7 @@ export const mutantsOfDigests = [
   },
   {
     name: 'digest-verdict-of-anybody',
-    file: 'packages/kontiki/src/server/state-digests.ts',
+    file: 'packages/kontiki/src/replica/state-digests.ts',
     replace: '      if (from === leaderId) this.#compare(index, digest)\n',
     by: '      this.#compare(index, digest)\n',
     bug: 'a server with a wrong state can stop the others',
@@ -47,7 +47,7 @@ export const mutantsOfDigests = [
   },
   {
     name: 'parted-leader-goes-on',
-    file: 'packages/kontiki/src/server/state-digests.ts',
+    file: 'packages/kontiki/src/replica/state-digests.ts',
     replace: '    this.#compare(index, right)\n  }\n',
     by: '  }\n',
     bug: 'a leader with a wrong state continues to answer, and sends its state to others',
@@ -55,7 +55,7 @@ export const mutantsOfDigests = [
   },
   {
     name: 'parted-follower-not-told',
-    file: 'packages/kontiki/src/server/state-digests.ts',
+    file: 'packages/kontiki/src/replica/state-digests.ts',
     replace: 'if (id === state.id || (digest === right && origin === id)) continue',
     by: 'if (id === state.id || origin === id) continue',
     bug: 'the leader does not inform a follower whose state is wrong',

@@ -135,7 +135,7 @@ export const mutantsOfDisks = [
   },
   {
     name: 'full-disk-is-not-looked-at',
-    file: 'packages/kontiki/src/server/disk-watch.ts',
+    file: 'packages/kontiki/src/replica/disk-watch.ts',
     replace: '    this.#space.recheck()\n',
     by: '',
     bug: 'a server whose disk was full accepts no commands until its restart (liveness)',

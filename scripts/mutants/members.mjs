@@ -210,7 +210,7 @@ export const mutantsOfMembership = [
   },
   {
     name: 'impossible-member-taken-in',
-    file: 'packages/kontiki/src/server/admin-service.ts',
+    file: 'packages/kontiki/src/replica/admin-service.ts',
     replace: '    if (problem !== null) {\n',
     by: '    if (problem !== null && basedOn < 0) {\n',
     bug: 'a member with an address that no server can connect to is added (our own)',

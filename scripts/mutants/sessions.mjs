@@ -79,7 +79,7 @@ const sessions = [
     name: 'expiry-by-local-clock',
     edits: [
       {
-        file: 'packages/kontiki/src/server/replica.ts',
+        file: 'packages/kontiki/src/replica/replica.ts',
         replace: 'const outcome = this.#applier.apply(entry)',
         by:
           'Object.assign(this.#machine, { localMs: this.#parts.clock.now() })\n' +
@@ -199,12 +199,12 @@ const service = [
     name: 'waiter-answered-for-another-entry',
     edits: [
       {
-        file: 'packages/kontiki/src/server/client-service.ts',
+        file: 'packages/kontiki/src/replica/client-service.ts',
         replace: '    if (waiter.term !== term) {\n',
         by: '    if (waiter.term > term) {\n',
       },
       {
-        file: 'packages/kontiki/src/server/client-service.ts',
+        file: 'packages/kontiki/src/replica/client-service.ts',
         replace:
           '    for (const { callers } of this.#waiters.takeAccepted()) {\n' +
           '      fail(callers, this.#refusals.unknown(',
@@ -217,14 +217,14 @@ const service = [
   },
   {
     name: 'unknown-told-as-no-effect',
-    file: 'packages/kontiki/src/server/client-service.ts',
+    file: 'packages/kontiki/src/replica/client-service.ts',
     replace: "this.#refusals.unknown('leadership was lost while it waited')",
     by: "this.#refusals.notLeader('leadership was lost while it waited')",
     bug: 'a request in the log of a former leader is reported as not applied',
   },
   {
     name: 'repeat-joins-another-client',
-    file: 'packages/kontiki/src/server/waiters.ts',
+    file: 'packages/kontiki/src/replica/waiters.ts',
     replace: '    return this.#sessions.get(clientId)?.get(sequenceNum) ?? null\n',
     by:
       '    const rings = clientId === 0 ? [] : [...this.#sessions.values()]\n' +
@@ -235,12 +235,12 @@ const service = [
     name: 'stored-response-instead-of-execution',
     edits: [
       {
-        file: 'packages/kontiki/src/server/client-service.ts',
+        file: 'packages/kontiki/src/replica/client-service.ts',
         replace: "request.kind === 'clientRequest' && request.clientId !== 0",
         by: "request.kind === 'clientRequest'",
       },
       {
-        file: 'packages/kontiki/src/server/client-service.ts',
+        file: 'packages/kontiki/src/replica/client-service.ts',
         replace: 'const clientId = isNumbered ? request.clientId : 0',
         by: 'const clientId = isNumbered ? request.clientId || 1e9 : 0',
       },
@@ -249,22 +249,22 @@ const service = [
   },
   {
     name: 'query-before-its-index',
-    file: 'packages/kontiki/src/server/queries.ts',
+    file: 'packages/kontiki/src/replica/queries.ts',
     replace: '    } else if (answer.index <= this.#lastApplied) {\n',
     by: '    } else if (answer.index >= 0) {\n',
     bug: 'a read is answered before everything up to its index is applied (§6.4)',
   },
   {
     name: 'waiting-reads-left-hanging',
-    file: 'packages/kontiki/src/server/queries.ts',
+    file: 'packages/kontiki/src/replica/queries.ts',
     replace: '    const readers = this.#readable.splice(0).map(({ reader }) => reader)\n',
     by: '    const readers: Reader[] = []\n',
     bug: 'reads wait forever after their leader has gone',
-    tests: ['packages/kontiki/test/server'],
+    tests: ['packages/kontiki/test/replica'],
   },
   {
     name: 'stale-reads-for-all',
-    file: 'packages/kontiki/src/server/queries.ts',
+    file: 'packages/kontiki/src/replica/queries.ts',
     replace: "    if (consistency === 'stale') {\n",
     by: "    if (consistency !== 'lease') {\n",
     bug: 'every server answers linearizable reads from its own state (etcd before 3.0)',

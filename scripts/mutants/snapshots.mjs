@@ -53,7 +53,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'snapshot-later-than-its-label',
-    file: 'packages/kontiki/src/server/replica.ts',
+    file: 'packages/kontiki/src/replica/replica.ts',
     replace: '        take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id),',
     by:
       '        take: () => {\n          const machine = this.#machine\n' +
@@ -121,12 +121,12 @@ export const mutantsOfSnapshots = [
         by: '  if (offset < 0) {\n',
       },
       {
-        file: 'packages/kontiki/src/server/snapshot-chunks.ts',
+        file: 'packages/kontiki/src/replica/snapshot-chunks.ts',
         replace: '    if (writer.size !== offset || writer.checksumWith(data) !== checksum) {\n',
         by: '    if (checksum < 0) {\n',
       },
       {
-        file: 'packages/kontiki/src/server/snapshot-chunks.ts',
+        file: 'packages/kontiki/src/replica/snapshot-chunks.ts',
         replace: '    if (writer.checksum !== snapshot.checksum) {\n',
         by: '    if (writer.size !== snapshot.size) {\n',
       },
@@ -231,7 +231,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'last-chunk-sent-once',
-    file: 'packages/kontiki/src/server/snapshot-chunks.ts',
+    file: 'packages/kontiki/src/replica/snapshot-chunks.ts',
     replace: '      if (install == null) this',
     by: '      if (install == null || install.nextOffset === install.snapshot.size) this',
     bug: 'a follower that restores slowly gets one snapshot after another (our own)',
@@ -271,7 +271,7 @@ export const mutantsOfSnapshots = [
   },
   {
     name: 'state-machine-left-behind',
-    file: 'packages/kontiki/src/server/snapshots.ts',
+    file: 'packages/kontiki/src/replica/snapshots.ts',
     replace: '    this.#parts.source.restore(this.#chunks.takeReceived(), restore)\n',
     by: '    this.#chunks.takeReceived()\n',
     bug: 'a snapshot is installed in the log but not in the state machine (etcd 13766)',

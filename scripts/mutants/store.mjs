@@ -301,11 +301,11 @@ const apiOfEtcd = [
 /** @type {import('./list.mjs').Mutant[]} */
 export const mutantsOfTheStore = [...revisions, ...watchesOfStore, ...leasesOfStore, ...apiOfEtcd]
 
-const library = (name) => `packages/kontiki/src/library/${name}.ts`
+const storeApi = (name) => `packages/kontiki/src/store-api/${name}.ts`
 const ofPrograms = { programs: true }
 
 const withoutGuard = {
-  file: library('locks'),
+  file: storeApi('locks'),
   replace: '        void guard(connection, queue, entered, lease)\n',
   by: '',
 }
@@ -316,8 +316,8 @@ export const mutantsOfPrograms = [
     name: 'lock-without-its-key',
     edits: [
       withoutGuard,
-      { file: library('locks'), replace: '        place = entered\n', by: '' },
-      { file: library('lock-queue'), replace: '      if (!succeeded) return null\n', by: '' },
+      { file: storeApi('locks'), replace: '        place = entered\n', by: '' },
+      { file: storeApi('lock-queue'), replace: '      if (!succeeded) return null\n', by: '' },
     ],
     bug: 'a candidate never reads its own key again: after a deletion, a lock has two holders',
     overrides: ofPrograms,
@@ -330,7 +330,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'shared-object-copied',
-    file: library('state-tree'),
+    file: 'packages/kontiki/src/library/state-tree.ts',
     replace: '  seen.add(value)\n',
     by: '',
     bug: 'an object in two Maps is restored as two objects: servers differ after a snapshot',
@@ -338,7 +338,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'watch-from-before-the-restart',
-    file: library('store-member'),
+    file: storeApi('local-connection'),
     replace: 'this.seenRevision === 0 ? super.nextRevision(signal) : this.revision + 1',
     by: 'this.revision + 1',
     bug: 'a watch that is opened before the log is applied again reports old changes as new',
@@ -355,8 +355,8 @@ export const mutantsOfPrograms = [
   {
     name: 'interval-dropped-in-silence',
     edits: [
-      { file: library('every'), replace: '{ timeoutMs: Infinity, signal }', by: '{ signal }' },
-      { file: library('every'), replace: "error.outcome !== 'notApplied'", by: 'false' },
+      { file: storeApi('every'), replace: '{ timeoutMs: Infinity, signal }', by: '{ signal }' },
+      { file: storeApi('every'), replace: "error.outcome !== 'notApplied'", by: 'false' },
     ],
     bug: 'an interval is recorded, the answer is lost, and there is neither a run nor an error',
     overrides: ofPrograms,
@@ -365,23 +365,23 @@ export const mutantsOfPrograms = [
     name: 'interval-run-twice',
     edits: [
       {
-        file: library('every'),
+        file: storeApi('every'),
         replace: '    const now = this.#connection.runtime.date()\n',
         by: '',
       },
       {
-        file: library('every'),
+        file: storeApi('every'),
         replace: '    const [last] = (',
         by: '    const now = this.#connection.runtime.date()\n    const [last] = (',
       },
-      { file: library('every'), replace: '[exists(held), isUnchanged]', by: '[isUnchanged]' },
+      { file: storeApi('every'), replace: '[exists(held), isUnchanged]', by: '[isUnchanged]' },
     ],
     bug: 'after a long outage, a newer record counts as a wrong clock, and an interval runs again',
     overrides: ofPrograms,
   },
   {
     name: 'close-keeps-leases',
-    file: library('store-connection'),
+    file: storeApi('connection'),
     replace: 'if (this.#leases.size > 0) {',
     by: 'if (false) {',
     bug: 'a lock stays taken for its time to live after its holder has closed the store',

@@ -2,9 +2,9 @@
 // order at a time, and answers with the result.
 import { connect, createServer } from 'node:net'
 import { join } from 'node:path'
-import { writeCertificates } from '@kontiki/server/internal/certificates/authority.js'
 import { connectStore, openAdmin, openStore } from 'kontiki'
-import { tlsFilesIn } from 'kontiki/internal/library/options.js'
+import { tlsFilesIn } from 'kontiki/internal/library'
+import { writeCertificates } from '../../packages/server/dist/certificates/authority.js'
 import { etcdPort, get, hosts, ip, port, put, secret, strangerHost } from './network.mjs'
 
 const servers = Object.values(hosts).map((host) => `${host}:${port}`)

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import http from 'node:http'
 import https from 'node:https'
 import { json } from 'node:stream/consumers'
-import { credentialsOf } from 'kontiki/internal/library/options.js'
+import { credentialsOf } from 'kontiki/internal/library'
 
 export const hosts = { a: '10.0.0.1', b: '10.0.0.2', c: '10.0.0.3' }
 export const strangerHost = '10.0.0.66'

@@ -50,8 +50,8 @@ function resolve(code: Code, target: string): string | null {
   if (folder === undefined) return null
   const { name, exports = {} } = packageFile(folder)
   const entry = `.${target.slice(name.length)}`
-  const inner = /^\.\/internal\/(.*?)(\.js)?$/.exec(entry)
-  if (inner !== null) return `${folder}/src/${inner[1]}${inner[2] ? '.ts' : '/index.ts'}`
+  const tool = /^\.\/internal\/(base\/.*)\.js$/.exec(entry)
+  if (tool !== null) return `${folder}/src/${tool[1]}.ts`
   return posix.join(folder, exports[entry]?.['kontiki-source'] ?? 'not-exported')
 }
 
@@ -60,8 +60,9 @@ function isDeclared(target: string, folder: string): boolean {
   return name in (packageFile(folder).dependencies ?? {})
 }
 
-function hasIndex(folder: string): boolean {
-  return exists(`${folder}/index.ts`) && !folder.endsWith('/src')
+function bypassesIndex(path: string): boolean {
+  const folder = folderOf(path)
+  return exists(`${folder}/index.ts`) && !folder.endsWith('/src') && !path.endsWith('/index.ts')
 }
 
 /** Checks that a test imports no tests of another package. */
@@ -88,12 +89,17 @@ export function importViolations(code: Code): Violation[] {
       // Vite writes it while it builds the page.
     } else if (!target.startsWith('.')) {
       if (!isDeclared(target, own)) report(`${own}/package.json has no such dependency`)
+      const path = resolve(code, target) ?? ''
+      if (path.endsWith('not-exported')) report('the package does not export this')
+      else if (target.includes('/internal/') && bypassesIndex(path)) {
+        report(`${folderOf(path)} is imported through its index.ts`)
+      }
     } else {
       const path = resolve(code, target) ?? ''
       const other = folderOf(path)
       if (!path.startsWith(`${own}/src/`)) report('a relative import leaves the package')
       else if (!/\.(tsx?|js|css)$/.test(path)) report('the file ending is missing')
-      else if (other !== folder && hasIndex(other) && !path.endsWith('/index.ts')) {
+      else if (other !== folder && bypassesIndex(path)) {
         // Deprecated code may use a folder's inner files, so that its index.ts need not list them.
         if (!isDeprecated(code.path)) report(`${other} is imported through its index.ts`)
       }

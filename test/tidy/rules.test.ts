@@ -39,7 +39,7 @@ describe('the content of folders', () => {
   })
 
   test('code that uses ports may be asynchronous, but has no clock of its own', () => {
-    const sample = (text: string) => code(text, 'packages/kontiki/src/server/sample.ts')
+    const sample = (text: string) => code(text, 'packages/kontiki/src/replica/sample.ts')
     expect(rules.bannedViolations(sample('export async function f() { await g() }'))).toEqual([])
     expect(rules.bannedViolations(sample('let t = Date.now()'))).toHaveLength(1)
     expect(rules.bannedViolations(sample('setTimeout(f)'))).toHaveLength(1)
@@ -161,7 +161,7 @@ test('hooks that a helper registers at its import are detected', () => {
 
 describe('imports', () => {
   const of = (text: string, path?: string) => importViolations(code(text, path))
-  const server = 'packages/kontiki/src/server/a.ts'
+  const server = 'packages/kontiki/src/replica/a.ts'
 
   test('are refused past the index file, out of the package, and without an extension', () => {
     expect(of("import { a } from '../raft/log.ts'", server)).toEqual([
@@ -180,6 +180,15 @@ describe('imports', () => {
     expect(of("import { sim } from '@kontiki/testing'", 'packages/server/src/a.ts')).toHaveLength(1)
   })
 
+  test('of another package are refused unless it exports them', () => {
+    const path = 'packages/server/src/a.ts'
+    expect(of("import { a } from 'kontiki/internal/raft'", path)).toEqual([])
+    expect(of("import { a } from 'kontiki/internal/base/bytes.js'", path)).toEqual([])
+    expect(of("import { a } from 'kontiki/internal/raft/log.js'", path)).toEqual([
+      `${path}:1 the package does not export this: 'kontiki/internal/raft/log.js'`,
+    ])
+  })
+
   test('are accepted if they are correct', () => {
     expect(
       of("import { assert } from '../base/assert.ts'\nimport { Log } from './log.ts'"),
@@ -188,11 +197,8 @@ describe('imports', () => {
   })
 
   test('are refused in a circle of folders', () => {
-    const raft = code("import '../server/index.ts'")
-    const index = code(
-      "import 'kontiki/internal/raft/sample.js'",
-      'packages/kontiki/src/server/index.ts',
-    )
+    const raft = code("import '../replica/index.ts'")
+    const index = code("import '../raft/sample.ts'", 'packages/kontiki/src/replica/index.ts')
     expect(circleViolations([raft, index])).toHaveLength(2)
     expect(circleViolations([raft])).toEqual([])
     const inner = code("import '../sample.ts'", 'packages/kontiki/src/raft/inner/a.ts')

@@ -9,13 +9,13 @@ import {
   checkLeaderAppendOnly,
   checkLogMatching,
   ElectionSafety,
+  InvariantError,
   KnownEntries,
   LeaderCompleteness,
   Seen,
   StateMachineSafety,
   VoteLedger,
-} from '@kontiki/testing/internal/sim/checkers/figure-3-2.js'
-import { InvariantError } from '@kontiki/testing/internal/sim/checkers/invariant-error.js'
+} from '@kontiki/testing/internal/sim'
 import type { Entry, ServerId } from 'kontiki/internal/raft'
 import type { AlpoState, Message } from '../alpo/index.ts'
 

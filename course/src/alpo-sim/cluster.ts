@@ -3,29 +3,25 @@
  * is written to the transcript and the scenario continues, so that it can show the consequences. A
  * violation that no `expect` names fails the scenario at its end.
  */
-import type {
-  Breach,
-  InvariantError,
-} from '@kontiki/testing/internal/sim/checkers/invariant-error.js'
+import type { Breach, InvariantError } from '@kontiki/testing/internal/sim'
 import {
+  type Actions,
+  addProtocol,
   type Expectation,
   type ExpectedField,
   formatTerms,
+  impossible,
+  type LogOutline,
+  ManualClock,
+  ManualCluster,
   type MessageSort,
+  type PlayServer,
   type SetupCommand,
   type Sight,
-} from '@kontiki/testing/internal/sim/scenario/commands.js'
-import {
-  type Actions,
-  type LogOutline,
-  ManualCluster,
-  type PlayServer,
+  setupOf,
   type Tasks,
-} from '@kontiki/testing/internal/sim/scenario/manual-cluster.js'
-import { addProtocol, setupOf } from '@kontiki/testing/internal/sim/scenario/run.js'
-import { impossible } from '@kontiki/testing/internal/sim/scenario/scenario.js'
-import { ManualClock } from '@kontiki/testing/internal/sim/scenario/server.js'
-import { unobserved } from '@kontiki/testing/internal/sim/scenario/transcript.js'
+  unobserved,
+} from '@kontiki/testing/internal/sim'
 import { assert } from 'kontiki/internal/base/assert.js'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'

@@ -4,12 +4,15 @@
  * ways in which ALPO fails.
  */
 
-import type { Breach } from '@kontiki/testing/internal/sim/checkers/invariant-error.js'
-import { Nemesis } from '@kontiki/testing/internal/sim/faults/nemesis.js'
-import { replayCommand } from '@kontiki/testing/internal/sim/story.js'
-import { drawOptions, type Overrides } from '@kontiki/testing/internal/sim/swarm.js'
-import { traceHeading, traceLine } from '@kontiki/testing/internal/sim/trace/trace.js'
-import type { FaultKind, RunOptions } from '@kontiki/testing/internal/sim/world/options.js'
+import type { Breach, FaultKind, RunOptions } from '@kontiki/testing/internal/sim'
+import {
+  drawOptions,
+  Nemesis,
+  type Overrides,
+  replayCommand,
+  traceHeading,
+  traceLine,
+} from '@kontiki/testing/internal/sim'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import { isStuck, runLiveness, statesOf } from './liveness.ts'

@@ -3,16 +3,21 @@
  * a log, and clients. It stops at the first violated guarantee.
  */
 
-import type { Breach } from '@kontiki/testing/internal/sim/checkers/invariant-error.js'
-import type { CrashKind } from '@kontiki/testing/internal/sim/disk/disk.js'
-import type { Struck } from '@kontiki/testing/internal/sim/faults/nemesis.js'
-import { SimNetwork } from '@kontiki/testing/internal/sim/network/messages.js'
-import type { SimClock } from '@kontiki/testing/internal/sim/time/clock.js'
-import { ClusterProcess } from '@kontiki/testing/internal/sim/time/process.js'
-import { Simulation } from '@kontiki/testing/internal/sim/time/simulation.js'
-import { Trace, traceLine } from '@kontiki/testing/internal/sim/trace/trace.js'
-import type { RunOptions } from '@kontiki/testing/internal/sim/world/options.js'
-import type { Director } from '@kontiki/testing/internal/sim/world/world.js'
+import type {
+  Breach,
+  CrashKind,
+  Director,
+  RunOptions,
+  SimClock,
+  Struck,
+} from '@kontiki/testing/internal/sim'
+import {
+  ClusterProcess,
+  SimNetwork,
+  Simulation,
+  Trace,
+  traceLine,
+} from '@kontiki/testing/internal/sim'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import type { Entry, Milliseconds, ServerId } from 'kontiki/internal/raft'

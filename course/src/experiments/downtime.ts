@@ -4,7 +4,7 @@
  * the new leader. As in the dissertation, the setup makes elections hard: the last heartbeat
  * reaches all servers at about the same time, and two of them lack an entry and cannot be elected.
  */
-import { oneWay } from '@kontiki/testing/internal/sim/network/topology.js'
+import { oneWay } from '@kontiki/testing/internal/sim'
 import { assert, broken } from 'kontiki/internal/base/assert.js'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'

@@ -5,13 +5,13 @@
  * guarantees are checked here; packages/testing/src/sim/world does that.
  */
 import {
+  ClusterProcess,
   faultless,
+  messageIn,
   type NetworkOptions,
   SimNetwork,
-} from '@kontiki/testing/internal/sim/network/messages.js'
-import { messageIn } from '@kontiki/testing/internal/sim/network/wire-format.js'
-import { ClusterProcess } from '@kontiki/testing/internal/sim/time/process.js'
-import { Simulation } from '@kontiki/testing/internal/sim/time/simulation.js'
+  Simulation,
+} from '@kontiki/testing/internal/sim'
 import { assert } from 'kontiki/internal/base/assert.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import type { Storage } from 'kontiki/internal/ports'
@@ -26,7 +26,7 @@ import {
   type Role,
   type ServerId,
 } from 'kontiki/internal/raft'
-import { Replica } from 'kontiki/internal/server'
+import { Replica } from 'kontiki/internal/replica'
 import { CommandLog } from 'kontiki/internal/state-machine'
 
 export interface LabOptions {

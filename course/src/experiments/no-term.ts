@@ -3,7 +3,7 @@
  * term, or steps down because of a later one. To achieve this, the experiment rewrites the terms of
  * messages on arrival. Everything else is Raft.
  */
-import { bothWays, oneAndRest } from '@kontiki/testing/internal/sim/network/topology.js'
+import { bothWays, oneAndRest } from '@kontiki/testing/internal/sim'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import {
   type Entry,

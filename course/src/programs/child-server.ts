@@ -12,7 +12,7 @@ import {
   type ProgramOptions,
 } from '@kontiki/testing/internal/process'
 import { parseAddress, type ServerAddress } from 'kontiki/internal/base/server-address.js'
-import type { Observation } from 'kontiki/internal/server'
+import type { Observation } from 'kontiki/internal/replica'
 import { fileNameFor } from '../server/index.ts'
 
 /** Returns the command that runs one of the course's programs. */

@@ -13,7 +13,7 @@ import { Random } from 'kontiki/internal/base/random.js'
 import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
 import { exposureOf, later, lockDirectory, NodeDisk, readTextFile } from 'kontiki/internal/disk'
 import type { Clock, Storage } from 'kontiki/internal/ports'
-import type { Observation } from 'kontiki/internal/server'
+import type { Observation } from 'kontiki/internal/replica'
 import { ApplyError } from 'kontiki/internal/state-machine'
 import {
   defaultReserveSegments,

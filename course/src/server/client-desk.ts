@@ -5,7 +5,7 @@
  * while the first one is in progress.
  */
 import type { Entry, RaftState } from 'kontiki/internal/raft'
-import { failure, type GivenServiceOptions, type Replica } from 'kontiki/internal/server'
+import { failure, type GivenServiceOptions, type Replica } from 'kontiki/internal/replica'
 import {
   type ClientMessage,
   type ClientRequestMessage,

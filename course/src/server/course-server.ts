@@ -1,5 +1,5 @@
 /**
- * The server of the course project. It extends the replica of packages/kontiki/src/server by the
+ * The server of the course project. It extends the replica of packages/kontiki/src/replica by the
  * Failed state (C13), by the forwarding of commands (C12), and by counters for dropped messages
  * (C10). The rules C3 to C20 are in course/src/conformance/rules.ts.
  */
@@ -29,7 +29,7 @@ import {
   Observer,
   Replica,
   type ServerStatus,
-} from 'kontiki/internal/server'
+} from 'kontiki/internal/replica'
 import { CommandLog, type LineSink } from 'kontiki/internal/state-machine'
 import {
   appendEntriesOverheadMax,

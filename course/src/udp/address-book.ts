@@ -7,9 +7,7 @@ import { isIP, isIPv4, SocketAddress } from 'node:net'
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
 import type { Source } from 'kontiki/internal/ports'
-import { TransportError } from 'kontiki/internal/transport'
-import { plainAddress } from 'kontiki/internal/transport/addresses.js'
-import { systemCode } from 'kontiki/internal/transport/errors.js'
+import { plainAddress, systemCode, TransportError } from 'kontiki/internal/transport'
 
 /** A server in the address book. */
 export interface PeerAddress extends ServerAddress {

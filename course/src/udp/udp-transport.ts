@@ -14,8 +14,7 @@ import { Fifo } from 'kontiki/internal/base/fifo.js'
 import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
 import type { Receive, Source, Transport } from 'kontiki/internal/ports'
 import type { TransportError } from 'kontiki/internal/transport'
-import { formatAddress, plainAddress } from 'kontiki/internal/transport/addresses.js'
-import { bindError, systemCode } from 'kontiki/internal/transport/errors.js'
+import { bindError, formatAddress, plainAddress, systemCode } from 'kontiki/internal/transport'
 import {
   AddressBook,
   canonicalAddress,

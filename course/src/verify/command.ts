@@ -1,6 +1,6 @@
 /** `kontiki verify`: its options, and its output during and after the run. */
 import { numberOption, seedOption } from '@kontiki/server/internal/cli/arguments.js'
-import { type FolderRun, runInFolder } from '@kontiki/testing/internal/torture/folder-test.js'
+import { type FolderRun, runInFolder } from '@kontiki/testing/internal/torture'
 import { Command } from 'commander'
 import { reportFields, reportLines } from './report.ts'
 import {

@@ -4,7 +4,7 @@
  */
 
 import { orAborted, ProgramError, waitUntil } from '@kontiki/testing/internal/process'
-import type { FolderFlags, FolderRun } from '@kontiki/testing/internal/torture/folder-test.js'
+import type { FolderFlags, FolderRun } from '@kontiki/testing/internal/torture'
 import { prepareFolder } from '../programs/child-server.ts'
 import { Pacer, runClients } from './clients.ts'
 import { awaitAgreement, VerifiedCluster } from './cluster.ts'

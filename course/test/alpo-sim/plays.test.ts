@@ -1,7 +1,6 @@
 /** Scenarios for two protocols: their syntax, their expectations, and how they are found. */
 
-import { parseScenario, runScenario } from '@kontiki/testing/internal/sim/scenario'
-import { defaultHunt, hunt } from '@kontiki/testing/internal/sim/shrink'
+import { defaultHunt, hunt, parseScenario, runScenario } from '@kontiki/testing/internal/sim'
 import { describe, expect, test } from 'vitest'
 import { addAlpo } from '../../src/alpo-sim/index.ts'
 

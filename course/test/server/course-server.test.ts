@@ -1,7 +1,7 @@
 /** What a server drops, and how it ends (C10). */
 
 import { appendEntriesRequest, requestVoteRequest, type ServerId } from 'kontiki/internal/raft'
-import { termMaxAt } from 'kontiki/internal/server'
+import { termMaxAt } from 'kontiki/internal/replica'
 import { LocalFailure } from 'kontiki/internal/state-machine'
 import { encodeMessage } from 'kontiki/internal/wire'
 import { describe, expect, test } from 'vitest'

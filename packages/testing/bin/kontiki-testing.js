@@ -1,4 +1,4 @@
 #!/usr/bin/env node
-import { runTesting } from '../dist/commands/index.js'
+import { runTesting } from '../dist/commands/list.js'
 
 await runTesting(process.argv.slice(2))

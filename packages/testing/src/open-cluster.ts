@@ -7,28 +7,28 @@
 import { checkNames, checkSwitch, OptionError } from 'kontiki/internal/base/options.js'
 import { checkTime, KontikiError } from 'kontiki/internal/client'
 import {
+  type CodecsForBytes,
+  checkMachine,
+  codecsOf,
+  type GivenCodecs,
   hasMachine,
   type Machine,
   type MachineCalls,
   machineOf,
-} from 'kontiki/internal/library/define-machine.js'
-import {
-  type CodecsForBytes,
-  codecsOf,
-  type GivenCodecs,
   Operations,
   type OperationsCore,
+  ownClientOptions,
   type ProposeSettings,
   type QuerySettings,
+  replicaOptions,
   type Synchronous,
-} from 'kontiki/internal/library/operations.js'
-import { checkMachine, ownClientOptions, replicaOptions } from 'kontiki/internal/library/options.js'
+} from 'kontiki/internal/library'
 import type { RaftOptions, ServerId } from 'kontiki/internal/raft'
 import type {
   GivenServiceOptions,
   GivenSnapshotOptions,
   ServerStatus,
-} from 'kontiki/internal/server'
+} from 'kontiki/internal/replica'
 import type { StateMachine } from 'kontiki/internal/state-machine'
 import { TestCluster, type TestClusterOptions, Unrest } from './sim/index.ts'
 import { SimulatedTime } from './simulated-time.ts'

@@ -5,24 +5,26 @@
 import { EventEmitter } from 'node:events'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore } from 'kontiki/internal/client'
-import { RemoteConnection, type WatchingClient } from 'kontiki/internal/library/connect-store.js'
 import {
   bytesCodecs,
   call,
   Operations,
   type ProposeSettings,
   type QuerySettings,
-} from 'kontiki/internal/library/operations.js'
-import { requestBytesMax, type StoreRuntime } from 'kontiki/internal/library/store-connection.js'
-import { StoreGuard } from 'kontiki/internal/library/store-guard.js'
+} from 'kontiki/internal/library'
+import type { Entry, ServerId, Term } from 'kontiki/internal/raft'
+import type { Replica, ServerRole, ServerStatus } from 'kontiki/internal/replica'
+import type { StoreMachine } from 'kontiki/internal/store'
 import {
   type MemberServer,
+  RemoteConnection,
+  requestBytesMax,
+  StoreGuard,
   StoreMember,
+  type StoreRuntime,
   type UpkeepLimits,
-} from 'kontiki/internal/library/store-member.js'
-import type { Entry, ServerId, Term } from 'kontiki/internal/raft'
-import type { Replica, ServerRole, ServerStatus } from 'kontiki/internal/server'
-import type { StoreMachine } from 'kontiki/internal/store'
+  type WatchingClient,
+} from 'kontiki/internal/store-api'
 import type { CrashKind, ServerProgram, TestCluster, TestServer } from './sim/index.ts'
 import type { SimulatedTime } from './simulated-time.ts'
 

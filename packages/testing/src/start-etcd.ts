@@ -1,6 +1,6 @@
 /** `startEtcd`: a server with etcd's API, for the tests of programs that use etcd. */
 import { serveEtcd } from '@kontiki/server/internal/etcd'
-import { openStoreMember } from 'kontiki/internal/library/open-store.js'
+import { openStoreMember } from 'kontiki/internal/store-api'
 
 /** Settings of `startEtcd`. */
 export interface TestEtcdSettings {

@@ -3,17 +3,19 @@
  * process that can crash or pause. Leases, locks and periodic tasks use the simulated time.
  */
 
-import { checkTime } from 'kontiki/internal/client'
-import { defaultHistoryMs, type StoreLimits } from 'kontiki/internal/library/open-store.js'
-import { bytesCodecs } from 'kontiki/internal/library/operations.js'
-import { checkName } from 'kontiki/internal/library/options.js'
-import { Store } from 'kontiki/internal/library/store.js'
-import { requestBytesMax } from 'kontiki/internal/library/store-connection.js'
-import type { UpkeepLimits } from 'kontiki/internal/library/store-member.js'
 import { checkCount, OptionError } from 'kontiki/internal/base/options.js'
-import { type ServerId } from 'kontiki/internal/raft'
+import { checkTime } from 'kontiki/internal/client'
+import { bytesCodecs, checkName } from 'kontiki/internal/library'
+import type { ServerId } from 'kontiki/internal/raft'
 import { type Codec, jsonCodec } from 'kontiki/internal/state-machine'
 import { firstQuotaBytes, StoreMachine } from 'kontiki/internal/store'
+import type { UpkeepLimits } from 'kontiki/internal/store-api'
+import {
+  defaultHistoryMs,
+  requestBytesMax,
+  Store,
+  type StoreLimits,
+} from 'kontiki/internal/store-api'
 import type { ClusterSettings, SimulatedCluster, UncheckedClusterSettings } from './open-cluster.ts'
 import type { TestCluster } from './sim/index.ts'
 import { SimulatedConnection, SimulatedMember, SimulatedProgram } from './simulated-program.ts'

@@ -1,6 +1,6 @@
 /** What the guide promises of locks, leases and periodic tasks, in simulated time. */
 import { bytesCodec, type HeldLock, MissedRunsError, StoreError } from 'kontiki'
-import { RemoteConnection } from 'kontiki/internal/library/connect-store.js'
+import { RemoteConnection } from 'kontiki/internal/store-api'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { collectWarnings } from '../../../test/harness/warnings.ts'
 import { openCluster, type SimulatedStore, type StoreClusterSettings } from '../src/index.ts'

@@ -14,7 +14,6 @@ import {
 } from '../key-value/index.ts'
 import type { ByteClient, ProposeSettings, QuerySettings } from '../library/operations.ts'
 import { onAbort } from '../library/signals.ts'
-import { StoreError } from '../library/store-error.ts'
 import {
   decodeStoreResult,
   encodeStoreRequest,
@@ -26,6 +25,7 @@ import {
   type StoreResult,
   wholeRange,
 } from '../store/index.ts'
+import { StoreError } from '../store-api/errors.ts'
 import { pageBytesMax, pageOf, sizeOf } from './key-value-machine.ts'
 import {
   decodeKvQuery,

@@ -1,3 +1,7 @@
+/**
+ * Storage of the log and of the cluster's identity: a directory that is locked while the server
+ * runs, or memory.
+ */
 import { randomBytes } from 'node:crypto'
 import { crc32 } from 'node:zlib'
 import {

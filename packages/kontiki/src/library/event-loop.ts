@@ -6,7 +6,7 @@
  */
 import { performance } from 'node:perf_hooks'
 import { type RaftOptions, raftOptions } from '../raft/index.ts'
-import type { EventLoopStatus } from '../server/index.ts'
+import type { EventLoopStatus } from '../replica/index.ts'
 
 interface EventLoopOptions {
   /** A delay longer than this counts as a pause. */

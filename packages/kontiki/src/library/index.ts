@@ -1,35 +1,83 @@
-/**
- * The package entry `kontiki`: runs a Raft server inside a Node.js program. It also has the client,
- * the administration of a cluster, and a replicated store.
- *
- * @module kontiki
- */
-export { keyValueMachine } from '../deprecated/key-value-machine.ts'
-export { DirectoryError } from '../disk/index.ts'
-export type { ApplyContext, ByteMachine, StateMachine } from '../state-machine/index.ts'
-export {
-  ApplyError,
-  CommandRefused,
-  LocalFailure,
-  ProgramOutdated,
-} from '../state-machine/index.ts'
-export type { StorageErrorCode } from '../storage/index.ts'
-export { StorageError } from '../storage/index.ts'
-export { TransportError } from '../transport/index.ts'
-export type { Member, MemberPart, MembersAnswer, SnapshotAnswer } from '../wire/index.ts'
+/** Servers, clients and administration for any state machine, with promises and real I/O. */
+
 export type {
   AddSettings,
   Admin,
   AdminSettings,
   ChangeSettings,
   GuideSettings,
+  NextStep,
   RemoveSettings,
 } from './admin.ts'
-export { openAdmin } from './admin.ts'
-export type { BackupSettings } from './backup.ts'
-export * from './client.ts'
-export type { KontikiServer, MachineServer, ServerEvents } from './open-server.ts'
-export { openServer } from './open-server.ts'
-export type { StoreSettings } from './open-store.ts'
-export { MemberStore, openStore } from './open-store.ts'
-export type { MachineServerSettings, ServerSettings } from './options.ts'
+export { openAdmin, takeSteps } from './admin.ts'
+export type { BackupHeader, BackupSettings } from './backup.ts'
+export { backupFormat, backupHashBytes, backupUnit, paddingAfter } from './backup.ts'
+export type { ReadableFile } from './backup-file.ts'
+export { checkedDigest, damaged, partsOf } from './backup-file.ts'
+export type {
+  CommandContext,
+  MachineCalls,
+  MachineDefinition,
+  QueryContext,
+} from './define-machine.ts'
+export { defineMachine, hasMachine, Machine, machineOf } from './define-machine.ts'
+export { hasMigratedStore, hasStore, isMigratedDirectory, markStore } from './machine-record.ts'
+export { ObservingClient } from './observing-client.ts'
+export type {
+  Client,
+  ClientSettings,
+  MachineClient,
+  MachineClientSettings,
+  ServerReport,
+} from './open-client.ts'
+export { openClient, TcpClient } from './open-client.ts'
+export type {
+  GuardedServer,
+  KontikiServer,
+  MachineServer,
+  ServerEvents,
+  ServerGuard,
+} from './open-server.ts'
+export { openGuardedServer, openServer, warnOfOverridden } from './open-server.ts'
+export type {
+  ByteClient,
+  CodecsForBytes,
+  GivenCodecs,
+  OperationSettings,
+  OperationsCore,
+  ProposeSettings,
+  QuerySettings,
+  Synchronous,
+} from './operations.ts'
+export {
+  bytesCodecs,
+  call,
+  checkFunction,
+  checkSignal,
+  codecsOf,
+  Operations,
+  operationOptions,
+  proposeOptions,
+  queryOptions,
+} from './operations.ts'
+export type {
+  Login,
+  LoginSetting,
+  MachineServerSettings,
+  ServerList,
+  ServerSettings,
+  TlsSetting,
+} from './options.ts'
+export {
+  checkMachine,
+  checkName,
+  credentialsOf,
+  ownClientOptions,
+  replicaOptions,
+  tlsFilesIn,
+} from './options.ts'
+export { onAbort, withFirstOf } from './signals.ts'
+export type { Telemetry } from './telemetry.ts'
+export { checkTelemetry, OperationReporter, reportServer } from './telemetry.ts'
+export { withParsedText } from './text-options.ts'
+export { knownOptions, pick, quoted, warnOfIgnored, warnOnce } from './warnings.ts'

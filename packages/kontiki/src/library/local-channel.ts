@@ -1,5 +1,9 @@
+/**
+ * The channel from a server's own client to the server itself. It passes message objects directly,
+ * without encoding them. The client reaches the other servers over TCP.
+ */
 import type { Channel, ChannelEvents } from '../client/index.ts'
-import type { Replica } from '../server/index.ts'
+import type { Replica } from '../replica/index.ts'
 import type { ClientRequestMessage, ClientResponseMessage } from '../wire/index.ts'
 
 export class LocalChannel implements Channel {

@@ -6,7 +6,7 @@ import { crc32 } from 'node:zlib'
 import { bytesEqual, noBytes } from '../base/bytes.ts'
 import { decodeKvCommand, migrationCommand, readKvSnapshot } from '../key-value/index.ts'
 import type { ReadableDisk } from '../ports/index.ts'
-import type { ServerStatus } from '../server/index.ts'
+import type { ServerStatus } from '../replica/index.ts'
 import {
   type ByteMachine,
   decodeSessionCommand,

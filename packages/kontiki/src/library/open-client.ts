@@ -12,7 +12,7 @@ import {
   type GivenServer,
   KontikiError,
 } from '../client/index.ts'
-import type { ServerStatus } from '../server/index.ts'
+import type { ServerStatus } from '../replica/index.ts'
 import { NodeClock } from '../transport/index.ts'
 import {
   hasMachine,

@@ -18,7 +18,7 @@ import {
   clientListener,
   type ServerRole,
   type ServerStatus,
-} from '../server/index.ts'
+} from '../replica/index.ts'
 import { StorageError } from '../storage/index.ts'
 import { NodeClock, type SharedPlaces, TcpDialer, TcpListener } from '../transport/index.ts'
 import { clientRequest } from '../wire/index.ts'

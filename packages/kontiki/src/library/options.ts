@@ -38,7 +38,7 @@ import {
   type SnapshotOptions,
   serviceOptions,
   snapshotOptions,
-} from '../server/index.ts'
+} from '../replica/index.ts'
 import { type ByteMachine, type StateMachine, withCodecs } from '../state-machine/index.ts'
 import {
   Credentials,

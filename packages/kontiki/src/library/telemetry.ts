@@ -4,7 +4,7 @@
  * `telemetry`, so that the operations of others run none of this code.
  */
 import { checkNames, OptionError } from '../base/options.ts'
-import type { ServerStatus } from '../server/index.ts'
+import type { ServerStatus } from '../replica/index.ts'
 import type { KontikiServer } from './open-server.ts'
 
 /** Where a server, a client or a store reports its operations. See docs/guide/telemetry.md. */

@@ -28,7 +28,7 @@ import {
   type ReplicaEvents,
   type Reply,
   type ServerStatus,
-} from '../server/index.ts'
+} from '../replica/index.ts'
 import type { ByteMachine } from '../state-machine/index.ts'
 import { type ClusterRecord, type Founder, MemoryStorage } from '../storage/index.ts'
 import { type ClientRequestMessage, parseAdminQuestion, responseTo } from '../wire/index.ts'

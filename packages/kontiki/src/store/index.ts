@@ -53,12 +53,15 @@ export {
   defaultOperationsMax,
   everyKey,
   firstQuotaBytes,
+  firstRevision,
   keysWithPrefix,
   leasePageMax,
   problemOf,
   storeErrorCodes,
+  ttlSecondsMax,
   wholeRange,
 } from './requests.ts'
+export type { SnapshotHeader } from './snapshot.ts'
 export { readStoreSnapshot, writeStoreSnapshot } from './snapshot.ts'
 export type { StoreSizes } from './store-machine.ts'
 export { firstFeatures, isPlainRange, StoreMachine } from './store-machine.ts'

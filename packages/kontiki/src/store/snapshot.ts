@@ -1,3 +1,7 @@
+/**
+ * The bytes of the store's snapshots: a chunk with the revisions and the leases, then chunks of
+ * records in the order of their revisions.
+ */
 import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import {

@@ -1,6 +1,8 @@
 /** The transport over TCP, as far as other folders use it. */
+
+export { formatAddress, plainAddress } from './addresses.ts'
 export type { ConnectionErrorCode, TransportErrorCode } from './errors.ts'
-export { ConnectionError, TransportError } from './errors.ts'
+export { bindError, ConnectionError, systemCode, TransportError } from './errors.ts'
 export type { ControlFrame } from './handshake.ts'
 export { decodeControlFrame } from './handshake.ts'
 export type { NodeClockOptions } from './node-clock.ts'

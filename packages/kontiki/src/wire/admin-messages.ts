@@ -60,7 +60,7 @@ export interface SnapshotAnswer {
   readonly failure: string | null
 }
 
-/** What a server has done: see Observation in packages/kontiki/src/server/observer.ts. */
+/** What a server has done: see Observation in packages/kontiki/src/replica/observer.ts. */
 export interface ObservedAnswer {
   readonly kind: 'observed'
   /** The time of the server's clock. */

@@ -94,7 +94,7 @@ export function decodeByFields(
 
 /*
  * Digests of the servers' state machines, sent beside Raft's messages: see
- * packages/kontiki/src/server/state-digests.ts.
+ * packages/kontiki/src/replica/state-digests.ts.
  */
 
 export interface DigestReport {
@@ -111,7 +111,7 @@ export interface DigestReport {
   readonly state?: StateReport
 }
 
-/** A digest of the state itself: see packages/kontiki/src/server/state-comparison.ts. */
+/** A digest of the state itself: see packages/kontiki/src/replica/state-comparison.ts. */
 export interface StateReport {
   readonly digest: number
   readonly basis: number

@@ -51,6 +51,8 @@ export {
   decodeEnvelope,
   decodeFromClient,
 } from './envelope.ts'
+export { putVarint, varintLength } from './fast-fields.ts'
+export { StrictReader } from './protobuf-reader.ts'
 export type { Decoded, InvalidReason } from './raft-codec.ts'
 export {
   decodeDatagram,

@@ -15,7 +15,7 @@ import {
   openServer,
   openStore,
   textCodec,
-} from '../../src/library/index.ts'
+} from '../../src/index.ts'
 import { anyValue, nested, observed } from './any-values.ts'
 
 const values = [

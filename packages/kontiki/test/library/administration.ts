@@ -2,7 +2,7 @@
  * Helpers for tests of the administration: clusters with addresses for more servers, and operators.
  */
 import { expect, onTestFinished } from 'vitest'
-import { type Admin, KontikiError, openAdmin } from '../../src/library/index.ts'
+import { type Admin, KontikiError, openAdmin } from '../../src/index.ts'
 import { Cluster, type CounterServer } from './servers.ts'
 
 /** Short election timeouts, so that tests do not wait. */

@@ -1,8 +1,8 @@
 /** Backups of a running server, as a stream of bytes. */
 import { createHash } from 'node:crypto'
 import { afterEach, expect, test, vi } from 'vitest'
+import { type Admin, defineMachine, openAdmin, openServer } from '../../src/index.ts'
 import type { BackupHeader } from '../../src/library/backup.ts'
-import { type Admin, defineMachine, openAdmin, openServer } from '../../src/library/index.ts'
 
 const notes = defineMachine({
   version: 1,

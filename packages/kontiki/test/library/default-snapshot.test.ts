@@ -2,7 +2,7 @@
 import { deepStrictEqual } from 'node:assert'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { defineMachine, ProgramOutdated } from '../../src/library/index.ts'
+import { defineMachine, ProgramOutdated } from '../../src/index.ts'
 import { ActiveFeatures } from '../../src/state-machine/index.ts'
 import { anyData, nested, notData, observed } from './any-values.ts'
 

@@ -11,7 +11,7 @@ import {
   openClient,
   openServer,
   ProgramOutdated,
-} from '../../src/library/index.ts'
+} from '../../src/index.ts'
 
 const context = { index: 1, term: 1, timeMs: 0 }
 

@@ -2,8 +2,8 @@
 import { afterEach, describe, expect, test } from 'vitest'
 import { Counter } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
+import { openServer } from '../../src/index.ts'
 import { EventLoopWatch } from '../../src/library/event-loop.ts'
-import { openServer } from '../../src/library/index.ts'
 
 let watch: EventLoopWatch | null = null
 afterEach(() => {

@@ -7,7 +7,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { Counter } from '../../../../test/harness/machines.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
 import { directoryProblem } from '../../src/disk/index.ts'
-import { type KontikiServer, openClient, openServer } from '../../src/library/index.ts'
+import { type KontikiServer, openClient, openServer } from '../../src/index.ts'
 
 let directory: string
 let taken: Server

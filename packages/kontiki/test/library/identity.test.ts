@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
 import { Counter, value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { openAdmin, openServer } from '../../src/library/index.ts'
+import { openAdmin, openServer } from '../../src/index.ts'
 import { brisk, empty, identityOf, servers, warningsOf } from './identities.ts'
 import { Cluster, type CounterServer } from './servers.ts'
 

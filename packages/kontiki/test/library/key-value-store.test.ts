@@ -10,7 +10,7 @@ import {
   openClient,
   openServer,
   openStore,
-} from '../../src/library/index.ts'
+} from '../../src/index.ts'
 
 const place = { id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory' } as const
 

@@ -1,7 +1,7 @@
 /** Responses that are longer than the limit for a message, over a real connection. */
 import { afterEach, expect, test } from 'vitest'
 import { freePorts } from '../../../../test/harness/waiting.ts'
-import { openClient, openServer, type StateMachine } from '../../src/library/index.ts'
+import { openClient, openServer, type StateMachine } from '../../src/index.ts'
 
 const closing: { close(): Promise<void> }[] = []
 

@@ -1,13 +1,13 @@
 /** Servers that move to other addresses, over TCP: all of them at once, or one. */
 
 import { noPaint } from '@kontiki/server/internal/cli/output.js'
-import { memberLines } from '@kontiki/server/internal/commands/members.js'
 import { afterEach, describe, expect, test } from 'vitest'
 import { value } from '../../../../test/harness/machines.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { memberLines } from '../../../server/src/commands/members.ts'
 import { Random } from '../../src/base/random.ts'
 import { ClientCore, channelsOver, clientOptions } from '../../src/client/index.ts'
-import { openAdmin } from '../../src/library/index.ts'
+import { openAdmin } from '../../src/index.ts'
 import { NodeClock, TcpDialer } from '../../src/transport/index.ts'
 import { Cluster, type CounterServer } from './servers.ts'
 

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
 import { Counter } from '../../../../test/harness/machines.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
-import { openServer } from '../../src/library/index.ts'
+import { openServer } from '../../src/index.ts'
 import { brisk, identityOf, servers, warningsOf } from './identities.ts'
 import { Cluster, type CounterServer, steady } from './servers.ts'
 

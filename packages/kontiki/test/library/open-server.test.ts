@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, test } from 'vitest'
 import { type Counter, value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { KontikiError } from '../../src/library/index.ts'
+import { KontikiError } from '../../src/index.ts'
 import { Cluster, type CounterServer, steady } from './servers.ts'
 
 let cluster: Cluster | null = null

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Counter } from '../../../../test/harness/machines.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
-import { defineMachine, openAdmin, openServer, openStore } from '../../src/library/index.ts'
+import { defineMachine, openAdmin, openServer, openStore } from '../../src/index.ts'
 
 const quick = { electionTimeoutMinMs: 30, electionTimeoutMaxMs: 60, heartbeatIntervalMs: 10 }
 

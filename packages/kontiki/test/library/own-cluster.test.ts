@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { openAdmin } from '../../src/library/index.ts'
+import { openAdmin } from '../../src/index.ts'
 import { brisk, identityOf } from './identities.ts'
 import { Cluster, type CounterServer } from './servers.ts'
 

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { modesOf } from '../../../../test/harness/file-modes.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { openAdmin } from '../../src/library/index.ts'
+import { openAdmin } from '../../src/index.ts'
 import { warningsOf } from './identities.ts'
 import { Cluster } from './servers.ts'
 

@@ -9,7 +9,7 @@ import { expect, test } from 'vitest'
 import { type Ended, runNode } from '../../../../test/harness/running.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
 
-const library = new URL('../../dist/library/index.js', import.meta.url).href
+const library = new URL('../../dist/index.js', import.meta.url).href
 
 const failing = (listener: string): string => `
 import { openServer } from '${library}'

@@ -1,7 +1,7 @@
 /** Servers that join again under a name whose former data directory others remember. */
 import { afterEach, expect, test } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { openAdmin } from '../../src/library/index.ts'
+import { openAdmin } from '../../src/index.ts'
 import { empty, servers, warningsOf } from './identities.ts'
 import { Cluster, type CounterServer, steady } from './servers.ts'
 

@@ -11,7 +11,7 @@ import {
   openClient,
   openServer,
   type ServerSettings,
-} from '../../src/library/index.ts'
+} from '../../src/index.ts'
 
 export type CounterServer = KontikiServer<CounterCommand, { what: 'value' }, number, number>
 export type CounterClient = Client<CounterCommand, { what: 'value' }, number, number>

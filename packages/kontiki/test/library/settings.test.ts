@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
 import { Counter, value } from '../../../../test/harness/machines.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
-import { OptionError, openAdmin, openClient, openServer } from '../../src/library/index.ts'
+import { OptionError, openAdmin, openClient, openServer } from '../../src/index.ts'
 
 const directories: string[] = []
 

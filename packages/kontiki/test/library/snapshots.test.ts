@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
 import { Counter, value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { openServer } from '../../src/library/index.ts'
+import { openServer } from '../../src/index.ts'
 import { Cluster } from './servers.ts'
 
 let cluster: Cluster | null = null

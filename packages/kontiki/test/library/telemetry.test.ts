@@ -9,13 +9,7 @@ import {
   SimpleSpanProcessor,
 } from '@opentelemetry/sdk-trace-base'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import {
-  connectStore,
-  defineMachine,
-  openClient,
-  openServer,
-  openStore,
-} from '../../src/library/index.ts'
+import { connectStore, defineMachine, openClient, openServer, openStore } from '../../src/index.ts'
 
 class ManualReader extends MetricReader {
   protected async onForceFlush(): Promise<void> {}

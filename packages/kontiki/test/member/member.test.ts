@@ -11,7 +11,7 @@ import type {
   ClientResponseMessage,
   ObservedAnswer,
 } from '../../src/wire/index.ts'
-import { FakeClock } from '../server/fakes.ts'
+import { FakeClock } from '../replica/fakes.ts'
 
 /** A member with its storage in memory, and a record of its connections. */
 function open(id: string, start: 'bootstrap' | 'join') {

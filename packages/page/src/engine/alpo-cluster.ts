@@ -9,7 +9,7 @@ import {
   type Message,
 } from '@kontiki/course/internal/alpo'
 import { type AlpoCluster, openAlpoCluster } from '@kontiki/course/internal/alpo-sim'
-import type { SetupCommand } from '@kontiki/testing/internal/sim/scenario/commands.js'
+import type { SetupCommand } from '@kontiki/testing/internal/sim'
 import type { Entry } from 'kontiki/internal/raft'
 import { entryView, keptView, stoppedView } from './raft-cluster.ts'
 import type { EntryView, PeerView, ServerView } from './recording.ts'

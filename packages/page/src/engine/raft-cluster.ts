@@ -1,11 +1,12 @@
 /** The simulated cluster of Raft, and the description of its servers and messages as plain data. */
+
+import type { SetupCommand } from '@kontiki/testing/internal/sim'
 import {
   ScenarioCluster,
   type ScenarioServer,
   setupOf,
   unobserved,
-} from '@kontiki/testing/internal/sim/scenario'
-import type { SetupCommand } from '@kontiki/testing/internal/sim/scenario/commands.js'
+} from '@kontiki/testing/internal/sim'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
 import type { Recovered } from 'kontiki/internal/ports'
 import {

@@ -2,8 +2,8 @@
  * Makes a recording of real servers from what they report. Reports arrive in the order of their
  * times. A message is one flight, which its sender and its receiver have reported.
  */
-import type { ActionCommand } from '@kontiki/testing/internal/sim/scenario'
-import type { Observation, ObservedMessage } from 'kontiki/internal/server'
+import type { ActionCommand } from '@kontiki/testing/internal/sim'
+import type { Observation, ObservedMessage } from 'kontiki/internal/replica'
 import {
   type Flight,
   type Moment,

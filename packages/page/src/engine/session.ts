@@ -7,15 +7,15 @@
  * the servers' clocks stand still and messages arrive when the script delivers them. After its last
  * line, or the first action of the user, the cluster runs by itself.
  */
+
+import type { Carried, Datagram, SetupCommand } from '@kontiki/testing/internal/sim'
 import {
   type ActionCommand,
   type Command,
   isSetup,
   parseScenario,
   type Step,
-} from '@kontiki/testing/internal/sim/scenario'
-import type { SetupCommand } from '@kontiki/testing/internal/sim/scenario/commands.js'
-import type { Carried, Datagram } from '@kontiki/testing/internal/sim/scenario/network.js'
+} from '@kontiki/testing/internal/sim'
 import { Random } from 'kontiki/internal/base/random.js'
 import { AlpoSubject } from './alpo-cluster.ts'
 import { Guarantees } from './guarantees.ts'

@@ -3,11 +3,12 @@
  * alpo-cluster.ts provide it.
  */
 import type {
+  Carried,
   ManualCluster,
+  ManualNetwork,
   PlayServer,
-} from '@kontiki/testing/internal/sim/scenario/manual-cluster.js'
-import type { Carried, ManualNetwork } from '@kontiki/testing/internal/sim/scenario/network.js'
-import type { Transcript } from '@kontiki/testing/internal/sim/scenario/transcript.js'
+  Transcript,
+} from '@kontiki/testing/internal/sim'
 import type { ServerView } from './recording.ts'
 import type { StoryMessage } from './story.ts'
 

@@ -9,18 +9,16 @@ import {
   backupFormat,
   backupHashBytes,
   backupUnit,
-  paddingAfter,
-} from 'kontiki/internal/library/backup.js'
-import {
   checkedDigest,
   damaged,
+  paddingAfter,
   partsOf,
   type ReadableFile,
-} from 'kontiki/internal/library/backup-file.js'
-import { markStore } from 'kontiki/internal/library/open-store.js'
+} from 'kontiki/internal/library'
 import { backupMark, continuationOf, revisionIn, withRevision } from 'kontiki/internal/member'
 import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/raft'
 import type { ClusterRecord, SegmentedLog } from 'kontiki/internal/storage'
+import { markStore } from 'kontiki/internal/store-api'
 import {
   addressList,
   type ClusterFlags,

@@ -9,7 +9,7 @@ import { noBytes } from 'kontiki/internal/base/bytes.js'
 import { hostAndPort, quoted } from 'kontiki/internal/base/server-address.js'
 import { ReadOnlyDisk } from 'kontiki/internal/disk'
 import { MigratingStore, migrationCommand } from 'kontiki/internal/key-value'
-import { hasMigratedStore, hasStore, markStore } from 'kontiki/internal/library/machine-record.js'
+import { hasMigratedStore, hasStore, markStore } from 'kontiki/internal/library'
 import { continuationOf, snapshotAfter, withRevision } from 'kontiki/internal/member'
 import {
   type Configuration,

@@ -5,10 +5,10 @@ import { connect } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import { type GrpcServer, type GrpcServerOptions, openGrpcServer } from '@kontiki/grpc'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
-import type { GuardedServer } from 'kontiki/internal/library/open-server.js'
-import { credentialsOf, type TlsSetting } from 'kontiki/internal/library/options.js'
-import * as store from 'kontiki/internal/library/store-connection.js'
-import type { StoreMember } from 'kontiki/internal/library/store-member.js'
+import type { GuardedServer } from 'kontiki/internal/library'
+import { credentialsOf, type TlsSetting } from 'kontiki/internal/library'
+import type { StoreMember } from 'kontiki/internal/store-api'
+import * as store from 'kontiki/internal/store-api'
 import { Gateway } from './http/gateway.ts'
 import { httpListener } from './http/http.ts'
 import { type CountedCalls, Metrics } from './http/metrics.ts'
@@ -211,3 +211,6 @@ function urlOf({ host, port }: HostAndPort, { scheme, server }: EtcdMember): str
   const known = host.includes(':') ? `[${host}]` : host
   return `${scheme}://${isEverywhere ? address.slice(0, address.lastIndexOf(':')) : known}:${port}`
 }
+
+export type { Given, Message, MessageName } from './protocol/messages.ts'
+export { decode, encode } from './protocol/messages.ts'

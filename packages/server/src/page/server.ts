@@ -26,7 +26,7 @@ import { promisify } from 'node:util'
 import { crc32 } from 'node:zlib'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { ReadOnlyDisk } from 'kontiki/internal/disk'
-import { type Observation, observedEntriesMax, observedEntry } from 'kontiki/internal/server'
+import { type Observation, observedEntriesMax, observedEntry } from 'kontiki/internal/replica'
 import { inspectDirectory } from 'kontiki/internal/storage'
 import {
   type Credentials,

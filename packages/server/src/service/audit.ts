@@ -1,6 +1,7 @@
 /** The audit log: the lines of a server's log about users, roles, members and failed logins. */
-import type { StoreGuard } from 'kontiki/internal/library/store-guard.js'
+
 import type { AccessChange, KeyRange, Principal } from 'kontiki/internal/store'
+import type { StoreGuard } from 'kontiki/internal/store-api'
 import type { EventFields, LogEvent, ServerLog } from './log.ts'
 
 type Log = Pick<ServerLog, 'write'>

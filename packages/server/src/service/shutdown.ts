@@ -1,6 +1,6 @@
 /** The end of a server's process: on a signal, after a failure, or after a removal. */
 import { ApplyError } from 'kontiki'
-import type { ByteServer } from 'kontiki/internal/library/store-member.js'
+import type { ByteServer } from 'kontiki/internal/store-api'
 import { reasonFor } from '../cli/errors.ts'
 import type { ServerLog } from './log.ts'
 import type { ServeSettings } from './settings.ts'

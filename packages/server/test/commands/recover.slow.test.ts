@@ -13,9 +13,9 @@ import {
   inspectDirectory,
   snapshotContent,
 } from 'kontiki/internal/storage'
-import { writeTermBound } from 'kontiki/internal/storage/directory-files.js'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Ended, Workplace } from '../../../../test/harness/running.ts'
+import { writeTermBound } from '../../../kontiki/src/storage/directory-files.ts'
 import { planRecovery, type Survivor } from '../../src/commands/recover.ts'
 import { entriesOf, makeDirectory, snapshotBytes } from '../data-directory.ts'
 import { Store } from '../store.ts'

@@ -6,8 +6,11 @@ import {
   Metadata,
   type ServiceError,
 } from '@grpc/grpc-js'
-import { openStoreMember, type StoreMemberSettings } from 'kontiki/internal/library/open-store.js'
-import type { ByteServer } from 'kontiki/internal/library/store-member.js'
+import type { ByteServer } from 'kontiki/internal/store-api'
+import {
+  openStoreMember,
+  type StoreMemberSettings,
+} from '../../../kontiki/src/store-api/open-store.ts'
 import { type EtcdSettings, serveEtcd } from '../../src/etcd/index.ts'
 import {
   decode,

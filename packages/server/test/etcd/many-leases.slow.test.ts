@@ -1,6 +1,5 @@
 /** Leases of etcd's API whose keys or ids do not fit into a message between servers. */
-import { openStoreMember } from 'kontiki/internal/library/open-store.js'
-import { putOf } from 'kontiki/internal/library/store-connection.js'
+import { openStoreMember, putOf } from 'kontiki/internal/store-api'
 import { expect, onTestFinished, test } from 'vitest'
 import { serveEtcd } from '../../src/etcd/index.ts'
 import { bytesOf, EtcdClient } from './client.ts'

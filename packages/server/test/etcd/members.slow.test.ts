@@ -1,6 +1,6 @@
 /** etcd's API on three servers: clients can use any of them, also while the leader changes. */
 import { openAdmin } from 'kontiki'
-import { openStoreMember } from 'kontiki/internal/library/open-store.js'
+import { openStoreMember } from 'kontiki/internal/store-api'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { EtcdMember } from '../../src/etcd/services/member.ts'

@@ -2,15 +2,13 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { bytesCodecs, connectStore, type Login, openAdmin, openClient } from 'kontiki'
-import { openStoreMember, type StoreMemberSettings } from 'kontiki/internal/library/open-store.js'
-import { channelsOf } from 'kontiki/internal/library/options.js'
-import { putOf } from 'kontiki/internal/library/store-connection.js'
 import {
   clusterMember,
   encodeStoreRequest,
   PrincipalPrefix,
   wholeRange,
 } from 'kontiki/internal/store'
+import { putOf } from 'kontiki/internal/store-api'
 import {
   type ClientMethod,
   type RequestFields,
@@ -20,6 +18,11 @@ import {
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { channelsOf } from '../../../kontiki/src/library/options.ts'
+import {
+  openStoreMember,
+  type StoreMemberSettings,
+} from '../../../kontiki/src/store-api/open-store.ts'
 import { writeCertificates } from '../../src/certificates/authority.ts'
 import { serveEtcd } from '../../src/etcd/index.ts'
 import { openStorePage } from '../../src/page/store.ts'

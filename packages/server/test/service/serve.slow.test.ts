@@ -3,9 +3,9 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { raftDefaults } from 'kontiki/internal/library/options.js'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { freePorts } from '../../../../test/harness/waiting.ts'
+import { raftDefaults } from '../../../kontiki/src/library/options.ts'
 import { ElectionLines } from '../../src/service/log.ts'
 import { EtcdClient, textOf } from '../etcd/client.ts'
 import { Store } from '../store.ts'

@@ -1,7 +1,7 @@
 /** `kontiki explore`: searches all states of the core that are reachable within a small scope. */
 import { wholeNumber } from '@kontiki/server/internal/cli/arguments.js'
 import { Command } from 'commander'
-import { defaultScope, type Exploration, explore, type Scope } from '../sim/explore/index.ts'
+import { defaultScope, type Exploration, explore, type Scope } from '../sim/index.ts'
 
 /**
  * The option for each bound: its flag, its description, its least and its largest value. A search

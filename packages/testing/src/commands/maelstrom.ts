@@ -19,7 +19,7 @@ import {
 } from 'kontiki/internal/client'
 import type { Clock } from 'kontiki/internal/ports'
 import { makeConfiguration } from 'kontiki/internal/raft'
-import { Replica } from 'kontiki/internal/server'
+import { Replica } from 'kontiki/internal/replica'
 import { MemoryStorage } from 'kontiki/internal/storage'
 import {
   type Condition,

@@ -7,7 +7,7 @@ import { systemReason } from '@kontiki/server/internal/cli/errors.js'
 import { outputWidth, type Paint, paintFor, wrapped } from '@kontiki/server/internal/cli/output.js'
 import { Command } from 'commander'
 import { readTextFile } from 'kontiki/internal/disk'
-import { type Block, parseScenario, runScenario, type Scenario } from '../sim/scenario/index.ts'
+import { type Block, parseScenario, runScenario, type Scenario } from '../sim/index.ts'
 
 export function scenarioCommand(): Command {
   return new Command('scenario')

@@ -79,7 +79,9 @@ export interface RunResult extends sim.RunResult {
 }
 
 /** Runs the simulation of a seed. */
-export function runSeed(...args: Parameters<typeof sim.runSeed>): Required<RunResult> {
+export function runSeed(
+  ...args: Parameters<typeof sim.runSeed>
+): RunResult & Required<Pick<RunResult, 'wishes'>> {
   const result = sim.runSeed(...args)
   return { ...result, wishes: result.overrides }
 }

@@ -2,10 +2,11 @@
  * The record of what really happened in the store: each change, at the time when the first server
  * applied it. The checkers compare with it what programs see.
  */
-import { textOf } from 'kontiki/internal/library/store-connection.js'
+
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { ApplyContext } from 'kontiki/internal/state-machine'
 import { everyKey, type KeyValue, StoreMachine, wholeWatch } from 'kontiki/internal/store'
+import { textOf } from 'kontiki/internal/store-api'
 
 export interface RecordedChange {
   /** The number of restores and recoveries before the change. */

@@ -8,8 +8,9 @@
  *   the time to live.
  * - A paused program learns when it resumes, by the same deadlines.
  */
-import type { HeldLock } from 'kontiki/internal/library/locks.js'
+
 import type { Milliseconds } from 'kontiki/internal/raft'
+import type { HeldLock } from 'kontiki/internal/store-api'
 import type { SimulatedProgram } from '../simulated-program.ts'
 import type { KeyLife } from './history.ts'
 import type { Stage } from './stage.ts'

@@ -3,10 +3,10 @@
  * needs a run or an error in three cases: a program has recorded it and has not ended; the program
  * with the next run was already waiting for it; there were no faults.
  */
-import { MissedRunsError, type Slot } from 'kontiki/internal/library/every.js'
-import { textOf } from 'kontiki/internal/library/store-connection.js'
+
 import type { Milliseconds } from 'kontiki/internal/raft'
 import { decodeStoreCommand } from 'kontiki/internal/store'
+import { MissedRunsError, type Slot, textOf } from 'kontiki/internal/store-api'
 import type { SimulatedProgram } from '../simulated-program.ts'
 import type { Stage } from './stage.ts'
 

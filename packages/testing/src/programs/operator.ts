@@ -5,12 +5,12 @@
  */
 import { restorationOf } from '@kontiki/server/internal/commands/backup.js'
 import { writeRecoveredState } from '@kontiki/server/internal/commands/recover.js'
-import { Store } from 'kontiki/internal/library/store.js'
 import type { SnapshotStore } from 'kontiki/internal/ports'
 import type { SnapshotPoint } from 'kontiki/internal/raft'
 import { jsonCodec } from 'kontiki/internal/state-machine'
 import type { SegmentedLog } from 'kontiki/internal/storage'
 import type { StoreMachine } from 'kontiki/internal/store'
+import { Store } from 'kontiki/internal/store-api'
 import { type TestServer, Unrest } from '../sim/index.ts'
 import { SimulatedConnection, SimulatedProgram } from '../simulated-program.ts'
 import { taskName } from './intervals.ts'

@@ -1,11 +1,9 @@
 /** The programs of a run: what they do with their store, and what they report to the checkers. */
 import { KontikiError } from 'kontiki/internal/client'
-import type { HeldLock } from 'kontiki/internal/library/locks.js'
-import { Store } from 'kontiki/internal/library/store.js'
-import type { StoreConnection } from 'kontiki/internal/library/store-connection.js'
-import { StoreError } from 'kontiki/internal/library/store-error.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import { jsonCodec } from 'kontiki/internal/state-machine'
+import type { HeldLock, StoreConnection } from 'kontiki/internal/store-api'
+import { Store, StoreError } from 'kontiki/internal/store-api'
 import type { SimulatedProgram } from '../simulated-program.ts'
 import { Holders, ttlSeconds } from './holders.ts'
 import { Intervals, intervalSeconds, taskName } from './intervals.ts'

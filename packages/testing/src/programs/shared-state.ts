@@ -4,7 +4,7 @@
  * program that has never left its memory.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { defineMachine } from 'kontiki/internal/library/define-machine.js'
+import { defineMachine } from 'kontiki/internal/library'
 import { ClusterError, openCluster } from '../open-cluster.ts'
 import type { Stage } from './stage.ts'
 

@@ -1,6 +1,6 @@
 /** What the parts of a run share: its options, the cluster, the history, and the first failure. */
 import { Random } from 'kontiki/internal/base/random.js'
-import { ownClientOptions, replicaOptions } from 'kontiki/internal/library/options.js'
+import { ownClientOptions, replicaOptions } from 'kontiki/internal/library'
 import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
 import { StoreMachine } from 'kontiki/internal/store'
 import {

@@ -6,7 +6,7 @@
 
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds, RaftOptions } from 'kontiki/internal/raft'
-import type { SnapshotOptions } from 'kontiki/internal/server'
+import type { SnapshotOptions } from 'kontiki/internal/replica'
 import type { DiskOptions } from './disk/disk.ts'
 import { faultNamed, faultNames } from './faults/faults.ts'
 import type { NetworkOptions } from './network/messages.ts'

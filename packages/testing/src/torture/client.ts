@@ -6,9 +6,8 @@
 import { KontikiError, StoreError } from 'kontiki'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import { StoreClient } from 'kontiki/internal/library/connect-store.js'
-import { putOf } from 'kontiki/internal/library/store-connection.js'
 import { everyKey, type Operation, wholeRange } from 'kontiki/internal/store'
+import { putOf, StoreClient } from 'kontiki/internal/store-api'
 import { restUntil } from '../process/index.ts'
 import type { Recorder } from './recorder.ts'
 

@@ -9,7 +9,7 @@ import {
   type Given,
   type Message,
   type MessageName,
-} from '@kontiki/server/internal/etcd/protocol/messages.js'
+} from '@kontiki/server/internal/etcd'
 import { latin1Decode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { KeyRange, KeyValue, Operation, StoreResult } from 'kontiki/internal/store'

@@ -3,10 +3,9 @@
  * transactions on their revisions. Informers list keys in pages, and watch them from there.
  */
 
-import type { Message } from '@kontiki/server/internal/etcd/protocol/messages.js'
+import type { Message } from '@kontiki/server/internal/etcd'
 import { concatBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import { putOf } from 'kontiki/internal/library/store-connection.js'
 import {
   type Change,
   everyKey,
@@ -17,6 +16,7 @@ import {
   type StoreResult,
   wholeRange,
 } from 'kontiki/internal/store'
+import { putOf } from 'kontiki/internal/store-api'
 import { restUntil } from '../process/index.ts'
 import type { ClientSurroundings } from './client.ts'
 import { CallFailure, EtcdConnection, entryOf, rangeFields } from './etcd-connection.ts'

@@ -2,9 +2,9 @@
 import { createWriteStream, type WriteStream } from 'node:fs'
 import { finished } from 'node:stream/promises'
 import { KontikiError, StoreError } from 'kontiki'
-import type { StoreClient } from 'kontiki/internal/library/connect-store.js'
-import { putOf } from 'kontiki/internal/library/store-connection.js'
 import type { KeyValue, Operation } from 'kontiki/internal/store'
+import type { StoreClient } from 'kontiki/internal/store-api'
+import { putOf } from 'kontiki/internal/store-api'
 import {
   type History,
   HistoryBuilder,

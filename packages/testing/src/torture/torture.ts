@@ -9,9 +9,8 @@ import { join } from 'node:path'
 import { kontikiPath, reasonFor } from '@kontiki/server/internal/cli/errors.js'
 import type { ServerStatus } from 'kontiki'
 import { Random } from 'kontiki/internal/base/random.js'
-import { StoreClient } from 'kontiki/internal/library/connect-store.js'
-import { putOf } from 'kontiki/internal/library/store-connection.js'
 import { everyKey, wholeRange } from 'kontiki/internal/store'
+import { putOf, StoreClient } from 'kontiki/internal/store-api'
 import {
   byRevision,
   check,

@@ -2,8 +2,8 @@
 
 import { StoreError } from 'kontiki'
 import { bytesEqual, utf8Encode } from 'kontiki/internal/base/bytes.js'
-import { StoreClient } from 'kontiki/internal/library/connect-store.js'
 import { everyKey, type KeyRange, type KeyValue, keysWithPrefix } from 'kontiki/internal/store'
+import { StoreClient } from 'kontiki/internal/store-api'
 import type { WatchCheck } from '../linearizability/index.ts'
 import { restUntil } from '../process/index.ts'
 

@@ -1,5 +1,5 @@
 /** Breaks `store.lock` in each process that imports it, in the way that LOCK_DEFECT names. */
-import { Store } from 'kontiki/internal/library/store.js'
+import { Store } from 'kontiki/internal/store-api'
 
 const { lock } = Store.prototype
 

@@ -5,9 +5,9 @@
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { Random } from 'kontiki/internal/base/random.js'
 import { noBoot } from 'kontiki/internal/ports'
-import { encodeHello } from 'kontiki/internal/transport/handshake.js'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { encodeHello } from '../../../kontiki/src/transport/handshake.ts'
 import { faultKinds, plannedFaults, type Victim } from '../../src/torture/faults.ts'
 import {
   deafness,

@@ -5,10 +5,10 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
-import { openStoreMember } from 'kontiki/internal/library/open-store.js'
-import { ClientService } from 'kontiki/internal/server/client-service.js'
-import { Session } from 'kontiki/internal/state-machine/session-machine.js'
+import { ClientService } from 'kontiki/internal/replica'
 import { StoreMachine } from 'kontiki/internal/store'
+import { openStoreMember } from 'kontiki/internal/store-api'
+import { Session } from '../../../kontiki/dist/state-machine/session-machine.js'
 
 const text = { type: 'string' }
 const { values } = parseArgs({

@@ -5,8 +5,8 @@
 
 import type { ServerStatus } from 'kontiki'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
-import { putOf } from 'kontiki/internal/library/store-connection.js'
 import { everyKey, type KeyValue, type Operation, wholeRange } from 'kontiki/internal/store'
+import { putOf } from 'kontiki/internal/store-api'
 import { describe, expect, test } from 'vitest'
 import { emptyStore, executeInModel, StoreHistory } from '../../src/linearizability/index.ts'
 import { idleChurnProblems } from '../../src/torture/churn.ts'

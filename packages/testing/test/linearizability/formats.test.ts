@@ -1,6 +1,6 @@
 /** What the readers of recorded histories accept, and what they refuse, line by line. */
 import fc from 'fast-check'
-import { putOf } from 'kontiki/internal/library/store-connection.js'
+import { putOf } from 'kontiki/internal/store-api'
 import { describe, expect, test } from 'vitest'
 import {
   casRegisterCodec,

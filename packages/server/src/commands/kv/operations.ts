@@ -1,6 +1,5 @@
 /** The operations on keys. Each one calls the store and formats the result. */
 import type { Consistency, StoreChange, StoreEntry } from 'kontiki'
-import { bytesOf, putOf, textOf, unexpected } from 'kontiki/internal/library/store-connection.js'
 import {
   type Condition,
   type KeyRange,
@@ -9,6 +8,7 @@ import {
   type Operation,
   wholeRange,
 } from 'kontiki/internal/store'
+import { bytesOf, putOf, textOf, unexpected } from 'kontiki/internal/store-api'
 import { printLines } from '../../cli/output.ts'
 import { done, type KvReply, missing, NumberError, type OperationContext } from './run.ts'
 import { type Encoding, encodeValue, jsonValue, onOneLine } from './values.ts'

@@ -5,7 +5,7 @@
  */
 import { Command, Option } from 'commander'
 import { bytesCodec, describeClientEvent, KontikiError, Store, StoreError } from 'kontiki'
-import { StoreClient } from 'kontiki/internal/library/connect-store.js'
+import { StoreClient } from 'kontiki/internal/store-api'
 import {
   addressList,
   type ClusterFlags,

@@ -4,7 +4,7 @@
  * tree takes one or more pages: a header, an element for each key, then the keys and values.
  * Numbers are little-endian.
  */
-import { damaged, type ReadableFile } from 'kontiki/internal/library/backup-file.js'
+import { damaged, type ReadableFile } from 'kontiki/internal/library'
 
 export interface BoltItem {
   readonly key: Buffer

@@ -3,7 +3,6 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { type Method, Status } from '@kontiki/grpc'
 import { StoreError } from 'kontiki'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
-import { newSecret } from 'kontiki/internal/library/logins.js'
 import {
   type AccessChange,
   everyKey,
@@ -12,6 +11,7 @@ import {
   permissionTypes,
   root,
 } from 'kontiki/internal/store'
+import { newSecret } from 'kontiki/internal/store-api'
 import { encode, type Given, type Message, type MessageName } from '../protocol/messages.ts'
 import { isBcrypt } from './bcrypt.ts'
 import { etcdError } from './errors.ts'

@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { createRequire } from 'node:module'
 import { Worker } from 'node:worker_threads'
-import type { OtherHashes } from 'kontiki/internal/library/logins.js'
+import type { OtherHashes } from 'kontiki/internal/store-api'
 
 /** Each step doubles the time. The highest takes seconds, in which other logins wait. */
 export const bcryptCosts = { min: 4, max: 15 } as const

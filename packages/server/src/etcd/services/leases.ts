@@ -1,7 +1,7 @@
 /** etcd's service `Lease`. The leader keeps the time of all leases. */
 import { StoreError } from 'kontiki'
-import { randomLeaseId } from 'kontiki/internal/library/store-connection.js'
 import type { StoreQuery } from 'kontiki/internal/store'
+import { randomLeaseId } from 'kontiki/internal/store-api'
 import { decode, encode } from '../protocol/messages.ts'
 import type { EtcdMember, Methods } from './member.ts'
 import type { Requester, ResultOf } from './requester.ts'

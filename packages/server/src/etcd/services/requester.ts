@@ -2,8 +2,6 @@
 
 import { GrpcError, Status } from '@kontiki/grpc'
 import { type AdminSettings, type ProposeSettings, StoreError } from 'kontiki'
-import type { PutCaller } from 'kontiki/internal/library/put-batches.js'
-import type { StoreConnection } from 'kontiki/internal/library/store-connection.js'
 import {
   type Principal,
   type PutRequest,
@@ -12,6 +10,7 @@ import {
   type StoreQuery,
   type StoreResult,
 } from 'kontiki/internal/store'
+import type { PutCaller, StoreConnection } from 'kontiki/internal/store-api'
 import { etcdErrorOf } from './errors.ts'
 import type { EtcdMember } from './member.ts'
 

@@ -11,30 +11,29 @@ import { createHash } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { ServerStreamingCall } from '@kontiki/grpc'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
-import { backupHashBytes, backupUnit } from 'kontiki/internal/library/backup.js'
 import {
+  backupHashBytes,
+  backupUnit,
   checkedDigest,
   damaged,
   partsOf,
   type ReadableFile,
-} from 'kontiki/internal/library/backup-file.js'
-import { SessionMachine } from 'kontiki/internal/state-machine'
-import { SectionReader, writeSection } from 'kontiki/internal/state-machine/session-encoding.js'
+} from 'kontiki/internal/library'
+import { SectionReader, SessionMachine, writeSection } from 'kontiki/internal/state-machine'
 import {
   type AccessState,
   accessFeature,
   firstFeatures,
   firstQuotaBytes,
+  firstRevision,
   type KeyValue,
-  StoreMachine,
-  type User,
-} from 'kontiki/internal/store'
-import { firstRevision, ttlSecondsMax } from 'kontiki/internal/store/requests.js'
-import {
   readStoreSnapshot,
   type SnapshotHeader,
+  StoreMachine,
+  ttlSecondsMax,
+  type User,
   writeStoreSnapshot,
-} from 'kontiki/internal/store/snapshot.js'
+} from 'kontiki/internal/store'
 import {
   type BoltItem,
   type BoltNode,

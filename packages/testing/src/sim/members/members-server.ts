@@ -14,7 +14,7 @@ import {
 } from 'kontiki/internal/member'
 import type { SnapshotStore } from 'kontiki/internal/ports'
 import type { LogIndex, RaftState, ServerId } from 'kontiki/internal/raft'
-import { clientListener } from 'kontiki/internal/server'
+import { clientListener } from 'kontiki/internal/replica'
 import { StorageError } from 'kontiki/internal/storage'
 import type { CheckedServer, Checkers } from '../checkers/index.ts'
 import { type CrashKind, SimDisk } from '../disk/disk.ts'

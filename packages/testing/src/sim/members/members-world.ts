@@ -17,7 +17,7 @@ import {
   type RaftOptions,
   type ServerId,
 } from 'kontiki/internal/raft'
-import type { SnapshotOptions } from 'kontiki/internal/server'
+import type { SnapshotOptions } from 'kontiki/internal/replica'
 import { decodeDatagram, encodeMessage } from 'kontiki/internal/wire'
 import { Checkers } from '../checkers/index.ts'
 import { SimConnections } from '../network/connections.ts'

@@ -24,7 +24,7 @@ import {
   type ServerId,
   type Snapshot,
 } from 'kontiki/internal/raft'
-import { RaftDriver, type SnapshotParts, snapshotOptions } from 'kontiki/internal/server'
+import { RaftDriver, type SnapshotParts, snapshotOptions } from 'kontiki/internal/replica'
 import { encodeMessage } from 'kontiki/internal/wire'
 import { asListingOne } from '../network/wire-format.ts'
 import { type ExpectedField, type Sight, type WantedChange, wholeOf } from './commands.ts'

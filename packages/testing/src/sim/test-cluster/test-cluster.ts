@@ -28,7 +28,7 @@ import {
   type GivenSnapshotOptions,
   Replica,
   type ServerRole,
-} from 'kontiki/internal/server'
+} from 'kontiki/internal/replica'
 import type { ByteMachine } from 'kontiki/internal/state-machine'
 import { openSegmentedLog, type SegmentedLog } from 'kontiki/internal/storage'
 import { type CrashKind, type Schedule, SimDisk } from '../disk/disk.ts'

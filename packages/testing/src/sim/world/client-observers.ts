@@ -5,7 +5,7 @@
  */
 import type { ClientEvent, RequestResult } from 'kontiki/internal/client'
 import type { Entry, LogIndex, Milliseconds, RaftState } from 'kontiki/internal/raft'
-import type { Reply } from 'kontiki/internal/server'
+import type { Reply } from 'kontiki/internal/replica'
 import type { Outcome } from 'kontiki/internal/state-machine'
 import type { ClientRequestMessage, RequestOf, ResponseOf } from 'kontiki/internal/wire'
 import {

@@ -13,7 +13,7 @@ import {
   type RequestResult,
 } from 'kontiki/internal/client'
 import type { Entry, LogIndex, Milliseconds, Notice } from 'kontiki/internal/raft'
-import { clientListener, type GivenServiceOptions } from 'kontiki/internal/server'
+import { clientListener, type GivenServiceOptions } from 'kontiki/internal/replica'
 import type { Outcome } from 'kontiki/internal/state-machine'
 import {
   decodeStoreResult,

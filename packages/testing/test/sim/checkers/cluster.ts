@@ -12,7 +12,7 @@ import {
   type RaftState,
   type ServerId,
 } from 'kontiki/internal/raft'
-import { PendingReads, RelayedReads } from 'kontiki/internal/raft/reads.js'
+import { PendingReads, RelayedReads } from '../../../../kontiki/src/raft/reads.ts'
 import { type CheckedServer, Checkers } from '../../../src/sim/checkers/index.ts'
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] }

@@ -4,9 +4,9 @@
  */
 
 import { configuration, describeConfiguration, makeConfiguration } from 'kontiki/internal/raft'
-import { RelayedReads } from 'kontiki/internal/raft/reads.js'
 import { describe, expect, test } from 'vitest'
 import { configurationEntry } from '../../../../../test/harness/configurations.ts'
+import { RelayedReads } from '../../../../kontiki/src/raft/reads.ts'
 import { InvariantError } from '../../../src/sim/checkers/index.ts'
 import { disjointQuorums, isQuorum } from '../../../src/sim/checkers/membership.ts'
 import { FakeCluster } from './cluster.ts'

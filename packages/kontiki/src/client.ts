@@ -1,0 +1,71 @@
+/**
+ * The package entry `kontiki/client`: clients of a cluster with any state machine, and
+ * of the replicated store.
+ *
+ * @module kontiki/client
+ */
+
+export { OptionError } from './base/options.ts'
+export type { ClientEvent, ClientOptions, KontikiErrorCode, Outcome } from './client/index.ts'
+export { describeClientEvent, KontikiError } from './client/index.ts'
+export * from './deprecated/key-value-store.ts'
+export type {
+  ByteClient,
+  Client,
+  ClientSettings,
+  CommandContext,
+  GivenCodecs,
+  Login,
+  LoginSetting,
+  Machine,
+  MachineCalls,
+  MachineClient,
+  MachineClientSettings,
+  MachineDefinition,
+  OperationSettings,
+  ProposeSettings,
+  QueryContext,
+  QuerySettings,
+  ServerList,
+  ServerReport,
+  Telemetry,
+  TlsSetting,
+} from './library/index.ts'
+export { bytesCodecs, defineMachine, openClient } from './library/index.ts'
+export type { ServerStatus } from './replica/index.ts'
+export type {
+  Codec,
+  MachineCodecs,
+} from './state-machine/index.ts'
+export { bytesCodec, jsonCodec, textCodec } from './state-machine/index.ts'
+export type {
+  CampaignSettings,
+  ConnectedStoreSettings,
+  ElectedLeader,
+  EntriesSettings,
+  EverySettings,
+  HeldLock,
+  Keys,
+  Leadership,
+  LockSettings,
+  PutSettings,
+  Slot,
+  StoreChange,
+  StoreCondition,
+  StoreEntry,
+  StoreOperation,
+  StoreTransaction,
+  TransactionOutcome,
+  WatchSettings,
+} from './store-api/index.ts'
+export {
+  connectStore,
+  Election,
+  Keyspace,
+  Lease,
+  MissedRunsError,
+  Store,
+  StoreError,
+} from './store-api/index.ts'
+export type { TlsFiles } from './transport/index.ts'
+export type { Consistency } from './wire/index.ts'

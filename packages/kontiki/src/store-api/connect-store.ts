@@ -1,0 +1,102 @@
+/** `connectStore`: a replicated store on other servers, such as those of `kontiki serve`. */
+import { hostname } from 'node:os'
+import {
+  type ByteClient,
+  bytesCodecs,
+  type ClientSettings,
+  checkSignal,
+  checkTelemetry,
+  TcpClient,
+} from '../library/index.ts'
+import { type Codec, jsonCodec } from '../state-machine/index.ts'
+import type { HistoryPosition, KeyRange, KeyValue } from '../store/index.ts'
+import { encoded, requestBytesMax, resultOf, StoreConnection, unexpected } from './connection.ts'
+import { Store } from './store.ts'
+import { reportStore } from './telemetry.ts'
+
+type ByteClientSettings = ClientSettings<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
+
+/** The settings of `connectStore`: those of `openClient`, and the codec for values. */
+export type ConnectedStoreSettings<Value = unknown> = Omit<
+  ByteClientSettings,
+  'codecs' | 'session'
+> & {
+  /** Converts values to bytes and back. Default: JSON. */
+  readonly values?: Codec<Value>
+}
+
+/**
+ * Connects to a replicated store: to the servers of `kontiki serve`, or to programs with
+ * `openStore`. The returned object works like that of `openStore`, but without a server in this
+ * process. It connects when the first operation is started.
+ *
+ * @example
+ * ```ts
+ * const store = connectStore({ servers: '10.0.0.1:5001,10.0.0.2:5001,10.0.0.3:5001' })
+ * await store.put('config/theme', 'dark')
+ * await store.close()
+ * ```
+ */
+export function connectStore<Value = unknown>(
+  settings: ConnectedStoreSettings<Value>,
+): Store<Value> {
+  const { values = jsonCodec<Value>(), telemetry, ...others } = settings
+  checkTelemetry(telemetry)
+  const client = new StoreClient(others)
+  reportStore(client, telemetry)
+  return new Store(client, values)
+}
+
+/** A client of a cluster that can also wait for changes. */
+export interface WatchingClient extends ByteClient {
+  watch(query: Uint8Array, signal: AbortSignal): Promise<Uint8Array>
+  close(): Promise<void>
+}
+
+/** The connection of a store that is on other servers. */
+export abstract class RemoteConnection extends StoreConnection {
+  readonly #client: WatchingClient
+
+  constructor(client: WatchingClient) {
+    super(client)
+    this.#client = client
+  }
+
+  async *changes<Item>(
+    keys: KeyRange,
+    fromRevision: number | Promise<number>,
+    signal: AbortSignal | undefined,
+    itemOf: (change: KeyValue) => Item,
+  ): AsyncGenerator<Item, void> {
+    let from: HistoryPosition = { revision: await fromRevision, skip: 0 }
+    for (;;) {
+      const query = encoded({ kind: 'changes', keys, from })
+      const answer = await this.until(signal, (ended) => this.#client.watch(query, ended))
+      const result = resultOf(answer, 'notApplied')
+      if (result.kind !== 'changes') return unexpected(result)
+      for (const change of result.changes) {
+        yield itemOf(change)
+        this.closed.throwIfAborted()
+        signal?.throwIfAborted()
+      }
+      from = result.next
+    }
+  }
+
+  protected disconnect(): Promise<void> {
+    return this.#client.close()
+  }
+}
+
+/** The connection of `connectStore`, over TCP. */
+export class StoreClient extends RemoteConnection {
+  readonly name: string = `${hostname()}:${process.pid}`
+
+  constructor(given: Omit<ByteClientSettings, 'codecs' | 'session'>) {
+    const { signal, ...settings } = given
+    checkSignal(signal)
+    const limits = { requestBytesMax, ...settings.limits }
+    super(new TcpClient({ ...settings, limits, codecs: bytesCodecs } as ByteClientSettings))
+    this.closeWith(signal)
+  }
+}

@@ -1,0 +1,447 @@
+/** What the parts of a store share: requests to the cluster, their time, and its end. */
+import { randomBytes } from 'node:crypto'
+import { concatBytes, utf8Encode } from '../base/bytes.ts'
+import { OptionError } from '../base/options.ts'
+import { parseDuration } from '../base/quantities.ts'
+import { KontikiError, type Outcome } from '../client/index.ts'
+import type {
+  ByteClient,
+  OperationSettings,
+  ProposeSettings,
+  QuerySettings,
+} from '../library/index.ts'
+import { onAbort, withFirstOf } from '../library/index.ts'
+import type { LogIndex } from '../raft/index.ts'
+import {
+  decodeStoreResult,
+  defaultOperationsMax,
+  encodeStoreRequest,
+  type KeyRange,
+  type KeyValue,
+  leasePageMax,
+  type PutRequest,
+  problemOf,
+  type RangeRequest,
+  type RangeResult,
+  type StoreCommand,
+  type StoreQuery,
+  type StoreResult,
+} from '../store/index.ts'
+import { StoreError } from './errors.ts'
+import { Lease } from './lease.ts'
+import { PutBatches, type PutCaller } from './put-batches.ts'
+import { WatchBeginnings } from './watch-beginnings.ts'
+
+/** The longest request: a value of 1.5 MiB with its key, as in etcd. */
+export const requestBytesMax: number = 1.5 * 1024 * 1024
+
+/** How long `close` waits for the holders of locks, whose signals it has aborted. */
+const holdersMs = 5000
+
+/** How long `close` waits for the revocation of the leases. Otherwise they expire. */
+const revocationsMs = 1000
+
+/** The clocks and random numbers of a store's client. Simulated clusters have their own. */
+export interface StoreRuntime {
+  /** Milliseconds of a clock that is never set back. */
+  now(): number
+  /** Milliseconds since 1970. */
+  date(): number
+  /** Starts a timer, and returns the function that cancels it. */
+  after(ms: number, action: () => void): () => void
+  leaseId(): bigint
+}
+
+const nodeRuntime: StoreRuntime = {
+  now: () => performance.now(),
+  date: () => Date.now(),
+  after: (ms, action) => {
+    const timer = setTimeout(action, ms)
+    return () => clearTimeout(timer)
+  },
+  leaseId: randomLeaseId,
+}
+
+/** How a store reaches its cluster: through a member in this process, or as a client. */
+export abstract class StoreConnection {
+  /** The name of this client in elections, unless it chooses another one. */
+  abstract readonly name: string
+  readonly runtime: StoreRuntime = nodeRuntime
+  /** Maximum number of conditions, and of operations in each branch, of a transaction. */
+  operationsMax: number = defaultOperationsMax
+  readonly #client: ByteClient
+  readonly #closed = new AbortController()
+  readonly #batches = new PutBatches({
+    soon: (send) => this.soon(send),
+    propose: async (command, settings) => {
+      const result = resultOf(await this.#client.propose(command, settings), 'unknown')
+      return result.kind === 'batch' ? result.outcomes : unexpected(result)
+    },
+    answer: (caller, outcome) => {
+      if (typeof outcome === 'number') {
+        this.answered(outcome)
+        caller.resolve(outcome)
+      } else caller.reject(new StoreError(outcome))
+    },
+  })
+  protected readonly beginnings: WatchBeginnings = new WatchBeginnings()
+  /** The leases that may still exist. Those of locks are mapped to the end of their use. */
+  readonly #leases = new Map<Lease, Promise<unknown> | null>()
+  #seenRevision = 0
+  #closing: Promise<void> | null = null
+
+  constructor(client: ByteClient) {
+    this.#client = client
+  }
+
+  /** Returns the first revision that a watch reports if it begins now. */
+  nextRevision(signal?: AbortSignal): number | Promise<number> {
+    return this.beginnings.add(this.#seenRevision + 1, () => {
+      return this.until(signal, (ended) => {
+        return this.#ask({ kind: 'stats' }, { timeoutMs: Infinity, signal: ended })
+      })
+    })
+  }
+
+  /**
+   * Iterates over the changes of some keys, each converted by `itemOf`. It receives the key after
+   * the change. After a deletion, its `createRevision` is 0.
+   */
+  abstract changes<Item>(
+    keys: KeyRange,
+    fromRevision: number | Promise<number>,
+    signal: AbortSignal | undefined,
+    itemOf: (change: KeyValue) => Item,
+  ): AsyncGenerator<Item, void>
+
+  /** Closes the connections, or the server of a member. */
+  protected abstract disconnect(): Promise<void>
+
+  /** Ends all watches, revokes all leases, and disconnects. */
+  close(): Promise<void> {
+    this.#closing ??= this.#close()
+    return this.#closing
+  }
+
+  /** Closes the store when the signal aborts. */
+  closeWith(signal: AbortSignal | undefined): void {
+    onAbort(
+      this.closed,
+      onAbort(signal, () => void this.close()),
+    )
+  }
+
+  /** Aborts when the store is closed. */
+  get closed(): AbortSignal {
+    return this.#closed.signal
+  }
+
+  /** The highest revision in an answer. */
+  protected get seenRevision(): number {
+    return this.#seenRevision
+  }
+
+  /**
+   * Runs an action with a signal that aborts when the store is closed, or with the given one. After
+   * that, a failure is reported with the reason of the signal.
+   */
+  until<Result>(
+    signal: AbortSignal | undefined,
+    action: (ended: AbortSignal) => Promise<Result>,
+  ): Promise<Result> {
+    const run = async (ended: AbortSignal): Promise<Result> => {
+      ended.throwIfAborted()
+      try {
+        return await action(ended)
+      } catch (error) {
+        ended.throwIfAborted()
+        throw error
+      }
+    }
+    return signal === undefined ? run(this.closed) : withFirstOf([this.closed, signal], run)
+  }
+
+  /** Throws if the command is invalid. Each `async` function on this path takes much memory. */
+  propose(command: StoreCommand, settings?: ProposeSettings): Promise<StoreResult> {
+    this.#batches.send()
+    const proposed = this.#client.propose(encoded(command, this.operationsMax), settings)
+    const answered = proposed.then((response) => {
+      const result = resultOf(response, 'unknown')
+      this.answered(result.revision)
+      return result.kind === 'large' ? this.largeResult(result.index) : result
+    })
+    return this.beginnings.follow(answered)
+  }
+
+  ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
+    return this.beginnings.follow(this.#ask(query, settings))
+  }
+
+  async #ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
+    const response = await this.#client.query(encoded(query, this.operationsMax), settings)
+    const result = resultOf(response, 'notApplied')
+    this.answered(result.revision)
+    return result
+  }
+
+  async range(query: RangeRequest, settings?: QuerySettings): Promise<RangeResult> {
+    const result = await this.ask(query, settings)
+    return result.kind === 'range' ? result : unexpected(result)
+  }
+
+  /**
+   * Iterates over the keys of a range in their order, all as of the same revision. It reads up to
+   * `limit` keys at a time, or fewer if the answer would be too large.
+   */
+  async *entries(
+    range: RangeRequest,
+    settings: () => QuerySettings | undefined,
+  ): AsyncGenerator<KeyValue, void> {
+    let { keys, limit, revision } = range
+    for (;;) {
+      let page: RangeResult
+      try {
+        page = await this.range({ ...range, keys, limit, revision }, settings())
+      } catch (error) {
+        if (!isTooLarge(error) || limit === 1) throw error
+        limit = Math.ceil(limit / 4)
+        continue
+      }
+      yield* page.entries
+      const last = page.entries.at(-1)
+      if (!page.more || last === undefined || keys.kind === 'key') return
+      if (revision === 0) revision = page.revision
+      keys = { ...keys, first: concatBytes([last.key, Uint8Array.of(0)]) }
+    }
+  }
+
+  /** Returns the ids of all leases. If they do not fit into one answer, it reads them in parts. */
+  async leaseIds(settings: QuerySettings): Promise<{ revision: number; leaseIds: bigint[] }> {
+    let leaseIds: bigint[] = []
+    for (let query: StoreQuery = { kind: 'leases' }; ; ) {
+      try {
+        const page: StoreResult = await this.ask(query, settings)
+        if (page.kind !== 'leases') return unexpected(page)
+        leaseIds = leaseIds.concat(page.leaseIds)
+        const last = leaseIds.at(-1) ?? 0n
+        const isFull = page.leaseIds.length === leasePageMax && last < 2n ** 63n - 1n
+        if (query.from === undefined || !isFull) return { revision: page.revision, leaseIds }
+        query = { kind: 'leases', from: last + 1n }
+      } catch (error) {
+        if (!isTooLarge(error) || query.from !== undefined) throw error
+        query = { kind: 'leases', from: -(2n ** 63n) }
+      }
+    }
+  }
+
+  /** Resolves with the revision of the change. Puts at the same time share a command. */
+  put(put: PutRequest, settings: ProposeSettings = {}): Promise<{ revision: number }> {
+    const answered = new Promise<{ revision: number }>((resolve, reject) => {
+      this.beginPut(put, settings, { resolve: (revision) => resolve({ revision }), reject })
+    })
+    return this.beginnings.follow(answered)
+  }
+
+  /** Like `put`, for callers that have a promise of their own. */
+  beginPut(put: PutRequest, settings: ProposeSettings, caller: PutCaller): void {
+    const problem = problemOf(put)
+    if (problem === null) this.#batches.add(put, settings, caller)
+    else caller.reject(new StoreError(problem))
+  }
+
+  /** Resolves when the cluster has a leader that answers. */
+  async ready(settings: QuerySettings): Promise<void> {
+    await this.ask({ kind: 'stats' }, { timeoutMs: Infinity, ...settings })
+  }
+
+  /** Resolves after some time, or rejects with the reason of the signal. */
+  sleep(ms: number, signal: AbortSignal): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const cancel = this.runtime.after(ms, () => {
+        forget()
+        resolve()
+      })
+      const forget = onAbort(signal, () => {
+        cancel()
+        reject(signal.reason)
+      })
+    })
+  }
+
+  /**
+   * Grants a lease, and keeps it until it is closed. A renewal counts only if `confirm` resolves
+   * too. If that rejects with the code `leaseNotFound`, the lease is lost.
+   */
+  async lease(
+    ttl: number | string,
+    settings?: OperationSettings,
+    confirm?: (timeoutMs: number) => Promise<void>,
+  ): Promise<Lease> {
+    const ttlSeconds = secondsOf('ttl', ttl)
+    const id = this.runtime.leaseId()
+    const grantedAt = this.runtime.now()
+    this.closed.throwIfAborted()
+    await this.propose({ kind: 'grantLease', leaseId: id, ttlSeconds }, settings)
+    // The lease has no keys, and expires.
+    this.closed.throwIfAborted()
+    const lease = new Lease(id, ttlSeconds * 1000, grantedAt, this.closed, {
+      runtime: this.runtime,
+      renew: async (timeoutMs) => {
+        const renewal = this.ask({ kind: 'renewLease', leaseId: id }, { timeoutMs })
+        await Promise.all([renewal, confirm?.(timeoutMs)])
+      },
+      revoke: async () => {
+        // The result does not show whether keys were deleted, so it cannot limit a beginning.
+        if (this.beginnings.isWaiting) await this.ask({ kind: 'stats' })
+        await this.propose({ kind: 'revokeLease', leaseId: id, term: null })
+      },
+      ended: () => this.#leases.delete(lease),
+    })
+    this.#leases.set(lease, null)
+    return lease
+  }
+
+  /** Runs an action, and then closes the lease. `close` does not revoke it before that. */
+  async holding<Result>(lease: Lease, action: () => Promise<Result> | Result): Promise<Result> {
+    let end = (): void => {}
+    const used = new Promise<void>((resolve) => {
+      end = resolve
+    })
+    if (this.#leases.has(lease)) this.#leases.set(lease, used)
+    try {
+      return await action()
+    } finally {
+      end()
+      await lease.close()
+    }
+  }
+
+  /**
+   * Resolves with the revision of the first change of some keys after `revision`. After a
+   * compaction it resolves with 0, also without a change.
+   */
+  async changed(keys: KeyRange, revision: number, signal: AbortSignal): Promise<number> {
+    try {
+      const revisions = this.changes(keys, revision + 1, signal, (change) => change.modRevision)
+      for await (const first of revisions) return first
+    } catch (error) {
+      if (!(error instanceof StoreError && error.code === 'compacted')) throw error
+    }
+    return 0
+  }
+
+  /** Sends a batch of puts after the callbacks of promises that are already resolved. */
+  protected soon(send: () => void): void {
+    void Promise.resolve().then(send)
+  }
+
+  /** Returns the result of a command that is too large for a message. */
+  protected async largeResult(_index: LogIndex): Promise<StoreResult> {
+    const problem = 'the command was executed, but its result is too large for a message'
+    throw new KontikiError('ANSWER_LOST', 'applied', problem)
+  }
+
+  /** Called with the revision of each answer. */
+  protected answered(revision: number): void {
+    this.#seenRevision = Math.max(this.#seenRevision, revision)
+  }
+
+  /** Ends all watches and leases. */
+  protected ended(problem: string): void {
+    this.#batches.send()
+    this.#closed.abort(new KontikiError('CLOSED', 'notApplied', problem))
+  }
+
+  /** The waits are limited, because an action can ignore its signal or wait for `close` itself. */
+  async #close(): Promise<void> {
+    this.ended('the store was closed')
+    if (this.#leases.size > 0) {
+      const leases = [...this.#leases]
+      const revocations: Promise<void>[] = []
+      const released = leases.map(async ([lease, used]) => {
+        await used
+        revocations.push(lease.close())
+      })
+      await this.#within(holdersMs, released)
+      await this.#within(revocationsMs, revocations)
+    }
+    await this.disconnect()
+  }
+
+  #within(ms: number, promises: readonly Promise<void>[]): Promise<void> {
+    return new Promise((resolve) => {
+      const cancel = this.runtime.after(ms, resolve)
+      void Promise.all(promises).then(() => {
+        cancel()
+        resolve()
+      })
+    })
+  }
+}
+
+function isTooLarge(error: unknown): boolean {
+  return error instanceof KontikiError && error.code === 'TOO_LARGE'
+}
+
+/** Encodes a request. Throws a {@link StoreError} if it is invalid. */
+export function encoded(
+  request: StoreCommand | StoreQuery,
+  operationsMax: number = defaultOperationsMax,
+): Uint8Array {
+  const problem = problemOf(request, operationsMax)
+  if (problem !== null) throw new StoreError(problem)
+  return encodeStoreRequest(request)
+}
+
+/** Decodes a result. Throws a {@link StoreError} if the store has rejected the request. */
+export function resultOf(
+  response: Uint8Array,
+  outcome: Outcome,
+): Exclude<StoreResult, { readonly kind: 'error' }> {
+  const result = decodeStoreResult(response)
+  if (result === null) {
+    const problem = 'the answer is not of the store: do the servers run another state machine?'
+    throw new KontikiError('BAD_ANSWER', outcome, problem)
+  }
+  if (result.kind === 'error') throw new StoreError(result.code)
+  return result
+}
+
+export function unexpected({ kind }: StoreResult): never {
+  throw new KontikiError('BAD_ANSWER', 'unknown', `the store answered another question: '${kind}'`)
+}
+
+export function putOf(key: Uint8Array, value: Uint8Array, leaseId: bigint | null): PutRequest {
+  return { kind: 'put', key, value, leaseId, withPrevious: false }
+}
+
+/** Half of a surrogate pair would be stored as U+FFFD, so that different keys become equal. */
+const loneSurrogate = /\p{Surrogate}/u
+
+/** Encodes a key with its prefix. */
+export function bytesOf(key: string, prefix = ''): Uint8Array {
+  const whole = prefix + key
+  if (typeof key === 'string' && !loneSurrogate.test(whole)) return utf8Encode(whole)
+  throw new OptionError('key', 'must be a string of whole characters (well-formed Unicode)')
+}
+
+export function textOf({ buffer, byteOffset, length }: Uint8Array): string {
+  return Buffer.from(buffer, byteOffset, length).toString('utf8')
+}
+
+/** Timers of Node.js cannot be longer. */
+const secondsMax = 2_147_483
+
+/** Returns the seconds of an option such as `10s`. */
+export function secondsOf(option: string, given: number | string): number {
+  const ms = typeof given === 'number' ? given * 1000 : parseDuration(String(given), 1000)
+  const seconds = (ms ?? Number.NaN) / 1000
+  if (Number.isSafeInteger(seconds) && seconds > 0 && seconds <= secondsMax) return seconds
+  const problem = "must be whole seconds, or a text such as '10s', '5m' or '1h', up to 24 days"
+  throw new OptionError(option, `${problem}; it is ${String(given)}`)
+}
+
+/** Returns a positive number of 63 bits, as other clients of etcd do. */
+export function randomLeaseId(): bigint {
+  return BigInt.asUintN(63, randomBytes(8).readBigUInt64BE()) | 1n
+}

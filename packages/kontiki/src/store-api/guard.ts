@@ -1,0 +1,257 @@
+/**
+ * Access control on the own port of a store's server. Each connection has a sender: a user with a
+ * password or a certificate, another member, or none. Commands and queries get the name of their
+ * sender, and the store checks them. All other requests are checked here.
+ */
+
+import type { GuardedServer, ServerGuard } from '../library/index.ts'
+import type { Connection } from '../ports/index.ts'
+import type { Entry } from '../raft/index.ts'
+import { type ClientReplica, failure, type Reply } from '../replica/index.ts'
+import { decodeSessionCommand } from '../state-machine/index.ts'
+import {
+  type AccessControl,
+  anonymous,
+  clusterMember,
+  decodeStoreCommand,
+  hasPrincipal,
+  type Principal,
+  PrincipalPrefix,
+  splitPrincipal,
+} from '../store/index.ts'
+import {
+  type AdminQuestion,
+  type ClientRequestMessage,
+  type Failure,
+  parseAdminQuestion,
+  type RequestOf,
+  responseTo,
+} from '../wire/index.ts'
+import { StoreError } from './errors.ts'
+import { Passwords, Tokens } from './logins.ts'
+
+export class StoreGuard implements ServerGuard {
+  readonly access: AccessControl
+  readonly passwords: Passwords
+  readonly tokens: Tokens
+  /** Resolves when this server has the newest users, or cannot get them soon. */
+  refresh: () => Promise<void> = async () => {}
+  /** Selects requests that need no user: those of a server that is expected to join. */
+  isPublic: (question: AdminQuestion) => boolean = () => false
+  /** Called when a client has changed the members or the leader, or may have. */
+  onMembers: (action: string, by: Principal, details: Record<string, string>) => void = () => {}
+  server: GuardedServer | null = null
+  /** Where the search of `hasOldUsers` continues in the log; null once it has ended. */
+  #searchedIndex: number | null = 0
+
+  constructor(access: AccessControl) {
+    this.access = access
+    this.passwords = new Passwords(access)
+    this.tokens = new Tokens(access)
+  }
+
+  /** A listed server may have been removed. It must not learn a new proof. */
+  readonly memberProof = (address: string): string => {
+    const { memberProof } = this.tokens
+    return memberProof !== '' && this.server?.member.isMemberAt(address) ? memberProof : ''
+  }
+
+  /**
+   * Whether the server has yet to apply changes of the users from before its start. A server begins
+   * with its snapshot, or empty if it joins. Access control may be off in that state.
+   */
+  get hasOldUsers(): boolean {
+    if (this.#searchedIndex === null) return false
+    const state = this.server?.member.replica?.state
+    if (state === undefined) return this.server?.member.isFounding !== true
+    const { log, lastApplied, currentTerm, wasMember } = state
+    if (!wasMember) return true
+    let index = Math.max(this.#searchedIndex, lastApplied + 1)
+    while (log.has(index) && !changesAccess(log.entryAt(index))) index += 1
+    const isCaughtUp = lastApplied > log.baseIndex && log.termAt(lastApplied) === currentTerm
+    this.#searchedIndex = log.has(index) || !isCaughtUp ? index : null
+    return log.has(index)
+  }
+
+  protect(server: GuardedServer, connection: Connection): ClientReplica {
+    return new GuardedConnection(this, server, connection)
+  }
+}
+
+function changesAccess({ kind, command }: Entry): boolean {
+  const session = kind === 'session' ? decodeSessionCommand(command) : null
+  const [, bytes] = splitPrincipal(session?.kind === 'request' ? session.command : command)
+  return decodeStoreCommand(bytes)?.kind === 'access'
+}
+
+const notCurrent = failure('unavailable', 'the server has not applied its log yet')
+
+const loginAgain = failure('unavailable', 'the users have changed since the login')
+
+const notAMember = failure('denied', 'only members can send requests in the name of a user')
+
+const foreignResult = failure('sessionExpired', 'another user has used this session')
+
+class GuardedConnection implements ClientReplica {
+  readonly id: string
+  readonly #guard: StoreGuard
+  readonly #server: GuardedServer
+  readonly #connection: Connection
+  readonly #address: string
+  #sender: PrincipalPrefix
+  /** What a member has sent to identify itself; null for other clients. */
+  #proof: string | null = null
+  /** The revision of the users at which the proof or the password was checked; -1 if never. */
+  #checkedAt = -1
+  #loginError: StoreError | null = null
+  #hasSentPassword = false
+
+  constructor(guard: StoreGuard, server: GuardedServer, connection: Connection) {
+    this.id = server.member.id
+    this.#guard = guard
+    this.#server = server
+    this.#connection = connection
+    this.#address = connection.remote.replace(/:\d+$/, '').replace(/^\[|\]$/g, '')
+    this.#sender = new PrincipalPrefix(certifiedUser(connection.certifiedName ?? ''))
+  }
+
+  handleClient(request: ClientRequestMessage, reply: Reply): void {
+    if (request.kind === 'loginRequest') {
+      void this.#logIn(request).then(() => reply(responseTo(request, {})))
+      return
+    }
+    if (this.#proof !== null) this.#checkProof(this.#proof)
+    const question = request.kind === 'adminRequest' ? questionOf(request) : null
+    const refusal = this.#refusalOf(request, question)
+    if (refusal === null) {
+      this.#pass(request, question === null ? reply : this.#reported(question, reply))
+      return
+    }
+    reply(responseTo(request, refusal))
+    // The client logs in again on its next connection.
+    if (refusal === loginAgain || this.#loginError?.code === 'tooManyLogins') {
+      this.#connection.close()
+    }
+  }
+
+  connectionEnded(reply: Reply): void {
+    this.#server.member.connectionEnded(reply)
+  }
+
+  async #logIn({ user, password }: RequestOf<'login'>): Promise<void> {
+    if (this.#hasSentPassword) return this.#connection.close()
+    this.#sender = new PrincipalPrefix(anonymous)
+    this.#checkedAt = -1
+    this.#proof = user === '' ? password.slice(0, proofLengthMax) : null
+    if (user === '') return
+    this.#hasSentPassword = true
+    const { access, passwords, refresh } = this.#guard
+    await refresh()
+    this.#checkedAt = access.revision
+    // Clients can get their passwords before their users exist.
+    if (!access.isEnabled && !access.users.has(user)) return
+    try {
+      this.#sender = new PrincipalPrefix(await passwords.check(user, password, this.#address))
+    } catch (error) {
+      this.#loginError = error instanceof StoreError ? error : new StoreError('tooManyLogins')
+    }
+  }
+
+  #checkProof(proof: string): void {
+    const { access, tokens } = this.#guard
+    if (this.#checkedAt === access.revision) return
+    this.#checkedAt = access.revision
+    this.#sender = new PrincipalPrefix(tokens.isMemberProof(proof) ? clusterMember : anonymous)
+  }
+
+  #refusalOf(request: ClientRequestMessage, question: AdminQuestion | null): Failure | null {
+    const { access, isPublic } = this.#guard
+    const { principal } = this.#sender
+    // The entries that enable access control, or revoke the role root, may be among those.
+    if (question?.kind === 'change' && this.#server.leadsWithOldState) return notCurrent
+    if (readsOwnData(request, question) && this.#guard.hasOldUsers) return notCurrent
+    if (principal.kind === 'member') return null
+    if ('command' in request && hasPrincipal(request.command)) return notAMember
+    if ('query' in request && hasPrincipal(request.query)) return notAMember
+    if (!access.isEnabled || (question !== null && isPublic(question))) return null
+    const isForUsers = requestsOfUsers.has(request.kind) || question?.kind === 'members'
+    const code = access.refusalOf(principal, isForUsers ? 'user' : 'root')
+    if (code === null) return null
+    const isOutdated = this.#hasSentPassword && this.#checkedAt !== access.revision
+    if (isOutdated && code !== 'permissionDenied') return loginAgain
+    return failure('denied', (this.#loginError ?? new StoreError(code)).message)
+  }
+
+  /** Users are named even before access control is enabled, so that their requests outlast that. */
+  #pass(request: ClientRequestMessage, reply: Reply): void {
+    const { member } = this.#server
+    const sender = this.#sender
+    const isNamed = sender.principal.kind === 'user' && this.#guard.access.users.size > 0
+    if (isNamed && request.kind === 'clientRequest') {
+      member.handleClient({ ...request, command: sender.before(request.command) }, (response) => {
+        // Sessions store results for repeated requests, and their ids are easy to guess.
+        const isResult = response.status === 'ok' && 'response' in response
+        const isForeign = isResult && !sender.begins(response.response)
+        reply(isForeign ? responseTo(request, foreignResult) : response)
+      })
+    } else if (isNamed && 'query' in request) {
+      member.handleClient({ ...request, query: sender.before(request.query) }, reply)
+    } else member.handleClient(request, reply)
+  }
+
+  #reported(question: AdminQuestion, reply: Reply): Reply {
+    const details = detailsOf(question)
+    if (details === null) return reply
+    const { principal } = this.#sender
+    return (response) => {
+      const outcome = response.status
+      const isRefused = 'json' in response && JSON.parse(response.json || '{}').kind === 'refused'
+      if (outcome === 'unknown' || (outcome === 'ok' && !isRefused)) {
+        const fields = { address: this.#address, ...details, outcome }
+        this.#guard.onMembers(question.kind, principal, fields)
+      }
+      reply(response)
+    }
+  }
+}
+
+/** Longer than any proof of a member. */
+const proofLengthMax = 100
+
+/** All other requests need the role root. */
+const requestsOfUsers: ReadonlySet<ClientRequestMessage['kind']> = new Set([
+  'registerClientRequest',
+  'keepAliveRequest',
+  'closeSessionRequest',
+  'clientRequest',
+  'clientQueryRequest',
+  'watchRequest',
+  'statusRequest',
+])
+
+/** Whether a server may answer with its own keys or entries. Commands are checked in the log. */
+function readsOwnData(request: ClientRequestMessage, question: AdminQuestion | null): boolean {
+  return (
+    'query' in request || question?.kind === 'observe' || request.kind === 'readSnapshotRequest'
+  )
+}
+
+function questionOf({ json }: RequestOf<'admin'>): AdminQuestion | null {
+  const question = parseAdminQuestion(json)
+  return typeof question === 'string' ? null : question
+}
+
+/** Describes a change of the members or the leader; null for other requests. */
+function detailsOf(question: AdminQuestion): Record<string, string> | null {
+  if (question.kind === 'transfer') return { member: question.to ?? '' }
+  if (question.kind !== 'change') return null
+  const listOf = (ids: readonly string[]): string => {
+    return ids.map((id) => `${id}=${question.addresses[id] ?? ''}`).join(',')
+  }
+  return { voters: listOf(question.voters), learners: listOf(question.learners) }
+}
+
+/** Returns the user with the name in a verified certificate; '' if there is no certificate. */
+export function certifiedUser(name: string): Principal {
+  return name === '' ? anonymous : { kind: 'user', name, passwordRevision: 0 }
+}

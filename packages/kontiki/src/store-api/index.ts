@@ -1,0 +1,54 @@
+/** The store as programs use it, and what `kontiki serve` needs from a running one. */
+export type { ConnectedStoreSettings, WatchingClient } from './connect-store.ts'
+export { connectStore, RemoteConnection, StoreClient } from './connect-store.ts'
+export type { StoreRuntime } from './connection.ts'
+export {
+  bytesOf,
+  putOf,
+  randomLeaseId,
+  requestBytesMax,
+  StoreConnection,
+  textOf,
+  unexpected,
+} from './connection.ts'
+export { StoreError } from './errors.ts'
+export type { EverySettings, Slot } from './every.ts'
+export { MissedRunsError } from './every.ts'
+export { certifiedUser, StoreGuard } from './guard.ts'
+export { Lease } from './lease.ts'
+export type { ByteServer, MemberServer, UpkeepLimits } from './local-connection.ts'
+export { StoreMember } from './local-connection.ts'
+export type { Place } from './lock-queue.ts'
+export { exists, LockQueue } from './lock-queue.ts'
+export type {
+  CampaignSettings,
+  ElectedLeader,
+  HeldLock,
+  Leadership,
+  LockSettings,
+} from './locks.ts'
+export { Election } from './locks.ts'
+export type { OtherHashes } from './logins.ts'
+export { newSecret } from './logins.ts'
+export type { StoreLimits, StoreSettings } from './open-store.ts'
+export {
+  defaultHistoryMs,
+  MemberStore,
+  markStore,
+  openStore,
+  openStoreMember,
+} from './open-store.ts'
+export type { PutCaller } from './put-batches.ts'
+export type {
+  EntriesSettings,
+  Keys,
+  PutSettings,
+  StoreChange,
+  StoreCondition,
+  StoreEntry,
+  StoreOperation,
+  StoreTransaction,
+  TransactionOutcome,
+  WatchSettings,
+} from './store.ts'
+export { Keyspace, Store } from './store.ts'

@@ -1,0 +1,282 @@
+/** The connection of a store whose server is in this process. */
+import { bytesEqual } from '../base/bytes.ts'
+import { KontikiError } from '../client/index.ts'
+import type { ByteClient, KontikiServer } from '../library/index.ts'
+import { onAbort } from '../library/index.ts'
+import type { LogIndex, Term } from '../raft/index.ts'
+import type { ServerStatus } from '../replica/index.ts'
+import {
+  type AccessControl,
+  clusterMember,
+  encodeStoreResult,
+  hasPrincipal,
+  type KeyRange,
+  type KeyValue,
+  type Principal,
+  PrincipalPrefix,
+  type StoreMachine,
+  type StoreResult,
+  StoreUpkeep,
+  wholeWatch,
+} from '../store/index.ts'
+import { StoreConnection, type StoreRuntime } from './connection.ts'
+import { StoreError } from './errors.ts'
+import type { StoreGuard } from './guard.ts'
+
+export type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
+
+/** What a member needs from its server. Simulated clusters have their own. */
+export interface MemberServer extends ByteClient, Pick<ByteServer, 'id' | 'on' | 'off' | 'close'> {
+  status(): Pick<ServerStatus, 'role' | 'term' | 'leaderId' | 'votedFor'>
+}
+
+export interface UpkeepLimits {
+  readonly historyMs: number
+  readonly historyRevisions: number
+  readonly quotaBytes: number
+}
+
+/** How long this server may be behind the one that has returned a large result. */
+const largeResultMs = 5000
+
+/** How long a login waits for the newest users. It must also work without a majority. */
+const refreshMs = 250
+
+/** A member of a store in this process. Its own requests are always allowed. */
+export class StoreMember<Server extends MemberServer = ByteServer> extends StoreConnection {
+  readonly name: string
+  declare readonly runtime: StoreRuntime
+  readonly server: Server
+  readonly machine: StoreMachine
+  readonly guard: StoreGuard
+  /** Commands for clients (see `actingFor`) that the cluster has not answered. A batch is one. */
+  failedProposals = 0
+  #refreshed: Promise<void> | null = null
+
+  constructor(
+    server: Server,
+    machine: StoreMachine,
+    guard: StoreGuard,
+    { historyMs, historyRevisions, quotaBytes }: UpkeepLimits,
+    runtime?: StoreRuntime,
+  ) {
+    super(asMember(server, machine.access))
+    if (runtime !== undefined) this.runtime = runtime
+    this.guard = guard
+    guard.refresh = () => {
+      this.#refreshed ??= this.#refreshUsers().finally(() => {
+        this.#refreshed = null
+      })
+      return this.#refreshed
+    }
+    this.name = server.id
+    this.server = server
+    this.machine = machine
+    const { role, term } = server.status()
+    if (role === 'leader') machine.lead(term)
+    server.on('role', (event) => machine.lead(event.role === 'leader' ? event.term : null))
+    const upkeep = new StoreUpkeep(machine, historyMs, quotaBytes, historyRevisions)
+    const stopUpkeep = upkeep.start({
+      now: () => this.runtime.now(),
+      after: (ms, action) => this.runtime.after(ms, action),
+      isLeader: () => server.status().role === 'leader',
+      propose: (command) => void this.propose(command).catch(() => {}),
+    })
+    server.on('closed', () => {
+      stopUpkeep()
+      this.ended(`server ${server.id} was closed`)
+    })
+    this.#findPresent(term)
+  }
+
+  /** Returns a connection for the requests of a client. Its `changes` are not checked. */
+  actingFor(principal: Principal): StoreConnection {
+    return new Delegate(this, new PrincipalPrefix(principal))
+  }
+
+  /** Resolves with true when a change of the users is applied here, or with false after a time. */
+  async hasUsersOf(accessRevision: number, timeoutMs: number): Promise<boolean> {
+    const deadline = this.runtime.now() + timeoutMs
+    while (this.machine.access.revision < accessRevision) {
+      if (this.runtime.now() > deadline || this.closed.aborted) return false
+      await this.#delay(1)
+    }
+    return true
+  }
+
+  async #refreshUsers(): Promise<void> {
+    if (this.server.status().leaderId === null) return
+    const stats = await this.ask({ kind: 'stats' }, { timeoutMs: refreshMs }).catch(() => null)
+    if (stats?.kind === 'stats') await this.hasUsersOf(stats.accessRevision ?? 0, refreshMs)
+  }
+
+  override answered(revision: number): void {
+    super.answered(revision)
+  }
+
+  /** The highest revision that this server has applied, or seen in an answer. */
+  get revision(): number {
+    return Math.max(this.machine.watches.revision, this.seenRevision)
+  }
+
+  /** Before the first answer, the state of this server can be from long before its start. */
+  override nextRevision(signal?: AbortSignal): number | Promise<number> {
+    return this.seenRevision === 0 ? super.nextRevision(signal) : this.revision + 1
+  }
+
+  async *changes<Item>(
+    keys: KeyRange,
+    fromRevision: number | Promise<number>,
+    signal: AbortSignal | undefined,
+    itemOf: (change: KeyValue) => Item,
+  ): AsyncGenerator<Item, void> {
+    let resume = (): void => {}
+    const wake = (): void => resume()
+    const wanted = { ...wholeWatch, keys, fromRevision: await fromRevision }
+    const watch = this.machine.watches.open(wanted, wake)
+    const cancellations = [onAbort(this.closed, wake), onAbort(signal, wake)]
+    try {
+      for (;;) {
+        this.closed.throwIfAborted()
+        signal?.throwIfAborted()
+        const message = watch.take()
+        if (message === null) {
+          await new Promise<void>((resolve) => {
+            resume = resolve
+          })
+        } else if (message.kind === 'searching') {
+          await this.#delay(0)
+        } else if (message.kind === 'compacted') {
+          throw new StoreError('compacted')
+        } else {
+          for (const { entry } of message.changes) yield itemOf(entry)
+        }
+      }
+    } finally {
+      for (const cancel of cancellations) cancel()
+      watch.close()
+    }
+  }
+
+  protected disconnect(): Promise<void> {
+    return this.server.close()
+  }
+
+  /** Waits until all sockets are read, so that the puts of different clients share a batch. */
+  override soon(send: () => void): void {
+    setImmediate(send)
+  }
+
+  /**
+   * Obtains the first answer as early as possible, so that watches miss no change of other clients.
+   * A term in which this server has voted is newer than its start. So the state at the first entry
+   * of that term, which is no command, is as good as an answer, and no change can overtake it.
+   */
+  #findPresent(startTerm: Term): void {
+    const { server } = this
+    const ask = (): void => {
+      if (this.seenRevision > 0 || server.status().leaderId === null) return
+      this.ask({ kind: 'stats' }).catch(() => {})
+    }
+    const applied = (entry: { readonly term: Term }): void => {
+      if (this.seenRevision > 0) server.off('commit', applied)
+      else if (entry.term > startTerm) {
+        const { term, votedFor } = server.status()
+        if (term !== entry.term || votedFor === null) return
+        this.answered(this.revision)
+        this.beginnings.limit(this.revision + 1)
+      }
+    }
+    server.on('commit', applied)
+    server.on('leader', () => queueMicrotask(ask))
+    ask()
+  }
+
+  #delay(ms: number): Promise<void> {
+    return new Promise((resolve) => this.runtime.after(ms, resolve))
+  }
+
+  /** Waits until this server has applied the command too, and returns the result from there. */
+  override async largeResult(index: LogIndex): Promise<StoreResult> {
+    const deadline = this.runtime.now() + largeResultMs
+    for (;;) {
+      const result = this.machine.largeResult(index)
+      if (result !== null) return result
+      this.closed.throwIfAborted()
+      if (this.runtime.now() > deadline) return super.largeResult(index)
+      await this.#delay(1)
+    }
+  }
+}
+
+/* The senders of the requests that a member makes. */
+
+const memberPrefix = new PrincipalPrefix(clusterMember)
+
+const needsSender = encodeStoreResult({ kind: 'error', code: 'userEmpty' })
+
+/**
+ * Names the member as the sender if there is access control. A server that is behind learns that
+ * from a refusal, and repeats the request.
+ */
+function asMember(server: ByteClient, access: AccessControl): ByteClient {
+  type Send = (request: Uint8Array) => Promise<Uint8Array>
+  const named = (request: Uint8Array, send: Send): Promise<Uint8Array> => {
+    return send(memberPrefix.before(request)).then((result) => {
+      if (!hasPrincipal(result) || memberPrefix.begins(result)) return result
+      throw new KontikiError('SESSION_EXPIRED', 'unknown', 'a user has used the session')
+    })
+  }
+  const sent = (request: Uint8Array, send: Send): Promise<Uint8Array> => {
+    if (access.isEnabled) return named(request, send)
+    return send(request).then((result) => {
+      return bytesEqual(result, needsSender) ? named(request, send) : result
+    })
+  }
+  return {
+    propose: (command, settings) => sent(command, (bytes) => server.propose(bytes, settings)),
+    query: (query, settings) => sent(query, (bytes) => server.query(bytes, settings)),
+  }
+}
+
+/** Sends requests through a member, with the permissions of one of its clients. */
+class Delegate extends StoreConnection {
+  readonly name: string
+  readonly changes: StoreConnection['changes']
+  readonly #member: StoreMember<MemberServer>
+
+  constructor(member: StoreMember<MemberServer>, sender: PrincipalPrefix) {
+    const { server } = member
+    const failed = (error: unknown): never => {
+      member.failedProposals += 1
+      throw error
+    }
+    super({
+      propose: (bytes, settings) => server.propose(sender.before(bytes), settings).catch(failed),
+      query: (query, settings) => server.query(sender.before(query), settings),
+    })
+    this.name = member.name
+    this.operationsMax = member.operationsMax
+    this.changes = member.changes.bind(member)
+    this.#member = member
+  }
+
+  override nextRevision(signal?: AbortSignal): number | Promise<number> {
+    return this.#member.nextRevision(signal)
+  }
+
+  /** The member stays open. */
+  protected async disconnect(): Promise<void> {}
+
+  protected override answered(revision: number): void {
+    this.#member.answered(revision)
+  }
+
+  protected override soon(send: () => void): void {
+    this.#member.soon(send)
+  }
+
+  protected override largeResult(index: LogIndex): Promise<StoreResult> {
+    return this.#member.largeResult(index)
+  }
+}

@@ -1,0 +1,148 @@
+/**
+ * `openStore`: a member of a replicated store, inside this process. `kontiki serve` runs the same
+ * member.
+ */
+import { totalmem } from 'node:os'
+import { checkCount } from '../base/options.ts'
+import { checkTime } from '../client/index.ts'
+import { MigratingStore } from '../key-value/index.ts'
+import type { ServerSettings } from '../library/index.ts'
+import {
+  bytesCodecs,
+  checkSignal,
+  checkTelemetry,
+  openGuardedServer,
+  reportServer,
+  warnOfOverridden,
+  withFirstOf,
+  withParsedText,
+} from '../library/index.ts'
+import { type Codec, jsonCodec } from '../state-machine/index.ts'
+import { firstQuotaBytes } from '../store/index.ts'
+import { requestBytesMax as defaultRequestBytesMax } from './connection.ts'
+import { StoreGuard } from './guard.ts'
+import { type ByteServer, StoreMember } from './local-connection.ts'
+import { Store } from './store.ts'
+import { reportStore } from './telemetry.ts'
+
+export { hasStore, markStore } from '../library/index.ts'
+
+type ByteServerSettings = ServerSettings<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
+
+/** The settings of a member: those of `openServer`, and how long the history is kept. */
+export type StoreMemberSettings = Omit<ByteServerSettings, 'stateMachine' | 'codecs'> & StoreLimits
+
+/** Limits for what a store needs. Use the same on all servers. */
+export interface StoreLimits {
+  /**
+   * How long changes are kept after they were made. A watch can be behind by this time. Default: 5
+   * minutes. Infinity: forever, and the size grows with each change.
+   */
+  readonly historyMs?: number
+  /** So many of the last revisions are kept even after `historyMs`. Default: none. */
+  readonly historyRevisions?: number
+  /**
+   * Maximum size of all keys, values and their history, in bytes. Beyond it, changes that need
+   * space are rejected with the code `noSpace`. Default: 2 GiB, or a quarter of the memory of the
+   * machine or container if that is less.
+   */
+  readonly quotaBytes?: number
+  /** The longest request, in bytes. Default: 1.5 MiB. */
+  readonly requestBytesMax?: number
+}
+
+/**
+ * Returns a quota that fits into the memory. A server needs more than the size of its data: for the
+ * log, and for a second copy while it receives a snapshot.
+ */
+function defaultQuotaBytes(): number {
+  // Without a limit for the process, Node.js returns 0 or a number beyond any memory.
+  const limit = process.constrainedMemory() || Infinity
+  return Math.min(firstQuotaBytes, Math.floor(Math.min(limit, totalmem()) / 4))
+}
+
+/** The settings of `openStore`: those of `openServer`, and the codec for values. */
+export type StoreSettings<Value = unknown> = StoreMemberSettings & {
+  /** Converts values to bytes and back. Default: JSON. */
+  readonly values?: Codec<Value>
+}
+
+/**
+ * Starts a member of a replicated store in this process. Resolves when its server is running, which
+ * may be before a leader is elected: operations wait for that.
+ *
+ * @example
+ * ```ts
+ * const store = await openStore({ id: 'a', servers, dataDir: 'data/a', bootstrap: true })
+ * await store.put('config/theme', 'dark')
+ * for await (const change of store.watch({ prefix: 'config/' })) console.log(change)
+ * ```
+ */
+export async function openStore<Value = unknown>(
+  settings: StoreSettings<Value>,
+): Promise<MemberStore<Value>> {
+  const { values = jsonCodec<Value>(), telemetry, signal, ...others } = settings
+  checkTelemetry(telemetry)
+  checkSignal(signal)
+  // Once the member runs, the signal closes the store, which revokes its leases first.
+  const member = await withFirstOf([signal], (opening) => {
+    return openStoreMember({ ...others, signal: opening })
+  })
+  member.closeWith(signal)
+  reportServer(member.server, telemetry)
+  reportStore(member, telemetry)
+  return new MemberStore(member, values)
+}
+
+/** A member of a replicated store, returned by `openStore`. */
+export class MemberStore<Value = unknown> extends Store<Value> {
+  /** The server of this member, with its status and its events. */
+  readonly server: ByteServer
+
+  /** Use {@link openStore}. */
+  constructor(member: StoreMember, values: Codec<Value>) {
+    super(member, values)
+    this.server = member.server
+  }
+}
+
+export const defaultHistoryMs: number = 5 * 60 * 1000
+
+/**
+ * A snapshot of a store contains its history. So it is taken after more changes than by default:
+ * otherwise a busy store would write most of its history again every few seconds.
+ */
+const logEntriesMax = 500_000
+
+/** Starts a member without the functions of {@link Store}. */
+export async function openStoreMember(given: StoreMemberSettings): Promise<StoreMember> {
+  const settings = withParsedText(given)
+  const {
+    historyMs = defaultHistoryMs,
+    historyRevisions = 0,
+    quotaBytes = defaultQuotaBytes(),
+    requestBytesMax,
+    ...others
+  } = settings
+  // Commands of the members themselves must fit as well.
+  const requestMax = Math.max(requestBytesMax ?? 0, defaultRequestBytesMax)
+  checkTime('historyMs', historyMs)
+  if (historyRevisions !== 0) checkCount('historyRevisions', historyRevisions)
+  checkCount('quotaBytes', quotaBytes)
+  warnOfOverridden('the store', settings, ['stateMachine', 'codecs'])
+  const machine = new MigratingStore()
+  const guard = new StoreGuard(machine.access)
+  const serverSettings = {
+    ...others,
+    // The log also stores some bytes about each request.
+    raft: { commandBytesMax: requestMax + 1024, ...settings.raft },
+    client: { requestBytesMax: requestMax, ...settings.client },
+    // Only the leader can renew leases, so queries must reach it.
+    service: { ...settings.service, followerReads: false },
+    snapshots: { logEntriesMax, ...settings.snapshots },
+    stateMachine: machine,
+    codecs: bytesCodecs,
+  } as ByteServerSettings
+  const server = await openGuardedServer(serverSettings, guard)
+  return new StoreMember(server, machine, guard, { historyMs, historyRevisions, quotaBytes })
+}

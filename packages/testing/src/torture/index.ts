@@ -1,0 +1,5 @@
+/** Real servers and clients under faults; see docs/internals/torture.md. */
+
+export { tortureCommand } from './command.ts'
+export type { FolderFlags, FolderRun } from './folder-test.ts'
+export { runInFolder } from './folder-test.ts'
