@@ -101,7 +101,7 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
     .addOption(
       new Option(
         '--programs',
-        'test only programs that use the store (default: in addition, for every second seed)',
+        'test only programs that use the store (default: in addition, for every third seed)',
       ).conflicts(['members', 'foreign', 'workload', 'faults']),
     )
     .addOption(

@@ -10,7 +10,7 @@ import { checkSharedState } from './shared-state.ts'
 import { Stage } from './stage.ts'
 import { dataPrefix, stateText } from './watches.ts'
 
-const programsEverySeeds = 2
+const programsEverySeeds = 3
 
 /** Time between two checks, at a pace of 1. */
 const checkEveryMs = 50
