@@ -14,7 +14,6 @@ import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
 import { StoreProcesses, waitFor } from '@kontiki/testing/internal/process'
 import { connectStore, openAdmin, openClient } from 'kontiki'
 import { writeCertificates } from '../packages/server/dist/certificates/authority.js'
-import { writeCertificates } from '../packages/server/dist/commands/certs.js'
 import { bundledReleases, readRelease } from './bundle.mjs'
 import { helpIfAsked } from './help.mjs'
 
