@@ -42,11 +42,6 @@ const sides = {
 
 type TlsSide = keyof typeof sides
 
-export const tlsFlags: readonly string[] = [
-  ...Object.values(sides).flatMap((side) => Object.values(side)),
-  ...['cipher-suites', 'tls-min-version', 'tls-max-version'],
-]
-
 export function isOn(flags: Flags, name: string): boolean {
   return !isOff(flags.get(name) ?? '')
 }

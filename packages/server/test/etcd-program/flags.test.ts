@@ -3,7 +3,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { flagsFrom, flagsInFile, settingsFrom, warnings } from '../../src/etcd-program/flags.ts'
+import { flagsFrom, flagsInFile } from '../../src/etcd-program/flags.ts'
+import { settingsFrom, warnings } from '../../src/etcd-program/settings.ts'
 
 const settingsOf = (text: string, environment: Record<string, string> = {}) =>
   settingsFrom(flagsFrom(text === '' ? [] : text.split(' '), environment))

@@ -12,7 +12,8 @@ import { TcpDialer, TcpListener } from 'kontiki/internal/transport'
 import { afterAll, expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { writeCertificates } from '../../src/certificates/authority.ts'
-import { flagsFrom, settingsFrom } from '../../src/etcd-program/flags.ts'
+import { flagsFrom } from '../../src/etcd-program/flags.ts'
+import { settingsFrom } from '../../src/etcd-program/settings.ts'
 
 const program = fileURLToPath(new URL('../../../../bin/etcd.js', import.meta.url))
 const host = '127.0.0.1'

@@ -1,0 +1,188 @@
+/** The flags that `kontiki-etcd` accepts, and its help. A flag with an effect has one row. */
+
+/** A switch has no placeholder. A help with parentheses describes a default that is computed. */
+type Row = readonly [placeholder: string, help: string, defaultValue?: string]
+
+const generalRows = {
+  name: ['NAME', 'name of this server in --initial-cluster', 'default'],
+  'data-dir': ['PATH', 'directory for the data of this server alone (NAME.etcd)'],
+  'listen-client-urls': [
+    'URL,...',
+    'where clients connect, also unix://PATH',
+    'http://localhost:2379',
+  ],
+  'advertise-client-urls': ['URL,...', 'how clients reach this server (the same)'],
+  'listen-peer-urls': ['URL', 'where the other servers connect', 'http://localhost:2380'],
+  'initial-advertise-peer-urls': [
+    'URL',
+    'how the other servers reach this one',
+    'http://localhost:2380',
+  ],
+  'initial-cluster': ['NAME=URL,...', 'all servers, for the first start (this server alone)'],
+  'initial-cluster-state': ['STATE', 'new, or existing after etcdctl member add', 'new'],
+  'strict-reconfig-check': ['', 'refuse changes of the members while too few run', 'true'],
+  'max-learners': ['NUMBER', 'the largest number of learners', '1'],
+  'heartbeat-interval': ['MS', 'interval between heartbeats of the leader', '100'],
+  'election-timeout': ['MS', 'time without a leader until an election', '1000'],
+  'auto-compaction-retention': ['TIME', 'how long the history is kept; 0 keeps all', '5m'],
+  'auto-compaction-mode': [
+    'MODE',
+    'periodic, or revision if the retention counts those',
+    'periodic',
+  ],
+  'quota-backend-bytes': [
+    'NUMBER',
+    'the largest size of the store (2 GiB or a quarter of the memory)',
+  ],
+  'max-request-bytes': ['NUMBER', 'the longest request', '1572864'],
+  'max-txn-ops': ['NUMBER', 'the largest number of operations in a transaction', '128'],
+  'max-concurrent-streams': [
+    'NUMBER',
+    'calls at a time on a connection (1024), and of all JSON clients',
+  ],
+  'clients-max': ['NUMBER', 'connections of clients; not a flag of etcd (4096)'],
+  'clients-per-address': ['NUMBER', 'those from one address; not a flag of etcd (three quarters)'],
+  'listen-metrics-urls': ['URL,...', 'further addresses for metrics and health checks'],
+  'watch-progress-notify-interval': ['TIME', 'how often idle watches report their progress', '10m'],
+  'auth-token-ttl': ['SECONDS', 'how long an unused token stays valid', '300'],
+  'bcrypt-cost': ['NUMBER', 'store new passwords with bcrypt, as etcd does (scrypt)'],
+  'log-format': ['FORMAT', 'console or json', 'console'],
+  'log-level': ['LEVEL', 'info, warn or error; other levels are the nearest of these', 'info'],
+} as const
+
+export type GeneralFlag = keyof typeof generalRows
+
+/** The flags with an effect, except those for TLS. */
+export const generalFlags: Readonly<Record<GeneralFlag, Row>> = generalRows
+
+/** Flags that select what the program does. */
+const programFlags: Readonly<Record<string, Row>> = {
+  'config-file': ['PATH', 'a file in YAML, in place of all other flags and variables'],
+  version: ['', 'print the version'],
+}
+
+const clientTlsFlags: Readonly<Record<string, Row>> = {
+  'cert-file': ['PATH', 'the certificate of this server'],
+  'key-file': ['PATH', 'its key'],
+  'trusted-ca-file': ['PATH', 'require a certificate of these authorities'],
+  'client-cert-auth': ['', 'follows from --trusted-ca-file, and needs it'],
+  'client-crl-file': ['PATH', 'refuse these revoked certificates'],
+  'client-cert-allowed-cn': ['NAME,...', 'require one of these common names'],
+  'client-cert-allowed-hostname': ['HOST,...', 'require a certificate for one of these hosts'],
+  'auto-tls': ['', 'encrypt without files; this proves no identity'],
+  'cipher-suites': ['NAME,...', 'the ciphers that are allowed'],
+  'tls-min-version': ['VERSION', 'TLS1.2 or TLS1.3 (TLS1.2)'],
+  'tls-max-version': ['VERSION', 'TLS1.2 or TLS1.3 (TLS1.3)'],
+}
+
+const peerTlsFlags: Readonly<Record<string, Row>> = {
+  'peer-cert-file': ['PATH', ''],
+  'peer-key-file': ['PATH', ''],
+  'peer-trusted-ca-file': ['PATH', ''],
+  'peer-client-cert-auth': ['', ''],
+  'peer-crl-file': ['PATH', ''],
+  'peer-cert-allowed-cn': ['NAME,...', ''],
+  'peer-cert-allowed-hostname': ['HOST,...', ''],
+  'peer-auto-tls': ['', ''],
+}
+
+/** Flags that ask for something that this program cannot do, and what to do instead. */
+export const unsupported: Readonly<Record<string, string>> = {
+  'force-new-cluster': 'is not supported; see kontiki recover --help',
+  proxy: 'is not supported',
+  discovery: 'is not supported; list the servers in --initial-cluster',
+  'discovery-srv': 'is not supported; list the servers in --initial-cluster',
+  'discovery-token': 'is not supported; list the servers in --initial-cluster',
+  'peer-client-cert-file': 'is not supported; use one --peer-cert-file for both directions',
+  'peer-client-key-file': 'is not supported; use one --peer-key-file for both directions',
+}
+
+/** Flags without an effect, because the purpose does not exist here or is always fulfilled. */
+const withoutEffect = words(`
+  wal-dir snapshot-count max-snapshots max-wals backend-bbolt-freelist-type
+  backend-batch-interval backend-batch-limit
+  grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout raft-read-timeout
+  raft-write-timeout listen-client-http-urls initial-cluster-token discovery-fallback
+  discovery-proxy discovery-srv-name discovery-endpoints discovery-dial-timeout
+  discovery-request-timeout discovery-keepalive-time discovery-keepalive-timeout
+  v2-deprecation self-signed-cert-validity client-cert-file client-key-file cors
+  host-whitelist auth-token metrics logger log-outputs
+  log-package-levels log-rotation-config-json distributed-tracing-address
+  distributed-tracing-service-name distributed-tracing-instance-id
+  distributed-tracing-sampling-rate proxy-failure-wait proxy-refresh-interval proxy-dial-timeout
+  proxy-write-timeout proxy-read-timeout corrupt-check-time compact-hash-check-time enable-v2v3
+  compaction-batch-limit compaction-sleep-interval downgrade-check-time warning-apply-duration
+  warning-unary-request-duration bootstrap-defrag-threshold-megabytes
+  snapshot-catchup-entries feature-gates peer-local-addr
+`)
+
+/** Further flags that need no value. Like all programs in Go, etcd takes one only after `=`. */
+const otherSwitches = words(`
+  help h initial-election-tick-advance socket-reuse-port socket-reuse-address enable-grpc-gateway
+  pre-vote enable-v2 enable-pprof enable-log-rotation debug initial-corrupt-check
+  enable-lease-checkpoint enable-lease-checkpoint-persist compact-hash-check-enabled
+  peer-skip-client-san-verification memory-mlock txn-mode-write-with-shared-buffer
+  stop-grpc-service-on-defrag enable-distributed-tracing set-member-localaddr unsafe-no-fsync
+  force-new-cluster
+`)
+
+function words(text: string): string[] {
+  return text.trim().split(/\s+/)
+}
+
+const withEffect: Readonly<Record<string, Row>> = {
+  ...generalFlags,
+  ...clientTlsFlags,
+  ...peerTlsFlags,
+}
+const rows = new Map(Object.entries({ ...withEffect, ...programFlags }))
+const known = new Set([
+  ...rows.keys(),
+  ...Object.keys(unsupported),
+  ...withoutEffect,
+  ...otherSwitches,
+])
+
+export function isKnown(name: string): boolean {
+  return known.has(name)
+}
+
+export function hasEffect(name: string): boolean {
+  return name in withEffect
+}
+
+export function isSwitch(name: string): boolean {
+  return rows.get(name)?.[0] === '' || otherSwitches.includes(name)
+}
+
+/** Returns the value of a flag, its default, or ''. */
+export function flagValue(flags: ReadonlyMap<string, string>, name: GeneralFlag): string {
+  return flags.get(name) || (generalFlags[name][2] ?? '')
+}
+
+export const help: string = `Usage: kontiki-etcd [flags]
+
+Runs one server of a replicated store for the clients of etcd. It takes the flags of etcd, and its
+environment variables, such as ETCD_DATA_DIR for --data-dir. A flag takes precedence.
+Defaults are in parentheses.
+
+${helpLines({ ...generalFlags, ...programFlags })}
+
+For clients at URLs with https:// or unixs:// (see docs/operations/tls.md):
+
+${helpLines(clientTlsFlags)}
+
+The same for the other servers:
+
+${helpLines(peerTlsFlags)}
+
+Most other flags of etcd are accepted, with a warning if they have no effect.
+`
+
+function helpLines(flags: Readonly<Record<string, Row>>): string {
+  const lines = Object.entries(flags).map(([name, [placeholder, text, defaultValue]]) => {
+    const usage = defaultValue === 'true' ? `--${name}=BOOL` : `--${name} ${placeholder}`
+    return `  ${usage.padEnd(30)}  ${text} ${defaultValue ? `(${defaultValue})` : ''}`.trimEnd()
+  })
+  return lines.join('\n')
+}
