@@ -53,11 +53,7 @@ export function serveCommand(): Command {
     const { applyConfigFile } = await import('../cli/config-file.ts')
     applyConfigFile(command, config)
   })
-  return command.action(async () => {
-    readSwitches(command)
-    checkStart(command)
-    await serve(settingsFrom(command))
-  })
+  return command.action(async () => void (await serve(settingsFrom(command))))
 }
 
 /* From a row of the table to an option of commander. */
@@ -157,7 +153,10 @@ function checkStart(command: Command): void {
   command.error(`error: ${sourceOf('bootstrap')} cannot be used with ${sourceOf('join')}`)
 }
 
-function settingsFrom(command: Command): ServeSettings {
+/** Returns the settings of a command that has parsed its arguments. Rejects contradictions. */
+export function settingsFrom(command: Command): ServeSettings {
+  readSwitches(command)
+  checkStart(command)
   const read = (flag: string): unknown => command.getOptionValue(attributeOf(flag))
   const entries = Object.entries(serveFlags).map(([name, { flag, alias = flag }]) => {
     return [name, read(flag) ?? read(alias)]
