@@ -21,7 +21,7 @@ import { Shutdown } from './shutdown.ts'
 const goodNews: readonly string[] = ['WAITING', 'DISK_SPACE']
 
 /**
- * Settings of the engine for servers; docs/internals/performance.md has their effect.
+ * Settings of the engine for servers.
  *
  * The heap may grow to three times its size before its old part is collected. The engine also
  * counts the log and the store, which are outside of the heap, and would otherwise do this several
