@@ -362,24 +362,6 @@ export const mutantsOfPrograms = [
     overrides: ofPrograms,
   },
   {
-    name: 'interval-run-twice',
-    edits: [
-      {
-        file: storeApi('every'),
-        replace: '    const now = this.#connection.runtime.date()\n',
-        by: '',
-      },
-      {
-        file: storeApi('every'),
-        replace: '    const [last] = (',
-        by: '    const now = this.#connection.runtime.date()\n    const [last] = (',
-      },
-      { file: storeApi('every'), replace: '[exists(held), isUnchanged]', by: '[isUnchanged]' },
-    ],
-    bug: 'after a long outage, a newer record counts as a wrong clock, and an interval runs again',
-    overrides: ofPrograms,
-  },
-  {
     name: 'close-keeps-leases',
     file: storeApi('connection'),
     replace: 'if (this.#leases.size > 0) {',
