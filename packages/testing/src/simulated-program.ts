@@ -16,11 +16,10 @@ import type { Entry, ServerId, Term } from 'kontiki/internal/raft'
 import type { Replica, ServerRole, ServerStatus } from 'kontiki/internal/replica'
 import type { StoreMachine } from 'kontiki/internal/store'
 import {
+  LocalConnection,
   type MemberServer,
   RemoteConnection,
   requestBytesMax,
-  StoreGuard,
-  StoreMember,
   type StoreRuntime,
   type UpkeepLimits,
   type WatchingClient,
@@ -157,7 +156,7 @@ export class SimulatedProgram implements WatchingClient, StoreRuntime {
 }
 
 /** The member of `openStore`. */
-export class SimulatedMember extends StoreMember<EmbeddedServer> {
+export class SimulatedMember extends LocalConnection<EmbeddedServer> {
   /** Starts the member of a server that has just started. It ends with that server. */
   static start(
     world: TestCluster,
@@ -168,7 +167,7 @@ export class SimulatedMember extends StoreMember<EmbeddedServer> {
   ): SimulatedMember {
     const program = new EmbeddedServer(world, time, server)
     server.program = program
-    return new SimulatedMember(program, machine, new StoreGuard(machine.access), limits, program)
+    return new SimulatedMember(program, machine, limits, program)
   }
 
   override soon(send: () => void): void {

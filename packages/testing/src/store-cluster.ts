@@ -12,9 +12,9 @@ import { firstQuotaBytes, StoreMachine } from 'kontiki/internal/store'
 import type { UpkeepLimits } from 'kontiki/internal/store-api'
 import {
   defaultHistoryMs,
-  requestBytesMax,
   Store,
   type StoreLimits,
+  storeServerSettings,
 } from 'kontiki/internal/store-api'
 import type { ClusterSettings, SimulatedCluster, UncheckedClusterSettings } from './open-cluster.ts'
 import type { TestCluster } from './sim/index.ts'
@@ -71,8 +71,7 @@ export class StoreSimulation {
       // The snapshots of the store are not what its users test.
       snapshotEveryEntries: Infinity,
       ...others,
-      raft: { commandBytesMax: requestBytesMax + 1024, ...others.raft },
-      service: { ...others.service, followerReads: false },
+      ...storeServerSettings(others),
       codecs: bytesCodecs,
       stateMachine: () => new StoreMachine(),
     }

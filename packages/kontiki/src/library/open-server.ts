@@ -175,15 +175,14 @@ export function warnOfOverridden(what: string, settings: object, names: readonly
 
 /** Access control for the clients of a server. */
 export interface ServerGuard {
-  /** Set before the server starts. */
-  server: GuardedServer | null
   /** Returns the receiver of a connection's requests. */
-  protect(server: GuardedServer, connection: Connection): ClientReplica
+  protect(connection: Connection): ClientReplica
   /** Identifies this server to the guards of the others; '' if that is not needed. */
   readonly memberProof: (address: string) => string
 }
 
-export interface GuardedServer {
+/** What a guard sees of its server, which has not started yet when the guard is made. */
+export interface GuardedServer extends Pick<KontikiServer, 'propose' | 'query' | 'status'> {
   readonly member: ClusterMember
   /** The places for connections, which the other ports of the server share. */
   readonly places: SharedPlaces
@@ -191,18 +190,20 @@ export interface GuardedServer {
   readonly leadsWithOldState: boolean
 }
 
-function clientsOf(server: () => GuardedServer | null, guard?: ServerGuard): ConnectionListener {
+function clientsOf(server: () => Pick<AnyServer, 'guard' | 'member'> | null): ConnectionListener {
   return (connection) => {
     const opened = server()
-    const receiver = opened && (guard?.protect(opened, connection) ?? opened.member)
+    const receiver = opened && (opened.guard?.protect(connection) ?? opened.member)
     return clientListener(() => receiver)(connection)
   }
 }
 
+type AnyServer = TcpServer<unknown, unknown, unknown, unknown>
+
 /** Starts a server like `openServer`. Without a guard, every client may make every request. */
 export async function openGuardedServer<Command, Query, Result, Answer>(
   settings: ServerSettings<Command, Query, Result, Answer>,
-  guard?: ServerGuard,
+  guardOf?: (server: GuardedServer) => ServerGuard,
 ): Promise<KontikiServer<Command, Query, Result, Answer>> {
   const plan = serverPlan(settings)
   settings.signal?.throwIfAborted()
@@ -214,7 +215,7 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
   let data: Data | null = null
   try {
     await listener.start(plan.listen.host, plan.listen.port, {
-      client: clientsOf(() => server, guard),
+      client: clientsOf(() => server),
       server: (connection, hello) =>
         server?.member.transport.accept(connection, hello) ?? {
           code: 'STOPPING',
@@ -227,8 +228,7 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
     const clock = new NodeClock({ inputCount: () => server?.member.transport.inputCount ?? 0 })
     data = place.open(clock, (error) => server?.fail(error))
     data.machine.save()
-    server = new TcpServer(plan, settings, { servers, listener, clock, data, guard })
-    if (guard !== undefined) guard.server = server
+    server = new TcpServer(plan, settings, { servers, listener, clock, data, guardOf })
     server.start()
     if (server.failure !== null) throw server.failure
     reportOperations(server, settings.telemetry)
@@ -299,7 +299,7 @@ interface ServerParts {
   readonly listener: TcpListener
   readonly clock: NodeClock
   readonly data: Data
-  readonly guard: ServerGuard | undefined
+  readonly guardOf: ((server: GuardedServer) => ServerGuard) | undefined
 }
 
 class TcpServer<Command, Query, Result, Answer>
@@ -308,6 +308,7 @@ class TcpServer<Command, Query, Result, Answer>
 {
   readonly id: ServerId
   readonly address: string
+  readonly guard: ServerGuard | undefined
   readonly member: ClusterMember
   readonly places: SharedPlaces
   readonly #listener: TcpListener
@@ -338,7 +339,7 @@ class TcpServer<Command, Query, Result, Answer>
   constructor(
     plan: ServerPlan,
     settings: ServerSettings<Command, Query, Result, Answer>,
-    { servers, listener, clock, data, guard }: ServerParts,
+    { servers, listener, clock, data, guardOf }: ServerParts,
   ) {
     super()
     this.id = plan.id
@@ -390,7 +391,8 @@ class TcpServer<Command, Query, Result, Answer>
     })
     const { features } = plan.machine
     if (features !== undefined) features.onWanted = () => void this.#activateFeatures()
-    this.#client = this.#makeClient(plan, servers, guard)
+    this.guard = guardOf?.(this)
+    this.#client = this.#makeClient(plan, servers, this.guard)
     this.#operations = new Operations(this.#client, codecsOf(settings.codecs), true)
   }
 

@@ -66,9 +66,9 @@ const nodeRuntime: StoreRuntime = {
 export abstract class StoreConnection {
   /** The name of this client in elections, unless it chooses another one. */
   abstract readonly name: string
-  readonly runtime: StoreRuntime = nodeRuntime
+  readonly runtime: StoreRuntime
   /** Maximum number of conditions, and of operations in each branch, of a transaction. */
-  operationsMax: number = defaultOperationsMax
+  readonly operationsMax: number
   readonly #client: ByteClient
   readonly #closed = new AbortController()
   readonly #batches = new PutBatches({
@@ -90,7 +90,13 @@ export abstract class StoreConnection {
   #seenRevision = 0
   #closing: Promise<void> | null = null
 
-  constructor(client: ByteClient) {
+  constructor(
+    client: ByteClient,
+    runtime: StoreRuntime = nodeRuntime,
+    operationsMax: number = defaultOperationsMax,
+  ) {
+    this.runtime = runtime
+    this.operationsMax = operationsMax
     this.#client = client
   }
 

@@ -4,7 +4,8 @@
  * sender, and the store checks them. All other requests are checked here.
  */
 
-import type { GuardedServer, ServerGuard } from '../library/index.ts'
+import { setTimeout as delay } from 'node:timers/promises'
+import type { ByteClient, GuardedServer, ServerGuard } from '../library/index.ts'
 import type { Connection } from '../ports/index.ts'
 import type { Entry } from '../raft/index.ts'
 import { type ClientReplica, failure, type Reply } from '../replica/index.ts'
@@ -14,6 +15,8 @@ import {
   anonymous,
   clusterMember,
   decodeStoreCommand,
+  decodeStoreResult,
+  encodeStoreRequest,
   hasPrincipal,
   type Principal,
   PrincipalPrefix,
@@ -27,33 +30,70 @@ import {
   type RequestOf,
   responseTo,
 } from '../wire/index.ts'
+import { asMember } from './as-member.ts'
 import { StoreError } from './errors.ts'
 import { Passwords, Tokens } from './logins.ts'
+
+/** The settings of access control that only a program with etcd's API has. */
+export interface GuardSettings {
+  /** How long a token is accepted after its last use. */
+  readonly tokenTtlMs?: number | undefined
+}
+
+/** How long a login waits for the newest users. It must also work without a majority. */
+const refreshMs = 250
 
 export class StoreGuard implements ServerGuard {
   readonly access: AccessControl
   readonly passwords: Passwords
   readonly tokens: Tokens
-  /** Resolves when this server has the newest users, or cannot get them soon. */
-  refresh: () => Promise<void> = async () => {}
-  /** Selects requests that need no user: those of a server that is expected to join. */
-  isPublic: (question: AdminQuestion) => boolean = () => false
   /** Called when a client has changed the members or the leader, or may have. */
   onMembers: (action: string, by: Principal, details: Record<string, string>) => void = () => {}
-  server: GuardedServer | null = null
+  readonly #server: GuardedServer
+  readonly #exceptions: ((question: AdminQuestion) => boolean)[] = []
   /** Where the search of `hasOldUsers` continues in the log; null once it has ended. */
   #searchedIndex: number | null = 0
+  #refreshed: Promise<void> | null = null
 
-  constructor(access: AccessControl) {
+  constructor(server: GuardedServer, access: AccessControl, { tokenTtlMs }: GuardSettings) {
+    this.#server = server
     this.access = access
     this.passwords = new Passwords(access)
-    this.tokens = new Tokens(access)
+    this.tokens = new Tokens(access, Date.now, tokenTtlMs)
+  }
+
+  /** Lets the selected requests pass without a user, such as those of a server that is to join. */
+  allow(isSelected: (question: AdminQuestion) => boolean): void {
+    this.#exceptions.push(isSelected)
+  }
+
+  /** Whether a request needs no user. */
+  isPublic(question: AdminQuestion): boolean {
+    return this.#exceptions.some((isSelected) => isSelected(question))
+  }
+
+  /** Resolves when this server has the newest users, or cannot get them soon. */
+  refresh(): Promise<void> {
+    this.#refreshed ??= this.#refreshUsers().finally(() => {
+      this.#refreshed = null
+    })
+    return this.#refreshed
+  }
+
+  /** Resolves with true when a change of the users is applied here, or with false after a time. */
+  async hasUsersOf(accessRevision: number, timeoutMs: number): Promise<boolean> {
+    const deadline = performance.now() + timeoutMs
+    while (this.access.revision < accessRevision) {
+      if (performance.now() > deadline) return false
+      await delay(1, undefined, { ref: false })
+    }
+    return true
   }
 
   /** A listed server may have been removed. It must not learn a new proof. */
   readonly memberProof = (address: string): string => {
     const { memberProof } = this.tokens
-    return memberProof !== '' && this.server?.member.isMemberAt(address) ? memberProof : ''
+    return memberProof !== '' && this.#server.member.isMemberAt(address) ? memberProof : ''
   }
 
   /**
@@ -62,8 +102,8 @@ export class StoreGuard implements ServerGuard {
    */
   get hasOldUsers(): boolean {
     if (this.#searchedIndex === null) return false
-    const state = this.server?.member.replica?.state
-    if (state === undefined) return this.server?.member.isFounding !== true
+    const state = this.#server.member.replica?.state
+    if (state === undefined) return !this.#server.member.isFounding
     const { log, lastApplied, currentTerm, wasMember } = state
     if (!wasMember) return true
     let index = Math.max(this.#searchedIndex, lastApplied + 1)
@@ -73,8 +113,16 @@ export class StoreGuard implements ServerGuard {
     return log.has(index)
   }
 
-  protect(server: GuardedServer, connection: Connection): ClientReplica {
-    return new GuardedConnection(this, server, connection)
+  protect(connection: Connection): ClientReplica {
+    return new GuardedConnection(this, this.#server, connection)
+  }
+
+  async #refreshUsers(): Promise<void> {
+    if (this.#server.status().leaderId === null) return
+    const stats = await asMember(this.#server as ByteClient, this.access)
+      .query(encodeStoreRequest({ kind: 'stats' }), { timeoutMs: refreshMs })
+      .then(decodeStoreResult, () => null)
+    if (stats?.kind === 'stats') await this.hasUsersOf(stats.accessRevision ?? 0, refreshMs)
   }
 }
 
@@ -145,8 +193,8 @@ class GuardedConnection implements ClientReplica {
     this.#proof = user === '' ? password.slice(0, proofLengthMax) : null
     if (user === '') return
     this.#hasSentPassword = true
-    const { access, passwords, refresh } = this.#guard
-    await refresh()
+    const { access, passwords } = this.#guard
+    await this.#guard.refresh()
     this.#checkedAt = access.revision
     // Clients can get their passwords before their users exist.
     if (!access.isEnabled && !access.users.has(user)) return
@@ -165,7 +213,7 @@ class GuardedConnection implements ClientReplica {
   }
 
   #refusalOf(request: ClientRequestMessage, question: AdminQuestion | null): Failure | null {
-    const { access, isPublic } = this.#guard
+    const { access } = this.#guard
     const { principal } = this.#sender
     // The entries that enable access control, or revoke the role root, may be among those.
     if (question?.kind === 'change' && this.#server.leadsWithOldState) return notCurrent
@@ -173,7 +221,7 @@ class GuardedConnection implements ClientReplica {
     if (principal.kind === 'member') return null
     if ('command' in request && hasPrincipal(request.command)) return notAMember
     if ('query' in request && hasPrincipal(request.query)) return notAMember
-    if (!access.isEnabled || (question !== null && isPublic(question))) return null
+    if (!access.isEnabled || (question !== null && this.#guard.isPublic(question))) return null
     const isForUsers = requestsOfUsers.has(request.kind) || question?.kind === 'members'
     const code = access.refusalOf(principal, isForUsers ? 'user' : 'root')
     if (code === null) return null

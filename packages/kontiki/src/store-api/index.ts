@@ -17,7 +17,7 @@ export { MissedRunsError } from './every.ts'
 export { certifiedUser, StoreGuard } from './guard.ts'
 export { Lease } from './lease.ts'
 export type { ByteServer, MemberServer, UpkeepLimits } from './local-connection.ts'
-export { StoreMember } from './local-connection.ts'
+export { LocalConnection } from './local-connection.ts'
 export type { Place } from './lock-queue.ts'
 export { exists, LockQueue } from './lock-queue.ts'
 export type {
@@ -37,6 +37,8 @@ export {
   markStore,
   openStore,
   openStoreMember,
+  RunningStore,
+  storeServerSettings,
 } from './open-store.ts'
 export type { PutCaller } from './put-batches.ts'
 export type {

@@ -1,15 +1,10 @@
 /** The connection of a store whose server is in this process. */
-import { bytesEqual } from '../base/bytes.ts'
-import { KontikiError } from '../client/index.ts'
+
 import type { ByteClient, KontikiServer } from '../library/index.ts'
 import { onAbort } from '../library/index.ts'
 import type { LogIndex, Term } from '../raft/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import {
-  type AccessControl,
-  clusterMember,
-  encodeStoreResult,
-  hasPrincipal,
   type KeyRange,
   type KeyValue,
   type Principal,
@@ -19,9 +14,9 @@ import {
   StoreUpkeep,
   wholeWatch,
 } from '../store/index.ts'
+import { asMember } from './as-member.ts'
 import { StoreConnection, type StoreRuntime } from './connection.ts'
 import { StoreError } from './errors.ts'
-import type { StoreGuard } from './guard.ts'
 
 export type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 
@@ -39,36 +34,21 @@ export interface UpkeepLimits {
 /** How long this server may be behind the one that has returned a large result. */
 const largeResultMs = 5000
 
-/** How long a login waits for the newest users. It must also work without a majority. */
-const refreshMs = 250
-
-/** A member of a store in this process. Its own requests are always allowed. */
-export class StoreMember<Server extends MemberServer = ByteServer> extends StoreConnection {
+/** Reaches a store through its server in this process. Its own requests are always allowed. */
+export class LocalConnection<Server extends MemberServer = ByteServer> extends StoreConnection {
   readonly name: string
-  declare readonly runtime: StoreRuntime
   readonly server: Server
   readonly machine: StoreMachine
-  readonly guard: StoreGuard
   /** Commands for clients (see `actingFor`) that the cluster has not answered. A batch is one. */
   failedProposals = 0
-  #refreshed: Promise<void> | null = null
 
   constructor(
     server: Server,
     machine: StoreMachine,
-    guard: StoreGuard,
     { historyMs, historyRevisions, quotaBytes }: UpkeepLimits,
     runtime?: StoreRuntime,
   ) {
-    super(asMember(server, machine.access))
-    if (runtime !== undefined) this.runtime = runtime
-    this.guard = guard
-    guard.refresh = () => {
-      this.#refreshed ??= this.#refreshUsers().finally(() => {
-        this.#refreshed = null
-      })
-      return this.#refreshed
-    }
+    super(asMember(server, machine.access), runtime)
     this.name = server.id
     this.server = server
     this.machine = machine
@@ -90,24 +70,8 @@ export class StoreMember<Server extends MemberServer = ByteServer> extends Store
   }
 
   /** Returns a connection for the requests of a client. Its `changes` are not checked. */
-  actingFor(principal: Principal): StoreConnection {
-    return new Delegate(this, new PrincipalPrefix(principal))
-  }
-
-  /** Resolves with true when a change of the users is applied here, or with false after a time. */
-  async hasUsersOf(accessRevision: number, timeoutMs: number): Promise<boolean> {
-    const deadline = this.runtime.now() + timeoutMs
-    while (this.machine.access.revision < accessRevision) {
-      if (this.runtime.now() > deadline || this.closed.aborted) return false
-      await this.#delay(1)
-    }
-    return true
-  }
-
-  async #refreshUsers(): Promise<void> {
-    if (this.server.status().leaderId === null) return
-    const stats = await this.ask({ kind: 'stats' }, { timeoutMs: refreshMs }).catch(() => null)
-    if (stats?.kind === 'stats') await this.hasUsersOf(stats.accessRevision ?? 0, refreshMs)
+  actingFor(principal: Principal, operationsMax?: number): StoreConnection {
+    return new Delegate(this, new PrincipalPrefix(principal), operationsMax)
   }
 
   override answered(revision: number): void {
@@ -209,54 +173,31 @@ export class StoreMember<Server extends MemberServer = ByteServer> extends Store
   }
 }
 
-/* The senders of the requests that a member makes. */
-
-const memberPrefix = new PrincipalPrefix(clusterMember)
-
-const needsSender = encodeStoreResult({ kind: 'error', code: 'userEmpty' })
-
-/**
- * Names the member as the sender if there is access control. A server that is behind learns that
- * from a refusal, and repeats the request.
- */
-function asMember(server: ByteClient, access: AccessControl): ByteClient {
-  type Send = (request: Uint8Array) => Promise<Uint8Array>
-  const named = (request: Uint8Array, send: Send): Promise<Uint8Array> => {
-    return send(memberPrefix.before(request)).then((result) => {
-      if (!hasPrincipal(result) || memberPrefix.begins(result)) return result
-      throw new KontikiError('SESSION_EXPIRED', 'unknown', 'a user has used the session')
-    })
-  }
-  const sent = (request: Uint8Array, send: Send): Promise<Uint8Array> => {
-    if (access.isEnabled) return named(request, send)
-    return send(request).then((result) => {
-      return bytesEqual(result, needsSender) ? named(request, send) : result
-    })
-  }
-  return {
-    propose: (command, settings) => sent(command, (bytes) => server.propose(bytes, settings)),
-    query: (query, settings) => sent(query, (bytes) => server.query(bytes, settings)),
-  }
-}
-
 /** Sends requests through a member, with the permissions of one of its clients. */
 class Delegate extends StoreConnection {
   readonly name: string
   readonly changes: StoreConnection['changes']
-  readonly #member: StoreMember<MemberServer>
+  readonly #member: LocalConnection<MemberServer>
 
-  constructor(member: StoreMember<MemberServer>, sender: PrincipalPrefix) {
+  constructor(
+    member: LocalConnection<MemberServer>,
+    sender: PrincipalPrefix,
+    operationsMax?: number,
+  ) {
     const { server } = member
     const failed = (error: unknown): never => {
       member.failedProposals += 1
       throw error
     }
-    super({
-      propose: (bytes, settings) => server.propose(sender.before(bytes), settings).catch(failed),
-      query: (query, settings) => server.query(sender.before(query), settings),
-    })
+    super(
+      {
+        propose: (bytes, settings) => server.propose(sender.before(bytes), settings).catch(failed),
+        query: (query, settings) => server.query(sender.before(query), settings),
+      },
+      member.runtime,
+      operationsMax,
+    )
     this.name = member.name
-    this.operationsMax = member.operationsMax
     this.changes = member.changes.bind(member)
     this.#member = member
   }

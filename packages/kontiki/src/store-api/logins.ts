@@ -195,13 +195,18 @@ interface UsedToken {
 
 export class Tokens {
   /** A member accepts a token for this time after it was issued, or last used at that member. */
-  ttlMs: number = defaultTokenTtlMs
+  readonly ttlMs: number
   readonly #access: AccessState
   readonly #date: () => number
   readonly #used = new Map<string, UsedToken>()
   #keys = { revision: 0, signing: '', member: '' }
 
-  constructor(access: AccessState, date: () => number = Date.now) {
+  constructor(
+    access: AccessState,
+    date: () => number = Date.now,
+    ttlMs: number = defaultTokenTtlMs,
+  ) {
+    this.ttlMs = ttlMs
     this.#access = access
     this.#date = date
   }

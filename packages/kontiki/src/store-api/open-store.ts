@@ -6,7 +6,7 @@ import { totalmem } from 'node:os'
 import { checkCount } from '../base/options.ts'
 import { checkTime } from '../client/index.ts'
 import { MigratingStore } from '../key-value/index.ts'
-import type { ServerSettings } from '../library/index.ts'
+import type { GuardedServer, ServerSettings } from '../library/index.ts'
 import {
   bytesCodecs,
   checkSignal,
@@ -18,10 +18,10 @@ import {
   withParsedText,
 } from '../library/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
-import { firstQuotaBytes } from '../store/index.ts'
+import { firstQuotaBytes, type StoreMachine } from '../store/index.ts'
 import { requestBytesMax as defaultRequestBytesMax } from './connection.ts'
-import { StoreGuard } from './guard.ts'
-import { type ByteServer, StoreMember } from './local-connection.ts'
+import { type GuardSettings, StoreGuard } from './guard.ts'
+import { type ByteServer, LocalConnection, type UpkeepLimits } from './local-connection.ts'
 import { Store } from './store.ts'
 import { reportStore } from './telemetry.ts'
 
@@ -100,7 +100,7 @@ export class MemberStore<Value = unknown> extends Store<Value> {
   readonly server: ByteServer
 
   /** Use {@link openStore}. */
-  constructor(member: StoreMember, values: Codec<Value>) {
+  constructor(member: LocalConnection, values: Codec<Value>) {
     super(member, values)
     this.server = member.server
   }
@@ -115,7 +115,10 @@ export const defaultHistoryMs: number = 5 * 60 * 1000
 const logEntriesMax = 500_000
 
 /** Starts a member without the functions of {@link Store}. */
-export async function openStoreMember(given: StoreMemberSettings): Promise<StoreMember> {
+export async function openStoreMember(
+  given: StoreMemberSettings,
+  guardSettings: GuardSettings = {},
+): Promise<RunningStore> {
   const settings = withParsedText(given)
   const {
     historyMs = defaultHistoryMs,
@@ -131,18 +134,53 @@ export async function openStoreMember(given: StoreMemberSettings): Promise<Store
   checkCount('quotaBytes', quotaBytes)
   warnOfOverridden('the store', settings, ['stateMachine', 'codecs'])
   const machine = new MigratingStore()
-  const guard = new StoreGuard(machine.access)
   const serverSettings = {
     ...others,
-    // The log also stores some bytes about each request.
-    raft: { commandBytesMax: requestMax + 1024, ...settings.raft },
+    ...storeServerSettings(settings, requestMax),
     client: { requestBytesMax: requestMax, ...settings.client },
-    // Only the leader can renew leases, so queries must reach it.
-    service: { ...settings.service, followerReads: false },
     snapshots: { logEntriesMax, ...settings.snapshots },
     stateMachine: machine,
     codecs: bytesCodecs,
   } as ByteServerSettings
-  const server = await openGuardedServer(serverSettings, guard)
-  return new StoreMember(server, machine, guard, { historyMs, historyRevisions, quotaBytes })
+  let parts!: ServerParts
+  const server = await openGuardedServer(serverSettings, (guarded) => {
+    parts = { guarded, guard: new StoreGuard(guarded, machine.access, guardSettings) }
+    return parts.guard
+  })
+  return new RunningStore(server, machine, { historyMs, historyRevisions, quotaBytes }, parts)
+}
+
+/** Returns the settings that make a server one of a store, in a real or a simulated cluster. */
+export function storeServerSettings(
+  { raft, service }: Pick<ByteServerSettings, 'raft' | 'service'>,
+  requestBytesMax: number = defaultRequestBytesMax,
+): Required<Pick<ByteServerSettings, 'raft' | 'service'>> {
+  if (service?.followerReads === true) warnOfOverridden('the store', service, ['followerReads'])
+  return {
+    // The log also stores some bytes about each request.
+    raft: { commandBytesMax: requestBytesMax + 1024, ...raft },
+    // Only the leader can renew leases, so queries must reach it.
+    service: { ...service, followerReads: false },
+  }
+}
+
+interface ServerParts {
+  readonly guarded: GuardedServer
+  readonly guard: StoreGuard
+}
+
+/** A store with a real server: all that `kontiki serve` and etcd's API need of it. */
+export class RunningStore extends LocalConnection {
+  readonly guard: StoreGuard
+  /** The connections to the other members. */
+  readonly peers: GuardedServer['member']['transport']
+  /** The connection slots, which all ports of the server share. */
+  readonly connectionPlaces: GuardedServer['places']
+
+  constructor(server: ByteServer, machine: StoreMachine, limits: UpkeepLimits, parts: ServerParts) {
+    super(server, machine, limits)
+    this.guard = parts.guard
+    this.peers = parts.guarded.member.transport
+    this.connectionPlaces = parts.guarded.places
+  }
 }

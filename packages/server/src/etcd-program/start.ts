@@ -12,7 +12,7 @@ import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client
 import { lockDirectory, NodeDisk, readTextFile } from 'kontiki/internal/disk'
 import { type NextStep, takeSteps } from 'kontiki/internal/library'
 import { inspectDirectory, writeIdentity } from 'kontiki/internal/storage'
-import type { StoreMember } from 'kontiki/internal/store-api'
+import type { RunningStore } from 'kontiki/internal/store-api'
 import { findStoreServer, readServers } from '../cli/arguments.ts'
 import { reasonFor, systemReason } from '../cli/errors.ts'
 import { nameOf, wantsVote } from '../etcd/index.ts'
@@ -180,7 +180,7 @@ function namingStep(
 
 /** Resolves when the server is a voter, or is removed. After a crash, the next start continues. */
 async function takeVote(
-  { server, guard }: StoreMember,
+  { server, guard }: RunningStore,
   { tls }: ServeSettings,
   log: ServerLog,
 ): Promise<void> {

@@ -5,20 +5,19 @@ import { connect } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import { type GrpcServer, type GrpcServerOptions, openGrpcServer } from '@kontiki/grpc'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
-import type { GuardedServer } from 'kontiki/internal/library'
 import { credentialsOf, type TlsSetting } from 'kontiki/internal/library'
-import type { StoreMember } from 'kontiki/internal/store-api'
+import type { RunningStore } from 'kontiki/internal/store-api'
 import * as store from 'kontiki/internal/store-api'
 import { Gateway } from './http/gateway.ts'
 import { httpListener } from './http/http.ts'
 import { type CountedCalls, Metrics } from './http/metrics.ts'
 import { monitoringPlaces } from './http/monitoring.ts'
 import { authMethods } from './services/auth.ts'
+import { EtcdBackend } from './services/backend.ts'
 import { clusterMethods } from './services/cluster.ts'
 import { electionMethods } from './services/elections.ts'
 import { keyValueMethods } from './services/key-values.ts'
 import { leaseMethods } from './services/leases.ts'
-import { EtcdMember } from './services/member.ts'
 import { statusMethods } from './services/status.ts'
 import { watchMethods } from './services/watches.ts'
 
@@ -91,7 +90,7 @@ const messageBytesMore = 512 * 1024
  * Serves etcd's API on ports of its own, until the member closes. Resolves with the port at the
  * first of the addresses for clients. If a port is not available, the member is closed.
  */
-export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Promise<number> {
+export async function serveEtcd(member: RunningStore, settings: EtcdSettings): Promise<number> {
   const {
     clients,
     clientUrls,
@@ -100,13 +99,16 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
     onError,
     onReady = () => {},
     requestBytesMax = store.requestBytesMax,
-    operationsMax = member.operationsMax,
+    operationsMax,
     checksChanges = true,
     learnersMax = 1,
   } = settings
-  member.operationsMax = operationsMax
   const { server } = member
-  const etcd = new (settings.isDefault ? UnpublishedMember : EtcdMember)(member, settings.tls)
+  const etcd = new (settings.isDefault ? UnpublishedBackend : EtcdBackend)(
+    member,
+    settings.tls,
+    operationsMax,
+  )
   const at = placesOf(member, settings)
   const provesNames = credentialsOf(settings.tls)?.provesNames === true
   const methods = {
@@ -122,7 +124,7 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
   const measured = new Metrics(etcd, credentialsOf(settings.tls, server.id), counts)
   const common = {
     counts,
-    places: (member.guard.server as GuardedServer).places,
+    places: member.connectionPlaces,
     http: httpListener(etcd, measured),
     limits: { messageBytesMax: requestBytesMax + messageBytesMore, ...(callsMax && { callsMax }) },
     onError,
@@ -163,7 +165,7 @@ export async function serveEtcd(member: StoreMember, settings: EtcdSettings): Pr
  * A member that lists its URLs only to its own clients. At the clients of other members, a URL on
  * loopback would lead to another machine, and perhaps to another cluster.
  */
-class UnpublishedMember extends EtcdMember {
+class UnpublishedBackend extends EtcdBackend {
   #urls: readonly string[] = []
 
   override clientUrlsOf(serverId: string): readonly string[] {
@@ -178,7 +180,7 @@ class UnpublishedMember extends EtcdMember {
 
 /** Returns a function that has the options of the listener at an address or a Unix socket. */
 function placesOf(
-  { server }: StoreMember,
+  { server }: RunningStore,
   { tls, clientTls, unencrypted = [], onError }: EtcdSettings,
 ): (place: HostAndPort | string) => Omit<GrpcServerOptions, 'methods'> {
   const credentials = credentialsOf(clientTls ?? tls, server.id)
@@ -205,7 +207,7 @@ async function removeDeadSocket(path: string): Promise<void> {
 }
 
 /** Returns where clients reach this member. It can listen on all addresses of its machine. */
-function urlOf({ host, port }: HostAndPort, { scheme, server }: EtcdMember): string {
+function urlOf({ host, port }: HostAndPort, { scheme, server }: EtcdBackend): string {
   const { address } = server
   const isEverywhere = host === '0.0.0.0' || host === '::'
   const known = host.includes(':') ? `[${host}]` : host

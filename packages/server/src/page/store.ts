@@ -9,7 +9,7 @@ import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-addr
 import { credentialsOf, ObservingClient } from 'kontiki/internal/library'
 import type { Observation } from 'kontiki/internal/replica'
 import { anonymous } from 'kontiki/internal/store'
-import type { StoreMember } from 'kontiki/internal/store-api'
+import type { RunningStore } from 'kontiki/internal/store-api'
 import { certifiedUser, type StoreGuard } from 'kontiki/internal/store-api'
 import { certifiedNameOf } from 'kontiki/internal/transport'
 import type { StoreServer } from '../cli/arguments.ts'
@@ -24,7 +24,7 @@ const sortingMs = 300
 /** Opens the page, and closes it with the server. Resolves to its address. */
 export async function openStorePage(
   address: string,
-  { server, guard }: StoreMember,
+  { server, guard }: RunningStore,
   listed: readonly StoreServer[],
   tls?: TlsSetting,
 ): Promise<string> {
@@ -57,7 +57,7 @@ export async function openStorePage(
       await admin.transferLeadership(id, { timeoutMs: 5000 }).finally(() => admin.close())
     },
     sortingMs,
-    admit: (request) => admitRoot(guard, request),
+    admit: (request) => admitRoot(guard, server, request),
     tls: credentialsOf(tls),
   })
   server.on('closed', () => {
@@ -69,11 +69,12 @@ export async function openStorePage(
 
 /** With access control, the page needs the role root, because it shows the entries of the log. */
 async function admitRoot(
-  { access, passwords, hasOldUsers, server }: StoreGuard,
+  { access, passwords, hasOldUsers }: StoreGuard,
+  server: RunningStore['server'],
   { headers, socket }: IncomingMessage,
 ): Promise<() => boolean> {
   // A server that waits to join has no proof of a member, and thus sees only what is public.
-  if (hasOldUsers && server?.member.status().part !== 'joining') return () => false
+  if (hasOldUsers && server.status().part !== 'joining') return () => false
   const [, basic = ''] = /^Basic (\S+)$/i.exec(headers.authorization ?? '') ?? []
   const [name = '', ...rest] = Buffer.from(basic, 'base64').toString().split(':')
   const address = socket.remoteAddress ?? ''

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { credentialsOf } from 'kontiki/internal/library'
-import type { StoreMember } from 'kontiki/internal/store-api'
+import type { RunningStore } from 'kontiki/internal/store-api'
 import { readServers } from '../cli/arguments.ts'
 import { reasonFor } from '../cli/errors.ts'
 import { type CountedCalls, minorVersion, serveEtcd, serveMonitoring } from '../etcd/index.ts'
@@ -16,7 +16,7 @@ const defaultEtcdAddress = `${defaultEtcd.host}:${defaultEtcd.port}`
 
 /** Opens the ports for the clients of etcd and for metrics. */
 export async function openPorts(
-  member: StoreMember,
+  member: RunningStore,
   settings: ServeSettings,
   calls: CountedCalls,
   log: ServerLog,
@@ -44,7 +44,7 @@ export async function openPorts(
  * without it if the port is taken, so that it can run beside other servers or an etcd.
  */
 export async function openDefaultPort(
-  member: StoreMember,
+  member: RunningStore,
   { servers, tls }: ServeSettings,
   calls: CountedCalls,
   log: ServerLog,
@@ -92,7 +92,7 @@ async function acceptsConnections(address: HostAndPort): Promise<boolean> {
 export async function openPage(
   address: string,
   { servers, tls }: ServeSettings,
-  member: StoreMember,
+  member: RunningStore,
   log: ServerLog,
 ): Promise<void> {
   try {

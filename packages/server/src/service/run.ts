@@ -7,7 +7,7 @@ import { OptionError, type ServerStatus } from 'kontiki'
 import { isMigratedDirectory } from 'kontiki/internal/library'
 import { defaultOptions } from 'kontiki/internal/raft'
 import { defaultSnapshotOptions, type GivenSnapshotOptions } from 'kontiki/internal/replica'
-import type { ByteServer, StoreMember } from 'kontiki/internal/store-api'
+import type { ByteServer, RunningStore } from 'kontiki/internal/store-api'
 import { openStoreMember } from 'kontiki/internal/store-api'
 import { findStoreServer, readServers, requireNames } from '../cli/arguments.ts'
 import { bcryptHashes, type CountedCalls } from '../etcd/index.ts'
@@ -36,7 +36,7 @@ const engineFlags = [
 ]
 
 /** Starts the server, and resolves when it runs. The process ends on a signal or a failure. */
-export async function serve(settings: ServeSettings): Promise<StoreMember> {
+export async function serve(settings: ServeSettings): Promise<RunningStore> {
   const log = new ServerLog(settings.logFormat, settings.id, settings.logLevel)
   const shutdown = new Shutdown(log)
   for (const flag of engineFlags) setFlagsFromString(flag)
@@ -60,7 +60,7 @@ export async function serve(settings: ServeSettings): Promise<StoreMember> {
   }
 }
 
-async function open(settings: ServeSettings, log: ServerLog): Promise<StoreMember> {
+async function open(settings: ServeSettings, log: ServerLog): Promise<RunningStore> {
   const { id, dataDir, electionTimeoutMs, heartbeatMs, leaseClockDrift } = settings
   const servers = readServers(settings.servers)
   requireNames(servers)
@@ -70,43 +70,45 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<StoreMembe
     if (!isMigratedDirectory(dataDir)) throw new Error(problem)
     log.write('warn', 'flags', problem)
   }
-  return openStoreMember({
-    id,
-    servers: Object.fromEntries(servers.map((server) => [server.id, server.address])),
-    dataDir,
-    raft: {
-      preVote: true,
-      electionTimeoutMinMs: electionTimeoutMs,
-      electionTimeoutMaxMs: 2 * electionTimeoutMs,
-      heartbeatIntervalMs: heartbeatMs,
-      leaseClockDriftMax: leaseClockDrift ?? null,
-      diskStallTimeoutMs: settings.diskStallTimeoutMs ?? null,
-      ...trailing(settings.snapshotLogBytes),
+  return openStoreMember(
+    {
+      id,
+      servers: Object.fromEntries(servers.map((server) => [server.id, server.address])),
+      dataDir,
+      raft: {
+        preVote: true,
+        electionTimeoutMinMs: electionTimeoutMs,
+        electionTimeoutMaxMs: 2 * electionTimeoutMs,
+        heartbeatIntervalMs: heartbeatMs,
+        leaseClockDriftMax: leaseClockDrift ?? null,
+        diskStallTimeoutMs: settings.diskStallTimeoutMs ?? null,
+        ...trailing(settings.snapshotLogBytes),
+      },
+      ...given('bootstrap', settings.bootstrap),
+      ...given('snapshots', snapshotBounds(settings.snapshotLogBytes)),
+      ...given('join', settings.join),
+      joinToken: settings.joinToken,
+      ...given('rebuild', settings.rebuildFromPeers),
+      ...given('listen', settings.listen),
+      tls: settings.tls,
+      ...given('clusterId', settings.clusterId),
+      ...given('segmentBytes', settings.segmentBytes),
+      ...given('reserveBytes', settings.reserveBytes),
+      ...given('historyMs', settings.etcd?.historyMs),
+      ...given('historyRevisions', settings.etcd?.historyRevisions),
+      ...given('quotaBytes', settings.quotaBytes ?? settings.etcd?.quotaBytes),
+      ...given('requestBytesMax', settings.etcd?.requestBytesMax),
+      connections: {
+        ...given('clientsMax', settings.clientsMax),
+        ...given('clientsPerAddressMax', settings.clientsPerAddress),
+      },
     },
-    ...given('bootstrap', settings.bootstrap),
-    ...given('snapshots', snapshotBounds(settings.snapshotLogBytes)),
-    ...given('join', settings.join),
-    joinToken: settings.joinToken,
-    ...given('rebuild', settings.rebuildFromPeers),
-    ...given('listen', settings.listen),
-    tls: settings.tls,
-    ...given('clusterId', settings.clusterId),
-    ...given('segmentBytes', settings.segmentBytes),
-    ...given('reserveBytes', settings.reserveBytes),
-    ...given('historyMs', settings.etcd?.historyMs),
-    ...given('historyRevisions', settings.etcd?.historyRevisions),
-    ...given('quotaBytes', settings.quotaBytes ?? settings.etcd?.quotaBytes),
-    ...given('requestBytesMax', settings.etcd?.requestBytesMax),
-    connections: {
-      ...given('clientsMax', settings.clientsMax),
-      ...given('clientsPerAddressMax', settings.clientsPerAddress),
-    },
-  })
+    { tokenTtlMs: settings.authTokenTtl },
+  )
 }
 
-function prepareLogins({ guard }: StoreMember, settings: ServeSettings, log: ServerLog): void {
+function prepareLogins({ guard }: RunningStore, settings: ServeSettings, log: ServerLog): void {
   guard.passwords.otherHashes = bcryptHashes(settings.bcryptCost)
-  if (settings.authTokenTtl !== undefined) guard.tokens.ttlMs = settings.authTokenTtl
   audit(guard, log)
 }
 

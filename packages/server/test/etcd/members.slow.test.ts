@@ -3,7 +3,7 @@ import { openAdmin } from 'kontiki'
 import { openStoreMember } from 'kontiki/internal/store-api'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
-import { EtcdMember } from '../../src/etcd/services/member.ts'
+import { EtcdBackend } from '../../src/etcd/services/backend.ts'
 import { bytesOf, EtcdClient, type EtcdServer, openMember, textOf } from './client.ts'
 
 interface Member {
@@ -89,7 +89,7 @@ test('a removed server does not become ready', async () => {
     await admin.removeServer('b')
     return b.server.status().part === 'removed'
   })
-  expect(await new EtcdMember(b).publish(['http://127.0.0.1:1'])).toBe(false)
+  expect(await new EtcdBackend(b).publish(['http://127.0.0.1:1'])).toBe(false)
 })
 
 test('each server returns what is too large for a message of the leader', async () => {

@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { EtcdBackend } from '../../src/etcd/services/backend.ts'
 import { etcdError } from '../../src/etcd/services/errors.ts'
-import { EtcdMember } from '../../src/etcd/services/member.ts'
 import { bytesOf, EtcdClient, openMember, textOf } from './client.ts'
 
 const key = bytesOf('color')
@@ -52,7 +52,7 @@ test('a server that starts without a majority saves no snapshot until it has one
 test('a server that has a leader saves no snapshot if it cannot catch up', async () => {
   const { server, port } = await openMember()
   const client = new EtcdClient(port)
-  const confirm = vi.spyOn(EtcdMember.prototype, 'confirm')
+  const confirm = vi.spyOn(EtcdBackend.prototype, 'confirm')
   onTestFinished(async () => {
     confirm.mockRestore()
     client.close()

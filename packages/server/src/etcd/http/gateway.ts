@@ -17,7 +17,7 @@ import { noBytes } from 'kontiki/internal/base/bytes.js'
 import { certifiedNameOf } from 'kontiki/internal/transport'
 import { requestsFromJson, responseAsJson } from '../protocol/json.ts'
 import { isMessageName, type MessageName } from '../protocol/messages.ts'
-import type { Methods } from '../services/member.ts'
+import type { Methods } from '../services/backend.ts'
 
 /* Paths. */
 

@@ -1,7 +1,7 @@
 /** The HTTP paths of etcd for operators: version, health, probes for containers, and metrics. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { EtcdBackend } from '../services/backend.ts'
 import { etcdErrorOf } from '../services/errors.ts'
-import type { EtcdMember } from '../services/member.ts'
 import { minorVersion, version } from '../services/status.ts'
 import type { Gateway } from './gateway.ts'
 import type { Metrics } from './metrics.ts'
@@ -28,7 +28,7 @@ function plain(status: number, text: string): Page {
 
 /** The addresses for metrics have no gateway. */
 export function httpListener(
-  member: EtcdMember,
+  member: EtcdBackend,
   metrics: Metrics,
   gateway?: Gateway,
 ): (request: IncomingMessage, response: ServerResponse) => Promise<void> {
@@ -43,7 +43,7 @@ export function httpListener(
   }
 }
 
-async function pageAt(member: EtcdMember, path: string, query: URLSearchParams): Promise<Page> {
+async function pageAt(member: EtcdBackend, path: string, query: URLSearchParams): Promise<Page> {
   const [, name = '', check] = path.split('/')
   const checks = probes.get(name)
   if (checks !== undefined && (check === undefined || checks.includes(check))) {
@@ -69,7 +69,7 @@ async function pageAt(member: EtcdMember, path: string, query: URLSearchParams):
 }
 
 /** Returns why the cluster does not answer, or an empty text. */
-async function illness(member: EtcdMember): Promise<string> {
+async function illness(member: EtcdBackend): Promise<string> {
   if (member.leaderId === null) return 'RAFT NO LEADER'
   try {
     await member.confirm()
@@ -87,7 +87,7 @@ const probes: ReadonlyMap<string, readonly string[]> = new Map([
 ])
 
 async function probe(
-  member: EtcdMember,
+  member: EtcdBackend,
   checks: readonly string[],
   query: URLSearchParams,
 ): Promise<Page> {
@@ -104,7 +104,7 @@ async function probe(
 }
 
 /** Returns why a check fails, or an empty text. A server that answers can read its own data. */
-async function problemOf(member: EtcdMember, check: string): Promise<string> {
+async function problemOf(member: EtcdBackend, check: string): Promise<string> {
   if (check === 'linearizable_read') return illness(member)
   const isLearner = check === 'non_learner' && member.server.status().part !== 'voter'
   return isLearner ? 'this server has no vote' : ''

@@ -6,8 +6,8 @@ import { X509Certificate } from 'node:crypto'
 import { type CallCounts, Status } from '@kontiki/grpc'
 import type { ServerStatus } from 'kontiki'
 import type { Credentials } from 'kontiki/internal/transport'
+import type { EtcdBackend } from '../services/backend.ts'
 import { idOf } from '../services/ids.ts'
-import type { EtcdMember } from '../services/member.ts'
 
 /** What follows the name in a line, such as labels, and the value. */
 type Sample = readonly [suffix: string, value: number]
@@ -45,7 +45,7 @@ class Histogram {
 export type CountedCalls = Map<string, CallCounts>
 
 export class Metrics {
-  readonly #member: EtcdMember
+  readonly #member: EtcdBackend
   readonly #credentials: Credentials | null
   readonly #calls: CountedCalls
   /** As in etcd: 1 ms to 8 s. */
@@ -53,7 +53,7 @@ export class Metrics {
   /** By the ids of the other servers. */
   readonly #roundTrips = new Map<string, Histogram>()
 
-  constructor(member: EtcdMember, credentials: Credentials | null, calls: CountedCalls) {
+  constructor(member: EtcdBackend, credentials: Credentials | null, calls: CountedCalls) {
     this.#member = member
     this.#credentials = credentials
     this.#calls = calls
@@ -83,7 +83,7 @@ export class Metrics {
   }
 
   #measureRoundTrips(): void {
-    this.#member.guard.server?.member.transport.measureRoundTrips((id, durationMs) => {
+    this.#member.peers.measureRoundTrips((id, durationMs) => {
       // As in etcd: 0.1 ms to 3 s.
       const histogram = this.#roundTrips.get(id) ?? new Histogram(0.0001, 16)
       this.#roundTrips.set(id, histogram)
@@ -92,7 +92,7 @@ export class Metrics {
   }
 
   #histograms(): Table {
-    const peers = this.#member.guard.server?.member.transport.status ?? []
+    const peers = this.#member.peers.status
     const trips = peers.flatMap(({ id }) => {
       return this.#roundTrips.get(id)?.samples(`To="${idOf(id).toString(16)}"`) ?? []
     })
@@ -134,7 +134,7 @@ function raftGauges(status: ServerStatus): Table {
   }
 }
 
-function storeGauges({ machine }: EtcdMember): Table {
+function storeGauges({ machine }: EtcdBackend): Table {
   const stats = machine.describe()
   return {
     etcd_server_quota_backend_bytes: ['Maximum size of the store.', stats.quotaBytes],
@@ -159,7 +159,7 @@ function processGauges({ eventLoop }: ServerStatus): Table {
   }
 }
 
-function counters(member: EtcdMember, { eventLoop }: ServerStatus): Table {
+function counters(member: EtcdBackend, { eventLoop }: ServerStatus): Table {
   const { leaderChanges, failedProposals } = member
   const { user, system } = process.cpuUsage()
   return {
@@ -170,9 +170,8 @@ function counters(member: EtcdMember, { eventLoop }: ServerStatus): Table {
   }
 }
 
-function peerCounters({ guard }: EtcdMember): Table {
-  if (guard.server === null) return {}
-  const { counters } = guard.server.member.transport
+function peerCounters({ peers }: EtcdBackend): Table {
+  const { counters } = peers
   const dropped = counters.sendDroppedNotConnected + counters.sendDroppedQueueFull
   return {
     etcd_network_peer_sent_bytes_total: ['Messages of Raft to members.', counters.sentBytes],

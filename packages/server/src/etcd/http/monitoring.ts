@@ -8,9 +8,9 @@ import type { AddressInfo, Socket } from 'node:net'
 import type { ConnectionPlaces } from '@kontiki/grpc'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { credentialsOf, type TlsSetting } from 'kontiki/internal/library'
-import type { StoreMember } from 'kontiki/internal/store-api'
+import type { RunningStore } from 'kontiki/internal/store-api'
 import { defaultTcpListenerOptions, Places } from 'kontiki/internal/transport'
-import { EtcdMember } from '../services/member.ts'
+import { EtcdBackend } from '../services/backend.ts'
 import { httpListener } from './http.ts'
 import { type CountedCalls, Metrics } from './metrics.ts'
 
@@ -48,10 +48,10 @@ export function monitoringPlaces(): ConnectionPlaces {
 
 /** Serves until the member closes. Resolves with the port, or closes the member and rejects. */
 export async function serveMonitoring(
-  member: StoreMember,
+  member: RunningStore,
   { host, port, tls, calls, onError }: MonitoringSettings,
 ): Promise<number> {
-  const etcd = new EtcdMember(member, tls)
+  const etcd = new EtcdBackend(member, tls)
   const answer = httpListener(etcd, new Metrics(etcd, credentialsOf(tls, member.server.id), calls))
   const http = createServer((request, response) => {
     answer(request, response).catch((error: unknown) => {

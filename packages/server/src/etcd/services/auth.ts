@@ -13,17 +13,17 @@ import {
 } from 'kontiki/internal/store'
 import { newSecret } from 'kontiki/internal/store-api'
 import { encode, type Given, type Message, type MessageName } from '../protocol/messages.ts'
+import type { EtcdBackend, Methods } from './backend.ts'
 import { isBcrypt } from './bcrypt.ts'
 import { etcdError } from './errors.ts'
-import type { EtcdMember, Methods } from './member.ts'
 import type { Requester } from './requester.ts'
 
-export function authMethods(member: EtcdMember): Methods {
+export function authMethods(member: EtcdBackend): Methods {
   const methods = Object.entries({ ...questions(member), ...changes(member) })
   return Object.fromEntries(methods.map(([name, one]) => [`/etcdserverpb.Auth/${name}`, one]))
 }
 
-function questions(member: EtcdMember): Methods {
+function questions(member: EtcdBackend): Methods {
   const { access, passwords, tokens } = member.guard
   const confirmedHeader = async (): Promise<Uint8Array> => {
     await member.confirm()
@@ -75,7 +75,7 @@ function questions(member: EtcdMember): Methods {
 
 const everything: Permission = { type: 'readWrite', keys: everyKey }
 
-function changes(member: EtcdMember): Methods {
+function changes(member: EtcdBackend): Methods {
   const change = <Name extends MessageName>(
     name: Name,
     changeOf: (request: Message<Name>) => AccessChange | Promise<AccessChange>,
@@ -140,7 +140,7 @@ async function propose(by: Requester, change: AccessChange): Promise<number> {
 
 /** In place of a password, a client can send its hash: bcrypt in base64. */
 async function hashOf(
-  { guard }: EtcdMember,
+  { guard }: EtcdBackend,
   { password, hashedPassword }: Message<'AuthUserChangePasswordRequest'>,
 ): Promise<string> {
   if (password !== '' || hashedPassword === '') return guard.passwords.hash(password)

@@ -13,9 +13,9 @@ import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client
 import { type NextStep, takeSteps } from 'kontiki/internal/library'
 import type { AdminQuestion } from 'kontiki/internal/wire'
 import { encode, type Given } from '../protocol/messages.ts'
+import { type EtcdBackend, type Methods, waitBriefly } from './backend.ts'
 import { etcdError } from './errors.ts'
 import { idOf, nameOf, tagOf, wantsVote } from './ids.ts'
-import { type EtcdMember, type Methods, waitBriefly } from './member.ts'
 import type { Requester } from './requester.ts'
 
 export interface MembershipRules {
@@ -45,8 +45,8 @@ function refusal(name: keyof typeof refusals): GrpcError {
   return etcdError(code, text)
 }
 
-export function clusterMethods(member: EtcdMember, rules: MembershipRules): Methods {
-  member.guard.isPublic = (question) => isOfNewServer(member, question)
+export function clusterMethods(member: EtcdBackend, rules: MembershipRules): Methods {
+  member.guard.allow((question) => isOfNewServer(member, question))
   const changed = async (id: bigint, next: NextStep, call: Call, by: Requester) => {
     const members = await change(member, await by.admin('root'), next, call.signal)
     const details = { address: call.remoteAddress, member: BigInt.asUintN(64, id).toString(16) }
@@ -107,7 +107,7 @@ export function clusterMethods(member: EtcdMember, rules: MembershipRules): Meth
  * Whether a request is one that the server of an added member makes, before it can prove that it is
  * a member: it lists the members, and puts its name before its tag. Nothing else may change.
  */
-function isOfNewServer({ server, machine }: EtcdMember, question: AdminQuestion): boolean {
+function isOfNewServer({ server, machine }: EtcdBackend, question: AdminQuestion): boolean {
   const { voters, learners, addresses } = server.status()
   if (question.kind === 'members') {
     return learners.some((id) => nameOf(id) !== id && !machine.clientUrls.has(id))
@@ -132,7 +132,7 @@ function isOfNewServer({ server, machine }: EtcdMember, question: AdminQuestion)
 type ListedMember = Pick<Member, 'id' | 'address' | 'part'>
 
 /** Returns the members in the log of this server. */
-function knownMembers({ server }: EtcdMember): ListedMember[] {
+function knownMembers({ server }: EtcdBackend): ListedMember[] {
   const { voters, learners, addresses, configuredAddress } = server.status()
   return [...voters, ...learners].map((id) => {
     const address = (id === server.id ? configuredAddress : null) ?? addresses[id] ?? ''
@@ -144,18 +144,18 @@ function knownMembers({ server }: EtcdMember): ListedMember[] {
  * Clients expect the URLs of every member that is ready. A follower can have them in its log, and
  * learn only from the next heartbeat that they are committed.
  */
-async function waitForUrls({ server, machine }: EtcdMember): Promise<void> {
+async function waitForUrls({ server, machine }: EtcdBackend): Promise<void> {
   const { voters, learners, lastLogIndex, leaderId } = server.status()
   const isComplete = [...voters, ...learners].every((id) => machine.clientUrls.has(id))
   if (isComplete || leaderId === null) return
   await waitBriefly(() => server.status().lastApplied >= lastLogIndex)
 }
 
-function listOf(member: EtcdMember, listed: readonly ListedMember[]): Given<'MemberListResponse'> {
+function listOf(member: EtcdBackend, listed: readonly ListedMember[]): Given<'MemberListResponse'> {
   return { header: member.header(0), members: listed.map((one) => describe(member, one)) }
 }
 
-function describe(member: EtcdMember, listed: ListedMember): Given<'Member'> {
+function describe(member: EtcdBackend, listed: ListedMember): Given<'Member'> {
   return {
     ID: idOf(listed.id),
     name: nameOf(listed.id),
@@ -179,7 +179,7 @@ function addressOf(urls: readonly string[]): string {
 
 /** Carries out a change. Returns the members after it. */
 async function change(
-  { server, timeoutMs }: EtcdMember,
+  { server, timeoutMs }: EtcdBackend,
   admin: AdminSettings,
   next: NextStep,
   signal: AbortSignal,

@@ -10,16 +10,16 @@ import { withFirstOf } from 'kontiki/internal/library'
 import type { KeyRange, KeyValue, Operation } from 'kontiki/internal/store'
 import { exists, LockQueue, type Place } from 'kontiki/internal/store-api'
 import { encode, type Message } from '../protocol/messages.ts'
+import type { EtcdBackend, Methods } from './backend.ts'
 import { keyValueOf } from './key-values.ts'
 import { grantLease } from './leases.ts'
-import type { EtcdMember, Methods } from './member.ts'
 import type { Requester, ResultOf } from './requester.ts'
 
 /** The time to live of a lock without a lease of its client. */
 const ttlSeconds = 60
 const ttlMs = ttlSeconds * 1000
 
-export function electionMethods(member: EtcdMember): Methods {
+export function electionMethods(member: EtcdBackend): Methods {
   return {
     '/v3lockpb.Lock/Lock': member.unary('LockRequest', async ({ name, lease }, call, by) => {
       const candidacy = { name, lease, value: noBytes }
@@ -117,7 +117,7 @@ interface Winner extends Omit<Candidacy, 'value'> {
 
 /** Waits until a candidate wins. If it has no lease, this member keeps one for it until then. */
 async function win(
-  member: EtcdMember,
+  member: EtcdBackend,
   by: Requester,
   { name, value, lease }: Candidacy,
   signal: AbortSignal,

@@ -15,13 +15,13 @@ import type {
   TransactionRequest,
 } from 'kontiki/internal/store'
 import { decode, encode, type Given, type Message } from '../protocol/messages.ts'
+import type { EtcdBackend, Methods } from './backend.ts'
 import { etcdError, throwEtcdError } from './errors.ts'
-import type { EtcdMember, Methods } from './member.ts'
 import { Ranges } from './ranges.ts'
 import type { Requester, ResultOf } from './requester.ts'
 
 /** A request that changes something may have `requestBytesMax`. */
-export function keyValueMethods(member: EtcdMember, requestBytesMax: number): Methods {
+export function keyValueMethods(member: EtcdBackend, requestBytesMax: number): Methods {
   const ranges = new Ranges(member)
   return {
     '/etcdserverpb.KV/Range': member.unary('RangeRequest', async (request, call, by) => {
@@ -67,7 +67,7 @@ export function keyValueMethods(member: EtcdMember, requestBytesMax: number): Me
   }
 }
 
-async function put(member: EtcdMember, by: Requester, bytes: Uint8Array): Promise<Uint8Array> {
+async function put(member: EtcdBackend, by: Requester, bytes: Uint8Array): Promise<Uint8Array> {
   const request = putOf(decode('PutRequest', bytes))
   if (!request.withPrevious) return by.put(request)
   const result = await by.propose(request, 'put')
@@ -76,7 +76,7 @@ async function put(member: EtcdMember, by: Requester, bytes: Uint8Array): Promis
 
 /** A transaction that only reads does not go through the log. */
 async function transact(
-  member: EtcdMember,
+  member: EtcdBackend,
   by: Requester,
   request: Message<'TxnRequest'>,
 ): Promise<ResultOf<'transaction'>> {

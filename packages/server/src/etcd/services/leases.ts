@@ -3,13 +3,13 @@ import { StoreError } from 'kontiki'
 import type { StoreQuery } from 'kontiki/internal/store'
 import { randomLeaseId } from 'kontiki/internal/store-api'
 import { decode, encode } from '../protocol/messages.ts'
-import type { EtcdMember, Methods } from './member.ts'
+import type { EtcdBackend, Methods } from './backend.ts'
 import type { Requester, ResultOf } from './requester.ts'
 
 /** A lease lasts at least so many election timeouts, so that it survives an election. */
 const electionTimeouts = 1.5
 
-export function leaseMethods(member: EtcdMember): Methods {
+export function leaseMethods(member: EtcdBackend): Methods {
   return {
     '/etcdserverpb.Lease/LeaseGrant': member.unary('LeaseGrantRequest', async (request, _, by) => {
       const { revision, ID, TTL } = await grantLease(member, by, request.ID, request.TTL)
@@ -60,7 +60,7 @@ export function leaseMethods(member: EtcdMember): Methods {
 
 /** Grants a lease. An id of 0n selects a free one. */
 export async function grantLease(
-  member: EtcdMember,
+  member: EtcdBackend,
   by: Requester,
   id: bigint,
   ttlSeconds: number,
@@ -74,7 +74,7 @@ export async function grantLease(
 }
 
 /** Asks the leader for the time of a lease. Returns null if the lease does not exist. */
-async function timeOf({ itself }: EtcdMember, leaseId: bigint): Promise<ResultOf<'lease'> | null> {
+async function timeOf({ itself }: EtcdBackend, leaseId: bigint): Promise<ResultOf<'lease'> | null> {
   try {
     return await find(itself, { kind: 'lease', leaseId, withoutKeys: true })
   } catch (error) {
@@ -86,7 +86,7 @@ async function timeOf({ itself }: EtcdMember, leaseId: bigint): Promise<ResultOf
 
 /** Reads the keys of a lease from this member, because they may not fit into a message. */
 async function keysOf(
-  member: EtcdMember,
+  member: EtcdBackend,
   by: Requester,
   leaseId: bigint,
 ): Promise<readonly Uint8Array[]> {

@@ -9,8 +9,8 @@ import { StoreError } from 'kontiki'
 import { concatBytes, noBytes } from 'kontiki/internal/base/bytes.js'
 import { isPlainRange, type KeyValue, type RangeRequest } from 'kontiki/internal/store'
 import { encode } from '../protocol/messages.ts'
+import type { EtcdBackend } from './backend.ts'
 import { keyValueOf, rangeResponse } from './key-values.ts'
-import type { EtcdMember } from './member.ts'
 import type { Requester, ResultOf } from './requester.ts'
 
 /** The most keys that are read in one turn. */
@@ -20,11 +20,11 @@ const keysMax = 1000
 const bytesMax = 1024 * 1024
 
 export class Ranges {
-  readonly #member: EtcdMember
+  readonly #member: EtcdBackend
   /** The last long range. They are read one after the other, so that they need less memory. */
   #last: Promise<unknown> = Promise.resolve()
 
-  constructor(member: EtcdMember) {
+  constructor(member: EtcdBackend) {
     this.#member = member
   }
 

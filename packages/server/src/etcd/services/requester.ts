@@ -11,8 +11,8 @@ import {
   type StoreResult,
 } from 'kontiki/internal/store'
 import type { PutCaller, StoreConnection } from 'kontiki/internal/store-api'
+import type { EtcdBackend } from './backend.ts'
 import { etcdErrorOf } from './errors.ts'
-import type { EtcdMember } from './member.ts'
 
 type Success = Exclude<StoreResult, { readonly kind: 'error' }>
 
@@ -34,10 +34,10 @@ export class Requester {
   /** The name of the user; '' if there is none. */
   readonly name: string
   readonly store: StoreConnection
-  readonly #member: EtcdMember
+  readonly #member: EtcdBackend
   readonly proposeSettings: ProposeSettings
 
-  constructor(member: EtcdMember, principal: Principal, store: StoreConnection) {
+  constructor(member: EtcdBackend, principal: Principal, store: StoreConnection) {
     this.principal = principal
     this.name = principal.kind === 'user' ? principal.name : ''
     this.store = store
@@ -90,12 +90,12 @@ export class Requester {
 }
 
 class WaitingPut implements PutCaller {
-  readonly #member: EtcdMember
+  readonly #member: EtcdBackend
   readonly #respond: (response: Uint8Array) => void
   readonly #fail: (error: unknown) => void
 
   constructor(
-    member: EtcdMember,
+    member: EtcdBackend,
     respond: (response: Uint8Array) => void,
     fail: (error: unknown) => void,
   ) {

@@ -5,10 +5,10 @@ import { crc32 } from 'node:zlib'
 import { type Call, GrpcError, type ServerStreamingCall, Status } from '@kontiki/grpc'
 import { openAdmin, StoreError } from 'kontiki'
 import { decode, encode, type Message } from '../protocol/messages.ts'
+import type { EtcdBackend, Methods } from './backend.ts'
 import { etcdError } from './errors.ts'
 import { idOf } from './ids.ts'
 import { keyValueOf } from './key-values.ts'
-import type { EtcdMember, Methods } from './member.ts'
 import type { Requester } from './requester.ts'
 import { sendSnapshot } from './snapshots.ts'
 
@@ -37,7 +37,7 @@ function connectionMethods(): Methods {
   }
 }
 
-export function statusMethods(member: EtcdMember): Methods {
+export function statusMethods(member: EtcdBackend): Methods {
   return {
     ...connectionMethods(),
     '/etcdserverpb.Maintenance/Status': member.unary('StatusRequest', async () => {
@@ -107,7 +107,7 @@ export function statusMethods(member: EtcdMember): Methods {
 }
 
 async function sendBackup(
-  member: EtcdMember,
+  member: EtcdBackend,
   call: ServerStreamingCall,
   by: Requester,
 ): Promise<void> {
@@ -124,7 +124,7 @@ const notLoaded =
  * Resolves when this member has every completed change. Without a majority, the data that it has
  * applied is enough, because etcd's recovery relies on that.
  */
-async function requireNewestData(member: EtcdMember): Promise<void> {
+async function requireNewestData(member: EtcdBackend): Promise<void> {
   const isLoaded = (): boolean => !member.isReplaying && member.server.status().lastApplied > 0
   if (member.leaderId === null && isLoaded()) return
   try {
@@ -138,7 +138,7 @@ async function requireNewestData(member: EtcdMember): Promise<void> {
 
 /** Resolves when the server with this id is the leader. */
 async function moveLeader(
-  { server, guard }: EtcdMember,
+  { server, guard }: EtcdBackend,
   id: bigint,
   { signal, remoteAddress: address }: Call,
   by: Requester,
@@ -178,7 +178,7 @@ const noSpaceAlarm = 1
 const anyAlarm = 0
 
 /** Returns the alarm of the cluster as one of the leader, because etcd has alarms of members. */
-function alarmOf({ leaderId, server }: EtcdMember) {
+function alarmOf({ leaderId, server }: EtcdBackend) {
   return { memberID: idOf(leaderId ?? server.id), alarm: noSpaceAlarm }
 }
 
@@ -189,7 +189,7 @@ const hashedMax = 1000
  * Returns a checksum of the history up to a revision. It is equal on all members that have the same
  * last compaction, but it is not that of etcd.
  */
-async function hashOf({ machine }: EtcdMember, revision: number): Promise<number> {
+async function hashOf({ machine }: EtcdBackend, revision: number): Promise<number> {
   const { records, revision: current, compactRevision } = machine.watches
   if (revision > current) throw new StoreError('futureRevision')
   if (revision < compactRevision) throw new StoreError('compacted')

@@ -15,14 +15,14 @@ import {
   wholeRange,
 } from 'kontiki/internal/store'
 import { decode, encode, type Given, type Message } from '../protocol/messages.ts'
+import type { EtcdBackend, Methods } from './backend.ts'
 import { etcdErrorOf } from './errors.ts'
 import { keysOf, keyValueOf } from './key-values.ts'
-import type { EtcdMember, Methods } from './member.ts'
 import type { Requester } from './requester.ts'
 
 /** An idle watch reports its progress at this interval, if the client asks for that. */
 export function watchMethods(
-  member: EtcdMember,
+  member: EtcdBackend,
   progressMs: number,
   watchesMax: number = defaultWatchesMax,
 ): Methods {
@@ -88,7 +88,7 @@ interface OpenWatch {
 }
 
 class WatchStream {
-  readonly #member: EtcdMember
+  readonly #member: EtcdBackend
   readonly #call: BidirectionalCall
   readonly #by: () => Requester
   readonly #progressMs: number
@@ -100,7 +100,7 @@ class WatchStream {
   #nextId = 0
 
   constructor(
-    member: EtcdMember,
+    member: EtcdBackend,
     call: BidirectionalCall,
     by: () => Requester,
     progressMs: number,

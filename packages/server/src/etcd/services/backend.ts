@@ -16,7 +16,7 @@ import {
 import { type AdminSettings, KontikiError, type TlsSetting } from 'kontiki'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
 import { anonymous, clusterMember, type StoreMachine, wholeWatch } from 'kontiki/internal/store'
-import type { ByteServer, StoreMember } from 'kontiki/internal/store-api'
+import type { ByteServer, RunningStore } from 'kontiki/internal/store-api'
 import { certifiedUser, type StoreGuard } from 'kontiki/internal/store-api'
 import { putVarint, varintLength } from 'kontiki/internal/wire'
 import { decode, encode, type Message, type MessageName } from '../protocol/messages.ts'
@@ -66,12 +66,14 @@ const revisionTag = 0x18
 const electionTimeouts = 3
 
 /** The cluster's member that serves the API. */
-export class EtcdMember {
+export class EtcdBackend {
   readonly server: ByteServer
   readonly machine: StoreMachine
   /** The time after which a request fails if the cluster does not answer. */
   readonly timeoutMs: number
   readonly guard: StoreGuard
+  readonly peers: RunningStore['peers']
+  readonly #operationsMax: number | undefined
   /** Makes the requests of this member, which are always allowed. */
   readonly itself: Requester
   readonly #anonymous: Requester
@@ -80,7 +82,7 @@ export class EtcdMember {
   /** How requests for administration reach the cluster. */
   readonly admin: AdminSettings
   readonly scheme: 'http' | 'https'
-  readonly #member: StoreMember
+  readonly #member: RunningStore
   /** How often this member has got to know a new leader. */
   leaderChanges = 0
   #clientUrls: readonly string[] = []
@@ -98,7 +100,7 @@ export class EtcdMember {
   /** The end of the log at the start; 0 once it is applied. */
   #replayIndex: number
 
-  constructor(member: StoreMember, tls?: TlsSetting) {
+  constructor(member: RunningStore, tls?: TlsSetting, operationsMax?: number) {
     const { server, machine } = member
     this.admin = { servers: server.address, tls }
     this.scheme = tls === undefined ? 'http' : 'https'
@@ -109,8 +111,10 @@ export class EtcdMember {
     this.#replayIndex = lastLogIndex
     this.timeoutMs = waitingMs + 2 * electionTimeoutMs[0]
     this.guard = member.guard
+    this.peers = member.peers
+    this.#operationsMax = operationsMax
     this.itself = new Requester(this, clusterMember, member)
-    this.#anonymous = new Requester(this, anonymous, member.actingFor(anonymous))
+    this.#anonymous = new Requester(this, anonymous, member.actingFor(anonymous, operationsMax))
     this.#leaderId = leaderId
     this.#term = term
     server.on('leader', (event) => this.#leaderChanged(event.leaderId))
@@ -278,7 +282,7 @@ export class EtcdMember {
     const known = this.#requesters.get(key)
     if (known !== undefined) return known
     if (this.#requesters.size >= requestersMax) this.#requesters.clear()
-    const requester = new Requester(this, user, this.#member.actingFor(user))
+    const requester = new Requester(this, user, this.#member.actingFor(user, this.#operationsMax))
     this.#requesters.set(key, requester)
     return requester
   }
@@ -338,7 +342,7 @@ export class EtcdMember {
       // A compaction has no revision of its own.
       while (this.machine.watches.compactRevision < compactRevision) await this.#compacted()
       if (this.machine.access.revision >= accessRevision) return
-      if (!(await this.#member.hasUsersOf(accessRevision, this.timeoutMs))) throw notApplied()
+      if (!(await this.guard.hasUsersOf(accessRevision, this.timeoutMs))) throw notApplied()
     })
     return this.#confirmation
   }

@@ -1,0 +1,39 @@
+/** The sender of the requests that a member makes itself. */
+import { bytesEqual } from '../base/bytes.ts'
+import { KontikiError } from '../client/index.ts'
+import type { ByteClient } from '../library/index.ts'
+import {
+  type AccessControl,
+  clusterMember,
+  encodeStoreResult,
+  hasPrincipal,
+  PrincipalPrefix,
+} from '../store/index.ts'
+
+const memberPrefix = new PrincipalPrefix(clusterMember)
+
+const needsSender = encodeStoreResult({ kind: 'error', code: 'userEmpty' })
+
+/**
+ * Names the member as the sender if there is access control. A server that is behind learns that
+ * from a refusal, and repeats the request.
+ */
+export function asMember(server: ByteClient, access: AccessControl): ByteClient {
+  type Send = (request: Uint8Array) => Promise<Uint8Array>
+  const named = (request: Uint8Array, send: Send): Promise<Uint8Array> => {
+    return send(memberPrefix.before(request)).then((result) => {
+      if (!hasPrincipal(result) || memberPrefix.begins(result)) return result
+      throw new KontikiError('SESSION_EXPIRED', 'unknown', 'a user has used the session')
+    })
+  }
+  const sent = (request: Uint8Array, send: Send): Promise<Uint8Array> => {
+    if (access.isEnabled) return named(request, send)
+    return send(request).then((result) => {
+      return bytesEqual(result, needsSender) ? named(request, send) : result
+    })
+  }
+  return {
+    propose: (command, settings) => sent(command, (bytes) => server.propose(bytes, settings)),
+    query: (query, settings) => sent(query, (bytes) => server.query(bytes, settings)),
+  }
+}
