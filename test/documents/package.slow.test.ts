@@ -220,10 +220,10 @@ describe('a program that embeds Kontiki', () => {
     expect(readdirSync(join(cwd, 'seats')).sort()).toEqual(['a', 'b', 'c'])
   })
 
-  test('passes the README’s test, and fails with an incorrect state machine', async () => {
+  test('passes the guide’s test, and fails with an incorrect state machine', async () => {
     const machine = /import .*?\n\}\)\n/s.exec(codeBelow('Quick start', 'js'))?.[0]
     if (machine === undefined) throw new Error('the quick start has no state machine')
-    const check = codeBelow('Test your state machine', 'js')
+    const check = codeBelow('A complete test', 'js', 'docs/guide/testing.md')
     const cwd = join(folder, 'user')
     writeFileSync(join(cwd, 'right.mjs'), machine + check)
     const options = { cwd, timeout: 150_000 }
