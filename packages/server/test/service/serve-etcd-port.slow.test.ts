@@ -117,14 +117,14 @@ test('a member stays open if another program binds the port at the last moment',
   expect(member.server.status().role).not.toBe('stopped')
 })
 
-test('the port stays free with --etcd-listen off', async () => {
-  const run = await store.startIn(byDefault, 'a', '--etcd-listen', 'off')
+test.each(['off', 'false'])('the port stays free with --etcd-listen %s', async (value) => {
+  const run = await store.startIn(byDefault, 'a', '--etcd-listen', value)
   await expectToWork()
   expect([await isFree(), linesAboutEtcd(run)]).toEqual([true, []])
 })
 
-test('the error for --etcd-listen false names the value off', async () => {
-  const ended = await store.run(store.serveArguments('a', '--etcd-listen', 'false'))
+test('the error for an invalid --etcd-listen names the value off', async () => {
+  const ended = await store.run(store.serveArguments('a', '--etcd-listen', 'none'))
   expect([ended.status, ended.stderr]).toEqual([2, expect.stringContaining('host:port, or off')])
 })
 
