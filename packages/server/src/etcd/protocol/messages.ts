@@ -9,6 +9,7 @@ import { GrpcError, Status } from '@kontiki/grpc'
 import { ByteReader } from 'kontiki/internal/base/byte-reader.js'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
+import { Slab } from 'kontiki/internal/base/slab.js'
 
 /** The types of fields that are not messages. */
 interface Scalars {
@@ -507,10 +508,13 @@ function planOf(table: Readonly<Record<string, readonly [number, string, 'repeat
 }
 
 export function encode<Name extends MessageName>(name: Name, message: Given<Name>): Uint8Array {
-  return encodeFields(name, message)
+  return writeFields(name, message).finish()
 }
 
-function encodeFields(name: string, message: Fields): Uint8Array {
+/** Memory for inner messages, which are copied into the outer one at once. */
+const inner = new Slab()
+
+function writeFields(name: string, message: Fields): ByteWriter {
   const writer = new ByteWriter()
   for (const field of (plans.get(name) as Plan).fields) {
     const value = message[field.name]
@@ -519,7 +523,7 @@ function encodeFields(name: string, message: Fields): Uint8Array {
       for (const item of value as readonly unknown[]) writeField(writer, field, item)
     } else if (!isNothing(field, value)) writeField(writer, field, value)
   }
-  return writer.finish()
+  return writer
 }
 
 /** Whether a field has the value of a missing one, and is left out. An empty message is sent. */
@@ -534,7 +538,8 @@ function writeField(writer: ByteWriter, { tag, type }: Field, value: unknown): v
   else if (type === 'flag') writer.byte(value === true ? 1 : 0)
   else if (type === 'id') writeInteger(writer, value as bigint)
   else if (type !== 'number') {
-    writer.bytes(value instanceof Uint8Array ? value : encodeFields(type, value as Fields))
+    const isEncoded = value instanceof Uint8Array
+    writer.bytes(isEncoded ? value : writeFields(type, value as Fields).finishIn(inner))
   } else if ((value as number) >= 0) writer.number(value as number)
   else writeInteger(writer, BigInt(value as number))
 }
