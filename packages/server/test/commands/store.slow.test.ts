@@ -94,6 +94,66 @@ describe('a store of three', () => {
     expect((await kv(store, 'delete', 'lock')).status).toBe(3)
   })
 
+  test('calls a revision a revision, and keeps the former names', async () => {
+    const json = async (...args: string[]) =>
+      JSON.parse((await kv(store, ...args, '--json')).stdout)
+    const first = (await json('put', 'rev', 'a')).modRevision
+    expect(await json('put', 'rev', 'b', '--expect-revision', String(first))).toEqual({
+      ...{ kind: 'changed', key: 'rev', version: 2, createRevision: first, modRevision: first + 1 },
+      ...{ createIndex: first, modificationIndex: first + 1 },
+    })
+    expect((await kv(store, 'delete', 'rev', '--expect-revision', String(first))).status).toBe(3)
+    const conditions = [
+      { key: 'rev', modRevision: first + 1 },
+      { key: 'rev', index: first + 1 },
+    ]
+    const removal = JSON.stringify({ if: conditions, do: [{ delete: 'rev' }] })
+    const last = first + 2
+    expect(await json('txn', removal)).toMatchObject({
+      succeeded: true,
+      revision: last,
+      index: last,
+    })
+    const watch = store.workplace.start(
+      ['kv', 'watch', 'rev', '--json', '--from-revision', String(last)],
+      { KONTIKI_SERVERS: store.list },
+    )
+    await waitFor('the deletion', () => watch.stdout.endsWith('\n'))
+    await watch.kill()
+    expect(JSON.parse(watch.stdout)).toMatchObject({ modRevision: last, modificationIndex: last })
+  })
+
+  test('prints the word revision on a terminal', async () => {
+    const preload = 'data:text/javascript,process.stdout.isTTY=process.stderr.isTTY=true'
+    const onTerminal = (...args: string[]) =>
+      store.run(args, '', { NODE_OPTIONS: `--import=${preload}` })
+    const put = ['kv', 'put', 'seen', 'a', '--expect-revision', '0']
+    expect((await onTerminal(...put)).stdout).toMatch(/^version 1 revision \d+\n$/)
+    expect((await onTerminal(...put)).stderr).toMatch(/seen has version 1 revision \d+;/)
+  })
+
+  test('deletes by prefix, and all keys only with --allow-empty', async () => {
+    const puts = ['d', 'd/1', 'd/2', 'd0', 'e/1'].map((key) => ({ put: key, value: '' }))
+    await kv(store, 'txn', JSON.stringify({ do: puts }))
+    expect(await kv(store, 'delete', '', '--prefix')).toMatchObject({
+      status: 2,
+      stderr: expect.stringContaining('an empty prefix would delete all keys'),
+    })
+    expect(await kv(store, 'delete', 'd/', '--prefix')).toMatchObject(done('deleted 2 keys\n'))
+    expect(await kv(store, 'delete', 'd/', '--prefix')).toMatchObject(done('deleted 0 keys\n'))
+    expect(await kv(store, 'delete', '--prefix', 'e/')).toMatchObject(done('deleted 1 key\n'))
+    const left = (await kv(store, 'list', '--keys-only')).stdout.trimEnd().split('\n')
+    expect(left).toEqual(expect.arrayContaining(['d', 'd0']))
+    const { stdout } = await kv(store, 'delete', '', '--prefix', '--allow-empty', '--json')
+    expect(JSON.parse(stdout)).toEqual({
+      kind: 'deleted',
+      prefix: '',
+      deleted: left.length,
+      revision: expect.any(Number),
+    })
+    expect(await kv(store, 'list')).toMatchObject(done(''))
+  })
+
   test('counts and appends', async () => {
     expect((await kv(store, 'incr', 'hits')).stdout).toBe('1\n')
     expect((await kv(store, 'incr', 'hits', '41')).stdout).toBe('42\n')
@@ -253,6 +313,10 @@ describe('a store of three', () => {
       2,
       /^kontiki: only the new value can be read from standard input\n.*\n$/,
     ],
+    [['put', 'k', 'v', '--expect-revision', '1', '--expect-index', '2'], 2, /cannot be used with/],
+    [['delete', 'k', '--prefix', '--expect-revision', '1'], 2, /cannot be used with/],
+    [['delete', 'k', '--allow-empty'], 2, /--allow-empty needs --prefix/],
+    [['delete', 'key', 'space', '--prefix'], 2, /too many arguments/],
     [['incr', 'k', '1.5'], 2, /It must be a whole number/],
     [['get', 'k', '--consistency', 'strong'], 2, /Allowed choices are linearizable, lease, stale/],
     [['get', 'k', '--timeout', 'soon'], 2, /It must be a time such as 5s or 250ms/],

@@ -17,12 +17,15 @@ import {
   list,
   put,
   remove,
+  removePrefix,
   type WatchOptions,
   watch,
 } from './operations.ts'
 import { base, type KvReply, type KvSettings, run, say } from './run.ts'
 import { parseTransaction, transact } from './transaction.ts'
 import { readValue } from './values.ts'
+
+const anyCount = wholeNumber(0, Number.MAX_SAFE_INTEGER)
 
 const valueArgument = 'the value, or - to read it from standard input'
 
@@ -65,11 +68,8 @@ function readCommands(): Command[] {
     base('watch', 'Prints each change of a key, one per line, until it is interrupted.', false)
       .argument('<key>')
       .option('--prefix', 'watch all keys that begin with this one')
-      .addOption(
-        new Option('--from-index <number>', 'begin with an earlier change').argParser(
-          wholeNumber(0, Number.MAX_SAFE_INTEGER),
-        ),
-      )
+      .option('--from-revision <number>', 'begin with an earlier change', anyCount)
+      .addOption(formerOption('--from-index <number>').conflicts('fromRevision'))
       .action((key, given: KvSettings & WatchOptions) =>
         run(given, 'watch', key, false, (context) => watch(context, key, given)),
       ),
@@ -102,11 +102,7 @@ function changeCommands(): Command[] {
           return compareAndSet(context, key, before, after)
         })
       }),
-    expecting(base('delete', 'Removes a key.')) //
-      .argument('<key>')
-      .action((key, given: KvSettings & KeyExpectation) =>
-        run(given, 'delete', key, true, (context) => remove(context, key, given)),
-      ),
+    deleteCommand(),
     base('incr', 'Adds to the number in a key, and prints the sum.')
       .argument('<key>')
       .argument('[by]', 'the number to add', integer, 1)
@@ -124,6 +120,27 @@ function changeCommands(): Command[] {
   ]
 }
 
+function deleteCommand(): Command {
+  type Flags = KvSettings & KeyExpectation & { prefix?: true; allowEmpty?: true }
+  return expecting(base('delete', 'Removes a key, or all keys with a prefix.'))
+    .argument('<key>')
+    .addOption(
+      new Option('--prefix', 'remove all keys that begin with this one, and print their number') //
+        .conflicts(['expectVersion', 'expectRevision', 'expectIndex']),
+    )
+    .option('--allow-empty', 'with --prefix: accept an empty prefix, which removes all keys')
+    .action((key, given: Flags, command: Command) => {
+      if (given.allowEmpty && !given.prefix) command.error('error: --allow-empty needs --prefix')
+      // An unset variable in a script must not empty the store.
+      if (given.prefix && key === '' && !given.allowEmpty) {
+        command.error('error: an empty prefix would delete all keys; add --allow-empty to do that')
+      }
+      return run(given, 'delete', key, true, (context) => {
+        return given.prefix ? removePrefix(context, key) : remove(context, key, given)
+      })
+    })
+}
+
 /** The transaction has the form of `store.transaction`, in JSON. */
 function transactionCommand(): Command {
   return base('txn', 'Carries out several operations at once, if all conditions hold.')
@@ -135,9 +152,9 @@ Example:
   kontiki kv txn '{ "if": [{ "key": "seat", "version": 0 }],
                     "do": [{ "put": "seat", "value": "Ada" }, { "delete": "free/seat" }],
                     "else": [{ "get": "seat" }] }'
-A condition has the version, the index or the value of a key. Version 0 means that the key does not
-exist. { "delete": { "prefix": "free/" } } deletes all keys with a prefix. If the conditions do not
-hold, the exit status is 3.`,
+A condition has the "version", the "modRevision" or the "value" of a key. Version 0 means that the
+key does not exist. { "delete": { "prefix": "free/" } } deletes all keys with a prefix. If the
+conditions do not hold, the exit status is 3.`,
     )
     .action((text, given: KvSettings) =>
       run(given, 'txn', '', true, async (context) => {
@@ -162,22 +179,26 @@ function reading(name: string, what: string): Command {
 }
 
 function expecting(command: Command): Command {
-  const number = wholeNumber(0, Number.MAX_SAFE_INTEGER)
   return command
     .addOption(
       new Option(
         '--expect-version <number>',
         'only if the key has this version; 0: if it does not exist',
       )
-        .argParser(number)
-        .conflicts('expectIndex'),
+        .argParser(anyCount)
+        .conflicts(['expectRevision', 'expectIndex']),
     )
-    .addOption(
-      new Option(
-        '--expect-index <number>',
-        'only if the change with this index was its last; 0: if it does not exist',
-      ).argParser(number),
+    .option(
+      '--expect-revision <number>',
+      'only if its last change has this revision; 0: if it does not exist',
+      anyCount,
     )
+    .addOption(formerOption('--expect-index <number>').conflicts('expectRevision'))
+}
+
+/** Creates a hidden option with the former name of a revision. */
+function formerOption(flags: string): Option {
+  return new Option(flags).argParser(anyCount).hideHelp()
 }
 
 function integer(text: string): number {

@@ -1,5 +1,10 @@
-/** The operations on keys. Each one calls the store and formats the result. */
+/**
+ * The operations on keys. Each one calls the store and formats the result. Earlier releases call a
+ * revision an index. That name stays where scripts use it: in flags, in pipes, and in JSON.
+ */
+
 import type { Consistency, StoreChange, StoreEntry } from 'kontiki'
+import { counted } from 'kontiki/internal/base/counted.js'
 import {
   type Condition,
   type KeyRange,
@@ -17,6 +22,7 @@ export const defaultLimit = 1000
 
 export interface KeyExpectation {
   readonly expectVersion?: number
+  readonly expectRevision?: number
   readonly expectIndex?: number
 }
 
@@ -29,6 +35,7 @@ export interface ListOptions {
 
 export interface WatchOptions {
   readonly prefix?: true
+  readonly fromRevision?: number
   readonly fromIndex?: number
 }
 
@@ -91,9 +98,9 @@ export function listLine(
 export async function watch(
   { store, encoding, isJson, signal }: OperationContext,
   key: string,
-  { prefix, fromIndex }: WatchOptions,
+  { prefix, fromIndex, fromRevision = fromIndex }: WatchOptions,
 ): Promise<never> {
-  const from = fromIndex === undefined ? {} : { fromRevision: fromIndex }
+  const from = fromRevision === undefined ? {} : { fromRevision }
   const changes = store.watch(prefix === true ? { prefix: key } : key, { signal, ...from })
   for await (const change of changes) {
     if (isJson) printLines([JSON.stringify(changeJson(change, encoding))])
@@ -109,7 +116,8 @@ function changeLine(change: StoreChange<Uint8Array>, encoding: Encoding): string
 
 function changeJson(change: StoreChange<Uint8Array>, encoding: Encoding): object {
   if (change.kind === 'put') return { kind: 'put', ...entryJson(change.entry, encoding) }
-  return { kind: 'delete', key: change.key, modificationIndex: change.revision }
+  const { key, revision } = change
+  return { kind: 'delete', key, modificationIndex: revision, modRevision: revision }
 }
 
 export async function put(
@@ -181,6 +189,20 @@ export async function remove(
   return result.entry === null ? absent(key) : done('deleted\n', { kind: 'deleted', key })
 }
 
+/** Deletes all keys with a prefix in one revision. It is no failure if there are none. */
+export async function removePrefix(
+  { store, settings }: OperationContext,
+  prefix: string,
+): Promise<KvReply> {
+  const { deleted, revision } = await store.delete({ prefix }, settings())
+  return done(`deleted ${counted(deleted, 'key')}\n`, {
+    kind: 'deleted',
+    prefix,
+    deleted,
+    revision,
+  })
+}
+
 /** The result of a change: the key after a put, but before a deletion; null if it did not exist. */
 interface Changed {
   readonly succeeded: boolean
@@ -219,7 +241,7 @@ async function update(
   let before = await context.store.get(key, context.settings())
   for (;;) {
     const value = changeOf(before?.value ?? null)
-    const isUnchanged = conditionsOf(key, { expectIndex: before?.modRevision ?? 0 })
+    const isUnchanged = conditionsOf(key, { expectRevision: before?.modRevision ?? 0 })
     const change = putOf(bytesOf(key), value, before === null ? 0n : null)
     const { succeeded, entry } = await changeIf(context, key, isUnchanged, change)
     if (succeeded && entry !== null) return entry
@@ -231,14 +253,15 @@ function keyRange(key: string): KeyRange {
   return { kind: 'key', key: bytesOf(key) }
 }
 
-function conditionsOf(key: string, { expectVersion, expectIndex }: KeyExpectation): Condition[] {
+function conditionsOf(key: string, expected: KeyExpectation): Condition[] {
+  const { expectVersion, expectIndex, expectRevision = expectIndex } = expected
   const common = { keys: keyRange(key), comparison: 'equal' } as const
   if (expectVersion !== undefined) {
     return [{ ...common, target: 'version', operand: expectVersion }]
   }
-  return expectIndex === undefined
+  return expectRevision === undefined
     ? []
-    : [{ ...common, target: 'modRevision', operand: expectIndex }]
+    : [{ ...common, target: 'modRevision', operand: expectRevision }]
 }
 
 function entryOf({ key, ...entry }: KeyValue): StoreEntry<Uint8Array> {
@@ -247,15 +270,22 @@ function entryOf({ key, ...entry }: KeyValue): StoreEntry<Uint8Array> {
 
 function changed(key: string, { succeeded, entry }: Changed): KvReply {
   if (!succeeded || entry === null) return conflict(key, entry)
-  return done(`${revisionText(entry)}\n`, { kind: 'changed', key, ...revisionsOf(entry) })
+  return done(`${revisionText(entry, process.stdout)}\n`, {
+    kind: 'changed',
+    key,
+    ...revisionsOf(entry),
+  })
 }
 
-function revisionText({ version, modRevision }: StoreEntry<Uint8Array>): string {
-  return `version ${version} index ${modRevision}`
+function revisionText(
+  { version, modRevision }: StoreEntry<Uint8Array>,
+  output: NodeJS.WriteStream,
+): string {
+  return `version ${version} ${output.isTTY ? 'revision' : 'index'} ${modRevision}`
 }
 
 function conflict(key: string, entry: StoreEntry<Uint8Array> | null): KvReply {
-  const found = entry === null ? 'does not exist' : `has ${revisionText(entry)}`
+  const found = entry === null ? 'does not exist' : `has ${revisionText(entry, process.stderr)}`
   const complaint = `conflict: ${key} ${found}; nothing was changed`
   const current = entry === null ? null : revisionsOf(entry)
   return { output: '', json: { kind: 'conflict', key, current }, complaint }
@@ -266,7 +296,8 @@ function absent(key: string): KvReply {
 }
 
 function revisionsOf({ version, createRevision, modRevision }: StoreEntry<Uint8Array>): object {
-  return { version, createIndex: createRevision, modificationIndex: modRevision }
+  const former = { createIndex: createRevision, modificationIndex: modRevision }
+  return { version, ...former, createRevision, modRevision }
 }
 
 function keyJson(entry: StoreEntry<Uint8Array>): object {

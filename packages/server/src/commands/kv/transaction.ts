@@ -21,7 +21,7 @@ export async function transact(
   const json = entries.map((entry) => (entry === null ? null : entryJson(entry, encoding)))
   return {
     output: found.map((entry) => listLine(entry, encoding, false)).join(''),
-    json: { kind: 'transaction', succeeded, index: revision, entries: json },
+    json: { kind: 'transaction', succeeded, index: revision, entries: json, revision },
     complaint: succeeded ? null : 'the conditions do not hold',
   }
 }
@@ -49,15 +49,15 @@ export function parseTransaction(bytes: Uint8Array, encoding: Encoding): Transac
 }
 
 function parseCondition(item: unknown, encoding: Encoding): StoreCondition<Uint8Array> {
-  const { key, version, index, value } = fieldsOf(item, 'a condition', [
-    ...['key', 'version', 'index', 'value'],
-  ])
+  const given = fieldsOf(item, 'a condition', ['key', 'version', 'modRevision', 'value', 'index'])
+  // "index" is the former name.
+  const { key, version, index, modRevision = index, value } = given
   if (typeof key === 'string') {
     if (typeof version === 'number') return { key, version }
-    if (typeof index === 'number') return { key, modRevision: index }
+    if (typeof modRevision === 'number') return { key, modRevision }
     if (typeof value === 'string') return { key, value: decode(value, encoding) }
   }
-  throw new ValueError('a condition needs a "key", and its "version", "index" or "value"')
+  throw new ValueError('a condition needs a "key", and its "version", "modRevision" or "value"')
 }
 
 function parseOperation(item: unknown, encoding: Encoding): StoreOperation<Uint8Array> {
