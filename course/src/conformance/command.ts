@@ -2,6 +2,7 @@
  * `kontiki conformance`: tests an implementation of the course project, and reports the rules that
  * it breaks.
  */
+
 import { mkdtempSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -11,6 +12,7 @@ import { type Paint, paintFor } from '@kontiki/server/internal/cli/output.js'
 import { interruption } from '@kontiki/server/internal/cli/signals.js'
 import type { FolderFlags } from '@kontiki/testing/internal/torture'
 import { Command, InvalidArgumentError } from 'commander'
+import { counted } from 'kontiki/internal/base/counted.js'
 import { type Check, checks } from './checks.ts'
 import { type ClusterResult, runCluster } from './cluster.ts'
 import { Blame, Inconclusive, type Rule, readRules } from './rules.ts'
@@ -117,8 +119,8 @@ function clusterLines(cluster: ClusterResult, paint: Paint): string[] {
   const { datagrams, dropped, repeated, detours } = cluster
   return [
     '',
-    `${servers} servers, seed ${seed}: ${commands} commands, ${suspensions} suspensions, ` +
-      `${lines} lines in the log files;`,
+    `${counted(servers, 'server')}, seed ${seed}: ${counted(commands, 'command')}, ` +
+      `${counted(suspensions, 'suspension')}, ${counted(lines, 'line')} in the log files;`,
     `${datagrams} datagrams, ${dropped} dropped, ${repeated} repeated, ${detours} overtaken`,
     ...blames.map(({ rule, message }) => `${paint('red', 'FAIL ')}  ${rule.padEnd(4)}${message}`),
   ]

@@ -6,6 +6,7 @@
 
 import type { AlpoSimOptions, AlpoSimulation } from '@kontiki/testing/internal/commands/sim.js'
 import type { Overrides } from '@kontiki/testing/sim'
+import { counted } from 'kontiki/internal/base/counted.js'
 import { type AlpoFinding, AlpoSurvey, alpoFaults, runAlpoSeed } from '../alpo-sim/index.ts'
 
 /**
@@ -22,7 +23,7 @@ function simulateAlpo(
   const sink = trace === true && json === undefined ? (line: string) => console.log(line) : null
   for (const seed of seeds) {
     survey.add(runAlpoSeed(seed, overrides, sink))
-    if (process.stderr.isTTY) process.stderr.write(`\r${survey.seeds} seeds`)
+    if (process.stderr.isTTY) process.stderr.write(`\r${counted(survey.seeds, 'seed')}`)
   }
   if (process.stderr.isTTY) process.stderr.write('\r\u001b[K')
   const seconds = (performance.now() - startedAt) / 1000
@@ -61,7 +62,7 @@ function linesOfFinding(finding: AlpoFinding): string[] {
   const { kind, seeds, firstSeed, invariant, detail, atMs, replay, play, story } = finding
   const after = `after ${(atMs / 1000).toFixed(3)} s of simulated time`
   return [
-    `${kind.name}: ${seeds} ${seeds === 1 ? 'seed' : 'seeds'}, first ${firstSeed}`,
+    `${kind.name}: ${counted(seeds, 'seed')}, first ${firstSeed}`,
     `  what     ${kind.what}`,
     `  because  ${kind.reason}`,
     `  raft     ${kind.raft}`,

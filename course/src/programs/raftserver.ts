@@ -2,6 +2,7 @@
  * The `raftserver` program of the course: reads the command line, creates the parts of one server,
  * starts them, and closes them at the end.
  */
+
 import { randomBytes } from 'node:crypto'
 import * as fs from 'node:fs'
 import { existsSync, readdirSync, statSync } from 'node:fs'
@@ -9,6 +10,7 @@ import { crc32 } from 'node:zlib'
 import { reasonFor, systemReason } from '@kontiki/server/internal/cli/errors.js'
 import { Terminal } from '@kontiki/testing/internal/process'
 import { OptionError } from 'kontiki/internal/base/options.js'
+import { counted } from 'kontiki/internal/base/counted.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
 import { exposureOf, later, lockDirectory, NodeDisk, readTextFile } from 'kontiki/internal/disk'
@@ -117,7 +119,8 @@ class RaftServer {
     server.start()
     reportOnRequest(server)
     for (const note of data.notes) this.#say(note)
-    this.#say(`listening on ${identity.id}, ${servers.length} servers, data in ${data.place}`)
+    const size = counted(servers.length, 'server')
+    this.#say(`listening on ${identity.id}, ${size}, data in ${data.place}`)
     if (this.#terminal.isInteractive) this.#say('type "help" for the commands')
     await this.#takeCommands(server, transport)
   }

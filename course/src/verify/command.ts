@@ -1,7 +1,9 @@
 /** `kontiki verify`: its options, and its output during and after the run. */
+
 import { numberOption, seedOption } from '@kontiki/server/internal/cli/arguments.js'
 import { type FolderRun, runInFolder } from '@kontiki/testing/internal/torture'
 import { Command } from 'commander'
+import { counted } from 'kontiki/internal/base/counted.js'
 import { reportFields, reportLines } from './report.ts'
 import {
   minCommittedPercent,
@@ -55,7 +57,11 @@ export function verifyCommand(): Command {
 
 function runVerify(options: VerifyOptions): Promise<void> {
   const { servers, clients, commands, faults } = options
-  const size = `${servers} servers, ${clients} clients, ${commands} commands`
+  const size = [
+    counted(servers, 'server'),
+    counted(clients, 'client'),
+    counted(commands, 'command'),
+  ].join(', ')
   const heading = faults ? `${size}, with faults` : size
   const run = (place: FolderRun) => verify(options, place)
   const report = { passed: 'equal', lines: reportLines, fields: reportFields }

@@ -1,5 +1,7 @@
 /** The final report of `kontiki verify`: a table and a verdict, or JSON. */
+
 import { type Column, type Paint, tableLines } from '@kontiki/server/internal/cli/output.js'
+import { counted } from 'kontiki/internal/base/counted.js'
 import { commonLength, quoted } from './comparison.ts'
 import type { VerifyResult } from './verify.ts'
 
@@ -34,11 +36,12 @@ function accountLines({ account, outages, options, sendingMs }: VerifyResult): s
   const { sent, committed, committedPercent, repeated } = account
   const seconds = (sendingMs / 1000).toFixed(1)
   const lines = [
-    `${sent} commands sent in ${seconds} s, ` +
+    `${counted(sent, 'command')} sent in ${seconds} s, ` +
       `${committed} committed (${committedPercent.toFixed(1)} %)`,
   ]
   if (options.faults) {
-    lines.push(`${outages.suspensions} suspensions, ${outages.kills} kills; all servers are back`)
+    const suspensions = counted(outages.suspensions, 'suspension')
+    lines.push(`${suspensions}, ${counted(outages.kills, 'kill')}; all servers are back`)
   }
   if (repeated.length > 0) {
     lines.push(`committed more often than sent: ${repeated.slice(0, 5).join(', ')}`)

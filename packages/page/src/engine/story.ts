@@ -4,6 +4,8 @@
  * heartbeats, add nothing.
  */
 import type { ActionCommand } from '@kontiki/testing/internal/sim'
+
+import { counted } from 'kontiki/internal/base/counted.js'
 import type { Message } from 'kontiki/internal/raft'
 import { isMajority, type News, nameOf, namesOf, type ServerView } from './recording.ts'
 
@@ -93,7 +95,7 @@ function tellCandidacy(old: ServerView, { id, currentTerm }: ServerView, change:
     const text =
       `${name} has not won term ${old.currentTerm} in time. ` +
       `It starts another election, in term ${currentTerm}.`
-    const why = `${name} had ${count(old.votes.length, 'vote')} of ${change.after.length} servers.`
+    const why = `${name} had ${counted(old.votes.length, 'vote')} of ${change.after.length} servers.`
     return news(text, { ...details, rule: 'campaign', why })
   }
   const text =
@@ -295,10 +297,6 @@ function lastOf({ log, baseIndex }: ServerView): [index: number, term: number] {
 
 function endOf(index: number, term: number): string {
   return index === 0 ? 'is empty' : `ends with entry ${index} of term ${term}`
-}
-
-function count(number: number, noun: string): string {
-  return `${number} ${noun}${number === 1 ? '' : 's'}`
 }
 
 // What the user or a script does.

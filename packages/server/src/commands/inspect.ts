@@ -4,6 +4,7 @@ import { statSync } from 'node:fs'
 import { crc32 } from 'node:zlib'
 import { Command, Option } from 'commander'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
+import { counted } from 'kontiki/internal/base/counted.js'
 import { directoryHolder, ReadOnlyDisk } from 'kontiki/internal/disk'
 import {
   type Configuration,
@@ -107,7 +108,7 @@ export function summaryLines(path: string, inspection: Inspection): string[] {
     ...(cluster.value === null ? [] : [`cluster:   ${clusterText(cluster.value)}`]),
     ...(log.value === null ? ['log:       damaged'] : logLines(log.value)),
     `snapshot:  ${snapshotText(snapshot.value, snapshot.problem !== null)}`,
-    `segments:  ${segments.length}, ${size} bytes`,
+    `segments:  ${segments.length}, ${counted(size, 'byte')}`,
     ...notesOf(inspection).map((note) => `note:      ${note}`),
     problemsOf(inspection).length === 0 ? 'checksums: correct' : 'checksums: WRONG, see below',
   ]
@@ -150,7 +151,7 @@ function snapshotText(snapshot: Snapshot | null, isDamaged: boolean): string {
   const { lastIndex, lastTerm, size } = snapshot
   const members = decodeConfiguration(snapshot.configuration)
   const who = members === null ? '' : `, ${describeConfiguration(members)}`
-  return `through entry ${lastIndex} of term ${lastTerm}, ${size} bytes${who}`
+  return `through entry ${lastIndex} of term ${lastTerm}, ${counted(size, 'byte')}${who}`
 }
 
 function notesOf(inspection: Inspection): readonly string[] {

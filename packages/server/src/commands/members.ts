@@ -2,8 +2,10 @@
  * `kontiki member`, `kontiki transfer` and `kontiki snapshot`: their options and output. The
  * library makes the changes.
  */
+
 import { Argument, Command, InvalidArgumentError, Option } from 'commander'
 import { type Admin, type GuideSettings, type Member, type MembersAnswer, openAdmin } from 'kontiki'
+import { counted } from 'kontiki/internal/base/counted.js'
 import {
   addressList,
   addressText,
@@ -313,7 +315,7 @@ async function snapshot(names: readonly string[], given: CommandGiven): Promise<
       try {
         const taken = await admin.takeSnapshot(address, { timeoutMs: given.timeout, signal })
         const { id, snapshotIndex, snapshotBytes } = taken
-        const line = `${id}: snapshot to entry ${snapshotIndex}, ${snapshotBytes} bytes`
+        const line = `${id}: snapshot to entry ${snapshotIndex}, ${counted(snapshotBytes, 'byte')}`
         printLines([given.json ? JSON.stringify(taken) : line])
       } catch (error) {
         signal.throwIfAborted()

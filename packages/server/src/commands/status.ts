@@ -5,6 +5,7 @@
 
 import { Command, Option } from 'commander'
 import { bytesCodecs, type Client, openClient, type ServerReport, type ServerStatus } from 'kontiki'
+import { counted } from 'kontiki/internal/base/counted.js'
 import {
   addressList,
   type ClusterFlags,
@@ -17,7 +18,7 @@ import {
 import { type Column, type Paint, printLines, sizeText, tableLines } from '../cli/output.ts'
 import { interruption, sleep } from '../cli/signals.ts'
 import {
-  answering,
+  answeringText,
   type ClusterPart,
   type ClusterView,
   clustersIn,
@@ -249,12 +250,11 @@ export function leaderLine(view: ClusterView): string {
   if (refused !== null) return refused
   if (term === null) return 'no leader: no server answers'
   if (leader === null) {
-    const answers = `${answering(view, voters).length} of ${voters.length} voters answer`
-    return `no leader: no server leads in term ${term}; ${answers}`
+    return `no leader: no server leads in term ${term}; ${answeringText(view, voters)}`
   }
   const followers = following(view, leader).length
   const size = leader.voters.length
-  return `${leader.id} leads in term ${leader.term}, with ${followers} of ${size} voters`
+  return `${leader.id} leads in term ${leader.term}, with ${followers} of ${counted(size, 'voter')}`
 }
 
 /** Returns the size of the store, as the leader reports it. Other state machines have none. */
@@ -267,7 +267,7 @@ function storeLines({ leader }: ClusterView): string[] {
   const history = `${sizeText(Number(historyBytes))} of it for the history ${from}`
   const full = 'the store is full and rejects new data: delete keys, or raise --quota-bytes'
   return [
-    `the store has ${keys} keys at revision ${revision}, ${size}, ${history}`,
+    `the store has ${counted(Number(keys), 'key')} at revision ${revision}, ${size}, ${history}`,
     ...(isFull === true ? [full] : []),
   ]
 }

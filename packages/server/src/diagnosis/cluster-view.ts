@@ -2,7 +2,9 @@
  * The view of a cluster, built from the status of each server. It uses only what a server reports
  * about itself: a follower's report does not prove that its leader is running.
  */
+
 import type { ServerReport, ServerStatus } from 'kontiki'
+import { counted } from 'kontiki/internal/base/counted.js'
 
 /** The status of one server, or the reason why there is none. */
 export interface ReportedServer {
@@ -60,6 +62,12 @@ export function highest(numbers: readonly number[]): number | null {
 /** Returns the voters that answer. */
 export function answering({ servers }: ClusterView, voters: readonly string[]): string[] {
   return voters.filter((id) => servers.some(({ status }) => status?.id === id))
+}
+
+/** Describes how many of the voters answer. */
+export function answeringText(view: ClusterView, voters: readonly string[]): string {
+  const verb = voters.length === 1 ? 'answers' : 'answer'
+  return `${answering(view, voters).length} of ${counted(voters.length, 'voter')} ${verb}`
 }
 
 /** Returns the voters that report this leader, including the leader itself. */

@@ -5,9 +5,11 @@
  */
 
 import type { ServerStatus } from 'kontiki'
+import { counted } from 'kontiki/internal/base/counted.js'
 import { majorityOf } from 'kontiki/internal/raft'
 import {
   answering,
+  answeringText,
   type ClusterPart,
   type ClusterView,
   clustersLine,
@@ -95,8 +97,8 @@ function heard(voters: readonly string[]): string {
 function standstill({ id, savesPending, lastLogIndex, durableIndex }: ServerStatus): Finding[] {
   const unsaved = lastLogIndex - durableIndex
   if (savesPending === 0 || unsaved < lagWorthTelling) return []
-  const text = `waits for its disk: ${unsaved} entries are not durable, in ${savesPending} writes`
-  return [fault(id, text)]
+  const writes = counted(savesPending, 'write')
+  return [fault(id, `waits for its disk: ${unsaved} entries are not durable, in ${writes}`)]
 }
 
 function behind(status: ServerStatus, { leader }: ClusterView): Finding[] {
@@ -205,14 +207,17 @@ function led(view: ClusterView, leader: ServerStatus): Finding {
   const followers = following(view, leader)
   const { id, term, voters, peers } = leader
   const size = voters.length
-  const text = `${id} leads in term ${term}, with ${followers.length} of ${size} voters`
+  const text = `${id} leads in term ${term}, with ${followers.length} of ${counted(size, 'voter')}`
   const heard = (peers ?? []).filter(({ id: peer, contactMs }) => {
     return voters.includes(peer) && contactMs !== null && contactMs <= leader.electionTimeoutMs[1]
   })
   const itself = voters.includes(id) ? 1 : 0
   const majority = majorityOf(size)
   if (heard.length + itself >= majority) return note(null, text)
-  return fault(null, `${text}, but too few answer it to commit anything: ${majority} are needed`)
+  return fault(
+    null,
+    `${text}, but too few answer it to commit anything: ${counted(majority, 'is', 'are')} needed`,
+  )
 }
 
 function missingIn(view: ClusterView, group: readonly string[]): Finding[] {
@@ -223,7 +228,7 @@ function missingIn(view: ClusterView, group: readonly string[]): Finding[] {
     return [fault(null, 'there is no leader: no server that answers knows the voters')]
   }
   const gone = group.filter((id) => !there.includes(id))
-  const list = `${there.length} of ${group.length} voters answer, and ${needed} are needed`
+  const list = `${answeringText(view, group)}, and ${counted(needed, 'is', 'are')} needed`
   const remedy = `start ${needed - there.length} of ${gone.join(', ')}`
   return [fault(null, `there is no leader: ${list}; ${remedy}`)]
 }
@@ -278,10 +283,10 @@ export function diskFindings(status: ServerStatus, { leader }: ClusterView): Fin
   switch (disk) {
     case 'full':
       return [fault(id, `disk full: ${whatFullMeans(status, leader)}; free some space`)]
-    case 'silent':
-      return [
-        fault(id, `disk hangs: no write has completed recently, and ${savesPending} are waiting`),
-      ]
+    case 'silent': {
+      const waiting = `${counted(savesPending, 'is', 'are')} waiting`
+      return [fault(id, `disk hangs: no write has completed recently, and ${waiting}`)]
+    }
     default:
       return []
   }

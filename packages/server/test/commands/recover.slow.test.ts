@@ -210,7 +210,7 @@ describe('a cluster that has lost its majority', () => {
     expect((await store.run(['kv', 'incr', 'n', ...only])).stdout).toBe('43\n')
     const { status, stdout } = await store.run(['status', ...only])
     expect(status).toBe(0)
-    expect(stdout).toMatch(new RegExp(`^${survivor} leads in term \\d+, with 1 of 1 voters$`, 'm'))
+    expect(stdout).toMatch(new RegExp(`^${survivor} leads in term \\d+, with 1 of 1 voter$`, 'm'))
     run.child.kill('SIGTERM')
     expect((await run.ended).status).toBe(0)
   })

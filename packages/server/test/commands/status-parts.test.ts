@@ -40,7 +40,7 @@ describe('servers of two clusters in one list', () => {
     const output = clustersLines(clusters, noPaint)
     expect(output[0]).toBe(`! ${line}`)
     expect(output).toContain('b leads in term 4, with 2 of 3 voters')
-    expect(output).toContain('e leads in term 9, with 1 of 1 voters')
+    expect(output).toContain('e leads in term 9, with 1 of 1 voter')
     expect(output.join()).not.toContain('still acts as leader')
     const [first, ...rest] = findingsOf(clusters, viewOf(reports))
     expect(first).toEqual({ server: null, weight: 'fault', text: line })
@@ -76,6 +76,20 @@ describe('the leader', () => {
         'from revision 20',
       'the store is full and rejects new data: delete keys, or raise --quota-bytes',
     ])
+  })
+
+  test('has the singular for one key and one voter', () => {
+    const machine = { bytes: 1, historyBytes: 0, quotaBytes: 2048, keys: 1, revision: 2 }
+    const alone = { voters: ['a'], peers: [], machine }
+    expect(lines(answering(leads('a', alone))).slice(3)).toEqual([
+      'a leads in term 5, with 1 of 1 voter',
+      expect.stringMatching(/^the store has 1 key at revision 2, /),
+    ])
+    const view = viewOf([answering(status('b', { voters: ['a'], part: 'learner' }))])
+    expect(leaderLine(view)).toBe('no leader: no server leads in term 5; 0 of 1 voter answers')
+    expect(findingsOf([], view)[0]?.text).toBe(
+      'there is no leader: 0 of 1 voter answers, and 1 is needed; start 1 of a',
+    )
   })
 
   test('is not a server that others name, but that does not answer', () => {
