@@ -95,7 +95,8 @@ function tellCandidacy(old: ServerView, { id, currentTerm }: ServerView, change:
     const text =
       `${name} has not won term ${old.currentTerm} in time. ` +
       `It starts another election, in term ${currentTerm}.`
-    const why = `${name} had ${counted(old.votes.length, 'vote')} of ${change.after.length} servers.`
+    const votes = counted(old.votes.length, 'vote')
+    const why = `${name} had ${votes} of ${change.after.length} servers.`
     return news(text, { ...details, rule: 'campaign', why })
   }
   const text =
