@@ -1,7 +1,9 @@
 /** `kontiki torture`: its options, and its output during and after the run. */
+
 import { numberOption, seedOption } from '@kontiki/server/internal/cli/arguments.js'
 import { type Column, type Paint, tableLines } from '@kontiki/server/internal/cli/output.js'
 import { Command, InvalidArgumentError } from 'commander'
+import { counted } from 'kontiki/internal/base/counted.js'
 import { keepWatch, serversMax } from './cluster.ts'
 import { faultKinds, type TortureFaultKind } from './faults.ts'
 import { type FolderRun, runInFolder } from './folder-test.ts'
@@ -76,7 +78,7 @@ function faultList(text: string): readonly TortureFaultKind[] {
 
 async function runTorture(options: TortureOptions): Promise<void> {
   const { seconds, servers, clients, churn } = options
-  const size = `${seconds} s, ${servers} servers, ${clients} clients`
+  const size = `${seconds} s, ${counted(servers, 'server')}, ${counted(clients, 'client')}`
   const heading = churn ? `${size}, with churn` : size
   const run = (place: FolderRun) => new Torture(options, place).run()
   const report = { passed: 'passed', lines: reportLines, fields: reportFields }
@@ -131,9 +133,9 @@ function countLines(result: TortureResult): string[] {
   const list = struck.map(([kind, count]) => `${kind} ${count}`).join(', ')
   const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`
   return [
-    `${seconds(workedMs)}, ${countLeases(result)} leases, ${options.clients} clients ` +
-      `(${clientLives} with replacements)`,
-    `${total} faults: ${list === '' ? 'none' : list}`,
+    `${seconds(workedMs)}, ${counted(countLeases(result), 'lease')}, ` +
+      `${counted(options.clients, 'client')} (${clientLives} with replacements)`,
+    `${counted(total, 'fault')}: ${list === '' ? 'none' : list}`,
     ...etcdLines(result),
     ...lockLines(result),
     ...churnLines(result),
@@ -145,16 +147,18 @@ function countLines(result: TortureResult): string[] {
 
 function etcdLines({ etcd }: TortureResult): string[] {
   if (etcd === null) return []
+  const watches = (count: number): string => counted(count, 'watch', 'watches')
   return [
-    `etcd's API: ${etcd.lists} lists, ${etcd.watches} watches with ${etcd.events} events; ` +
-      `${etcd.compactions} compactions ended ${etcd.overtaken} watches`,
+    `etcd's API: ${counted(etcd.lists, 'list')}, ` +
+      `${watches(etcd.watches)} with ${counted(etcd.events, 'event')}; ` +
+      `${counted(etcd.compactions, 'compaction')} ended ${watches(etcd.overtaken)}`,
   ]
 }
 
 function lockLines({ locks }: TortureResult): string[] {
   if (locks === null) return []
   return [
-    `lock: acquired ${locks.acquired} times; holders: ${locks.paused} paused, ` +
+    `lock: acquired ${counted(locks.acquired, 'time')}; holders: ${locks.paused} paused, ` +
       `${locks.overtaken} of them until another had the lock, ${locks.killed} killed`,
   ]
 }

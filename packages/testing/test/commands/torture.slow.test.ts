@@ -65,7 +65,7 @@ describe('a torture', () => {
   test('of correct servers passes, and leaves nothing behind', async () => {
     const args = ['--seed', 'one', '--program', program]
     const stdout = await passing(args, hasWorked)
-    expect(stdout).toMatch(/^lock: acquired \d+ times; holders: \d+ paused, .* \d+ killed$/m)
+    expect(stdout).toMatch(/^lock: acquired \d+ times?; holders: \d+ paused, .* \d+ killed$/m)
     expect(stdout).toMatch(/^\d+ s, 3 servers, 4 clients; seed one\nfolder \S+\n\n/)
     expect(stdout).toMatch(/^put +\d+ +0 +\d+ +\d+$/m)
     expect(stdout).toMatch(/^changes with unknown outcome that took effect: \d+$/m)
@@ -166,7 +166,7 @@ test.each([
 
 describe('with --etcd', () => {
   test('correct servers pass', async () => {
-    const hasWatched = /^etcd's API: [1-9]\d* lists, \d+ watches with \d{3,} events/m
+    const hasWatched = /^etcd's API: [1-9]\d* lists?, \d+ watch(es)? with \d{3,} events/m
     const stdout = await passing(['--etcd'], (shown) => hasWorked(shown) && hasWatched.test(shown))
     expect(stdout).toMatch(/\nverdict: passed\n$/)
   })
