@@ -69,7 +69,7 @@ describe('a torture', () => {
     expect(stdout).toMatch(/^\d+ s, 3 servers, 4 clients; seed one\nfolder \S+\n\n/)
     expect(stdout).toMatch(/^put +\d+ +0 +\d+ +\d+$/m)
     expect(stdout).toMatch(/^changes with unknown outcome that took effect: \d+$/m)
-    expect(stdout).toMatch(/^[1-9]\d* faults: .*\b[a-z]+ [1-9]/m)
+    expect(stdout).toMatch(/^[1-9]\d* faults?: .*\b[a-z]+ [1-9]/m)
     expect(stdout).toMatch(/^longest time without a successful write: \d+\.\d s$/m)
     expect(stdout).toMatch(/\nlinearizable: ok\nverdict: passed\n$/)
     expect(foldersLeft()).toEqual([])
