@@ -119,6 +119,12 @@ test('a public address without TLS is a warning only for a migrated directory', 
     await Promise.all([server.says(/would have full access/), server.says(/became leader/)])
     await server.kill()
   }
+  for (const flag of ['--etcd-listen', '--page']) {
+    const server = serve(workplace, old, ...listen(old), flag, '0.0.0.0:1')
+    await server.says(/0\.0\.0\.0:1 |listening/)
+    expect(server.stderr).toMatch(/^\S+ error .* 0\.0\.0\.0:1 would .*; use --tls/)
+    expect((await server.ended).status).toBe(1)
+  }
   const refused = await serve(workplace, fresh, '--bootstrap', ...listen(fresh)).ended
   expect(refused).toMatchObject({ status: 1, stderr: expect.stringContaining('full access') })
 })

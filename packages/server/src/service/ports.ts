@@ -109,12 +109,15 @@ export function isPublic(address: string): boolean {
   return !/^(localhost|127(\.\d+){3}|\[::1\]):\d+$/.test(address)
 }
 
-/** Returns the problem if other machines could connect without TLS, and that is not allowed. */
-export function encryptionProblem(settings: ServeSettings, ownAddress: string): string | null {
-  const { listen = ownAddress, etcdListen, page, tls, insecure } = settings
+/**
+ * Returns the problem if other machines could connect without TLS, and that is not allowed. The
+ * server's own port is checked only if its address is given.
+ */
+export function encryptionProblem(settings: ServeSettings, ...own: string[]): string | null {
+  const { etcdListen, page, tls, insecure } = settings
   if (insecure === true) return null
   const forEtcd = etcdListen === undefined || etcdListen === 'off' ? [] : etcdListen.split(',')
-  const exposed = [listen, ...forEtcd].find(isPublic)
+  const exposed = [...own, ...forEtcd].find(isPublic)
   const otherwise = 'or --insecure in a network that you trust'
   const needsCertificates = credentialsOf(tls)?.serverOptions.requestCert === true
   if (!needsCertificates && exposed !== undefined) {

@@ -64,10 +64,13 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<RunningSto
   const { id, dataDir, electionTimeoutMs, heartbeatMs, leaseClockDrift } = settings
   const servers = readServers(settings.servers)
   requireNames(servers)
-  const problem = encryptionProblem(settings, findStoreServer(servers, id).address)
+  const { address } = findStoreServer(servers, id)
+  const problem = encryptionProblem(settings, settings.listen ?? address)
   if (problem !== null) {
     // The release that wrote such a directory had no TLS, and its command line must still work.
-    if (!isMigratedDirectory(dataDir)) throw new Error(problem)
+    // It had no other port than the server's own.
+    const refusal = isMigratedDirectory(dataDir) ? encryptionProblem(settings) : problem
+    if (refusal !== null) throw new Error(refusal)
     log.write('warn', 'flags', problem)
   }
   return openStoreMember(
