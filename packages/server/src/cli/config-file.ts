@@ -92,8 +92,13 @@ function optionValue(option: Option, node: ParsedNode | null): unknown {
 function listText(node: ParsedNode | null): string {
   if (!isSeq(node) && !isMap(node)) return singleText(node)
   if (node.items.length === 0) throw new InvalidArgumentError('It must not be empty.')
-  if (isSeq(node)) return node.items.map(singleText).join(',')
+  if (isSeq(node)) return node.items.map(itemText).join(',')
   return node.items.map(({ key, value }) => `${singleText(key)}=${singleText(value)}`).join(',')
+}
+
+/** An item of a list may be a map with one entry: `- a: 1`. */
+function itemText(node: ParsedNode): string {
+  return isMap(node) && node.items.length === 1 ? listText(node) : singleText(node)
 }
 
 function singleText(node: unknown): string {

@@ -45,6 +45,10 @@ page: true
   expect(options).not.toHaveProperty('join')
 })
 
+test('an item of a list can be a map with one entry', async () => {
+  expect((await optionsWith('servers:\n- a: h:1\n- b=h:2')).servers).toBe('a=h:1,b=h:2')
+})
+
 test('a file from Windows has the values as people type them', async () => {
   const lines = [
     '\ufeffdata-dir: ~/data',
@@ -97,6 +101,7 @@ test.each([
   ['data-dir: null', 'data-dir is invalid. It must not be empty.'],
   ['data-dir: [a, b]', 'data-dir is invalid. It must not be a list'],
   ['servers: { a: x:1, b: x:1 }', 'servers is invalid. b and a have the same address.'],
+  ['servers: [{ a: x:1, b: x:2 }]', 'servers is invalid. It must not be a list, a map'],
   ['id: b', 'invalid YAML: Map keys must be unique'],
   ['---\nid: b', 'invalid YAML: use only one document'],
 ])('%j is reported with its line', async (line, problem) => {
