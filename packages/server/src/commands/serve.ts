@@ -95,8 +95,17 @@ function optionOf(row: FlagRow): Option {
     option.argParser<unknown>(parser(row.range ?? ['0', 'Infinity']))
   else option.choices(parser)
   if (row.default !== undefined) option.default(option.parseArg?.(row.default, ''), row.default)
-  if (row.preset !== undefined) option.preset(row.preset)
+  if (row.preset !== undefined) usePreset(option, row.preset)
   return option.env(variable).makeOptionMandatory(row.isRequired === true)
+}
+
+/** Lets an option also be turned on, with the preset as its value, or off, like a switch. */
+function usePreset(option: Option, preset: string): void {
+  const parse = option.parseArg
+  option.preset(preset).argParser<unknown>((text) => {
+    const isOn = parseSwitch(text)
+    return isOn === null ? parse?.(text, undefined) : isOn && preset
+  })
 }
 
 function fraction(text: string): number {
@@ -157,9 +166,8 @@ function checkStart(command: Command): void {
 export function settingsFrom(command: Command): ServeSettings {
   readSwitches(command)
   checkStart(command)
-  const read = (flag: string): unknown => command.getOptionValue(attributeOf(flag))
   const entries = Object.entries(serveFlags).map(([name, { flag, alias = flag }]) => {
-    return [name, read(flag) ?? read(alias)]
+    return [name, givenValue(command, [flag, alias])]
   })
   const given = Object.fromEntries(entries) as FlagSettings
   if (given.autoTls === true && given.tls !== undefined) {
@@ -172,6 +180,16 @@ export function settingsFrom(command: Command): ServeSettings {
   }
   const tls = given.autoTls === true ? automaticTls() : given.tls
   return { ...given, tls, heartbeatMs, placeOf: (name) => placeInConfig(command, name) }
+}
+
+/** Returns the value of a flag or of its alias: from the command line, a variable, or the file. */
+function givenValue(command: Command, flags: readonly string[]): unknown {
+  const names = flags.map(attributeOf)
+  const from = (source: string) => names.find((one) => command.getOptionValueSource(one) === source)
+  const inFile = names.find((one) => command.getOptionValueSource(one)?.includes(':'))
+  // A flag with a preset is false if it was turned off.
+  const value = command.getOptionValue(from('cli') ?? from('env') ?? inFile ?? names[0] ?? '')
+  return value === false ? undefined : value
 }
 
 /** Rejects options that contradict each other, with file and line if `--config` has set one. */

@@ -48,7 +48,7 @@ export interface FlagRow {
   readonly default?: string
   /** Describes the default, if the code that uses the setting selects it. */
   readonly otherwise?: string
-  /** The value if the flag is given without one. */
+  /** The value if the flag is given without one, or turned on like a switch. */
   readonly preset?: string
   /** Line breaks count as spaces, also in `details`. */
   readonly help: string
@@ -99,6 +99,7 @@ const rows = {
     type: 'clusterId',
     otherwise: 'generated',
     help: 'id of the cluster, the same on all servers; rejects servers with another one',
+    details: 'Quotes are part of the id, because existing directories may have stored them.',
   },
 
   bootstrap: {
@@ -289,6 +290,7 @@ const rows = {
     preset: '127.0.0.1:0',
     help: `show the cluster on a web page, whose address is logged; without a value, on a free port
       of 127.0.0.1`,
+    details: 'The value true does the same, and false turns it off.',
   },
   logFormat: {
     flag: '--log <format>',

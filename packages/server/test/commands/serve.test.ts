@@ -29,6 +29,23 @@ test('former names work as flags and as variables, and the present name wins', a
   expect(await settingsOf('--disk-stall-timeout 1s')).toMatchObject({ diskStallTimeoutMs: 1000 })
 })
 
+test('a flag takes precedence over a variable, also under its former name', async () => {
+  onTestFinished(() => void vi.unstubAllEnvs())
+  vi.stubEnv('KONTIKI_DISK_STALL_TIMEOUT', '9s')
+  expect(await settingsOf('--disk-silence 2s')).toMatchObject({ diskStallTimeoutMs: 2000 })
+})
+
+test.each([
+  ['true', '127.0.0.1:0'],
+  ['1', '127.0.0.1:0'],
+  ['false', undefined],
+  ['127.0.0.1:8080', '127.0.0.1:8080'],
+])('KONTIKI_PAGE=%s selects the address %s', async (value, page) => {
+  onTestFinished(() => void vi.unstubAllEnvs())
+  vi.stubEnv('KONTIKI_PAGE', value)
+  expect((await settingsOf('')).page).toBe(page)
+})
+
 test('the limits of each row are valid values', () => {
   const { options } = serveCommand()
   for (const { flag, range = [] } of Object.values(serveFlags)) {
