@@ -4,6 +4,7 @@
  */
 import { setFlagsFromString } from 'node:v8'
 import { OptionError, type ServerStatus } from 'kontiki'
+import { counted } from 'kontiki/internal/base/counted.js'
 import { isMigratedDirectory } from 'kontiki/internal/library'
 import { defaultOptions } from 'kontiki/internal/raft'
 import { defaultSnapshotOptions, type GivenSnapshotOptions } from 'kontiki/internal/replica'
@@ -188,6 +189,6 @@ function listeningLine({ listen, dataDir }: ServeSettings, server: ByteServer): 
 function sizeText(voters: number, part: ServerStatus['part']): string {
   if (part === 'joining') return 'waiting to be added (kontiki member add)'
   if (part === 'removed') return 'removed from the cluster'
-  if (part === 'learner') return `a learner in a cluster of ${voters} voters`
+  if (part === 'learner') return `a learner in a cluster of ${counted(voters, 'voter')}`
   return voters === 1 ? 'the only voter' : `one of ${voters} voters`
 }
