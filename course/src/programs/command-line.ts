@@ -5,6 +5,7 @@
  */
 import { type ParseArgsConfig, parseArgs } from 'node:util'
 import { complain, reasonFor } from '@kontiki/server/internal/cli/errors.js'
+import { parseDuration, parseSize, parseWholeNumber } from 'kontiki/internal/base/quantities.js'
 import {
   parseAddress,
   type ServerAddress,
@@ -65,6 +66,12 @@ export function addressArgument(text: string): ServerAddress {
   }
 }
 
+/** The end of an option's name is its unit. */
+function parserOf(option: string): (text: string) => number | null {
+  if (option.endsWith('-ms')) return (text) => parseDuration(text, 1)
+  return option.endsWith('-bytes') ? parseSize : parseWholeNumber
+}
+
 /** Parses the value of `--option`. Throws {@link UsageError}. */
 export function wholeNumber(
   option: string,
@@ -74,7 +81,7 @@ export function wholeNumber(
   most: number,
 ): number {
   if (text === undefined) return byDefault
-  const value = /^\d{1,10}$/.test(text) ? Number(text) : Number.NaN
-  if (value >= least && value <= most) return value
+  const value = parserOf(option)(text) ?? Number.NaN
+  if (Number.isInteger(value) && value >= least && value <= most) return value
   throw new UsageError(`--${option} must be a whole number from ${least} to ${most}; it is ${text}`)
 }

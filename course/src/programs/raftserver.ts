@@ -13,7 +13,14 @@ import { counted } from 'kontiki/internal/base/counted.js'
 import { OptionError } from 'kontiki/internal/base/options.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
-import { exposureOf, later, lockDirectory, NodeDisk, readTextFile } from 'kontiki/internal/disk'
+import {
+  exposureOf,
+  later,
+  lockDirectory,
+  NodeDisk,
+  readTextFile,
+  userPath,
+} from 'kontiki/internal/disk'
 import type { Clock, Storage } from 'kontiki/internal/ports'
 import type { Observation } from 'kontiki/internal/replica'
 import { ApplyError } from 'kontiki/internal/state-machine'
@@ -335,8 +342,8 @@ export function parseArguments(args: readonly string[]): RaftserverSettings | nu
   return {
     identity: addressArgument(name),
     listFile,
-    logFile: values['log-file'] ?? null,
-    dataDirectory: values['data-dir'] ?? null,
+    logFile: pathOf(values['log-file']),
+    dataDirectory: pathOf(values['data-dir']),
     inMemory: values.memory === true,
     segmentBytes: segmentBytes(values['segment-bytes']),
     options: checked(name, {
@@ -372,6 +379,10 @@ function electionTimeout(
     )
   }
   return { electionTimeoutMinMs: min, electionTimeoutMaxMs: max }
+}
+
+function pathOf(text: string | undefined): string | null {
+  return text === undefined ? null : userPath(text)
 }
 
 function segmentBytes(text: string | undefined): number {

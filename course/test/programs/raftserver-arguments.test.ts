@@ -1,5 +1,7 @@
 /** The command lines of raftserver and raftclient (C1): defaults, and every kind of wrong usage. */
 
+import { homedir } from 'node:os'
+import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { UsageError } from '../../src/programs/command-line.ts'
 import { parseArguments as parseClientArguments } from '../../src/programs/raftclient.ts'
@@ -20,6 +22,15 @@ describe('the arguments of raftserver', () => {
         heartbeatIntervalMs: 50,
         datagramBytesMax: 1372,
       },
+    })
+  })
+
+  test('may have units, and a tilde for the home directory', () => {
+    const args = ['a:1', 'f', '--data-dir=~/d', '--segment-bytes', '8MiB', '--heartbeat-ms', '0.1s']
+    expect(parseArguments(args)).toMatchObject({
+      dataDirectory: join(homedir(), 'd'),
+      segmentBytes: 8 * 2 ** 20,
+      options: { heartbeatIntervalMs: 100 },
     })
   })
 

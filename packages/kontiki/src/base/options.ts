@@ -21,7 +21,7 @@ export class OptionError extends Error {
  */
 export function checkNames(what: string, given: unknown, known: readonly string[]): void {
   if (typeof given !== 'object' || given === null || Array.isArray(given)) {
-    throw new OptionError(what, `must be an object; it is ${String(given)}`)
+    throw new OptionError(what, `must be an object; it is ${shown(given)}`)
   }
   for (const [name, value] of Object.entries(given)) {
     if (value === undefined || known.includes(name)) continue
@@ -32,17 +32,22 @@ export function checkNames(what: string, given: unknown, known: readonly string[
 /** Throws unless the value is true, false or undefined. */
 export function checkSwitch(option: string, value: unknown): void {
   if (value === undefined || typeof value === 'boolean') return
-  throw new OptionError(option, `must be true or false; it is ${String(value)}`)
+  throw new OptionError(option, `must be true or false; it is ${shown(value)}`)
 }
 
 /** Throws unless the value is a number from `least` up. */
 export function checkNumber(option: string, value: unknown, least: number): void {
   if (Number.isFinite(value) && (value as number) >= least) return
-  throw new OptionError(option, `must be a number from ${least} up; it is ${String(value)}`)
+  throw new OptionError(option, `must be a number from ${least} up; it is ${shown(value)}`)
 }
 
 /** Throws unless the value is a whole number from 1 up. */
 export function checkCount(option: string, value: unknown): void {
   if (Number.isSafeInteger(value) && (value as number) >= 1) return
-  throw new OptionError(option, `must be a whole number from 1 up; it is ${String(value)}`)
+  throw new OptionError(option, `must be a whole number from 1 up; it is ${shown(value)}`)
+}
+
+/** Returns a value for a message. A string has quotes, so that it does not look like a number. */
+export function shown(value: unknown): string {
+  return typeof value === 'string' ? `'${value}'` : String(value)
 }

@@ -1,6 +1,6 @@
 /** The options of a client, with their defaults and limits. */
 
-import { checkNames, OptionError } from '../base/options.ts'
+import { checkNames, OptionError, shown } from '../base/options.ts'
 import type { Random } from '../base/random.ts'
 import type { Milliseconds } from '../raft/index.ts'
 import { clientPayloadBytesMax } from '../wire/index.ts'
@@ -140,7 +140,7 @@ const sequenceSpanLimit = 1_000_000
 function checkNumber(name: keyof ClientOptions, value: unknown): void {
   if (counts.has(name)) {
     if (!Number.isSafeInteger(value) || (value as number) < 1) {
-      throw new OptionError(name, `must be a whole number from 1 up; it is ${String(value)}`)
+      throw new OptionError(name, `must be a whole number from 1 up; it is ${shown(value)}`)
     }
   } else checkTime(name, value)
 }
@@ -153,7 +153,7 @@ export function checkTime(name: string, value: unknown): void {
   const mayBeEndless = name === 'timeoutMs' || name === 'historyMs'
   const endless = mayBeEndless && value === Number.POSITIVE_INFINITY
   if (endless || (Number.isFinite(value) && (value as number) > 0)) return
-  throw new OptionError(name, `must be a number of milliseconds above 0; it is ${String(value)}`)
+  throw new OptionError(name, `must be a number of milliseconds above 0; it is ${shown(value)}`)
 }
 
 /*

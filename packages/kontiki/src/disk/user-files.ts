@@ -5,15 +5,25 @@ import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { unquoted } from '../base/quantities.ts'
 
+const home = /^(~|\$HOME|\$\{HOME\})(?=$|[/\\])/
+
+/** What only a shell can replace: another variable, or the home directory of another user. */
+const ofShell = /^(\$\{?\w+\}?|~\w[\w.-]*)(?=[/\\])/
+
 /**
  * Returns the path that a user means: without spaces or quotes around it, and with the home
- * directory for `~`. A path that exists exactly as written stays unchanged, because it may hold a
- * server's data.
+ * directory for `~` and `$HOME`. A path that exists exactly as written stays unchanged, because it
+ * may hold a server's data. Throws if the path begins with something that only a shell replaces.
  */
 export function userPath(text: string): string {
-  const trimmed = unquoted(text)
-  const path = /^~($|[/\\])/.test(trimmed) ? join(homedir(), trimmed.slice(1)) : trimmed
-  return path === text || existsSync(text) ? text : path
+  if (existsSync(text)) return text
+  const path = unquoted(text)
+  if (home.test(path)) return join(homedir(), path.replace(home, ''))
+  const [unexpanded] = ofShell.exec(path) ?? []
+  if (unexpanded === undefined || existsSync(unexpanded)) return path
+  throw new Error(
+    `the path ${path} begins with ${unexpanded}, which is not expanded; write it in full`,
+  )
 }
 
 /**

@@ -44,6 +44,7 @@ import {
   type TlsSetting,
 } from './options.ts'
 import { checkTelemetry, reportOperations, type Telemetry } from './telemetry.ts'
+import { withParsedText } from './text-options.ts'
 import { knownOptions } from './warnings.ts'
 
 /**
@@ -162,7 +163,10 @@ export function openClient(
   if (!hasMachine(settings)) return new TcpClient(settings)
   const { machine, ...others } = settings
   const client = new TcpClient(others)
-  return Object.assign(client, machineOf(machine).callsOf(client, realTime(settings.timeoutMs)))
+  return Object.assign(
+    client,
+    machineOf(machine).callsOf(client, realTime(withParsedText(settings).timeoutMs)),
+  )
 }
 
 /** The client of `openClient`. The store also uses its `watch`. */
@@ -174,7 +178,8 @@ export class TcpClient<Command, Query, Result, Answer>
   readonly #servers: readonly GivenServer[]
   #closed: Promise<void> | null = null
 
-  constructor(settings: ClientSettings<Command, Query, Result, Answer>) {
+  constructor(given: ClientSettings<Command, Query, Result, Answer>) {
+    const settings = withParsedText(given)
     checkNames('openClient', settings, settingNames)
     checkSwitch('session', settings.session)
     checkTelemetry(settings.telemetry)

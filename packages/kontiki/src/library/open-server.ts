@@ -44,6 +44,7 @@ import {
   serverPlan,
 } from './options.ts'
 import { reportOperations, reportServer } from './telemetry.ts'
+import { withParsedText } from './text-options.ts'
 import { warnOfIgnored } from './warnings.ts'
 
 /**
@@ -162,7 +163,10 @@ export async function openServer(
   const { machine, ...others } = settings
   warnOfOverridden('machine', others, ['stateMachine'])
   const server = await openGuardedServer({ ...others, stateMachine: machineOf(machine).create() })
-  return Object.assign(server, machine.callsOf(server, realTime(settings.timeoutMs)))
+  return Object.assign(
+    server,
+    machine.callsOf(server, realTime(withParsedText(settings).timeoutMs)),
+  )
 }
 
 /** Warns if one of these settings is set. An error would stop programs that have worked. */

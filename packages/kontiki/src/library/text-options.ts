@@ -1,14 +1,29 @@
 /** Converts options that a program passes as text, as it reads them from variables and files. */
 
 import { OptionError } from '../base/options.ts'
-import { parseDuration, parseSize, parseSwitch } from '../base/quantities.ts'
+import {
+  parseDuration,
+  parseSize,
+  parseSwitch,
+  parseWholeNumber,
+  unquoted,
+} from '../base/quantities.ts'
 import { plainAddress } from '../base/server-address.ts'
 import { userPath } from '../disk/index.ts'
 
-const switches = ['bootstrap', 'join', 'rebuild', 'refill', 'preVote', 'verify']
+const switches = [
+  'bootstrap',
+  'join',
+  'rebuild',
+  'refill',
+  'preVote',
+  'verify',
+  'session',
+  'followerReads',
+]
 
 /** The groups of options. Other objects, such as a state machine, belong to the program. */
-const groups = ['raft', 'service', 'sessions', 'client', 'snapshots']
+const groups = ['raft', 'service', 'sessions', 'client', 'snapshots', 'connections', 'limits']
 
 /**
  * Returns a copy in which text is replaced by its value. The name of an option determines its kind:
@@ -35,6 +50,11 @@ function parsedText(name: string, text: string): unknown {
   if (name.endsWith('Ms')) {
     return parseDuration(text, 1) ?? refuse("milliseconds, or a time such as '1.5s' or '5m'")
   }
-  if (!/bytes/i.test(name)) return text
-  return parseSize(text) ?? refuse("a number of bytes, or a size such as '64MiB' or '1.5GB'")
+  if (/bytes/i.test(name)) {
+    return parseSize(text) ?? refuse("a number of bytes, or a size such as '64MiB' or '1.5GB'")
+  }
+  if (!/(Max|Min|Revisions|Growth)$/.test(name)) return text
+  // 2.000 can mean two or two thousand.
+  const isFraction = /^(0\.\d+|\d+\.\d{1,2})$/.test(unquoted(text))
+  return parseWholeNumber(text) ?? (isFraction ? Number(unquoted(text)) : refuse('a number'))
 }

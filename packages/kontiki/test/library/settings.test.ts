@@ -192,7 +192,7 @@ describe('settings of a client', () => {
     ['sequenceSpanMax', { servers: '127.0.0.1:1', limits: { sequenceSpanMax: 1_000_001 } }],
     ['attemptTimeout', { servers: '127.0.0.1:1', limits: { attemptTimeout: 5 } }],
     ['prefered', { servers: '127.0.0.1:1', prefered: 'a' }],
-    ['session', { servers: '127.0.0.1:1', session: 'no' }],
+    ['session', { servers: '127.0.0.1:1', session: 'maybe' }],
     ['trace', { servers: '127.0.0.1:1', trace: 'all' }],
     ['the client', { servers: '127.0.0.1:1', limits: 5 }],
     ['openClient', undefined],

@@ -2,6 +2,7 @@
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { connectStore, openClient } from '../../src/index.ts'
 import { serverPlan } from '../../src/library/options.ts'
 import { raftOptions } from '../../src/raft/index.ts'
 
@@ -36,6 +37,35 @@ test('switches, times, sizes and paths may be text', () => {
     client: { timeoutMs: 250 },
     raft: { electionTimeoutMaxMs: 1000, preVote: false },
   })
+})
+
+test('numbers and switches of all groups may be text', () => {
+  const raft = { leaseClockDriftMax: '0.01', preVote: 'yes' }
+  const groups = { raft, service: { followerReads: 'false' }, connections: { clientsMax: '100' } }
+  expect(planOf(groups)).toMatchObject({
+    raft: { leaseClockDriftMax: 0.01 },
+    service: { followerReads: false },
+    connections: { clientsMax: 100 },
+  })
+  expect(() => planOf({ connections: { clientsMax: '2.000' } })).toThrow("it is '2.000'")
+})
+
+test('the settings of clients may be text, and those of a call are quoted', async () => {
+  const servers = '127.0.0.1:1'
+  await openClient({ servers, session: 'false', limits: { inFlightMax: '5' } } as never).close()
+  const store = connectStore({ servers, timeoutMs: '20 ms' } as never)
+  await expect(store.get('k')).rejects.toThrow(/\b20 ms/)
+  await expect(store.get('k', { timeoutMs: '5' as never })).rejects.toThrow("it is '5'")
+  await store.close()
+})
+
+test('a path may begin with $HOME, but not with something else that a shell replaces', () => {
+  for (const start of ['$HOME', `\${HOME}`]) {
+    expect(planOf({ dataDir: `${start}/data` }).dataDir).toBe(join(homedir(), 'data'))
+  }
+  for (const start of ['$DATA', '~root']) {
+    expect(() => planOf({ dataDir: `${start}/data` })).toThrow(`begins with ${start}, which is not`)
+  }
 })
 
 test('addresses may be URLs', () => {
