@@ -29,7 +29,7 @@ import { mutantsOfTls } from './tls.mjs'
  * @property {string[]} [tests] test files or folders that catch it if the simulator cannot
  */
 
-/** In the order of docs/internals/simulation.md. */
+/** In the order of scripts/mutants/README.md. */
 export const chapters = [
   { title: 'Elections, the log, and the disk under it:', mutants: mutantsOfTheCore },
   { title: 'Who takes part:', mutants: mutantsOfMembership },

@@ -5,9 +5,9 @@
 //   npm run mutants                       all of them
 //   npm run mutants -- --only NAME        one (or several, separated by commas)
 //   npm run mutants -- --only NAME --keep keeps the copy; prints the story and the shrunk scenario
-//   npm run mutants -- --write            records the results in docs/internals/simulation.md
+//   npm run mutants -- --write            records the results in scripts/mutants/README.md
 //
-// The seeds in docs/internals/simulation.md are tried first. They are only hints: a change of the
+// The seeds in scripts/mutants/README.md are tried first. They are only hints: a change of the
 // code can change the result of a seed. Then the search starts from seed 1.
 import { spawnSync } from 'node:child_process'
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -233,7 +233,7 @@ for (const mutant of lost) {
 }
 if (lost.length > 0) process.exit(1)
 
-const documentation = join(root, 'docs/internals/simulation.md')
+const documentation = join(root, 'scripts/mutants/README.md')
 const known = readTable(documentation)
 console.log(['mutant'.padEnd(38), 'caught by'.padEnd(38), ' seed', ' seconds'].join(''))
 const waiting = [...chosen]

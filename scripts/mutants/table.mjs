@@ -1,4 +1,4 @@
-// The table in docs/internals/simulation.md: each mutant, its mistake, and what caught it in the
+// The table in scripts/mutants/README.md: each mutant, its mistake, and what caught it in the
 // last run. Rows of mutants that were not run stay unchanged.
 import { readFileSync, writeFileSync } from 'node:fs'
 

@@ -1,6 +1,6 @@
 /**
  * Checks the list of mutants (scripts/mutants) before any of them runs: each can be applied to the
- * current code, and docs/internals/simulation.md has its result.
+ * current code, and scripts/mutants/README.md has its result.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -55,8 +55,8 @@ describe('the mutants', () => {
     expect(lost).toEqual([])
   })
 
-  test('are listed once each in docs/internals/simulation.md, with their result', () => {
-    const documented = read('docs/internals/simulation.md')
+  test('are listed once each in scripts/mutants/README.md, with their result', () => {
+    const documented = read('scripts/mutants/README.md')
     const rows = [...documented.matchAll(/^\| ([a-z0-9-]+) \| (.*) \| (.*) \| \d* \|$/gmu)]
     expect(rows.map(([, name]) => name)).toEqual(mutants.map(({ name }) => name))
     expect(rows.map(([, , bug]) => bug)).toEqual(mutants.map(({ bug }) => bug))
