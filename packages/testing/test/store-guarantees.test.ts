@@ -143,6 +143,41 @@ describe('a lock', () => {
   })
 })
 
+test('a lock that waits for the keys of another lock warns once', async () => {
+  const warnings = collectWarnings()
+  const { cluster, ada, bob } = open()
+  for (let round = 0; round < 2; round++) {
+    const { resign } = await ada.election('outer/inner').campaign()
+    const waiting = bob.lock('outer', () => {})
+    await cluster.run(500)
+    await Promise.all([resign(), waiting])
+  }
+  expect(warnings).toEqual([expect.stringContaining("waits for the key 'outer/inner/")])
+})
+
+describe('a lease', () => {
+  test('is renewed three times in its time to live, and so notices a revocation', async () => {
+    const { cluster, ada } = open()
+    const asked = vi.spyOn(RemoteConnection.prototype, 'ask')
+    onTestFinished(() => asked.mockRestore())
+    const lease = await ada.lease('9s')
+    await cluster.run(9500)
+    expect(asked.mock.calls.filter(([{ kind }]) => kind === 'renewLease')).toHaveLength(3)
+    asked.mockRejectedValue(new StoreError('leaseNotFound'))
+    await cluster.run(3000)
+    expect(lease.signal.aborted).toBe(true)
+  })
+
+  test('is not valid after a pause, although its timer has not fired', async () => {
+    const { cluster, ada } = open()
+    const lease = await ada.lease('1s')
+    ada.pause()
+    expect(lease.isValid).toBe(true)
+    await cluster.run(1000)
+    expect([lease.signal.aborted, lease.isValid]).toEqual([false, false])
+  })
+})
+
 describe('an election', () => {
   /** Returns the names of the programs whose actions run and are not aborted. */
   function compete(stores: Record<string, SimulatedStore>): string[] {
@@ -217,6 +252,7 @@ describe('closing a store', () => {
       events.push('ada begins')
       await new Promise((resolve) => signal.addEventListener('abort', resolve))
       await bob.sleep(2000)
+      await ada.put('last words', 1)
       events.push('ada ends')
     })
     await cluster.until(() => events.length > 0)
@@ -230,7 +266,10 @@ describe('closing a store', () => {
 
   test('ends also inside an action, and without a majority', async () => {
     const { cluster, ada, bob } = open()
+    await bob.ready()
+    const lockedAt = cluster.nowMs
     await ada.lock('job', () => ada.close(), { ttl: '1h' })
+    expect(Math.floor((cluster.nowMs - lockedAt) / 1000)).toBe(5)
     await bob.lease('1h')
     cluster.partition(['bob'])
     const closedAt = cluster.nowMs
@@ -264,6 +303,14 @@ describe('a periodic task', () => {
       await cluster.until(() => seen.runs.includes(2))
       expect(seen).toEqual({ runs: [0, 1, 2], missed: [] })
     }
+  })
+
+  test('aborts the signal of a run when the run has ended', async () => {
+    const { cluster, ada } = open()
+    const signals: AbortSignal[] = []
+    void ada.every('task', '1h', ({ signal }) => signals.push(signal))
+    await cluster.run(2000)
+    expect(signals).toMatchObject([{ aborted: true }])
   })
 
   test('reports the intervals of an outage', async () => {

@@ -7,11 +7,11 @@ const rememberedMax = 1000
 
 const emitted = new Set<string>()
 
-/** Emits a warning of the process, unless it had the same one before. */
-export function warnOnce(code: string, text: string): void {
-  if (emitted.has(text)) return
+/** Emits a warning of the process, unless it had one about this subject before. */
+export function warnOnce(code: string, text: string, subject: string = text): void {
+  if (emitted.has(subject)) return
   if (emitted.size >= rememberedMax) emitted.clear()
-  emitted.add(text)
+  emitted.add(subject)
   process.emitWarning(text, { type: 'KontikiWarning', code })
 }
 
@@ -36,6 +36,10 @@ export function knownOptions<Settings extends object>(
 ): Settings {
   if (typeof given !== 'object' || given === null) {
     warnOfIgnored(`${what} ignores ${quoted(given)}: its settings must be an object`)
+    return {} as Settings
+  }
+  if (given instanceof AbortSignal) {
+    warnOfIgnored(`${what} ignores a signal in place of its settings: pass { signal }`)
     return {} as Settings
   }
   let hasUnknown = false

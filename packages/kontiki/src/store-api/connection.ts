@@ -186,7 +186,8 @@ export abstract class StoreConnection {
   async #ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
     const response = await this.#client.query(encoded(query, this.operationsMax), settings)
     const result = resultOf(response, 'notApplied')
-    this.answered(result.revision)
+    // A member takes its first answer for the present revision, which a stale one may not be.
+    if (settings?.consistency !== 'stale' || this.#seenRevision > 0) this.answered(result.revision)
     return result
   }
 

@@ -145,6 +145,9 @@ export class PeriodicTask {
         await this.#task({ time: new Date(slotMs), fencingToken, signal })
       } catch (error) {
         if (!ended.aborted) this.#onError(error)
+      } finally {
+        // This aborts the signal, which ends what the task has left running.
+        void held.lease.close()
       }
     })
   }

@@ -120,6 +120,8 @@ export class LockQueue {
       'KONTIKI_LOCK_BLOCKED',
       `the lock or election ${name} waits for the key ${quoted(textOf(key))}, which is not one ` +
         'of its candidates: delete that key, or use another name',
+      // The keys of a lock below this one differ each time.
+      `lock ${name}`,
     )
   }
 }

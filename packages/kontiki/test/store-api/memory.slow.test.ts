@@ -65,10 +65,10 @@ async function heapBytes(): Promise<number> {
   return process.memoryUsage().heapUsed
 }
 
-// The other operations have the same code for both kinds of store.
+// The other operations are made of these.
 describe.each([
   ['openStore', Object.keys(operations)],
-  ['connectStore', ['get, put and delete', 'watch and observe']],
+  ['connectStore', ['get, put and delete', 'watch and observe', 'lease and lock']],
 ])('after %s', { timeout: 900_000 }, (kind, names) => {
   test.each(names)('the heap stays flat with %s', async (name) => {
     const operation = operations[name] as Operation

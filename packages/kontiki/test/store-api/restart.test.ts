@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { freePorts } from '../../../../test/harness/waiting.ts'
-import { type MemberStore, openStore } from '../../src/index.ts'
+import { type MemberStore, openAdmin, openStore } from '../../src/index.ts'
 
 /** Returns the function that starts a member again, after a cluster of two has made changes. */
 async function stoppedCluster(): Promise<(id: string) => Promise<MemberStore>> {
@@ -38,4 +38,19 @@ test('a stale read waits for the log, instead of finding no key', async () => {
   await expect(early).rejects.toMatchObject({ code: 'TIMEOUT' })
   await open('b')
   expect(await store.get('theme', { consistency: 'stale' })).toMatchObject({ value: 'old' })
+})
+
+test('a stale read of a new member does not make its watch report old changes', async () => {
+  const [a, b] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
+  const first = await openStore({ id: 'a', servers: { a }, storage: 'memory' })
+  onTestFinished(() => first.close())
+  await first.put('theme', 'old')
+  const joining = await openStore({ id: 'b', servers: { b }, storage: 'memory', join: true })
+  const admin = openAdmin({ servers: a })
+  onTestFinished(() => admin.close().then(() => joining.close()))
+  expect(await joining.get('theme', { consistency: 'stale' })).toBeNull()
+  const changes = joining.watch('theme')
+  await admin.addServer('b', b, { votes: false })
+  await joining.put('theme', 'new', { timeoutMs: 60_000 })
+  expect((await changes.next()).value).toMatchObject({ entry: { value: 'new' } })
 })

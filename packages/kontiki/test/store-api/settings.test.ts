@@ -70,9 +70,11 @@ test('settings that are no object, and a lease that is none, cause a warning', a
   const store = await open()
   await store.lock('k', () => {}, '1m' as never)
   await store.put('k', 1, { lease: 5n as never })
+  await store.get('k', AbortSignal.timeout(60_000) as never)
   expect(warnings).toEqual([
     "lock ignores '1m': its settings must be an object",
     'put ignores the lease 5n: it must be the result of store.lease',
+    'get ignores a signal in place of its settings: pass { signal }',
   ])
 })
 

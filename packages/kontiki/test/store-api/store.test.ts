@@ -8,6 +8,7 @@ import {
   bytesCodec,
   connectStore,
   type MemberStore,
+  MissedRunsError,
   openStore,
   type Slot,
   type Store,
@@ -390,7 +391,8 @@ describe.each(['openStore', 'connectStore'])('%s:', (kind) => {
         running -= 1
         throw new Error('a mistake')
       }
-      const onError = (error: unknown) => errors.push(error)
+      // A busy machine can miss a slot.
+      const onError = (error: unknown) => error instanceof MissedRunsError || errors.push(error)
       const settings = { signal: abort.signal, onError }
       const ended = ['a', 'b', 'c'].map(() => store.every('a/b', '1s', task, settings))
       await waitFor('three runs', () => errors.length >= 3)
