@@ -61,6 +61,7 @@ export function parseScenario(text: string, file = 'scenario'): Scenario {
     .replace(/^\ufeff/, '')
     .split(/\r\n?|\n/)
     .map((line) => line.trimEnd())
+  const normalized = lines.join('\n')
   if (lines[lines.length - 1] === '') lines.pop()
   const blocks: Block[] = []
   const known: Known = { servers: new Set(), protocols: ['raft'] }
@@ -80,7 +81,7 @@ export function parseScenario(text: string, file = 'scenario'): Scenario {
     const expected = parseOutputs(lines.slice(rulerAt, at), file, rulerAt + 1, known.protocols)
     blocks.push({ steps, source, expected })
   }
-  return { file, text: lines.join('\n'), protocols: known.protocols, blocks }
+  return { file, text: normalized, protocols: known.protocols, blocks }
 }
 
 /** Splits the recorded outputs by the `----` line above each. */
