@@ -30,6 +30,8 @@ export function keyValueMachine(): ByteMachine {
 }
 
 class KeyValueMachine implements ByteMachine {
+  /** A server records this in its directory, so that `openStore` can migrate the data. */
+  readonly isKeyValueMachine = true
   #entries = new Entries()
 
   apply(bytes: Uint8Array, { index }: ApplyContext): Uint8Array {

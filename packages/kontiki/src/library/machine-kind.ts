@@ -36,16 +36,11 @@ function kindOfServer({
   return 'compactRevision' in machine ? 'store' : 'defineMachine'
 }
 
-/** The query `stats` of the key-value machine, and the answer of an empty one. */
-const [statsQuery, noKeys] = [Uint8Array.of(3), Uint8Array.of(4, 0, 0)]
-
-/** Returns the kind of an empty machine. A program may have wrapped it in an object of its own. */
-export function kindOfMachine(machine: ByteMachine): MachineKind {
+/** Returns the kind of a machine. `given` is the program's object, before its codecs were added. */
+export function kindOfMachine(machine: ByteMachine, given: object): MachineKind {
   const { features } = machine
   if (features !== undefined) return kindOfServer({ machine: machine.describe?.() ?? {}, features })
-  return holds(() => bytesEqual(machine.query(statsQuery), noKeys))
-    ? 'keyValueMachine'
-    : 'stateMachine'
+  return 'isKeyValueMachine' in given ? 'keyValueMachine' : 'stateMachine'
 }
 
 /** Whether two definitions have no command in common. A new version keeps all earlier commands. */
@@ -106,7 +101,7 @@ export function storedMachine(disk: ReadableDisk, mayBeStore: boolean): StoredMa
   const areMost = (test: (command: Uint8Array) => unknown): boolean => {
     return 2 * commands.filter(test).length > commands.length
   }
-  if (areMost((command) => decodeKvCommand(command)?.key)) return { kind: 'keyValueMachine' }
+  if (areMost(decodeKvCommand)) return { kind: 'keyValueMachine' }
   const isStore = mayBeStore && areMost((command) => decodeStoreCommand(splitPrincipal(command)[1]))
   return { kind: isStore ? 'store' : 'stateMachine' }
 }

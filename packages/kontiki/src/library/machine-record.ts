@@ -7,7 +7,7 @@ import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { noBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
 import { ReadOnlyDisk } from '../disk/index.ts'
-import type { MigratingStore } from '../key-value/index.ts'
+import { MigratingStore } from '../key-value/index.ts'
 import type { Migration } from '../member/index.ts'
 import type { Disk, ReadableDisk } from '../ports/index.ts'
 import { ActiveFeatures, type ByteMachine, type Features } from '../state-machine/index.ts'
@@ -37,15 +37,16 @@ export class MachineRecord implements Migration {
   readonly #kind: MachineKind
   /** The commands and queries of a machine of `defineMachine`. */
   readonly #known: Features | undefined
+  /** The machine itself, if it is a store that can migrate. */
   readonly #store: MigratingStore | null
   #disk: Disk | null = null
   #heading: Heading
 
-  /** `store` is the machine itself, if it is a store that can migrate. */
-  constructor(machine: ByteMachine, store: MigratingStore | null) {
-    this.#kind = kindOfMachine(machine)
+  /** `given` is the program's object, and `machine` the same with its codecs. */
+  constructor(machine: ByteMachine, given: object) {
+    this.#kind = kindOfMachine(machine, given)
     this.#known = this.#kind === 'defineMachine' ? machine.features?.known : undefined
-    this.#store = store
+    this.#store = given instanceof MigratingStore ? given : null
     this.#heading = this.#kind
   }
 
@@ -125,12 +126,17 @@ export class MachineRecord implements Migration {
     if (recorded === 'stateMachine' && kind === null && !isMarked) return this.#kind
     if (recorded !== null) return recorded
     if (isMigrated === true) return migratedHere
+    // A program can wrap the key-value machine, or have commands that look like those.
+    if (kind === 'keyValueMachine' && this.#kind === 'stateMachine' && !isMarked) return this.#kind
     return kind ?? (isMarked ? 'store' : null)
   }
 
   #refusal({ path }: ReadableDisk, stored: string, heading: Heading | null): StorageError {
-    const canRead = heading !== null && this.#kind !== 'store' && !heading.startsWith('store')
-    const override = `; if this machine can read that data, write the word ${this.#kind} into`
+    const isStore = this.#kind === 'store'
+    const canRead = isStore ? heading === 'stateMachine' : heading?.startsWith('store') === false
+    const override = isStore
+      ? '; if keyValueMachine wrote that data, write the word keyValueMachine into'
+      : `; if this machine can read that data, write the word ${this.#kind} into`
     return new StorageError(
       'OTHER_MACHINE',
       `the data directory ${path} has the data of ${stored}, but this server runs ` +

@@ -9,7 +9,7 @@ import { inspect } from 'node:util'
 import { crc32 } from 'node:zlib'
 import { OptionError } from '../base/options.ts'
 import { ClientCore, channelsOver, withinCluster, withMemberProof } from '../client/index.ts'
-import { MigratingStore, migrationCommand } from '../key-value/index.ts'
+import { migrationCommand } from '../key-value/index.ts'
 import { ClusterMember } from '../member/index.ts'
 import type { Connection, Listener as ConnectionListener, Storage } from '../ports/index.ts'
 import { type LogIndex, leaderIdOf, type Notice, type ServerId, type Term } from '../raft/index.ts'
@@ -211,9 +211,7 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
 ): Promise<KontikiServer<Command, Query, Result, Answer>> {
   const plan = serverPlan(settings)
   settings.signal?.throwIfAborted()
-  const { stateMachine } = settings
-  const store = stateMachine instanceof MigratingStore ? stateMachine : null
-  const place = await takePlace(plan, new MachineRecord(plan.machine, store))
+  const place = await takePlace(plan, new MachineRecord(plan.machine, settings.stateMachine))
   const listener = new TcpListener({ ...plan.connections, tls: plan.tls })
   let server: TcpServer<Command, Query, Result, Answer> | null = null
   let data: Data | null = null
@@ -315,6 +313,8 @@ class TcpServer<Command, Query, Result, Answer>
   readonly guard: ServerGuard | undefined
   readonly member: ClusterMember
   readonly places: SharedPlaces
+  /** The timeout of operations that set none themselves. */
+  readonly timeoutMs: number
   readonly #listener: TcpListener
   readonly #data: Data
   /** Whether the server has started without a cluster, to join one. */
@@ -350,6 +350,7 @@ class TcpServer<Command, Query, Result, Answer>
     this.address = servers.get(plan.id) as string
     this.#listener = listener
     this.places = listener.sharedPlaces
+    this.timeoutMs = plan.client.timeoutMs
     this.#data = data
     this.#isJoining = plan.start === 'join' && data.record === null
     this.#eventLoop = watchEventLoop(plan.raft, (text) => this.#warn('EVENT_LOOP', text))
