@@ -1,222 +1,82 @@
 /**
  * Carries out the requests of a `KeyValueStore` on servers of the key-value machine, or on those of
- * the store. The same bytes can be a command of both, so a query first finds out which one runs.
+ * the store. The same bytes can be a request of both, so a query first finds out which one runs.
+ * The servers can be migrated to the store at any time, also while a request is sent again.
  */
-import { compareBytes, concatBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
-import { KontikiError } from '../client/index.ts'
-import {
-  decodeKvCommand,
-  encodeKvResult,
-  executeKvCommand,
-  type KvCommand,
-  type KvEntry,
-  type KvResult,
-} from '../key-value/index.ts'
 import type { ByteClient, ProposeSettings, QuerySettings } from '../library/operations.ts'
-import { onAbort } from '../library/signals.ts'
-import {
-  decodeStoreResult,
-  encodeStoreRequest,
-  type KeyValue,
-  keysWithPrefix,
-  type Operation,
-  type RangeRequest,
-  type RangeResult,
-  type StoreResult,
-  wholeRange,
-} from '../store/index.ts'
-import { StoreError } from '../store-api/errors.ts'
-import { pageBytesMax, pageOf, sizeOf } from './key-value-machine.ts'
-import {
-  decodeKvQuery,
-  encodeKvAnswer,
-  encodeKvQuery,
-  type KvAnswer,
-  type KvList,
-  type KvQuery,
-  listEntriesMax,
-} from './key-value-messages.ts'
+import { decodeStoreCommand, decodeStoreResult } from '../store/index.ts'
+import { encodeKvQuery } from './key-value-messages.ts'
+import { OnStore, unlessAborted } from './on-store.ts'
 
 export class EitherMachine implements ByteClient {
   readonly #client: ByteClient
-  #found: Promise<ByteClient> | null = null
+  readonly #onStore: OnStore
+  /** Whether the servers run the store; null if that must be asked. */
+  #found: Promise<boolean> | null = null
+  #lastCommand: Promise<unknown> | null = null
 
   constructor(client: ByteClient) {
     this.#client = client
+    this.#onStore = new OnStore(client)
   }
 
-  async propose(command: Uint8Array, settings?: ProposeSettings): Promise<Uint8Array> {
-    return (await this.#find(settings)).propose(command, settings)
+  propose(command: Uint8Array, settings: ProposeSettings = {}): Promise<Uint8Array> {
+    const result = this.#propose(command, settings)
+    this.#lastCommand = result
+    return result
   }
 
-  async query(query: Uint8Array, settings?: QuerySettings): Promise<Uint8Array> {
-    return (await this.#find(settings)).query(query, settings)
+  async #propose(command: Uint8Array, settings: ProposeSettings): Promise<Uint8Array> {
+    const calledAt = performance.now()
+    // The store would carry out these rare bytes as something else. So they are sent right after
+    // the leader has shown its machine, and without a session, which would send them again.
+    const isAmbiguous = decodeStoreCommand(command) !== null
+    if (isAmbiguous) this.#found = this.#ask(settings, 'linearizable')
+    if (!(await this.#isStore(settings))) {
+      const sending = isAmbiguous ? { ...settings, session: false } : settings
+      const result = await this.#client.propose(command, sending)
+      // No result of the key-value machine looks like this, and the command had no effect.
+      if (decodeStoreResult(result)?.kind !== 'error') return result
+      this.#found = Promise.resolve(true)
+    }
+    return this.#onStore.propose(command, settings, calledAt)
   }
 
-  /** The query is shared by all waiting operations, so it has no signal of a single one. */
-  #find({ timeoutMs, signal }: QuerySettings = {}): Promise<ByteClient> {
-    const settings: QuerySettings = { consistency: 'stale', ...(timeoutMs && { timeoutMs }) }
-    this.#found ??= this.#client.query(encodeKvQuery({ kind: 'stats' }), settings).then(
-      (answer) => (decodeStoreResult(answer) === null ? this.#client : new OnStore(this.#client)),
-      (error: unknown) => {
-        this.#found = null
-        throw error
-      },
-    )
-    const found = this.#found
-    return new Promise((resolve, reject) => {
-      // The client rejects an aborted operation without sending it.
-      const cancel = onAbort(signal, () => resolve(this.#client))
-      found.then(resolve, reject).finally(cancel)
-    })
-  }
-}
-
-/** Translates to requests of the store. Its revisions take the place of log indexes. */
-class OnStore implements ByteClient {
-  readonly #client: ByteClient
-  /** The last unfinished change of each key. Changes of one key keep their order. */
-  readonly #changes = new Map<string, Promise<unknown>>()
-
-  constructor(client: ByteClient) {
-    this.#client = client
+  async query(query: Uint8Array, settings: QuerySettings = {}): Promise<Uint8Array> {
+    const calledAt = performance.now()
+    if (!(await this.#isStore(settings))) {
+      const answer = await this.#client.query(query, settings)
+      if (decodeStoreResult(answer) === null) return answer
+      // The answer may be valid for both machines.
+      this.#found = this.#ask(settings, 'stale')
+      if (!(await this.#isStore(settings))) return answer
+    }
+    return this.#onStore.query(query, settings, calledAt)
   }
 
-  async propose(bytes: Uint8Array, settings: ProposeSettings = {}): Promise<Uint8Array> {
-    const command = decodeKvCommand(bytes) as KvCommand
-    const change = () => this.#change(command, settings)
-    const result = this.#changes.get(command.key)?.then(change, change) ?? change()
-    this.#changes.set(command.key, result)
+  #isStore(settings: QuerySettings): Promise<boolean | undefined> {
+    this.#found ??= this.#ask(settings, 'stale')
+    return unlessAborted(this.#found, settings.signal)
+  }
+
+  /**
+   * The query is shared by all waiting operations, so it has no signal of a single one. Before a
+   * command it waits for the previous one, which a command without a session could overtake.
+   */
+  async #ask(
+    { timeoutMs }: QuerySettings,
+    consistency: 'stale' | 'linearizable',
+  ): Promise<boolean> {
     try {
-      return encodeKvResult(await result)
-    } finally {
-      if (this.#changes.get(command.key) === result) this.#changes.delete(command.key)
-    }
-  }
-
-  /** Reads the key, executes the command here, and writes the result unless the key has changed. */
-  async #change(command: KvCommand, settings: ProposeSettings): Promise<KvResult> {
-    const { session, ...reading } = settings
-    const key = utf8Encode(command.key)
-    const keys = { kind: 'key', key } as const
-    for (;;) {
-      const before = await this.#get(command.key, reading)
-      const entries = new Map(before && [[command.key, before]])
-      const result = executeKvCommand(entries, command, 0)
-      const after = entries.get(command.key)
-      if (after === before) return result
-      const write: Operation = after
-        ? { kind: 'put', key, value: after.value, leaseId: null, withPrevious: false }
-        : { kind: 'delete', keys, withPrevious: false }
-      const operand = before?.modificationIndex ?? 0
-      const request = encodeStoreRequest({
-        kind: 'transaction',
-        conditions: [{ keys, target: 'modRevision', comparison: 'equal', operand }],
-        // A new key has no lease to keep.
-        success: [write.kind === 'put' && !before ? { ...write, leaseId: 0n } : write],
-        failure: [],
-      })
-      const { succeeded, revision } = resultOf(
-        'transaction',
-        await this.#client.propose(request, settings),
-      )
-      if (!succeeded) continue
-      if (!('revision' in result)) return result
-      const createIndex = before?.createIndex ?? revision
-      return {
-        ...result,
-        revision: { ...result.revision, createIndex, modificationIndex: revision },
-      }
-    }
-  }
-
-  async query(bytes: Uint8Array, settings: QuerySettings = {}): Promise<Uint8Array> {
-    return encodeKvAnswer(await this.#answer(decodeKvQuery(bytes) as KvQuery, settings))
-  }
-
-  async #answer(query: KvQuery, settings: QuerySettings): Promise<KvAnswer> {
-    if (query.kind === 'get') {
-      const entry = await this.#get(query.key, settings)
-      return entry === undefined ? { kind: 'absent' } : { kind: 'found', entry }
-    }
-    const entries: KvEntry[] = []
-    const stats = { keys: 0, bytes: 0 }
-    for await (const entry of this.#entries(query.kind === 'list' ? query : everything, settings)) {
-      stats.keys += 1
-      stats.bytes += sizeOf(entry)
-      if (query.kind === 'stats') continue
-      entries.push(entry)
-      if (stats.keys > query.limit || (stats.keys > 1 && stats.bytes > pageBytesMax)) break
-    }
-    return query.kind === 'list' ? pageOf(query, entries) : { kind: 'stats', stats }
-  }
-
-  async #get(key: string, settings: QuerySettings): Promise<KvEntry | undefined> {
-    if (key === '') return undefined
-    const keys = { kind: 'key', key: utf8Encode(key) } as const
-    return (await this.#range({ ...wholeRange, keys }, settings)).entries.map(entryOf)[0]
-  }
-
-  /** Reads the keys of a list, as of one revision. Keys that are not UTF-8 are left out. */
-  async *#entries(list: KvList, settings: QuerySettings): AsyncGenerator<KvEntry> {
-    const [prefix, after] = [utf8Encode(list.prefix), successorOf(utf8Encode(list.after))]
-    const all = keysWithPrefix(prefix)
-    const end = all.kind === 'range' ? all.end : null
-    let first = compareBytes(after, prefix) > 0 ? after : prefix
-    let range = { ...wholeRange, limit: list.limit + 1, keysOnly: list.keysOnly }
-    for (;;) {
-      const page = await this.#range({ ...range, keys: { kind: 'range', first, end } }, settings)
-      yield* page.entries.filter(({ key }) => utf8Decode(key) !== null).map(entryOf)
-      const last = page.entries.at(-1)
-      if (!page.more || last === undefined) return
-      first = successorOf(last.key)
-      range = { ...range, limit: page.entries.length, revision: range.revision || page.revision }
-    }
-  }
-
-  /** Reads fewer keys if the answer does not fit into a message. */
-  async #range(range: RangeRequest, settings: QuerySettings): Promise<RangeResult> {
-    try {
-      return resultOf('range', await this.#client.query(encodeStoreRequest(range), settings))
+      const earlier = this.#lastCommand
+      if (this.#found !== null && (await this.#found)) return true
+      if (consistency === 'linearizable') await Promise.allSettled([earlier])
+      const settings = { consistency, ...(timeoutMs && { timeoutMs }) }
+      const answer = await this.#client.query(encodeKvQuery({ kind: 'stats' }), settings)
+      return decodeStoreResult(answer) !== null
     } catch (error) {
-      if (!isTooLarge(error) || range.limit <= 1) throw error
-      return this.#range({ ...range, limit: Math.ceil(range.limit / 4) }, settings)
+      this.#found = null
+      throw error
     }
   }
-}
-
-const everything: KvList = {
-  kind: 'list',
-  prefix: '',
-  after: '',
-  limit: listEntriesMax,
-  keysOnly: false,
-}
-
-function successorOf(key: Uint8Array): Uint8Array {
-  return concatBytes([key, Uint8Array.of(0)])
-}
-
-function entryOf({ key, value, version, createRevision, modRevision }: KeyValue): KvEntry {
-  return {
-    key: utf8Decode(key) ?? '',
-    value,
-    version,
-    createIndex: createRevision,
-    modificationIndex: modRevision,
-  }
-}
-
-function resultOf<Kind extends StoreResult['kind']>(
-  kind: Kind,
-  bytes: Uint8Array,
-): StoreResult & { kind: Kind } {
-  const result = decodeStoreResult(bytes)
-  if (result?.kind === 'error') throw new StoreError(result.code)
-  if (result?.kind === kind) return result as StoreResult & { kind: Kind }
-  throw new KontikiError('BAD_ANSWER', 'unknown', 'the answer is not one of the store')
-}
-
-function isTooLarge(error: unknown): boolean {
-  return error instanceof KontikiError && error.code === 'TOO_LARGE'
 }

@@ -173,6 +173,8 @@ export function openClient(
 export class TcpClient<Command, Query, Result, Answer>
   implements Client<Command, Query, Result, Answer>
 {
+  /** The timeout of operations that set none themselves. */
+  readonly timeoutMs: number
   readonly #core: ClientCore
   readonly #operations: Operations<Command, Query, Result, Answer>
   readonly #servers: readonly GivenServer[]
@@ -188,13 +190,15 @@ export class TcpClient<Command, Query, Result, Answer>
     const { timeoutMs, limits, signal, session = true, trace = null } = settings
     checkSignal(signal)
     this.#servers = servers
+    const options = clientOptions(timeoutMs === undefined ? limits : { ...limits, timeoutMs })
+    this.timeoutMs = options.timeoutMs
     this.#core = new ClientCore({
       openChannel: channelsOf(settings.tls, settings.login),
       clock: new NodeClock(),
       random: makeRandom(),
       servers,
       preferred: preferredAddress(servers, settings.preferred),
-      options: clientOptions(timeoutMs === undefined ? limits : { ...limits, timeoutMs }),
+      options,
       trace,
     })
     this.#operations = new Operations(this.#core, codecsOf(settings.codecs), session)

@@ -1,16 +1,23 @@
 /** The deprecated `KeyValueStore` behaves like a Map, on its own machine and on the store. */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import fc from 'fast-check'
-import { describe, expect, onTestFinished, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { freePorts } from '../../../../test/harness/waiting.ts'
 import {
   type ByteClient,
   bytesCodecs,
   KeyValueError,
   KeyValueStore,
+  KontikiError,
   keyValueMachine,
   openClient,
   openServer,
   openStore,
+  textCodec,
 } from '../../src/index.ts'
+import { decodeStoreCommand, StoreMachine } from '../../src/store/index.ts'
 
 const place = { id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory' } as const
 
@@ -85,6 +92,71 @@ describe.each([
     const page = await store.list({ after: 'k/09', limit: 2, keysOnly: true })
     expect([page.entries.map(({ key }) => key), page.next]).toEqual([['k/10', 'k/11'], 'k/11'])
   })
+})
+
+test('clients keep working when their servers are migrated to the store', async () => {
+  const dataDir = mkdtempSync(join(tmpdir(), 'kontiki-key-value-'))
+  onTestFinished(() => rmSync(dataDir, { recursive: true, force: true }))
+  const servers = `a=127.0.0.1:${(await freePorts(1))[0]}`
+  const settings = { id: 'a', servers, dataDir, bootstrap: true, segmentBytes: 8192 }
+  const old = await openServer({
+    ...settings,
+    stateMachine: keyValueMachine(),
+    codecs: bytesCodecs,
+  })
+  const client = openClient({ servers, codecs: bytesCodecs, timeoutMs: 60_000 })
+  const propose = vi.spyOn(client, 'propose')
+  const connect = () => new KeyValueStore(client)
+  const [reader, counter, writer] = [connect(), connect(), connect()]
+  // For the store, this command is one that changes its members.
+  const ambiguous = ['config/colors', 'x'.repeat(86)] as const
+  await writer.put(...ambiguous)
+  expect(decodeStoreCommand(propose.mock.lastCall?.[0] as Uint8Array)).not.toBeNull()
+  expect(propose.mock.lastCall?.[1]).toEqual({ session: false })
+  await counter.increment('n')
+  await reader.get('n')
+  await old.close()
+  const waiting = counter.increment('n')
+  const store = await openStore({ ...settings, values: textCodec })
+  onTestFinished(() => client.close().then(() => store.close()))
+  expect((await waiting).value).toBe(2)
+  expect(textOf((await reader.get('n'))?.value)).toBe('2')
+  expect(await writer.put(...ambiguous)).toMatchObject({ revision: { version: 2 } })
+  expect(await store.get(ambiguous[0])).toMatchObject({ value: ambiguous[1], version: 2 })
+})
+
+test.each([
+  ['of the call', {}, { timeoutMs: 500 }],
+  ['of the client', { timeoutMs: 500 }, {}],
+])('on the store, the timeout %s includes waiting and conflicts', async (_, ofClient, ofCall) => {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
+  const [seen, changed] = [new StoreMachine(), new StoreMachine()]
+  let index = 0
+  // Reads never see the writes, so each change after the first one conflicts.
+  const store = new KeyValueStore({
+    ...ofClient,
+    async query(query, { signal } = {}) {
+      if (signal?.aborted) throw new KontikiError('ABORTED', 'notApplied', 'aborted')
+      return seen.query(query)
+    },
+    async propose(command) {
+      await new Promise((resolve) => setTimeout(resolve, 10))
+      return changed.apply(command, { term: 1, index: ++index })
+    },
+  })
+  const ends: string[] = []
+  const put = (settings: object) => {
+    store.put('a', 'x', settings).then(
+      ({ kind }) => ends.push(kind),
+      ({ code, outcome }) => ends.push(`${code} ${outcome}`),
+    )
+  }
+  for (const settings of [ofCall, { timeoutMs: 1000 }, ofCall]) put(settings)
+  await vi.advanceTimersByTimeAsync(550)
+  expect(ends).toEqual(['changed', 'TIMEOUT notApplied'])
+  await vi.advanceTimersByTimeAsync(500)
+  expect(ends).toEqual(['changed', 'TIMEOUT notApplied', 'TIMEOUT notApplied'])
 })
 
 test('a snapshot has the keys of its moment, whatever changes while it is read', async () => {
