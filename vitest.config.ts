@@ -12,7 +12,7 @@ export default defineConfig({
     // Many tests wait for real processes and timeouts, so that two cores have time for four
     // workers.
     maxWorkers: 4,
-    // Files share what they import: loading it for each of them took a third of the time.
+    // Files share what they import, which saves a third of the time.
     isolate: false,
     experimental: { fsModuleCache: true },
     testTimeout: 180_000,

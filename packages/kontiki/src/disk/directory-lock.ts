@@ -292,7 +292,7 @@ const everyoneReads = 0o004
 
 /**
  * Returns a warning if every user of this machine can read files of the directory, otherwise null.
- * Directories that Kontiki makes are closed to other users, but earlier versions left them open.
+ * Directories that Kontiki makes are closed to other users, but an existing one can be open.
  */
 export function exposureOf(path: string): string | null {
   const has = (at: string, right: number): boolean => {

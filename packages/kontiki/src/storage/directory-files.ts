@@ -316,7 +316,7 @@ export const termBoundName = 'terms.json'
 export const termMargin: Term = 2 ** 20
 
 /**
- * Reads `terms.json`, or returns null if there is none, as in directories from earlier versions.
+ * Reads `terms.json`, or returns null if there is none.
  * Throws if the file is damaged.
  */
 export function readTermBound(

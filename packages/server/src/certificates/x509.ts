@@ -1,6 +1,6 @@
 /**
  * Writes the certificates (RFC 5280) that a cluster needs. Node.js only reads certificates.
- * docs/decisions/0025-the-codec-and-the-x509-writer-use-no-library.md has the reasons.
+ * docs/decisions/0022-the-codec-and-the-x509-writer-use-no-library.md has the reasons.
  */
 import {
   createHash,
