@@ -20,7 +20,7 @@ import {
 } from '../state-machine/index.ts'
 import type { OperationSettings, ProposeSettings, QuerySettings } from './operations.ts'
 import { decodeGraph, encodeGraph } from './state-graph.ts'
-import { stateHasher } from './state-hash.ts'
+import { StateHasher } from './state-hash.ts'
 import { decodeTree, encodeTree } from './state-tree.ts'
 import { knownOptions, quoted, warnOfIgnored } from './warnings.ts'
 
@@ -312,8 +312,9 @@ const graphMark = json.encode({ version: 1, names: ['snapshot format 2'] })
 
 class DefinedMachine<State> implements StateMachine<Call, Call, Reply> {
   readonly features: ActiveFeatures
-  declare readonly digestState?: () => StateDigest | null
+  declare readonly digestState?: (isUnlimited?: boolean) => StateDigest | null
   readonly #definition: AnyDefinition<State>
+  readonly #hasher: StateHasher | undefined
   #state: State
 
   constructor(features: Features, definition: AnyDefinition<State>) {
@@ -322,8 +323,9 @@ class DefinedMachine<State> implements StateMachine<Call, Call, Reply> {
     this.#state = definition.state()
     // A snapshot function may leave out parts of the state that differ between servers.
     if (definition.snapshot !== undefined) return
-    const hash = stateHasher(features, this.#state)
-    this.digestState = () => hash(this.#state)
+    const hasher = new StateHasher(features, this.#state)
+    this.#hasher = hasher
+    this.digestState = (isUnlimited) => hasher.hash(this.#state, isUnlimited)
   }
 
   apply(call: Call, context: ApplyContext): Reply {
@@ -350,7 +352,8 @@ class DefinedMachine<State> implements StateMachine<Call, Call, Reply> {
     const active = json.decode(isGraph ? iterator.next().value : first) as Features | null
     this.features.restore(active)
     const restore = isGraph ? decodeGraph : (this.#definition.restore ?? decodeTree)
-    this.#state = restore({ [Symbol.iterator]: () => iterator }) as State
+    const rest = { [Symbol.iterator]: () => iterator }
+    this.#state = restore(this.#hasher?.restoring(rest) ?? rest) as State
   }
 
   #execute(kind: 'commands' | 'queries', call: Call, context: object): Reply {

@@ -4,41 +4,82 @@
  * program into a copy, and those of earlier releases dropped attributes and undefined members.
  */
 import type { Features, StateDigest } from '../state-machine/index.ts'
-import { flag, hasIdentity, type ObjectParts, partsOf, Unsupported } from './state-objects.ts'
+import {
+  flag,
+  hasIdentity,
+  type ObjectParts,
+  partsOf,
+  sizeOf,
+  Unsupported,
+} from './state-objects.ts'
 
-/**
- * Returns the function that hashes the states of a program. A member that the state lacks counts
- * with its initial value: a newer program can have added it, while the snapshot is of an older one.
- */
-export function stateHasher(
-  features: Features,
-  initial: unknown,
-): (state: unknown) => StateDigest | null {
-  const defaults = new Walk().membersOf(initial) ?? new Map<string, number>()
-  const basis = hashOfText(JSON.stringify([features, ...defaults.keys()]))
-  return (state) => {
-    const walk = new Walk()
+/** The size with which a value counts, besides its text. An object counts twice. */
+const valueBytes = 16
+
+/** A state is hashed in one turn, so a larger one is not compared. */
+export const hashedBytesMax: number = 128 * 1024
+
+/** Hashes the states of a program. */
+export class StateHasher {
+  /**
+   * A member that the state lacks counts with its initial value: a newer program can have added it,
+   * while the snapshot is of an older one.
+   */
+  readonly #defaults: ReadonlyMap<string, number>
+  readonly #basis: number
+  /** Whether a state was too large. No other is tried: even counting keys takes time. */
+  #isGivenUp: boolean
+
+  constructor(features: Features, initial: unknown) {
+    const walk = new Walk(hashedBytesMax)
+    this.#defaults = walk.membersOf(initial) ?? new Map()
+    this.#basis = hashOfText(JSON.stringify([features, ...this.#defaults.keys()]))
+    this.#isGivenUp = walk.isTooLarge
+  }
+
+  /** Passes on the chunks of a snapshot. Their size shows a large state without a look at it. */
+  *restoring(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
+    let bytes = 0
+    for (const chunk of chunks) {
+      bytes += chunk.length
+      this.#isGivenUp ||= bytes > 4 * hashedBytesMax
+      yield chunk
+    }
+  }
+
+  /** Returns null if the state is too large, or if the default snapshot does not support it. */
+  hash(state: unknown, isUnlimited = false): StateDigest | null {
+    if (this.#isGivenUp && !isUnlimited) return null
+    const walk = new Walk(isUnlimited ? Number.POSITIVE_INFINITY : hashedBytesMax)
     const members = walk.membersOf(state)
+    this.#isGivenUp ||= walk.isTooLarge
     if (members === null) return null
     let digest = 0
     for (const [key, hash] of members) digest = withMember(digest, key, hash)
-    for (const [key, hash] of defaults)
+    for (const [key, hash] of this.#defaults)
       if (!members.has(key)) digest = withMember(digest, key, hash)
-    return { digest, basis, bytes: walk.bytes }
+    return { digest, basis: this.#basis, bytes: walk.bytes }
   }
 }
 
-/** The size with which a value counts, besides its text. */
-const valueBytes = 16
-
 class Walk {
+  /** The size of the values so far. Each is counted before it is read. */
   bytes = 0
+  readonly #bytesMax: number
   /** The hashes of objects. One whose content is not hashed yet has 0, which ends a cycle. */
   readonly #hashes = new Map<unknown, number>()
 
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax
+  }
+
+  get isTooLarge(): boolean {
+    return this.bytes > this.#bytesMax
+  }
+
   /**
    * Returns the hashes of the members of a plain object, or that of another value. Null if the
-   * default snapshot does not support the value.
+   * value is too large, or the default snapshot does not support it.
    */
   membersOf(state: unknown): Map<string, number> | null {
     if (!this.#hashObjects(state)) return null
@@ -49,19 +90,29 @@ class Walk {
 
   /** Hashes each object after those in it, without recursion. */
   #hashObjects(root: unknown): boolean {
-    const stack: [value: object | symbol, parts?: ObjectParts][] = hasIdentity(root) ? [[root]] : []
-    for (let top = stack.pop(); top !== undefined; top = stack.pop()) {
+    const stack: [value: object | symbol, parts?: ObjectParts][] = []
+    const found = (value: unknown): void => {
+      if (hasIdentity(value)) stack.push([value])
+      if (typeof value === 'string') this.bytes += value.length
+    }
+    found(root)
+    for (let top = stack.pop(); top !== undefined && !this.isTooLarge; top = stack.pop()) {
       const [value, opened] = top
       if (opened !== undefined) this.#hashes.set(value, this.#hashOfParts(opened))
       if (this.#hashes.has(value)) continue
+      this.bytes += valueBytes * (1 + sizeOf(value))
+      if (this.isTooLarge) return false
       const parts = partsOf(value)
       if (parts instanceof Unsupported) return false
       this.#hashes.set(value, 0)
       stack.push([value, parts])
-      for (const item of parts.items) if (hasIdentity(item)) stack.push([item])
-      for (const [, member] of parts.properties) if (hasIdentity(member)) stack.push([member])
+      parts.items.forEach(found)
+      for (const [key, member] of parts.properties) {
+        found(key)
+        found(member)
+      }
     }
-    return true
+    return !this.isTooLarge
   }
 
   #hashOfParts(parts: ObjectParts): number {
@@ -72,11 +123,8 @@ class Walk {
   }
 
   #hashOf(value: unknown): number {
-    this.bytes += valueBytes
     if (hasIdentity(value)) return this.#hashes.get(value) as number
-    const text = String(value)
-    this.bytes += text.length
-    return mixed(hashOfText(typeof value), hashOfText(text))
+    return mixed(hashOfText(typeof value), hashOfText(String(value)))
   }
 }
 

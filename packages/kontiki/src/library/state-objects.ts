@@ -83,6 +83,15 @@ function kindOf(value: object): ObjectKind {
   return types.isDate(value) ? 'Date' : 'Object'
 }
 
+/** Returns the approximate number of values in an object. Only a plain object is read for that. */
+export function sizeOf(value: object | symbol): number {
+  if (typeof value !== 'object' || types.isProxy(value)) return 0
+  if (Array.isArray(value)) return value.length
+  if (types.isMap(value)) return 2 * Reflect.get(Map.prototype, 'size', value)
+  if (types.isSet(value)) return Reflect.get(Set.prototype, 'size', value)
+  return ArrayBuffer.isView(value) ? value.byteLength : Object.keys(value).length
+}
+
 function itemsOf(value: object, kind: ObjectKind): unknown[] {
   const items: unknown[] = []
   if (kind === 'Map') Map.prototype.forEach.call(value, (item, key) => items.push(key, item))

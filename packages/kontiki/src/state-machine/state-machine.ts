@@ -74,8 +74,9 @@ export interface StateMachine<
   /**
    * Returns a digest by which the servers compare their states, or null if they shall not. A server
    * stops if a majority has another digest. By default, they compare small snapshots, and warn.
+   * It blocks the event loop, so it must be quick, unless a test cluster passes `isUnlimited`.
    */
-  digestState?(): StateDigest | null
+  digestState?(isUnlimited?: boolean): StateDigest | null
 
   /** The commands, queries and rules that may differ between servers. See `defineMachine`. */
   readonly features?: ActiveFeatures

@@ -1,13 +1,14 @@
 /** The hash of a state is the same on correct servers, and differs if a value differs. */
 import fc from 'fast-check'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
+import { defineMachine } from '../../src/library/define-machine.ts'
 import { decodeGraph, encodeGraph } from '../../src/library/state-graph.ts'
-import { stateHasher } from '../../src/library/state-hash.ts'
+import { hashedBytesMax, StateHasher } from '../../src/library/state-hash.ts'
 import { anyData, nested } from './any-values.ts'
 
 const features = { version: 1, names: ['commands.take'] }
 const hashOf = (state: unknown, initial: unknown = {}) =>
-  stateHasher(features, initial)(state)?.digest
+  new StateHasher(features, initial).hash(state, true)?.digest
 
 test('a restored state has the hash of the saved one', () => {
   const property = fc.property(anyData, (state) => {
@@ -42,7 +43,7 @@ test('a member that a newer program has added counts with its initial value', ()
 
 test('the basis depends on the program, and not on initial values, which may be random', () => {
   const basisOf = (initial: unknown, version = 1) =>
-    stateHasher({ ...features, version }, initial)(0)?.basis
+    new StateHasher({ ...features, version }, initial).hash(0)?.basis
   expect(basisOf({ id: 1 })).toBe(basisOf({ id: 2 }))
   expect(basisOf({ id: 1 })).not.toBe(basisOf({ id: 1, limit: 10 }))
   expect(basisOf({ id: 1 })).not.toBe(basisOf({ id: 1 }, 2))
@@ -56,4 +57,43 @@ test('a state with code has no hash', () => {
       },
     }),
   ).toBeUndefined()
+})
+
+const machineWith = (state: unknown) =>
+  defineMachine({ version: 1, state: () => state, commands: {}, queries: {} }).create()
+const numbers = (length: number) => Array.from({ length }, (_, at) => at)
+
+/** Counts the properties that `action` reads. */
+function readsOf(action: () => void): number {
+  const read = vi.spyOn(Object, 'getOwnPropertyDescriptor')
+  action()
+  const { length } = read.mock.calls
+  read.mockRestore()
+  return length
+}
+
+test.each([
+  ['an array', () => numbers(20_000)],
+  ['a Map', () => new Map(numbers(10_000).entries())],
+  ['a Set', () => new Set(numbers(20_000))],
+  ['an object', () => ({ ...numbers(20_000) })],
+  ['many small objects', () => numbers(100).map(() => numbers(400))],
+  ['a text', () => 'x'.repeat(hashedBytesMax)],
+  ['a key', () => ({ ['x'.repeat(hashedBytesMax)]: 1 })],
+])('a state that is too large because of %s is not read to its end', (_what, large) => {
+  const state: { member: unknown } = { member: numbers(1000) }
+  const machine = machineWith(state)
+  expect(machine.digestState?.()).toMatchObject({ digest: expect.any(Number) })
+  state.member = large()
+  const digest = (): void => expect(machine.digestState?.()).toBeNull()
+  expect(readsOf(digest)).toBeLessThan(hashedBytesMax / 16)
+  expect(readsOf(digest)).toBe(0)
+  expect(readsOf(() => machineWith(state))).toBeLessThan(hashedBytesMax / 16)
+})
+
+test('a state from a large snapshot is not read at all', () => {
+  const machine = machineWith({})
+  machine.restore(machineWith({ text: 'x'.repeat(4 * hashedBytesMax) }).snapshot())
+  expect(readsOf(() => expect(machine.digestState?.()).toBeNull())).toBe(0)
+  expect(machine.digestState?.(true)).toMatchObject({ digest: expect.any(Number) })
 })
