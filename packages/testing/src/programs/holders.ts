@@ -1,7 +1,7 @@
 /**
- * Checks locks and elections. A program counts as a holder from the call of its action until that
- * ends or its signal aborts. Of all holders of a name, at most one has a key in the store. The
- * others must learn of their loss in time:
+ * Checks locks, elections, runs of `every` and leases. A program counts as a holder from the call
+ * of its action until that ends or its signal aborts. Of all holders of a name, at most one has a
+ * key in the store. The others must learn of their loss in time:
  *
  * - If the lease ended, the signal has aborted before.
  * - If the operator deleted the key, the signal aborts after a round trip, and under faults after
@@ -15,7 +15,7 @@ import type { SimulatedProgram } from '../simulated-program.ts'
 import type { KeyLife } from './history.ts'
 import type { Stage } from './stage.ts'
 
-/** The time to live of all locks, at a pace of 1. */
+/** The time to live that programs ask for, at a pace of 1. */
 export const ttlSeconds = 3
 
 /** A round trip without faults, and one that includes the election after a member has closed. */
@@ -26,6 +26,8 @@ interface Holder extends HeldLock {
   readonly name: string
   readonly program: SimulatedProgram
   readonly life: KeyLife
+  /** The time to learn of a deletion by the operator, under faults. */
+  readonly noticeMs: Milliseconds
   /** Whether the last check found the holder overdue. Its timers run before the next check. */
   isOverdue: boolean
 }
@@ -52,6 +54,7 @@ export class Holders {
     name: string,
     { fencingToken, signal }: HeldLock,
     askedAtMs: Milliseconds,
+    noticeMs: Milliseconds = ttlSeconds * 1000 * this.#stage.options.pace,
   ): () => void {
     const stage = this.#stage
     const what = `${program.process.host} acquires ${name} with the token ${fencingToken}`
@@ -71,7 +74,7 @@ export class Holders {
     })
     if (higher !== undefined) stage.fail('fencing tokens rise', `${what}, after ${higher.token}`)
     this.#tokens.set(name, [...tokens, { token: fencingToken, atMs: stage.now }])
-    const holder = { name, program, life, fencingToken, signal, isOverdue: false }
+    const holder = { name, program, life, noticeMs, fencingToken, signal, isOverdue: false }
     this.#holders.add(holder)
     const other = this.#active().find((one) => one !== holder && one.name === name && !one.life.end)
     if (other !== undefined && life.end === null && !signal.aborted) {
@@ -104,13 +107,13 @@ export class Holders {
     const stage = this.#stage
     const { pace } = stage.options
     const calmMs = stage.now < this.#serverClosedAtMs + handOverMs * pace ? handOverMs : roundTripMs
-    const delayMs = (stage.isCalm ? calmMs : ttlSeconds * 1000) * pace
     for (const holder of this.#active()) {
       const { life, program, name } = holder
       if (life.end === null) continue
       const { isPaused, host } = program.process
       if (isPaused) stage.marks.hit('holder was paused when its key ended')
       const goneMs = stage.now - life.end.atMs
+      const delayMs = stage.isCalm ? calmMs * pace : holder.noticeMs
       const wasOverdue = holder.isOverdue
       holder.isOverdue = !isPaused && goneMs > (life.end.isByOperator ? delayMs : 0)
       if (!wasOverdue || !holder.isOverdue) continue

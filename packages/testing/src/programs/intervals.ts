@@ -1,13 +1,14 @@
 /**
- * Checks `every`. No interval has two runs, and later intervals have higher tokens. An interval
- * needs a run or an error in three cases: a program has recorded it and has not ended; the program
- * with the next run was already waiting for it; there were no faults.
+ * Checks `every`. Runs do not overlap, no interval has two, and later ones have higher tokens. An
+ * interval needs a run or an error in three cases: a program has recorded it and has not ended; the
+ * program with the next run was already waiting for it; there was neither a fault nor a long run.
  */
 
 import type { Milliseconds } from 'kontiki/internal/raft'
 import { decodeStoreCommand } from 'kontiki/internal/store'
 import { MissedRunsError, type Slot, textOf } from 'kontiki/internal/store-api'
 import type { SimulatedProgram } from '../simulated-program.ts'
+import type { Holders } from './holders.ts'
 import type { Stage } from './stage.ts'
 
 export const taskName = 'task'
@@ -15,27 +16,40 @@ export const taskName = 'task'
 /** The interval, at a pace of 1. */
 export const intervalSeconds = 2
 
-/** The key with the time of the last interval. */
+/** The key with the time of the last interval, and the name of the lock. */
 const recordKey = `every/${taskName}`
+
+/** The time to live of that lock, at any pace. */
+const lockTtlMs = 10_000
+
+/** An attempt to record an interval, by the holder of the lock with this token. */
+interface Claim {
+  readonly timeMs: Milliseconds
+  readonly lockToken: number
+}
 
 interface Run {
   readonly timeMs: Milliseconds
   readonly token: number
-  readonly generation: number | undefined
+  /** NaN if only a recovery has applied the record. */
+  readonly generation: number
+  endMs: Milliseconds
 }
 
 export class Intervals {
   readonly #stage: Stage
+  readonly #holders: Holders
   readonly #runs: Run[] = []
   /** The last interval that each program has tried to record. */
-  readonly #claims = new Map<SimulatedProgram, Milliseconds>()
+  readonly #claims = new Map<SimulatedProgram, Claim>()
   /** Intervals without a record that need an error. */
   readonly #skipped: Milliseconds[] = []
   readonly #intervalMs: Milliseconds
   /** The intervals that need no run. */
   readonly #excused = new Set<Milliseconds>()
 
-  constructor(stage: Stage) {
+  constructor(stage: Stage, holders: Holders) {
+    this.#holders = holders
     this.#stage = stage
     this.#intervalMs = intervalSeconds * 1000 * stage.options.pace
   }
@@ -43,37 +57,48 @@ export class Intervals {
   /** Called with each command that a program sends. Returns whether it records an interval. */
   sent(program: SimulatedProgram, bytes: Uint8Array): boolean {
     const command = decodeStoreCommand(bytes)
-    const [put] = command?.kind === 'transaction' ? command.success : []
+    if (command?.kind !== 'transaction') return false
+    const [put] = command.success
     if (put?.kind !== 'put' || put.value === null || textOf(put.key) !== recordKey) return false
-    this.#claims.set(program, timeOf(textOf(put.value)))
+    const held = command.conditions.find(({ target }) => target === 'createRevision')
+    const lockToken = Number(held?.operand)
+    this.#claims.set(program, { timeMs: timeOf(textOf(put.value)), lockToken })
     return true
   }
 
-  /** `sinceMs` is the time at which the program has called `every`. */
+  /** `sinceMs` is the time at which the program has called `every`. Call the result at the end. */
   ran(
-    { process }: SimulatedProgram,
-    { time, fencingToken: token }: Slot,
+    program: SimulatedProgram,
+    { time, fencingToken: token, signal }: Slot,
     sinceMs: Milliseconds,
-  ): void {
+  ): () => void {
     const stage = this.#stage
     const timeMs = time.getTime()
-    const what = `${process.host} runs the interval of ${timeMs} ms with the token ${token}`
+    const what = `${program.process.host} runs the interval of ${timeMs} ms with the token ${token}`
     stage.tell(what)
     stage.marks.hit('interval ran')
     const record = stage.history.changes.findLast(({ revision }) => revision === token)
-    const generation = record?.generation
+    const generation = record?.generation ?? Number.NaN
     for (const run of this.#runs) {
+      const isEarlier = (run.generation - generation || run.timeMs - timeMs) < 0
       // Old data does not have the record of the last runs.
       if (run.generation === generation && run.timeMs === timeMs) {
         stage.fail('one run in each interval', `${what}, after a run with the token ${run.token}`)
-      } else if (run.timeMs < timeMs && run.token >= token && run.generation === generation) {
+      } else if (isEarlier && run.token >= token) {
         stage.fail('fencing tokens rise', `${what}, after ${run.token}`)
       }
     }
-    this.#runs.push({ timeMs, token, generation })
+    const run = { timeMs, token, generation, endMs: Infinity }
+    this.#runs.push(run)
     const afterMs = Math.max(sinceMs, ...this.#recorded().filter((ms) => ms < timeMs))
     for (let ms = timeMs - this.#intervalMs; ms > afterMs; ms -= this.#intervalMs) {
       this.#skipped.push(ms)
+    }
+    const lock = { fencingToken: this.#claims.get(program)?.lockToken ?? 0, signal }
+    const released = this.#holders.acquired(program, recordKey, lock, sinceMs, lockTtlMs)
+    return () => {
+      run.endMs = stage.now
+      released()
     }
   }
 
@@ -92,7 +117,7 @@ export class Intervals {
   /** Notes that a program closes or has crashed. */
   ended(program: SimulatedProgram): void {
     const claim = this.#claims.get(program)
-    if (claim !== undefined) this.#excused.add(claim)
+    if (claim !== undefined) this.#excused.add(claim.timeMs)
   }
 
   /** Whether an interval after this time has had its run. */
@@ -106,7 +131,9 @@ export class Intervals {
     const intervalMs = this.#intervalMs
     for (const program of this.#claims.keys()) if (program.process.isGone) this.ended(program)
     const due = [...this.#recorded(), ...this.#skipped]
-    for (let ms = intervalMs; ms + intervalMs < faultsFromMs; ms += intervalMs) due.push(ms)
+    for (let ms = intervalMs; ms + intervalMs < faultsFromMs; ms += intervalMs) {
+      if (!this.#runs.some(({ timeMs, endMs }) => timeMs < ms && endMs > ms)) due.push(ms)
+    }
     const hasRun = (ms: Milliseconds): boolean => this.#runs.some(({ timeMs }) => timeMs === ms)
     return due.find((ms) => !hasRun(ms) && !this.#excused.has(ms)) ?? null
   }

@@ -23,7 +23,7 @@ export class Checks {
   constructor(stage: Stage) {
     const { history } = stage
     this.holders = new Holders(stage)
-    this.intervals = new Intervals(stage)
+    this.intervals = new Intervals(stage, this.holders)
     history.onState = () => this.states.add(stateText(history.existing(dataPrefix)))
   }
 }
@@ -81,10 +81,15 @@ export class Program {
   }
 
   start(activities: readonly ActivityName[]): void {
+    const { random } = this.#stage
     const tasks: Record<ActivityName, readonly (() => Promise<void>)[]> = {
       lock: [() => this.#lock()],
-      election: [() => this.#lead(), () => this.#observeLeader()],
+      election: [
+        () => (random.chance(0.5) ? this.#lead() : this.#campaign()),
+        () => this.#observeLeader(),
+      ],
       every: [() => this.#every()],
+      lease: [() => this.#register()],
       watch: [() => this.#watch(), () => this.#write()],
       observe: [() => this.#observe(), () => this.#write()],
     }
@@ -127,9 +132,13 @@ export class Program {
   }
 
   async #hold(name: string, lock: HeldLock, askedAtMs: Milliseconds): Promise<void> {
+    await this.#use(lock, this.#checks.holders.acquired(this.runtime, name, lock, askedAtMs))
+  }
+
+  /** Some actions take longer than a time to live and an interval. */
+  async #use({ signal }: Pick<HeldLock, 'signal'>, released: () => void): Promise<void> {
     const stage = this.#stage
-    const released = this.#checks.holders.acquired(this.runtime, name, lock, askedAtMs)
-    await this.#work(stage.drawMs(0, stage.random.pick([300, 300, 6000])), lock.signal)
+    await this.#work(stage.drawMs(0, stage.random.pick([300, 300, 6000])), signal)
     released()
   }
 
@@ -146,6 +155,28 @@ export class Program {
     }, this.#lockSettings)
   }
 
+  async #campaign(): Promise<void> {
+    const { now } = this.#stage
+    const leadership = await this.#store.election(electionName).campaign(this.#lockSettings)
+    await this.#hold(electionName, leadership, now)
+    await leadership.resign()
+  }
+
+  /** Puts a key with a lease. It must exist until the signal of the lease aborts. */
+  async #register(): Promise<void> {
+    const { now } = this.#stage
+    const name = `workers/${this.name}`
+    const lease = await this.#store.lease(this.#lockSettings.ttl)
+    try {
+      const { revision } = await this.#store.put(`${name}/${lease.id}`, '', { lease })
+      const held = { fencingToken: revision, signal: lease.signal }
+      // Old data can have the lease without its key, which the signal does not show.
+      await this.#use(held, this.#checks.holders.acquired(this.runtime, name, held, now, Infinity))
+    } finally {
+      await lease.close()
+    }
+  }
+
   async #observeLeader(): Promise<void> {
     this.observedLeader = -1
     for await (const leader of this.#store.election(electionName).observe()) {
@@ -160,10 +191,7 @@ export class Program {
     return this.#store.every(
       taskName,
       intervalSeconds * stage.options.pace,
-      (slot) => {
-        intervals.ran(this.runtime, slot, sinceMs)
-        return this.#work(stage.drawMs(0, 300), slot.signal)
-      },
+      (slot) => this.#use(slot, intervals.ran(this.runtime, slot, sinceMs)),
       { onError: (error) => intervals.reported(this.runtime, error) },
     )
   }
@@ -186,6 +214,8 @@ export class Program {
   async #watch(): Promise<void> {
     const stage = this.#stage
     const { random, history } = stage
+    // An old answer must not become the beginning of the watch.
+    if (random.chance(0.3)) await this.#store.get(dataPrefix, { consistency: 'stale' })
     const recent = random.chance(0.3) ? history.changes.at(-random.integer(1, 8)) : undefined
     const from = recent === undefined ? {} : { fromRevision: recent.revision }
     // A member's server can be behind the answers that other programs have received.

@@ -14,7 +14,7 @@ import {
 import { SimulatedTime } from '../simulated-time.ts'
 import { History, RecordedStore } from './history.ts'
 
-export const activityNames = ['lock', 'election', 'every', 'watch', 'observe'] as const
+export const activityNames = ['lock', 'election', 'every', 'lease', 'watch', 'observe'] as const
 
 export type ActivityName = (typeof activityNames)[number]
 
