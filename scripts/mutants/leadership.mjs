@@ -189,6 +189,14 @@ export const mutantsOfLeadership = [
     tests,
   },
   {
+    name: 'suspension-unnoticed',
+    file: 'packages/kontiki/src/replica/driver.ts',
+    replace: 'this.#suspendedMs > before || ',
+    by: '',
+    bug: 'a server does not notice a pause in which its machine was suspended',
+    tests: ['packages/kontiki/test/replica/pauses.test.ts'],
+  },
+  {
     name: 'lease-longer-where-clocks-differ',
     file: 'packages/kontiki/src/raft/leadership.ts',
     replace: 'electionTimeoutMinMs / (1 + leaseClockDriftMax)',

@@ -49,6 +49,22 @@ export const mutantsOfRebuild = [
     overrides: { members: true },
   },
   {
+    name: 'answer-from-before-a-loss',
+    file: 'packages/kontiki/src/raft/peer.ts',
+    replace: '    this.firstRequestId = this.nextRequestId\n',
+    by: '',
+    bug: 'the leader counts an acknowledgement from before a known loss',
+    tests: ['test/scenarios.test.ts'],
+  },
+  {
+    name: 'lost-copy-counted',
+    file: 'packages/kontiki/src/raft/replication.ts',
+    replace: 'role.peers.get(id)?.heldIndex',
+    by: 'role.peers.get(id)?.matchIndex',
+    bug: 'a commit counts a copy that is known to be lost',
+    tests: ['test/scenarios.test.ts'],
+  },
+  {
     name: 'term-bound-not-raised',
     file: 'packages/kontiki/src/storage/segmented-log.ts',
     replace: 'if (!limit?.isReachedBy(currentTerm)) this',

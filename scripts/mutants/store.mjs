@@ -362,6 +362,14 @@ export const mutantsOfPrograms = [
     overrides: ofPrograms,
   },
   {
+    name: 'interval-runs-twice',
+    file: storeApi('every'),
+    replace: 'const now = this.#connection.runtime.date()',
+    by: 'const now = this.#triedMs',
+    bug: 'after a long wait, a later record is taken for a wrong clock: an interval runs twice',
+    overrides: ofPrograms,
+  },
+  {
     name: 'close-keeps-leases',
     file: storeApi('connection'),
     replace: 'if (this.#leases.size > 0) {',
