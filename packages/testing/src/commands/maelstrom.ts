@@ -46,7 +46,8 @@ export function maelstromCommand(): Command {
   return new Command('maelstrom')
     .description(
       'Runs one node of a linearizable key-value store for Maelstrom: ' +
-        'maelstrom test -w lin-kv --bin bin/maelstrom.js ... (see docs/internals/maelstrom.md).',
+        'maelstrom test -w lin-kv --bin KONTIKI/bin/maelstrom.js ..., where KONTIKI is the ' +
+        'clone or node_modules/kontiki (see docs/internals/maelstrom.md).',
     )
     .option(
       '--election-timeout-ms <number>',
