@@ -3,10 +3,12 @@
  * the verdict. Failures without a verdict have the statuses of sysexits.h, so that a script can
  * distinguish "illegal" from "no such file".
  */
+
 import { writeFileSync } from 'node:fs'
 import { wholeNumber } from '@kontiki/server/internal/cli/arguments.js'
 import { systemReason } from '@kontiki/server/internal/cli/errors.js'
 import { Command, type CommanderError, InvalidArgumentError, Option } from 'commander'
+import { counted } from 'kontiki/internal/base/counted.js'
 import { readTextFile } from 'kontiki/internal/disk'
 import { versionedKvCodec, versionedKvModel } from '../deprecated/linearizability.ts'
 import {
@@ -265,10 +267,6 @@ function naming<Result>(file: string, run: () => Result): Result {
     }
     throw error
   }
-}
-
-function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? '' : 's'}`
 }
 
 function writePage(path: string, page: string): void {

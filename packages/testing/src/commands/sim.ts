@@ -2,11 +2,13 @@
  * `kontiki sim`: runs seeds of the simulator. The exit status is 0 if all seeds passed, 1 after the
  * first failure, whose story is printed, and 2 for wrong usage.
  */
+
 import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { Worker } from 'node:worker_threads'
 import { duration, wholeNumber } from '@kontiki/server/internal/cli/arguments.js'
 import { Command, InvalidArgumentError, Option } from 'commander'
+import { counted } from 'kontiki/internal/base/counted.js'
 import { parseDuration } from 'kontiki/internal/base/quantities.js'
 import { runWithPrograms } from '../programs/index.ts'
 import {
@@ -291,7 +293,8 @@ async function run(
 function progress(summary: Summary, seconds: number): void {
   if (!process.stderr.isTTY) return
   const hours = (summary.clusterMs / 3_600_000).toFixed(2)
-  process.stderr.write(`\r${summary.seeds} seeds, ${hours} cluster hours, ${seconds.toFixed(0)} s`)
+  const seeds = counted(summary.seeds, 'seed')
+  process.stderr.write(`\r${seeds}, ${hours} cluster hours, ${seconds.toFixed(0)} s`)
 }
 
 function report(

@@ -210,8 +210,9 @@ export class Summary {
       `simulated  ${(clusterSeconds / 3600).toFixed(2)} cluster hours, ` +
         `${number(clusterSeconds / seconds)} s per second`,
       `events     ${number(this.events)}, ${number(this.messages)} messages, ` +
-        `${number(this.elections)} elections`,
-      `commands   ${number(this.proposals)} proposed, ${number(this.committed)} entries committed`,
+        `${number(this.elections)} ${this.elections === 1 ? 'election' : 'elections'}`,
+      `commands   ${number(this.proposals)} proposed, ` +
+        `${number(this.committed)} ${this.committed === 1 ? 'entry' : 'entries'} committed`,
       `faults     ${faults.join(', ') || 'none'}`,
       `coverage   ${hitNames.length} of ${markNames.length} situations` +
         (missedNames.length === 0 ? '' : `; not: ${missedNames.join(', ')}`),

@@ -3,8 +3,10 @@
  * as `1→2  AppendEntriesRequest …` and `2    became leader …`. Long lists of entries and long
  * commands are abbreviated. Also here: `show`, and the observer that checks a run.
  */
+
 import { unreachable } from 'kontiki/internal/base/assert.js'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
+import { counted } from 'kontiki/internal/base/counted.js'
 import type { Recovered } from 'kontiki/internal/ports'
 import {
   configuration,
@@ -115,10 +117,6 @@ export function describeDurable({ currentTerm, votedFor, entries, snapshot }: Re
 }
 
 /** Formats a count: `1 save`, `3 saves`. */
-function count(number: number, noun: string): string {
-  return `${number} ${noun}${number === 1 ? '' : 's'}`
-}
-
 /** Returns what `show` writes about a server. */
 export function linesOf(sight: Exclude<Sight, 'messages'>, server: ScenarioServer): string[] {
   switch (sight) {
@@ -126,7 +124,7 @@ export function linesOf(sight: Exclude<Sight, 'messages'>, server: ScenarioServe
       return [stateLine(server)]
     case 'disk': {
       const pending = server.disk.pending
-      const waiting = pending === 0 ? '' : `; ${count(pending, 'save')} in progress`
+      const waiting = pending === 0 ? '' : `; ${counted(pending, 'save')} in progress`
       return [`has saved ${describeDurable(server.durable())}${waiting}`]
     }
     case 'log': {
@@ -155,9 +153,9 @@ function roleOf({ role }: RaftState): string {
     case 'leader':
       return 'leader'
     case 'candidate':
-      return `candidate with ${count(role.votesGranted.size, 'vote')}`
+      return `candidate with ${counted(role.votesGranted.size, 'vote')}`
     case 'preCandidate':
-      return `pre-candidate with ${count(role.votesGranted.size, 'vote')}`
+      return `pre-candidate with ${counted(role.votesGranted.size, 'vote')}`
     case 'follower':
       return role.leaderId === null ? 'follower' : `follower of ${role.leaderId}`
   }
@@ -168,7 +166,8 @@ function peerLines({ role }: RaftState): string[] {
   return [...role.peers.values()].map((peer) => {
     const { id, nextIndex, matchIndex, inflightMessages } = peer
     const place = `nextIndex ${nextIndex}, matchIndex ${matchIndex}`
-    return `sees ${id}: ${place}, ${manner(peer)}, ${count(inflightMessages, 'request')} unanswered`
+    const requests = counted(inflightMessages, 'request')
+    return `sees ${id}: ${place}, ${manner(peer)}, ${requests} unanswered`
   })
 }
 
