@@ -32,6 +32,11 @@ type Heading = MachineKind | typeof migratedHere | typeof migratedEarlier
 
 const headings: readonly string[] = [...Object.keys(machineKinds), migratedHere, migratedEarlier]
 
+interface Program {
+  readonly stateMachine: object
+  readonly codecs?: { readonly command?: unknown } | undefined
+}
+
 /** The record of one server, from the check at its start until it has joined a cluster. */
 export class MachineRecord implements Migration {
   readonly #kind: MachineKind
@@ -39,14 +44,17 @@ export class MachineRecord implements Migration {
   readonly #known: Features | undefined
   /** The machine itself, if it is a store that can migrate. */
   readonly #store: MigratingStore | null
+  /** Whether the program encodes its commands itself. JSON is no key-value command. */
+  readonly #hasOwnCommands: boolean
   #disk: Disk | null = null
   #heading: Heading
 
-  /** `given` is the program's object, and `machine` the same with its codecs. */
-  constructor(machine: ByteMachine, given: object) {
-    this.#kind = kindOfMachine(machine, given)
+  /** `machine` is the program's `stateMachine` with its codecs. */
+  constructor(machine: ByteMachine, { stateMachine, codecs }: Program) {
+    this.#kind = kindOfMachine(machine, stateMachine)
+    this.#hasOwnCommands = this.#kind === 'stateMachine' && codecs?.command !== undefined
     this.#known = this.#kind === 'defineMachine' ? machine.features?.known : undefined
-    this.#store = given instanceof MigratingStore ? given : null
+    this.#store = stateMachine instanceof MigratingStore ? stateMachine : null
     this.#heading = this.#kind
   }
 
@@ -127,7 +135,7 @@ export class MachineRecord implements Migration {
     if (recorded !== null) return recorded
     if (isMigrated === true) return migratedHere
     // A program can wrap the key-value machine, or have commands that look like those.
-    if (kind === 'keyValueMachine' && this.#kind === 'stateMachine' && !isMarked) return this.#kind
+    if (kind === 'keyValueMachine' && this.#hasOwnCommands && !isMarked) return this.#kind
     return kind ?? (isMarked ? 'store' : null)
   }
 

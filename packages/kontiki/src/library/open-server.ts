@@ -211,7 +211,7 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
 ): Promise<KontikiServer<Command, Query, Result, Answer>> {
   const plan = serverPlan(settings)
   settings.signal?.throwIfAborted()
-  const place = await takePlace(plan, new MachineRecord(plan.machine, settings.stateMachine))
+  const place = await takePlace(plan, new MachineRecord(plan.machine, settings))
   const listener = new TcpListener({ ...plan.connections, tls: plan.tls })
   let server: TcpServer<Command, Query, Result, Answer> | null = null
   let data: Data | null = null
