@@ -1,10 +1,10 @@
 /** Mistakes in users' state machines that a single server never shows. */
 
-import { KontikiError } from 'kontiki'
+import { defineMachine, KontikiError } from 'kontiki'
 import { afterEach, describe, expect, test } from 'vitest'
 import { Counter, type CounterCommand, value } from '../../../test/harness/machines.ts'
-import { ClusterError } from '../src/index.ts'
-import { closeClusters, failureOf, open } from './clusters.ts'
+import { ClusterError, openCluster } from '../src/index.ts'
+import { closeClusters, failureOf, open, opened } from './clusters.ts'
 
 afterEach(closeClusters)
 
@@ -173,4 +173,37 @@ test('a state machine may abandon its own snapshots when it restores another', a
   await cluster.settle()
   expect(lines.some((line) => line.includes(`${away} restores a snapshot`))).toBe(true)
   expect(cluster.machine(away)).toMatchObject({ value: 170, applied: 170 })
+})
+
+describe.each([0, 200_000])('a defined machine with a text of %i characters', (length) => {
+  async function run(item: () => unknown): Promise<string[]> {
+    const machine = defineMachine({
+      version: 1,
+      state: () => ({ text: 'x'.repeat(length), items: [] as unknown[] }),
+      commands: { add: ({ items }) => items.push(item()) },
+      queries: {},
+    })
+    const lines: string[] = []
+    const trace = (line: string) => lines.push(line)
+    const cluster = openCluster(3, { machine, seed: 'here', snapshotEveryEntries: 40, trace })
+    opened.push(cluster)
+    await cluster.commands.add()
+    const away = cluster.serverIds.find((id) => id !== cluster.leader) as string
+    cluster.partition([away], [...cluster.serverIds.filter((id) => id !== away), 'client'])
+    for (let i = 0; i < 150; i++) await cluster.commands.add()
+    await cluster.settle()
+    await cluster.commands.add()
+    await cluster.settle()
+    return lines
+  }
+
+  test('may put a constant into its state, of which a restore makes a copy', async () => {
+    const none = Object.freeze([])
+    expect(await run(() => none)).toContainEqual(expect.stringContaining('restores a snapshot'))
+  })
+
+  test('is reported if its values differ', async () => {
+    let calls = 0
+    await expect(run(() => calls++)).rejects.toThrow(/not deterministic: .* the snapshot/)
+  })
 })

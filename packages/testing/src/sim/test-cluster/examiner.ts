@@ -63,7 +63,7 @@ export class Examiner {
     const { id, machine, agreement } = this.#parts
     const chunks = [...machine.snapshot()].map((chunk) => chunk.slice())
     const whole = concatBytes(chunks)
-    agreement.snapshot(id, index, whole)
+    agreement.snapshot(id, index, whole, machine.digestState?.(true)?.digest)
     this.#restore(index, chunks, whole)
     const rest = machine.snapshot()[Symbol.iterator]()
     const taken: Uint8Array[] = []
@@ -122,6 +122,7 @@ function takeNext(from: Iterator<Uint8Array>, taken: Uint8Array[]): boolean {
 interface Said {
   readonly by: ServerId
   readonly what: Uint8Array
+  readonly digest?: number | undefined
 }
 
 export class Agreement {
@@ -142,11 +143,15 @@ export class Agreement {
 
   /**
    * Compares a snapshot. `what` is that of a machine that has applied everything through `index`.
+   * States with the same `digest` agree even if their bytes differ: a restored state has a copy
+   * where others have a constant of the program.
    */
-  snapshot(by: ServerId, index: LogIndex, what: Uint8Array): void {
+  snapshot(by: ServerId, index: LogIndex, what: Uint8Array, digest?: number): void {
     const said = this.#snapshots.get(index)
-    if (said === undefined) this.#snapshots.set(index, { by, what })
-    else this.#compare(`has at index ${index} the snapshot`, said, { by, what })
+    if (said === undefined) this.#snapshots.set(index, { by, what, digest })
+    else if (digest === undefined || digest !== said.digest) {
+      this.#compare(`has at index ${index} the snapshot`, said, { by, what })
+    }
   }
 
   #compare(doing: string, first: Said, second: Said): void {
