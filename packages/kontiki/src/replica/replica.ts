@@ -393,8 +393,8 @@ export class Replica {
   }
 
   #restore(chunks: Iterable<Uint8Array>, snapshot: Snapshot): void {
-    this.#comparison?.changing()
-    const origin = this.#machine.restore(chunks) ?? leaderIdOf(this.state) ?? this.id
+    const read = this.#comparison?.restoring()
+    const origin = this.#machine.restore(chunks, read) ?? leaderIdOf(this.state) ?? this.id
     this.#digests?.restored(origin)
     this.#comparison?.restored(origin, snapshot.size)
     this.#applier.restored(snapshot.lastIndex, snapshot.lastTerm)

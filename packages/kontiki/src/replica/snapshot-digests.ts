@@ -1,10 +1,15 @@
 /**
  * Digests the state of a machine by the bytes of its snapshot. Bytes can depend on more than the
  * state, for example on the clock. So each digest is taken twice, and a machine whose two digests
- * differ is not compared any more.
+ * differ is not compared any more. A restored state must have the digest of its snapshot.
  */
 import { crc32 } from '../base/crc32.ts'
-import { type ByteMachine, begun, type StateDigest } from '../state-machine/index.ts'
+import {
+  type ByteMachine,
+  begun,
+  featuresToActivate,
+  type StateDigest,
+} from '../state-machine/index.ts'
 
 /** A snapshot is read in one turn, so a larger one is not compared. */
 const snapshotBytesMax = 1024 * 1024
@@ -13,11 +18,16 @@ export class SnapshotDigests {
   readonly #machine: ByteMachine
   /** The digest of the state at the start or after a restore; null before the start. */
   #basis: number | null = null
+  readonly #changed: () => void
+  /** The digest of the restored snapshot, until the state has been compared with it. */
+  #expected: number | null = null
   #isVerified = false
   #isGivenUp = false
 
-  constructor(machine: ByteMachine) {
+  /** `changed` is called if a restored state gives another snapshot. */
+  constructor(machine: ByteMachine, changed: () => void) {
     this.#machine = machine
+    this.#changed = changed
   }
 
   /** Digests the state from which this server continues. `bytes` is the size of its snapshot. */
@@ -26,8 +36,24 @@ export class SnapshotDigests {
     this.#basis = this.#read()?.digest ?? null
   }
 
+  /** Returns the function that digests the chunks of a snapshot while it is restored. */
+  restoring(): (chunk: Uint8Array) => void {
+    this.verify()
+    this.#expected = 0
+    let bytes = 0
+    return (chunk) => {
+      bytes += chunk.length
+      if (bytes <= snapshotBytesMax) this.#expected = crc32(chunk, this.#expected ?? 0)
+    }
+  }
+
   restored(bytes: number): void {
-    if (this.#basis !== null) this.begin(bytes)
+    // The snapshot can be of an older program, whose format may differ.
+    const { features } = this.#machine
+    if (features !== undefined && featuresToActivate(features, []) !== null) this.#expected = null
+    if (this.#basis === null) return
+    this.begin(bytes)
+    this.#compareRestored()
   }
 
   /** Digests the first state again before it changes. Time has passed since the start. */
@@ -35,6 +61,14 @@ export class SnapshotDigests {
     if (this.#isVerified || this.#basis === null) return
     this.#isVerified = true
     if (this.#read()?.digest !== this.#basis) this.#isGivenUp = true
+    this.#compareRestored()
+  }
+
+  #compareRestored(): void {
+    const expected = this.#expected
+    this.#expected = null
+    if (this.#isGivenUp || this.#basis === null || expected === null) return
+    if (expected !== this.#basis) this.#changed()
   }
 
   /** Returns null if the machine cannot be compared. */

@@ -20,7 +20,10 @@ interface ComparisonParts {
   readonly send: (to: ServerId, index: LogIndex, report: StateReport) => void
   /** A majority has another state than this server. */
   readonly diverged: (error: DivergenceError) => void
-  /** Another server has another state. Called once for each, until they have agreed again. */
+  /**
+   * Another server has another state. Called once for each, until they have agreed again. Also
+   * called if a restore has changed the state.
+   */
   readonly differs: (text: string) => void
 }
 
@@ -39,9 +42,16 @@ export class StateComparison {
   isTakingSnapshot = false
 
   constructor(parts: ComparisonParts) {
-    const { machine, state } = parts
+    const { machine, state, differs } = parts
+    const changed = (): void =>
+      differs(
+        `the state of ${state.id} gives another snapshot than the one it was restored from: ` +
+          'restore() loses or changes data. This is harmless only if equal states give different ' +
+          'snapshots, or if a program with another format wrote that one',
+      )
     this.#parts = parts
-    this.#snapshots = machine.digestState === undefined ? new SnapshotDigests(machine) : null
+    this.#snapshots =
+      machine.digestState === undefined ? new SnapshotDigests(machine, changed) : null
     this.#origin = state.id
   }
 
@@ -50,9 +60,14 @@ export class StateComparison {
     this.#snapshots?.begin(this.#bytes)
   }
 
-  /** Must be called before an entry or a snapshot changes the state. */
+  /** Must be called before an entry changes the state. */
   changing(): void {
     this.#snapshots?.verify()
+  }
+
+  /** Must be called before a restore. Returns the function that takes the machine's chunks. */
+  restoring(): ((chunk: Uint8Array) => void) | undefined {
+    return this.#snapshots?.restoring()
   }
 
   restored(origin: ServerId, bytes: number): void {

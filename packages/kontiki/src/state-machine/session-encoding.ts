@@ -321,13 +321,17 @@ export class SectionReader {
   /**
    * Returns the chunks of the next section. They must be read before those of the section after it.
    * The caller may stop in the middle and continue later, because the iterator cannot be closed.
+   * `read` gets each chunk before the caller does.
    */
-  section(): Iterable<Uint8Array> {
+  section(read?: (chunk: Uint8Array) => void): Iterable<Uint8Array> {
     let isOver = false
     const next = (): IteratorResult<Uint8Array, undefined> => {
       const length = isOver ? 0 : this.#number()
       isOver = length === 0
-      return isOver ? { done: true, value: undefined } : { value: this.#take(length - 1) }
+      if (isOver) return { done: true, value: undefined }
+      const value = this.#take(length - 1)
+      read?.(value)
+      return { value }
     }
     return { [Symbol.iterator]: () => ({ next }) }
   }

@@ -125,12 +125,13 @@ export class SessionMachine {
 
   /**
    * Restores a snapshot, and returns its origin if it has one. Throws SnapshotError and the
-   * exceptions of the machine. After an exception this object cannot be used any more.
+   * exceptions of the machine. After an exception this object cannot be used any more. `read` gets
+   * each of the machine's chunks.
    */
-  restore(chunks: Iterable<Uint8Array>): ServerId | null {
+  restore(chunks: Iterable<Uint8Array>, read?: (chunk: Uint8Array) => void): ServerId | null {
     const reader = new SectionReader(chunks)
     const [header, sessions] = readSessions(reader.section())
-    const machineChunks = reader.section()
+    const machineChunks = reader.section(read)
     this.#machine.restore(machineChunks)
     // Read the chunks that the machine has not read, to detect a truncated snapshot.
     for (const _ of machineChunks);

@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { utf8Encode } from '../../src/base/bytes.ts'
 import { crc32 } from '../../src/base/crc32.ts'
+import { ActiveFeatures } from '../../src/state-machine/index.ts'
 import type { NoteMachine } from './note-machine.ts'
 import { ReplicaWorld, type TestServer, type WorldSetup } from './replicas.ts'
 
@@ -28,6 +29,8 @@ function corrupt({ id, machine }: TestServer): void {
 }
 
 const warningsOf = ({ events }: TestServer) => events.filter((one) => one.includes(' differ '))
+const restoreWarningsOf = ({ events }: TestServer) =>
+  events.filter((one) => one.includes('restore() loses'))
 const errorsIn = (world: ReplicaWorld) => world.all.flatMap(({ errors }) => errors)
 const alarmsIn = (world: ReplicaWorld) => [...world.all.flatMap(warningsOf), ...errorsIn(world)]
 const snapshots = { snapshots: { logEntriesMax: 7 }, raft: { trailingEntriesMax: 0 } }
@@ -105,6 +108,41 @@ describe('machines that have only snapshots', () => {
     expect(warningsOf(reborn)).toHaveLength(2)
   })
 
+  const forgetful = (_id: string, machine: NoteMachine) => {
+    const restore = machine.restore.bind(machine)
+    return { restore: (chunks: Iterable<Uint8Array>) => restore([...chunks].fill(utf8Encode(''))) }
+  }
+
+  test('a restore that loses data is reported, at a start and from the leader', () => {
+    const [world, leader, old, sent] = started({ methods: forgetful, ...snapshots })
+    world.cutOff.add(sent.id)
+    write(world, leader, 15)
+    world.cutOff.delete(sent.id)
+    world.runUntil(() => restoreWarningsOf(sent).length > 0, 'the receiver warns')
+    const reborn = world.restart(old)
+    write(world, leader, 3)
+    expect([leader, reborn].map((one) => restoreWarningsOf(one).length)).toEqual([0, 1])
+    expect(errorsIn(world)).toEqual([])
+  })
+
+  test.each([
+    [1, 1],
+    [2, 0],
+  ])('after a snapshot of version 1, version %i warns %i times', (next, warnings) => {
+    let version = 1
+    const methods = (id: string, machine: NoteMachine) => {
+      const features = new ActiveFeatures({ version, names: [] })
+      features.restore({ version: 1, names: [] })
+      return { ...forgetful(id, machine), features }
+    }
+    const [world, leader, old] = started({ methods, snapshots: { logEntriesMax: 13 } })
+    write(world, leader, 12)
+    version = next
+    const reborn = world.restart(old)
+    write(world, leader, 3)
+    expect(restoreWarningsOf(reborn)).toHaveLength(warnings)
+  })
+
   /** A snapshot with a further chunk that does not belong to the state. */
   function withHeader(header: (id: string, machine: NoteMachine, restores: number) => unknown) {
     return (id: string, machine: NoteMachine) => {
@@ -124,19 +162,21 @@ describe('machines that have only snapshots', () => {
   let time = (_id: string): number => 0
 
   test.each([
-    ['nothing else', withHeader(() => '')],
-    ["the server's name", withHeader((id) => id)],
-    ['chance', withHeader((_id, { notes }) => notes.length > 0 && calls++)],
-    ['the clock', withHeader((id) => time(id))],
-    ['earlier restores', withHeader((_id, _machine, restores) => restores)],
-  ])('snapshots that depend on %s cause no alarm', (_what, methods) => {
+    ['nothing else', withHeader(() => ''), 0],
+    ["the server's name", withHeader((id) => id), 0],
+    ['chance', withHeader((_id, { notes }) => notes.length > 0 && calls++), 0],
+    ['the clock', withHeader((id) => time(id)), 0],
+    ['earlier restores', withHeader((_id, _machine, restores) => restores), 1],
+  ])('snapshots that depend on %s cause no alarm between servers', (_what, methods, warnings) => {
     time = () => 0
     const world = new ReplicaWorld({ digestEveryEntries: 10, methods, ...snapshots })
     time = (id) => world.now + id.charCodeAt(0)
     const [leader, old] = world.electAmong() as Three
     write(world, leader, 25)
-    world.restart(old)
+    const reborn = world.restart(old)
+    world.run(100)
     write(world, leader, 25)
+    expect(restoreWarningsOf(reborn)).toHaveLength(warnings)
     expect(alarmsIn(world)).toEqual([])
   })
 
