@@ -2,13 +2,19 @@
 import {
   acknowledgedBy,
   Raft as Core,
+  type Leader as CoreLeader,
+  type Peer as CorePeer,
+  type Role as CoreRole,
   type RaftState as CoreState,
   diskStalledAt,
+  type Input,
   isRebuilding,
   type Log,
   type LogIndex,
+  type Milliseconds,
   missingAcknowledgements,
   type RaftSetup,
+  type RequestId,
   type ServerId,
   type Term,
 } from '../raft/index.ts'
@@ -23,9 +29,7 @@ export type {
   ChunkStored,
   DiskSpace,
   Follower,
-  Leader,
   Paused,
-  Peer,
   PreCandidate,
   ProposalId,
   Propose,
@@ -38,7 +42,6 @@ export type {
   Refusal,
   RequestId,
   Resume,
-  Role,
   SaveId,
   SnapshotPoint,
   SnapshotTaken,
@@ -134,8 +137,52 @@ export function isRefilling(
 /** @deprecated Returns when the disk counts as stalled. `diskStallTimeoutMs` sets the time. */
 export const diskSilentAt: typeof diskStalledAt = diskStalledAt
 
+type CoreInstall = NonNullable<CorePeer['install']>
+
+interface Install extends CoreInstall {
+  /** @deprecated Use `isReading` and `sent`. Several chunks can be on their way. */
+  readonly stage: 'idle' | 'reading' | 'sent'
+  /** @deprecated Use `sent`. The id of the oldest chunk without an answer; 0 if there is none. */
+  readonly requestId: RequestId
+  /** @deprecated Use `sent`. When that chunk was sent; `heardAt` if there is none. */
+  readonly sentAt: Milliseconds
+}
+
+const formerInstallFields: PropertyDescriptorMap = {
+  stage: {
+    get(this: CoreInstall) {
+      if (this.sent.length > 0) return 'sent'
+      return this.isReading ? 'reading' : 'idle'
+    },
+  },
+  requestId: {
+    get(this: CoreInstall) {
+      return this.sent[0]?.requestId ?? 0
+    },
+  },
+  sentAt: {
+    get(this: CoreInstall) {
+      return this.sent[0]?.sentAt ?? this.heardAt
+    },
+  },
+}
+
+/** What a leader knows about another server. */
+export interface Peer extends CorePeer {
+  install: Install | null
+}
+
+/** The state of a leader. */
+export interface Leader extends CoreLeader {
+  readonly peers: Map<ServerId, Peer>
+}
+
+/** The role of a server, with the state that only this role has. */
+export type Role = Exclude<CoreRole, CoreLeader> | Leader
+
 /** The state of one server (Figure 3.1). */
 export interface RaftState extends CoreState {
+  role: Role
   /** @deprecated Use `reportedConfigurationIndex`. */
   readonly configurationNotedIndex: LogIndex
   /** @deprecated Use `rebuildTerm`. */
@@ -169,5 +216,24 @@ export class Raft extends Core {
   constructor(setup: RaftSetup) {
     super(setup)
     Object.defineProperties(this.state, formerFields)
+  }
+
+  override step(input: Input, now: Milliseconds): void {
+    super.step(input, now)
+    this.#addFormerFields()
+  }
+
+  override takeEffects(): ReturnType<Core['takeEffects']> {
+    const effects = super.takeEffects()
+    this.#addFormerFields()
+    return effects
+  }
+
+  #addFormerFields(): void {
+    const { role } = this.state
+    if (role.kind !== 'leader') return
+    for (const { install } of role.peers.values()) {
+      if (install !== null) Object.defineProperties(install, formerInstallFields)
+    }
   }
 }

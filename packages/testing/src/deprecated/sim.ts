@@ -1,9 +1,9 @@
 /** The entry `kontiki/sim`: the simulator, and the parts of it that version 0.1 exported. */
 import * as sim from '../sim/index.ts'
+import { Marks } from './marks.ts'
 
 export type {
   ConnectionOptions,
-  Mark,
   SimProcess,
   SummaryCounts,
   TestClusterOptions,
@@ -11,16 +11,15 @@ export type {
 export {
   InvariantError,
   isFaultKind,
-  Marks,
   markNames,
   SimConnections,
-  Summary,
-  TestCluster,
   traceHeading,
   traceLine,
   Unrest,
 } from '../sim/index.ts'
 export * from '../simulation.ts'
+export { type Mark, Marks, Summary } from './marks.ts'
+export { TestCluster } from './test-cluster.ts'
 
 /** @deprecated The faults of version 0.1, with their descriptions. Use `faultNames`. */
 export const faultKinds = {
@@ -81,9 +80,11 @@ export interface RunResult extends sim.RunResult {
 /** Runs the simulation of a seed. */
 export function runSeed(
   ...args: Parameters<typeof sim.runSeed>
-): RunResult & Required<Pick<RunResult, 'wishes'>> {
+): RunResult & { readonly wishes: Wishes; readonly marks: Marks } {
   const result = sim.runSeed(...args)
-  return { ...result, wishes: result.overrides }
+  const marks = new Marks()
+  marks.add(result.marks)
+  return { ...result, marks, wishes: result.overrides }
 }
 
 /** The name of an invariant. `'durable is durable'` is a former name, which no run reports. */
