@@ -1,12 +1,13 @@
 /**
  * Reads what programs and scripts can rely on: exports with their members and string values, and
- * commands with their flags and variables. Each key names one export or command.
+ * commands with their aliases, flags, choices and variables. Each key names one export or command.
  */
 import { join } from 'node:path'
 import { serverCommands } from '@kontiki/server/internal/kontiki.js'
 import type { Command } from 'commander'
 import ts from 'typescript'
 import { courseCommands, testingCommandsWithAlpo } from '../../course/src/commands.ts'
+import { isSwitch, knownFlags } from '../../packages/server/src/etcd-program/flag-table.ts'
 import { runNode } from '../harness/running.ts'
 import { packageFile } from '../tidy/folders.ts'
 import { root } from '../tidy/tree.ts'
@@ -78,13 +79,15 @@ function isOurs(declaration: ts.Declaration): boolean {
 export async function commandNames(): Promise<Names> {
   const names: Names = new Map()
   const add = (path: string, command: Command): void => {
-    const flags = command.options.flatMap(({ short, long, envVar, description }) => {
-      return [short, long, envVar ?? /env: (\w+)/.exec(description)?.[1]]
+    const flags = command.options.flatMap(({ short, long, envVar, description, argChoices }) => {
+      const choices = argChoices?.map((choice) => `${long}=${choice}`) ?? []
+      return [short, long, envVar ?? /env: (\w+)/.exec(description)?.[1], ...choices]
     })
-    names.set(
-      path,
-      flags.filter((flag) => flag !== undefined),
-    )
+    const choices = command.registeredArguments.flatMap(({ argChoices = [] }, place) => {
+      return argChoices.map((choice) => `$${place + 1}=${choice}`)
+    })
+    const aliases = command.aliases().map((alias) => `|${alias}`)
+    names.set(path, [...flags.filter((flag) => flag !== undefined), ...choices, ...aliases])
     for (const child of command.commands) add(`${path} ${child.name()}`, child)
   }
   for (const { commands } of [serverCommands, testingCommandsWithAlpo, courseCommands]) {
@@ -94,5 +97,7 @@ export async function commandNames(): Promise<Names> {
     const { stdout } = await runNode([join(root, file), '--help'])
     names.set(`$ ${name}`, stdout.match(/(?<=^ {2}(-\w, )?)(--)?[a-z][\w-]*/gm) ?? [])
   }
-  return names
+  // Its help names only a part of them. `=` follows a flag that takes a value.
+  const etcdFlags = [...knownFlags].map((name) => `--${name}${isSwitch(name) ? '' : '='}`)
+  return names.set('$ kontiki-etcd', etcdFlags)
 }

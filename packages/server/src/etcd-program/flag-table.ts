@@ -136,7 +136,8 @@ const withEffect: Readonly<Record<string, Row>> = {
   ...peerTlsFlags,
 }
 const rows = new Map(Object.entries({ ...withEffect, ...programFlags }))
-const known = new Set([
+
+export const knownFlags: ReadonlySet<string> = new Set([
   ...rows.keys(),
   ...Object.keys(unsupported),
   ...withoutEffect,
@@ -144,7 +145,7 @@ const known = new Set([
 ])
 
 export function isKnown(name: string): boolean {
-  return known.has(name)
+  return knownFlags.has(name)
 }
 
 export function hasEffect(name: string): boolean {
