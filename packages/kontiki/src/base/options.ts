@@ -25,7 +25,9 @@ export function checkNames(what: string, given: unknown, known: readonly string[
   }
   for (const [name, value] of Object.entries(given)) {
     if (value === undefined || known.includes(name)) continue
-    throw new OptionError(name, `is no option of ${what}, which are ${known.join(', ')}`)
+    const nearest = nearestName(name, known)
+    const advice = nearest === null ? '' : `; the nearest is ${nearest}`
+    throw new OptionError(name, `is no option of ${what}, which are ${known.join(', ')}${advice}`)
   }
 }
 
@@ -50,4 +52,26 @@ export function checkCount(option: string, value: unknown): void {
 /** Returns a value for a message. A string has quotes, so that it does not look like a number. */
 export function shown(value: unknown): string {
   return typeof value === 'string' ? `'${value}'` : String(value)
+}
+
+/** Returns the known name that a user may have meant; null if none is similar. */
+export function nearestName(name: string, known: readonly string[]): string | null {
+  const given = name.toLowerCase()
+  const distanceTo = (one: string): number => distance(given, one.toLowerCase())
+  const similar = known.filter((one) => distanceTo(one) <= 2 || one.toLowerCase().includes(given))
+  return similar.sort((a, b) => distanceTo(a) - distanceTo(b))[0] ?? null
+}
+
+/** Returns how many characters must be added, removed or replaced (Levenshtein's distance). */
+function distance(from: string, to: string): number {
+  let row = Array.from({ length: to.length + 1 }, (_, at) => at)
+  for (const character of from) {
+    const next = [(row[0] as number) + 1]
+    for (let at = 0; at < to.length; at++) {
+      const replaced = (row[at] as number) + (character === to[at] ? 0 : 1)
+      next.push(Math.min(replaced, (row[at + 1] as number) + 1, (next[at] as number) + 1))
+    }
+    row = next
+  }
+  return row[to.length] as number
 }

@@ -30,7 +30,7 @@ export type {
   MachineClientSettings,
   ServerReport,
 } from './open-client.ts'
-export { openClient, TcpClient } from './open-client.ts'
+export { clientSettingNames, openClient, TcpClient } from './open-client.ts'
 export type {
   GuardedServer,
   KontikiServer,
@@ -74,6 +74,7 @@ export {
   credentialsOf,
   ownClientOptions,
   replicaOptions,
+  serverSettingNames,
   tlsFilesIn,
 } from './options.ts'
 export { onAbort, withFirstOf } from './signals.ts'

@@ -182,7 +182,7 @@ export class TcpClient<Command, Query, Result, Answer>
 
   constructor(given: ClientSettings<Command, Query, Result, Answer>) {
     const settings = withParsedText(given)
-    checkNames('openClient', settings, settingNames)
+    checkNames('openClient', settings, clientSettingNames)
     checkSwitch('session', settings.session)
     checkTelemetry(settings.telemetry)
     checkFunction('trace', settings.trace)
@@ -248,7 +248,8 @@ export class TcpClient<Command, Query, Result, Answer>
   }
 }
 
-const settingNames = Object.keys({
+/** The names of all settings of `openClient`. */
+export const clientSettingNames: readonly string[] = Object.keys({
   servers: 0,
   tls: 0,
   login: 0,

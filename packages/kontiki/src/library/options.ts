@@ -237,7 +237,7 @@ export function serverPlan<Command, Query, Result, Answer>(
   given: ServerSettings<Command, Query, Result, Answer>,
 ): ServerPlan {
   const settings = withParsedText(given)
-  checkNames('openServer', settings, settingNames)
+  checkNames('openServer', settings, serverSettingNames)
   const id = checkName('id', settings.id)
   const servers = parseNamedServers('servers', settings.servers)
   const address = servers.get(id)
@@ -393,7 +393,8 @@ function checkMessages(raft: RaftOptions): void {
   }
 }
 
-const settingNames = Object.keys({
+/** The names of all settings of `openServer`. */
+export const serverSettingNames: readonly string[] = Object.keys({
   id: 0,
   servers: 0,
   dataDir: 0,

@@ -1,5 +1,6 @@
 /** Warnings of the process about mistakes that must not stop a running program. */
 import { inspect } from 'node:util'
+import { nearestName } from '../base/options.ts'
 import { printable } from '../base/printable.ts'
 
 /** Beyond this number of different warnings, earlier ones can be repeated. */
@@ -46,10 +47,14 @@ export function knownOptions<Settings extends object>(
   for (const name of Object.keys(given) as (keyof Settings & string)[]) {
     if (known.includes(name) || given[name] === undefined) continue
     hasUnknown = true
-    const nearest = known.reduce((a, b) => (distance(name, b) < distance(name, a) ? b : a))
-    warnOfIgnored(`${what} ignores the unknown option ${quoted(name)}; the nearest is '${nearest}'`)
+    warnOfIgnored(`${what} ignores the unknown option ${quoted(name)}; ${adviceFor(name, known)}`)
   }
   return hasUnknown ? (pick(given, known) as Settings) : given
+}
+
+function adviceFor(name: string, known: readonly string[]): string {
+  const nearest = nearestName(name, known)
+  return nearest === null ? `its options are ${known.join(', ')}` : `the nearest is '${nearest}'`
 }
 
 /** Returns those of the named options that are set. */
@@ -60,18 +65,4 @@ export function pick<Settings extends object, Name extends keyof Settings>(
   const picked = {} as Pick<Settings, Name>
   for (const name of names) if (given[name] !== undefined) picked[name] = given[name]
   return picked
-}
-
-/** Returns how many characters must be added, removed or replaced (Levenshtein's distance). */
-function distance(from: string, to: string): number {
-  let row = Array.from({ length: to.length + 1 }, (_, at) => at)
-  for (const character of from) {
-    const next = [(row[0] as number) + 1]
-    for (let at = 0; at < to.length; at++) {
-      const replaced = (row[at] as number) + (character === to[at] ? 0 : 1)
-      next.push(Math.min(replaced, (row[at + 1] as number) + 1, (next[at] as number) + 1))
-    }
-    row = next
-  }
-  return row[to.length] as number
 }

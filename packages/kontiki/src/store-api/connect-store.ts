@@ -1,17 +1,19 @@
 /** `connectStore`: a replicated store on other servers, such as those of `kontiki serve`. */
 import { hostname } from 'node:os'
+import { checkNames } from '../base/options.ts'
 import {
   type ByteClient,
   bytesCodecs,
   type ClientSettings,
   checkSignal,
   checkTelemetry,
+  clientSettingNames,
   TcpClient,
 } from '../library/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
 import type { HistoryPosition, KeyRange, KeyValue } from '../store/index.ts'
 import { encoded, requestBytesMax, resultOf, StoreConnection, unexpected } from './connection.ts'
-import { Store } from './store.ts'
+import { checkValues, Store } from './store.ts'
 import { reportStore } from './telemetry.ts'
 
 type ByteClientSettings = ClientSettings<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
@@ -40,7 +42,9 @@ export type ConnectedStoreSettings<Value = unknown> = Omit<
 export function connectStore<Value = unknown>(
   settings: ConnectedStoreSettings<Value>,
 ): Store<Value> {
+  checkNames('connectStore', settings, ['values', ...clientSettingNames])
   const { values = jsonCodec<Value>(), telemetry, ...others } = settings
+  checkValues(values)
   checkTelemetry(telemetry)
   const client = new StoreClient(others)
   reportStore(client, telemetry)

@@ -22,7 +22,7 @@ const messages: { readonly [Code in StoreErrorCode]: string } = {
   malformed: 'a revision, version or limit is not an integer within its bounds',
   keyEmpty: 'a key must have at least one character',
   keyNotFound: 'the key does not exist',
-  leaseNotFound: 'the lease does not exist: it has ended, or was never granted',
+  leaseNotFound: "the lease has ended or was never granted, or its lock's key was deleted",
   leaseExists: 'another lease has this id',
   notLeader: 'this server does not lead the cluster any more',
   ttlTooLarge: 'a lease lasts at most 9,000,000,000 seconds',

@@ -3,7 +3,7 @@
  * member.
  */
 import { totalmem } from 'node:os'
-import { checkCount } from '../base/options.ts'
+import { checkCount, checkNames } from '../base/options.ts'
 import { checkTime } from '../client/index.ts'
 import { MigratingStore } from '../key-value/index.ts'
 import type { GuardedServer, ServerSettings } from '../library/index.ts'
@@ -13,6 +13,7 @@ import {
   checkTelemetry,
   openGuardedServer,
   reportServer,
+  serverSettingNames,
   warnOfOverridden,
   withFirstOf,
   withParsedText,
@@ -22,7 +23,7 @@ import { firstQuotaBytes, type StoreMachine } from '../store/index.ts'
 import { requestBytesMax as defaultRequestBytesMax } from './connection.ts'
 import { type GuardSettings, StoreGuard } from './guard.ts'
 import { type ByteServer, LocalConnection, type UpkeepLimits } from './local-connection.ts'
-import { Store } from './store.ts'
+import { checkValues, Store } from './store.ts'
 import { reportStore } from './telemetry.ts'
 
 export { hasStore, markStore } from '../library/index.ts'
@@ -61,6 +62,14 @@ function defaultQuotaBytes(): number {
   return Math.min(firstQuotaBytes, Math.floor(Math.min(limit, totalmem()) / 4))
 }
 
+const storeSettingNames = [
+  'values',
+  'historyMs',
+  'historyRevisions',
+  'quotaBytes',
+  'requestBytesMax',
+]
+
 /** The settings of `openStore`: those of `openServer`, and the codec for values. */
 export type StoreSettings<Value = unknown> = StoreMemberSettings & {
   /** Converts values to bytes and back. Default: JSON. */
@@ -81,7 +90,9 @@ export type StoreSettings<Value = unknown> = StoreMemberSettings & {
 export async function openStore<Value = unknown>(
   settings: StoreSettings<Value>,
 ): Promise<MemberStore<Value>> {
+  checkNames('openStore', settings, [...storeSettingNames, ...serverSettingNames])
   const { values = jsonCodec<Value>(), telemetry, signal, ...others } = settings
+  checkValues(values)
   checkTelemetry(telemetry)
   checkSignal(signal)
   // Once the member runs, the signal closes the store, which revokes its leases first.

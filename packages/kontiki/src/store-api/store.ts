@@ -18,7 +18,7 @@ import {
   warnOfIgnored,
   withFirstOf,
 } from '../library/index.ts'
-import { type Codec, jsonCodec } from '../state-machine/index.ts'
+import { type Codec, JsonError, jsonCodec } from '../state-machine/index.ts'
 import {
   type Condition,
   type KeyRange,
@@ -128,6 +128,12 @@ function optional<Settings extends object>(
   known: readonly (keyof NoInfer<Settings> & string)[],
 ): Settings | undefined {
   return given === undefined ? given : knownOptions(what, given, known)
+}
+
+/** Throws an {@link OptionError} for a value that is certainly no codec. */
+export function checkValues(values: unknown): void {
+  if (typeof values === 'object' || typeof values === 'function') return
+  throw new OptionError('values', `must be a codec, such as textCodec; it is ${quoted(values)}`)
 }
 
 function leaseIdOf(lease: Lease | undefined): bigint {
@@ -411,9 +417,15 @@ export class Keyspace<Value = unknown> {
   }
 
   #entryOf({ key, value, ...revisions }: KeyValue): StoreEntry<Value> {
-    // The bytes are part of a larger block, which a decoded value must not keep in memory.
-    const decoded = this.#values.decode(new Uint8Array(value))
-    return { key: this.#nameOf(key), value: decoded, ...revisions }
+    try {
+      // The bytes are part of a larger block, which a decoded value must not keep in memory.
+      const decoded = this.#values.decode(new Uint8Array(value))
+      return { key: this.#nameOf(key), value: decoded, ...revisions }
+    } catch (error) {
+      if (!(error instanceof JsonError)) throw error
+      const remedy = 'write JSON, or read it with values: textCodec'
+      throw new JsonError(`the value of ${quoted(textOf(key))}: ${error.message}; ${remedy}`)
+    }
   }
 
   #nameOf(key: Uint8Array): string {
@@ -426,9 +438,10 @@ export class Keyspace<Value = unknown> {
 
   #rangeOf(keys: Keys): KeyRange {
     if (typeof keys === 'string') return { kind: 'key', key: this.#bytesOf(keys) }
-    const prefix = this.#bytesOf(keys.prefix)
-    knownOptions('a range of keys', keys, ['prefix'])
-    return keysWithPrefix(prefix)
+    if (typeof keys?.prefix !== 'string') {
+      throw new OptionError('key', `must be a string or { prefix }; it is ${quoted(keys)}`)
+    }
+    return keysWithPrefix(this.#bytesOf(knownOptions('a range of keys', keys, ['prefix']).prefix))
   }
 }
 
@@ -516,7 +529,11 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    * })
    * ```
    */
-  election(name: string): Election {
+  election(name: string): Election
+  election(name: string, settings?: unknown): Election {
+    if (typeof settings === 'object') {
+      warnOfIgnored('election ignores its settings: pass them to run or campaign')
+    }
     return new Election(this.#connection, name)
   }
 

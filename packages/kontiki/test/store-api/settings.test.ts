@@ -78,6 +78,28 @@ test('settings that are no object, and a lease that is none, cause a warning', a
   ])
 })
 
+test('an option without a similar name, and settings of `election`, cause a warning', async () => {
+  const warnings = collectWarnings()
+  const store = await open()
+  await store.lock('k', () => {}, { timeout: 5 } as never)
+  Reflect.apply(store.election, store, ['k', { ttl: 5 }])
+  expect(warnings).toEqual([
+    "lock ignores the unknown option 'timeout'; its options are ttl, signal",
+    'election ignores its settings: pass them to run or campaign',
+  ])
+})
+
+test('errors name the setting, the key or the range that is wrong', async () => {
+  await expect(open({ quota: 5 } as never)).rejects.toThrow(/openStore.*nearest is quotaBytes$/)
+  expect(() => connectStore({ servrs: 'h:1' } as never)).toThrow(/connectStore.*is servers$/)
+  await expect(open({ values: 'text' as never })).rejects.toThrow('such as textCodec')
+  const store = await open()
+  expect(() => store.watch({ prefx: 'a' } as never)).toThrow("or { prefix }; it is { prefx: 'a' }")
+  await store.typed('', textCodec).put('theme', 'dark')
+  const message = expect.stringMatching(/'theme'.*textCodec/)
+  await expect(store.get('theme')).rejects.toMatchObject({ code: 'NOT_JSON', message })
+})
+
 test('valid options cause no warning, also with one signal for many calls', async () => {
   const warnings = collectWarnings()
   const store = await open()

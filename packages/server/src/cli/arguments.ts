@@ -90,7 +90,8 @@ export function duration(lowMs: number, highMs: number): (text: string) => numbe
     const ms = parseDuration(text, 1000) ?? Number.NaN
     if (ms >= lowMs && ms <= highMs) return ms
     const bounds = `from ${durationText(lowMs)} to ${durationText(highMs)}`
-    throw new InvalidArgumentError(`It must be a time such as 5s or 250ms, ${bounds}.`)
+    const unit = /^\s*[1-9]\d*\s*$/.test(text) ? ' A number alone means seconds.' : ''
+    throw new InvalidArgumentError(`It must be a time such as 5s or 250ms, ${bounds}.${unit}`)
   }
 }
 

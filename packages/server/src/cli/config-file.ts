@@ -3,6 +3,7 @@
  * command line, so a new option needs no change here.
  */
 import { type Command, InvalidArgumentError, type Option } from 'commander'
+import { nearestName } from 'kontiki/internal/base/options.js'
 import { parseSwitch } from 'kontiki/internal/base/quantities.js'
 import { readTextFile } from 'kontiki/internal/disk'
 import { isMap, isScalar, isSeq, LineCounter, type ParsedNode, parseDocument } from 'yaml'
@@ -47,7 +48,19 @@ function isSet(command: Command, option: Option): boolean {
 function hintFor(name: string, options: readonly Option[]): string {
   const letters = (text: string): string => text.toLowerCase().replace(/[-_]/g, '')
   const similar = options.find((option) => letters(option.name()) === letters(name))
-  return similar === undefined ? '--help lists the options' : `write ${similar.name()}`
+  if (similar !== undefined) return `write ${similar.name()}`
+  const nearest = nearestName(
+    name,
+    options.map((option) => option.name()),
+  )
+  return nearest === null ? '--help lists the options' : `the nearest is ${nearest}`
+}
+
+/** What usually causes an error of YAML, by its code. */
+const remedies: Readonly<Record<string, string>> = {
+  BAD_DQ_ESCAPE: 'put a path with backslashes in single quotes',
+  BAD_SCALAR_START: 'variables are not expanded, and such a value needs quotes',
+  MISSING_CHAR: 'check the quotes, and the space after each colon',
 }
 
 function entriesIn(path: string): ConfigEntry[] {
@@ -64,7 +77,9 @@ function entriesIn(path: string): ConfigEntry[] {
   const [problem] = [...document.errors, ...document.warnings]
   if (problem !== undefined) {
     const reason = problem.code === 'MULTIPLE_DOCS' ? 'use only one document' : problem.message
-    throw new Error(`${placeOf(problem.pos[0])}: invalid YAML: ${reason}`)
+    const remedy = remedies[problem.code]
+    const advice = remedy === undefined ? '' : `; ${remedy}`
+    throw new Error(`${placeOf(problem.pos[0])}: invalid YAML: ${reason}${advice}`)
   }
   const { contents } = document
   if (contents === null) return []

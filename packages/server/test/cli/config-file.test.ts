@@ -93,6 +93,7 @@ test.each([
   ['config: other.yaml', "unknown option 'config'; --help lists"],
   [': x', 'unknown option'],
   ['election-timeout: 200', 'election-timeout is invalid. It must be a time such as'],
+  ['quota: 1GB', "unknown option 'quota'; the nearest is quota-bytes"],
   ['log: xml', 'log is invalid. Allowed choices are'],
   ['quota-bytes: 1,5GB', 'quota-bytes is invalid. It must be a size such as'],
   ['listen: https://a:1', 'listen is invalid. https://a:1: write host:port, and turn on TLS'],

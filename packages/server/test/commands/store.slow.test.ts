@@ -331,7 +331,7 @@ describe('a store of three', () => {
   test('refuses an input that is longer than a value before it is sent', async () => {
     const { status, stderr } = await store.run(['kv', 'put', 'k', '-'], 'x'.repeat(1_572_865))
     expect(stderr).toBe(
-      'kontiki kv: standard input is too long: a value may have at most 1572864 bytes\n',
+      'kontiki kv: standard input is too long: key and value must have less than 1572864 bytes\n',
     )
     expect(status).toBe(1)
   })

@@ -30,7 +30,7 @@ async function readInput(input: Readable): Promise<Uint8Array> {
     length += (piece as Uint8Array).length
     if (length > requestBytesMax) {
       throw new ValueError(
-        `standard input is too long: a value may have at most ${requestBytesMax} bytes`,
+        `standard input is too long: key and value must have less than ${requestBytesMax} bytes`,
       )
     }
   }
