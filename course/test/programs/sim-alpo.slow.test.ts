@@ -14,9 +14,7 @@ describe('kontiki sim --protocol alpo', () => {
     const { status, out } = kontiki('sim', '--protocol', 'alpo', '--seeds', '60')
     expect(status).toBe(1)
     expect(out).toMatch(/^two votes in one term: \d+ seeds?, first \d+$/m)
-    expect(out).toMatch(
-      /^ {2}replay {3}bin\/kontiki\.js sim --protocol alpo --seed \d+ .*--trace$/m,
-    )
+    expect(out).toMatch(/^ {2}replay {3}kontiki sim --protocol alpo --seed \d+ .*--trace$/m)
     expect(out).toContain('test/scenarios/alpo-two-votes.txt')
     expect(out).toMatch(/^seeds +60, in/m)
     expect(out).not.toContain('UNKNOWN')

@@ -110,10 +110,16 @@ describe('a snapshot of etcd', () => {
     for (const key of ['kept', 'deleted']) await etcd.put(key, 'value')
     await etcd.call('kv/deleterange', { key: base64('deleted') })
     await etcd.call('kv/compaction', { revision: 4, physical: true })
+    const restoredAt = Date.now()
     expect(await restore(await save(etcd, 'etcd.db'))).toMatchObject({ status: 0 })
-    const back = await startRealEtcd(await save(await startKontiki(), 'kontiki.db'))
+    const kontiki = await startKontiki()
+    const back = await startRealEtcd(await save(kontiki, 'kontiki.db'))
     const { kvs } = await etcd.call('kv/range', allKeys)
-    const header = { revision: '1000000000004' }
+    const { revision } = (await kontiki.call('kv/range', allKeys)).header as { revision: string }
+    // The revision is the time of the restore in microseconds.
+    expect(Number(revision) / 1000).toBeGreaterThanOrEqual(restoredAt)
+    expect(Number(revision) / 1000).toBeLessThanOrEqual(Date.now())
+    const header = { revision }
     expect(await back.call('kv/range', allKeys)).toMatchObject({ header, kvs })
   })
 
