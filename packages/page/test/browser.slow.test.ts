@@ -102,7 +102,8 @@ async function open(place: string, options: object = {}): Promise<Page> {
     if (!url.startsWith(own.origin) && !url.startsWith('data:')) complaints.push(url)
   })
   await page.goto(own.href)
-  await page.waitForSelector('.server')
+  // A demo may first build its page, at the lowest priority.
+  await page.waitForSelector('.server', { timeout: 150_000 })
   return page
 }
 
