@@ -105,6 +105,10 @@ test('suspend and resume: a failed leader returns as a follower (C13)', async ()
     await cluster.start()
     const failed = await cluster.leader()
     const others = [0, 1, 2].filter((i) => i !== failed)
+    // A save that is under way would still commit the first entry after the suspension.
+    await waitFor('the first commit', async () => {
+      return (await cluster.print(failed)).get('commitIndex') !== '0'
+    })
     cluster.server(failed).type('suspend')
     await cluster.server(failed).says(/^raftserver: suspended$/)
     const before = await cluster.print(failed)
