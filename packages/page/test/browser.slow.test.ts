@@ -36,7 +36,7 @@ interface Page {
   textContent(selector: string): Promise<string | null>
   reload(): Promise<unknown>
   selectOption(selector: string, value: string): Promise<unknown>
-  waitForSelector(selector: string): Promise<unknown>
+  waitForSelector(selector: string, options?: { timeout: number }): Promise<unknown>
   evaluate<T>(code: string): Promise<T>
   close(): Promise<void>
 }
