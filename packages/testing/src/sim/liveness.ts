@@ -163,6 +163,9 @@ function breakForGood(world: World, random: Random, server: SimServer): string {
   const way = server.isUp ? random.pick(Object.keys(brokenWays)) : 'down'
   world.trace.add('fault', server.place, `stays faulty: ${way}`)
   brokenWays[way]?.(world, server, random)
+  // Without pre-vote, a server that hears nothing and always times out first takes the votes of
+  // every term, and Raft cannot recover (topology-deaf-server-without-pre-vote.txt).
+  if (world.options.raft.preVote !== true) server.clock.setRate(1)
   return way
 }
 
