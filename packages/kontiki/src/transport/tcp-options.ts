@@ -6,6 +6,7 @@
 import { readFileSync } from 'node:fs'
 import { connect as netConnect, type Socket } from 'node:net'
 import { TransportError } from './errors.ts'
+import { lookup } from './host-names.ts'
 import type { Credentials } from './tls.ts'
 
 /** The limits of one end of one connection. */
@@ -188,7 +189,7 @@ export const defaultTcpDialerOptions: TcpDialerOptions = {
   limits: defaultDialerLimits,
   buffersBytesMax: 512 * mebi,
   sweepMs: 250,
-  connect: (host, port) => netConnect({ host, port }),
+  connect: (host, port) => netConnect({ host, port, lookup }),
   tls: null,
 }
 

@@ -1,0 +1,137 @@
+/**
+ * Looks up host names for connections. libuv runs two calls of `getaddrinfo` at a time in a
+ * process, and cannot cancel them. So two look-ups that wait for a name server would delay all
+ * others, also those of the program. docs/internals/wire.md has the rules that prevent this.
+ */
+import { execFile } from 'node:child_process'
+import dns, { type LookupAddress } from 'node:dns'
+import { isIP, type LookupFunction } from 'node:net'
+import { systemCode } from './errors.ts'
+
+type Addresses = readonly LookupAddress[]
+
+/** The two ways to ask the system's resolver. */
+export interface Resolvers {
+  /** Uses libuv's thread pool. */
+  inPool(name: string): Promise<Addresses>
+  /** Uses another process. Resolves with no address after any failure. */
+  inProcess(name: string): Promise<Addresses>
+}
+
+/** A look-up that takes longer than this is slow. Nothing waits longer for it if there is a way. */
+export const slowLookupMs = 100
+
+/** Beyond this number of names, the oldest is forgotten. */
+const namesMax = 1000
+
+interface Name {
+  /** The last answer, unless the name was removed since. */
+  known: Addresses | null
+  /** Whether the last look-up was slow. */
+  wasSlow: boolean
+  running: { readonly answer: Promise<Addresses>; readonly late: Promise<void> } | null
+}
+
+export class HostNames {
+  readonly #resolvers: Resolvers
+  readonly #names = new Map<string, Name>()
+  /** Resolves when all look-ups that were queued for the pool have ended. */
+  #poolIsFree: Promise<unknown> = Promise.resolve()
+
+  constructor(resolvers: Resolvers) {
+    this.#resolvers = resolvers
+  }
+
+  /** Resolves with the addresses of a name; with the last known ones if the look-up is slow. */
+  addressesOf(host: string): Promise<Addresses> {
+    const name = this.#names.get(host) ?? { known: null, wasSlow: false, running: null }
+    this.#names.set(host, name)
+    if (this.#names.size > namesMax) this.#names.delete(this.#names.keys().next().value as string)
+    name.running ??= { answer: this.#refresh(host, name), late: slowness() }
+    const { answer, late } = name.running
+    return Promise.race([answer, late.then(() => name.known ?? answer)])
+  }
+
+  async #refresh(host: string, name: Name): Promise<Addresses> {
+    try {
+      name.known = await this.#lookUp(host, name)
+    } catch (error) {
+      // The address of a removed name may belong to another machine now.
+      if (systemCode(error) === 'ENOTFOUND') name.known = null
+      if (name.known === null) throw error
+    } finally {
+      name.running = null
+    }
+    return name.known
+  }
+
+  /** Uses the pool for one name at a time, and another process if that would be slow. */
+  async #lookUp(host: string, name: Name): Promise<Addresses> {
+    const timed = (lookup: Promise<Addresses>): Promise<Addresses> => {
+      const start = performance.now()
+      return lookup.finally(() => {
+        name.wasSlow = performance.now() - start > slowLookupMs
+      })
+    }
+    const inPool = (): Promise<Addresses> => timed(this.#resolvers.inPool(host))
+    const early = name.wasSlow ? null : await this.#inTurn(inPool, slowness())
+    if (early !== null) return early
+    const addresses = await timed(this.#resolvers.inProcess(host))
+    if (addresses.length > 0) return addresses
+    if (name.wasSlow) throw Object.assign(new Error(`no answer for ${host}`), { code: 'EAI_AGAIN' })
+    // The name may not exist, or the process could not be started. Only the pool reports which.
+    return (await this.#inTurn(inPool)) as Addresses
+  }
+
+  /** Runs a look-up after the earlier ones. Resolves with null if `deadline` comes first. */
+  #inTurn(lookUp: () => Promise<Addresses>, deadline?: Promise<void>): Promise<Addresses | null> {
+    const before = this.#poolIsFree
+    const isFree = before.then(() => true)
+    const answer = Promise.race(deadline === undefined ? [isFree] : [isFree, deadline]).then(
+      (hasTurn) => (hasTurn === true ? lookUp() : null),
+    )
+    this.#poolIsFree = Promise.allSettled([before, answer]).then(() => {})
+    return answer
+  }
+}
+
+/**
+ * Resolves when a look-up that starts now is slow. After a pause of the event loop, answers that
+ * have arrived are read first.
+ */
+function slowness(): Promise<void> {
+  return new Promise((resolve) => setTimeout(() => setImmediate(resolve), slowLookupMs).unref())
+}
+
+const systemNames = new HostNames({
+  inPool: (name) =>
+    new Promise((resolve, reject) => {
+      const hints = process.platform === 'win32' ? 0 : dns.ADDRCONFIG
+      dns.lookup(name, { all: true, hints }, (error, found) => {
+        return error ? reject(error) : resolve(found)
+      })
+    }),
+  inProcess: (name) =>
+    new Promise<Addresses>((resolve) => {
+      if (process.platform !== 'linux' || name.startsWith('-')) return resolve([])
+      execFile('getent', ['ahosts', name], (_, output) => resolve(addressesIn(output)))
+    }).catch(() => []),
+})
+
+/** Returns the addresses in the output of `getent ahosts`, which repeats each on several lines. */
+export function addressesIn(output: string): Addresses {
+  return [...new Set(output.match(/^\S+/gm))]
+    .map((address) => ({ address, family: isIP(address) }))
+    .filter(({ family }) => family !== 0)
+}
+
+/** The option `lookup` of `net.connect` and `tls.connect`. */
+export const lookup: LookupFunction = (host, { all }, done) => {
+  systemNames.addressesOf(host).then(
+    (addresses) => {
+      const { address, family } = addresses[0] as LookupAddress
+      return all === true ? done(null, [...addresses]) : done(null, address, family)
+    },
+    (error: Error) => done(error, []),
+  )
+}
