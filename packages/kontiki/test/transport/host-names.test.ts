@@ -70,7 +70,7 @@ test('without another process, names wait for the pool and use their last addres
   expect(most).toEqual({ inPool: 1, ofOneName: 1 })
 })
 
-test('a new address is used at once, and the last one while the name server is silent', async () => {
+test('a new address is used at once, and the last one while look-ups are slow', async () => {
   const { table, slow, after } = system()
   expect(await after(10, 'a')).toBe('10.0.0.1')
   table.set('a', at('10.0.0.2'))
