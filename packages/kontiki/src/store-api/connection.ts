@@ -18,6 +18,7 @@ import {
   encodeStoreRequest,
   type KeyRange,
   type KeyValue,
+  type ListedResult,
   leasePageMax,
   type PutRequest,
   problemOf,
@@ -177,6 +178,11 @@ export abstract class StoreConnection {
       return result.kind === 'large' ? this.largeResult(result.index) : result
     })
     return this.beginnings.follow(answered)
+  }
+
+  /** Like `propose`, but the keys of a large result need not be in arrays. */
+  proposeListed(command: StoreCommand, settings?: ProposeSettings): Promise<ListedResult> {
+    return this.propose(command, settings)
   }
 
   ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {

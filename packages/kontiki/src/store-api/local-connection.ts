@@ -1,5 +1,6 @@
 /** The connection of a store whose server is in this process. */
 
+import { StepQueue, type Steps } from '../base/steps.ts'
 import type { ByteClient, KontikiServer } from '../library/index.ts'
 import { onAbort } from '../library/index.ts'
 import type { LogIndex, Term } from '../raft/index.ts'
@@ -7,9 +8,11 @@ import type { ServerStatus } from '../replica/index.ts'
 import {
   type KeyRange,
   type KeyValue,
+  type ListedResult,
   type Principal,
   PrincipalPrefix,
   type StoreMachine,
+  type StoreQuery,
   type StoreResult,
   StoreUpkeep,
   wholeWatch,
@@ -41,6 +44,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
   readonly machine: StoreMachine
   /** Commands for clients (see `actingFor`) that the cluster has not answered. A batch is one. */
   failedProposals = 0
+  readonly #steps = new StepQueue((step) => this.soon(step))
 
   constructor(
     server: Server,
@@ -72,6 +76,18 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
   /** Returns a connection for the requests of a client. Its `changes` are not checked. */
   actingFor(principal: Principal, operationsMax?: number): StoreConnection {
     return new Delegate(this, new PrincipalPrefix(principal), operationsMax)
+  }
+
+  /** Answers a query from this server's store as it is. Only a long one returns a promise. */
+  read(query: StoreQuery, by: Principal): ListedResult | Promise<ListedResult> {
+    return this.machine.answer(query, by)
+  }
+
+  /** Runs the first step now, and the others in later turns. */
+  inTurns<Result>(steps: Steps<Result>): Result | Promise<Result> {
+    const first = steps.next()
+    if (first.done === true) return first.value
+    return new Promise((resolve, reject) => this.#steps.add(steps, resolve, reject))
   }
 
   override answered(revision: number): void {

@@ -35,6 +35,8 @@ export type {
   HistoryPosition,
   KeyRange,
   KeyValue,
+  List,
+  ListedResult,
   Operation,
   PutOutcome,
   PutRequest,

@@ -32,6 +32,12 @@ export interface KeyValue {
   readonly leaseId: bigint
 }
 
+/** An array, or a list that makes each item when it is read, and so needs little memory. */
+export interface List<Item> extends Iterable<Item> {
+  readonly length: number
+  at(index: number): Item | undefined
+}
+
 /** Reads keys. */
 export interface RangeRequest {
   readonly kind: 'range'
@@ -199,8 +205,8 @@ export interface HistoryPosition {
  * The result of a request. `revision` is that of the store after the request or, for an operation
  * of a transaction, after that operation.
  */
-export type StoreResult =
-  | RangeResult
+export type StoreResult<Entries = readonly KeyValue[]> =
+  | RangeResult<Entries>
   | {
       readonly kind: 'put'
       readonly revision: number
@@ -213,7 +219,7 @@ export type StoreResult =
       /** Number of deleted keys. */
       readonly deleted: number
       /** The deleted keys in their order, if the request asked for them. */
-      readonly previous: readonly KeyValue[]
+      readonly previous: Entries
     }
   | {
       readonly kind: 'transaction'
@@ -221,7 +227,7 @@ export type StoreResult =
       /** Whether the conditions held. */
       readonly succeeded: boolean
       /** One result for each operation. */
-      readonly results: readonly StoreResult[]
+      readonly results: readonly StoreResult<Entries>[]
     }
   | { readonly kind: 'batch'; readonly revision: number; readonly outcomes: readonly PutOutcome[] }
   /** The result of a compaction, and of granting or revoking a lease. */
@@ -246,13 +252,16 @@ export type StoreResult =
   /** The request has changed nothing. */
   | { readonly kind: 'error'; readonly code: StoreErrorCode }
 
+/** A result whose keys need not be in arrays. Later changes of the store do not affect it. */
+export type ListedResult = StoreResult<List<KeyValue>>
+
 /** The revision of a put in a batch, or why the put has changed nothing. */
 export type PutOutcome = number | StoreErrorCode
 
-export interface RangeResult {
+export interface RangeResult<Entries = readonly KeyValue[]> {
   readonly kind: 'range'
   readonly revision: number
-  readonly entries: readonly KeyValue[]
+  readonly entries: Entries
   /** Number of keys in the range, whatever the limit and the bounds have left out. */
   readonly count: number
   /** Whether the limit has left out keys. */

@@ -19,6 +19,7 @@ import {
   type KeyRange,
   type KeyValue,
   keysWithPrefix,
+  type List,
   type StoreResult,
 } from './requests.ts'
 
@@ -58,9 +59,9 @@ export function bytesOfChange({ entry, previous }: Change): number {
   return before + sizeOfChange(entry.key.length, entry.value.length)
 }
 
-export type WatchMessage =
+export type WatchMessage<Changes = readonly Change[]> =
   /** All changes of one revision, or of several up to it, in the order in which they were made. */
-  | { readonly kind: 'changes'; readonly revision: number; readonly changes: readonly Change[] }
+  | { readonly kind: 'changes'; readonly revision: number; readonly changes: Changes }
   /**
    * The last message. Changes that were not reported are deleted: read the keys again, and watch
    * from the revision after that.
@@ -141,6 +142,11 @@ export class Watch {
     const last = changes.at(-1)
     if (last !== undefined) return { kind: 'changes', revision: last.entry.modRevision, changes }
     return this.isUpToDate ? null : searching
+  }
+
+  /** Like `take`, but the changes need not be in an array. */
+  takeListed(bytesWanted: number = 0): WatchMessage<List<Change>> | null {
+    return this.take(bytesWanted)
   }
 
   /** Ends the watch. `ready` is not called any more. */

@@ -1,0 +1,139 @@
+/**
+ * Long work in short steps, so that a server sends its heartbeats meanwhile. The work is a
+ * generator that yields after each step. It counts its work instead of reading a clock, so the
+ * simulator and the tests run it in the same way each time.
+ */
+
+/** Work that yields after each step, and returns its result. */
+export type Steps<Result> = Generator<void, Result, void>
+
+/** The work of one step: a millisecond or two. Looking at one key is one unit. */
+export const defaultStepWork = 4096
+
+/** Counts the work of one request: `if (pace.spend(1)) yield`. */
+export class Pace {
+  readonly #stepWork: number
+  #left: number
+
+  constructor(stepWork: number = defaultStepWork) {
+    this.#stepWork = stepWork
+    // The first steps of many requests can be in one turn.
+    this.#left = stepWork / 4
+  }
+
+  /** Adds work without ending the step, where the caller cannot yield. */
+  add(work: number): void {
+    this.#left -= work
+  }
+
+  /** Adds work. Returns true if the step is over. */
+  spend(work: number): boolean {
+    this.#left -= work
+    if (this.#left > 0) return false
+    this.#left = this.#stepWork
+    return true
+  }
+}
+
+/** Returns the work of copying or comparing bytes. */
+export function workOfBytes(length: number): number {
+  return length >>> 7
+}
+
+/** Runs all steps at once. */
+export function finish<Result>(steps: Steps<Result>): Result {
+  for (;;) {
+    const step = steps.next()
+    if (step.done === true) return step.value
+  }
+}
+
+/** Sorts in steps, and returns the sorted array. Equal items keep their order. Reuses `items`. */
+export function* sorted<Item>(
+  items: Item[],
+  compare: (a: Item, b: Item) => number,
+  pace: Pace,
+): Steps<Item[]> {
+  const { length } = items
+  let [from, to] = [items, items.slice()]
+  for (let width = 1; width < length; width *= 2) {
+    for (let start = 0; start < length; start += 2 * width) {
+      const middle = Math.min(start + width, length)
+      const end = Math.min(middle + width, length)
+      for (let at = start, left = start, right = middle; at < end; at++) {
+        const isLeft =
+          right === end || (left < middle && compare(from[left] as Item, from[right] as Item) <= 0)
+        to[at] = from[isLeft ? left++ : right++] as Item
+        if (pace.spend(0.5)) yield
+      }
+    }
+    ;[from, to] = [to, from]
+  }
+  return from
+}
+
+interface Job {
+  readonly steps: Steps<unknown>
+  readonly done: (result: never) => void
+  readonly failed: (error: unknown) => void
+}
+
+/** So many jobs advance in rotation. The others wait, so that they need no memory yet. */
+const rotatingMax = 8
+
+/** Runs one step in each turn of the event loop, however many jobs there are. */
+export class StepQueue {
+  readonly #soon: (callback: () => void) => void
+  readonly #jobs: Job[] = []
+  #turns = 0
+  #isDue = false
+
+  /** `soon` calls its argument in a later turn. */
+  constructor(soon: (callback: () => void) => void) {
+    this.#soon = soon
+  }
+
+  get length(): number {
+    return this.#jobs.length
+  }
+
+  add<Result>(
+    steps: Steps<Result>,
+    done: (result: Result) => void,
+    failed: (error: unknown) => void,
+  ): void {
+    this.#jobs.push({ steps, done, failed })
+    this.#schedule()
+  }
+
+  /** Ends all jobs without a call of their callbacks. */
+  clear(): void {
+    for (const { steps } of this.#jobs.splice(0)) steps.return(undefined)
+  }
+
+  #schedule(): void {
+    if (this.#isDue || this.#jobs.length === 0) return
+    this.#isDue = true
+    this.#soon(() => {
+      this.#isDue = false
+      if (this.#jobs.length > 0) this.#step()
+      this.#schedule()
+    })
+  }
+
+  #step(): void {
+    const at = this.#turns++ % Math.min(this.#jobs.length, rotatingMax)
+    const { steps, done, failed } = this.#jobs[at] as Job
+    let step: IteratorResult<void, unknown>
+    try {
+      step = steps.next()
+    } catch (error) {
+      this.#jobs.splice(at, 1)
+      failed(error)
+      return
+    }
+    if (step.done !== true) return
+    this.#jobs.splice(at, 1)
+    done(step.value as never)
+  }
+}
