@@ -1,4 +1,5 @@
 /** One call: reads its request messages, runs its handler, and sends its answers and status. */
+import { type Answer, AnswerQueue, isAnswer } from './answers.ts'
 import type { Connection } from './connection.ts'
 import { ConnectionError, ErrorCode, Flag } from './frames.ts'
 import type { HeaderField } from './hpack.ts'
@@ -38,7 +39,7 @@ export interface ServerStreamingCall extends Call {
    * Sends an answer, which must not change afterwards. Returns false if the client does not read
    * fast enough: then wait for {@link drained}. Does nothing if the call has ended.
    */
-  write(message: Uint8Array): boolean
+  write(message: Answer): boolean
   /** Resolves when most answers have been sent. Rejects if the call ends before. */
   drained(): Promise<void>
 }
@@ -58,7 +59,7 @@ export interface BidirectionalCall extends ServerStreamingCall, AsyncIterable<Ui
  * is UNKNOWN.
  */
 export type Method =
-  | { readonly unary: (request: Uint8Array, call: Call) => Uint8Array | Promise<Uint8Array> }
+  | { readonly unary: (request: Uint8Array, call: Call) => Answer | Promise<Answer> }
   | {
       readonly serverStreaming: (request: Uint8Array, call: ServerStreamingCall) => Promise<void>
     }
@@ -83,8 +84,8 @@ export class CallCounts {
 export const streamWindowBytes = 65_535
 /** Above this, `write` asks the handler to wait. */
 const outputBytesMax = 65_536
-/** What a waiting answer counts in addition to its bytes, since empty ones take memory too. */
-const answerOverheadBytes = 100
+/** A client that lets more than this wait must keep taking it. */
+const unattendedBytesMax = 16 * 1024 * 1024
 
 /** A promise that rejects if the call ends first. */
 class Waiting<T> {
@@ -145,11 +146,9 @@ export class ServerCall implements BidirectionalCall {
   #hasSentHeaders = false
   #isRunning = false
   /** Answers that wait for a window or for the socket. */
-  #answers: Uint8Array[] | null = null
-  #firstAnswer = 0
-  /** The part of the first answer, with its prefix, that was sent. */
-  #sentBytes = 0
-  #waitingBytes = 0
+  #answers: AnswerQueue | null = null
+  /** For how long the client has taken nothing of a large answer. */
+  #stalledMs = 0
   /** The status to send after the answers that wait: null for OK, undefined while there is none. */
   #status: GrpcError | null | undefined = undefined
   #addedHeaders: HeaderField[] | null = null
@@ -285,16 +284,17 @@ export class ServerCall implements BidirectionalCall {
     for (let next = await this.read(); next !== null; next = await this.read()) yield next
   }
 
-  write(message: Uint8Array): boolean {
-    if (!(message instanceof Uint8Array)) throw new TypeError('a message must be a Uint8Array')
+  write(message: Answer): boolean {
+    if (!isAnswer(message)) throw new TypeError('a message must be a Uint8Array')
     if (!this.isOpen || this.#status !== undefined) return false
     if (!this.#hasSentHeaders) this.#sendHeaders()
     if (this.#counts !== null) this.#counts.sentBytes += message.length + prefixBytes
-    if (this.#answers === null && this.#connection.sendAnswer(this, message)) return true
-    this.#answers ??= []
-    this.#answers.push(message)
-    this.#waitingBytes += message.length + answerOverheadBytes
-    this.#connection.hold(message.length + answerOverheadBytes)
+    const isNext = this.#answers === null && message instanceof Uint8Array
+    if (isNext && this.#connection.sendAnswer(this, message)) return true
+    this.#answers ??= new AnswerQueue()
+    const { heldBytes } = this.#answers
+    this.#answers.add(message)
+    this.#connection.hold(this.#answers.heldBytes - heldBytes)
     this.#connection.sendLater(this)
     return this.#waitingBytes < outputBytesMax
   }
@@ -312,18 +312,48 @@ export class ServerCall implements BidirectionalCall {
     return this.#answers !== null
   }
 
-  /**
-   * Sends a part of the first answer that waits, of at most `bytesMax` bytes. Returns how many it
-   * had.
-   */
-  sendPart(bytesMax: number): number {
-    const answers = this.#answers as Uint8Array[]
-    const answer = answers[this.#firstAnswer] as Uint8Array
-    const length = Math.min(answer.length + prefixBytes - this.#sentBytes, bytesMax)
-    this.#connection.sendPart(this, answer, this.#sentBytes, length)
-    this.#sentBytes += length
-    if (this.#sentBytes === answer.length + prefixBytes) this.#finishAnswer(answers, answer)
-    return length
+  /** The bytes of requests and answers that wait in memory. */
+  get heldBytes(): number {
+    return (this.#answers?.heldBytes ?? 0) + (this.#requests?.length ?? 0)
+  }
+
+  /** Ends the call because the server lacks memory. Clients open a stream again after that. */
+  evict(): void {
+    const isUnary = this.#method !== null && 'unary' in this.#method
+    const code = isUnary ? Status.RESOURCE_EXHAUSTED : Status.UNAVAILABLE
+    this.stop(new GrpcError(code, 'the server is out of memory'))
+  }
+
+  /** Sends a frame of the first answer that waits, with a payload of at most `bytesMax`. */
+  sendFrame(bytesMax: number): void {
+    const answers = this.#answers as AnswerQueue
+    const { waitingBytes, heldBytes } = answers
+    let length: number
+    try {
+      length = answers.writeFrame(this.#connection.writer, this.id, bytesMax)
+    } catch (error) {
+      this.stop(this.#statusOf(error))
+      return
+    }
+    const isLast = answers.waitingBytes < waitingBytes
+    this.#stalledMs = 0
+    this.#connection.sent(this, length, isLast)
+    if (!isLast) return
+    this.#connection.hold(answers.heldBytes - heldBytes)
+    if (answers.isEmpty) this.#answers = null
+    if (answers.isEmpty && this.#status !== undefined) this.#finish(this.#status)
+    if (this.#writer !== null && this.#waitingBytes < outputBytesMax / 2) {
+      this.#writer.resolve()
+      this.#writer = null
+    }
+  }
+
+  /** Ends the call if its client has stopped taking a large answer, which can keep much memory. */
+  tick(elapsedMs: number): void {
+    if (this.#waitingBytes <= unattendedBytesMax) return
+    this.#stalledMs += elapsedMs
+    if (this.#stalledMs <= this.#connection.service.limits.stalledMs) return
+    this.stop(new GrpcError(Status.UNAVAILABLE, 'the client has stopped reading a large answer'))
   }
 
   /** Ends the call with an error at once. Its handler may still run. */
@@ -341,10 +371,9 @@ export class ServerCall implements BidirectionalCall {
     this.#closedBy = reason
     const code = (reason ?? this.#status)?.code ?? Status.OK
     if (this.#counts !== null) this.#counts.ended[code] = (this.#counts.ended[code] ?? 0) + 1
-    this.#connection.hold(-this.#waitingBytes - (this.#requests?.length ?? 0))
+    this.#connection.hold(-this.heldBytes)
     this.#requests = null
     this.#answers = null
-    this.#waitingBytes = 0
     this.#connection.forget(this, this.#isRunning)
     if (this.deadline !== Number.POSITIVE_INFINITY) this.#connection.service.forgetDeadline(this)
     if (this.#reader !== null || this.#writer !== null) {
@@ -354,6 +383,10 @@ export class ServerCall implements BidirectionalCall {
       this.#reader = null
     }
     if (reason !== null) this.#abort?.abort(reason)
+  }
+
+  get #waitingBytes(): number {
+    return this.#answers?.waitingBytes ?? 0
   }
 
   /** Whether these bytes are exactly one message that the server accepts. */
@@ -408,7 +441,7 @@ export class ServerCall implements BidirectionalCall {
 
   #handlerReturned(value: unknown): void {
     if (!('unary' in (this.#method as Method))) this.#end(null)
-    else if (value instanceof Uint8Array) {
+    else if (isAnswer(value)) {
       this.write(value)
       this.#end(null)
     } else {
@@ -417,12 +450,14 @@ export class ServerCall implements BidirectionalCall {
   }
 
   #handlerFailed(error: unknown): void {
-    if (error instanceof GrpcError) this.#end(error)
-    else {
-      this.#connection.service.report(error, this.path)
-      const text = error instanceof Error ? error.message : String(error)
-      this.#end(new GrpcError(Status.UNKNOWN, text))
-    }
+    this.#end(this.#statusOf(error))
+  }
+
+  /** Returns the status for an error of the handler, and reports an unexpected one. */
+  #statusOf(error: unknown): GrpcError {
+    if (error instanceof GrpcError) return error
+    this.#connection.service.report(error, this.path)
+    return new GrpcError(Status.UNKNOWN, error instanceof Error ? error.message : String(error))
   }
 
   /** Ends the call as its handler wants, after the answers that wait. */
@@ -473,25 +508,6 @@ export class ServerCall implements BidirectionalCall {
     writer.headers(this.id, status, Flag.endStream)
     if (!this.#clientIsDone) this.#connection.resetStream(this.id, ErrorCode.noError)
     this.close(null)
-  }
-
-  #finishAnswer(answers: Uint8Array[], answer: Uint8Array): void {
-    this.#sentBytes = 0
-    this.#firstAnswer += 1
-    this.#waitingBytes -= answer.length + answerOverheadBytes
-    this.#connection.hold(-answer.length - answerOverheadBytes)
-    if (this.#firstAnswer === answers.length) {
-      this.#answers = null
-      this.#firstAnswer = 0
-      if (this.#status !== undefined) this.#finish(this.#status)
-    } else if (this.#firstAnswer >= 64 && this.#firstAnswer * 2 > answers.length) {
-      answers.splice(0, this.#firstAnswer)
-      this.#firstAnswer = 0
-    }
-    if (this.#writer !== null && this.#waitingBytes < outputBytesMax / 2) {
-      this.#writer.resolve()
-      this.#writer = null
-    }
   }
 
   /** Gives a request, or the end of all, to the handler that waits for it. */

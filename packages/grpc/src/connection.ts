@@ -18,6 +18,7 @@ import {
 import { HeaderDecoder, HeaderEncoder, type HeaderField } from './hpack.ts'
 import { prefixBytes } from './message-reader.ts'
 import { GrpcError, Status } from './status.ts'
+import { type Sender, sendInTurns } from './turns.ts'
 
 /** What clients may demand from a server. */
 export interface Limits {
@@ -32,7 +33,7 @@ export interface Limits {
   readonly headerBytesMax: number
   /**
    * Requests and answers that wait in memory, of all connections together (256 MiB). Above it, the
-   * connection that holds most is closed.
+   * connection that holds most is closed, or only one of its calls if that holds most of it.
    */
   readonly waitingBytesMax: number
   /** Connections at the same time (10,000). */
@@ -42,7 +43,10 @@ export interface Limits {
    * A cancelled call counts as five.
    */
   readonly idleFramesMax: number
-  /** Closes a connection whose client reads nothing for this time while answers wait (60 s). */
+  /**
+   * Closes a connection whose client reads nothing for this time while answers wait (60 s). Also
+   * ends a call whose window stays closed for so long while more than 16 MiB wait.
+   */
   readonly stalledMs: number
   /** Sends a ping if a connection was silent for this time, and closes it 20 s later (120 s). */
   readonly silentMs: number
@@ -93,7 +97,7 @@ interface HeaderBlock {
   bytes: number
 }
 
-export class Connection implements FrameReceiver {
+export class Connection implements FrameReceiver, Sender {
   readonly calls: Map<number, ServerCall> = new Map()
   readonly encoder: HeaderEncoder = new HeaderEncoder()
   readonly writer: FrameWriter
@@ -182,34 +186,33 @@ export class Connection implements FrameReceiver {
     const length = answer.length + prefixBytes
     const fits = length <= call.sendWindow && length <= this.#sendWindow
     if (!fits || length > payloadBytesMax || this.#isBlocked) return false
-    this.sendPart(call, answer, 0, length)
+    this.writer.begin(length, FrameType.data, 0, call.id)
+    this.writer.byte(0)
+    this.writer.uint32(answer.length)
+    this.writer.bytes(answer)
+    this.sent(call, length, true)
     return true
   }
 
-  /** Sends a part of an answer: `length` bytes from `start`, which counts from the prefix. */
-  sendPart(call: ServerCall, answer: Uint8Array, start: number, length: number): void {
-    const { writer } = this
+  /** Counts a DATA frame. `isLast` says that it completes an answer. */
+  sent(call: ServerCall, length: number, isLast: boolean): void {
     call.sendWindow -= length
     this.#sendWindow -= length
-    if (length >= usefulPartBytes || start + length === answer.length + prefixBytes) {
+    if (isLast || length >= usefulPartBytes) {
       this.#idleFrames = Math.max(0, this.#idleFrames - framesPerAnswer)
     }
-    writer.begin(length, FrameType.data, 0, call.id)
-    if (start === 0 && length === answer.length + prefixBytes) {
-      writer.byte(0)
-      writer.uint32(answer.length)
-      writer.bytes(answer)
-      return
-    }
-    const end = start + length
-    if (start < prefixBytes) {
-      const prefix = Buffer.alloc(prefixBytes)
-      prefix.writeUInt32BE(answer.length, 1)
-      writer.bytes(prefix.subarray(start, end))
-    }
-    if (end > prefixBytes) {
-      writer.bytes(answer.subarray(Math.max(0, start - prefixBytes), end - prefixBytes))
-    }
+  }
+
+  /** Sends a frame for the call whose turn it is, if windows and socket allow it. */
+  sendFrame(): boolean {
+    const [call] = this.#sending
+    if (call === undefined || this.#sendWindow <= 0 || this.#isBlocked) return false
+    this.#sending.delete(call)
+    const bytesMax = Math.min(payloadBytesMax, this.#sendWindow, call.sendWindow)
+    if (bytesMax <= 0) return true
+    this.#guard(() => call.sendFrame(bytesMax))
+    if (call.hasAnswers) this.#sending.add(call)
+    return true
   }
 
   /** Sends the waiting answers of a call as soon as windows and socket allow it. */
@@ -260,6 +263,14 @@ export class Connection implements FrameReceiver {
   hold(bytes: number): void {
     this.heldBytes += bytes
     this.service.hold(bytes)
+  }
+
+  /** Frees memory: ends the call that holds most of it, or else the whole connection. */
+  evict(): void {
+    const calls = [...this.calls.values()]
+    const largest = calls.find((call) => 2 * call.heldBytes > this.heldBytes)
+    for (const call of largest === undefined ? calls : [largest]) call.evict()
+    if (largest === undefined) this.close()
   }
 
   /** Removes a call that has ended. */
@@ -313,6 +324,7 @@ export class Connection implements FrameReceiver {
   tick(): void {
     const { limits } = this.service
     this.#idleFrames = 0
+    for (const call of this.calls.values()) call.tick(tickMs)
     const { writableLength } = this.#socket
     const acceptedBytes = this.#socket.bytesWritten - writableLength
     const isStalled = writableLength > 0 && acceptedBytes === this.#acceptedBytes
@@ -519,19 +531,13 @@ export class Connection implements FrameReceiver {
 
   /** Sends parts of the answers that wait, in turn, as far as windows and socket allow. */
   #pump(): void {
-    for (const call of this.#sending) {
-      if (this.#sendWindow <= 0 || this.#isBlocked) return
-      this.#sending.delete(call)
-      if (call.sendWindow <= 0) continue
-      call.sendPart(Math.min(payloadBytesMax, this.#sendWindow, call.sendWindow))
-      if (call.hasAnswers) this.#sending.add(call)
-    }
+    if (this.#sending.size > 0) sendInTurns(this)
   }
 
-  /** Runs when the socket has sent everything. */
+  /** Runs when the socket has sent everything. A long answer refills it, so reading is first. */
   #continue(): void {
+    this.#socket.resume()
     this.#pump()
-    if (!this.#isBlocked) this.#socket.resume()
   }
 
   #countIdleFrames(count: number): void {

@@ -1,4 +1,5 @@
 /** A small, fast gRPC server on plain sockets. */
+export type { Answer, MessageInParts } from './answers.ts'
 export type { BidirectionalCall, Call, CallCounts, Method, ServerStreamingCall } from './call.ts'
 export type { Limits } from './connection.ts'
 export type { HeaderField } from './hpack.ts'

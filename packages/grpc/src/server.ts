@@ -260,14 +260,14 @@ class NodeGrpcServer implements GrpcServer, Service {
     connection.receive(first)
   }
 
-  /** Closes the connections that hold most, until the others have enough memory. */
+  /** Ends the calls or connections that hold most, until the others have enough memory. */
   #releaseMemory(): void {
     while (this.#heldBytes > this.limits.waitingBytesMax) {
       const [first, ...others] = this.#connections
       if (first === undefined) return
       const largest = others.reduce((a, b) => (b.heldBytes > a.heldBytes ? b : a), first)
       if (largest.heldBytes === 0) return
-      largest.stop(new GrpcError(Status.RESOURCE_EXHAUSTED, 'the server is out of memory'))
+      largest.evict()
     }
   }
 

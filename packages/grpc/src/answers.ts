@@ -1,0 +1,115 @@
+/** The answers of a call that wait for its client, and their division into DATA frames. */
+import { FrameType, type FrameWriter } from './frames.ts'
+import { prefixBytes } from './message-reader.ts'
+
+/**
+ * A message that is never in memory as a whole. The server takes each part when the client can
+ * receive it, and pauses between parts so that other work continues.
+ */
+export interface MessageInParts {
+  /** The length of all parts together. */
+  readonly length: number
+  /** The bytes of the message, in order. Making one should take about a millisecond at most. */
+  readonly parts: Iterable<Uint8Array>
+  /** The memory that the message keeps until it is sent. It counts for `waitingBytesMax`. */
+  readonly heldBytes?: number
+}
+
+/** A message from the server. */
+export type Answer = Uint8Array | MessageInParts
+
+/** The prefix of a message has 32 bits for its length. */
+const lengthMax = 0xffff_ffff
+
+/** What a waiting answer counts in addition to its bytes, since empty ones take memory too. */
+const overheadBytes = 100
+
+const noBytes: Uint8Array = new Uint8Array(0)
+
+export function isAnswer(value: unknown): value is Answer {
+  if (value instanceof Uint8Array) return true
+  const { length = -1, parts } = (value ?? {}) as Partial<MessageInParts>
+  const hasLength = Number.isInteger(length) && length >= 0 && length <= lengthMax
+  return hasLength && typeof parts?.[Symbol.iterator] === 'function'
+}
+
+export class AnswerQueue {
+  /** The length of the answers, of which the first may be partly sent. */
+  waitingBytes = 0
+  /** The memory that the answers keep. */
+  heldBytes = 0
+  /** An answer is removed when it has been sent. */
+  readonly #answers: (Answer | null)[] = []
+  #first = 0
+  /** How much of the first answer, with its prefix, was sent. */
+  #sentBytes = 0
+  #parts: Iterator<Uint8Array> | null = null
+  /** What is left of the last part that was taken. */
+  #rest = noBytes
+
+  get isEmpty(): boolean {
+    return this.#first === this.#answers.length
+  }
+
+  add(answer: Answer): void {
+    this.#answers.push(answer)
+    this.#count(answer, 1)
+  }
+
+  /**
+   * Writes the next frame of the first answer, with a payload of at most `bytesMax`. Returns the
+   * length of the payload. Throws, without writing, if the parts of the answer fail.
+   */
+  writeFrame(writer: FrameWriter, id: number, bytesMax: number): number {
+    const answer = this.#answers[this.#first] as Answer
+    const start = this.#sentBytes
+    if (this.#rest.length === 0) this.#rest = this.#nextPart(answer)
+    const prefix =
+      start < prefixBytes ? prefixOf(answer).subarray(start, start + bytesMax) : noBytes
+    const payload = this.#rest.subarray(0, bytesMax - prefix.length)
+    const length = prefix.length + payload.length
+    if (length === 0) return 0
+    writer.begin(length, FrameType.data, 0, id)
+    writer.bytes(prefix)
+    writer.bytes(payload)
+    this.#rest = this.#rest.subarray(payload.length)
+    this.#sentBytes += length
+    if (this.#sentBytes === prefixBytes + answer.length) this.#removeFirst(answer)
+    return length
+  }
+
+  #nextPart(answer: Answer): Uint8Array {
+    const leftBytes = answer.length - Math.max(0, this.#sentBytes - prefixBytes)
+    if (leftBytes === 0) return noBytes
+    if (answer instanceof Uint8Array) return answer
+    this.#parts ??= answer.parts[Symbol.iterator]()
+    const { value: part } = this.#parts.next()
+    if (part instanceof Uint8Array && part.length <= leftBytes) return part
+    throw new TypeError(
+      `the parts of a message must be Uint8Arrays of ${answer.length} bytes in all`,
+    )
+  }
+
+  #removeFirst(answer: Answer): void {
+    this.#count(answer, -1)
+    this.#answers[this.#first++] = null
+    this.#sentBytes = 0
+    this.#parts = null
+    this.#rest = noBytes
+    if (this.#first < 64 || this.#first * 2 < this.#answers.length) return
+    this.#answers.splice(0, this.#first)
+    this.#first = 0
+  }
+
+  #count(answer: Answer, sign: 1 | -1): void {
+    const heldBytes = answer instanceof Uint8Array ? answer.length : (answer.heldBytes ?? 0)
+    this.waitingBytes += sign * (answer.length + overheadBytes)
+    this.heldBytes += sign * (heldBytes + overheadBytes)
+  }
+}
+
+function prefixOf({ length }: Answer): Buffer {
+  const prefix = Buffer.alloc(prefixBytes)
+  prefix.writeUInt32BE(length, 1)
+  return prefix
+}
