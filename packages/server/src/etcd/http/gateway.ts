@@ -7,6 +7,7 @@ import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:ht
 import type { Socket } from 'node:net'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import {
+  type Answer,
   type BidirectionalCall,
   GrpcError,
   type HeaderField,
@@ -16,7 +17,8 @@ import {
 import { noBytes } from 'kontiki/internal/base/bytes.js'
 import { certifiedNameOf } from 'kontiki/internal/transport'
 import { requestsFromJson, responseAsJson } from '../protocol/json.ts'
-import { isMessageName, type MessageName } from '../protocol/messages.ts'
+import { type Fields, isMessageName, type MessageName } from '../protocol/messages.ts'
+import { LargeResponse } from '../protocol/responses.ts'
 import type { Methods } from '../services/backend.ts'
 
 /* Paths. */
@@ -194,7 +196,7 @@ const metadataPrefix = 'grpc-metadata-'
 const waitingBytesMax = 64 * 1024
 
 /** Longer responses are split. Some clients need each message of a stream in one chunk of HTTP. */
-const chunkBytesMax = 8 * 1024 * 1024
+const chunkBytesMax = { unary: 256 * 1024, stream: 8 * 1024 * 1024 }
 
 /** How many pieces of JSON are written in one turn of the event loop. */
 const piecesMax = 2000
@@ -301,10 +303,14 @@ class JsonCall implements BidirectionalCall {
     for (let next = await this.read(); next !== null; next = await this.read()) yield next
   }
 
-  write(message: Uint8Array): boolean {
+  write(answer: Answer): boolean {
     if (!this.isOpen || this.#isEnding) return false
-    this.#hold(message.length)
-    this.#sent = this.#sent.then(() => this.#send(message)).catch(() => this.disconnect())
+    const isLarge = answer instanceof LargeResponse
+    const heldBytes = isLarge ? answer.heldBytes : answer.length
+    this.#hold(heldBytes)
+    this.#sent = this.#sent
+      .then(() => this.#send(isLarge ? answer.message : (answer as Uint8Array), heldBytes))
+      .catch(() => this.disconnect())
     return this.#waitingBytes < waitingBytesMax
   }
 
@@ -361,7 +367,8 @@ class JsonCall implements BidirectionalCall {
     this.#memory.hold(this, bytes)
   }
 
-  async #send(message: Uint8Array): Promise<void> {
+  async #send(message: Uint8Array | Fields, messageBytes: number): Promise<void> {
+    const bytesMax = this.#isStreaming ? chunkBytesMax.stream : chunkBytesMax.unary
     let text = this.#isStreaming ? '{"result":' : ''
     let heldBytes = 0
     let pieces = 0
@@ -370,7 +377,7 @@ class JsonCall implements BidirectionalCall {
       text += piece
       heldBytes += piece.length
       this.#hold(piece.length)
-      if (heldBytes >= chunkBytesMax) {
+      if (heldBytes >= bytesMax) {
         await this.#sendChunk(text)
         this.#hold(-heldBytes)
         text = ''
@@ -384,7 +391,7 @@ class JsonCall implements BidirectionalCall {
       this.#response.setHeader('content-length', Buffer.byteLength(text))
     }
     await this.#sendChunk(text)
-    this.#hold(-heldBytes - message.length)
+    this.#hold(-heldBytes - messageBytes)
   }
 
   async #sendChunk(text: string): Promise<void> {

@@ -7,10 +7,12 @@ import {
   depthMax,
   encode,
   type Field,
+  type Fields,
   fieldsIn,
   fieldsOf,
   isMessageName,
   type MessageName,
+  valuesOf,
 } from './messages.ts'
 
 const alarmTypes = ['NONE', 'NOSPACE', 'CORRUPT']
@@ -160,8 +162,11 @@ function integerOf(message: MessageName, field: Field, json: unknown): bigint {
  * Yields a response of this server as JSON, in pieces, because a range can be longer than any
  * string. The items of a repeated field must follow each other.
  */
-export function* responseAsJson(name: MessageName, bytes: Uint8Array): Generator<string> {
-  let values = fieldsIn(name, bytes)
+export function* responseAsJson(
+  name: MessageName,
+  message: Uint8Array | Fields,
+): Generator<string> {
+  let values = message instanceof Uint8Array ? fieldsIn(name, message) : valuesOf(name, message)
   // The revision is encoded last, and scripts may depend on the order of etcd.
   if (name === 'ResponseHeader') values = [...values].sort(([a], [b]) => a.tag - b.tag)
   let text = '{'
@@ -176,7 +181,7 @@ export function* responseAsJson(name: MessageName, bytes: Uint8Array): Generator
       yield text
       text = ''
     }
-    if (isMessageName(type)) yield* responseAsJson(type, value as Uint8Array)
+    if (isMessageName(type)) yield* responseAsJson(type, value as Uint8Array | Fields)
   }
   yield `${text}${last?.isRepeated ? ']' : ''}}`
 }

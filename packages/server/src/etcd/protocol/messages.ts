@@ -446,7 +446,7 @@ type GivenValue<Type> = Type extends keyof Scalars
     : never
 
 type GivenField<Field> = Field extends readonly [number, infer Type, 'repeated']
-  ? readonly GivenValue<Type>[]
+  ? Iterable<GivenValue<Type>>
   : Field extends readonly [number, infer Type]
     ? GivenValue<Type> | null
     : never
@@ -456,13 +456,15 @@ export type Given<Name extends MessageName> = {
   readonly [Field in keyof Table[Name]]?: GivenField<Table[Name][Field]>
 }
 
-type Fields = Record<string, unknown>
+export type Fields = Record<string, unknown>
 
 export interface Field {
   readonly name: string
   readonly type: string
   /** The field's number and how it is encoded, as it precedes each value. */
   readonly tag: number
+  /** Whether a length follows the tag. */
+  readonly hasLength: boolean
   readonly isRepeated: boolean
 }
 
@@ -490,9 +492,9 @@ const plans: ReadonlyMap<string, Plan> = new Map(
 
 function planOf(table: Readonly<Record<string, readonly [number, string, 'repeated'?]>>): Plan {
   const fields = Object.entries(table).map(([name, [number, type, repeated]]): Field => {
-    const isVarint = type === 'number' || type === 'id' || type === 'flag'
-    const encoding = isVarint ? encodings.varint : encodings.withLength
-    return { name, type, tag: 8 * number + encoding, isRepeated: repeated !== undefined }
+    const hasLength = type !== 'number' && type !== 'id' && type !== 'flag'
+    const tag = 8 * number + (hasLength ? encodings.withLength : encodings.varint)
+    return { name, type, tag, hasLength, isRepeated: repeated !== undefined }
   })
   const byTag = new Map(fields.map((field) => [field.tag, field]))
   // Repeated numbers usually have a common length instead of a tag each.
@@ -518,20 +520,31 @@ function writeFields(name: string, message: Fields): ByteWriter {
   const writer = new ByteWriter()
   for (const field of (plans.get(name) as Plan).fields) {
     const value = message[field.name]
-    if (value === undefined || value === null) continue
-    if (field.isRepeated) {
-      for (const item of value as readonly unknown[]) writeField(writer, field, item)
-    } else if (!isNothing(field, value)) writeField(writer, field, value)
+    if (isNothing(field, value)) continue
+    if (!field.isRepeated) writeField(writer, field, value)
+    else for (const item of value as Iterable<unknown>) writeField(writer, field, item)
   }
   return writer
 }
 
+/** Yields the values in a message to send, one by one. `writeFields` is faster without it. */
+export function* valuesOf(name: MessageName, message: Fields): Iterable<[Field, unknown]> {
+  for (const field of fieldsOf(name)) {
+    const value = message[field.name]
+    if (isNothing(field, value)) continue
+    if (!field.isRepeated) yield [field, value]
+    else for (const item of value as Iterable<unknown>) yield [field, item]
+  }
+}
+
 /** Whether a field has the value of a missing one, and is left out. An empty message is sent. */
-function isNothing({ type }: Field, value: unknown): boolean {
+export function isNothing({ type, isRepeated }: Field, value: unknown): boolean {
+  if (value === undefined || value === null) return true
+  if (isRepeated) return false
   return type === 'bytes' ? (value as Uint8Array).length === 0 : value === nothing[type]
 }
 
-function writeField(writer: ByteWriter, { tag, type }: Field, value: unknown): void {
+export function writeField(writer: ByteWriter, { tag, type }: Field, value: unknown): void {
   writer.number(tag)
   if (type === 'bytes') writer.bytes(value as Uint8Array)
   else if (type === 'text') writer.text(value as string)
