@@ -1,10 +1,11 @@
 /** Opens a gRPC server: one port for gRPC over HTTP/2 and other requests over HTTP/1.1. */
-import { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http'
+import { createServer, type RequestListener, type Server } from 'node:http'
 import { createServer as createTlsServer } from 'node:https'
 import type { AddressInfo, Socket } from 'node:net'
 import type { TLSSocket, TlsOptions } from 'node:tls'
 import { CallCounts, type Method, type ServerCall } from './call.ts'
 import { Connection, type Limits, type Service, tickMs } from './connection.ts'
+import { HttpConnection } from './http-connection.ts'
 import { GrpcError, Status } from './status.ts'
 
 export interface GrpcServerOptions {
@@ -29,6 +30,13 @@ export interface GrpcServerOptions {
   readonly tls?: TlsOptions | (() => TlsOptions)
   /** With `tls`: is called after each handshake. If it returns false, the connection is closed. */
   readonly admits?: (socket: TLSSocket) => boolean
+  /** With `tls`: receives each failed handshake, such as one with an untrusted certificate. */
+  readonly onTlsError?: (error: Error, socket: TLSSocket) => void
+  /**
+   * Connections over HTTP/2 get no answer until this resolves, so that clients with several servers
+   * use the others. One that has waited for ten seconds is closed.
+   */
+  readonly ready?: Promise<void>
   readonly limits?: Partial<Limits>
   /** Limits the connections in place of `connectionsMax`, for example with those of other ports. */
   readonly places?: ConnectionPlaces
@@ -76,8 +84,6 @@ const firstBytesMs = 10_000
 const deadlineTickMs = 20
 /** No request of HTTP/1.1 begins like this. */
 const http2Start = 'PRI'
-/** The most requests over HTTP/1.1 that a client may send without reading their responses. */
-const pipelinedMax = 4
 
 /**
  * Starts a server. Rejects if it cannot listen.
@@ -112,6 +118,8 @@ class NodeGrpcServer implements GrpcServer, Service {
   readonly #timedCalls: Set<ServerCall> = new Set()
   /** Runs only while calls have deadlines. */
   #deadlineTimer: NodeJS.Timeout | null = null
+  /** Sockets with HTTP/2 that wait for `ready`, with their first bytes; null after that. */
+  #early: Map<Socket, Buffer> | null = null
   #heldBytes = 0
   #isReleasing = false
 
@@ -137,6 +145,8 @@ class NodeGrpcServer implements GrpcServer, Service {
     this.#server = tls === undefined ? createServer(answer) : encryptedServer(tls, answer)
     if (tls === undefined) this.#receiveSockets('connection')
     else this.#receiveSockets('secureConnection', admits)
+    if (options.onTlsError) this.#server.prependListener('tlsClientError', options.onTlsError)
+    if (options.ready !== undefined) this.#connectWhen(options.ready)
     this.#places = places
     if (places === undefined) this.#server.maxConnections = this.limits.connectionsMax
     else this.#server.on('connection', (socket) => places.add(socket))
@@ -168,7 +178,9 @@ class NodeGrpcServer implements GrpcServer, Service {
   async close(graceMs = 5000): Promise<void> {
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()))
     for (const socket of this.#newSockets) socket.destroy()
+    for (const socket of this.#early?.keys() ?? []) socket.destroy()
     for (const connection of this.#connections) connection.drain()
+    for (const connection of this.#httpConnections.values()) connection.drain()
     const timer = setTimeout(() => {
       const error = new GrpcError(Status.UNAVAILABLE, 'the server shuts down')
       for (const connection of this.#connections) connection.stop(error)
@@ -253,7 +265,25 @@ class NodeGrpcServer implements GrpcServer, Service {
     socket.setTimeout(firstBytesMs)
   }
 
+  #connectWhen(ready: Promise<void>): void {
+    const early = new Map<Socket, Buffer>()
+    this.#early = early
+    const connect = (): void => {
+      this.#early = null
+      for (const [socket, first] of early) {
+        if (!socket.destroyed) this.#connect(socket.setTimeout(0).resume(), first)
+      }
+    }
+    ready.then(connect, (error: unknown) => this.report(error, null))
+  }
+
   #connect(socket: Socket, first: Buffer): void {
+    const early = this.#early?.set(socket, first)
+    if (early !== undefined) {
+      socket.pause().setTimeout(firstBytesMs, () => socket.destroy())
+      socket.on('close', () => early.delete(socket))
+      return
+    }
     const connection = new Connection(socket, this)
     this.#connections.add(connection)
     socket.on('close', () => this.#connections.delete(connection))
@@ -281,38 +311,6 @@ class NodeGrpcServer implements GrpcServer, Service {
     if (this.#timedCalls.size > 0 || this.#deadlineTimer === null) return
     clearInterval(this.#deadlineTimer)
     this.#deadlineTimer = null
-  }
-}
-
-/** Limits the work and the memory for the responses to a client of HTTP/1.1. */
-class HttpConnection {
-  readonly #socket: Socket
-  readonly #stalledMaxMs: number
-  #openRequests = 0
-  #acceptedBytes = 0
-  #stalledMs = 0
-
-  constructor(socket: Socket, stalledMaxMs: number) {
-    this.#socket = socket
-    this.#stalledMaxMs = stalledMaxMs
-  }
-
-  /** Counts a request until its response is sent. Returns false if it must not be answered. */
-  accepts(response: ServerResponse): boolean {
-    if (++this.#openRequests > pipelinedMax) this.#socket.destroy()
-    response.on('finish', () => this.#openRequests--)
-    // Node still reports the other requests that it has read from a destroyed socket.
-    return !this.#socket.destroyed
-  }
-
-  /** Runs every {@link tickMs}: closes the connection if the client does not read. */
-  tick(): void {
-    const { bytesWritten, writableLength } = this.#socket
-    const acceptedBytes = bytesWritten - writableLength
-    const isStalled = writableLength > 0 && acceptedBytes === this.#acceptedBytes
-    this.#acceptedBytes = acceptedBytes
-    this.#stalledMs = isStalled ? this.#stalledMs + tickMs : 0
-    if (this.#stalledMs >= this.#stalledMaxMs) this.#socket.destroy()
   }
 }
 

@@ -468,6 +468,32 @@ describe('the same port', () => {
     expect((await collect(socket)).join('')).toMatch(/^HTTP\/1\.1 200 OK.*fine/s)
   })
 
+  test('answers only HTTP/1.1 until the server is ready', async () => {
+    const ready = later()
+    const { port } = await openServer({ methods: { '/a.B/C': echo }, ready: ready.promise })
+    const client = new RawClient(port)
+    client.call(1, '/a.B/C')
+    for (let i = 0; i < 2; i++) expect((await fetch(`http://127.0.0.1:${port}`)).status).toBe(404)
+    expect(client.frames).toEqual([])
+    ready.resolve()
+    await client.end(1)
+  })
+
+  test('ends a connection of HTTP/1.1 after its running response when it closes', async () => {
+    const asked = later<() => void>()
+    const server = await openServer({
+      methods: {},
+      http: (_, response) => asked.resolve(() => response.end('fine')),
+    })
+    const socket = connectSocket(server.port, '127.0.0.1')
+    socket.write('GET / HTTP/1.1\r\nhost: a\r\n\r\n')
+    const answer = await asked.promise
+    const closed = server.close(600_000)
+    answer()
+    expect((await collect(socket)).join('')).toMatch(/connection: close.*fine/s)
+    await closed
+  })
+
   test('speaks both protocols over TLS', async () => {
     const http: GrpcServerOptions['http'] = (_, response) => response.end('fine')
     const tls = { key, cert }

@@ -1,0 +1,54 @@
+/** One connection with HTTP/1.1, which Node's server reads and writes. */
+import type { ServerResponse } from 'node:http'
+import type { Socket } from 'node:net'
+import { tickMs } from './connection.ts'
+
+/** The most requests that a client may send without reading their responses. */
+const pipelinedMax = 4
+
+/** Limits the work and the memory for the responses to a client of HTTP/1.1. */
+export class HttpConnection {
+  readonly #socket: Socket
+  readonly #stalledMaxMs: number
+  #openRequests = 0
+  #isDraining = false
+  /** The response to the last request, until it is sent. */
+  #last: ServerResponse | null = null
+  #acceptedBytes = 0
+  #stalledMs = 0
+
+  constructor(socket: Socket, stalledMaxMs: number) {
+    this.#socket = socket
+    this.#stalledMaxMs = stalledMaxMs
+  }
+
+  /** Counts a request until its response is sent. Returns false if it must not be answered. */
+  accepts(response: ServerResponse): boolean {
+    if (++this.#openRequests > pipelinedMax) this.#socket.destroy()
+    this.#last = response
+    if (this.#isDraining) this.drain()
+    response.on('finish', () => {
+      if (--this.#openRequests > 0) return
+      this.#last = null
+      if (this.#isDraining) this.#socket.destroySoon()
+    })
+    // Node still reports the other requests that it has read from a destroyed socket.
+    return !this.#socket.destroyed
+  }
+
+  /** Closes the connection after its open responses. */
+  drain(): void {
+    this.#isDraining = true
+    if (this.#last?.headersSent === false) this.#last.setHeader('connection', 'close')
+  }
+
+  /** Runs every {@link tickMs}: closes the connection if the client does not read. */
+  tick(): void {
+    const { bytesWritten, writableLength } = this.#socket
+    const acceptedBytes = bytesWritten - writableLength
+    const isStalled = writableLength > 0 && acceptedBytes === this.#acceptedBytes
+    this.#acceptedBytes = acceptedBytes
+    this.#stalledMs = isStalled ? this.#stalledMs + tickMs : 0
+    if (this.#stalledMs >= this.#stalledMaxMs) this.#socket.destroy()
+  }
+}
