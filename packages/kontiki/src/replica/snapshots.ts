@@ -38,6 +38,8 @@ export interface SnapshotSource {
   restore(chunks: Iterable<Uint8Array>, snapshot: Snapshot): void
   /** Estimates the size of the next snapshot; 0 if that is unknown. */
   nextBytes?(): number
+  /** Whether an entry is partly applied. A snapshot then waits for its end. */
+  isApplying?(): boolean
 }
 
 /** The additional parts of a server that takes snapshots. */
@@ -63,6 +65,8 @@ export class Snapshots {
   readonly #taker: SnapshotTaker
   readonly #chunks: SnapshotChunks
   readonly #downloads: SnapshotDownloads
+  /** The argument of a `take` that waits for the end of an entry; 0 if there is none. */
+  #postponed: LogIndex = 0
 
   constructor(parts: SnapshotParts, driver: SnapshotDriver) {
     const { soon, step, failed } = driver
@@ -105,6 +109,7 @@ export class Snapshots {
     this.#downloads.closeUnneeded()
     if (discardPrefix !== null) this.#parts.store.discardPrefix(discardPrefix)
     if (this.#taker.isDue) this.take()
+    else if (this.#postponed > 0) this.take(this.#postponed)
   }
 
   /** Why the last attempt to take a snapshot failed; null if it did not fail. */
@@ -117,6 +122,11 @@ export class Snapshots {
    * entries.
    */
   take(to: LogIndex = Number.POSITIVE_INFINITY): void {
+    if (this.#parts.source.isApplying?.() === true) {
+      this.#postponed = Math.max(this.#postponed, to)
+      return
+    }
+    this.#postponed = 0
     const { raft } = this.#driver
     const covered = this.#parts.store.latest?.lastIndex ?? 0
     const point = raft.snapshotPoint
