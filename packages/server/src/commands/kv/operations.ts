@@ -4,6 +4,7 @@
  */
 
 import type { Consistency, StoreChange, StoreEntry } from 'kontiki'
+import { compareBytes } from 'kontiki/internal/base/bytes.js'
 import { counted } from 'kontiki/internal/base/counted.js'
 import {
   type Condition,
@@ -81,7 +82,7 @@ export async function list(
 /** Returns the keys with a prefix that come after another key. */
 function keysAfter(prefix: string, after: string): KeyRange {
   const keys = keysWithPrefix(bytesOf(prefix))
-  if (keys.kind === 'key' || after < prefix) return keys
+  if (keys.kind === 'key' || compareBytes(bytesOf(after), bytesOf(prefix)) < 0) return keys
   return after === '' ? keys : { ...keys, first: bytesOf(`${after}\0`) }
 }
 
