@@ -64,7 +64,8 @@ export function candidates(program: Command, words: readonly string[]): Candidat
   // bash passes `--log=j` as three words.
   for (const word of words.slice(0, -1).filter((one) => one !== '=')) {
     if (word === '--') return []
-    if (open === undefined) command = command.commands.find((one) => one.name() === word) ?? command
+    const isCalled = (one: Command) => [one.name(), ...one.aliases()].includes(word)
+    if (open === undefined) command = command.commands.find(isCalled) ?? command
     open = optionsOf(command).find(({ long, required }) => required && long === word)
   }
   const all = open === undefined ? wordsOf(command, last) : plain(open.argChoices)

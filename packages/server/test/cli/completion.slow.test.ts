@@ -15,6 +15,7 @@ test.each([
   ['help k', ['kv']],
   ['kv lease re', ['revoke']],
   ['kv get --serv', ['--servers']],
+  ['kv del --pre', ['--prefix']],
   ['serve --bootstrap --disk-s', ['--disk-stall-timeout']],
   ['serve --log ', ['text', 'json', 'auto']],
   ['serve --log = j', ['json']],

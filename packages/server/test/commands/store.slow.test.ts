@@ -141,7 +141,7 @@ describe('a store of three', () => {
     })
     expect(await kv(store, 'delete', 'd/', '--prefix')).toMatchObject(done('deleted 2 keys\n'))
     expect(await kv(store, 'delete', 'd/', '--prefix')).toMatchObject(done('deleted 0 keys\n'))
-    expect(await kv(store, 'delete', '--prefix', 'e/')).toMatchObject(done('deleted 1 key\n'))
+    expect(await kv(store, 'del', '--prefix', 'e/')).toMatchObject(done('deleted 1 key\n'))
     const left = (await kv(store, 'list', '--keys-only')).stdout.trimEnd().split('\n')
     expect(left).toEqual(expect.arrayContaining(['d', 'd0']))
     const { stdout } = await kv(store, 'delete', '', '--prefix', '--allow-empty', '--json')
@@ -199,6 +199,20 @@ describe('a store of three', () => {
       next: null,
     })
     expect(rest.stderr).toBe('')
+  })
+
+  test('orders --after and the prefix by their bytes, as the store does', async () => {
+    // In UTF-16, the order of these two is the reverse.
+    const [low, high] = ['\uff5e', '\u{1f600}']
+    await kv(
+      store,
+      'txn',
+      JSON.stringify({ do: [`${low}1`, high].map((put) => ({ put, value: '' })) }),
+    )
+    expect(await kv(store, 'list', high, '--after', low, '--keys-only')).toMatchObject(
+      done(`${high}\n`),
+    )
+    expect(await kv(store, 'list', low, '--after', high)).toMatchObject(done(''))
   })
 
   test('reports changes until it is interrupted', async () => {

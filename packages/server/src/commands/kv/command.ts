@@ -123,6 +123,7 @@ function changeCommands(): Command[] {
 function deleteCommand(): Command {
   type Flags = KvSettings & KeyExpectation & { prefix?: true; allowEmpty?: true }
   return expecting(base('delete', 'Removes a key, or all keys with a prefix.'))
+    .alias('del')
     .argument('<key>')
     .addOption(
       new Option('--prefix', 'remove all keys that begin with this one, and print their number') //
