@@ -34,12 +34,12 @@ test('a lease with 25,000 keys has a time to live, with its keys or without', as
   }
 })
 
-test('300,000 leases are listed', async () => {
+test('300,000 leases are listed in the order of their grants', async () => {
   const { client, grant } = await open()
   const ids = Array.from({ length: 300_000 }, (_, at) => (BigInt(at - 1000) << 44n) + 2n ** 31n)
   for (const id of ids.toReversed()) grant(id)
   const types = ['LeaseLeasesRequest', 'LeaseLeasesResponse'] as const
   const { leases } = await client.call('Lease/LeaseLeases', types, {})
   expect(leases.length).toBe(ids.length)
-  expect(leases.find(({ ID }, at) => ID !== ids[at])).toBeUndefined()
+  expect(leases.find(({ ID }, at) => ID !== ids.at(-1 - at))).toBeUndefined()
 })

@@ -1,7 +1,11 @@
 /** Responses of etcd's API with many keys, or with more than the servers can send each other. */
-import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Given, Message } from '../../src/etcd/protocol/messages.ts'
+import { once } from 'node:events'
+import { connect } from 'node:http2'
+import { buffer } from 'node:stream/consumers'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { decode, encode, type Given, type Message } from '../../src/etcd/protocol/messages.ts'
 import { bytesOf, EtcdClient, type EtcdServer, openMember, textOf } from './client.ts'
+import { base64, JsonClient } from './json.ts'
 
 let etcd: EtcdServer
 let client: EtcdClient
@@ -75,5 +79,46 @@ test('changes return more than a message between servers can have', async () => 
   expect([deleted, previous.map((one) => one.value.length)]).toEqual([
     3,
     [900_000, 900_000, 900_000],
+  ])
+})
+
+test('a response beyond 2 GiB is refused with the error of etcd', async () => {
+  await client.put('repeated', 'x'.repeat(1_500_000))
+  const gets = Array(40).fill({ request_range: { key: bytesOf('repeated') } })
+  await expect(
+    client.txn({ success: Array(40).fill({ request_txn: { success: gets } }) }),
+  ).rejects.toMatchObject({
+    code: 8,
+    details: expect.stringMatching(/^grpc: trying to send .* max \(24000\d{5} vs. 2147483647\)$/),
+  })
+})
+
+test('a response that its client reads late has the keys as they were', async () => {
+  const values = ['a', 'b', 'c'].map((letter) => letter.repeat(500_000))
+  for (const [at, value] of values.entries()) await client.put(`late/${at}`, value)
+  const session = connect(`http://127.0.0.1:${etcd.port}`)
+  onTestFinished(() => session.destroy())
+  const headers = { ':path': '/etcdserverpb.KV/Range', 'content-type': 'application/grpc' }
+  const request = encode('RangeRequest', { key: bytesOf('late/'), range_end: bytesOf('late0') })
+  const call = session.request({ ':method': 'POST', ...headers })
+  await once(call.end(Uint8Array.of(0, 0, 0, 0, request.length, ...request)), 'response')
+  for (const at of [0, 1, 2, 0, 1, 2]) {
+    const { header } = await client.put(`late/${at}`, 'new'.repeat(100_000))
+    await client.compact(header?.revision ?? 0)
+  }
+  const { kvs } = decode('RangeResponse', (await buffer(call)).subarray(5))
+  expect(kvs.map(({ value }, at) => textOf(value) === values[at])).toEqual([true, true, true])
+})
+
+test('the gateway returns large transactions and previous values', async () => {
+  const [key, value] = [base64('json'), base64('x'.repeat(400_000))]
+  const json = new JsonClient(etcd.port)
+  await json.call('kv/put', { key, value })
+  const success = [{ request_range: { key } }, { request_delete_range: { key, prev_kv: true } }]
+  const [read, deleted] = (await json.call('kv/txn', { success })).responses
+  const found = [...read.response_range.kvs, ...deleted.response_delete_range.prev_kvs]
+  expect(found.map((one) => [one.key, one.value === value])).toEqual([
+    [key, true],
+    [key, true],
   ])
 })

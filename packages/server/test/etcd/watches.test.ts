@@ -252,3 +252,30 @@ test('a server has a limit for the watches of all its streams', async () => {
   await expect.poll(() => refusalOf(second, long), { timeout: 30_000 }).toBe('')
   second.cancel()
 })
+
+test('no progress overtakes a revision that is encoded in several turns', async () => {
+  const keys = { key: bytesOf('wide/'), range_end: bytesOf('wide0') }
+  const puts = (from: number): Given<'RequestOp'>[] =>
+    Array.from({ length: 50 }, (_, at) => ({ request_put: { key: bytesOf(`wide/${from + at}`) } }))
+  for (let from = 0; from < 10_000; from += 2500) {
+    const parts = Array.from({ length: 50 }, (_, at) => puts(from + 50 * at))
+    await client.txn({ success: parts.map((success) => ({ request_txn: { success } })) })
+  }
+  create('wide/')
+  await watch.next()
+  let isAsking = true
+  const ask = (): void => {
+    if (!isAsking) return
+    watch.send({ progress_request: {} })
+    setImmediate(ask)
+  }
+  ask()
+  const deletion = client.delete(keys)
+  let [progress, response] = [0, await watch.next()]
+  for (; response?.events.length === 0; response = await watch.next()) {
+    progress = response.header?.revision ?? 0
+  }
+  isAsking = false
+  expect(response?.events.length).toBe(10_000)
+  expect(progress).toBeLessThan((await deletion).header?.revision ?? 0)
+})

@@ -18,7 +18,7 @@ import { noBytes } from 'kontiki/internal/base/bytes.js'
 import { certifiedNameOf } from 'kontiki/internal/transport'
 import { requestsFromJson, responseAsJson } from '../protocol/json.ts'
 import { type Fields, isMessageName, type MessageName } from '../protocol/messages.ts'
-import { LargeResponse } from '../protocol/responses.ts'
+import { isLarge } from '../protocol/responses.ts'
 import type { Methods } from '../services/backend.ts'
 
 /* Paths. */
@@ -305,11 +305,11 @@ class JsonCall implements BidirectionalCall {
 
   write(answer: Answer): boolean {
     if (!this.isOpen || this.#isEnding) return false
-    const isLarge = answer instanceof LargeResponse
-    const heldBytes = isLarge ? answer.heldBytes : answer.length
+    const message = isLarge(answer) ? answer.message : (answer as Uint8Array)
+    const heldBytes = isLarge(answer) ? answer.heldBytes : answer.length
     this.#hold(heldBytes)
     this.#sent = this.#sent
-      .then(() => this.#send(isLarge ? answer.message : (answer as Uint8Array), heldBytes))
+      .then(() => this.#send(message, heldBytes))
       .catch(() => this.disconnect())
     return this.#waitingBytes < waitingBytesMax
   }

@@ -3,115 +3,145 @@
  * response is visited twice: once in steps to measure it, and once to make its parts as the client
  * takes them. Its lists must yield the same items both times.
  */
-import { GrpcError, type MessageInParts, Status } from '@kontiki/grpc'
+import { type Answer, GrpcError, type MessageInParts, Status } from '@kontiki/grpc'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
+import { Pace, type Steps } from 'kontiki/internal/base/steps.js'
+import type { List } from 'kontiki/internal/store'
 import { varintLength } from 'kontiki/internal/wire'
 import {
+  encode,
   type Field,
   type Fields,
   fieldsOf,
+  type Given,
   isNothing,
   type MessageName,
   valuesOf,
   writeField,
 } from './messages.ts'
 
-type Steps<Result> = Generator<void, Result>
-
 /** The limit of protobuf, and of etcd. */
-export const responseBytesMax: number = 2 ** 31 - 1
+const responseBytesMax = 2 ** 31 - 1
 
 /** The largest message that is encoded at once, and about the size of a part. */
 const partBytes = 32 * 1024
 
+/** The memory that a list of the store needs for each key. */
+const itemBytes = 12
+
 /** A response whose bytes are made from `message` when they are needed. */
-export class LargeResponse implements MessageInParts {
+export interface LargeResponse extends MessageInParts {
   readonly message: Fields
-  readonly length: number
   readonly heldBytes: number
-  readonly #name: MessageName
-  /** The lengths of the large messages in the response, in the order in which they begin. */
-  readonly #lengths: readonly number[]
+}
 
-  private constructor(name: MessageName, message: Fields, lengths: number[], heldBytes: number) {
-    this.#name = name
-    this.message = message
-    this.#lengths = lengths
-    this.length = lengths[0] as number
-    this.heldBytes = heldBytes + 2 * partBytes
-  }
-
-  /**
-   * Measures a response in steps, and throws the error of etcd if it is too large. `heldBytes` is
-   * the memory of its lists.
-   */
-  static *of(name: MessageName, message: Fields, heldBytes: number): Steps<LargeResponse> {
-    const lengths: number[] = []
-    const length = yield* measure(name, message, lengths)
-    if (length <= responseBytesMax) return new LargeResponse(name, message, lengths, heldBytes)
+/** Returns the bytes of a small response, or a large one. Throws if it exceeds the limit. */
+export function* responseOf<Name extends MessageName>(
+  name: Name,
+  message: Given<Name>,
+): Steps<Uint8Array | LargeResponse> {
+  const measure = new Measure()
+  if (measure.small(name, message) <= partBytes) return encode(name, message)
+  const lengths: number[] = []
+  const length = yield* measure.large(name, message, lengths, new Pace())
+  if (length > responseBytesMax) {
     const problem = `trying to send message larger than max (${length} vs. ${responseBytesMax})`
     throw new GrpcError(Status.RESOURCE_EXHAUSTED, `grpc: ${problem}`)
   }
+  const parts = partsOf(name, message, lengths.slice(1).values())
+  return { message, length, parts, heldBytes: partBytes + itemBytes * measure.items }
+}
 
-  get parts(): Iterable<Uint8Array> {
-    return partsOf(this.#name, this.message, this.#lengths.slice(1).values())
+export function isLarge(answer: Answer): answer is LargeResponse {
+  return 'message' in answer
+}
+
+/** Returns some items of a list for a repeated field. They are converted when they are read. */
+export function listed<Item, Converted>(
+  items: List<Item>,
+  convert: (item: Item) => Converted,
+  start: number = 0,
+  end: number = items.length,
+): Iterable<Converted> {
+  if (end - start <= 1) return end > start ? [convert(items.at(start) as Item)] : []
+  return {
+    *[Symbol.iterator]() {
+      for (let at = start; at < end; at++) yield convert(items.at(at) as Item)
+    },
   }
 }
 
-/** Whether a message is small enough for `encode`. The time for this check is bounded. */
-export function isSmall(name: MessageName, message: Fields): boolean {
-  return smallLengthOf(name, message) <= partBytes
+/** Returns the end of the items from `start` on that fit into `bytesMax`. The first always does. */
+export function* endOfMessage<Item>(
+  items: List<Item>,
+  start: number,
+  bytesOf: (item: Item) => number,
+  bytesMax: number,
+): Steps<number> {
+  const pace = new Pace()
+  for (let at = start, bytes = 0; at < items.length; at++) {
+    bytes += bytesOf(items.at(at) as Item)
+    if (bytes > bytesMax && at > start) return at
+    if (pace.spend(1)) yield
+  }
+  return items.length
 }
 
-/** Returns the length of a message, or Infinity as soon as that exceeds a part. */
-function smallLengthOf(name: MessageName, message: Fields): number {
-  let length = 0
-  for (const field of fieldsOf(name)) {
-    const value = message[field.name]
-    if (isNothing(field, value)) continue
-    if (!field.isRepeated) length += fieldLength(field, lengthOf(field, value))
-    else {
-      for (const item of value as Iterable<unknown>) {
-        length += fieldLength(field, lengthOf(field, item))
-        if (length > partBytes) break
+/** Finds the lengths of messages. */
+class Measure {
+  /** How many items of repeated fields were visited. */
+  items = 0
+
+  /** Returns the length of a message, or Infinity as soon as that exceeds a part. */
+  small(name: MessageName, message: Fields): number {
+    let length = 0
+    for (const field of fieldsOf(name)) {
+      const value = message[field.name]
+      if (isNothing(field, value)) continue
+      if (!field.isRepeated) length += fieldLength(field, this.value(field, value))
+      else {
+        for (const item of value as Iterable<unknown>) {
+          this.items += 1
+          length += fieldLength(field, this.value(field, item))
+          if (length > partBytes) break
+        }
       }
+      if (length > partBytes) return Infinity
     }
-    if (length > partBytes) return Infinity
+    return length
   }
-  return length
-}
 
-/** Returns the length of a value without its tag and prefix; Infinity for a large message. */
-function lengthOf({ type }: Field, value: unknown): number {
-  if (value instanceof Uint8Array) return value.length
-  if (type === 'text') return Buffer.byteLength(value as string)
-  if (type === 'flag') return 1
-  if (type === 'number') return (value as number) < 0 ? 10 : varintLength(value as number)
-  if (type === 'id') return Math.ceil(BigInt.asUintN(64, value as bigint).toString(2).length / 7)
-  return smallLengthOf(type as MessageName, value as Fields)
+  /** Returns the length of a value without its tag and prefix; Infinity for a large message. */
+  value({ type }: Field, value: unknown): number {
+    if (type === 'number') return (value as number) < 0 ? 10 : varintLength(value as number)
+    if (value instanceof Uint8Array) return value.length
+    if (type === 'text') return Buffer.byteLength(value as string)
+    if (type === 'flag') return 1
+    if (type === 'id') return Math.ceil(BigInt.asUintN(64, value as bigint).toString(2).length / 7)
+    return this.small(type as MessageName, value as Fields)
+  }
+
+  /** Returns the length of a message. Adds it, and those of the large ones in it, to `lengths`. */
+  *large(name: MessageName, message: Fields, lengths: number[], pace: Pace): Steps<number> {
+    const place = lengths.push(0) - 1
+    let length = 0
+    for (const [field, value] of valuesOf(name, message)) {
+      const before = this.items++
+      let own = this.value(field, value)
+      if (pace.spend(2 * (this.items - before))) yield
+      if (own === Infinity) {
+        own = yield* this.large(field.type as MessageName, value as Fields, lengths, pace)
+      }
+      length += fieldLength(field, own)
+    }
+    lengths[place] = length
+    return length
+  }
 }
 
 function fieldLength({ tag, hasLength }: Field, length: number): number {
   if (length === Infinity) return length
   return varintLength(tag) + (hasLength ? varintLength(length) : 0) + length
-}
-
-/** Returns the length of a large message, and adds it and those of its large ones to `lengths`. */
-function* measure(name: MessageName, message: Fields, lengths: number[]): Steps<number> {
-  const place = lengths.push(0) - 1
-  let length = 0
-  let stepEnd = 0
-  for (const [field, value] of valuesOf(name, message)) {
-    if (length >= stepEnd) {
-      stepEnd = length + partBytes
-      yield
-    }
-    let own = lengthOf(field, value)
-    if (own === Infinity) own = yield* measure(field.type as MessageName, value as Fields, lengths)
-    length += fieldLength(field, own)
-  }
-  lengths[place] = length
-  return length
 }
 
 /** Yields the bytes of a large message. Large keys and values are not copied. */
@@ -120,16 +150,17 @@ function* partsOf(
   message: Fields,
   lengths: Iterator<number>,
 ): Generator<Uint8Array> {
+  const measure = new Measure()
   let writer = new ByteWriter()
   for (const [field, value] of valuesOf(name, message)) {
-    const length = lengthOf(field, value)
-    const isLarge = length > partBytes && field.type !== 'text'
-    if (!isLarge) writeField(writer, field, value)
+    const length = measure.value(field, value)
+    const isApart = length > partBytes && field.type !== 'text'
+    if (!isApart) writeField(writer, field, value)
     else writer.number(field.tag).number(length === Infinity ? lengths.next().value : length)
-    if (!isLarge && writer.length < partBytes) continue
+    if (!isApart && writer.length < partBytes) continue
     yield writer.finish()
     if (length === Infinity) yield* partsOf(field.type as MessageName, value as Fields, lengths)
-    else if (isLarge) yield value as Uint8Array
+    else if (isApart) yield value as Uint8Array
     writer = new ByteWriter()
   }
   yield writer.finish()

@@ -6,6 +6,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import {
+  type Answer,
   type BidirectionalCall,
   type Call,
   type GrpcError,
@@ -15,11 +16,13 @@ import {
 } from '@kontiki/grpc'
 import { type AdminSettings, KontikiError, type TlsSetting } from 'kontiki'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
+import type { Steps } from 'kontiki/internal/base/steps.js'
 import { anonymous, clusterMember, type StoreMachine, wholeWatch } from 'kontiki/internal/store'
 import type { ByteServer, RunningStore } from 'kontiki/internal/store-api'
 import { certifiedUser, type StoreGuard } from 'kontiki/internal/store-api'
 import { putVarint, varintLength } from 'kontiki/internal/wire'
-import { decode, encode, type Message, type MessageName } from '../protocol/messages.ts'
+import { decode, encode, type Given, type Message, type MessageName } from '../protocol/messages.ts'
+import { responseOf } from '../protocol/responses.ts'
 import { etcdError, noLeader, notApplied, throwEtcdError, tooLarge } from './errors.ts'
 import { clusterIdOf, idOf, nameOf, wantsVote } from './ids.ts'
 import { Requester } from './requester.ts'
@@ -82,7 +85,7 @@ export class EtcdBackend {
   /** How requests for administration reach the cluster. */
   readonly admin: AdminSettings
   readonly scheme: 'http' | 'https'
-  readonly #member: RunningStore
+  readonly store: RunningStore
   /** How often this member has got to know a new leader. */
   leaderChanges = 0
   #clientUrls: readonly string[] = []
@@ -106,7 +109,7 @@ export class EtcdBackend {
     this.scheme = tls === undefined ? 'http' : 'https'
     this.server = server
     this.machine = machine
-    this.#member = member
+    this.store = member
     const { leaderId, term, electionTimeoutMs, lastLogIndex } = server.status()
     this.#replayIndex = lastLogIndex
     this.timeoutMs = waitingMs + 2 * electionTimeoutMs[0]
@@ -132,7 +135,7 @@ export class EtcdBackend {
   }
 
   get failedProposals(): number {
-    return this.#member.failedProposals
+    return this.store.failedProposals
   }
 
   get isLearner(): boolean {
@@ -157,7 +160,7 @@ export class EtcdBackend {
 
   /** The store's revision, as far as this member knows it. */
   get revision(): number {
-    return this.#member.revision
+    return this.store.revision
   }
 
   /** Resolves when the store is no older than before a restart. Rejects without a majority. */
@@ -187,6 +190,21 @@ export class EtcdBackend {
     return response
   }
 
+  /** Encodes a response that can be large. Only a long one returns a promise. */
+  respond<Name extends MessageName>(
+    call: Call,
+    name: Name,
+    message: Given<Name>,
+  ): Answer | Promise<Answer> {
+    return this.inTurns(call, responseOf(name, message))
+  }
+
+  /** Runs the first step now, and the others in later turns. Rejects if the call ends first. */
+  inTurns<Result>(call: Call, steps: Steps<Result>): Result | Promise<Result> {
+    const first = steps.next()
+    return first.done === true ? first.value : this.store.inTurns(whileOpen(call, steps))
+  }
+
   /** The URLs at which clients reach a member. */
   clientUrlsOf(serverId: string): readonly string[] {
     const isOwn = serverId === this.server.id
@@ -201,10 +219,10 @@ export class EtcdBackend {
     this.#clientUrls = urls
     const publication = { kind: 'publish', serverId: this.server.id, urls } as const
     try {
-      await this.#member.propose(publication, { timeoutMs: Infinity })
+      await this.store.propose(publication, { timeoutMs: Infinity })
       // The leader can answer before it has begun to send its log to this member.
       await waitBriefly(() => isDeepStrictEqual(this.machine.clientUrls.get(this.server.id), urls))
-      return !this.#member.closed.aborted && this.server.status().part !== 'removed'
+      return !this.store.closed.aborted && this.server.status().part !== 'removed'
     } catch (error) {
       // The other members learn the URLs at the next start.
       if (!(error instanceof KontikiError && error.code === 'CLOSED')) throw error
@@ -215,7 +233,7 @@ export class EtcdBackend {
   /** Returns a method with one request of limited size and one response. */
   unary<Name extends MessageName>(
     name: Name,
-    handle: (request: Message<Name>, call: Call, by: Requester) => Promise<Uint8Array>,
+    handle: (request: Message<Name>, call: Call, by: Requester) => Promise<Answer>,
     bytesMax: number = Infinity,
   ): Method {
     return this.unaryOfBytes(
@@ -226,7 +244,7 @@ export class EtcdBackend {
 
   /** Like `unary`, but the handler decodes the request, and rejects with the errors of etcd. */
   unaryOfBytes(
-    handle: (request: Uint8Array, call: Call, by: Requester) => Promise<Uint8Array>,
+    handle: (request: Uint8Array, call: Call, by: Requester) => Promise<Answer>,
     bytesMax: number,
   ): Method {
     return {
@@ -282,7 +300,7 @@ export class EtcdBackend {
     const known = this.#requesters.get(key)
     if (known !== undefined) return known
     if (this.#requesters.size >= requestersMax) this.#requesters.clear()
-    const requester = new Requester(this, user, this.#member.actingFor(user, this.#operationsMax))
+    const requester = new Requester(this, user, this.store.actingFor(user, this.#operationsMax))
     this.#requesters.set(key, requester)
     return requester
   }
@@ -406,6 +424,15 @@ export class EtcdBackend {
     })
     if (clusterId !== null) this.#headerStart = start
     return start
+  }
+}
+
+function* whileOpen<Result>(call: Call, steps: Steps<Result>): Steps<Result> {
+  for (;;) {
+    yield
+    call.signal.throwIfAborted()
+    const step = steps.next()
+    if (step.done === true) return step.value
   }
 }
 

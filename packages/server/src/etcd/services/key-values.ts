@@ -1,34 +1,37 @@
 /** etcd's service `KV`: ranges, puts, deletions, transactions and compactions. */
-import { Status } from '@kontiki/grpc'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { type Answer, type Call, GrpcError, type ServerStreamingCall, Status } from '@kontiki/grpc'
 import { StoreError } from 'kontiki'
 import { ByteReader } from 'kontiki/internal/base/byte-reader.js'
-import type {
-  Comparison,
-  Condition,
-  KeyRange,
-  KeyValue,
-  Operation,
-  PutRequest,
-  RangeRequest,
-  SortTarget,
-  StoreResult,
-  TransactionRequest,
+import {
+  type Comparison,
+  type Condition,
+  isPlainRange,
+  type KeyRange,
+  type KeyValue,
+  type ListedResult,
+  type Operation,
+  type PutRequest,
+  type RangeRequest,
+  type SortTarget,
+  type TransactionRequest,
 } from 'kontiki/internal/store'
 import { decode, encode, type Given, type Message } from '../protocol/messages.ts'
+import { endOfMessage, listed } from '../protocol/responses.ts'
 import type { EtcdBackend, Methods } from './backend.ts'
 import { etcdError, throwEtcdError } from './errors.ts'
-import { Ranges } from './ranges.ts'
 import type { Requester, ResultOf } from './requester.ts'
 
 /** A request that changes something may have `requestBytesMax`. */
 export function keyValueMethods(member: EtcdBackend, requestBytesMax: number): Methods {
-  const ranges = new Ranges(member)
   return {
     '/etcdserverpb.KV/Range': member.unary('RangeRequest', async (request, call, by) => {
       const range = rangeOf(request)
       if (!request.serializable) member.requireVoter(call)
       if (!request.serializable || member.isReplaying) await member.confirm()
-      return ranges.read(range, call, by)
+      const result = await by.read(range, 'range')
+      const header = member.header(result.revision)
+      return member.respond(call, 'RangeResponse', rangeResponse(result, header))
     }),
     '/etcdserverpb.KV/RangeStream': member.serverStreaming(
       'RangeRequest',
@@ -36,26 +39,32 @@ export function keyValueMethods(member: EtcdBackend, requestBytesMax: number): M
         const range = rangeOf(request)
         if (!request.serializable) member.requireVoter(call)
         if (!request.serializable || member.isReplaying) await member.confirm()
-        await ranges.send(range, call, by)
+        if (!isPlainRange(range)) {
+          const problem = 'a stream of keys has no filters and no other order'
+          throw new GrpcError(Status.UNIMPLEMENTED, problem)
+        }
+        await sendRange(member, await by.read(range, 'range'), call)
       },
     ),
-    '/etcdserverpb.KV/Put': member.unaryOfBytes((bytes, _, by) => {
+    '/etcdserverpb.KV/Put': member.unaryOfBytes((bytes, call, by) => {
       const plain = plainPutOf(bytes)
-      return plain === null ? put(member, by, bytes).catch(throwEtcdError) : by.put(plain)
+      return plain === null ? put(member, call, by, bytes).catch(throwEtcdError) : by.put(plain)
     }, requestBytesMax),
     '/etcdserverpb.KV/DeleteRange': member.unary(
       'DeleteRangeRequest',
-      async (request, _, by) => {
+      async (request, call, by) => {
         const result = await by.propose(deletionOf(request), 'delete')
-        return encode('DeleteRangeResponse', deleteResponse(result, member.header(result.revision)))
+        const header = member.header(result.revision)
+        return member.respond(call, 'DeleteRangeResponse', deleteResponse(result, header))
       },
       requestBytesMax,
     ),
     '/etcdserverpb.KV/Txn': member.unary(
       'TxnRequest',
-      async (request, _, by) => {
+      async (request, call, by) => {
         const result = await transact(member, by, request)
-        return encode('TxnResponse', txnResponse(result, member.header(result.revision)))
+        const header = member.header(result.revision)
+        return member.respond(call, 'TxnResponse', txnResponse(result, header))
       },
       requestBytesMax,
     ),
@@ -67,11 +76,37 @@ export function keyValueMethods(member: EtcdBackend, requestBytesMax: number): M
   }
 }
 
-async function put(member: EtcdBackend, by: Requester, bytes: Uint8Array): Promise<Uint8Array> {
+/** A message in a stream of keys has about this size, or a thousand keys. */
+const streamedBytes = 1024 * 1024
+
+/** Sends a range in several messages, no faster than the client reads them. */
+async function sendRange(
+  member: EtcdBackend,
+  { entries, revision, more, count }: ResultOf<'range'>,
+  call: ServerStreamingCall,
+): Promise<void> {
+  const bytesOf = ({ key, value }: KeyValue): number => 1000 + key.length + value.length
+  const send = async (range_response: Given<'RangeResponse'>): Promise<void> => {
+    call.write(await member.respond(call, 'RangeStreamResponse', { range_response }))
+    await Promise.all([call.drained(), nextTurn()])
+  }
+  for (let start = 0, end = 0; start < entries.length; start = end) {
+    end = await member.inTurns(call, endOfMessage(entries, start, bytesOf, streamedBytes))
+    await send({ kvs: listed(entries, keyValueOf, start, end) })
+  }
+  await send({ header: member.header(revision), more, count })
+}
+
+async function put(
+  member: EtcdBackend,
+  call: Call,
+  by: Requester,
+  bytes: Uint8Array,
+): Promise<Answer> {
   const request = putOf(decode('PutRequest', bytes))
   if (!request.withPrevious) return by.put(request)
   const result = await by.propose(request, 'put')
-  return encode('PutResponse', putResponse(result, member.header(result.revision)))
+  return member.respond(call, 'PutResponse', putResponse(result, member.header(result.revision)))
 }
 
 /** A transaction that only reads does not go through the log. */
@@ -177,7 +212,7 @@ function transactionOf(request: Message<'TxnRequest'>): TransactionRequest {
   }
 }
 
-function operationOf(operation: Message<'RequestOp'>): Operation {
+export function operationOf(operation: Message<'RequestOp'>): Operation {
   if (operation.request_range !== null) return rangeOf(operation.request_range)
   if (operation.request_put !== null) return putOf(operation.request_put)
   if (operation.request_delete_range !== null) return deletionOf(operation.request_delete_range)
@@ -218,9 +253,9 @@ export function keyValueOf(entry: KeyValue): Given<'KeyValue'> {
   }
 }
 
-export function rangeResponse(result: ResultOf<'range'>, header: Header): Given<'RangeResponse'> {
+function rangeResponse(result: ResultOf<'range'>, header: Header): Given<'RangeResponse'> {
   const { entries, more, count } = result
-  return { header, kvs: entries.map(keyValueOf), more, count }
+  return { header, kvs: listed(entries, keyValueOf), more, count }
 }
 
 function putResponse({ previous }: ResultOf<'put'>, header: Header): Given<'PutResponse'> {
@@ -231,14 +266,14 @@ function deleteResponse(
   { deleted, previous }: ResultOf<'delete'>,
   header: Header,
 ): Given<'DeleteRangeResponse'> {
-  return { header, deleted, prev_kvs: previous.map(keyValueOf) }
+  return { header, deleted, prev_kvs: listed(previous, keyValueOf) }
 }
 
 function txnResponse(result: ResultOf<'transaction'>, header: Header): Given<'TxnResponse'> {
   return { header, succeeded: result.succeeded, responses: result.results.map(responseOf) }
 }
 
-function responseOf(result: StoreResult): Given<'ResponseOp'> {
+function responseOf(result: ListedResult): Given<'ResponseOp'> {
   switch (result.kind) {
     case 'range':
       return { response_range: rangeResponse(result, { revision: result.revision }) }

@@ -3,6 +3,7 @@ import { StoreError } from 'kontiki'
 import type { StoreQuery } from 'kontiki/internal/store'
 import { randomLeaseId } from 'kontiki/internal/store-api'
 import { decode, encode } from '../protocol/messages.ts'
+import { listed } from '../protocol/responses.ts'
 import type { EtcdBackend, Methods } from './backend.ts'
 import type { Requester, ResultOf } from './requester.ts'
 
@@ -41,7 +42,7 @@ export function leaseMethods(member: EtcdBackend): Methods {
         by.require('user')
         // The server that has answered does not lead any more.
         if (lease.remainingMs === null) throw new StoreError('notLeader')
-        return encode('LeaseTimeToLiveResponse', {
+        return member.respond(call, 'LeaseTimeToLiveResponse', {
           header,
           ID,
           TTL: Math.floor(lease.remainingMs / 1000),
@@ -50,10 +51,12 @@ export function leaseMethods(member: EtcdBackend): Methods {
         })
       },
     ),
-    '/etcdserverpb.Lease/LeaseLeases': member.unary('LeaseLeasesRequest', async (_, __, by) => {
-      const { revision, leaseIds } = await by.store.leaseIds({ timeoutMs: member.timeoutMs })
-      const leases = leaseIds.map((ID) => ({ ID }))
-      return encode('LeaseLeasesResponse', { header: member.header(revision), leases })
+    '/etcdserverpb.Lease/LeaseLeases': member.unary('LeaseLeasesRequest', async (_, call, by) => {
+      await member.confirm()
+      const { revision, leaseIds } = await by.read({ kind: 'leases' }, 'leases')
+      const leases = listed(leaseIds, (ID) => ({ ID }))
+      const header = member.header(revision)
+      return member.respond(call, 'LeaseLeasesResponse', { header, leases })
     }),
   }
 }
@@ -91,7 +94,7 @@ async function keysOf(
   leaseId: bigint,
 ): Promise<readonly Uint8Array[]> {
   await member.confirm()
-  const lease = member.machine.answer({ kind: 'lease', leaseId }, by.principal)
+  const lease = await member.store.read({ kind: 'lease', leaseId }, by.principal)
   if (lease.kind === 'error' && lease.code !== 'leaseNotFound') throw new StoreError(lease.code)
   return lease.kind === 'lease' ? lease.keys : []
 }

@@ -3,18 +3,18 @@
 import { GrpcError, Status } from '@kontiki/grpc'
 import { type AdminSettings, type ProposeSettings, StoreError } from 'kontiki'
 import {
+  type ListedResult,
   type Principal,
   type PutRequest,
   problemOf,
   type StoreCommand,
   type StoreQuery,
-  type StoreResult,
 } from 'kontiki/internal/store'
 import type { PutCaller, StoreConnection } from 'kontiki/internal/store-api'
 import type { EtcdBackend } from './backend.ts'
 import { etcdErrorOf } from './errors.ts'
 
-type Success = Exclude<StoreResult, { readonly kind: 'error' }>
+type Success = Exclude<ListedResult, { readonly kind: 'error' }>
 
 type Kind = Success['kind']
 
@@ -22,7 +22,7 @@ type Kind = Success['kind']
 export type ResultOf<K extends Kind> = Extract<Success, { readonly kind: K }>
 
 /** The result is of the right kind, unless another state machine has answered. */
-function checked<K extends Kind>(result: StoreResult, kind: K): ResultOf<K> {
+function checked<K extends Kind>(result: ListedResult, kind: K): ResultOf<K> {
   if (result.kind === kind) return result as ResultOf<K>
   if (result.kind === 'error') throw new StoreError(result.code)
   throw new GrpcError(Status.INTERNAL, `the store answered another question: '${result.kind}'`)
@@ -63,7 +63,8 @@ export class Requester {
 
   /** Replicates a command. Throws if it is invalid. */
   propose<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
-    return this.store.propose(command, this.proposeSettings).then((result) => checked(result, kind))
+    const proposed = this.store.proposeListed(command, this.proposeSettings)
+    return proposed.then((result) => checked(result, kind))
   }
 
   /**
@@ -82,10 +83,12 @@ export class Requester {
   }
 
   /** Reads this member's store as it is. The result contains views of the store's memory. */
-  read<K extends Kind>(query: StoreQuery, kind: K): ResultOf<K> {
+  read<K extends Kind>(query: StoreQuery, kind: K): ResultOf<K> | Promise<ResultOf<K>> {
     const problem = problemOf(query, this.store.operationsMax)
     if (problem !== null) throw new StoreError(problem)
-    return checked(this.#member.machine.answer(query, this.principal), kind)
+    const result = this.#member.store.read(query, this.principal)
+    if (result instanceof Promise) return result.then((late) => checked(late, kind))
+    return checked(result, kind)
   }
 }
 

@@ -4,17 +4,20 @@
  */
 import { once } from 'node:events'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { type BidirectionalCall, GrpcError, Status } from '@kontiki/grpc'
+import { type Answer, type BidirectionalCall, GrpcError, Status } from '@kontiki/grpc'
 import { compareBytes } from 'kontiki/internal/base/bytes.js'
+import { defaultStepWork, type Steps } from 'kontiki/internal/base/steps.js'
 import {
   bytesOfChange,
   type Change,
   type KeyRange,
+  type List,
   type Watch,
   type WatchMessage,
   wholeRange,
 } from 'kontiki/internal/store'
 import { decode, encode, type Given, type Message } from '../protocol/messages.ts'
+import { endOfMessage, listed, responseOf } from '../protocol/responses.ts'
 import type { EtcdBackend, Methods } from './backend.ts'
 import { etcdErrorOf } from './errors.ts'
 import { keysOf, keyValueOf } from './key-values.ts'
@@ -26,7 +29,7 @@ export function watchMethods(
   progressMs: number,
   watchesMax: number = defaultWatchesMax,
 ): Methods {
-  const places: WatchPlaces = { free: watchesMax, largeSender: null }
+  const places: WatchPlaces = { free: watchesMax, largeSender: null, turnWork: 0 }
   return {
     '/etcdserverpb.Watch/Watch': member.bidirectional(async (call, by) => {
       const stream = new WatchStream(member, call, by, progressMs, places)
@@ -51,13 +54,19 @@ interface WatchPlaces {
   free: number
   /** The stream that may send large messages. Many clients can ask for them after a failover. */
   largeSender: WatchStream | null
+  /** The work of all streams in this turn of the event loop, in changes. */
+  turnWork: number
 }
 
 /** The id in responses that belong to no watch. */
 const noWatch = -1
 
-/** How many messages are sent in one turn of the event loop. */
+/** How many messages a stream sends in one turn of the event loop. */
 const messagesMax = 100
+
+/** The work of a message apart from its changes, and of all streams in one turn. */
+const messageWork = 4
+const turnWorkMax = 2 * defaultStepWork
 
 /** Messages are split above this size if the client asks for it. */
 const partBytesMax = 1.5 * 1024 * 1024
@@ -96,6 +105,8 @@ class WatchStream {
   readonly #watches = new Map<number, OpenWatch>()
   /** The watches that may have messages, in the order in which they are served. */
   readonly #ready = new Set<OpenWatch>()
+  /** The watch whose changes were taken, and are not sent yet. */
+  #reporting: OpenWatch | null = null
   #isSending = false
   #nextId = 0
 
@@ -235,19 +246,31 @@ class WatchStream {
     let sent = 0
     // The iteration also visits watches that are added to its end meanwhile.
     for (const one of this.#ready) {
+      while (this.#places.turnWork > turnWorkMax) await nextTurn()
       this.#ready.delete(one)
       const isHistory = one.watch.nextRevision < one.createdAt
-      const message = one.watch.take(isHistory ? this.#historyBytesFor(one) : 0)
+      const message = one.watch.takeListed(isHistory ? this.#historyBytesFor(one) : 0)
       if (message === null) continue
       this.#ready.add(one)
-      const canSend = message.kind === 'searching' || this.#report(one, message)
+      this.#spend(message)
+      const reported = message.kind === 'searching' || this.#report(one, message)
+      const canSend = typeof reported === 'boolean' ? reported : await reported
       sent += 1
-      if (isHistory || message.kind === 'searching' || sent % messagesMax === 0) await nextTurn()
+      // Long work of all streams and requests shares one step in each turn.
+      if (isHistory || message.kind === 'searching') await this.#member.store.inTurns(pause())
+      else if (sent % messagesMax === 0) await nextTurn()
       // It rejects if the call has ended.
       if (!canSend) await this.#call.drained().catch(() => this.close())
     }
     this.#isSending = false
     if (this.#places.largeSender === this) this.#places.largeSender = null
+  }
+
+  #spend(message: WatchMessage<List<Change>>): void {
+    const places = this.#places
+    if (places.turnWork === 0) setImmediate(() => Object.assign(places, { turnWork: 0 }))
+    places.turnWork +=
+      message.kind === 'changes' ? messageWork + message.changes.length : defaultStepWork
   }
 
   #historyBytesFor({ isSplit }: OpenWatch): number {
@@ -257,13 +280,13 @@ class WatchStream {
   }
 
   /** Returns false if the client does not read fast enough. */
-  #report(one: OpenWatch, message: Exclude<WatchMessage, { kind: 'searching' }>): boolean {
+  #report(
+    one: OpenWatch,
+    message: Exclude<WatchMessage<List<Change>>, { kind: 'searching' }>,
+  ): boolean | Promise<boolean> {
     const { id: watch_id } = one
     const cancel_reason = this.#denialOf(one.watch.request.keys)
-    if (cancel_reason !== null) {
-      this.#remove(one)
-      return this.#send({ header: this.#member.header(0), watch_id, canceled: true, cancel_reason })
-    }
+    if (cancel_reason !== null) return this.#end(one, cancel_reason)
     if (message.kind === 'compacted') {
       this.#remove(one)
       const { compactRevision: compact_revision } = message
@@ -272,16 +295,32 @@ class WatchStream {
     }
     one.hasSent = true
     const header = this.#member.header(message.revision)
-    const parts = one.isSplit ? partsOf(message.changes) : [message.changes]
-    const canSend = parts.map((part, at) => {
-      const fragment = at < parts.length - 1
-      return this.#send({ header, watch_id, fragment, events: part.map(eventOf) })
-    })
-    return canSend.every(Boolean)
+    this.#reporting = one
+    const answers = this.#member.inTurns(this.#call, responsesOf(one, header, message.changes))
+    if (!(answers instanceof Promise)) return this.#write(one, answers)
+    return answers.then(
+      (late) => this.#write(one, late),
+      (error: Error) => this.#write(one, []) && this.#end(one, error.message),
+    )
+  }
+
+  /** Writes all fragments at once, because clients lose them if another message is between. */
+  #write(one: OpenWatch, answers: readonly Answer[]): boolean {
+    this.#reporting = null
+    const isCanceled = this.#watches.get(one.id) !== one
+    return isCanceled || answers.map((answer) => this.#call.write(answer)).every(Boolean)
+  }
+
+  #end(one: OpenWatch, cancel_reason: string): boolean {
+    if (this.#watches.get(one.id) !== one) return true
+    this.#remove(one)
+    const header = this.#member.header(0)
+    return this.#send({ header, watch_id: one.id, canceled: true, cancel_reason })
   }
 
   /** Whether a watch has reported every change up to the present revision of this member. */
   #isCurrent({ watch }: OpenWatch): boolean {
+    if (this.#reporting?.watch === watch) return false
     const { revision } = this.#member.machine.watches
     return watch.isUpToDate && (watch.request.fromRevision ?? 0) <= revision + 1
   }
@@ -314,20 +353,25 @@ function placesFor({ key, range_end: end }: Message<'WatchCreateRequest'>): numb
   return 1 + Math.floor((key.length + end.length) / keyBytesPerPlace)
 }
 
-/** Divides changes into parts for messages of a limited size. */
-function partsOf(changes: readonly Change[]): Change[][] {
-  const parts: Change[][] = []
-  let bytes = partBytesMax
-  for (const change of changes) {
-    const size = bytesOfChange(change)
-    if (bytes + size > partBytesMax) {
-      parts.push([])
-      bytes = 0
-    }
-    parts.at(-1)?.push(change)
-    bytes += size
+/** Returns the message with these changes, or its fragments if the client has asked for those. */
+function* responsesOf(
+  { id: watch_id, isSplit }: OpenWatch,
+  header: Uint8Array,
+  changes: List<Change>,
+): Steps<Answer[]> {
+  const answers: Answer[] = []
+  for (let start = 0, end = changes.length; start < changes.length; start = end) {
+    if (start > 0) yield
+    if (isSplit) end = yield* endOfMessage(changes, start, bytesOfChange, partBytesMax)
+    const events = listed(changes, eventOf, start, end)
+    const fragment = end < changes.length
+    answers.push(yield* responseOf('WatchResponse', { header, watch_id, fragment, events }))
   }
-  return parts
+  return answers
+}
+
+function* pause(): Steps<void> {
+  yield
 }
 
 function eventOf({ kind, entry, previous }: Change): Given<'Event'> {
