@@ -34,18 +34,26 @@ export interface ChannelEvents {
 /** Opens a channel to an address. Never throws: a failure is reported by `closed`. */
 export type OpenChannel = (address: string, events: ChannelEvents) => Channel
 
-/** Returns a function that opens channels over connections of `dialer`. */
-export function channelsOver(dialer: Dialer): OpenChannel {
+/**
+ * Returns a function that opens channels over connections of `dialer`. `hint` is a likely reason
+ * for a connection that ends before the server has sent anything.
+ */
+export function channelsOver(dialer: Dialer, hint?: string): OpenChannel {
   return (address, events) => {
+    let hasAnswered = false
     const connection = dialer.connect(address, {
       opened: () => events.opened(),
       frame: (bytes) => {
+        hasAnswered = true
         const decoded = decodeEnvelope(bytes, null, '')
         if (decoded.kind === 'clientMessage' && 'status' in decoded.message) {
           events.message(decoded.message)
         } else events.nonsense(decoded.kind === 'invalid' ? decoded.reason : decoded.kind)
       },
-      closed: (error) => events.closed(error),
+      closed: (error) => {
+        if (error !== null || hasAnswered || hint === undefined) events.closed(error)
+        else events.closed(new Error(`${address} closed the connection; ${hint}`))
+      },
     })
     return {
       send: (message) => connection.send(encodeClientMessage(message)),

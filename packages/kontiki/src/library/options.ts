@@ -360,7 +360,10 @@ export type LoginSetting = Login | ((address: string) => string)
 
 /** Returns how a client with these settings connects to servers. */
 export function channelsOf(tls?: TlsSetting, login?: LoginSetting): OpenChannel {
-  const open = channelsOver(new TcpDialer({ tls: credentialsOf(tls) }))
+  const credentials = credentialsOf(tls)
+  const hint =
+    credentials === null ? 'it may require TLS' : "it may not trust the client's certificate"
+  const open = channelsOver(new TcpDialer({ tls: credentials }), hint)
   if (login === undefined) return open
   if (typeof login === 'function') return withMemberProof(open, login)
   if (typeof login?.user !== 'string' || login.user === '' || typeof login.password !== 'string') {
