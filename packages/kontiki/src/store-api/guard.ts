@@ -32,12 +32,14 @@ import {
 } from '../wire/index.ts'
 import { asMember } from './as-member.ts'
 import { StoreError } from './errors.ts'
-import { Passwords, Tokens } from './logins.ts'
+import { type PasswordSettings, Passwords, Tokens } from './logins.ts'
 
 /** The settings of access control that only a program with etcd's API has. */
-export interface GuardSettings {
+export interface GuardSettings extends PasswordSettings {
   /** How long a token is accepted after its last use. */
   readonly tokenTtlMs?: number | undefined
+  /** Called when a client has changed the members or the leader, or may have. */
+  readonly onMembers?: (action: string, by: Principal, details: Record<string, string>) => void
 }
 
 /** How long a login waits for the newest users. It must also work without a majority. */
@@ -47,19 +49,19 @@ export class StoreGuard implements ServerGuard {
   readonly access: AccessControl
   readonly passwords: Passwords
   readonly tokens: Tokens
-  /** Called when a client has changed the members or the leader, or may have. */
-  onMembers: (action: string, by: Principal, details: Record<string, string>) => void = () => {}
+  readonly onMembers: NonNullable<GuardSettings['onMembers']>
   readonly #server: GuardedServer
   readonly #exceptions: ((question: AdminQuestion) => boolean)[] = []
   /** Where the search of `hasOldUsers` continues in the log; null once it has ended. */
   #searchedIndex: number | null = 0
   #refreshed: Promise<void> | null = null
 
-  constructor(server: GuardedServer, access: AccessControl, { tokenTtlMs }: GuardSettings) {
+  constructor(server: GuardedServer, access: AccessControl, settings: GuardSettings) {
     this.#server = server
     this.access = access
-    this.passwords = new Passwords(access)
-    this.tokens = new Tokens(access, Date.now, tokenTtlMs)
+    this.passwords = new Passwords(access, settings)
+    this.tokens = new Tokens(access, Date.now, settings.tokenTtlMs)
+    this.onMembers = settings.onMembers ?? (() => {})
   }
 
   /** Lets the selected requests pass without a user, such as those of a server that is to join. */

@@ -14,6 +14,7 @@ export {
 export { StoreError } from './errors.ts'
 export type { EverySettings, Slot } from './every.ts'
 export { MissedRunsError } from './every.ts'
+export type { GuardSettings } from './guard.ts'
 export { certifiedUser, StoreGuard } from './guard.ts'
 export { Lease } from './lease.ts'
 export type { ByteServer, MemberServer, UpkeepLimits } from './local-connection.ts'

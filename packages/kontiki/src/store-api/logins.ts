@@ -83,10 +83,14 @@ interface Failures {
   readonly since: number
 }
 
-export class Passwords {
-  otherHashes: OtherHashes | null = null
+export interface PasswordSettings {
+  readonly otherHashes?: OtherHashes
   /** Called for each wrong password that was checked. */
-  onFailure: (user: string, address: string) => void = () => {}
+  readonly onFailedLogin?: (user: string, address: string) => void
+}
+
+export class Passwords {
+  readonly #settings: PasswordSettings
   readonly #access: AccessState
   readonly #now: () => number
   readonly #ownKey = randomBytes(hashBytes)
@@ -98,7 +102,12 @@ export class Passwords {
   #lastHash: Promise<unknown> = Promise.resolve()
   #waitingHashes = 0
 
-  constructor(access: AccessState, now: () => number = () => performance.now()) {
+  constructor(
+    access: AccessState,
+    settings: PasswordSettings,
+    now: () => number = () => performance.now(),
+  ) {
+    this.#settings = settings
     this.#access = access
     this.#now = now
   }
@@ -107,7 +116,8 @@ export class Passwords {
   async hash(password: string): Promise<string> {
     if (password.length > passwordLengthMax) throw new StoreError('accessLimit')
     return this.#inTurn(() => {
-      return this.otherHashes?.create?.(password) ?? scryptHash(password, randomBytes(saltBytes))
+      const { otherHashes } = this.#settings
+      return otherHashes?.create?.(password) ?? scryptHash(password, randomBytes(saltBytes))
     })
   }
 
@@ -135,7 +145,9 @@ export class Passwords {
     count(-pending)
     if (isCorrect) return { kind: 'user', name, passwordRevision }
     count(1)
-    if (known === undefined || ofUser.count <= failuresOfUserMax) this.onFailure(name, address)
+    if (known === undefined || ofUser.count <= failuresOfUserMax) {
+      this.#settings.onFailedLogin?.(name, address)
+    }
     throw new StoreError('wrongPassword')
   }
 
@@ -160,7 +172,8 @@ export class Passwords {
   /** A user without a hash takes the same time, which then does not reveal the users. */
   async #matches(password: string, stored: string): Promise<boolean> {
     const computed = await this.#inTurn(() => {
-      if (this.otherHashes?.accepts(stored)) return this.otherHashes.repeat(password, stored)
+      const { otherHashes } = this.#settings
+      if (otherHashes?.accepts(stored)) return otherHashes.repeat(password, stored)
       const [salt = ''] = stored.slice(scryptPrefix.length).split('$')
       return scryptHash(password, Buffer.from(salt, 'base64url'))
     })

@@ -18,12 +18,12 @@ function state() {
 
 function counted() {
   const world = { now: 0, hashes: 0 }
-  const passwords = new Passwords(state(), () => world.now)
   const repeat = async (password: string): Promise<string> => {
     world.hashes += 1
     return password
   }
-  passwords.otherHashes = { accepts: () => true, repeat }
+  const otherHashes = { accepts: () => true, repeat }
+  const passwords = new Passwords(state(), { otherHashes }, () => world.now)
   const check = (password: string, address = 'here', name = 'root') => {
     return passwords.check(name, password, address).catch(({ code }) => code)
   }

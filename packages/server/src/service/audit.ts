@@ -1,7 +1,7 @@
 /** The audit log: the lines of a server's log about users, roles, members and failed logins. */
 
 import type { AccessChange, KeyRange, Principal } from 'kontiki/internal/store'
-import type { StoreGuard } from 'kontiki/internal/store-api'
+import type { GuardSettings, StoreGuard } from 'kontiki/internal/store-api'
 import type { EventFields, LogEvent, ServerLog } from './log.ts'
 
 type Log = Pick<ServerLog, 'write'>
@@ -9,17 +9,23 @@ type Log = Pick<ServerLog, 'write'>
 /** The name in a failed login can be any text. */
 const nameLengthMax = 100
 
-export function audit(guard: StoreGuard, log: Log): void {
-  const { access, passwords } = guard
+/** Returns the settings of a guard that logs changes of the members, and failed logins. */
+export function auditSettings(log: Log): GuardSettings {
+  return {
+    onMembers: (action, by, fields) => write(log, 'auditMembers', by, action, fields),
+    onFailedLogin: (name, address) => {
+      const user = name.slice(0, nameLengthMax)
+      const line = `audit: a login as ${JSON.stringify(user)} from ${address} failed`
+      log.write('warn', 'auditLogin', line, { user, address })
+    },
+  }
+}
+
+/** Logs the changes of users and roles that a running store applies from now on. */
+export function auditAccess({ access }: StoreGuard, log: Log): void {
   access.onChange = (change, by) => {
     const fields = { ...fieldsOf(change), accessRevision: access.revision }
     write(log, 'auditAccess', by, change.action, fields)
-  }
-  guard.onMembers = (action, by, fields) => write(log, 'auditMembers', by, action, fields)
-  passwords.onFailure = (name, address) => {
-    const user = name.slice(0, nameLengthMax)
-    const line = `audit: a login as ${JSON.stringify(user)} from ${address} failed`
-    log.write('warn', 'auditLogin', line, { user, address })
   }
 }
 

@@ -12,7 +12,7 @@ import type { ByteServer, RunningStore } from 'kontiki/internal/store-api'
 import { openStoreMember } from 'kontiki/internal/store-api'
 import { findStoreServer, readServers, requireNames } from '../cli/arguments.ts'
 import { bcryptHashes, type CountedCalls } from '../etcd/index.ts'
-import { audit } from './audit.ts'
+import { auditAccess, auditSettings } from './audit.ts'
 import { ElectionLines, ServerLog } from './log.ts'
 import { encryptionProblem, openDefaultPort, openPage, openPorts } from './ports.ts'
 import { flagName, type ServeSettings, type SettingName, serveFlags } from './settings.ts'
@@ -44,7 +44,7 @@ export async function serve(settings: ServeSettings): Promise<RunningStore> {
   try {
     const calls: CountedCalls = new Map()
     const member = await open(settings, log)
-    prepareLogins(member, settings, log)
+    auditAccess(member.guard, log)
     await openPorts(member, settings, calls, log)
     const { server } = member
     logEventsOf(server, log)
@@ -107,13 +107,12 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<RunningSto
         ...given('clientsPerAddressMax', settings.clientsPerAddress),
       },
     },
-    { tokenTtlMs: settings.authTokenTtl },
+    {
+      tokenTtlMs: settings.authTokenTtl,
+      otherHashes: bcryptHashes(settings.bcryptCost),
+      ...auditSettings(log),
+    },
   )
-}
-
-function prepareLogins({ guard }: RunningStore, settings: ServeSettings, log: ServerLog): void {
-  guard.passwords.otherHashes = bcryptHashes(settings.bcryptCost)
-  audit(guard, log)
 }
 
 /** Returns an error about an option of the library as one about the flag of this program. */

@@ -26,7 +26,7 @@ import {
 import { writeCertificates } from '../../src/certificates/authority.ts'
 import { serveEtcd } from '../../src/etcd/index.ts'
 import { openStorePage } from '../../src/page/store.ts'
-import { audit } from '../../src/service/audit.ts'
+import { auditAccess, auditSettings } from '../../src/service/audit.ts'
 import { bytesOf, EtcdClient } from '../etcd/client.ts'
 import { allKeys, appKeys, base64, JsonClient, passwordOf } from '../etcd/json.ts'
 
@@ -50,9 +50,12 @@ function newWorkplace(): Workplace {
 /** Opens a server. The first one is the only voter, so the leader never changes. */
 async function open(settings: Partial<StoreMemberSettings> = {}) {
   const place = { id: 'a', servers: `a=${host}:0`, storage: 'memory', timeoutMs } as const
-  const member = closing(await openStoreMember({ ...place, ...settings }))
   const lines: object[] = []
-  audit(member.guard, { write: (_, event, __, fields) => void lines.push({ event, ...fields }) })
+  const log: Parameters<typeof auditSettings>[0] = {
+    write: (_, event, __, fields) => void lines.push({ event, ...fields }),
+  }
+  const member = closing(await openStoreMember({ ...place, ...settings }, auditSettings(log)))
+  auditAccess(member.guard, log)
   const port = await serveEtcd(member, { clients: [{ host, port: 0 }], onError: () => {} })
   return { member, port, lines, etcd: new JsonClient(port), servers: member.server.address }
 }
