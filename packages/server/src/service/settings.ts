@@ -254,7 +254,7 @@ const rows = {
     type: 'size',
     range: ['16KiB', '1GiB'],
     otherwise: '8MiB',
-    help: 'size of each log file',
+    help: 'size of each log file, a multiple of 512',
   },
   reserveBytes: {
     flag: '--reserve-bytes <number>',
