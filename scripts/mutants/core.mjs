@@ -48,12 +48,12 @@ export const mutantsOfTheCore = [
   {
     name: 'duplicate-grants-counted',
     file: 'packages/kontiki/src/raft/election.ts',
-    replace: '  raft.role.votesGranted.add(voter)\n',
+    replace: '  candidacy.votesGranted.add(voter)\n',
     by:
       '  const all = raft.configuration.voters\n' +
-      '  const isNew = (id: ServerId) => !raft.role.votesGranted.has(id)\n' +
+      '  const isNew = (id: ServerId) => !candidacy.votesGranted.has(id)\n' +
       '  if (!isNew(voter)) voter = all.find(isNew) ?? voter\n' +
-      '  raft.role.votesGranted.add(voter)\n',
+      '  candidacy.votesGranted.add(voter)\n',
     bug: 'a repeated vote counts twice: a leader without a majority (xraft 27)',
   },
   {
@@ -145,7 +145,7 @@ export const mutantsOfTheCore = [
   {
     name: 'acknowledged-before-sync',
     file: 'packages/kontiki/src/raft/append-entries.ts',
-    replace: '  sendAfterSave(raft, appendEntriesAccepted(',
+    replace: '  send(raft, appendEntriesAccepted(',
     by: '  raft.outbox.send.push(appendEntriesAccepted(',
     bug: 'a follower acknowledges entries before they are on its disk (NATS 7564)',
   },

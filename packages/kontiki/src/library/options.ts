@@ -219,6 +219,7 @@ export const raftDefaults: Partial<RaftOptions> = {
   electionTimeoutMaxMs: 400,
   heartbeatIntervalMs: 50,
   preVote: true,
+  tolerateSlowDisks: true,
   // An estimate is enough, because messages over TCP have room. The exact size takes more time.
   sizeOfEntry: defaultOptions.sizeOfEntry,
 }

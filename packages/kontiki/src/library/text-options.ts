@@ -17,6 +17,7 @@ const switches = [
   'rebuild',
   'refill',
   'preVote',
+  'tolerateSlowDisks',
   'verify',
   'session',
   'followerReads',

@@ -6,14 +6,14 @@
 import { assert } from '../base/assert.ts'
 import { noteTerm } from './acknowledged.ts'
 import { appendToLog, isUnreadable, truncateLog } from './configuration-history.ts'
-import { takeRoom } from './disk.ts'
+import { mayAcknowledgeNow, takeRoom } from './disk.ts'
 import {
   type AppendEntriesRequest,
   appendEntriesAccepted,
   appendEntriesObsolete,
   appendEntriesRefused,
 } from './message.ts'
-import { notice, sendAfterSave } from './outbox.ts'
+import { notice, sendAfterSave, sendNow } from './outbox.ts'
 import { becomeFollower, resetElectionTimer } from './role.ts'
 import type { RaftState } from './state.ts'
 import type { LogIndex, ServerId, Term } from './types.ts'
@@ -49,7 +49,8 @@ export function handleAppendEntriesRequest(raft: RaftState, request: AppendEntri
   const verifiedIndex = prevLogIndex + request.entries.length
   learnCommitIndex(raft, request.leaderCommit, verifiedIndex)
   const { currentTerm, diskIsFull } = raft
-  sendAfterSave(raft, appendEntriesAccepted(request, currentTerm, verifiedIndex, diskIsFull))
+  const send = mayAcknowledgeNow(raft, verifiedIndex) ? sendNow : sendAfterSave
+  send(raft, appendEntriesAccepted(request, currentTerm, verifiedIndex, diskIsFull))
 }
 
 function refuse(

@@ -9,9 +9,9 @@ import { notice } from './outbox.ts'
 import type { Peer } from './peer.ts'
 import { hasQuorum } from './quorum.ts'
 import { advanceCommitIndex } from './replication.ts'
-import type { Leader } from './role.ts'
+import { type Leader, leaderIdOf, resetElectionTimer } from './role.ts'
 import type { RaftState } from './state.ts'
-import type { Entry, Milliseconds, ServerId } from './types.ts'
+import type { Entry, LogIndex, Milliseconds, ServerId } from './types.ts'
 
 /**
  * Records that a save is durable. The leader counts the entries on its own disk like those of a
@@ -21,6 +21,7 @@ export function handleSaved(raft: RaftState, saved: Saved): void {
   const { outbox, log } = raft
   assert(saved.saveId > outbox.lastSavedId, 'saves become durable in order')
   assert(saved.saveId <= outbox.lastSaveId, 'only requested saves become durable')
+  if (saved.currentTerm > raft.durableTerm) waitForVotes(raft, raft.now - outbox.diskHeardAt)
   outbox.lastSavedId = saved.saveId
   outbox.diskHeardAt = raft.now
   assert(saved.currentTerm >= raft.durableTerm, 'the durable term does not go back')
@@ -44,15 +45,76 @@ export function handleSaved(raft: RaftState, saved: Saved): void {
  */
 
 /** Returns when the disk counts as silent, unless it responds before; infinity if it is idle. */
-export function diskStalledAt({ outbox, options }: RaftState): Milliseconds {
+export function diskStalledAt(raft: RaftState): Milliseconds {
+  return diskBusySince(raft) + stallTimeoutMs(raft)
+}
+
+/** Returns since when the disk has owed an acknowledgement; infinity if it is idle. */
+export function diskBusySince({ outbox }: RaftState): Milliseconds {
   const { lastSavedId, lastSaveId, diskHeardAt } = outbox
-  if (lastSavedId === lastSaveId) return Number.POSITIVE_INFINITY
-  return diskHeardAt + (options.diskStallTimeoutMs ?? options.electionTimeoutMaxMs)
+  return lastSavedId === lastSaveId ? Number.POSITIVE_INFINITY : diskHeardAt
+}
+
+function stallTimeoutMs({ options }: RaftState): Milliseconds {
+  return options.diskStallTimeoutMs ?? options.electionTimeoutMaxMs
 }
 
 /** Whether the disk is silent. The server then cannot save its own vote, and does not campaign. */
 export function diskIsStalled(raft: RaftState): boolean {
   return raft.now >= diskStalledAt(raft)
+}
+
+/*
+ * Slow disks, with `tolerateSlowDisks`. An election does not make a disk faster, and needs two
+ * saves. So a follower acknowledges at once what its disk already holds, and the leader adds such a
+ * request to its heartbeats (replication.ts). A leader whose disk is silent hands over to a server
+ * whose disk is faster, if there is one (transfer.ts).
+ */
+
+/**
+ * After this many longest election timeouts a silent disk counts as broken. Without a limit,
+ * servers that will never save again could keep a leader in place that cannot commit, while another
+ * one could.
+ */
+const brokenDiskTimeouts = 40
+
+/** A disk counts as faster if it takes less than this part of the time. */
+const fasterShare = 1 / 2
+
+/** Returns how long the disk may be silent before the server no longer supports a leadership. */
+export function diskPatienceMs(raft: RaftState): Milliseconds {
+  const { tolerateSlowDisks, electionTimeoutMaxMs } = raft.options
+  const slowMs = tolerateSlowDisks ? brokenDiskTimeouts * electionTimeoutMaxMs : 0
+  return Math.max(stallTimeoutMs(raft), slowMs)
+}
+
+/** Whether the entries through `index` may be acknowledged without waiting for pending saves. */
+export function mayAcknowledgeNow(raft: RaftState, index: LogIndex): boolean {
+  if (!raft.options.tolerateSlowDisks || isSavingTerm(raft)) return false
+  return index <= raft.durableIndex && raft.now < diskBusySince(raft) + diskPatienceMs(raft)
+}
+
+/** Whether the current term is not durable yet. An election in it then still waits for the disk. */
+export function isSavingTerm({ durableTerm, currentTerm }: RaftState): boolean {
+  return durableTerm < currentTerm
+}
+
+/**
+ * Restarts the election timer once a vote is durable: only now does the vote, or the request for
+ * votes, leave. Other disks may be as slow as this one was, and have another save to finish first.
+ */
+function waitForVotes(raft: RaftState, saveMs: Milliseconds): void {
+  if (!raft.options.tolerateSlowDisks || raft.votedFor === null || leaderIdOf(raft) !== null) return
+  resetElectionTimer(raft)
+  raft.electionDeadline += Math.min(2 * saveMs, diskPatienceMs(raft))
+}
+
+/** Whether the peer has saved entries for which the leader's disk still waits, and much faster. */
+export function hasFasterDisk(raft: RaftState, peer: Peer): boolean {
+  if (peer.heldIndex <= raft.durableIndex) return false
+  const unsavedSince = peer.sentAtOf(peer.matchIndex + 1) ?? raft.now
+  const peerMs = Math.max(peer.saveMs, raft.now - unsavedSince)
+  return peerMs < fasterShare * (raft.now - diskBusySince(raft))
 }
 
 /*

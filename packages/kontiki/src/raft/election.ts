@@ -6,7 +6,7 @@ import { assert } from '../base/assert.ts'
 import { noteTerm } from './acknowledged.ts'
 import { isVoter, votersOf } from './configuration.ts'
 import { mayCampaign } from './configuration-history.ts'
-import { diskIsStalled } from './disk.ts'
+import { diskIsStalled, isSavingTerm } from './disk.ts'
 import type { RoleChangeReason } from './effects.ts'
 import { quorumContactAt } from './leadership.ts'
 import {
@@ -22,7 +22,7 @@ import {
 import { notice, sendAfterSave, sendNow } from './outbox.ts'
 import { hasQuorum } from './quorum.ts'
 import { advanceCommitIndex } from './replication.ts'
-import { becomeCandidate, becomeLeader, becomePreCandidate, resetElectionTimer } from './role.ts'
+import { becomeCandidate, becomeLeader, becomePreCandidate, candidacyOf, resetElectionTimer } from './role.ts'
 import type { RaftState } from './state.ts'
 import type { ServerId } from './types.ts'
 
@@ -31,7 +31,7 @@ export function timeout(raft: RaftState): void {
   assert(raft.now >= raft.electionDeadline, 'the election timeout has passed')
   // While the disk is silent, this server's vote for itself cannot become durable. A new term would
   // only disturb the current leader.
-  if (!mayCampaign(raft) || diskIsStalled(raft)) {
+  if (!mayCampaign(raft) || diskIsStalled(raft) || waitsForDisk(raft)) {
     resetElectionTimer(raft)
     return
   }
@@ -41,6 +41,11 @@ export function timeout(raft: RaftState): void {
       : ['electionTimedOut', 'the election timed out']
   if (raft.options.preVote) beginPreVote(raft, reason)
   else campaign(raft, reason, false)
+}
+
+/** Whether the election of the current term waits for this disk, so that another one is no help. */
+function waitsForDisk(raft: RaftState): boolean {
+  return raft.options.tolerateSlowDisks && isSavingTerm(raft)
 }
 
 /** Grants or refuses a vote (Figure 3.1). `receive` has already applied the term rule. */
@@ -73,7 +78,7 @@ export function refuseDisruption(raft: RaftState, request: RequestVoteRequest): 
 export function handleRequestVoteResponse(raft: RaftState, response: RequestVoteResponse): void {
   assert(response.term === raft.currentTerm, 'answers of earlier terms were dropped')
   noteTerm(raft, response.from, response.term)
-  if (raft.role.kind !== 'candidate' || !response.voteGranted) return
+  if (candidacyOf(raft) === null || !response.voteGranted) return
   countVote(raft, response.from)
 }
 
@@ -86,10 +91,11 @@ export function countOwnVote(raft: RaftState): void {
 }
 
 function countVote(raft: RaftState, voter: ServerId): void {
-  assert(raft.role.kind === 'candidate', 'only a candidate counts votes')
+  const candidacy = candidacyOf(raft)
+  assert(candidacy !== null, 'only a candidate counts votes')
   if (!isVoter(raft.configuration, voter)) return
-  raft.role.votesGranted.add(voter)
-  if (!hasQuorum(raft.configuration, raft.role.votesGranted)) return
+  candidacy.votesGranted.add(voter)
+  if (!hasQuorum(raft.configuration, candidacy.votesGranted)) return
   becomeLeader(raft)
   advanceCommitIndex(raft)
 }
@@ -155,7 +161,7 @@ export function handlePreVoteRequest(raft: RaftState, request: PreVoteRequest): 
   const { currentTerm, log } = raft
   const logIsUpToDate = log.isNoNewerThan(request.lastLogTerm, request.lastLogIndex)
   const mayVote = !isRebuilding(raft) && !knowsWorkingLeader(raft)
-  const voteGranted = request.term > currentTerm && logIsUpToDate && mayVote
+  const voteGranted = request.term > currentTerm && logIsUpToDate && mayVote && !waitsForDisk(raft)
   if (!voteGranted) noteRefusal(raft, request)
   sendAfterSave(raft, preVoteResponse(request, currentTerm, voteGranted))
 }
@@ -236,6 +242,7 @@ function refusalText(raft: RaftState, request: RequestVoteRequest | PreVoteReque
   if (isRebuilding(raft)) return 'its own log was damaged, and is not filled again yet'
   const hasVotedInTerm = !isPreVote && term === currentTerm && votedFor !== null
   if (hasVotedInTerm && votedFor !== from) return `it has voted for ${votedFor} in that term`
+  if (!knowsWorkingLeader(raft)) return `it is still saving term ${currentTerm}`
   return raft.role.kind === 'leader' ? 'it leads' : 'it hears a leader'
 }
 

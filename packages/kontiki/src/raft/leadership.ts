@@ -2,7 +2,7 @@
  * The conditions under which a leader continues to lead: contact with a quorum (§6.2) and a disk
  * that responds. Leases (§6.4.1) are based on the same contact.
  */
-import { diskStalledAt } from './disk.ts'
+import { diskBusySince, diskPatienceMs } from './disk.ts'
 import { reachedByQuorum } from './quorum.ts'
 import { becomeFollower, type Leader } from './role.ts'
 import type { RaftState } from './state.ts'
@@ -41,14 +41,12 @@ export function quorumDeadline(raft: RaftState, leader: Leader): Milliseconds {
  */
 function diskDeadline(raft: RaftState, { peers }: Leader): Milliseconds {
   if (peers.size === 0) return Number.POSITIVE_INFINITY
-  let deadline = diskStalledAt(raft)
-  const { diskStallTimeoutMs, electionTimeoutMaxMs } = raft.options
+  let since = diskBusySince(raft)
   for (const { install } of peers.values()) {
     // A disk that does not answer reads will not save entries either.
-    if (install?.isReading !== true) continue
-    deadline = Math.min(deadline, install.askedAt + (diskStallTimeoutMs ?? electionTimeoutMaxMs))
+    if (install?.isReading === true) since = Math.min(since, install.askedAt)
   }
-  return deadline
+  return since + diskPatienceMs(raft)
 }
 
 /** Steps down, because the deadline for the quorum or the disk has passed. */

@@ -59,10 +59,14 @@ export interface RaftOptions {
    */
   readonly leaseClockDriftMax: number | null
   /**
-   * How long the disk may acknowledge nothing while a save is pending. After that a leader steps
-   * down, and other servers start no election. Null: the longest election timeout, after which
-   * silent followers would make the leader step down, too. Increase it if syncs stall for longer
-   * and an election does not help, as when all servers share one disk.
+   * Keep the leader, and complete elections, while saves take longer than an election timeout.
+   * Turn it on together with `preVote`.
+   */
+  readonly tolerateSlowDisks: boolean
+  /**
+   * How long the disk may acknowledge nothing while a save is pending. After that a server starts
+   * no election, and a leader gives way: with `tolerateSlowDisks` only to a server with a faster
+   * disk. Null: the longest election timeout.
    */
   readonly diskStallTimeoutMs: Milliseconds | null
   /** @deprecated Use `diskStallTimeoutMs`. */
@@ -88,6 +92,7 @@ export const defaultOptions: RaftOptions = {
   readsMax: 16 * 1024,
   sizeOfEntry: (entry: Entry) => entry.command.length + 32,
   preVote: false,
+  tolerateSlowDisks: false,
   leaseClockDriftMax: null,
   diskStallTimeoutMs: null,
   verify: false,
@@ -100,6 +105,7 @@ export function raftOptions(given: Partial<RaftOptions> = {}): RaftOptions {
   const options = { ...defaultOptions, ...present }
   options.diskStallTimeoutMs ??= diskSilenceMaxMs
   checkSwitch('preVote', options.preVote)
+  checkSwitch('tolerateSlowDisks', options.tolerateSlowDisks)
   checkSwitch('verify', options.verify)
   checkNumber('electionTimeoutMinMs', options.electionTimeoutMinMs, 1)
   checkNumber('electionTimeoutMaxMs', options.electionTimeoutMaxMs, options.electionTimeoutMinMs)

@@ -63,6 +63,8 @@ export class Peer {
   forgetful: boolean
   /** The peer's disk is full. It is sent little, and leadership is not transferred to it. */
   diskIsFull: boolean
+  /** How long the peer took to acknowledge the latest new entries; infinity before the first. */
+  saveMs: Milliseconds
   /** The snapshot that it is being sent, if it needs entries that the log no longer has. */
   install: Install | null
   /**
@@ -117,6 +119,7 @@ export class Peer {
     this.refusalsAtMatch = 0
     this.forgetful = false
     this.diskIsFull = false
+    this.saveMs = Number.POSITIVE_INFINITY
     this.install = null
     this.installedAt = null
     this.credit = new LegacyCredit()
@@ -138,6 +141,11 @@ export class Peer {
   heardSince(sentAt: Milliseconds): void {
     this.contactAt = Math.max(this.contactAt, sentAt)
     this.provenContactAt = Math.max(this.provenContactAt, sentAt)
+  }
+
+  /** Returns when the oldest unanswered request that covers `index` was sent; null if none does. */
+  sentAtOf(index: LogIndex): Milliseconds | null {
+    return this.#inflight.find(({ cover }) => cover >= index)?.sentAt ?? null
   }
 
   /** Oldest first. Callers must not change it. */

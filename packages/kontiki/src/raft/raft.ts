@@ -57,6 +57,7 @@ import {
   handleTimeoutNowRequest,
   handleTransfer,
   leaveFullDisk,
+  leaveSlowDisk,
 } from './transfer.ts'
 import { trimLog } from './trimming.ts'
 import type { LogIndex, Milliseconds } from './types.ts'
@@ -299,5 +300,6 @@ function lead(raft: RaftState): void {
   // A leader that is a majority by itself needs no answers.
   if (round !== null) settleReads(raft)
   leaveFullDisk(raft, role)
+  leaveSlowDisk(raft, role)
   advanceTransfer(raft)
 }

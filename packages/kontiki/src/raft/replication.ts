@@ -63,9 +63,17 @@ export function heartbeat(raft: RaftState): void {
     if (heardLately(raft, peer)) continue
     peer.probing = false
     retryInstall(raft, peer)
-    if (peer.echoes !== true && legacyHeartbeat(raft, peer)) continue
-    appendEntries(raft, peer)
+    if (peer.echoes === true || !legacyHeartbeat(raft, peer)) appendEntries(raft, peer)
+    if (raft.options.tolerateSlowDisks && peer.heldIndex < raft.log.lastIndex) ping(raft, peer)
   }
+}
+
+/**
+ * Sends an AppendEntries about index 0, where all logs agree. A follower that is saving answers a
+ * heartbeat only afterwards, but this at once: the answer acknowledges no entry.
+ */
+function ping(raft: RaftState, peer: Peer): void {
+  if (peer.echoes !== false) sendAppendEntries(raft, peer, 0, noEntries)
 }
 
 /**
@@ -118,6 +126,7 @@ export function handleAppendEntriesResponse(
 function handleEchoedResponse(raft: RaftState, peer: Peer, response: AppendEntriesResponse): void {
   // The request was sent in an earlier term of ours, so its id means nothing in this one.
   if (!response.success && response.hintIndex === 0 && response.hintTerm > 0) return
+  const unsavedSince = peer.sentAtOf(peer.matchIndex + 1)
   const request = peer.answered(response.requestId)
   const what = impossible(raft, peer, request, response)
   if (what !== null) {
@@ -136,6 +145,9 @@ function handleEchoedResponse(raft: RaftState, peer: Peer, response: AppendEntri
     // The request shows what its success proves. The answer's own value is used only if the request
     // is no longer recorded.
     const matchIndex = request?.cover ?? response.matchIndex
+    // The answer to a ping says nothing about the log.
+    if (matchIndex === 0 && raft.options.tolerateSlowDisks) return
+    if (matchIndex > peer.matchIndex && unsavedSince !== null) peer.saveMs = raft.now - unsavedSince
     peer.matched(matchIndex, response.requestId)
     if (request !== null) {
       peer.knownCommit = Math.max(peer.knownCommit, Math.min(request.leaderCommit, request.cover))
@@ -215,7 +227,7 @@ export function sendAppendEntries(
 ): void {
   const { id, currentTerm, log, commitIndex, options } = raft
   const requestId = peer.nextRequestId++
-  const prevLogTerm = log.termAt(prevLogIndex)
+  const prevLogTerm = prevLogIndex === 0 ? 0 : log.termAt(prevLogIndex)
   sendNow(
     raft,
     appendEntriesRequest(

@@ -35,6 +35,11 @@ export interface PreCandidate {
   readonly kind: 'preCandidate'
   /** The servers that have granted a pre-vote in this round. */
   readonly votesGranted: Set<ServerId>
+  /**
+   * Its election in the current term, which has timed out; null if there was none. With
+   * `tolerateSlowDisks`, votes that took long to save can still win it.
+   */
+  readonly candidacy: Candidate | null
 }
 
 export interface Candidate {
@@ -59,7 +64,7 @@ export interface Leader {
   readonly reads: PendingReads
   /** Answers to requests sent before this time do not extend the lease (see leadership.ts). */
   leaseFrom: Milliseconds
-  /** Earliest time of the next transfer attempt while the leader's disk is full. */
+  /** Earliest time of the next transfer attempt while the leader's disk is full or slow. */
   handOverFrom: Milliseconds
 }
 
@@ -116,11 +121,18 @@ function leaveRole(raft: RaftState, leaderId: ServerId | null): void {
   else if (role.kind === 'follower') role.reads.abandon(outbox, leaderId)
 }
 
+/** Returns the election that this server can still win in the current term; null if none. */
+export function candidacyOf({ role }: RaftState): Candidate | null {
+  if (role.kind === 'candidate') return role
+  return role.kind === 'preCandidate' ? role.candidacy : null
+}
+
 /** Becomes a pre-candidate. The term and the vote stay the same. */
 export function becomePreCandidate(raft: RaftState, reason: RoleChangeReason): void {
   assert(raft.role.kind !== 'leader', 'a leader does not campaign')
   leaveRole(raft, null)
-  raft.role = { kind: 'preCandidate', votesGranted: new Set() }
+  const candidacy = raft.options.tolerateSlowDisks ? candidacyOf(raft) : null
+  raft.role = { kind: 'preCandidate', votesGranted: new Set(), candidacy }
   resetElectionTimer(raft)
   noticeRole(raft, null, reason)
 }
@@ -145,8 +157,8 @@ export function becomeCandidate(raft: RaftState, reason: RoleChangeReason): void
  * entries before it (§3.6.2, §6.4).
  */
 export function becomeLeader(raft: RaftState): void {
-  const { role } = raft
-  assert(role.kind === 'candidate', 'only a candidate becomes leader')
+  const role = candidacyOf(raft)
+  assert(role !== null, 'only a candidate becomes leader')
   const { configuration } = raft
   assert(hasQuorum(configuration, role.votesGranted), 'a leader has a majority of votes')
   const nextIndex = raft.log.lastIndex + 1

@@ -5,7 +5,7 @@
  */
 import { assert } from '../base/assert.ts'
 import { isVoter, votersOf } from './configuration.ts'
-import { diskIsStalled, isKnownToHaveRoom } from './disk.ts'
+import { diskIsStalled, hasFasterDisk, isKnownToHaveRoom } from './disk.ts'
 import type { TransferRefusal } from './effects.ts'
 import { campaign, isRebuilding } from './election.ts'
 import type { Transfer, TransferId } from './input.ts'
@@ -39,9 +39,19 @@ export function handleTransfer(raft: RaftState, { transferId, to }: Transfer): v
  * fails, the leader serves what it can for an election timeout, and then tries again.
  */
 export function leaveFullDisk(raft: RaftState, leader: Leader): void {
+  if (raft.diskIsFull) handOver(raft, leader, (peer) => isKnownToHaveRoom(raft, peer))
+}
+
+/** Does the same because the leader's disk is silent, to a voter whose disk is faster. */
+export function leaveSlowDisk(raft: RaftState, leader: Leader): void {
+  if (!raft.options.tolerateSlowDisks || !diskIsStalled(raft)) return
+  handOver(raft, leader, (peer) => isKnownToHaveRoom(raft, peer) && hasFasterDisk(raft, peer))
+}
+
+function handOver(raft: RaftState, leader: Leader, isFit: (peer: Peer) => boolean): void {
   const { now, currentTerm, options } = raft
-  if (!raft.diskIsFull || raft.transfer !== null || now < leader.handOverFrom) return
-  const to = mostUpToDate(raft, leader, (peer) => isKnownToHaveRoom(raft, peer))
+  if (raft.transfer !== null || now < leader.handOverFrom) return
+  const to = mostUpToDate(raft, leader, isFit)
   if (to === null) return
   const deadline = now + options.electionTimeoutMaxMs
   leader.handOverFrom = deadline + options.electionTimeoutMaxMs
@@ -125,7 +135,7 @@ export function handleTimeoutNowRequest(raft: RaftState, request: TimeoutNowRequ
  * already a follower when it learns who leads.
  */
 export interface PendingTransfer {
-  /** Null if the leader began the transfer itself, because its disk is full. */
+  /** Null if the leader began the transfer itself, because its disk is full or slow. */
   readonly transferId: TransferId | null
   readonly to: ServerId
   /** The old leader's term. */
