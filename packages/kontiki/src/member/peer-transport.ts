@@ -152,6 +152,7 @@ export class PeerTransport implements Transport {
   readonly #peers = new Map<string, LinkedPeer>()
   readonly #incoming = new IncomingConnections()
   #receive: Receive | null = null
+  #disconnected: ((from: string) => void) | null = null
   #isStopped = false
 
   /** Throws an OptionError if a name or an address is invalid. */
@@ -177,6 +178,10 @@ export class PeerTransport implements Transport {
     assert(this.#receive === null, 'a transport is started once')
     this.#receive = receive
     for (const peer of this.#peers.values()) this.#reach(peer)
+  }
+
+  onDisconnected(listener: (from: string) => void): void {
+    this.#disconnected = listener
   }
 
   /** Stops sending and receiving. The listener closes its own connections. */
@@ -321,7 +326,7 @@ export class PeerTransport implements Transport {
     this.#events.identified(hello.from, hello.address, 'us')
     const { serverId: id } = hello.from
     const isKnown = this.#noteIncoming(hello)
-    const closed = this.#incoming.add({ connection, hello, isGuest: !isKnown })
+    const remove = this.#incoming.add({ connection, hello, isGuest: !isKnown })
     const source: Source = { kind: 'server', id }
     const joinToken = isInvitation(hello.toIncarnation) ? this.#options.joinToken : undefined
     // A server that joins learns the cluster's id from the welcome, and then connects again.
@@ -332,7 +337,9 @@ export class PeerTransport implements Transport {
         frame: (bytes) => {
           if (isHeard) this.#takeIn(source, bytes)
         },
-        closed,
+        closed: () => {
+          if (remove() && hello.lane === 'normal' && !this.#isStopped) this.#disconnected?.(id)
+        },
       },
     }
   }
@@ -473,18 +480,16 @@ class IncomingConnections {
 
   /**
    * Adds a connection, and closes an older one of the same server and lane. Returns the function to
-   * call when the connection has ended.
+   * call when the connection has ended, which returns false if another one has replaced it.
    */
-  add(incoming: Incoming): () => void {
+  add(incoming: Incoming): () => boolean {
     const { connection, hello } = incoming
     const { serverId } = hello.from
     const place = `${hello.lane} ${serverId}`
     const before = this.#byPlace.get(place)?.connection
     before?.refuse('REPLACED', `server ${serverId} has opened another connection`)
     this.#byPlace.set(place, incoming)
-    return () => {
-      if (this.#byPlace.get(place)?.connection === connection) this.#byPlace.delete(place)
-    }
+    return () => this.#byPlace.get(place)?.connection === connection && this.#byPlace.delete(place)
   }
 
   /** Closes the connections of a server's earlier process after a restart. */

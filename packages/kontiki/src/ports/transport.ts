@@ -17,6 +17,11 @@ export interface Transport {
    * lanes, bulk messages do not delay normal ones. The default is the normal lane.
    */
   send(to: ServerId, bytes: Uint8Array, lane?: Lane): void
+  /**
+   * Sets the function to call when the connection with a server's normal messages has ended, and no
+   * other has replaced it. Omitted if the transport has no connections.
+   */
+  onDisconnected?(listener: (from: ServerId) => void): void
 }
 
 /** The sender of a message: a known server, or a client at another address. */

@@ -106,6 +106,7 @@ export function followLeader(raft: RaftState, leaderId: ServerId): boolean {
   if (role.kind !== 'follower' || role.leaderId === null) noteTerm(raft, leaderId, raft.currentTerm)
   resetElectionTimer(raft)
   raft.leaderContactAt = raft.now
+  raft.leaderLostAt = Number.NEGATIVE_INFINITY
   return true
 }
 

@@ -230,7 +230,7 @@ export type ProposalAnswer =
  * - `diskStalled`: the leader's own disk saved nothing for too long.
  * - `removed`: a committed configuration leaves the leader without a vote.
  * - `resumed`: the process continues after a suspension.
- * - `leaderSilent`: no leader was heard within the election timeout.
+ * - `leaderSilent`: no leader was heard within the election timeout, or its connection closed.
  * - `electionTimedOut`: an election ended without a leader, and another one begins.
  * - `preVoted`: a majority would vote for this server.
  * - `transferred`: the leader transfers its leadership to this server.

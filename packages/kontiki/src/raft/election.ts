@@ -9,6 +9,7 @@ import { mayCampaign } from './configuration-history.ts'
 import { diskIsStalled, isSavingTerm } from './disk.ts'
 import type { RoleChangeReason } from './effects.ts'
 import { quorumContactAt } from './leadership.ts'
+import { giveWay } from './lost-leader.ts'
 import {
   type PreVoteRequest,
   type PreVoteResponse,
@@ -35,12 +36,16 @@ export function timeout(raft: RaftState): void {
     resetElectionTimer(raft)
     return
   }
-  const reason: RoleChangeReason =
-    raft.role.kind === 'follower'
-      ? ['leaderSilent', 'no leader was heard in time']
-      : ['electionTimedOut', 'the election timed out']
+  const reason = reasonToCampaign(raft)
   if (raft.options.preVote) beginPreVote(raft, reason)
   else campaign(raft, reason, false)
+}
+
+function reasonToCampaign({ role, leaderLostAt }: RaftState): RoleChangeReason {
+  if (role.kind !== 'follower') return ['electionTimedOut', 'the election timed out']
+  const isLost = role.leaderId !== null && Number.isFinite(leaderLostAt)
+  const why = isLost ? `the connection of ${role.leaderId} closed` : 'no leader was heard in time'
+  return ['leaderSilent', why]
 }
 
 /** Whether the election of the current term waits for this disk, so that another one is no help. */
@@ -135,7 +140,7 @@ function requestVote(raft: RaftState, voter: ServerId, isTransfer: boolean): voi
  * Pre-votes (§9.6), used if `options.preVote` is on. Before a server starts a new term, it asks
  * whether a majority would vote for it. A server that cannot win does not increase its term, and
  * therefore does not depose the leader once it is connected again. Pre-votes never change the
- * voter's term, vote or election timer.
+ * voter's term or vote, and its election timer only after the leader's connection has closed.
  */
 
 /** Asks all voters for a pre-vote. Only the election that may follow has to wait for the disk. */
@@ -162,7 +167,9 @@ export function handlePreVoteRequest(raft: RaftState, request: PreVoteRequest): 
   const logIsUpToDate = log.isNoNewerThan(request.lastLogTerm, request.lastLogIndex)
   const mayVote = !isRebuilding(raft) && !knowsWorkingLeader(raft)
   const voteGranted = request.term > currentTerm && logIsUpToDate && mayVote && !waitsForDisk(raft)
-  if (!voteGranted) noteRefusal(raft, request)
+  raft.refusedPreVote = voteGranted ? null : { request, at: raft.now }
+  if (voteGranted) giveWay(raft, request)
+  else noteRefusal(raft, request)
   sendAfterSave(raft, preVoteResponse(request, currentTerm, voteGranted))
 }
 
@@ -194,11 +201,12 @@ function countPreVote(raft: RaftState, voter: ServerId): void {
  */
 
 /**
- * Whether this server heard a leader within the shortest election timeout. On a leader: whether a
- * quorum was in contact with it within that time.
+ * Whether this server heard a leader within the shortest election timeout, and has not lost its
+ * connection since. On a leader: whether a quorum was in contact with it within that time.
  */
 function knowsWorkingLeader(raft: RaftState): boolean {
   const { role, now, options } = raft
+  if (role.kind !== 'leader' && Number.isFinite(raft.leaderLostAt)) return false
   const contactAt = role.kind === 'leader' ? quorumContactAt(raft, role) : raft.leaderContactAt
   return now - contactAt < options.electionTimeoutMinMs
 }

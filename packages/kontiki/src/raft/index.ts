@@ -52,6 +52,7 @@ export type {
   ChangeMembership,
   ChunkRead,
   ChunkStored,
+  Disconnected,
   DiskSpace,
   Input,
   Paused,

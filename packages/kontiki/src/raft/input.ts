@@ -155,6 +155,15 @@ export interface DiskSpace {
   readonly roomBytes: number
 }
 
+/**
+ * The connection over which this server receives the messages of another one has closed. That
+ * server's process may have ended. A driver need not report this; it only shortens elections.
+ */
+export interface Disconnected {
+  readonly kind: 'disconnected'
+  readonly from: ServerId
+}
+
 export type Input =
   | Tick
   | Receive
@@ -168,6 +177,7 @@ export type Input =
   | ChunkStored
   | Paused
   | DiskSpace
+  | Disconnected
   | Resume
 
 /**

@@ -27,6 +27,7 @@ import {
 } from './install-snapshot.ts'
 import { checkState, checkStep, snapshotOf } from './invariants.ts'
 import { dropLease, loseQuorum, quorumDeadline } from './leadership.ts'
+import { handleDisconnected } from './lost-leader.ts'
 import { changeMembership, continueChange } from './membership.ts'
 import { isAnswer, type Message } from './message.ts'
 import { takeOutbox } from './outbox.ts'
@@ -167,6 +168,9 @@ function dispatch(raft: RaftState, input: Input): void {
       break
     case 'diskSpace':
       handleDiskSpace(raft, input)
+      break
+    case 'disconnected':
+      handleDisconnected(raft, input)
       break
     default:
       unreachable(input)

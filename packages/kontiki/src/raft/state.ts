@@ -15,6 +15,7 @@ import {
 import { type ConfigurationHistory, historyOf } from './configuration-history.ts'
 import type { Receiving } from './install-snapshot.ts'
 import { Log } from './log.ts'
+import type { RefusedPreVote } from './lost-leader.ts'
 import { type RaftOptions, raftOptions } from './options.ts'
 import { Outbox } from './outbox.ts'
 import { RelayedReads } from './reads.ts'
@@ -50,6 +51,10 @@ export interface RaftState {
   electionDeadline: Milliseconds
   /** When this server last heard a leader of any term (§4.2.3). Kept when the term changes. */
   leaderContactAt: Milliseconds
+  /** When the leader's connection closed; minus infinity if a leader was heard since. */
+  leaderLostAt: Milliseconds
+  /** The latest request for a pre-vote that this server has refused: see lost-leader.ts. */
+  refusedPreVote: RefusedPreVote | null
   /** The number of the latest round of pre-votes. */
   preVoteRound: RequestId
   /** The id of the latest ReadIndexRequest; null before the first. */
@@ -150,6 +155,8 @@ export function initialState(setup: RaftSetup): RaftState {
     role: { kind: 'follower', leaderId: null, reads: new RelayedReads() },
     electionDeadline: 0,
     leaderContactAt: firstLeaderContactAt(options, recovered.currentTerm, now),
+    leaderLostAt: Number.NEGATIVE_INFINITY,
+    refusedPreVote: null,
     preVoteRound: 0,
     lastReadRequestId: null,
     transfer: null,

@@ -73,6 +73,7 @@ export class RaftDriver {
     this.#state = 'running'
     this.#guard(() => this.#snapshots?.restoreLatest())
     this.#diskWatch.start()
+    this.#parts.transport.onDisconnected?.((from) => this.#accept({ kind: 'disconnected', from }))
     this.#arm()
   }
 

@@ -1,0 +1,56 @@
+/**
+ * Elections after the leader's connection has closed, as it does when the leader's process ends.
+ * Its followers then do not wait for the election timeout. They ask for pre-votes one after the
+ * other, and grant them. The leader may be healthy after all: then it refuses, as do the followers
+ * that still hear it, and its next message restores the usual rules.
+ */
+import { votersOf } from './configuration.ts'
+import { handlePreVoteRequest } from './election.ts'
+import type { Disconnected } from './input.ts'
+import type { PreVoteRequest } from './message.ts'
+import { resetElectionTimer } from './role.ts'
+import type { RaftState } from './state.ts'
+import type { Milliseconds } from './types.ts'
+
+/** The followers begin their pre-votes a heartbeat interval divided by this apart. */
+const turnsPerHeartbeat = 4
+
+/** A request for a pre-vote, and when it was refused. */
+export interface RefusedPreVote {
+  readonly request: PreVoteRequest
+  readonly at: Milliseconds
+}
+
+/** Advances the election if the connection was the leader's. */
+export function handleDisconnected(raft: RaftState, { from }: Disconnected): void {
+  const { role, options, now, refusedPreVote } = raft
+  if (role.kind !== 'follower' || role.leaderId !== from || !options.preVote) return
+  // A leader that still runs may hold a lease, which rests on this server's waiting (§6.4.1).
+  if (options.leaseClockDriftMax !== null) return
+  raft.leaderLostAt = now
+  const ahead = votersOf(raft.configuration).filter((id) => id !== from && id < raft.id)
+  const turnAt = now + (ahead.length * options.heartbeatIntervalMs) / turnsPerHeartbeat
+  // A server with a full disk would only have to pass the leadership on.
+  if (!raft.diskIsFull) raft.electionDeadline = Math.min(raft.electionDeadline, turnAt)
+  // Another follower may have noticed first. It gets a second answer.
+  if (refusedPreVote !== null && now < refusedPreVote.at + options.heartbeatIntervalMs) {
+    handlePreVoteRequest(raft, refusedPreVote.request)
+  }
+}
+
+/**
+ * Leaves the election to the server that has just been granted a pre-vote, so that the votes do not
+ * split. Of two that ask each other, the one with the longer log continues, or else with the lower
+ * name. This applies only shortly after the loss of the leader. Otherwise a server that asks and
+ * can never win could keep all others from campaigning.
+ */
+export function giveWay(raft: RaftState, request: PreVoteRequest): void {
+  const { role, log, now, options } = raft
+  if (now >= raft.leaderLostAt + options.electionTimeoutMinMs) return
+  if (role.kind === 'preCandidate') {
+    if (log.matches(request.lastLogIndex, request.lastLogTerm) && raft.id < request.from) return
+    // Answers to its own requests no longer count.
+    raft.preVoteRound += 1
+  }
+  resetElectionTimer(raft)
+}
