@@ -217,6 +217,7 @@ export interface ServerPlan extends MemberPlan {
 export const raftDefaults: Partial<RaftOptions> = {
   electionTimeoutMinMs: 200,
   electionTimeoutMaxMs: 400,
+  adaptiveTimeoutMaxMs: 5000,
   heartbeatIntervalMs: 50,
   preVote: true,
   tolerateSlowDisks: true,
@@ -301,8 +302,10 @@ export function replicaOptions(
   defaults: ReplicaOptions = {},
 ): Required<ReplicaOptions> & { readonly snapshots: SnapshotOptions } {
   checkParts({ raft, service, snapshots, sessions: service?.sessions })
+  const given = { ...defaults.raft, ...raft }
+  const isFixed = (given.electionTimeoutMinMs ?? given.electionTimeoutMaxMs) !== undefined
   const options = {
-    raft: { ...raftDefaults, ...defaults.raft, ...raft },
+    raft: { ...raftDefaults, ...(isFixed ? { adaptiveTimeoutMaxMs: null } : {}), ...given },
     service: { ...service, sessions: { responsesMax: windowMax, ...service?.sessions } },
     snapshots: snapshotOptions({ ...defaults.snapshots, ...snapshots }),
   }

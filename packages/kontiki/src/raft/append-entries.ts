@@ -5,6 +5,7 @@
  */
 import { assert } from '../base/assert.ts'
 import { noteTerm } from './acknowledged.ts'
+import { noteDelay } from './adaptive-timeout.ts'
 import { appendToLog, isUnreadable, truncateLog } from './configuration-history.ts'
 import { mayAcknowledgeNow, takeRoom } from './disk.ts'
 import {
@@ -102,6 +103,9 @@ export function followLeader(raft: RaftState, leaderId: ServerId): boolean {
     becomeFollower(raft, leaderId, ['electionLost', `${leaderId} won the election`])
   } else if (role.leaderId === null) {
     becomeFollower(raft, leaderId, ['leaderFound', `${leaderId} leads`])
+  } else {
+    const lateMs = raft.now - raft.leaderContactAt - raft.options.heartbeatIntervalMs
+    noteDelay(raft, 'heartbeat', lateMs)
   }
   if (role.kind !== 'follower' || role.leaderId === null) noteTerm(raft, leaderId, raft.currentTerm)
   resetElectionTimer(raft)

@@ -83,7 +83,7 @@ const fasterShare = 1 / 2
 
 /** Returns how long the disk may be silent before the server no longer supports a leadership. */
 export function diskPatienceMs(raft: RaftState): Milliseconds {
-  const { tolerateSlowDisks, electionTimeoutMaxMs } = raft.options
+  const { tolerateSlowDisks, electionTimeoutMaxMs } = raft.configured
   const slowMs = tolerateSlowDisks ? brokenDiskTimeouts * electionTimeoutMaxMs : 0
   return Math.max(stallTimeoutMs(raft), slowMs)
 }

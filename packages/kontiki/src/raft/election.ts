@@ -4,6 +4,7 @@
  */
 import { assert } from '../base/assert.ts'
 import { noteTerm } from './acknowledged.ts'
+import { noteDelay } from './adaptive-timeout.ts'
 import { isVoter, votersOf } from './configuration.ts'
 import { mayCampaign } from './configuration-history.ts'
 import { diskIsStalled, isSavingTerm } from './disk.ts'
@@ -23,7 +24,13 @@ import {
 import { notice, sendAfterSave, sendNow } from './outbox.ts'
 import { hasQuorum } from './quorum.ts'
 import { advanceCommitIndex } from './replication.ts'
-import { becomeCandidate, becomeLeader, becomePreCandidate, candidacyOf, resetElectionTimer } from './role.ts'
+import {
+  becomeCandidate,
+  becomeLeader,
+  becomePreCandidate,
+  candidacyOf,
+  resetElectionTimer,
+} from './role.ts'
 import type { RaftState } from './state.ts'
 import type { ServerId } from './types.ts'
 
@@ -180,6 +187,10 @@ export function handlePreVoteRequest(raft: RaftState, request: PreVoteRequest): 
  */
 export function handlePreVoteResponse(raft: RaftState, response: PreVoteResponse): void {
   const { role } = raft
+  // If round trips take longer than the timeout, only these answers can show it.
+  if (role.kind === 'preCandidate' && response.requestId < raft.preVoteRound) {
+    noteDelay(raft, 'roundTrip', raft.now - (role.askedBeforeAt ?? raft.now))
+  }
   if (role.kind !== 'preCandidate' || response.requestId !== raft.preVoteRound) return
   if (response.voteGranted) countPreVote(raft, response.from)
 }

@@ -1,7 +1,7 @@
 /** The inputs of the core: everything that can happen to a server. */
 import type { Message } from './message.ts'
 import type { Snapshot } from './snapshot.ts'
-import type { LogIndex, ServerId, Term } from './types.ts'
+import type { LogIndex, Milliseconds, ServerId, Term } from './types.ts'
 
 /** Identifies a client's proposal until it is answered. Chosen by the driver. */
 export type ProposalId = number
@@ -142,6 +142,8 @@ export interface Transfer {
  */
 export interface Paused {
   readonly kind: 'paused'
+  /** How long it stood still at least, if that is known. */
+  readonly forMs?: Milliseconds
 }
 
 /**

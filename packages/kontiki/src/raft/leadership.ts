@@ -2,6 +2,8 @@
  * The conditions under which a leader continues to lead: contact with a quorum (§6.2) and a disk
  * that responds. Leases (§6.4.1) are based on the same contact.
  */
+import { isLongDelay, noteDelay } from './adaptive-timeout.ts'
+import { isVoter } from './configuration.ts'
 import { diskBusySince, diskPatienceMs } from './disk.ts'
 import { reachedByQuorum } from './quorum.ts'
 import { becomeFollower, type Leader } from './role.ts'
@@ -14,6 +16,15 @@ import type { Milliseconds, ServerId } from './types.ts'
  */
 export function quorumContactAt(raft: RaftState, leader: Leader): Milliseconds {
   return contactAt(raft, leader, raft.now)
+}
+
+/** Measures the answer to a request sent at `sentAt`, unless a quorum has answered faster. */
+export function noteRoundTrip(raft: RaftState, from: ServerId, sentAt: Milliseconds): void {
+  const { role, now, configuration } = raft
+  if (role.kind !== 'leader' || !isLongDelay(raft, now - sentAt)) return
+  if (isVoter(configuration, from) && quorumContactAt(raft, role) < sentAt) {
+    noteDelay(raft, 'roundTrip', now - sentAt)
+  }
 }
 
 function contactAt(raft: RaftState, leader: Leader, ownContactAt: Milliseconds): Milliseconds {

@@ -12,6 +12,12 @@ export interface RaftOptions {
    */
   readonly electionTimeoutMinMs: Milliseconds
   readonly electionTimeoutMaxMs: Milliseconds
+  /**
+   * Up to which value `electionTimeoutMinMs` grows while the server measures long pauses and round
+   * trips. The maximum grows in proportion. Null: the timeouts are fixed, as they always are with
+   * `leaseClockDriftMax`.
+   */
+  readonly adaptiveTimeoutMaxMs: Milliseconds | null
   /** The interval between heartbeats. Several must fit into the shortest election timeout. */
   readonly heartbeatIntervalMs: Milliseconds
   /** Bytes of entries in one AppendEntries, as counted by `sizeOfEntry`. One entry always fits. */
@@ -78,6 +84,7 @@ export interface RaftOptions {
 export const defaultOptions: RaftOptions = {
   electionTimeoutMinMs: 150,
   electionTimeoutMaxMs: 300,
+  adaptiveTimeoutMaxMs: null,
   heartbeatIntervalMs: 50,
   appendEntriesBytesMax: 64 * 1024,
   inflightMessagesMax: 64,
@@ -109,6 +116,9 @@ export function raftOptions(given: Partial<RaftOptions> = {}): RaftOptions {
   checkSwitch('verify', options.verify)
   checkNumber('electionTimeoutMinMs', options.electionTimeoutMinMs, 1)
   checkNumber('electionTimeoutMaxMs', options.electionTimeoutMaxMs, options.electionTimeoutMinMs)
+  if (options.adaptiveTimeoutMaxMs !== null) {
+    checkNumber('adaptiveTimeoutMaxMs', options.adaptiveTimeoutMaxMs, options.electionTimeoutMinMs)
+  }
   checkNumber('heartbeatIntervalMs', options.heartbeatIntervalMs, 1)
   if (options.heartbeatIntervalMs >= options.electionTimeoutMinMs) {
     throw new OptionError(

@@ -4,6 +4,7 @@
  * includes a seeded random generator. The rules are in the files to which this one dispatches.
  */
 import { assert, broken, unreachable } from '../base/assert.ts'
+import { forgetDelays, noteDelay } from './adaptive-timeout.ts'
 import { handleAppendEntriesRequest } from './append-entries.ts'
 import { isMember } from './configuration.ts'
 import { noteCommitted } from './configuration-history.ts'
@@ -79,6 +80,7 @@ export class Raft {
     const { state } = this
     if (now < state.now) broken(`time does not go back, from ${state.now} to ${now}`)
     state.now = now
+    forgetDelays(state)
     const before = state.options.verify ? snapshotOf(state) : null
     dispatch(state, input)
     continueChange(state)
@@ -165,6 +167,7 @@ function dispatch(raft: RaftState, input: Input): void {
       break
     case 'paused':
       dropLease(raft)
+      noteDelay(raft, 'pause', input.forMs ?? 0)
       break
     case 'diskSpace':
       handleDiskSpace(raft, input)

@@ -8,6 +8,7 @@ import { hasRoomToPropose } from './disk.ts'
 import type { Refusal } from './effects.ts'
 import type { Propose } from './input.ts'
 import { endInstall, install, needsSnapshot, retryInstall } from './install-snapshot.ts'
+import { noteRoundTrip } from './leadership.ts'
 import {
   handleLegacyResponse,
   heardLately,
@@ -137,6 +138,7 @@ function handleEchoedResponse(raft: RaftState, peer: Peer, response: AppendEntri
   // Answers may arrive out of order. The one to the latest request counts.
   if (response.requestId >= peer.answeredThrough) peer.diskIsFull = response.diskIsFull
   peer.answeredThrough = Math.max(peer.answeredThrough, response.requestId)
+  if (request !== null) noteRoundTrip(raft, peer.id, request.sentAt)
   if (request !== null) peer.heardSince(request.sentAt)
   // The answer to a request from before the current probe can still prove a match. But it must not
   // start streaming or move nextIndex back.

@@ -40,6 +40,9 @@ export interface PreCandidate {
    * `tolerateSlowDisks`, votes that took long to save can still win it.
    */
   readonly candidacy: Candidate | null
+  /** When this round began, and the one before it, if that has timed out. */
+  readonly askedAt: Milliseconds
+  readonly askedBeforeAt: Milliseconds | null
 }
 
 export interface Candidate {
@@ -132,7 +135,9 @@ export function becomePreCandidate(raft: RaftState, reason: RoleChangeReason): v
   assert(raft.role.kind !== 'leader', 'a leader does not campaign')
   leaveRole(raft, null)
   const candidacy = raft.options.tolerateSlowDisks ? candidacyOf(raft) : null
-  raft.role = { kind: 'preCandidate', votesGranted: new Set(), candidacy }
+  const askedBeforeAt = raft.role.kind === 'preCandidate' ? raft.role.askedAt : null
+  const askedAt = raft.now
+  raft.role = { kind: 'preCandidate', votesGranted: new Set(), candidacy, askedAt, askedBeforeAt }
   resetElectionTimer(raft)
   noticeRole(raft, null, reason)
 }

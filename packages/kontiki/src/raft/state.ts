@@ -5,6 +5,7 @@
 import { assert } from '../base/assert.ts'
 import type { Random } from '../base/random.ts'
 import type { AcknowledgedState } from './acknowledged.ts'
+import type { Delay } from './adaptive-timeout.ts'
 import {
   type Configuration,
   configuration,
@@ -38,7 +39,12 @@ export interface RaftState {
   readonly configurations: ConfigurationHistory
   /** Index of the newest configuration reported as committed. */
   reportedConfigurationIndex: LogIndex
-  readonly options: RaftOptions
+  /** The options with which the server was started. */
+  readonly configured: RaftOptions
+  /** The options in force. Their election timeouts may be longer: see adaptive-timeout.ts. */
+  options: RaftOptions
+  /** The long delays that this server has measured lately, oldest first. */
+  readonly delays: Delay[]
   readonly random: Random
   /** The time of the current step. */
   now: Milliseconds
@@ -147,7 +153,9 @@ export function initialState(setup: RaftSetup): RaftState {
     configuration: configurations.newest,
     configurations,
     reportedConfigurationIndex: 0,
+    configured: options,
     options,
+    delays: [],
     random,
     now,
     currentTerm: recovered.currentTerm,

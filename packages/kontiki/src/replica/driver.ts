@@ -232,7 +232,8 @@ export class RaftDriver {
     this.#inbox = []
     const now = this.#now()
     const { raft } = this.#parts
-    if (this.#wasPaused(now)) raft.step({ kind: 'paused' }, now)
+    const forMs = Math.max(0, now - Math.max(this.#alarmAt, raft.state.now))
+    if (this.#wasPaused(now)) raft.step({ kind: 'paused', forMs }, now)
     for (const input of inputs) raft.step(input, now)
     this.#perform()
     this.#isDraining = false

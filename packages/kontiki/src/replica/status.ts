@@ -4,6 +4,9 @@
  */
 import { protocolVersion, releaseVersion } from '../base/versions.ts'
 import {
+  adapts,
+  type DelayKind,
+  decisiveDelay,
   describeNotice,
   diskStalledAt,
   isMember,
@@ -92,6 +95,10 @@ export interface ServerStatus {
   readonly leaderContactMs: Milliseconds | null
   /** The range from which the election timeout is chosen. */
   readonly electionTimeoutMs: readonly [Milliseconds, Milliseconds]
+  /** Why the range is what it is, as a phrase. Absent on servers of earlier releases. */
+  readonly electionTimeoutReason?: string
+  /** The configured range. Present only while delays have lengthened the timeout. */
+  readonly configuredElectionTimeoutMs?: readonly [Milliseconds, Milliseconds]
   /** The latest events on this server, oldest first. */
   readonly recent: readonly RecentEvent[]
 }
@@ -199,8 +206,29 @@ export function statusOf(raft: RaftState, driver: DriverStatus): ServerStatus {
     disk: raft.diskIsFull ? 'full' : now >= diskStalledAt(raft) ? 'silent' : 'well',
     leaderContactMs: role.kind === 'leader' ? null : since(raft.leaderContactAt, now),
     electionTimeoutMs: [raft.options.electionTimeoutMinMs, raft.options.electionTimeoutMaxMs],
+    ...timeoutReasonOf(raft),
     versions: { release: releaseVersion, protocol: protocolVersion },
     ...reported,
+  }
+}
+
+const delayTexts: Readonly<Record<DelayKind, string>> = {
+  pause: 'pauses of this process',
+  heartbeat: "delays of the leader's heartbeats",
+  roundTrip: 'round trips',
+}
+
+function timeoutReasonOf(
+  raft: RaftState,
+): Pick<ServerStatus, 'electionTimeoutReason' | 'configuredElectionTimeoutMs'> {
+  const { configured, options } = raft
+  if (configured.leaseClockDriftMax !== null) return { electionTimeoutReason: 'fixed for leases' }
+  if (!adapts(configured)) return { electionTimeoutReason: 'fixed by the settings' }
+  const delay = decisiveDelay(raft)
+  if (delay === null || options === configured) return { electionTimeoutReason: 'no long delays' }
+  return {
+    electionTimeoutReason: `${delayTexts[delay.kind]} of ${Math.round(delay.ms)} ms`,
+    configuredElectionTimeoutMs: [configured.electionTimeoutMinMs, configured.electionTimeoutMaxMs],
   }
 }
 

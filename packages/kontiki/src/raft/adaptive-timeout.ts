@@ -1,0 +1,77 @@
+/**
+ * Election timeouts that adapt. A timeout must be well above the usual delays of messages (§9.2),
+ * and these include the pauses of processes. So a server lengthens its timeouts while it measures
+ * long delays, and returns to the configured ones when they have ended. Only liveness depends on
+ * this, except under leases, where the timeouts therefore stay fixed.
+ */
+import type { RaftOptions } from './options.ts'
+import type { RaftState } from './state.ts'
+import type { Milliseconds } from './types.ts'
+
+/**
+ * - `pause`: this process did not run.
+ * - `heartbeat`: the leader's next message was late, because of either process or the network.
+ * - `roundTrip`: an answer that a quorum needed took this long.
+ */
+export type DelayKind = 'pause' | 'heartbeat' | 'roundTrip'
+
+export interface Delay {
+  readonly kind: DelayKind
+  readonly ms: Milliseconds
+  readonly endedAt: Milliseconds
+}
+
+/** How long a delay counts. */
+const delayMemoryMs: Milliseconds = 60_000
+
+/** The shortest election timeout is this many times the delay. */
+const margin = 3
+
+/** Whether the timeouts of a server with these options adapt. */
+export function adapts({ adaptiveTimeoutMaxMs, leaseClockDriftMax }: RaftOptions): boolean {
+  return adaptiveTimeoutMaxMs !== null && leaseClockDriftMax === null
+}
+
+/** Whether a delay of this length counts: it takes more than half of the configured timeout. */
+export function isLongDelay({ configured }: RaftState, ms: Milliseconds): boolean {
+  return ms > configured.electionTimeoutMinMs / 2 && adapts(configured)
+}
+
+/** Records a delay that ends now. Delays that overlap have one cause, and count as one. */
+export function noteDelay(raft: RaftState, kind: DelayKind, ms: Milliseconds): void {
+  if (!isLongDelay(raft, ms)) return
+  const { delays, now } = raft
+  const last = delays.at(-1)
+  if (last === undefined || last.endedAt <= now - ms) delays.push({ kind, ms, endedAt: now })
+  else if (ms > last.ms) delays[delays.length - 1] = { ...last, ms }
+  else return
+  adapt(raft)
+}
+
+/** Shortens the timeouts again, as delays become too old to count. */
+export function forgetDelays(raft: RaftState): void {
+  const { delays, now } = raft
+  const count = delays.length
+  while (delays[0] !== undefined && now >= delays[0].endedAt + delayMemoryMs) delays.shift()
+  if (delays.length < count) adapt(raft)
+}
+
+/**
+ * Returns the delay that determines the timeouts; null if none does. It is the second longest: a
+ * single one, such as a suspension of the machine, says little about the next.
+ */
+export function decisiveDelay({ delays }: RaftState): Delay | null {
+  return delays.toSorted((a, b) => b.ms - a.ms)[1] ?? null
+}
+
+function adapt(raft: RaftState): void {
+  const { configured } = raft
+  const { electionTimeoutMinMs: min, electionTimeoutMaxMs: max, adaptiveTimeoutMaxMs } = configured
+  const wantedMs = Math.ceil(margin * (decisiveDelay(raft)?.ms ?? 0))
+  const electionTimeoutMinMs = Math.max(min, Math.min(wantedMs, adaptiveTimeoutMaxMs ?? min))
+  const electionTimeoutMaxMs = Math.ceil((max * electionTimeoutMinMs) / min)
+  const isLonger = electionTimeoutMinMs > min
+  raft.options = isLonger
+    ? { ...configured, electionTimeoutMinMs, electionTimeoutMaxMs }
+    : configured
+}
