@@ -220,6 +220,7 @@ export const raftDefaults: Partial<RaftOptions> = {
   adaptiveTimeoutMaxMs: 5000,
   heartbeatIntervalMs: 50,
   preVote: true,
+  announceCommits: true,
   tolerateSlowDisks: true,
   // An estimate is enough, because messages over TCP have room. The exact size takes more time.
   sizeOfEntry: defaultOptions.sizeOfEntry,

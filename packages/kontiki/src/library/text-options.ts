@@ -17,6 +17,7 @@ const switches = [
   'rebuild',
   'refill',
   'preVote',
+  'announceCommits',
   'tolerateSlowDisks',
   'verify',
   'session',

@@ -64,6 +64,8 @@ export interface RaftOptions {
    * the same on all servers.
    */
   readonly leaseClockDriftMax: number | null
+  /** Tell followers of a commit at once, and not with the next entries or heartbeat. */
+  readonly announceCommits: boolean
   /**
    * Keep the leader, and complete elections, while saves take longer than an election timeout.
    * Turn it on together with `preVote`.
@@ -99,6 +101,7 @@ export const defaultOptions: RaftOptions = {
   readsMax: 16 * 1024,
   sizeOfEntry: (entry: Entry) => entry.command.length + 32,
   preVote: false,
+  announceCommits: false,
   tolerateSlowDisks: false,
   leaseClockDriftMax: null,
   diskStallTimeoutMs: null,
@@ -112,6 +115,7 @@ export function raftOptions(given: Partial<RaftOptions> = {}): RaftOptions {
   const options = { ...defaultOptions, ...present }
   options.diskStallTimeoutMs ??= diskSilenceMaxMs
   checkSwitch('preVote', options.preVote)
+  checkSwitch('announceCommits', options.announceCommits)
   checkSwitch('tolerateSlowDisks', options.tolerateSlowDisks)
   checkSwitch('verify', options.verify)
   checkNumber('electionTimeoutMinMs', options.electionTimeoutMinMs, 1)

@@ -86,6 +86,8 @@ export class Peer {
   firstRequestId: RequestId
   /** The peer certainly knows that entries through here are committed. */
   knownCommit: LogIndex
+  /** The peer has been sent that entries through here are committed. */
+  sentCommit: LogIndex
   /** The progress of a learner; null for voters and for servers that were removed. */
   catchUp: CatchUp | null
   /** The data directory that the peer must have, by the configuration; null if any will do. */
@@ -102,6 +104,7 @@ export class Peer {
     this.nextRequestId = firstRequestId
     this.firstRequestId = firstRequestId
     this.knownCommit = 0
+    this.sentCommit = 0
     this.catchUp = null
     this.incarnation = null
     this.departsAt = null

@@ -44,6 +44,7 @@ import {
   tickRelayedReads,
 } from './reads.ts'
 import {
+  announceCommit,
   clientRequest,
   handleAppendEntriesResponse,
   heartbeat,
@@ -124,7 +125,7 @@ export class Raft {
     const { role, electionDeadline, transfer } = this.state
     const roleDeadline =
       role.kind === 'leader'
-        ? Math.min(role.heartbeatDeadline, quorumDeadline(this.state, role))
+        ? Math.min(role.heartbeatDeadline, role.announceAt, quorumDeadline(this.state, role))
         : Math.min(electionDeadline, relayDeadline(this.state))
     return transfer === null ? roleDeadline : Math.min(roleDeadline, transfer.deadline)
   }
@@ -306,6 +307,7 @@ function lead(raft: RaftState): void {
   if (round !== null) askForProof(raft, round)
   // A leader that is a majority by itself needs no answers.
   if (round !== null) settleReads(raft)
+  announceCommit(raft, role)
   leaveFullDisk(raft, role)
   leaveSlowDisk(raft, role)
   advanceTransfer(raft)

@@ -19,10 +19,10 @@ import { type AppendEntriesResponse, appendEntriesRequest } from './message.ts'
 import { notice, sendNow } from './outbox.ts'
 import type { Inflight, Peer } from './peer.ts'
 import { reachedByQuorum } from './quorum.ts'
-import { leaderIdOf } from './role.ts'
+import { type Leader, leaderIdOf } from './role.ts'
 import type { RaftState } from './state.ts'
 import { isTransferring } from './transfer.ts'
-import { type Entry, entry, type LogIndex } from './types.ts'
+import { type Entry, entry, type LogIndex, type Milliseconds } from './types.ts'
 
 /**
  * Sends each peer the entries, or chunks of a snapshot, that it can take now. Called once per
@@ -251,6 +251,7 @@ export function sendAppendEntries(
     options.inflightMessagesMax,
   )
   if (peer.echoes !== true) peer.credit.sent(cover)
+  peer.sentCommit = Math.max(peer.sentCommit, Math.min(commitIndex, cover))
   peer.latestCover = cover
   peer.latestSentAt = raft.now
   peer.latestWasHeartbeat = false
@@ -282,6 +283,26 @@ export function advanceCommitIndex(raft: RaftState): void {
   }
   assert(role.uncommittedBytes >= 0, 'uncommittedBytes is not negative')
   raft.commitIndex = index
+}
+
+/** How long the news of several commits waits for entries that would carry it. */
+const announceDelayMs: Milliseconds = 2
+
+/**
+ * Tells followers of new commits, with `announceCommits`. Called once per batch, after all other
+ * requests. Under load the next entries carry the news. So a follower is told only once it has
+ * acknowledged all entries, and at once only of a single commit: after several, more may follow.
+ */
+export function announceCommit(raft: RaftState, leader: Leader): void {
+  if (!raft.options.announceCommits) return
+  const dueAt = Math.min(leader.announceAt, raft.now + announceDelayMs)
+  leader.announceAt = Number.POSITIVE_INFINITY
+  for (const peer of leader.peers.values()) {
+    if (!peer.streaming || peer.inflightLoads > 0 || needsSnapshot(raft, peer)) continue
+    const untold = Math.min(raft.commitIndex, peer.nextIndex - 1) - peer.sentCommit
+    if (untold > 1 && raft.now < dueAt) leader.announceAt = dueAt
+    else if (untold > 0) pulse(raft, peer)
+  }
 }
 
 /** Returns the newly committed entries, up to the limit of a batch. raft.tla has no such action. */

@@ -62,6 +62,8 @@ export interface Leader {
   /** The index of this term's no-op. Entries from here on may be committed by counting replicas. */
   readonly firstIndexOfTerm: LogIndex
   heartbeatDeadline: Milliseconds
+  /** When followers are told of a commit, unless entries carry it before; infinity if all know. */
+  announceAt: Milliseconds
   /** Total size of the commands in the log after commitIndex. */
   uncommittedBytes: number
   readonly reads: PendingReads
@@ -175,6 +177,7 @@ export function becomeLeader(raft: RaftState): void {
     freshRequestId: 1,
     firstIndexOfTerm: nextIndex,
     heartbeatDeadline: raft.now + raft.options.heartbeatIntervalMs,
+    announceAt: Number.POSITIVE_INFINITY,
     uncommittedBytes: uncommittedBytes(raft),
     reads: new PendingReads(),
     leaseFrom: Number.NEGATIVE_INFINITY,

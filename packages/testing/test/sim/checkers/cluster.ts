@@ -123,6 +123,7 @@ export class FakeCluster {
       peers,
       freshRequestId: 1,
       firstIndexOfTerm: up.log.lastIndex + 1,
+      announceAt: Number.POSITIVE_INFINITY,
       heartbeatDeadline: 0,
       uncommittedBytes: 0,
       reads: new PendingReads(),

@@ -1,0 +1,32 @@
+/** When followers learn of a commit, and how many messages that takes. */
+import { describe, expect, it } from 'vitest'
+import { ledCluster } from './timed-cluster.ts'
+
+describe('followers learn of a commit', () => {
+  it.each([
+    [['x'], 1],
+    [['x', 'y'], 3],
+  ])('of %j within %i ms', (commands, ms) => {
+    const cluster = ledCluster(3, 1, { heartbeatIntervalMs: 190 })
+    const { leader, followers } = cluster
+    const index = 1 + commands.length
+    leader.batch(() => leader.propose(...commands))
+    while (leader.state.commitIndex < index) cluster.run(1)
+    cluster.run(ms)
+    expect(followers.map(({ state }) => state.commitIndex)).toEqual([index, index])
+  })
+
+  it.each(['steadily', 'after each commit'])('from further entries that come %s', (when) => {
+    const [without, withThem] = [false, true].map((announceCommits) => {
+      const cluster = ledCluster(3, 1, { announceCommits })
+      const { leader } = cluster
+      const before = cluster.sent.length
+      cluster.run(1000, () => {
+        const isIdle = leader.state.commitIndex === leader.state.log.lastIndex
+        if (isIdle || when === 'steadily') leader.batch(() => leader.propose('x', 'y'))
+      })
+      return cluster.sent.length - before
+    })
+    expect(withThem).toBe(without)
+  })
+})
