@@ -77,7 +77,7 @@ export function runLiveness(world: World): Milliseconds | null {
   const healedMs = watch(world, random, core)
   const isQuiet = ways.every((way) => quietWays.includes(way))
   if (healedMs !== null && isQuiet && allConcerned(world, core)) {
-    requireStable(world)
+    requireStable(world, random.pick(core))
     requireEndOfLeases(world)
   }
   return healedMs
@@ -93,13 +93,16 @@ function allConcerned(world: World, core: readonly SimServer[]): boolean {
 }
 
 /**
- * Fails the run if there is another election. Messages sent before the servers broke have almost
- * all arrived by the time this check starts.
+ * Fails the run if there is another election, even though `one` loses its connection from the
+ * leader. Messages sent before the servers broke have almost all arrived by the time this check
+ * starts.
  */
-function requireStable(world: World): void {
-  const timeoutMs = world.options.raft.electionTimeoutMaxMs as Milliseconds
+function requireStable(world: World, one: SimServer): void {
+  const timeoutMs = longestTimeoutMs(world)
   world.run(world.now + settlingTimeouts * timeoutMs + world.options.network.detourMaxMs)
   const { elections } = world.observer
+  const leader = presentLeader(world)
+  if (leader !== null && leader !== one) one.loseConnection(leader)
   world.run(world.now + stableTimeouts * timeoutMs)
   if (world.failure !== null || world.observer.elections === elections) return
   world.fail(
@@ -107,6 +110,12 @@ function requireStable(world: World): void {
     'all healed servers worked and no other server could disturb them, but ' +
       `${world.leader?.id} was elected within ${stableTimeouts} election timeouts`,
   )
+}
+
+/** The longest election timeout in force. Faults may have lengthened it. */
+function longestTimeoutMs({ options, servers }: World): Milliseconds {
+  const adapted = servers.map(({ state }) => state?.options.electionTimeoutMaxMs ?? 0)
+  return Math.max(options.raft.electionTimeoutMaxMs as Milliseconds, ...adapted)
 }
 
 /** Fails the run if a lease remains that no client renews any more. */

@@ -47,14 +47,13 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
   const workload = drawWorkloadKind(random, foreign, overrides)
   const timing = drawLeases(random, foreign, workload)
   const run = { foreign, workload, hasLeases: timing.leaseClockDriftMax !== null }
-  const faults = (overrides.faults ?? drawFaults(random)).filter((kind) => {
-    return faultNamed(kind).mayHappen?.(run) ?? true
-  })
+  const mayHappen = (kind: FaultKind): boolean => faultNamed(kind).mayHappen?.(run) ?? true
+  const faults = (overrides.faults ?? drawFaults(random)).filter(mayHappen)
   const strength: Strength = (kind) => {
     return faults.includes(kind) ? random.pick(faultNamed(kind).strengths ?? []) : 0
   }
   const electionTimeoutMinMs = random.pick([50, 150, 150, 150, 300, 1000])
-  return {
+  const options: RunOptions = {
     servers,
     foreign,
     safetyMs: overrides.safetyMs,
@@ -72,10 +71,32 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
         ? null
         : drawClients(random, electionTimeoutMinMs, () => strength('resets')),
     faults,
-    strikes: drawStrikes(random, electionTimeoutMinMs, faults),
+    strikes: drawStrikes(random, electionTimeoutMinMs, faults, firstFaults),
     downMs: logarithmic(random, 0.3, 20) * electionTimeoutMinMs,
     founders: faults.includes('churn') ? random.integer(1, servers) : servers,
     ambushChance: strength('ambushes'),
+  }
+  if (!timing.preVote && overrides.faults === null) return options
+  const isDrawn = overrides.faults === null && faults.length > 0
+  const more = lastFaults.filter((kind) => isDrawn && mayHappen(kind) && random.chance(0.4))
+  const all = [...faults, ...more]
+  return {
+    ...options,
+    raft: { ...options.raft, ...(timing.preVote ? drawPace(random, electionTimeoutMinMs) : {}) },
+    faults: all,
+    strikes: { ...options.strikes, ...drawStrikes(random, electionTimeoutMinMs, all, lastFaults) },
+  }
+}
+
+const firstFaults = faultNames.filter((kind) => faultNamed(kind).isDrawnLast !== true)
+const lastFaults = faultNames.filter((kind) => !firstFaults.includes(kind))
+
+/** Draws the options that the library turns on together with pre-votes. */
+function drawPace(random: Random, electionTimeoutMinMs: Milliseconds): Partial<RaftOptions> {
+  return {
+    tolerateSlowDisks: random.chance(0.7),
+    announceCommits: random.chance(0.5),
+    adaptiveTimeoutMaxMs: random.pick([null, 3 * electionTimeoutMinMs, 10 * electionTimeoutMinMs]),
   }
 }
 
@@ -113,7 +134,7 @@ function boundedDrift(driftMax: number, leaseClockDriftMax: number | null): numb
  */
 function drawFaults(random: Random): FaultKind[] {
   const chance = random.pick([0, 0.2, 0.35, 0.5, 0.5, 0.5, 0.5, 0.65, 0.8, 1])
-  return faultNames.filter(() => random.chance(chance))
+  return firstFaults.filter(() => random.chance(chance))
 }
 
 function drawRaft(random: Random, electionTimeoutMinMs: Milliseconds): Partial<RaftOptions> {
@@ -212,10 +233,11 @@ function drawStrikes(
   random: Random,
   electionTimeoutMinMs: Milliseconds,
   faults: readonly FaultKind[],
+  kinds: readonly FaultKind[],
 ): Record<FaultKind, Strike> {
   const striking = faults.map(faultNamed).filter((fault) => fault.strike ?? fault.strikeServer)
   const pace = logarithmic(random, 0.15, 1.5) * Math.max(1, striking.length)
-  const strikes = faultNames.map((kind) => {
+  const strikes = kinds.map((kind) => {
     const slowness = faultNamed(kind).isHarmless === true ? 1 : pace * 5
     const everyMs = slowness * logarithmic(random, 1, 20) * electionTimeoutMinMs
     const forMs = logarithmic(random, 0.1, 20) * electionTimeoutMinMs

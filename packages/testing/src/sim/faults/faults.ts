@@ -30,6 +30,8 @@ interface Fault {
   readonly count?: (world: World) => number
   /** Whether it breaks nothing. If so, it strikes often, however many other faults there are. */
   readonly isHarmless?: boolean
+  /** Whether it is drawn after all other options of a run, which therefore do not depend on it. */
+  readonly isDrawnLast?: boolean
 }
 
 /** The properties of a run that decide which faults are possible. */
@@ -302,6 +304,14 @@ const faults: readonly Fault[] = [
     isHarmless: true,
     strike: changeMembers,
   },
+  {
+    name: 'slowNames',
+    description: 'connections between servers close, and take long to come up again',
+    mayHappen: ({ foreign }) => foreign === 0,
+    isDrawnLast: true,
+    strikeServer: (nemesis: RaftNemesis, server: SimServer, forMs) =>
+      redial(nemesis, server, forMs),
+  },
 ]
 
 export const faultNames: readonly FaultKind[] = faults.map(({ name }) => name)
@@ -335,6 +345,26 @@ function clog(nemesis: Nemesis, forMs: Milliseconds): void {
       trace.add('fault', place, 'its links recover')
       network.unclog(links)
     })
+  }
+}
+
+/**
+ * Closes the connections between a running server and one or all others. Their messages wait until
+ * the new connections are open.
+ */
+function redial(nemesis: RaftNemesis, server: SimServer, forMs: Milliseconds): void {
+  const { network, servers } = nemesis.world
+  const all = servers.filter((other) => other !== server)
+  if (all.length === 0) return
+  const others = nemesis.random.chance(0.5) ? all : [nemesis.random.pick(all)]
+  const names = others.map(({ id }) => id).join(' ')
+  nemesis.note('slowNames', server.place, `reconnects to ${names} in ${forMs.toFixed(0)} ms`)
+  for (const other of others) {
+    const links = bothWays([server.place], [other.place])
+    network.clog(links)
+    other.loseConnection(server)
+    server.loseConnection(other)
+    nemesis.later(forMs, () => network.unclog(links))
   }
 }
 

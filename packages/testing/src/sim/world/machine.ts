@@ -4,7 +4,7 @@
  * when the disk was damaged.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
-import type { Random } from 'kontiki/internal/base/random.js'
+import { Random } from 'kontiki/internal/base/random.js'
 import type { Recovered } from 'kontiki/internal/ports'
 import {
   type ChangeMembership,
@@ -43,6 +43,8 @@ export class SimServer implements CheckedServer {
   readonly clock: SimClock
   readonly #world: World
   readonly #random: Random
+  /** Draws when this server notices closed connections. */
+  readonly #closings: Random
   life: Life | null = null
   /** Number of starts, including failed ones. */
   lives = 0
@@ -68,6 +70,7 @@ export class SimServer implements CheckedServer {
     }
     const rate = 1 + random.between(-driftMax, driftMax)
     this.clock = new SimClock(world, ringAt, random.between(0, 1e6), rate)
+    this.#closings = new Random(`${this.clock.now()}/closings`)
   }
 
   get state(): RaftState | null {
@@ -142,6 +145,19 @@ export class SimServer implements CheckedServer {
     marks.hit('message rejected for its incarnation')
   }
 
+  /** Reports that the connection from another server has closed. Only TCP has connections. */
+  loseConnection(from: SimServer): void {
+    const { network, options, trace, now } = this.#world
+    if (options.raft.preVote !== true || network.isCut(from.place, this.place)) return
+    const take = (life: Life): void => {
+      trace.add('fault', this.place, `loses the connection from ${from.id}`)
+      life.disconnected(from.id)
+    }
+    const { delayMinMs, delayMeanMs } = options.network
+    const delayMs = delayMinMs + this.#closings.between(0, 2 * delayMeanMs)
+    this.at(now + delayMs, { kind: 'input', take })
+  }
+
   /** Erases the disk. The server continues with a new, empty data directory. */
   empty(): void {
     if (this.life !== null) this.crash('power')
@@ -178,6 +194,10 @@ export class SimServer implements CheckedServer {
 
   /** Ends the process at once. */
   crash(kind: CrashKind): void {
+    // The kernel closes the connections of a killed process. After a power failure nothing does.
+    if (this.life !== null && kind === 'kill') {
+      for (const other of this.#world.servers) if (other !== this) other.loseConnection(this)
+    }
     this.life?.end(kind)
     this.life = null
     this.isPaused = false

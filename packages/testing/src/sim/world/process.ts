@@ -6,7 +6,7 @@
 import { crc32 } from 'kontiki/internal/base/crc32.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Clock, Recovered } from 'kontiki/internal/ports'
-import type { Entry, LogIndex, RaftState, Snapshot } from 'kontiki/internal/raft'
+import type { Entry, LogIndex, RaftState, ServerId, Snapshot } from 'kontiki/internal/raft'
 import { Replica } from 'kontiki/internal/replica'
 import { CommandLog, type Outcome } from 'kontiki/internal/state-machine'
 import { openSegmentedLog, type SegmentedLog } from 'kontiki/internal/storage'
@@ -29,6 +29,8 @@ export class Life {
   readonly replica: Replica
   readonly state: RaftState
   nextChangeId = 0
+  /** Tells the driver that the connection from a server has closed. */
+  disconnected: (from: ServerId) => void = () => {}
   readonly #process: Process
   readonly #storage: SegmentedLog
   readonly #world: World
@@ -101,6 +103,9 @@ export class Life {
         send: (to, bytes) => {
           const message = messageIn(bytes, owner.id, to)
           world.send(owner, world.isForeignLink(owner.id, to) ? asListingOne(message) : message)
+        },
+        onDisconnected: (listener) => {
+          this.disconnected = listener
         },
       },
       random: random.fork('raft'),
