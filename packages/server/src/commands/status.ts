@@ -29,6 +29,7 @@ import {
   refusedLoginLine,
   viewOf,
 } from '../diagnosis/cluster-view.ts'
+import { timeoutLines } from '../diagnosis/timeouts.ts'
 
 export interface StatusFlags extends ClusterFlags {
   readonly timeout: number
@@ -206,7 +207,7 @@ const columns: readonly Column[] = [
 /** Returns the table, a line about the leader, and a line for each problem. */
 export function statusLines(view: ClusterView, paint: Paint): string[] {
   const rows = view.servers.map((server) => row(server, view, paint))
-  const summary = [leaderLine(view), ...storeLines(view)]
+  const summary = [leaderLine(view), ...storeLines(view), ...timeoutLines(view)]
   return [...tableLines(columns, rows, paint), '', ...summary, ...remarks(view)]
 }
 

@@ -1,7 +1,7 @@
 /**
  * The findings about a cluster, in this order: the leader or what prevents an election, each server
- * with a problem, and recently refused votes. There are no guesses about the state of a server that
- * does not answer.
+ * with a problem, the election timeouts, and recently refused votes. There are no guesses about the
+ * state of a server that does not answer.
  */
 
 import type { ServerStatus } from 'kontiki'
@@ -17,6 +17,7 @@ import {
   type ReportedServer,
   refusedLoginLine,
 } from './cluster-view.ts'
+import { timeoutLines } from './timeouts.ts'
 
 /**
  * Returns the findings. If the servers belong to several clusters, each cluster is examined alone.
@@ -38,6 +39,7 @@ export function findings(view: ClusterView): Finding[] {
     ...leaderFindings(view),
     ...view.servers.flatMap((server) => serverFindings(server, view)),
     ...divergence(view),
+    ...timeoutLines(view).map((line) => note(null, line)),
     ...refusals(view),
   ]
 }

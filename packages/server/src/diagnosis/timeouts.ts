@@ -1,0 +1,22 @@
+/** The election timeouts that the servers use now, and why. */
+import type { ServerStatus } from 'kontiki'
+import type { ClusterView } from './cluster-view.ts'
+
+/** Returns one line for each timeout in use. It names its servers, unless all have the same. */
+export function timeoutLines({ servers }: ClusterView): string[] {
+  const idsByText = new Map<string, string[]>()
+  for (const { id, status } of servers) {
+    if (status?.electionTimeoutReason === undefined) continue
+    const text = timeoutText(status)
+    idsByText.set(text, [...(idsByText.get(text) ?? []), id])
+  }
+  return [...idsByText].map(([text, ids]) => {
+    return `the election timeout${idsByText.size === 1 ? '' : ` of ${ids.join(', ')}`} is ${text}`
+  })
+}
+
+function timeoutText(status: ServerStatus): string {
+  const { electionTimeoutMs, electionTimeoutReason, configuredElectionTimeoutMs: from } = status
+  const lengthened = from === undefined ? '' : `lengthened from ${from.join(' to ')} ms after `
+  return `${electionTimeoutMs.join(' to ')} ms: ${lengthened}${electionTimeoutReason}`
+}
