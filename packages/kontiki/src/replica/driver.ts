@@ -291,8 +291,18 @@ export class RaftDriver {
         raft.takeBack(entry.index)
         return
       }
-      apply(entry)
+      const progress = apply(entry)
+      if (progress === 'unfinished') {
+        raft.takeBack(entry.index)
+        return
+      }
       this.#snapshots?.applied(entry)
+      // A snapshot may have waited for the end of this entry.
+      if (progress === 'finished' && !this.isStopped) {
+        const next = entries[i + 1]
+        if (next !== undefined) raft.takeBack(next.index)
+        return
+      }
     }
   }
 
@@ -360,9 +370,11 @@ export interface RaftDriverParts {
   /** Encodes a message. */
   readonly encode: (message: Message) => Uint8Array
   /**
-   * Applies a committed entry. Called once for each entry, in order. An exception stops the server.
+   * Applies a committed entry, in order. An exception stops the server. A long entry is applied in
+   * steps: after the result `'unfinished'` the call is repeated in a later turn, and its last step
+   * returns `'finished'`. Other results mean nothing.
    */
-  readonly apply: (entry: Entry) => void
+  readonly apply: (entry: Entry) => unknown
   /**
    * Receives the core's answers. Proposals are answered before the committed entries of the batch
    * are applied, so that their callers are registered by then. Reads are answered afterwards. The
