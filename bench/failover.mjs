@@ -1,87 +1,125 @@
 /**
- * Benchmark of failover: kills the leader with SIGKILL repeatedly. It measures the time without a
- * leader, and the time until a client that writes continuously receives its next answer. All
- * processes are on one host and share its clock.
+ * Benchmark of failover: ends or stops the leader's process repeatedly, and measures the time from
+ * the signal until a new write is answered. All three servers have their default settings.
  */
+import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { waitFor } from '@kontiki/testing/internal/process'
 import { connectStore } from 'kontiki'
 import { Group } from './load/group.mjs'
 import { summaryOf } from './load/histogram.mjs'
+import { kontiki, startServers } from './peers/etcd.mjs'
+import { MissingPeer } from './peers/line-process.mjs'
 
 const program = fileURLToPath(new URL('./kv/process.mjs', import.meta.url))
 const trials = Number(process.env.KONTIKI_BENCH_TRIALS ?? 100)
 
+/** For the cases that take about a second each. */
+const fewerTrials = Math.ceil(trials / 4)
+
+/** A write that was forwarded to a dead leader is lost, so the client sends further ones. */
+const repeatMs = 20
+
 export const about =
-  `SIGKILL of the leader under writes, ${trials} trials (KONTIKI_BENCH_TRIALS): time until ` +
-  "another server leads, and until the client's next write is answered; with openServer's own " +
-  'timeouts, with 150 to 300 ms, and with 12 to 24 ms'
+  'time from a signal to the leader until a write is answered, with default settings: the store ' +
+  `with connectStore, ${trials} trials (KONTIKI_BENCH_TRIALS); with SIGSTOP, and kontiki-etcd ` +
+  `and etcd with a put over HTTP every ${repeatMs} ms, ${fewerTrials} trials each`
 
 /** One round is enough: the results are percentiles of all trials, not a median of rounds. */
 export const roundsMax = 1
 
-const timeouts = {
-  'own timeouts': undefined,
-  '150-300 ms': { electionTimeoutMinMs: 150, electionTimeoutMaxMs: 300, heartbeatIntervalMs: 50 },
-  '12-24 ms': { electionTimeoutMinMs: 12, electionTimeoutMaxMs: 24, heartbeatIntervalMs: 4 },
-}
-
 export async function run() {
   const rows = []
-  for (const [name, raft] of Object.entries(timeouts)) {
-    const { leaderless, writeless } = await trialsWith(raft)
-    const value = (what, latency) => {
-      rows.push({ what: `failover ${name}: ${what}`, unit: 'ms', value: latency.p50Ms, latency })
+  const add = (what, timesMs) => {
+    const latency = summaryOf(timesMs)
+    rows.push({ what: `failover ${what}`, unit: 'ms', value: latency.p50Ms, latency })
+  }
+  add('store, SIGKILL', await measure(await startStore(), 'SIGKILL', trials))
+  add('store, SIGSTOP', await measure(await startStore(), 'SIGSTOP', fewerTrials))
+  try {
+    for (const [name, command] of Object.entries({ 'kontiki-etcd': kontiki, etcd: ['etcd'] })) {
+      add(`${name}, SIGKILL`, await measure(await startEtcd(name, command), 'SIGKILL', fewerTrials))
     }
-    value('to a leader', summaryOf(leaderless))
-    value('to a write', summaryOf(writeless))
+  } catch (error) {
+    if (!(error instanceof MissingPeer)) throw error
+    process.stdout.write(`etcd is left out: ${error.message}\n`)
   }
   return rows
 }
 
-async function trialsWith(raft) {
-  const options = raft === undefined ? {} : { raft }
-  const group = await Group.start(program, { payloadBytes: 16, options, clients: 0 }, 3)
+/** Returns the time of each trial. After a trial, the former leader is killed and started again. */
+async function measure(cluster, signal, count) {
+  const timesMs = []
+  try {
+    while (timesMs.length < count) {
+      const leader = await cluster.findLeader()
+      for (let i = 0; i < 20; i++) await cluster.write(leader)
+      // On a busy machine another server may have become leader in the meantime.
+      if ((await cluster.findLeader()) !== leader) continue
+      const began = performance.now()
+      cluster.servers[leader].signal(signal)
+      await cluster.write(leader)
+      timesMs.push(performance.now() - began)
+      await cluster.servers[leader].kill()
+      await cluster.restart(leader)
+    }
+  } finally {
+    await cluster.stop()
+  }
+  return timesMs
+}
+
+async function startStore() {
+  const group = await Group.start(program, { payloadBytes: 16, options: {}, clients: 0 }, 3)
   const servers = Object.fromEntries(
     group.ports.map((port, at) => [`s${at + 1}`, `127.0.0.1:${port}`]),
   )
   const store = connectStore({ servers, timeoutMs: 30_000 })
-  const [leaderless, writeless] = [[], []]
-  try {
-    for (let trial = 0; trial < trials; trial++) {
-      const leader = await group.find('leads')
-      for (let i = 0; i < 20; i++) await store.put('key', String(i))
-      // On a busy machine another server may have become leader in the meantime. Then the trial is
-      // repeated.
-      if ((await group.ask(leader, 'leads')) !== true) {
-        trial--
-        continue
-      }
-      const killed = performance.now()
-      const led = firstToLead(group, leader)
-      void group.members[leader].kill()
-      await store.put('key', 'after')
-      writeless.push(performance.now() - killed)
-      leaderless.push((await led) - killed)
-      await group.restart(leader)
-    }
-  } finally {
-    await store.close()
-    await group.stop()
+  return {
+    servers: group.members,
+    findLeader: () => group.find('leads'),
+    write: () => store.put('key', 'value'),
+    restart: (number) => group.restart(number),
+    stop: async () => {
+      await store.close()
+      await group.stop()
+    },
   }
-  return { leaderless, writeless }
 }
 
-/** Resolves to the time when another server reports that it is the leader. */
-function firstToLead(group, leader) {
-  return new Promise((resolve) => {
-    for (const [number, member] of group.members.entries()) {
-      if (number === leader) continue
-      const hear = ({ event }) => {
-        if (event !== 'leads') return
-        member.child.off('message', hear)
-        resolve(performance.now())
-      }
-      member.child.on('message', hear)
-    }
-  })
+async function startEtcd(name, command) {
+  const { endpoints, ...cluster } = await startServers(name, command, 3)
+  const look = async () => {
+    const all = await Promise.all(endpoints.map((url) => post(`${url}/v3/maintenance/status`, {})))
+    const number = all.findIndex(({ header, leader }) => header.member_id === leader)
+    return number >= 0 && all.every(({ leader }) => leader === all[number].leader) && number
+  }
+  return {
+    ...cluster,
+    findLeader: () => waitFor(`all servers of ${name} know their leader`, look),
+    write: (leader) => putUntilAnswered(endpoints.toSpliced(leader, 1)),
+  }
+}
+
+/** Sends puts to these servers in turn, without waiting for earlier ones, until one succeeds. */
+async function putUntilAnswered(endpoints) {
+  const answered = new AbortController()
+  const { signal } = answered
+  const deadline = performance.now() + 30_000
+  for (let turn = 0; !signal.aborted; turn++) {
+    if (performance.now() > deadline) throw new Error('no put was answered within 30 s')
+    const url = `${endpoints[turn % endpoints.length]}/v3/kv/put`
+    post(url, { key: btoa('key'), value: btoa('value') }).then(
+      () => answered.abort(),
+      () => {},
+    )
+    await sleep(repeatMs, null, { signal }).catch(() => {})
+  }
+}
+
+async function post(url, request) {
+  const response = await fetch(url, { method: 'POST', body: JSON.stringify(request) })
+  const text = await response.text()
+  if (!response.ok) throw new Error(`${url}: ${text}`)
+  return JSON.parse(text)
 }

@@ -10,6 +10,8 @@ const pairs = [
   ['propose', 'floor'],
   ['kv put', 'etcd put'],
   ['kv get', 'etcd get'],
+  ['failover etcd, SIGKILL', 'failover store, SIGKILL'],
+  ['failover etcd, SIGKILL', 'failover kontiki-etcd, SIGKILL'],
   ...['put', 'get', 'mixed'].flatMap((kind) => {
     return [kind, `${kind}, one server`].flatMap((what) => [
       [`kontiki ${what}`, `etcd ${what}`],
@@ -28,7 +30,7 @@ export function ratios(figures) {
       )
       if (other === undefined || !(other.value > 0)) continue
       const ratio = figure(mine.value / other.value)
-      rows.push([`${ours} / ${theirs}`, String(mine.inFlight), ratio])
+      rows.push([`${ours} / ${theirs}`, String(mine.inFlight ?? ''), ratio])
     }
   }
   return rows.length === 0 ? '' : `\n${columns(['ratio', 'in flight', 'median'], rows)}`

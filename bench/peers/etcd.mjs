@@ -22,7 +22,7 @@ const warmUps = [
 ]
 
 const profiles = process.env.KONTIKI_BENCH_PROFILES
-const kontiki = [
+export const kontiki = [
   process.execPath,
   ...(profiles === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${profiles}`]),
   fileURLToPath(new URL('../../bin/etcd.js', import.meta.url)),
@@ -89,8 +89,18 @@ function findLeader(name, client) {
   return waitFor(`${name} has a leader`, () => client.ask('leader'))
 }
 
-/** Starts servers with the flags of etcd. */
 async function startCluster(name, command, size, driver) {
+  const { endpoints, servers, stop } = await startServers(name, command, size)
+  return {
+    name,
+    client: new LineProcess(driver, [endpoints.join()]),
+    cpu: () => servers.reduce((sum, { child }) => sum + cpuOf(child.pid), 0),
+    stop,
+  }
+}
+
+/** Starts servers with the flags of etcd. */
+export async function startServers(name, command, size) {
   const directory = makeDirectory(name)
   const ports = await freePorts(2 * size)
   const urls = ports.map((port) => `http://127.0.0.1:${port}`)
@@ -117,9 +127,12 @@ async function startCluster(name, command, size, driver) {
   }
   const servers = endpoints.map(start)
   return {
-    name,
-    client: new LineProcess(driver, [endpoints.join()]),
-    cpu: () => servers.reduce((sum, { child }) => sum + cpuOf(child.pid), 0),
+    endpoints,
+    servers,
+    restart: async (number) => {
+      await servers[number].ended
+      servers[number] = start(endpoints[number], number)
+    },
     stop: async () => {
       await Promise.all(servers.map(stop))
       rmSync(directory, { recursive: true, force: true })
