@@ -33,8 +33,8 @@ export const mutantsOfTls = [
   {
     name: 'tls-without-the-host',
     file,
-    replace: 'return checkHost(host, certificate)',
-    by: 'return undefined',
+    replace: 'return otherHost ?? (problem',
+    by: 'return (problem',
     bug: "with etcd's flags, the certificate of one host is accepted for another",
     tests: testsOfFlags,
   },

@@ -9,7 +9,7 @@
  */
 
 import { X509Certificate } from 'node:crypto'
-import type { Socket } from 'node:net'
+import { isIP, type Socket } from 'node:net'
 import {
   checkServerIdentity as checkHost,
   connect,
@@ -23,6 +23,8 @@ import {
   type TlsOptions,
 } from 'node:tls'
 import { readTextFile } from '../disk/index.ts'
+import { formatAddress, plainAddress } from './addresses.ts'
+import { certificateBlocks, serverAuth, systemAuthorities, trustedText } from './authorities.ts'
 import { systemCode, TransportError } from './errors.ts'
 
 /** The paths of the files for TLS, all in the format PEM. */
@@ -39,7 +41,7 @@ export interface TlsFiles {
 
 /**
  * Rules for certificates that do not prove the name of a member. With them, a path may be ''.
- * Without `caFile`, a server accepts every connection.
+ * Without `caFile`, a server accepts every connection, and dials with the system's authorities.
  */
 export interface TlsRules {
   /** Versions and ciphers, or a certificate that is in no file. */
@@ -48,13 +50,16 @@ export interface TlsRules {
   readonly checksServers: boolean
   /** Returns why a trusted certificate is refused; null if it is not. An exception refuses too. */
   readonly problemOf?: (certificate: DetailedPeerCertificate) => string | null
+  /** Whether `problemOf` needs the issuers of a certificate. They take milliseconds to read. */
+  readonly checksIssuers?: boolean
+  /** Resolves with whether a trusted certificate may be used from an IP address. */
+  readonly allowsSource?: (certificate: X509Certificate, address: string) => Promise<boolean>
+  /** Another certificate for the connections that this server opens. */
+  readonly dialsWith?: Pick<TlsFiles, 'certFile' | 'keyFile'> | undefined
 }
 
 /** The files are read again for a new connection, but at most once in this time. */
 const reloadMs = 1000
-
-/** The purpose of a certificate for servers (RFC 5280, 4.2.1.12). */
-const serverAuth = '1.3.6.1.5.5.7.3.1'
 
 /** A certificate for one cluster has an organizational unit of this text and the cluster's id. */
 export const clusterUnit = 'kontiki-cluster:'
@@ -75,26 +80,34 @@ interface LoadedFiles {
   readonly clusterId: string
   /** The own certificate and its authorities, with the paths of their files. */
   readonly needed: readonly (readonly [string, X509Certificate])[]
+  /** The contents of all files. */
+  readonly content: string
   readonly options: TlsOptions
-  readonly context: SecureContext
+  /** For dialling; null until the authorities of the system are needed. */
+  context: SecureContext | null
 }
 
 /** The certificate of a server or a client. It follows changes of its files. */
 export class Credentials {
-  /** Reports changed files that cannot be used, and refused connections. */
+  /** Reports changed files that cannot be used, and connections that fail because of TLS. */
   warn: (text: string) => void = () => {}
   readonly #files: TlsFiles
   readonly #serverId: string | null
+  readonly #dialling: Credentials = this
   #loaded: LoadedFiles | null = null
   #readAt: number = performance.now()
   #problem = ''
-  #quietUntil = 0
+  readonly #quietUntil = { accepted: 0, dialled: 0 }
 
   /** `serverId` is null for a client. Throws a {@link TransportError} if a file is not usable. */
   constructor(files: TlsFiles, serverId: string | null) {
     this.#files = files
     this.#serverId = serverId
     this.#load()
+    if (files.rules?.dialsWith === undefined) return
+    const rules = { ...files.rules, dialsWith: undefined }
+    this.#dialling = new Credentials({ ...files, ...files.rules.dialsWith, rules }, serverId)
+    this.#dialling.warn = (text) => this.warn(text)
   }
 
   /** Options for a server of `node:tls`. It is the same object until the files change. */
@@ -112,7 +125,8 @@ export class Credentials {
     let warnedAt = -Infinity
     const check = (): void => {
       timer = setTimeout(check, expiryCheckMs).unref()
-      const expiring = this.#current.needed.filter(([, one]) => expiresSoon(one))
+      const needed = new Set([...this.#current.needed, ...this.#dialling.#current.needed])
+      const expiring = [...needed].filter(([, one]) => expiresSoon(one))
       if (expiring.length === 0) warnedAt = -Infinity
       if (Date.now() < warnedAt + dayMs) return
       for (const [path, { validTo }] of expiring) {
@@ -131,16 +145,43 @@ export class Credentials {
 
   /** Returns whether a connection may continue after its handshake. Reports a refusal. */
   admits(socket: TLSSocket): boolean {
-    if (this.provesNames && this.clusterId === '') return true
-    const problem = this.#ruleProblem(socket.getPeerCertificate(true))
-    if (problem !== null) this.refused(`client certificate authentication failed: it ${problem}`)
+    const { problemOf, checksIssuers = false } = this.#files.rules ?? {}
+    if (problemOf === undefined && this.clusterId === '') return true
+    const problem = this.#ruleProblem(socket.getPeerCertificate(checksIssuers))
+    if (problem !== null) this.#refused(socket, problem)
     return problem === null
   }
 
-  /** Reports a refused connection, unless another one was reported recently. */
-  refused(text: string): void {
-    if (performance.now() < this.#quietUntil) return
-    this.#quietUntil = performance.now() + quietMs
+  /** Like `admits`, for the address of the other end. Returns null if every address is allowed. */
+  admitsSource(socket: TLSSocket): Promise<boolean> | null {
+    const allowsSource = this.#files.rules?.allowsSource
+    const certificate = allowsSource && socket.getPeerX509Certificate()
+    if (allowsSource === undefined || certificate === undefined) return null
+    return allowsSource(certificate, plainAddress(socket.remoteAddress ?? '')).then((isAllowed) => {
+      if (!isAllowed) this.#refused(socket, 'is not for the address of its sender')
+      return isAllowed
+    })
+  }
+
+  /** Reports that the handshake of an accepted connection has failed. */
+  handshakeFailed(error: Error, socket: TLSSocket): void {
+    const reason = systemCode(socket.authorizationError ?? error)
+    // Checks of a load balancer only open and close a connection.
+    if (reason === 'ECONNRESET') return
+    const needed = this.serverOptions.requestCert ? ', and a certificate of a trusted authority' : ''
+    const text = `refused a connection (${reason})${sourceOf(socket)}: this port needs TLS${needed}`
+    this.#report('accepted', text)
+  }
+
+  #refused(socket: TLSSocket, problem: string): void {
+    const text = `client certificate authentication failed${sourceOf(socket)}: it ${problem}`
+    this.#report('accepted', text)
+  }
+
+  /** Reports a failed connection, unless another one in this direction was reported recently. */
+  #report(direction: 'accepted' | 'dialled', text: string): void {
+    if (performance.now() < this.#quietUntil[direction]) return
+    this.#quietUntil[direction] = performance.now() + quietMs
     this.warn(text)
   }
 
@@ -159,13 +200,23 @@ export class Credentials {
   /** Connects to the member with this name; '' is any member. Others receive no data. */
   connect(host: string, port: number, serverId: string): Socket {
     const checkServerIdentity = (_: string, certificate: PeerCertificate): Error | undefined => {
-      if (!this.provesNames) return checkHost(host, certificate)
-      const problem = memberProblem(certificate, serverId) ?? this.#ruleProblem(certificate)
-      return problem === null ? undefined : new Error(`its certificate ${problem}`)
+      const otherHost = this.provesNames ? undefined : checkHost(host, certificate)
+      const otherMember = this.provesNames ? memberProblem(certificate, serverId) : null
+      const problem = otherMember ?? this.#ruleProblem(certificate)
+      return otherHost ?? (problem === null ? undefined : new Error(`its certificate ${problem}`))
     }
-    const secureContext = this.#current.context
+    const loaded = this.#dialling.#current
+    loaded.context ??= createSecureContext({ ...loaded.options, ca: systemAuthorities() })
     const rejectUnauthorized = this.#files.rules?.checksServers ?? true
-    return connect({ host, port, secureContext, checkServerIdentity, rejectUnauthorized })
+    const checks = { secureContext: loaded.context, checkServerIdentity, rejectUnauthorized }
+    // A proxy can select the server by this name (SNI), which must not be an address.
+    const servername = isIP(host) === 0 ? host.replace(/\.$/, '') : ''
+    return connect({ host, port, servername, ...checks }).on('error', (error) => {
+      // The other end is not running, or is not reachable.
+      if ('syscall' in error || 'errors' in error || systemCode(error) === 'ECONNRESET') return
+      const reason = 'reason' in error ? error.reason : error.message
+      this.#report('dialled', `cannot connect to ${formatAddress(host, port)} with TLS: ${reason}`)
+    })
   }
 
   get #current(): LoadedFiles {
@@ -191,21 +242,23 @@ export class Credentials {
     const texts = { ca: textOf(caFile), cert: textOf(certFile), key: textOf(keyFile) }
     const requestCert = texts.ca !== undefined
     const strict = { minVersion: 'TLSv1.3', requestCert, rejectUnauthorized: true } as const
-    const options = { ...texts, ...strict, ...rules?.options }
     const chain = texts.cert === undefined ? [] : parse(certFile, texts.cert)
     if (chain[0] !== undefined) requireValid(certFile, chain[0])
-    const before = this.#loaded?.options
-    const parts = ['ca', 'cert', 'key'] as const
-    if (before !== undefined && parts.every((part) => options[part] === before[part])) return
+    const content = Object.values(texts).join('\0')
+    if (content === this.#loaded?.content) return
     const authorities = texts.ca === undefined ? [] : parse(caFile, texts.ca)
     if (this.provesNames) this.#requireOfCluster(chain, authorities)
+    const ca = texts.ca && trustedText(texts.ca, authorities)
+    const options = { ...texts, ca, ...strict, ...rules?.options }
     const needed = [
       ...chain.map((one) => [certFile, one] as const),
       ...latestIssuer(chain, authorities).map((one) => [caFile, one] as const),
     ]
     try {
       const clusterId = this.provesNames ? clusterOf(chain[0]?.toLegacyObject() ?? {}) : ''
-      this.#loaded = { clusterId, needed, options, context: createSecureContext(options) }
+      const context = createSecureContext(options)
+      const usesSystem = ca === undefined && rules?.checksServers === true
+      this.#loaded = { clusterId, needed, content, options, context: usesSystem ? null : context }
     } catch (error) {
       throw unusable(`${keyFile} must be the key of ${certFile} (${systemCode(error)})`)
     }
@@ -257,12 +310,17 @@ function read(path: string): string {
 
 /** Returns the certificates in a file, at least one. */
 function parse(path: string, text: string): X509Certificate[] {
-  const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? ['']
+  const [first = '', ...others] = certificateBlocks(text)
   try {
-    return blocks.map((block) => new X509Certificate(block))
+    return [first, ...others].map((block) => new X509Certificate(block))
   } catch {
     throw unusable(`${path} must contain a certificate in the format PEM`)
   }
+}
+
+/** A socket that has closed no longer has the address. */
+function sourceOf({ remoteAddress }: Socket): string {
+  return remoteAddress === undefined ? '' : ` from ${plainAddress(remoteAddress)}`
 }
 
 function unusable(problem: string): TransportError {
@@ -302,20 +360,19 @@ export class TlsAcceptor {
     this.#credentials = credentials
     this.#options = credentials.serverOptions
     this.#server = createServer({ ...this.#options, handshakeTimeout }, (socket) => {
-      if (credentials.admits(socket)) secured(socket)
-      else socket.destroy()
+      if (!credentials.admits(socket)) return void socket.destroy()
+      const admitted = credentials.admitsSource(socket)
+      if (admitted === null) return secured(socket)
+      socket.on('error', () => {})
+      void admitted.then((isAdmitted) => {
+        if (isAdmitted && !socket.destroyed) secured(socket)
+        else socket.destroy()
+      })
     })
     this.#server.on('tlsClientError', (error, socket) => {
+      credentials.handshakeFailed(error, socket)
       socket.destroy()
-      this.#report(systemCode(socket.authorizationError ?? error))
     })
-  }
-
-  #report(reason: string): void {
-    // Checks of a load balancer only open and close a connection.
-    if (reason === 'ECONNRESET') return
-    const rule = "clients and servers need TLS, and a certificate of this cluster's authority"
-    this.#credentials.refused(`refused a connection (${reason}): ${rule}`)
   }
 
   accept(socket: Socket): void {

@@ -84,6 +84,9 @@ const peerTlsFlags: Readonly<Record<string, Row>> = {
   'peer-cert-allowed-cn': ['NAME,...', ''],
   'peer-cert-allowed-hostname': ['HOST,...', ''],
   'peer-auto-tls': ['', ''],
+  'peer-client-cert-file': ['PATH', 'another certificate for connections to the others'],
+  'peer-client-key-file': ['PATH', 'its key'],
+  'peer-skip-client-san-verification': ['', "false compares a peer's IP address and hosts", 'true'],
 }
 
 /** Flags that ask for something that this program cannot do, and what to do instead. */
@@ -93,8 +96,6 @@ export const unsupported: Readonly<Record<string, string>> = {
   discovery: 'is not supported; list the servers in --initial-cluster',
   'discovery-srv': 'is not supported; list the servers in --initial-cluster',
   'discovery-token': 'is not supported; list the servers in --initial-cluster',
-  'peer-client-cert-file': 'is not supported; use one --peer-cert-file for both directions',
-  'peer-client-key-file': 'is not supported; use one --peer-key-file for both directions',
 }
 
 /** Flags without an effect, because the purpose does not exist here or is always fulfilled. */
@@ -121,7 +122,7 @@ const otherSwitches = words(`
   help h initial-election-tick-advance socket-reuse-port socket-reuse-address enable-grpc-gateway
   pre-vote enable-v2 enable-pprof enable-log-rotation debug initial-corrupt-check
   enable-lease-checkpoint enable-lease-checkpoint-persist compact-hash-check-enabled
-  peer-skip-client-san-verification memory-mlock txn-mode-write-with-shared-buffer
+  memory-mlock txn-mode-write-with-shared-buffer
   stop-grpc-service-on-defrag enable-distributed-tracing set-member-localaddr unsafe-no-fsync
   force-new-cluster
 `)

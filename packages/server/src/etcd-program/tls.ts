@@ -4,6 +4,7 @@
  * of a member. docs/operations/tls.md describes them.
  */
 import { constants, X509Certificate } from 'node:crypto'
+import { lookup, reverse } from 'node:dns/promises'
 import { readFileSync } from 'node:fs'
 import { isIP } from 'node:net'
 import { type DetailedPeerCertificate, getCiphers, type TlsOptions } from 'node:tls'
@@ -39,6 +40,8 @@ const sides = {
     hosts: 'peer-cert-allowed-hostname',
   },
 } as const
+
+type Rules = Partial<NonNullable<TlsFiles['rules']>>
 
 type TlsSide = keyof typeof sides
 
@@ -99,7 +102,12 @@ export function tlsFrom(
     if (isOn(flags, auto)) return automaticTls(options)
     throw new Error(`${url} needs --${cert} and --${key}, or --${auto}`)
   }
-  const rules = { options, checksServers: true, problemOf: checkOf(flags, side) }
+  if (side === 'peer') {
+    needs('peer-client-key-file', 'peer-client-cert-file')
+    needs('peer-client-cert-file', 'peer-client-key-file')
+  }
+  const ofPeers = side === 'peer' ? peerRulesOf(flags) : {}
+  const rules = { options, checksServers: true, ...checksOf(flags, side), ...ofPeers }
   const files = { caFile, certFile, keyFile, rules }
   // Fails before the data directory is created.
   new Credentials(files, null)
@@ -134,24 +142,51 @@ function cipherOf(name: string): string {
 }
 
 /** Returns the checks of a certificate that a trusted authority has signed. */
-function checkOf(flags: Flags, side: TlsSide): (one: DetailedPeerCertificate) => string | null {
+function checksOf(flags: Flags, side: TlsSide): Rules {
   const names = listOf(flags.get(sides[side].names))
   const hosts = listOf(flags.get(sides[side].hosts))
   const path = flags.get(sides[side].revoked) ?? ''
   if (path !== '') revokedIn(path)
-  return (certificate) => {
+  else if (names.length + hosts.length === 0) return {}
+  const problemOf = (certificate: DetailedPeerCertificate): string | null => {
     if (names.length > 0 && !names.includes(certificate.subject?.CN as string)) {
       return `has no name of --${sides[side].names}`
     }
-    if (hosts.length > 0 && !hosts.some((host) => isFor(host, certificate.raw))) {
+    if (hosts.length > 0 && !hosts.some((host) => isFor(host, new X509Certificate(certificate.raw)))) {
       return `has no host of --${sides[side].hosts}`
     }
     return path === '' ? null : revocationOf(certificate, path)
   }
+  return { problemOf, checksIssuers: path !== '' }
 }
 
-function isFor(host: string, bytes: Buffer): boolean {
-  const certificate = new X509Certificate(bytes)
+function peerRulesOf(flags: Flags): Rules {
+  const certFile = flags.get('peer-client-cert-file') ?? ''
+  const keyFile = flags.get('peer-client-key-file') ?? ''
+  const checksSource = isOff(flags.get('peer-skip-client-san-verification') || 'true')
+  return {
+    ...(certFile !== '' && { dialsWith: { certFile, keyFile } }),
+    ...(checksSource && { allowsSource }),
+  }
+}
+
+/** Whether a certificate has no hosts, or one that is an IP address or belongs to it in the DNS. */
+async function allowsSource(certificate: X509Certificate, address: string): Promise<boolean> {
+  // Node.js escapes a comma within a name.
+  const entries = certificate.subjectAltName?.split(', ') ?? []
+  if (!entries.some((one) => /^(DNS|IP Address):/.test(one))) return true
+  if (isIP(address) === 0) return false
+  if (isFor(address, certificate)) return true
+  const names = entries.flatMap((one) => /^DNS:([^*]+)$/.exec(one)?.[1] ?? [])
+  for (const name of names) {
+    const found = await lookup(name, { all: true }).catch(() => [])
+    if (found.some((one) => one.address === address)) return true
+  }
+  if (!entries.some((one) => one.startsWith('DNS:'))) return false
+  return (await reverse(address).catch(() => [])).some((name) => isFor(name, certificate))
+}
+
+function isFor(host: string, certificate: X509Certificate): boolean {
   if (isIP(host) !== 0) return certificate.checkIP(host) !== undefined
   return certificate.checkHost(host, { subject: 'never' }) !== undefined
 }
