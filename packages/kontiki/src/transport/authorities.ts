@@ -28,7 +28,9 @@ export function trustedText(text: string, authorities: readonly X509Certificate[
     const purposes = [...encodedPurposes].filter(([name]) => keyUsage?.includes(name) ?? true)
     if (subject === issuer || purposes.length === 0) return []
     const trust = sequenceOf(sequenceOf(Buffer.concat(purposes.map(([, bytes]) => bytes))))
-    const body = Buffer.concat([raw, trust]).toString('base64').replace(/.{1,64}/g, '$&\n')
+    const body = Buffer.concat([raw, trust])
+      .toString('base64')
+      .replace(/.{1,64}/g, '$&\n')
     return `-----BEGIN TRUSTED CERTIFICATE-----\n${body}-----END TRUSTED CERTIFICATE-----\n`
   })
   // Of two equal certificates, OpenSSL keeps the first.

@@ -26,6 +26,7 @@ import { readTextFile } from '../disk/index.ts'
 import { formatAddress, plainAddress } from './addresses.ts'
 import { certificateBlocks, serverAuth, systemAuthorities, trustedText } from './authorities.ts'
 import { systemCode, TransportError } from './errors.ts'
+import { lookup } from './host-names.ts'
 
 /** The paths of the files for TLS, all in the format PEM. */
 export interface TlsFiles {
@@ -168,7 +169,9 @@ export class Credentials {
     const reason = systemCode(socket.authorizationError ?? error)
     // Checks of a load balancer only open and close a connection.
     if (reason === 'ECONNRESET') return
-    const needed = this.serverOptions.requestCert ? ', and a certificate of a trusted authority' : ''
+    const needed = this.serverOptions.requestCert
+      ? ', and a certificate of a trusted authority'
+      : ''
     const text = `refused a connection (${reason})${sourceOf(socket)}: this port needs TLS${needed}`
     this.#report('accepted', text)
   }
@@ -211,7 +214,7 @@ export class Credentials {
     const checks = { secureContext: loaded.context, checkServerIdentity, rejectUnauthorized }
     // A proxy can select the server by this name (SNI), which must not be an address.
     const servername = isIP(host) === 0 ? host.replace(/\.$/, '') : ''
-    return connect({ host, port, servername, ...checks }).on('error', (error) => {
+    return connect({ host, port, servername, lookup, ...checks }).on('error', (error) => {
       // The other end is not running, or is not reachable.
       if ('syscall' in error || 'errors' in error || systemCode(error) === 'ECONNRESET') return
       const reason = 'reason' in error ? error.reason : error.message

@@ -1,15 +1,19 @@
 /** The flags of `kontiki-etcd` for TLS: which clients and peers a server accepts. */
+import { execFileSync, spawnSync } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { once } from 'node:events'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { request } from 'node:https'
+import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
+import { createServer } from 'node:tls'
 import { fileURLToPath } from 'node:url'
 import { Program } from '@kontiki/testing/internal/process'
 import { credentialsOf, type TlsSetting } from 'kontiki/internal/library'
-import { TcpDialer, TcpListener } from 'kontiki/internal/transport'
-import { afterAll, expect, onTestFinished, test } from 'vitest'
+import { type Credentials, TcpDialer, TcpListener } from 'kontiki/internal/transport'
+import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { writeCertificates } from '../../src/certificates/authority.ts'
 import { flagsFrom } from '../../src/etcd-program/flags.ts'
@@ -33,12 +37,13 @@ function filesOf(prefix: string, folder: string, trusted = 'ours'): string[] {
 
 const keysOf = (folder: string) => credentialsOf(join(cwd, folder))?.serverOptions ?? {}
 
-async function start(peerUrl: string, ...flags: string[]): Promise<void> {
+async function start(peerUrl: string, ...flags: string[]): Promise<Program> {
   const urls = ['--listen-peer-urls', peerUrl, '--initial-advertise-peer-urls', peerUrl]
   const data = `--data-dir=${mkdtempSync(join(cwd, 'data-'))}`
   const run = new Program([process.execPath, program, data, ...urls, ...flags], { cwd })
   onTestFinished(async () => void (await run.kill()))
   await run.says(/ready to serve client requests/)
+  return run
 }
 
 /** Returns the response; null if the connection was refused. */
@@ -95,6 +100,14 @@ test('a client needs a trusted certificate that is allowed and not revoked', asy
   expect(await accepted()).toEqual([false, false, false])
 })
 
+test('a client of another authority leaves a line in the log', async () => {
+  const [peerPort, port] = await freePorts(2)
+  const flags = [`--listen-client-urls=https://${host}:${port}`, ...filesOf('', 'ours/one')]
+  const run = await start(`http://${host}:${peerPort}`, ...flags)
+  expect(await post({ port, ...keysOf('theirs/one') })).toBeNull()
+  await run.says(/warn .*refused a connection \(.*CERT.*a certificate of a trusted authority/)
+})
+
 test.each([
   ['one certificate', filesOf('peer-', 'ours/one')],
   ['automatic certificates', ['--peer-auto-tls']],
@@ -112,10 +125,11 @@ test.each([
   })
 })
 
+function tlsOf(flags: string[]): TlsSetting | undefined {
+  return settingsFrom(flagsFrom(['--listen-peer-urls=https://a:1', ...flags], {})).tls
+}
+
 test('peers check the certificates of each other', async () => {
-  const tlsOf = (flags: string[]): TlsSetting | undefined => {
-    return settingsFrom(flagsFrom(['--listen-peer-urls=https://a:1', ...flags], {})).tls
-  }
   const own = tlsOf([...filesOf('peer-', 'ours/one'), '--peer-cert-allowed-cn=two'])
   const listener = new TcpListener({ tls: credentialsOf(own) })
   await listener.start('0.0.0.0', 0, {
@@ -139,4 +153,87 @@ test('peers check the certificates of each other', async () => {
   expect(listener.counters.clients).toBe(0)
   await send(filesOf('peer-', 'ours/two'))
   expect(listener.counters.clients).toBe(1)
+})
+
+/** Connects one peer to another. Returns the warning of either, or else the name that was sent. */
+async function dial(from: string[], to: string[], name = host): Promise<string> {
+  const [dialling, accepting] = [from, to].map((flags) => credentialsOf(tlsOf(flags))) as [
+    Credentials,
+    Credentials,
+  ]
+  const server = createServer(accepting.serverOptions).listen(0, host)
+  onTestFinished(() => void server.close())
+  await once(server, 'listening')
+  return new Promise((resolve) => {
+    dialling.warn = resolve
+    accepting.warn = resolve
+    server.on('tlsClientError', accepting.handshakeFailed.bind(accepting))
+    server.on('secureConnection', async (socket) => {
+      socket.on('error', () => {})
+      if (!accepting.admits(socket) || (await accepting.admitsSource(socket)) === false) return
+      socket.on('data', () => resolve(`accepted as ${socket.servername}`))
+    })
+    const socket = dialling.connect(name, (server.address() as AddressInfo).port, '')
+    onTestFinished(() => void socket.destroy())
+    socket.write('a')
+  })
+}
+
+test('a peer is dialled by its name, and needs an allowed certificate', async () => {
+  const [one, two] = [filesOf('peer-', 'ours/one'), filesOf('peer-', 'ours/two')]
+  expect(await dial(one, two, 'localhost')).toBe('accepted as localhost')
+  expect(await dial([...one, '--peer-cert-allowed-cn=two'], two)).toBe('accepted as false')
+  expect(await dial([...one, '--peer-cert-allowed-cn=one'], two)).toMatch(
+    /^cannot connect to .* has no name of --peer-cert-allowed-cn/,
+  )
+  expect(await dial(one, filesOf('peer-', 'theirs/two'))).toMatch(/^cannot connect to .*certif/)
+})
+
+test('a peer can dial with another certificate', async () => {
+  const [from, other] = [filesOf('peer-', 'ours/one'), filesOf('peer-client-', 'ours/three')]
+  const to = [...filesOf('peer-', 'ours/two'), '--peer-cert-allowed-cn=three']
+  expect(await dial(from, to)).toContain('has no name of --peer-cert-allowed-cn')
+  expect(await dial([...from, ...other.slice(0, 2)], to)).toMatch(/^accepted/)
+})
+
+const hasOpenssl = spawnSync('openssl', ['version']).status === 0
+
+/** Writes a certificate for an IP address, or without one an authority. Returns its flags. */
+function issue(name: string, issuer: string | null, address?: string): string[] {
+  mkdirSync(join(cwd, name))
+  const words = `req -config /dev/null -x509 -nodes -subj /CN=${name} -days 1
+    -newkey ec -pkeyopt ec_paramgen_curve:P-256 -keyout ${name}/tls.key -out ${name}/tls.crt
+    -addext ${address ? `subjectAltName=IP:${address}` : 'basicConstraints=critical,CA:TRUE'}
+    ${issuer ? `-CA ${issuer}/tls.crt -CAkey ${issuer}/tls.key` : ''}`
+  execFileSync('openssl', words.trim().split(/\s+/), { cwd, stdio: 'pipe' })
+  return filesOf('peer-', name).slice(0, 2)
+}
+
+test("an intermediate authority is trusted, also as the system's", async ({ skip }) => {
+  skip(!hasOpenssl, 'openssl is not installed')
+  issue('root', null)
+  for (const name of ['issuing', 'sibling']) issue(name, 'root')
+  const [own, ofSibling] = [issue('own', 'issuing', host), issue('other', 'sibling', host)]
+  const path = join(cwd, 'issuing/tls.crt')
+  const trusting = [...own, `--peer-trusted-ca-file=${path}`]
+  expect(await dial(trusting, trusting)).toMatch(/^accepted/)
+  expect(await dial(trusting, ofSibling)).toMatch(/^cannot connect/)
+  expect(await dial([...trusting, ...ofSibling], trusting)).toMatch(/^refused/)
+
+  onTestFinished(() => void vi.unstubAllEnvs())
+  vi.stubEnv('SSL_CERT_FILE', path)
+  expect(await dial(own, own)).toMatch(/^accepted/)
+  expect(await dial(own, ofSibling)).toMatch(/^cannot connect/)
+})
+
+test('the address of a peer is compared with its certificate', async ({ skip }) => {
+  skip(!hasOpenssl, 'openssl is not installed')
+  issue('issuer', null)
+  const ca = `--peer-trusted-ca-file=${join(cwd, 'issuer/tls.crt')}`
+  const near = [...issue('near', 'issuer', host), ca]
+  const far = [...issue('far', 'issuer', '127.0.0.9'), ca]
+  const strict = [...near, '--peer-skip-client-san-verification=false']
+  expect(await dial(far, near)).toMatch(/^accepted/)
+  expect(await dial(near, strict)).toMatch(/^accepted/)
+  expect(await dial(far, strict)).toContain('from 127.0.0.1: it is not for the address')
 })
