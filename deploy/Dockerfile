@@ -11,7 +11,7 @@ COPY --from=build /opt/kontiki/node_modules /opt/kontiki/node_modules
 RUN install -d -o 1000 -g 1000 -m 700 /var/lib/kontiki
 ENV PATH=/opt/kontiki/node_modules/.bin:$PATH
 ENV KONTIKI_DATA_DIR=/var/lib/kontiki/data
-ENV KONTIKI_METRICS_LISTEN=0.0.0.0:2381
+ENV KONTIKI_METRICS_LISTEN=[::]:2381
 ENV KONTIKI_LOG=auto
 # The user node of the base image. Kubernetes needs the number, to check that it is not root.
 USER 1000:1000

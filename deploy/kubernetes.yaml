@@ -77,8 +77,8 @@ spec:
             - serve
             - --id=$(POD)
             - --data-dir=/var/lib/kontiki/data
-            - --etcd-listen=0.0.0.0:2379
-            - --metrics-listen=0.0.0.0:2381
+            - --etcd-listen=[::]:2379
+            - --metrics-listen=[::]:2381
             - --election-timeout=1s
           # What a server with an empty volume does: bootstrap or join. Otherwise it does not start.
           envFrom:

@@ -2,18 +2,21 @@
 import { once } from 'node:events'
 import { lstatSync, rmSync } from 'node:fs'
 import { connect } from 'node:net'
+import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { type GrpcServer, type GrpcServerOptions, openGrpcServer } from '@kontiki/grpc'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { credentialsOf, type TlsSetting } from 'kontiki/internal/library'
 import type { RunningStore } from 'kontiki/internal/store-api'
 import * as store from 'kontiki/internal/store-api'
+import { EndlessCalls } from './endless-calls.ts'
+import { type AllowedRequests, onlyAllowed } from './http/allowed.ts'
 import { Gateway } from './http/gateway.ts'
 import { httpListener } from './http/http.ts'
 import { type CountedCalls, Metrics } from './http/metrics.ts'
 import { monitoringPlaces } from './http/monitoring.ts'
 import { authMethods } from './services/auth.ts'
-import { EtcdBackend } from './services/backend.ts'
+import { EtcdBackend, type Methods } from './services/backend.ts'
 import { clusterMethods } from './services/cluster.ts'
 import { electionMethods } from './services/elections.ts'
 import { keyValueMethods } from './services/key-values.ts'
@@ -25,7 +28,8 @@ export type { CountedCalls } from './http/metrics.ts'
 export { serveMonitoring } from './http/monitoring.ts'
 export { isBolt } from './protocol/bbolt.ts'
 export { bcryptCosts, bcryptHashes, isBcrypt } from './services/bcrypt.ts'
-export { nameOf, wantsVote } from './services/ids.ts'
+export { clusterIdOf, idOf, nameOf, tagOf, wantsVote } from './services/ids.ts'
+export { operationOf } from './services/key-values.ts'
 export { EtcdSnapshot } from './services/snapshots.ts'
 export { minorVersion, version as etcdVersion } from './services/status.ts'
 
@@ -35,8 +39,15 @@ export interface EtcdOptions {
   readonly clientUrls?: readonly string[]
   /** The paths of Unix sockets for clients. */
   readonly sockets?: readonly string[]
+  /** Addresses and sockets for HTTP alone. If there are any, the others serve only gRPC. */
+  readonly httpOnly?: readonly (HostAndPort | string)[]
+  /** Whether the JSON gateway is served. Default: true. */
+  readonly hasGateway?: boolean
+  readonly allowed?: AllowedRequests
+  /** A connection that is silent for this time gets a ping. Default: 2 minutes. */
+  readonly silentMs?: number
   /** Further addresses, which serve only metrics and the state of this member. */
-  readonly metrics?: readonly HostAndPort[]
+  readonly metrics?: readonly (HostAndPort | string)[]
   /** TLS for these addresses and sockets. Default: that of the member. */
   readonly clientTls?: TlsSetting | undefined
   /** Those of the addresses and sockets that have no TLS. */
@@ -79,9 +90,16 @@ export interface EtcdSettings extends EtcdOptions {
   readonly onError: (error: unknown) => void
   /** Called when the cluster serves requests, and has stored the URLs for clients. */
   readonly onReady?: (clientUrls: readonly string[]) => void
+  /** Clients of gRPC get no answer until then, so that they use other members. */
+  readonly holdsClients?: boolean
+  /** Receives a function that takes no more clients, and resolves when their calls have ended. */
+  readonly beforeStop?: (drain: () => Promise<void>) => void
 }
 
 const defaultProgressMs = 10 * 60 * 1000
+
+/** The pause after a read has failed at the start. */
+const retryMs = 100
 
 /** Requests that are so much longer than the limit are rejected before they are complete. */
 const messageBytesMore = 512 * 1024
@@ -91,27 +109,82 @@ const messageBytesMore = 512 * 1024
  * first of the addresses for clients. If a port is not available, the member is closed.
  */
 export async function serveEtcd(member: RunningStore, settings: EtcdSettings): Promise<number> {
+  const { callsMax, silentMs, httpOnly = [], allowed = {}, onError } = settings
+  const { server } = member
+  const Backend = settings.isDefault ? UnpublishedBackend : EtcdBackend
+  const etcd = new Backend(member, settings.tls, settings.operationsMax)
+  const at = placesOf(member, settings)
+  const endless = new EndlessCalls()
+  const methods = endless.track(methodsOf(etcd, settings))
+  const counts = settings.calls ?? new Map()
+  const measured = new Metrics(etcd, credentialsOf(settings.tls, server.id), counts)
+  const messageBytesMax = (settings.requestBytesMax ?? store.requestBytesMax) + messageBytesMore
+  const limits = { messageBytesMax, ...(callsMax && { callsMax }), ...(silentMs && { silentMs }) }
+  const gateway = new Gateway(methods, { ...limits, onError })
+  const served = settings.hasGateway === false ? undefined : gateway
+  const http = onlyAllowed(allowed, httpListener(etcd, measured, served))
+  let admitClients = (): void => {}
+  const ready = new Promise<void>((resolve) => {
+    admitClients = resolve
+  })
+  const common = { counts, places: member.connectionPlaces, limits, onError }
+  const forClients = {
+    ...common,
+    methods,
+    ...(httpOnly.length === 0 && { http }),
+    ...(settings.holdsClients && { ready }),
+  }
+  const listeners: GrpcServer[] = []
+  const open = async (place: HostAndPort | string, options: Omit<GrpcServerOptions, 'port'>) => {
+    if (typeof place === 'string') await removeDeadSocket(place)
+    const listener = await openGrpcServer({ ...options, ...at(place) })
+    listeners.push(listener)
+    return listener.port
+  }
+  server.on('closed', () => {
+    for (const listener of listeners) void listener.close(0)
+  })
+  try {
+    const listeningUrls: string[] = []
+    for (const address of settings.clients) {
+      listeningUrls.push(urlOf({ ...address, port: await open(address, forClients) }, etcd))
+    }
+    for (const path of settings.sockets ?? []) await open(path, forClients)
+    for (const place of httpOnly) await open(place, { ...common, methods: {}, http })
+    const ofClients = [...listeners]
+    settings.beforeStop?.(async () => {
+      const closed = ofClients.map((listener) => listener.close(etcd.timeoutMs))
+      endless.end()
+      await Promise.all(closed)
+    })
+    const forMetrics = {
+      methods: {},
+      places: monitoringPlaces(),
+      http: httpListener(etcd, measured),
+    }
+    for (const address of settings.metrics ?? []) await open(address, { ...common, ...forMetrics })
+    const urls = settings.clientUrls ?? listeningUrls
+    const becomeReady = async (): Promise<void> => {
+      if (!(await etcd.publish(urls))) return
+      if (settings.holdsClients && !(await catchUp(etcd, member.closed))) return
+      settings.onReady?.(urls)
+    }
+    becomeReady().catch(onError).finally(admitClients)
+    return listeners[0]?.port ?? 0
+  } catch (error) {
+    if (!settings.isDefault) await server.close()
+    throw error
+  }
+}
+
+function methodsOf(etcd: EtcdBackend, settings: EtcdSettings): Methods {
   const {
-    clients,
-    clientUrls,
-    callsMax,
-    metrics = [],
-    onError,
-    onReady = () => {},
     requestBytesMax = store.requestBytesMax,
-    operationsMax,
     checksChanges = true,
     learnersMax = 1,
   } = settings
-  const { server } = member
-  const etcd = new (settings.isDefault ? UnpublishedBackend : EtcdBackend)(
-    member,
-    settings.tls,
-    operationsMax,
-  )
-  const at = placesOf(member, settings)
   const provesNames = credentialsOf(settings.tls)?.provesNames === true
-  const methods = {
+  return {
     ...keyValueMethods(etcd, requestBytesMax),
     ...watchMethods(etcd, settings.progressMs || defaultProgressMs, settings.watchesMax),
     ...leaseMethods(etcd),
@@ -120,45 +193,19 @@ export async function serveEtcd(member: RunningStore, settings: EtcdSettings): P
     ...statusMethods(etcd),
     ...clusterMethods(etcd, { checksChanges, learnersMax, provesNames }),
   }
-  const counts = settings.calls ?? new Map()
-  const measured = new Metrics(etcd, credentialsOf(settings.tls, server.id), counts)
-  const common = {
-    counts,
-    places: member.connectionPlaces,
-    http: httpListener(etcd, measured),
-    limits: { messageBytesMax: requestBytesMax + messageBytesMore, ...(callsMax && { callsMax }) },
-    onError,
+}
+
+/** Resolves when the member can answer a linearizable read; with false if it closes first. */
+async function catchUp(etcd: EtcdBackend, closed: AbortSignal): Promise<boolean> {
+  while (!closed.aborted) {
+    try {
+      await etcd.confirm()
+      return true
+    } catch {
+      await delay(retryMs)
+    }
   }
-  const http = httpListener(etcd, measured, new Gateway(methods, { ...common.limits, onError }))
-  const listeners: GrpcServer[] = []
-  server.on('closed', () => {
-    for (const listener of listeners) void listener.close(0)
-  })
-  try {
-    const listeningUrls: string[] = []
-    for (const address of clients) {
-      const listener = await openGrpcServer({ ...common, ...at(address), methods, http })
-      listeners.push(listener)
-      listeningUrls.push(urlOf({ ...address, port: listener.port }, etcd))
-    }
-    for (const path of settings.sockets ?? []) {
-      await removeDeadSocket(path)
-      listeners.push(await openGrpcServer({ ...common, ...at(path), methods, http }))
-    }
-    const forMetrics = { ...common, methods: {}, places: monitoringPlaces() }
-    for (const address of metrics) {
-      listeners.push(await openGrpcServer({ ...forMetrics, ...at(address) }))
-    }
-    const urls = clientUrls ?? listeningUrls
-    etcd
-      .publish(urls)
-      .then((isStored) => isStored && onReady(urls))
-      .catch(onError)
-    return listeners[0]?.port ?? 0
-  } catch (error) {
-    if (!settings.isDefault) await server.close()
-    throw error
-  }
+  return false
 }
 
 /**
@@ -192,7 +239,8 @@ function placesOf(
     const isUnencrypted = unencrypted.some((one) => isDeepStrictEqual(one, place))
     if (credentials === null || isUnencrypted) return where
     const admits = credentials.admits.bind(credentials)
-    return { ...where, tls: () => credentials.serverOptions, admits }
+    const onTlsError = credentials.handshakeFailed.bind(credentials)
+    return { ...where, tls: () => credentials.serverOptions, admits, onTlsError }
   }
 }
 

@@ -3,6 +3,7 @@
  * docs/operations/logs.md describes it for operators.
  */
 
+import { appendFileSync } from 'node:fs'
 import { hostname } from 'node:os'
 import type { ServerEvents } from 'kontiki'
 import { printable } from 'kontiki/internal/base/printable.js'
@@ -30,6 +31,7 @@ export const logEvents = [
   'etcdPort',
   'failed',
   'flags',
+  'import',
   'listening',
   'metrics',
   'page',
@@ -38,6 +40,7 @@ export const logEvents = [
   'removed',
   'role',
   'stopping',
+  'systemd',
   'vote',
   'warning',
 ] as const
@@ -46,6 +49,21 @@ export type LogEvent = (typeof logEvents)[number]
 
 /** Fields of an event for JSON. A field has the same name in all events. */
 export type EventFields = Readonly<Record<string, string | number | boolean | null>>
+
+let outputs: readonly string[] = ['stderr']
+
+/** Sends all logs of this process to `stderr`, `stdout` or files. Throws for an unusable file. */
+export function logTo(targets: readonly string[]): void {
+  for (const target of targets) writeTo(target, '')
+  process.stdout.on('error', () => {})
+  outputs = targets
+}
+
+/** A file is opened for each line, so that a program such as logrotate can move it. */
+function writeTo(target: string, text: string): void {
+  if (target === 'stderr' || target === 'stdout') process[target].write(text)
+  else appendFileSync(target, text, { mode: 0o640 })
+}
 
 export class ServerLog {
   readonly #isText: boolean
@@ -71,7 +89,14 @@ export class ServerLog {
       ? `${new Date(head.time).toISOString()} ${level.padEnd(5)} ${msg}`
       : JSON.stringify({ ...head, ...fields, msg })
     // The line and the fields can contain text from the network.
-    process.stderr.write(`${printable(text)}\n`)
+    const safe = `${printable(text)}\n`
+    for (const target of outputs) {
+      try {
+        writeTo(target, safe)
+      } catch {
+        process.stderr.write(safe)
+      }
+    }
   }
 }
 

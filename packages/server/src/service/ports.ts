@@ -1,6 +1,7 @@
 /** The ports beside the server's own: for the clients of etcd, for metrics and for the page. */
 import { once } from 'node:events'
 import { connect } from 'node:net'
+import { networkInterfaces } from 'node:os'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { credentialsOf } from 'kontiki/internal/library'
 import type { RunningStore } from 'kontiki/internal/store-api'
@@ -9,6 +10,8 @@ import { reasonFor } from '../cli/errors.ts'
 import { type CountedCalls, minorVersion, serveEtcd, serveMonitoring } from '../etcd/index.ts'
 import type { ServerLog } from './log.ts'
 import type { ServeSettings } from './settings.ts'
+import type { Shutdown } from './shutdown.ts'
+import { notifySystemd } from './systemd.ts'
 
 /** The default of etcd. Other machines cannot reach it. */
 const defaultEtcd = { host: '127.0.0.1', port: 2379 }
@@ -20,18 +23,21 @@ export async function openPorts(
   settings: ServeSettings,
   calls: CountedCalls,
   log: ServerLog,
+  { beforeStop }: Shutdown,
 ): Promise<void> {
   const { etcdListen, metricsListen, tls } = settings
   const common = { tls, calls }
-  const partsOf = (address: string) => hostAndPort(address, 0) as HostAndPort
+  const partsOf = (address: string) => hostAndPort(bindable(address), 0) as HostAndPort
   if (etcdListen !== undefined && etcdListen !== 'off') {
     const clients = etcdListen.split(',').filter(Boolean).map(partsOf)
     const onError = (error: unknown): void => log.write('warn', 'etcd', reasonFor(error))
     const onReady = (urls: readonly string[]): void => {
       settings.onReady?.()
       readyForEtcd(log, urls.join(','))
+      if (settings.etcd !== undefined) notifySystemd(log)
     }
-    await serveEtcd(member, { ...settings.etcd, ...common, clients, onError, onReady })
+    const lifecycle = { holdsClients: true, onReady, beforeStop }
+    await serveEtcd(member, { ...settings.etcd, ...common, ...lifecycle, clients, onError })
   }
   if (metricsListen !== undefined) {
     const onError = (error: unknown): void => log.write('warn', 'metrics', reasonFor(error))
@@ -48,6 +54,7 @@ export async function openDefaultPort(
   { servers, tls }: ServeSettings,
   calls: CountedCalls,
   log: ServerLog,
+  { beforeStop }: Shutdown,
 ): Promise<void> {
   const onError = (error: unknown): void => log.write('warn', 'etcd', reasonFor(error))
   const onReady = ([url = '']: readonly string[]): void => {
@@ -64,7 +71,7 @@ export async function openDefaultPort(
   if (await acceptsConnections(defaultEtcd)) return warn('is in use')
   const clients = [defaultEtcd]
   try {
-    await serveEtcd(member, { clients, isDefault: true, tls, calls, onError, onReady })
+    await serveEtcd(member, { clients, isDefault: true, tls, calls, onError, onReady, beforeStop })
   } catch (error) {
     const { code, syscall } = error as NodeJS.ErrnoException
     if (syscall !== 'listen') throw error
@@ -101,6 +108,20 @@ export async function openPage(
     log.write('info', 'page', `showing the cluster at ${url}`, { url })
   } catch (error) {
     log.write('warn', 'page', `there is no page: ${reasonFor(error)}`)
+  }
+}
+
+/** Returns an address to listen on. `[::]` has both IPv6 and IPv4, or IPv4 on a machine without. */
+export function bindable(address: string): string {
+  return address.startsWith('[::]:') && !hasIpv6() ? address.replace('[::]', '0.0.0.0') : address
+}
+
+function hasIpv6(): boolean {
+  try {
+    return Object.values(networkInterfaces()).some((all) => all?.some((a) => a.family === 'IPv6'))
+  } catch {
+    // A sandbox can forbid the question.
+    return false
   }
 }
 

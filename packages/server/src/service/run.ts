@@ -14,9 +14,10 @@ import { findStoreServer, readServers, requireNames } from '../cli/arguments.ts'
 import { bcryptHashes, type CountedCalls } from '../etcd/index.ts'
 import { auditAccess, auditSettings } from './audit.ts'
 import { ElectionLines, ServerLog } from './log.ts'
-import { encryptionProblem, openDefaultPort, openPage, openPorts } from './ports.ts'
+import { bindable, encryptionProblem, openDefaultPort, openPage, openPorts } from './ports.ts'
 import { flagName, type ServeSettings, type SettingName, serveFlags } from './settings.ts'
 import { Shutdown } from './shutdown.ts'
+import { notifySystemd } from './systemd.ts'
 
 /** Codes of library warnings that need no action: a first start, and the end of a problem. */
 const goodNews: readonly string[] = ['WAITING', 'DISK_SPACE']
@@ -39,22 +40,26 @@ const engineFlags = [
 /** Starts the server, and resolves when it runs. The process ends on a signal or a failure. */
 export async function serve(settings: ServeSettings): Promise<RunningStore> {
   const log = new ServerLog(settings.logFormat, settings.id, settings.logLevel)
-  const shutdown = new Shutdown(log)
+  const shutdown = new Shutdown(log, settings)
   for (const flag of engineFlags) setFlagsFromString(flag)
   try {
     const calls: CountedCalls = new Map()
     const member = await open(settings, log)
     auditAccess(member.guard, log)
-    await openPorts(member, settings, calls, log)
+    await openPorts(member, settings, calls, log, shutdown)
     const { server } = member
     logEventsOf(server, log)
-    shutdown.runs(server, settings)
+    shutdown.runs(server)
     log.write('info', 'listening', listeningLine(settings, server), {
       address: settings.listen ?? server.address,
     })
     if (settings.page !== undefined) await openPage(settings.page, settings, member, log)
     // This is the last port, because an option may have selected its number for another one.
-    if (settings.etcdListen === undefined) await openDefaultPort(member, settings, calls, log)
+    if (settings.etcdListen === undefined) {
+      await openDefaultPort(member, settings, calls, log, shutdown)
+    }
+    // Like etcd, `kontiki-etcd` does this only when the cluster serves its clients.
+    if (settings.etcd === undefined) notifySystemd(log)
     return member
   } catch (error) {
     return shutdown.failed(inFlags(error, settings))
@@ -93,7 +98,7 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<RunningSto
       ...given('join', settings.join),
       joinToken: settings.joinToken,
       ...given('rebuild', settings.rebuildFromPeers),
-      ...given('listen', settings.listen),
+      ...given('listen', settings.listen && bindable(settings.listen)),
       tls: settings.tls,
       ...given('clusterId', settings.clusterId),
       ...given('segmentBytes', settings.segmentBytes),

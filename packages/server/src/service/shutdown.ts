@@ -1,4 +1,6 @@
 /** The end of a server's process: on a signal, after a failure, or after a removal. */
+import { fstatSync } from 'node:fs'
+import { isatty } from 'node:tty'
 import { ApplyError } from 'kontiki'
 import type { ByteServer } from 'kontiki/internal/store-api'
 import { reasonFor } from '../cli/errors.ts'
@@ -6,27 +8,35 @@ import type { ServerLog } from './log.ts'
 import type { ServeSettings } from './settings.ts'
 
 /**
- * How long a shutdown may take, in addition to the leadership transfer. A hanging disk must not
- * keep the process alive.
+ * How long the server may take to close, in addition to the leadership transfer. A hanging disk
+ * must not keep the process alive.
  */
 const stopTimeoutMs = 5000
 
 export class Shutdown {
   readonly #log: ServerLog
+  readonly #settings: ServeSettings
+  readonly #drains: (() => Promise<void>)[] = []
   #server: ByteServer | null = null
-  #stopTimeoutMs = stopTimeoutMs
   #isStopping = false
 
-  constructor(log: ServerLog) {
+  constructor(log: ServerLog, settings: ServeSettings) {
     this.#log = log
+    this.#settings = settings
+    const ignored = outlivesHangup(settings) ? 'SIGHUP' : null
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-      process.on(signal, () => void this.#stop(signal, { signal }))
+      process.on(signal, () => signal === ignored || void this.#stop(signal, { signal }))
     }
   }
 
-  runs(server: ByteServer, { electionTimeoutMs, stopAfterRemovalMs }: ServeSettings): void {
+  /** Adds work that ends before the server closes. It must limit its own time. */
+  readonly beforeStop = (drain: () => Promise<void>): void => {
+    this.#drains.push(drain)
+  }
+
+  runs(server: ByteServer): void {
+    const { stopAfterRemovalMs } = this.#settings
     this.#server = server
-    this.#stopTimeoutMs = stopTimeoutMs + 2 * electionTimeoutMs
     server.on('error', (error) => this.failed(error))
     server.on('removed', () => {
       if (stopAfterRemovalMs === undefined) return
@@ -46,9 +56,11 @@ export class Shutdown {
     if (this.#isStopping) process.exit(0)
     this.#isStopping = true
     this.#log.write('info', 'stopping', `stopping after ${cause}`, fields)
+    if (this.#server !== null) await Promise.all(this.#drains.map((drain) => drain()))
+    const timeoutMs = stopTimeoutMs + 2 * this.#settings.electionTimeoutMs
     setTimeout(() => {
-      this.failed(new Error(`the disk has not answered for ${this.#stopTimeoutMs / 1000} s`))
-    }, this.#stopTimeoutMs)
+      this.failed(new Error(`the disk has not answered for ${timeoutMs / 1000} s`))
+    }, timeoutMs)
     // A server that is still being opened is closed as soon as it is open.
     if (this.#server !== null) await this.#close()
   }
@@ -57,4 +69,15 @@ export class Shutdown {
     await this.#server?.close()
     process.exit(0)
   }
+}
+
+/**
+ * Whether SIGHUP is ignored. `nohup` asks for that, but Node.js resets the request at its start.
+ * The other effect of `nohup` remains: the output goes to no terminal. A `kontiki serve` whose log
+ * goes to another program, such as systemd, can be stopped with SIGHUP.
+ */
+function outlivesHangup({ etcd }: ServeSettings): boolean {
+  if (isatty(1) || isatty(2)) return false
+  const output = fstatSync(2)
+  return etcd !== undefined || !(output.isFIFO() || output.isSocket())
 }
