@@ -20,6 +20,8 @@ export interface FileFlag {
 const sections: ReadonlyMap<string, string> = new Map([
   ['client-transport-security', ''],
   ['peer-transport-security', 'peer-'],
+  ['discovery-config', 'discovery-'],
+  ['discovery-client', 'discovery-'],
 ])
 
 /** Names in these sections that differ from their flags. */
@@ -29,6 +31,9 @@ const flagOfKey: ReadonlyMap<string, string> = new Map([
   ['peer-allowed-cn', 'peer-cert-allowed-cn'],
   ['peer-allowed-hostname', 'peer-cert-allowed-hostname'],
 ])
+
+/** In the file, a number for one of these counts nanoseconds. */
+const durations = /(notify|keepalive)-interval$|-check-time$/
 
 /** Returns the flags in a file. As in etcd, the first document counts, and the last equal name. */
 export function readEtcdFile(path: string): FileFlag[] {
@@ -48,11 +53,12 @@ export function readEtcdFile(path: string): FileFlag[] {
     if (problem !== null) throw new Error(`${place}: ${name} is invalid. ${problem}`)
     return [{ name: flagOfKey.get(name) ?? name, value, place, isMap: given instanceof Map }]
   }
-  return [...content].flatMap(([key, value]) => {
-    const prefix = sections.get(key)
-    if (prefix === undefined || !(value instanceof Map)) return flagOf([key], `${key}`, value)
-    return [...value].flatMap(([inner, one]) => flagOf([key, inner], `${prefix}${inner}`, one))
-  })
+  const flagsOf = (keys: string[], name: string, given: unknown): FileFlag[] => {
+    const prefix = keys.length === 0 ? '' : sections.get(name)
+    if (prefix === undefined || !(given instanceof Map)) return flagOf(keys, name, given)
+    return [...given].flatMap(([key, one]) => flagsOf([...keys, key], `${prefix}${key}`, one))
+  }
+  return flagsOf([], '', content)
 }
 
 function load(path: string, lineCounter: LineCounter) {
@@ -79,7 +85,7 @@ function textOf(
   file: ReadonlyMap<unknown, unknown>,
 ): string {
   const text = `${value}`
-  if (typeof value === 'number' && name.endsWith('progress-notify-interval')) return `${text}ns`
+  if (typeof value === 'number' && durations.test(name)) return `${text}ns`
   if (typeof value === 'string' || written === undefined) return text
   if (name === 'data-dir') return existsSync(text) ? text : written
   if (name !== 'name') return text

@@ -11,6 +11,7 @@ const generalRows = {
     'where clients connect, also unix://PATH',
     'http://localhost:2379',
   ],
+  'listen-client-http-urls': ['URL,...', 'serve HTTP only here, and only gRPC at the URLs above'],
   'advertise-client-urls': ['URL,...', 'how clients reach this server (the same)'],
   'listen-peer-urls': ['URL', 'where the other servers connect', 'http://localhost:2380'],
   'initial-advertise-peer-urls': [
@@ -24,7 +25,10 @@ const generalRows = {
   'max-learners': ['NUMBER', 'the largest number of learners', '1'],
   'heartbeat-interval': ['MS', 'interval between heartbeats of the leader', '100'],
   'election-timeout': ['MS', 'time without a leader until an election', '1000'],
-  'auto-compaction-retention': ['TIME', 'how long the history is kept; 0 keeps all', '5m'],
+  'auto-compaction-retention': [
+    'TIME',
+    'how long the history is kept; 0 keeps all (until the quota needs the room)',
+  ],
   'auto-compaction-mode': [
     'MODE',
     'periodic, or revision if the retention counts those',
@@ -42,11 +46,17 @@ const generalRows = {
   ],
   'clients-max': ['NUMBER', 'connections of clients; not a flag of etcd (4096)'],
   'clients-per-address': ['NUMBER', 'those from one address; not a flag of etcd (three quarters)'],
+  'grpc-keepalive-interval': ['TIME', 'ping a client that is silent for so long; 0 never', '2m'],
+  'enable-grpc-gateway': ['', 'serve the API as JSON over HTTP too', 'true'],
+  'host-whitelist': ['HOST,...', 'the hosts that requests over HTTP without TLS may name', '*'],
+  cors: ['ORIGIN,...', 'the web pages that may read health and metrics', '*'],
   'listen-metrics-urls': ['URL,...', 'further addresses for metrics and health checks'],
   'watch-progress-notify-interval': ['TIME', 'how often idle watches report their progress', '10m'],
   'auth-token-ttl': ['SECONDS', 'how long an unused token stays valid', '300'],
+  'auth-token': ['TYPE', 'simple, or jwt,OPTIONS of which only ttl has an effect', 'simple'],
   'bcrypt-cost': ['NUMBER', 'store new passwords with bcrypt, as etcd does (scrypt)'],
   'log-format': ['FORMAT', 'console or json', 'console'],
+  'log-outputs': ['TARGET,...', 'stderr, stdout or files, which are not rotated', 'stderr'],
   'log-level': ['LEVEL', 'info, warn or error; other levels are the nearest of these', 'info'],
 } as const
 
@@ -93,37 +103,41 @@ const peerTlsFlags: Readonly<Record<string, Row>> = {
 export const unsupported: Readonly<Record<string, string>> = {
   'force-new-cluster': 'is not supported; see kontiki recover --help',
   proxy: 'is not supported',
-  discovery: 'is not supported; list the servers in --initial-cluster',
-  'discovery-srv': 'is not supported; list the servers in --initial-cluster',
-  'discovery-token': 'is not supported; list the servers in --initial-cluster',
 }
+
+/** Flags that find the other members. They are refused at a first start, and ignored later. */
+export const discoveryFlags: readonly string[] = words(`
+  discovery discovery-srv discovery-token discovery-endpoints
+`)
 
 /** Flags without an effect, because the purpose does not exist here or is always fulfilled. */
 const withoutEffect = words(`
   wal-dir snapshot-count max-snapshots max-wals backend-bbolt-freelist-type
-  backend-batch-interval backend-batch-limit
-  grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout raft-read-timeout
-  raft-write-timeout listen-client-http-urls initial-cluster-token discovery-fallback
-  discovery-proxy discovery-srv-name discovery-endpoints discovery-dial-timeout
-  discovery-request-timeout discovery-keepalive-time discovery-keepalive-timeout
-  v2-deprecation self-signed-cert-validity client-cert-file client-key-file cors
-  host-whitelist auth-token metrics logger log-outputs
+  backend-batch-interval backend-batch-limit grpc-keepalive-min-time grpc-keepalive-timeout
+  raft-read-timeout raft-write-timeout initial-cluster-token discovery-fallback
+  discovery-proxy discovery-srv-name discovery-dial-timeout discovery-request-timeout
+  discovery-keepalive-time discovery-keepalive-timeout discovery-cert discovery-key
+  discovery-cacert discovery-user discovery-password
+  v2-deprecation self-signed-cert-validity client-cert-file client-key-file metrics logger
   log-package-levels log-rotation-config-json distributed-tracing-address
   distributed-tracing-service-name distributed-tracing-instance-id
   distributed-tracing-sampling-rate proxy-failure-wait proxy-refresh-interval proxy-dial-timeout
   proxy-write-timeout proxy-read-timeout corrupt-check-time compact-hash-check-time enable-v2v3
   compaction-batch-limit compaction-sleep-interval downgrade-check-time warning-apply-duration
   warning-unary-request-duration bootstrap-defrag-threshold-megabytes
-  snapshot-catchup-entries feature-gates peer-local-addr
+  snapshot-catchup-entries feature-gates peer-local-addr wait-cluster-ready-timeout
 `)
 
 /** Further flags that need no value. Like all programs in Go, etcd takes one only after `=`. */
 const otherSwitches = words(`
-  help h initial-election-tick-advance socket-reuse-port socket-reuse-address enable-grpc-gateway
+  help h initial-election-tick-advance socket-reuse-port socket-reuse-address
   pre-vote enable-v2 enable-pprof enable-log-rotation debug initial-corrupt-check
   enable-lease-checkpoint enable-lease-checkpoint-persist compact-hash-check-enabled
   memory-mlock txn-mode-write-with-shared-buffer
   stop-grpc-service-on-defrag enable-distributed-tracing set-member-localaddr unsafe-no-fsync
+  discovery-insecure-transport discovery-insecure-skip-tls-verify next-cluster-version-compatible
+  cluster-active-size cluster-remove-delay cluster-sync-interval config force max-result-buffer
+  max-retry-attempts peer-heartbeat-interval peer-election-timeout retry-interval snapshot v vv
   force-new-cluster
 `)
 
@@ -141,6 +155,7 @@ const rows = new Map(Object.entries({ ...withEffect, ...programFlags }))
 export const knownFlags: ReadonlySet<string> = new Set([
   ...rows.keys(),
   ...Object.keys(unsupported),
+  ...discoveryFlags,
   ...withoutEffect,
   ...otherSwitches,
 ])
@@ -150,7 +165,7 @@ export function isKnown(name: string): boolean {
 }
 
 export function hasEffect(name: string): boolean {
-  return name in withEffect
+  return Object.hasOwn(withEffect, name)
 }
 
 export function isSwitch(name: string): boolean {

@@ -5,12 +5,12 @@
  */
 import { parseSwitch, unquoted } from 'kontiki/internal/base/quantities.js'
 import { userPath } from 'kontiki/internal/disk'
-import { complain, reasonFor } from '../cli/errors.ts'
+import { complain, reasonFor, systemReason } from '../cli/errors.ts'
 import { etcdVersion } from '../etcd/index.ts'
 import { version } from '../kontiki.ts'
-import { ServerLog } from '../service/log.ts'
+import { logTo, ServerLog } from '../service/log.ts'
 import { generalFlags, help, isKnown, isSwitch } from './flag-table.ts'
-import { addressOf, settingsFrom, warnings } from './settings.ts'
+import { addressOf, logOutputsFrom, settingsFrom, warnings } from './settings.ts'
 import { startMember } from './start.ts'
 import { isOn, listOf } from './tls.ts'
 
@@ -26,7 +26,6 @@ export async function main(args: readonly string[]): Promise<void> {
   process.on('uncaughtException', fail)
   try {
     const flags = flagsFrom(args, process.env)
-    // Images set ETCD_VERSION to a version, which is no request to print it.
     if (parseSwitch(flags.get('version') ?? '') === true) {
       process.stdout.write(`etcd Version: ${etcdVersion}\nKontiki Version: ${version()}\n`)
     } else if (isOn(flags, 'help') || isOn(flags, 'h')) {
@@ -59,6 +58,11 @@ async function startFromFile(path: string): Promise<void> {
 
 async function start(flags: ReadonlyMap<string, string>): Promise<void> {
   const settings = settingsFrom(flags)
+  try {
+    logTo(logOutputsFrom(flags))
+  } catch (error) {
+    throw new Error(`--log-outputs has a file that cannot be written: ${systemReason(error)}`)
+  }
   const log = new ServerLog(settings.logFormat, settings.id, settings.logLevel)
   for (const line of warnings(flags)) log.write('warn', 'flags', line)
   const [url] = listOf(flags.get('initial-advertise-peer-urls') ?? '')
@@ -88,6 +92,7 @@ function parse(args: readonly string[]): Map<string, string> {
   const flags = new Map<string, string>()
   for (let at = 0; at < args.length; at++) {
     const arg = args[at] as string
+    if (arg === '--' && at === args.length - 1) break
     const match = /^--?([a-z][\w-]*)(?:=(.*))?$/s.exec(arg)
     if (match === null) throw new UsageError(`'${arg}' is not a flag`)
     const name = presentName(match[1] as string)
@@ -103,9 +108,9 @@ function parse(args: readonly string[]): Map<string, string> {
   return flags
 }
 
-/** Many flags lost this beginning in version 3.6 of etcd. */
+/** Many flags lost their beginning in version 3.6 of etcd, and one got an ending in 3.4. */
 function presentName(name: string): string {
-  return name.replace(/^experimental-/, '')
+  return name.replace(/^experimental-/, '').replace(/^log-output$/, 'log-outputs')
 }
 
 /** Returns the flags in the environment. Those of other programs also begin with `ETCD_`. */
@@ -114,7 +119,8 @@ function variables(environment: NodeJS.ProcessEnv): Map<string, string> {
   for (const [variable, value] of Object.entries(environment)) {
     if (!variable.startsWith('ETCD_') || value === undefined || value === '') continue
     const name = presentName(variable.slice('ETCD_'.length).toLowerCase().replaceAll('_', '-'))
-    if (isKnown(name)) flags.set(name, value)
+    // Images set ETCD_VERSION, which is no request to print the version.
+    if (isKnown(name) && !['version', 'help', 'h'].includes(name)) flags.set(name, value)
   }
   return flags
 }

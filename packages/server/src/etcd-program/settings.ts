@@ -9,10 +9,19 @@ import {
   parseWholeNumber,
 } from 'kontiki/internal/base/quantities.js'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
+import { formatAddress } from 'kontiki/internal/transport'
 import { bcryptCosts, type EtcdOptions } from '../etcd/index.ts'
 import type { LogLevel } from '../service/log.ts'
+import { bindable, isPublic } from '../service/ports.ts'
 import type { ServeSettings } from '../service/settings.ts'
-import { flagValue, type GeneralFlag, hasEffect, isSwitch, unsupported } from './flag-table.ts'
+import {
+  discoveryFlags,
+  flagValue,
+  type GeneralFlag,
+  hasEffect,
+  isSwitch,
+  unsupported,
+} from './flag-table.ts'
 import { isEncrypted, isOff, isOn, listOf, tlsFrom, tlsWarnings } from './tls.ts'
 
 /** A larger request does not fit into a message between the servers. */
@@ -29,10 +38,18 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
     lines.push(`without an effect: ${ignored.map((name) => `--${name}`).join(', ')}`)
   }
   for (const side of ['client', 'peer'] as const) {
-    lines.push(...tlsWarnings(flags, side, listOf(flagValue(flags, `listen-${side}-urls`))))
+    const forHttp = side === 'client' ? listOf(flags.get('listen-client-http-urls')) : []
+    const urls = new Set([...listOf(flagValue(flags, `listen-${side}-urls`)), ...forHttp])
+    lines.push(...tlsWarnings(flags, side, [...urls]))
   }
-  if (listOf(flags.get('listen-peer-urls') ?? '').length > 1) {
-    lines.push('the other servers can connect only to the URL in --initial-advertise-peer-urls')
+  if (new Set(listOf(flags.get('listen-peer-urls'))).size > 1) {
+    lines.push('the other servers can connect only to one of --listen-peer-urls')
+  }
+  if (/^jwt/i.test(flagValue(flags, 'auth-token'))) {
+    lines.push('tokens are no JWTs, despite --auth-token; they expire when unused for its ttl')
+  }
+  if (!isDeepStrictEqual(logOutputsFrom(flags), askedLogOutputs(flags))) {
+    lines.push('files are not rotated, so their log goes to standard error')
   }
   if ((parseSize(flags.get('max-request-bytes') ?? '') ?? 0) > largestRequestBytes) {
     lines.push(`requests have at most ${largestRequestBytes} bytes, despite --max-request-bytes`)
@@ -40,30 +57,40 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
   return lines
 }
 
+/** Returns where the log goes. A file that etcd would rotate could fill the disk. */
+export function logOutputsFrom(flags: ReadonlyMap<string, string>): string[] {
+  const asked = askedLogOutputs(flags)
+  if (!isOn(flags, 'enable-log-rotation')) return asked
+  return [...new Set(asked.map((one) => (one === 'stdout' ? one : 'stderr')))]
+}
+
+function askedLogOutputs(flags: ReadonlyMap<string, string>): string[] {
+  const asked = listOf(flagValue(flags, 'log-outputs'))
+  const plain = (one: string): string => /^(?:\/dev\/)?(std(?:out|err))$/.exec(one)?.[1] ?? one
+  const isUsual = (one: string): boolean => one === 'default' || one === 'systemd/journal'
+  return [...new Set(asked.map((one) => (isUsual(one) ? 'stderr' : plain(one))))]
+}
+
 export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings {
   const given = (name: GeneralFlag): string => flagValue(flags, name)
   checkSwitches(flags)
-  const addresses = (name: GeneralFlag): string[] => {
-    const isTcp = (url: string): boolean => name !== 'listen-client-urls' || socketOf(url) === null
-    return listOf(given(name))
-      .filter(isTcp)
-      .map((url) => addressOf(name, url))
-  }
+  const addresses = (name: GeneralFlag) => listOf(given(name)).map((url) => addressOf(name, url))
   const id = given('name')
   const dataDir = given('data-dir') || `${id}.etcd`
   if (existsSync(join(dataDir, 'member'))) {
     throw new Error(`${dataDir} has data of etcd itself; give its snapshot to kontiki restore`)
+  }
+  const discovery = discoveryFlags.find((name) => isOn(flags, name))
+  if (discovery !== undefined && !hasData(dataDir)) {
+    throw new Error(`--${discovery} is not supported; list the servers in --initial-cluster`)
   }
   const state = given('initial-cluster-state')
   if (state !== 'new' && state !== 'existing') {
     throw new Error(`--initial-cluster-state must be new or existing; it is '${state}'`)
   }
   const [ownAddress = ''] = addresses('initial-advertise-peer-urls')
-  const peerAddresses = addresses('listen-peer-urls')
-  const listen = peerAddresses.find((one) => one === ownAddress) ?? peerAddresses[0] ?? ''
-  if (listen !== ownAddress && peerAddresses.length > 1) {
-    throw new Error('--listen-peer-urls must be one URL; http://0.0.0.0:2380 listens everywhere')
-  }
+  const listen = peerListeningAddress(addresses('listen-peer-urls'), ownAddress)
+  const clients = placesOf('listen-client-urls', given).filter((one) => typeof one !== 'string')
   const electionTimeoutMs = timeoutOf('election-timeout', given('election-timeout'), 1)
   const heartbeatMs = timeoutOf('heartbeat-interval', given('heartbeat-interval'), 1)
   if (electionTimeoutMs < 5 * heartbeatMs) {
@@ -73,14 +100,14 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
     id,
     servers: serversFrom(given('initial-cluster'), id, ownAddress),
     dataDir,
-    listen: listeningAddress(listen),
+    listen,
     // As in etcd, URLs with http:// ask for that.
     insecure: true,
-    etcdListen: addresses('listen-client-urls').map(listeningAddress).join(','),
+    etcdListen: clients.map(({ host, port }) => formatAddress(host, port)).join(','),
     tls: peerTlsFrom(flags, given),
-    etcd: { ...optionsFrom(given, addresses), ...clientTlsFrom(flags, given) },
+    etcd: { ...optionsFrom(given), ...httpFrom(given), ...clientTlsFrom(flags, given) },
     ...loginsFrom(given),
-    ...placesFrom(given),
+    ...slotsFrom(given),
     logFormat: given('log-format') === 'json' ? 'json' : 'text',
     logLevel: logLevelOf(given('log-level')),
     // With data, these have no effect.
@@ -88,6 +115,21 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
     electionTimeoutMs,
     heartbeatMs,
   }
+}
+
+function hasData(dataDir: string): boolean {
+  return ['etcd-member.json', 'cluster.json', 'member'].some((one) =>
+    existsSync(join(dataDir, one)),
+  )
+}
+
+/** Selects one address: the advertised one, or else the only one that other machines reach. */
+function peerListeningAddress(addresses: readonly string[], advertised: string): string {
+  const all = [...new Set(addresses.map(listeningAddress))]
+  if (all.includes(listeningAddress(advertised))) return listeningAddress(advertised)
+  const [only, ...others] = all.length === 1 ? all : all.filter(isPublic)
+  if (only !== undefined && others.length === 0) return only
+  throw new Error('--listen-peer-urls must be one URL; http://0.0.0.0:2380 listens everywhere')
 }
 
 /** Rejects unsupported flags, and a switch with an effect that is neither on nor off. */
@@ -118,19 +160,19 @@ function clientTlsFrom(
   flags: ReadonlyMap<string, string>,
   given: (name: GeneralFlag) => string,
 ): EtcdOptions {
-  const urls = [...listOf(given('listen-client-urls')), ...listOf(given('listen-metrics-urls'))]
-  const placeOf = (url: string): HostAndPort | string => {
-    return socketOf(url) ?? partsOf(listeningAddress(addressOf('listen-client-urls', url)))
-  }
-  const unencrypted = urls.filter((url) => !isEncrypted(url)).map(placeOf)
+  const names = ['listen-client-urls', 'listen-client-http-urls', 'listen-metrics-urls'] as const
+  const urls = names.flatMap((name) => listOf(given(name)))
+  const unencrypted = urls.filter((url) => !isEncrypted(url)).map((url) => placeOf(names[0], url))
   const both = urls.find((url) => {
-    return isEncrypted(url) && unencrypted.some((one) => isDeepStrictEqual(one, placeOf(url)))
+    return (
+      isEncrypted(url) && unencrypted.some((one) => isDeepStrictEqual(one, placeOf(names[0], url)))
+    )
   })
   if (both !== undefined) throw new Error(`${both} is also listed without TLS; use two ports`)
   return { clientTls: tlsFrom(flags, 'client', urls), unencrypted }
 }
 
-function placesFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings> {
+function slotsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings> {
   const [all, perAddress] = [given('clients-max'), given('clients-per-address')]
   return {
     ...(all && { clientsMax: numberOf('clients-max', all) }),
@@ -139,7 +181,17 @@ function placesFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings
 }
 
 function loginsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings> {
-  const authTokenTtl = timeoutOf('auth-token-ttl', given('auth-token-ttl'), 1000)
+  const [type = '', ...options] = listOf(given('auth-token'))
+  if (!/^(simple|jwt)$/i.test(type)) {
+    throw new Error(`--auth-token must begin with simple or jwt; it has '${type}'`)
+  }
+  const ttl = /^jwt$/i.test(type) ? options.find((one) => one.startsWith('ttl=')) : undefined
+  // As in etcd, 0 selects the default.
+  const seconds = given('auth-token-ttl').replace(/^0$/, flagValue(new Map(), 'auth-token-ttl'))
+  const authTokenTtl =
+    ttl === undefined
+      ? timeoutOf('auth-token-ttl', seconds, 1000)
+      : timeoutOf('auth-token', ttl.slice('ttl='.length), 1000)
   if (given('bcrypt-cost') === '') return { authTokenTtl }
   const bcryptCost = numberOf('bcrypt-cost', given('bcrypt-cost'))
   const { min, max } = bcryptCosts
@@ -147,17 +199,28 @@ function loginsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings
   throw new Error(`--bcrypt-cost must be from ${min} to ${max}; it is ${bcryptCost}`)
 }
 
-function optionsFrom(
-  given: (name: GeneralFlag) => string,
-  addresses: (name: GeneralFlag) => string[],
-): EtcdOptions {
+function httpFrom(given: (name: GeneralFlag) => string): EtcdOptions {
+  const httpOnly = placesOf('listen-client-http-urls', given)
+  const ofGrpc = placesOf('listen-client-urls', given)
+  if (httpOnly.some((place) => ofGrpc.some((one) => isDeepStrictEqual(one, place)))) {
+    throw new Error('--listen-client-http-urls must not have a URL of --listen-client-urls')
+  }
+  return {
+    httpOnly,
+    metrics: placesOf('listen-metrics-urls', given),
+    hasGateway: !isOff(given('enable-grpc-gateway')),
+    allowed: { hosts: listOf(given('host-whitelist')), origins: listOf(given('cors')) },
+  }
+}
+
+function optionsFrom(given: (name: GeneralFlag) => string): EtcdOptions {
   const quota = given('quota-backend-bytes')
   const hasCallsMax = !['', '0', `${noStreamsMax}`].includes(given('max-concurrent-streams'))
   const numberFrom = (name: GeneralFlag): number => numberOf(name, given(name))
   return {
-    clientUrls: listOf(given('advertise-client-urls') || given('listen-client-urls')),
-    sockets: listOf(given('listen-client-urls')).flatMap((url) => socketOf(url) ?? []),
-    metrics: addresses('listen-metrics-urls').map((address) => partsOf(listeningAddress(address))),
+    clientUrls: [...new Set(listOf(given('advertise-client-urls') || given('listen-client-urls')))],
+    sockets: placesOf('listen-client-urls', given).filter((one) => typeof one === 'string'),
+    silentMs: durationOf('grpc-keepalive-interval', given('grpc-keepalive-interval')) || Infinity,
     ...historyOf(given('auto-compaction-mode'), given('auto-compaction-retention')),
     ...(['', '0'].includes(quota) ? {} : { quotaBytes: bytesOf('quota-backend-bytes', quota) }),
     progressMs: durationOf(
@@ -170,7 +233,7 @@ function optionsFrom(
     ),
     checksChanges: !isOff(given('strict-reconfig-check')),
     ...(hasCallsMax && { callsMax: Math.min(numberFrom('max-concurrent-streams'), noStreamsMax) }),
-    learnersMax: numberFrom('max-learners'),
+    learnersMax: given('max-learners') === '0' ? 0 : numberFrom('max-learners'),
     operationsMax: numberFrom('max-txn-ops'),
   }
 }
@@ -192,12 +255,27 @@ function serversFrom(cluster: string, id: string, ownAddress: string): string {
   return [...servers].map(([name, address]) => `${name}=${address}`).join(',')
 }
 
+/** Returns the addresses and Unix sockets of a flag, each of them once. */
+function placesOf(
+  name: GeneralFlag,
+  given: (name: GeneralFlag) => string,
+): (HostAndPort | string)[] {
+  const places = listOf(given(name)).map((url) => placeOf(name, url))
+  return places.filter(
+    (place, at) => places.findIndex((one) => isDeepStrictEqual(one, place)) === at,
+  )
+}
+
+function placeOf(flag: GeneralFlag, url: string): HostAndPort | string {
+  return socketOf(url) ?? partsOf(listeningAddress(addressOf(flag, url)))
+}
+
 /** The longest path of a Unix socket on all systems. Node.js would truncate a longer one. */
 const socketPathBytesMax = 103
 
 /** Returns the path in the URL of a Unix socket; null for another URL. */
 function socketOf(url: string): string | null {
-  const path = /^unixs?:\/\/(.+)$/.exec(url)?.[1] ?? null
+  const path = /^unixs?:(?:\/\/)?(.+)$/.exec(url)?.[1] ?? null
   if (path === null || Buffer.byteLength(path) <= socketPathBytesMax) return path
   throw new Error(`the path of a socket must have at most ${socketPathBytesMax} bytes: ${url}`)
 }
@@ -209,9 +287,12 @@ export function addressOf(flag: string, url: string): string {
   throw new Error(`--${flag} must have URLs such as http://10.0.0.1:2380; one is '${url}'`)
 }
 
-/** Clients of etcd expect IPv4 at `localhost`, and Node may select IPv6. */
+/**
+ * Clients of etcd expect IPv4 at `localhost`, and Node may select IPv6. In etcd, `0.0.0.0` has the
+ * addresses of IPv6 too.
+ */
 function listeningAddress(address: string): string {
-  return address.replace(/^localhost:/, '127.0.0.1:')
+  return bindable(address.replace(/^localhost:/, '127.0.0.1:').replace(/^0\.0\.0\.0:/, '[::]:'))
 }
 
 function partsOf(address: string): HostAndPort {
@@ -244,6 +325,8 @@ function historyOf(mode: string, text: string): EtcdOptions {
   if (!['', 'periodic', 'revision'].includes(mode)) {
     throw new Error(`--auto-compaction-mode must be periodic or revision; it is '${mode}'`)
   }
+  // Unlike Infinity, a finite time lets a store that is short of space compact.
+  if (text === '') return { historyMs: Number.MAX_SAFE_INTEGER }
   if (mode === 'revision' && (parseWholeNumber(text) ?? 0) > 0) {
     return { historyRevisions: numberOf('auto-compaction-retention', text) }
   }

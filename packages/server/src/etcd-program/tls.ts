@@ -152,7 +152,10 @@ function checksOf(flags: Flags, side: TlsSide): Rules {
     if (names.length > 0 && !names.includes(certificate.subject?.CN as string)) {
       return `has no name of --${sides[side].names}`
     }
-    if (hosts.length > 0 && !hosts.some((host) => isFor(host, new X509Certificate(certificate.raw)))) {
+    if (
+      hosts.length > 0 &&
+      !hosts.some((host) => isFor(host, new X509Certificate(certificate.raw)))
+    ) {
       return `has no host of --${sides[side].hosts}`
     }
     return path === '' ? null : revocationOf(certificate, path)

@@ -4,7 +4,8 @@ import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { flagsFrom, flagsInFile } from '../../src/etcd-program/flags.ts'
-import { settingsFrom, warnings } from '../../src/etcd-program/settings.ts'
+import { logOutputsFrom, settingsFrom, warnings } from '../../src/etcd-program/settings.ts'
+import { bindable } from '../../src/service/ports.ts'
 
 const settingsOf = (text: string, environment: Record<string, string> = {}) =>
   settingsFrom(flagsFrom(text === '' ? [] : text.split(' '), environment))
@@ -16,7 +17,11 @@ test('without flags, a server has the names and ports of etcd', () => {
     dataDir: 'default.etcd',
     listen: '127.0.0.1:2380',
     etcdListen: '127.0.0.1:2379',
-    etcd: { clientUrls: ['http://localhost:2379'], metrics: [] },
+    etcd: {
+      clientUrls: ['http://localhost:2379'],
+      metrics: [],
+      historyMs: Number.MAX_SAFE_INTEGER,
+    },
     bootstrap: true,
     electionTimeoutMs: 1000,
     heartbeatMs: 100,
@@ -35,7 +40,7 @@ test('a cluster is described by flags, with one or two dashes', () => {
     id: 'b',
     servers: 'a=10.0.0.1:2380,b=10.0.0.2:2380',
     dataDir: '/data',
-    listen: '0.0.0.0:2380',
+    listen: bindable('[::]:2380'),
     etcdListen: '10.0.0.2:2379,127.0.0.1:2379',
     join: true,
   })
@@ -115,6 +120,25 @@ test('a number without a unit has that of etcd', () => {
   expect([heartbeatMs, authTokenTtl, etcd?.historyMs]).toEqual([20, 20_000, 72_000_000])
 })
 
+test.each([
+  ['--listen-client-urls http://localhost:1,http://127.0.0.1:1/', { etcdListen: '127.0.0.1:1' }],
+  ['--listen-client-urls unix:/a,unix:///a', { etcdListen: '', etcd: { sockets: ['/a'] } }],
+  ['--listen-peer-urls http://a:1,http://a:1 --', { listen: 'a:1' }],
+  ['--listen-peer-urls http://127.0.0.1:1,http://10.0.0.1:1', { listen: '10.0.0.1:1' }],
+  ['--auth-token-ttl 0 --max-learners 0', { authTokenTtl: 300_000, etcd: { learnersMax: 0 } }],
+  ['--auth-token jwt,sign-method=RS256,ttl=10s', { authTokenTtl: 10_000 }],
+  ['--grpc-keepalive-interval 30s', { etcd: { silentMs: 30_000 } }],
+  ['--discovery-insecure-transport --discovery-user a -vv --name b', { id: 'b' }],
+])('%s is read as in etcd', (flags, expected) => {
+  expect(settingsOf(flags)).toMatchObject(expected)
+})
+
+test('a log that etcd would rotate goes to standard error, with a warning', () => {
+  const flags = flagsFrom(['--log-outputs=a.log,/dev/stdout', '--enable-log-rotation'], {})
+  expect(logOutputsFrom(flags)).toEqual(['stderr', 'stdout'])
+  expect(warnings(flags).join()).toContain('files are not rotated')
+})
+
 describe('an error names the flag', () => {
   test.each([
     ['--nmae a', 'unknown flag --nmae'],
@@ -122,6 +146,9 @@ describe('an error names the flag', () => {
     ['--auto-tls=maybe', '--auto-tls must be true or false'],
     ['--heartbeat-interval 0.5', '--heartbeat-interval must be a whole number'],
     ['--quota-backend-bytes 1,5G', '--quota-backend-bytes must be a size'],
+    ['--discovery-endpoints http://a:1', '--discovery-endpoints is not supported'],
+    ['--listen-client-http-urls http://127.0.0.1:2379', 'must not have a URL of --listen-client'],
+    ['--auth-token none', '--auth-token must begin with simple or jwt'],
     ['--name', '--name needs a value'],
     ['start', "'start' is not a flag"],
     ['--listen-client-urls https://a:1', 'https://a:1 needs --cert-file and --key-file, or'],
@@ -158,6 +185,7 @@ describe('a configuration file', () => {
       'election-timeout: 2000',
       'experimental-watch-progress-notify-interval: 5000000000',
       'colour: [red]',
+      'force-new-cluster: no',
       'client-transport-security:',
       '  auto-tls: false',
     )
@@ -187,6 +215,8 @@ describe('a configuration file', () => {
       'listen-peer-urls: https://a:1\npeer-transport-security: { allowed-cn: [a] }',
       /^--peer-cert-allowed-cn needs --peer-trusted-ca-file/,
     ],
+    ['discovery-config: { token: a }', /^--discovery-token is not supported/],
+    ['discovery-config: { client: { endpoints: [a] } }', /^--discovery-endpoints is not/],
     ['name: [a', /^cannot read --config-file .* line 1, column \d+$/],
     ['name: { a: 1 }', /etcd.yml:1: name must be a single value/],
     ['ETCD_NAME=a', /must have lines such as/],
