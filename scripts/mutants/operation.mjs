@@ -67,7 +67,7 @@ const activation = [
   {
     name: 'features-not-restored',
     file: defined,
-    replace: '    this.features.restore(active)\n',
+    replace: '    this.features.restore(features)\n',
     by: '',
     bug: 'a server that starts from a snapshot has no active features',
     tests: deploys,

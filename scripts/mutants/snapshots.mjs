@@ -272,8 +272,8 @@ export const mutantsOfSnapshots = [
   {
     name: 'state-machine-left-behind',
     file: 'packages/kontiki/src/replica/snapshots.ts',
-    replace: '    this.#parts.source.restore(this.#chunks.takeReceived(), restore)\n',
-    by: '    this.#chunks.takeReceived()\n',
+    replace: 'this.#parts.source.restore({ [Symbol.iterator]: () => chunks }, snapshot) ?? []',
+    by: '[]',
     bug: 'a snapshot is installed in the log but not in the state machine (etcd 13766)',
   },
   {

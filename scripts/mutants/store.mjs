@@ -331,7 +331,7 @@ export const mutantsOfPrograms = [
   {
     name: 'shared-object-copied',
     file: 'packages/kontiki/src/library/state-tree.ts',
-    replace: '  seen.add(value)\n',
+    replace: '    this.#seen.add(value)\n',
     by: '',
     bug: 'an object in two Maps is restored as two objects: servers differ after a snapshot',
     overrides: ofPrograms,

@@ -5,8 +5,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { types } from 'node:util'
-import { bytesEqual } from '../base/bytes.ts'
 import { checkNames, OptionError } from '../base/options.ts'
+import { finish, type Steps } from '../base/steps.ts'
 import { defaultClientOptions, KontikiError } from '../client/index.ts'
 import {
   ActiveFeatures,
@@ -19,9 +19,10 @@ import {
   synchronous,
 } from '../state-machine/index.ts'
 import type { OperationSettings, ProposeSettings, QuerySettings } from './operations.ts'
-import { decodeGraph, encodeGraph } from './state-graph.ts'
+import { decodeGraph } from './state-graph.ts'
 import { StateHasher } from './state-hash.ts'
-import { decodeTree, encodeTree } from './state-tree.ts'
+import { openSnapshot, StateEncoding } from './state-snapshot.ts'
+import { decodeTree } from './state-tree.ts'
 import { knownOptions, quoted, warnOfIgnored } from './warnings.ts'
 
 /** Information about a command, the same on every server. */
@@ -79,8 +80,8 @@ export interface MachineDefinition<
   readonly queries: Queries
   /**
    * Returns the state in chunks, as {@link StateMachine.snapshot}. The default stores primitives,
-   * plain objects, arrays, Maps, Sets and Dates. Use this and `restore` for other values, and for
-   * more than a few megabytes.
+   * plain objects, arrays, Maps, Sets and Dates. Use this and `restore` for other values, and if
+   * commands must not wait while the state is encoded.
    */
   readonly snapshot?: (state: State) => Iterable<Uint8Array>
   /** Returns the state of a snapshot. */
@@ -304,18 +305,14 @@ type AnyFunction = (state: unknown, input: unknown, context: unknown) => unknown
 
 const json = jsonCodec()
 
-/**
- * The first chunk of a snapshot in format 2. A release without that format reads it as the active
- * features, and stops with `PROGRAM_OUTDATED`.
- */
-const graphMark = json.encode({ version: 1, names: ['snapshot format 2'] })
-
 class DefinedMachine<State> implements StateMachine<Call, Call, Reply> {
   readonly features: ActiveFeatures
   declare readonly digestState?: (isUnlimited?: boolean) => StateDigest | null
   readonly #definition: AnyDefinition<State>
   readonly #hasher: StateHasher | undefined
   #state: State
+  /** The default snapshot that still reads the state; null if there is none. */
+  #encoding: StateEncoding | null = null
 
   constructor(features: Features, definition: AnyDefinition<State>) {
     this.features = new ActiveFeatures(features)
@@ -329,7 +326,12 @@ class DefinedMachine<State> implements StateMachine<Call, Call, Reply> {
   }
 
   apply(call: Call, context: ApplyContext): Reply {
+    if (this.#encoding !== null) finish(this.#encoding.complete())
     return this.#execute('commands', call, context)
+  }
+
+  stepsBeforeApply(): Steps<void> | null {
+    return this.#encoding?.complete() ?? null
   }
 
   query(call: Call): Reply {
@@ -341,19 +343,30 @@ class DefinedMachine<State> implements StateMachine<Call, Call, Reply> {
     const active = json.encode(this.features.active)
     // The state must be read now, before further commands change it.
     if (snapshot !== undefined) return joined(active, begun(snapshot(this.#state)))
-    const tree = encodeTree(this.#state)
-    return tree === null ? [graphMark, active, ...encodeGraph(this.#state)] : [active, ...tree]
+    const encoding: StateEncoding =
+      this.#encoding ??
+      new StateEncoding(this.#state, () => {
+        if (this.#encoding === encoding) this.#encoding = null
+      })
+    this.#encoding = encoding
+    return begun(encoding.chunks(active))
   }
 
   restore(chunks: Iterable<Uint8Array>): void {
-    const iterator = chunks[Symbol.iterator]()
-    const first = iterator.next().value as Uint8Array
-    const isGraph = bytesEqual(first, graphMark)
-    const active = json.decode(isGraph ? iterator.next().value : first) as Features | null
-    this.features.restore(active)
-    const restore = isGraph ? decodeGraph : (this.#definition.restore ?? decodeTree)
-    const rest = { [Symbol.iterator]: () => iterator }
-    this.#state = restore(this.#hasher?.restoring(rest) ?? rest) as State
+    finish(this.restoreInSteps(chunks))
+  }
+
+  *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
+    const { isGraph, active, rest } = openSnapshot(chunks)
+    const features = json.decode(active) as Features | null
+    // Throws if the program is too old.
+    new ActiveFeatures(this.features.known).restore(features)
+    const { restore } = this.#definition
+    const read = this.#hasher?.restoring(rest) ?? rest
+    if (isGraph) this.#state = (yield* decodeGraph(read)) as State
+    else this.#state = restore === undefined ? ((yield* decodeTree(read)) as State) : restore(read)
+    this.#encoding = null
+    this.features.restore(features)
   }
 
   #execute(kind: 'commands' | 'queries', call: Call, context: object): Reply {

@@ -3,16 +3,23 @@
  * number. It preserves shared objects and cycles, and needs no recursion.
  * docs/internals/snapshots.md describes it.
  */
+import { Pace, type Steps } from '../base/steps.ts'
 import { SnapshotError } from '../state-machine/index.ts'
 import {
   constructors,
-  fill,
+  define,
   hasIdentity,
+  itemCountOf,
+  itemsOf,
   type ObjectKind,
-  type ObjectParts,
+  ObjectNumbers,
+  type ObjectShape,
   type Property,
-  partsOf,
+  propertyOf,
+  shapeOf,
+  snapshotStepWork,
   Unsupported,
+  workOf,
 } from './state-objects.ts'
 import { isJsonPrimitive } from './state-tree.ts'
 
@@ -23,45 +30,49 @@ type Token = null | boolean | number | string | readonly [type: string, detail?:
 const chunkLength = 64 * 1024
 
 /**
- * Returns the state in format 2. It is read while the chunks are read, and must not change
- * meanwhile. Throws a TypeError with the path of a value that cannot be restored.
+ * Returns the state in format 2, one chunk in each step. Throws a TypeError with the path of a
+ * value that cannot be restored.
  */
-export function* encodeGraph(state: unknown): Generator<Uint8Array> {
+export function* encodeGraph(state: unknown): Steps<Uint8Array[]> {
   const writer = new GraphWriter()
   writer.write(state, null, '')
   for (const found of writer.queue) {
-    const { prototype, items, properties, isExtensible } = found.parts
-    writer.write(prototype === undefined ? 0 : prototype, found, '__proto__')
-    writer.add(items.length)
-    for (let at = 0; at < items.length; at++) {
-      writer.write(items[at], found, at)
-      if (writer.isFull) yield writer.take()
+    const { shape } = found
+    writer.write(shape.prototype === undefined ? 0 : shape.prototype, found, '__proto__')
+    writer.add(itemCountOf(shape))
+    let position = 0
+    for (const item of itemsOf(shape)) {
+      writer.write(item, found, position++)
+      if (writer.isFull) yield writer.cut()
     }
-    writer.add(properties.length)
-    for (const [key, value, flags] of properties) {
+    writer.add(shape.propertyCount)
+    for (let at = 0; at < shape.propertyCount; at++) {
+      const [key, value, flags] = supported(propertyOf(shape, at), found.parent, found.step)
       writer.add(key)
       writer.write(value, found, key)
       writer.add(flags)
-      if (writer.isFull) yield writer.take()
+      if (writer.isFull) yield writer.cut()
     }
-    writer.add(isExtensible)
-    if (writer.isFull) yield writer.take()
+    writer.add(shape.isExtensible)
+    if (writer.isFull) yield writer.cut()
   }
-  yield writer.take()
+  writer.cut()
+  return writer.chunks
 }
 
 /** An object, and the place where it was found first. */
 interface Found {
-  readonly parts: ObjectParts
+  readonly shape: ObjectShape
   readonly parent: Found | null
   /** The key of a property, or the position of an item. */
   readonly step: string | number
 }
 
 class GraphWriter {
+  readonly chunks: Uint8Array[] = []
   /** All objects that were found so far, in the order of their numbers. */
   readonly queue: Found[] = []
-  readonly #numbers = new Map<unknown, number>()
+  readonly #numbers = new ObjectNumbers()
   #chunk: Token[] = []
   #length = 0
 
@@ -69,11 +80,10 @@ class GraphWriter {
     return this.#length >= chunkLength
   }
 
-  take(): Uint8Array {
-    const text = JSON.stringify(this.#chunk)
+  cut(): void {
+    this.chunks.push(new TextEncoder().encode(JSON.stringify(this.#chunk)))
     this.#chunk = []
     this.#length = 0
-    return new TextEncoder().encode(text)
   }
 
   add(token: Token): void {
@@ -91,17 +101,23 @@ class GraphWriter {
   #tokenOf(value: object | symbol, parent: Found | null, step: Found['step']): Token {
     const known = this.#numbers.get(value)
     if (known !== undefined) return ['same', known]
-    const parts = partsOf(value)
-    if (parts instanceof Unsupported) {
-      throw new TypeError(
-        `${pathOf(parent, step)} ${parts.problem}, which the default snapshot cannot restore: ` +
-          'keep only data in the state, or define snapshot and restore',
-      )
-    }
-    this.#numbers.set(value, this.queue.length)
-    this.queue.push({ parts, parent, step })
-    return [parts.kind]
+    const shape = supported(shapeOf(value), parent, step)
+    this.#numbers.add(value)
+    this.queue.push({ shape, parent, step })
+    return [shape.kind]
   }
+}
+
+function supported<Part>(
+  part: Part | Unsupported,
+  parent: Found | null,
+  step: Found['step'],
+): Part {
+  if (!(part instanceof Unsupported)) return part
+  throw new TypeError(
+    `${pathOf(parent, step)} ${part.problem}, which the default snapshot cannot restore: ` +
+      'keep only data in the state, or define snapshot and restore',
+  )
 }
 
 /** Of a longer path, an error shows both ends. */
@@ -110,30 +126,34 @@ const pathLengthMax = 400
 function pathOf(parent: Found | null, last: Found['step']): string {
   let path = ''
   for (let at = parent, step = last; at !== null; step = at.step, at = at.parent) {
-    path = stepText(at.parts, step) + path
+    path = stepText(at.shape, step) + path
   }
   const half = pathLengthMax / 2
   if (path.length > pathLengthMax) path = `${path.slice(0, half)}…${path.slice(-half)}`
   return `state${path}`
 }
 
-function stepText({ kind, items }: ObjectParts, step: Found['step']): string {
+function stepText(shape: ObjectShape, step: Found['step']): string {
   if (typeof step === 'string') {
     if (/^[a-z_$][\w$]*$/i.test(step)) return `.${step}`
     return `[${/^\d+$/.test(step) ? step : JSON.stringify(step)}]`
   }
-  if (kind === 'Set') return `.values()[${step}]`
+  if (shape.kind === 'Set') return `.values()[${step}]`
   if (step % 2 === 0) return `.keys()[${step / 2}]`
-  const key = items[step - 1]
+  const keys = Map.prototype.keys.call(shape.object)
+  for (let skipped = 1; skipped < step; skipped += 2) keys.next()
+  const key: unknown = keys.next().value
   return isJsonPrimitive(key) ? `.get(${JSON.stringify(key)})` : `.values()[${(step - 1) / 2}]`
 }
 
-export function decodeGraph(chunks: Iterable<Uint8Array>): unknown {
+export function* decodeGraph(chunks: Iterable<Uint8Array>): Steps<unknown> {
   const tokens = tokensIn(chunks)
   const objects: object[] = []
+  const pace = new Pace(snapshotStepWork)
   const next = (): unknown => {
     const { done, value: token } = tokens.next()
     if (done) throw new SnapshotError("the snapshot's state ends too early")
+    pace.add(workOf(token))
     if (typeof token !== 'object' || token === null) return token
     const [type, detail] = token
     if (type === 'undefined') return undefined
@@ -144,16 +164,22 @@ export function decodeGraph(chunks: Iterable<Uint8Array>): unknown {
     objects.push(object)
     return object
   }
-  const list = <T>(read: () => T): T[] => Array.from({ length: next() as number }, read)
   const state = next()
   for (const object of objects) {
     const prototype = next() as object | null | 0
-    fill(object, {
-      prototype: prototype === 0 ? undefined : prototype,
-      items: list(next),
-      properties: list(() => [next(), next(), next()] as Property),
-      isExtensible: next() as boolean,
-    })
+    for (let left = next() as number; left > 0; left -= object instanceof Map ? 2 : 1) {
+      if (object instanceof Map) object.set(next(), next())
+      else if (object instanceof Set) object.add(next())
+      else (object as Date).setTime(next() as number)
+      if (pace.spend(0)) yield
+    }
+    for (let left = next() as number; left > 0; left--) {
+      define(object, [next(), next(), next()] as Property)
+      if (pace.spend(0)) yield
+    }
+    if (prototype !== 0) Object.setPrototypeOf(object, prototype)
+    if (next() === false) Object.preventExtensions(object)
+    if (pace.spend(0)) yield
   }
   return state
 }

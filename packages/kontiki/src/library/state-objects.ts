@@ -2,7 +2,8 @@
  * Reads the objects in the state of a defined machine, without running code of the program. It
  * decides which values the default snapshot can contain.
  */
-import { types } from 'node:util'
+import { inspect, types } from 'node:util'
+import { defaultStepWork, workOfBytes } from '../base/steps.ts'
 
 export type ObjectKind = 'Object' | 'Array' | 'Map' | 'Set' | 'Date'
 
@@ -14,16 +15,25 @@ export const constructors: Readonly<Record<ObjectKind, new () => object>> = {
   Date,
 }
 
-/** All that a program can observe of an object, except its identity. */
-export interface ObjectParts {
+/** An object without its content, which can be too large for one step. */
+export interface ObjectShape {
+  readonly object: object
   readonly kind: ObjectKind
   /** Undefined if it is the usual prototype of the kind. */
   readonly prototype: object | null | undefined
-  /** The keys and values of a Map in turns, the values of a Set, or the time of a Date. */
-  readonly items: readonly unknown[]
-  /** The own properties in their order, with the elements and the `length` of an array. */
-  readonly properties: readonly Property[]
+  /** The number of own properties, with the elements and the `length` of an array. */
+  readonly propertyCount: number
+  /** The keys of the last properties. Those before them are the elements of a long array. */
+  readonly keys: readonly string[]
   readonly isExtensible: boolean
+}
+
+/** The content of an object. */
+export interface ObjectParts {
+  readonly kind: ObjectKind
+  /** See {@link itemsOf}. */
+  readonly items: readonly unknown[]
+  readonly properties: readonly Property[]
 }
 
 export type Property = readonly [key: string, value: unknown, flags: number]
@@ -46,7 +56,7 @@ export function hasIdentity(value: unknown): value is object | symbol {
   return type === 'object' ? value !== null : type === 'function' || type === 'symbol'
 }
 
-export function partsOf(value: object | symbol): ObjectParts | Unsupported {
+export function shapeOf(value: object | symbol): ObjectShape | Unsupported {
   if (typeof value !== 'object') return new Unsupported(`is a ${typeof value}`)
   if (types.isProxy(value)) return new Unsupported('is a Proxy')
   const kind = kindOf(value)
@@ -56,24 +66,61 @@ export function partsOf(value: object | symbol): ObjectParts | Unsupported {
   const maker: unknown =
     prototype && Object.getOwnPropertyDescriptor(prototype, 'constructor')?.value
   if (typeof maker === 'function') return new Unsupported(`is an instance of ${maker.name}`)
-  const properties: Property[] = []
-  for (const key of Reflect.ownKeys(value)) {
-    if (typeof key === 'symbol') return new Unsupported(`has the key ${String(key)}`)
-    const property = Object.getOwnPropertyDescriptor(value, key) as PropertyDescriptor
-    if (property.writable === undefined) {
-      return new Unsupported(`has a getter or setter ${JSON.stringify(key)}`)
-    }
-    const flags =
-      (property.writable ? flag.writable : 0) |
-      (property.enumerable ? flag.enumerable : 0) |
-      (property.configurable ? flag.configurable : 0)
-    properties.push([key, property.value, flags])
-  }
+  const elements = kind === 'Array' && prototype === undefined ? elementsOf(value as unknown[]) : 0
+  const keys = elements > 0 ? ['length'] : (Reflect.ownKeys(value) as string[])
+  const symbol = keys.find((key) => typeof key === 'symbol')
+  if (symbol !== undefined) return new Unsupported(`has the key ${String(symbol)}`)
   if (kind === 'Object' && Object.prototype.toString.call(value) !== '[object Object]') {
     return new Unsupported('is a built-in object')
   }
-  const items = itemsOf(value, kind)
-  return { kind, prototype, items, properties, isExtensible: Object.isExtensible(value) }
+  const isExtensible = Object.isExtensible(value)
+  const propertyCount = elements + keys.length
+  return { object: value, kind, prototype, propertyCount, keys, isExtensible }
+}
+
+/** The keys of a longer array are not listed, if that can be avoided. */
+const listedElementsMax = 4096
+
+/**
+ * Returns the length of a long array that has no holes and no other properties; otherwise 0. Only
+ * `inspect` finds other properties without making a string for each index.
+ */
+function elementsOf(array: readonly unknown[]): number {
+  const { length } = array
+  if (length <= listedElementsMax) return 0
+  for (let at = 0; at < length; at++) if (!(at in array)) return 0
+  const options = { showHidden: true, depth: 0, maxArrayLength: 0, customInspect: false }
+  const text = inspect(array, { ...options, colors: false, breakLength: Infinity })
+  return text === `[ ... ${length} more items, [length]: ${length} ]` ? length : 0
+}
+
+/** Returns the own property at a position. */
+export function propertyOf(shape: ObjectShape, at: number): Property | Unsupported {
+  const { object, propertyCount, keys } = shape
+  const elements = propertyCount - keys.length
+  const key = at < elements ? at : (keys[at - elements] as string)
+  const property = Object.getOwnPropertyDescriptor(object, key) as PropertyDescriptor
+  if (property.writable === undefined) {
+    return new Unsupported(`has a getter or setter ${JSON.stringify(String(key))}`)
+  }
+  const flags =
+    (property.writable ? flag.writable : 0) |
+    (property.enumerable ? flag.enumerable : 0) |
+    (property.configurable ? flag.configurable : 0)
+  return [String(key), property.value, flags]
+}
+
+/** Reads the whole content of an object at once. */
+export function partsOf(value: object | symbol): ObjectParts | Unsupported {
+  const shape = shapeOf(value)
+  if (shape instanceof Unsupported) return shape
+  const properties: Property[] = []
+  for (let at = 0; at < shape.propertyCount; at++) {
+    const property = propertyOf(shape, at)
+    if (property instanceof Unsupported) return property
+    properties.push(property)
+  }
+  return { kind: shape.kind, items: [...itemsOf(shape)], properties }
 }
 
 function kindOf(value: object): ObjectKind {
@@ -92,23 +139,29 @@ export function sizeOf(value: object | symbol): number {
   return ArrayBuffer.isView(value) ? value.byteLength : Object.keys(value).length
 }
 
-function itemsOf(value: object, kind: ObjectKind): unknown[] {
-  const items: unknown[] = []
-  if (kind === 'Map') Map.prototype.forEach.call(value, (item, key) => items.push(key, item))
-  if (kind === 'Set') Set.prototype.forEach.call(value, (item) => items.push(item))
-  if (kind === 'Date') items.push(Date.prototype.getTime.call(value))
-  return items
+/** Returns the keys and values of a Map in turns, the values of a Set, or the time of a Date. */
+export function itemsOf({ object, kind }: ObjectShape): Iterable<unknown> {
+  if (kind === 'Map') return flattened(Map.prototype.entries.call(object))
+  if (kind === 'Set') return Set.prototype.values.call(object)
+  return kind === 'Date' ? [Date.prototype.getTime.call(object)] : []
 }
 
-/** Gives a new, empty object of the same kind these parts. */
-export function fill(object: object, parts: Omit<ObjectParts, 'kind'>): void {
-  const { prototype, items, properties, isExtensible } = parts
-  if (types.isMap(object)) {
-    for (let at = 0; at < items.length; at += 2) object.set(items[at], items[at + 1])
+export function itemCountOf({ object, kind }: ObjectShape): number {
+  if (kind === 'Map' || kind === 'Set') return sizeOf(object)
+  return kind === 'Date' ? 1 : 0
+}
+
+function* flattened(entries: Iterable<[unknown, unknown]>): Generator<unknown> {
+  for (const [key, value] of entries) {
+    yield key
+    yield value
   }
-  if (types.isSet(object)) for (const item of items) object.add(item)
-  if (types.isDate(object)) object.setTime(items[0] as number)
-  for (const [key, value, flags] of properties) {
+}
+
+export function define(object: object, [key, value, flags]: Property): void {
+  // An assignment is much faster, but can call a setter of the prototype.
+  if (flags === flag.all && !(key in object)) (object as Record<string, unknown>)[key] = value
+  else {
     Object.defineProperty(object, key, {
       value,
       writable: (flags & flag.writable) !== 0,
@@ -116,6 +169,35 @@ export function fill(object: object, parts: Omit<ObjectParts, 'kind'>): void {
       configurable: (flags & flag.configurable) !== 0,
     })
   }
-  if (prototype !== undefined) Object.setPrototypeOf(object, prototype)
-  if (!isExtensible) Object.preventExtensions(object)
+}
+
+/** A Map copies all its entries when it grows. With this size, that takes about 10 ms. */
+const numbersPerMap = 2 ** 19
+
+/** Numbers objects in the order in which they are found. */
+export class ObjectNumbers {
+  readonly #maps: Map<unknown, number>[] = []
+  #count = 0
+
+  get(object: unknown): number | undefined {
+    for (const map of this.#maps) {
+      const number = map.get(object)
+      if (number !== undefined) return number
+    }
+    return undefined
+  }
+
+  add(object: unknown): void {
+    if (this.#count % numbersPerMap === 0) this.#maps.unshift(new Map())
+    this.#maps[0]?.set(object, this.#count++)
+  }
+}
+
+/** The work of one step of a snapshot: a few milliseconds. */
+export const snapshotStepWork: number = 2 * defaultStepWork
+
+/** The work of reading or writing a value. */
+export function workOf(value: unknown): number {
+  if (typeof value === 'string') return 1 + workOfBytes(value.length)
+  return typeof value === 'object' ? 4 : 1
 }

@@ -2,8 +2,23 @@
  * Format 1 of the default snapshot, which every release reads: the state as JSON. Maps and Sets
  * become objects with a single key, `$map` or `$set`. Objects with a key that begins with `$` are
  * stored as a list, so that they are not mistaken for one of these.
+ * The chunks are parts of one text, cut between its tokens.
  */
-import { flag, hasIdentity, type ObjectParts, partsOf, Unsupported } from './state-objects.ts'
+import { Pace, type Steps, workOfBytes } from '../base/steps.ts'
+import { SnapshotError } from '../state-machine/index.ts'
+import {
+  define,
+  flag,
+  hasIdentity,
+  itemsOf,
+  ObjectNumbers,
+  type ObjectShape,
+  propertyOf,
+  shapeOf,
+  snapshotStepWork,
+  Unsupported,
+  workOf,
+} from './state-objects.ts'
 
 /** The depth of JSON that every release reads. */
 const depthMax = 200
@@ -12,40 +27,87 @@ const depthMax = 200
 const notATree = new Error('the state needs format 2')
 
 /** Returns the state in format 1; null if that would not restore it exactly. */
-export function encodeTree(state: unknown): Uint8Array[] | null {
+export function* encodeTree(state: unknown): Steps<Uint8Array[] | null> {
+  const writer = new TreeWriter()
   try {
-    return [new TextEncoder().encode(JSON.stringify(plain(state, depthMax, new Set())))]
+    yield* writer.write('', state, depthMax) ?? []
   } catch (error) {
     if (error === notATree) return null
     throw error
   }
+  writer.cut()
+  return writer.chunks
 }
 
-export function decodeTree(chunks: Iterable<Uint8Array>): unknown {
-  const text = Buffer.concat([...chunks]).toString()
-  return text === '' ? undefined : restored(JSON.parse(text))
+class TreeWriter {
+  readonly chunks: Uint8Array[] = []
+  readonly #seen = new ObjectNumbers()
+  readonly #pace = new Pace(snapshotStepWork)
+  #text = ''
+
+  /** Writes a text and a value. Returns the remaining steps; null for most primitives. */
+  write(before: string, value: unknown, depth: number): Steps<void> | null {
+    this.#text += before
+    const isStepOver = this.#pace.spend(workOf(value))
+    if (hasIdentity(value)) return this.#object(value, depth, isStepOver)
+    if (!isJsonPrimitive(value)) throw notATree
+    this.#text += JSON.stringify(value)
+    return isStepOver ? this.#endStep() : null
+  }
+
+  cut(): void {
+    if (this.#text !== '') this.chunks.push(new TextEncoder().encode(this.#text))
+    this.#text = ''
+  }
+
+  *#endStep(): Steps<void> {
+    yield this.cut()
+  }
+
+  *#object(value: object | symbol, depth: number, isStepOver: boolean): Steps<void> {
+    if (isStepOver) yield this.cut()
+    const shape = shapeOf(value)
+    if (shape instanceof Unsupported || !isOrdinary(shape)) throw notATree
+    if (this.#seen.get(value) !== undefined) throw notATree
+    this.#seen.add(value)
+    const { kind, keys, propertyCount } = shape
+    const isList = kind === 'Object' && keys.some((key) => key.startsWith('$'))
+    const { open, close, isPairs, levels } = notations[isList ? 'List' : (kind as 'Object')]
+    if (depth < levels) throw notATree
+    this.#text += open
+    let at = 0
+    for (const item of itemsOf(shape)) {
+      const before = isPairs && at % 2 === 0 ? pairStart(at) : at > 0 ? ',' : ''
+      const rest = this.write(before, item, depth - levels)
+      if (rest !== null) yield* rest
+      at += 1
+    }
+    // A Map or Set has no properties, and the length of an array is not written.
+    for (; at < propertyCount - (kind === 'Array' ? 1 : 0); at++) {
+      const property = propertyOf(shape, at)
+      if (property instanceof Unsupported || property[2] !== flag.all) throw notATree
+      const [key, member] = property
+      let before = at > 0 ? ',' : ''
+      if (isList) before = `${pairStart(at)}${JSON.stringify(key)},`
+      else if (kind === 'Object') before += `${JSON.stringify(key)}:`
+      this.#pace.add(workOf(key))
+      const rest = this.write(before, member, depth - levels)
+      if (rest !== null) yield* rest
+    }
+    this.#text += isPairs && at > 0 ? `]${close}` : close
+  }
 }
 
-function plain(value: unknown, depth: number, seen: Set<unknown>): unknown {
-  if (!hasIdentity(value)) {
-    if (isJsonPrimitive(value)) return value
-    throw notATree
-  }
-  const parts = partsOf(value)
-  if (seen.has(value) || parts instanceof Unsupported || !isOrdinary(parts)) throw notATree
-  seen.add(value)
-  const { kind, items, properties } = parts
-  const isList = kind === 'Object' && properties.some(([key]) => key.startsWith('$'))
-  const left = depth - (kind === 'Map' || isList ? 3 : kind === 'Set' ? 2 : 1)
-  if (left < 0) throw notATree
-  const inner = (member: unknown): unknown => plain(member, left, seen)
-  if (kind === 'Array') return (value as unknown[]).map(inner)
-  if (kind === 'Set') return { $set: items.map(inner) }
-  if (kind === 'Map') {
-    return { $map: Array.from(value as Map<unknown, unknown>, (entry) => entry.map(inner)) }
-  }
-  const members = properties.map(([key, member]) => [key, inner(member)] as const)
-  return isList ? { $object: members } : Object.fromEntries(members)
+const notations = {
+  Object: { open: '{', close: '}', isPairs: false, levels: 1 },
+  Array: { open: '[', close: ']', isPairs: false, levels: 1 },
+  Set: { open: '{"$set":[', close: ']}', isPairs: false, levels: 2 },
+  Map: { open: '{"$map":[', close: ']}', isPairs: true, levels: 3 },
+  List: { open: '{"$object":[', close: ']}', isPairs: true, levels: 3 },
+}
+
+function pairStart(position: number): string {
+  return position === 0 ? '[' : '],['
 }
 
 /** Whether JSON preserves a value that has no identity. */
@@ -54,23 +116,86 @@ export function isJsonPrimitive(value: unknown): boolean {
   return value === null || typeof value === 'string' || typeof value === 'boolean'
 }
 
-/** Whether an object is as a literal, `new Map(entries)` or `new Set(values)` would create it. */
-function isOrdinary({ kind, prototype, properties, isExtensible }: ObjectParts): boolean {
+/** Whether a shape is as a literal, `new Map(entries)` or `new Set(values)` would create it. */
+function isOrdinary(shape: ObjectShape): boolean {
+  const { kind, prototype, propertyCount, isExtensible } = shape
   if (kind === 'Date' || prototype !== undefined || !isExtensible) return false
-  if (kind === 'Map' || kind === 'Set') return properties.length === 0
-  return properties.every(([key, value, flags], at) => {
-    if (kind === 'Object' || key !== 'length') return flags === flag.all
-    // The length follows the elements, and precedes other properties.
-    return value === at && at === properties.length - 1 && flags === flag.writable
-  })
+  if (kind !== 'Array') return kind === 'Object' || propertyCount === 0
+  // The length follows the elements, and precedes other properties.
+  const last = propertyOf(shape, propertyCount - 1)
+  if (last instanceof Unsupported) return false
+  const [key, length, flags] = last
+  return key === 'length' && length === propertyCount - 1 && flags === flag.writable
 }
 
-function restored(value: unknown): unknown {
-  if (typeof value !== 'object' || value === null) return value
-  if (Array.isArray(value)) return value.map(restored)
-  const { $map, $set, $object } = value as Readonly<Record<string, unknown[] | undefined>>
-  if ($map !== undefined) return new Map($map.map(restored) as [unknown, unknown][])
-  if ($set !== undefined) return new Set($set.map(restored))
-  const entries = ($object as [string, unknown][] | undefined) ?? Object.entries(value)
-  return Object.fromEntries(entries.map(([name, member]) => [name, restored(member)]))
+/** An object or array of the text whose end has not been read. */
+interface Open {
+  value: object
+  /** Whether it is between braces. Otherwise it is between brackets. */
+  readonly hasKeys: boolean
+  /** The key whose value comes next. */
+  key: string | null
+}
+
+const marked: ReadonlyMap<string | null, new () => object> = new Map<string, new () => object>([
+  ['$map', Map],
+  ['$set', Set],
+  ['$object', Object],
+])
+
+/** Reads format 1. `JSON.parse` would need the whole text in one step. */
+export function* decodeTree(chunks: Iterable<Uint8Array>): Steps<unknown> {
+  const root: unknown[] = []
+  const outer: Open[] = []
+  let open: Open | undefined = { value: root, hasKeys: false, key: null }
+  const pace = new Pace(snapshotStepWork)
+  for (const chunk of chunks) {
+    const text = new TextDecoder().decode(chunk)
+    for (let at = 0, end = 0; at < text.length && open !== undefined; at = end) {
+      const first = text[at]
+      end = at + 1
+      if (first === '{' || first === '[') {
+        outer.push(open)
+        const value: object = first === '{' ? {} : new (marked.get(open.key) ?? Array)()
+        open = { value, hasKeys: first === '{', key: null }
+      } else if (first === '}' || first === ']') {
+        const { value } = open
+        open = outer.pop()
+        if (open !== undefined) add(open, value)
+      } else if (first !== ',' && first !== ':') {
+        end = endOfPrimitive(text, at)
+        add(open, JSON.parse(text.slice(at, end)))
+      }
+      if (pace.spend(1 + workOfBytes(end - at))) yield
+    }
+  }
+  if (open?.value !== root) throw new SnapshotError("the snapshot's state is damaged")
+  return root[0]
+}
+
+function add(open: Open, member: unknown): void {
+  const { value, key } = open
+  if (open.hasKeys) {
+    open.key = key === null ? (member as string) : null
+    if (marked.has(key)) open.value = member as object
+    else if (key !== null) define(value, [key, member, flag.all])
+  } else if (Array.isArray(value)) value.push(member)
+  else if (value instanceof Set) value.add(member)
+  else if (value instanceof Map) value.set(...(member as [unknown, unknown]))
+  else define(value, [...(member as [string, unknown]), flag.all])
+}
+
+/** Returns the position after the string, number or word that begins at `start`. */
+function endOfPrimitive(text: string, start: number): number {
+  let at = start + 1
+  if (text[start] !== '"') {
+    while (at < text.length && !',]}'.includes(text[at] as string)) at++
+    return at
+  }
+  for (at = text.indexOf('"', at); at !== -1; at = text.indexOf('"', at + 1)) {
+    let backslashes = 0
+    while (text[at - backslashes - 1] === '\\') backslashes++
+    if (backslashes % 2 === 0) return at + 1
+  }
+  return text.length
 }

@@ -6,6 +6,7 @@
 import { assert } from '../base/assert.ts'
 import { noBytes } from '../base/bytes.ts'
 import { checkNames, checkNumber } from '../base/options.ts'
+import { finish, StepQueue, type Steps } from '../base/steps.ts'
 import type {
   SnapshotChunk,
   SnapshotReader,
@@ -22,7 +23,7 @@ import type {
   Snapshot,
   SnapshotPoint,
 } from '../raft/index.ts'
-import { textOf } from '../state-machine/index.ts'
+import { snapshotPause, textOf } from '../state-machine/index.ts'
 import { SnapshotChunks } from './snapshot-chunks.ts'
 
 /** The state machine's functions for snapshots. */
@@ -34,8 +35,11 @@ export interface SnapshotSource {
   take(): Iterable<Uint8Array>
   /** Called with true after `take`, and with false when its pieces are no longer read. */
   taking?(isTaking: boolean): void
-  /** Replaces the state by that of the snapshot, as it was after the snapshot's last entry. */
-  restore(chunks: Iterable<Uint8Array>, snapshot: Snapshot): void
+  /**
+   * Replaces the state by that of the snapshot, as it was after the snapshot's last entry. If it
+   * returns steps, the last one replaces the state, and no entry may be applied before that.
+   */
+  restore(chunks: Iterable<Uint8Array>, snapshot: Snapshot): Steps<void> | void
   /** Estimates the size of the next snapshot; 0 if that is unknown. */
   nextBytes?(): number
   /** Whether an entry is partly applied. A snapshot then waits for its end. */
@@ -67,11 +71,14 @@ export class Snapshots {
   readonly #downloads: SnapshotDownloads
   /** The argument of a `take` that waits for the end of an entry; 0 if there is none. */
   #postponed: LogIndex = 0
+  /** The remaining steps of a received snapshot. */
+  readonly #restoring: StepQueue
 
   constructor(parts: SnapshotParts, driver: SnapshotDriver) {
     const { soon, step, failed } = driver
     this.#parts = parts
     this.#driver = driver
+    this.#restoring = new StepQueue(soon)
     this.#taker = new SnapshotTaker(parts, soon, (snapshot) => {
       step({ kind: 'snapshotTaken', snapshot })
     })
@@ -84,7 +91,8 @@ export class Snapshots {
     const { store, source } = this.#parts
     if (store.latest === null) return
     const reader = store.open()
-    source.restore(reader.readAll(), reader.snapshot)
+    const steps = source.restore(reader.readAll(), reader.snapshot)
+    if (steps) finish(steps)
     reader.close()
   }
 
@@ -95,7 +103,22 @@ export class Snapshots {
   restore({ restore }: Effects): void {
     if (restore === null) return
     this.#taker.restored()
-    this.#parts.source.restore(this.#chunks.takeReceived(), restore)
+    this.#restoring.clear()
+    const steps = this.#installing(this.#chunks.takeReceived()[Symbol.iterator](), restore)
+    // A snapshot of a newer program is refused in the first step, before it replaces the log.
+    if (steps.next().done === true) return
+    const failed = (error: unknown): never => {
+      throw error
+    }
+    this.#restoring.add(steps, () => {}, failed)
+  }
+
+  *#installing(chunks: Iterator<Uint8Array>, snapshot: Snapshot): Steps<void> {
+    try {
+      yield* this.#parts.source.restore({ [Symbol.iterator]: () => chunks }, snapshot) ?? []
+    } finally {
+      chunks.return?.()
+    }
   }
 
   applied(entry: Entry): void {
@@ -141,6 +164,7 @@ export class Snapshots {
   }
 
   close(): void {
+    this.#restoring.clear()
     this.#taker.abandon()
     this.#chunks.close()
     this.#downloads.close()
@@ -442,7 +466,8 @@ function pull(taking: Taking): Uint8Array | null {
   while (bytes < turnBytes) {
     if (taking.rest.length === 0) {
       const next = taking.pieces.next()
-      if (next.done === true) break
+      if (next.done === true) return bytes === 0 ? null : turnMemory.subarray(0, bytes)
+      if (next.value === snapshotPause) break
       taking.rest = next.value
     }
     const part = taking.rest.subarray(0, turnBytes - bytes)
@@ -450,7 +475,7 @@ function pull(taking: Taking): Uint8Array | null {
     turnMemory.set(part, bytes)
     bytes += part.length
   }
-  return bytes === 0 ? null : turnMemory.subarray(0, bytes)
+  return turnMemory.subarray(0, bytes)
 }
 
 /*

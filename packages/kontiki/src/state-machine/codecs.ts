@@ -3,6 +3,7 @@
  * machine into one that works with bytes, and `jsonCodec` stores values as JSON.
  */
 import { noBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
+import type { Steps } from '../base/steps.ts'
 import {
   type ApplyContext,
   type ByteMachine,
@@ -61,11 +62,18 @@ export function withCodecs<Command, Query, Result, Answer>(
   codecs: MachineCodecs<Command, Query, Result, Answer>,
 ): ByteMachine {
   const bytes = machine as Partial<ByteMachine>
+  const apply = (bytes: Uint8Array, context: ApplyContext): Uint8Array => {
+    const result = machine.apply(decodeCommand(codecs.command, bytes), context)
+    return encodeResult(codecs.result, result, 'apply')
+  }
+  const stepsBefore = (machine as Partial<Preparing>).stepsBeforeApply?.bind(machine)
+  function* applyInSteps(bytes: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
+    yield* stepsBefore?.() ?? []
+    return apply(bytes, context)
+  }
   return {
-    apply: (bytes: Uint8Array, context: ApplyContext) => {
-      const result = machine.apply(decodeCommand(codecs.command, bytes), context)
-      return encodeResult(codecs.result, result, 'apply')
-    },
+    apply,
+    ...(stepsBefore === undefined ? {} : { applyInSteps }),
     query: (bytes: Uint8Array) =>
       encodeResult(codecs.answer, machine.query(codecs.query.decode(bytes)), 'query'),
     snapshot: () => synchronous(machine.snapshot(), 'snapshot'),
@@ -76,8 +84,24 @@ export function withCodecs<Command, Query, Result, Answer>(
     ...(machine.digestState === undefined
       ? {}
       : { digestState: machine.digestState.bind(machine) }),
-    ...(bytes.openWatch === undefined ? {} : { openWatch: bytes.openWatch.bind(machine) }),
+    ...methodsOfBytes(machine),
   }
+}
+
+/** A machine whose commands can have to wait for other work, such as its snapshot. */
+interface Preparing {
+  /** Returns the work that `apply` would do first; null if there is none. */
+  stepsBeforeApply(): Steps<void> | null
+}
+
+/** Returns the optional methods of a {@link ByteMachine} that need no codecs. */
+function methodsOfBytes(machine: object): Partial<ByteMachine> {
+  const names = ['openWatch', 'applyInSteps', 'queryInSteps', 'restoreInSteps']
+  const methods = names.flatMap((name) => {
+    const method: unknown = Reflect.get(machine, name)
+    return typeof method === 'function' ? [[name, method.bind(machine)]] : []
+  })
+  return Object.fromEntries(methods)
 }
 
 function decodeCommand<Command>(codec: Codec<Command>, bytes: Uint8Array): Command {

@@ -20,10 +20,12 @@ export {
   decodeSessionCommand,
   encodeSessionCommand,
   encodeSessionRequest,
+  firstChunkOf,
   readFeatures,
   requestOverheadMax,
   SectionReader,
   SnapshotError,
+  snapshotPause,
   writeFeatures,
   writeSection,
 } from './session-encoding.ts'

@@ -300,10 +300,24 @@ export class SnapshotError extends Error {
   override readonly name = 'SnapshotError'
 }
 
+/**
+ * A machine yields this in place of a chunk that needs more steps. It ends the turn of the event
+ * loop, and is not stored.
+ */
+export const snapshotPause: Uint8Array = new Uint8Array(0)
+
+/** Returns the next chunk that is no pause; an empty one at the end. */
+export function firstChunkOf(chunks: Iterator<Uint8Array>): Uint8Array {
+  for (;;) {
+    const { done, value } = chunks.next()
+    if (done === true || value.length > 0) return value ?? noBytes
+  }
+}
+
 /** Writes the chunks of one section, and its end. */
 export function* writeSection(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
   for (const chunk of chunks) {
-    yield new ByteWriter(8).number(chunk.length + 1).finish()
+    yield chunk === snapshotPause ? chunk : new ByteWriter(8).number(chunk.length + 1).finish()
     if (chunk.length > 0) yield chunk
   }
   yield Uint8Array.of(0)

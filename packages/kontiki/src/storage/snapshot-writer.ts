@@ -59,6 +59,9 @@ export class SnapshotFileWriter implements SnapshotWriter {
   #blocks = 0
   /** The position up to which the file was synced while it grew. */
   #syncedTo = 0
+  #isBeingRead = false
+  /** Whether the file is closed when it has been read. */
+  #isCloseDue = false
   #stage: 'open' | 'finished' | 'published' | 'abandoned' = 'open'
 
   constructor(shelf: SnapshotShelf, point: SnapshotPoint, file: AsideFile) {
@@ -136,12 +139,21 @@ export class SnapshotFileWriter implements SnapshotWriter {
     })
   }
 
-  /** Reads the content back and checks it, since it becomes this server's state. */
-  read(): Iterable<Uint8Array> {
+  /**
+   * Reads the content back and checks it, since it becomes this server's state. Reading that has
+   * begun can continue after `publish`.
+   */
+  *read(): Generator<Uint8Array> {
     assert(this.#stage === 'finished', 'only a finished snapshot is read')
     const { path, aside, checksum } = this.#shelf
     const read = (position: number, length: number) => this.#file.read(position, length)
-    return readBlocks(path, aside, this.snapshot, checksum, read)
+    this.#isBeingRead = true
+    try {
+      yield* readBlocks(path, aside, this.snapshot, checksum, read)
+    } finally {
+      this.#isBeingRead = false
+      if (this.#isCloseDue) this.#file.close()
+    }
   }
 
   /**
@@ -159,7 +171,8 @@ export class SnapshotFileWriter implements SnapshotWriter {
         done(this.#failure(error), null)
         return
       }
-      this.#file.close()
+      if (this.#isBeingRead) this.#isCloseDue = true
+      else this.#file.close()
       if (error !== null) {
         done(this.#failure(error), null)
         return

@@ -4,10 +4,13 @@
  */
 import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
+import { finish, Pace, type Steps } from '../base/steps.ts'
 import {
   type Features,
+  firstChunkOf,
   readFeatures,
   SnapshotError,
+  snapshotPause,
   writeFeatures,
 } from '../state-machine/index.ts'
 import { type AccessState, accessFeature } from './access.ts'
@@ -49,7 +52,10 @@ export interface SnapshotHeader {
   readonly access?: AccessState | undefined
 }
 
-/** Writes a snapshot. `entries` must be as of the same moment as the header. */
+/**
+ * Writes a snapshot. `entries` must be as of the same moment as the header. A null among them ends
+ * the turn, after a long search for the next entry.
+ */
 export function* writeStoreSnapshot(
   {
     features,
@@ -61,8 +67,9 @@ export function* writeStoreSnapshot(
     isFull,
     access,
   }: SnapshotHeader,
-  entries: Iterable<KeyValue>,
+  entries: Iterable<KeyValue | null>,
 ): Generator<Uint8Array> {
+  const pace = new Pace()
   const header = new ByteWriter().number(snapshotVersion)
   writeFeatures(header, features)
   header
@@ -72,6 +79,7 @@ export function* writeStoreSnapshot(
   for (const { leaseId, ttlSeconds } of leases) {
     writeLeaseId(header, leaseId)
     header.number(ttlSeconds)
+    if (pace.spend(1)) yield snapshotPause
   }
   header.number(clientUrls.size)
   for (const [serverId, urls] of clientUrls) writeUrls(header, serverId, urls)
@@ -80,6 +88,10 @@ export function* writeStoreSnapshot(
   yield header.finish()
   let writer = new ByteWriter(chunkBytes)
   for (const entry of entries) {
+    if (entry === null) {
+      yield snapshotPause
+      continue
+    }
     if (writer.length > 0 && writer.length + roomFor(entry) > chunkBytes) {
       yield writer.finish()
       writer = new ByteWriter(chunkBytes)
@@ -93,15 +105,22 @@ export function* writeStoreSnapshot(
  * Reads a snapshot: the header now, and the records as they are asked for. Throws SnapshotError if
  * {@link writeStoreSnapshot} did not write it.
  */
-export function readStoreSnapshot(chunks: Iterable<Uint8Array>): {
+export function readStoreSnapshot(chunks: Iterable<Uint8Array>): StoreSnapshot {
+  return finish(openStoreSnapshot(chunks, new Pace()))
+}
+
+interface StoreSnapshot {
   readonly header: SnapshotHeader
   readonly entries: Iterable<KeyValue>
-} {
+}
+
+/** Like {@link readStoreSnapshot}, but reads the leases in steps. */
+export function* openStoreSnapshot(chunks: Iterable<Uint8Array>, pace: Pace): Steps<StoreSnapshot> {
   const iterator = chunks[Symbol.iterator]()
-  const first = iterator.next()
-  if (first.done === true) throw damaged()
-  const reader = new ByteReader(first.value)
-  const header = readHeader(reader)
+  const first = firstChunkOf(iterator)
+  if (first.length === 0) throw damaged()
+  const reader = new ByteReader(first)
+  const header = yield* readHeader(reader, pace)
   if (!reader.isComplete) throw damaged()
   return { header, entries: snapshotEntries({ [Symbol.iterator]: () => iterator }, header) }
 }
@@ -127,16 +146,18 @@ function* snapshotEntries(
   if (lastRevision !== revision && !isSkipped) throw damaged()
 }
 
-function readHeader(reader: ByteReader): SnapshotHeader {
+function* readHeader(reader: ByteReader, pace: Pace): Steps<SnapshotHeader> {
   const version = reader.number()
   if (version < 1 || version > snapshotVersion) {
     throw new SnapshotError(`version ${version} of the store's snapshot is not known`)
   }
   const features = version === 1 ? { version, names: [] } : readFeatures(reader)
   const [revision, compactRevision] = [reader.number(), reader.number() - 1]
-  const leases = readList(reader, () => {
-    return { leaseId: readLeaseId(reader), ttlSeconds: reader.number() }
-  })
+  const leases: SnapshotHeader['leases'][number][] = []
+  for (let left = reader.number(); left > 0 && !reader.hasFailed; left--) {
+    leases.push({ leaseId: readLeaseId(reader), ttlSeconds: reader.number() })
+    if (pace.spend(1)) yield
+  }
   const clientUrls = new Map(readList(reader, () => readUrls(reader)))
   const quotaBytes = reader.number()
   return {

@@ -3,7 +3,12 @@ import { deepStrictEqual } from 'node:assert'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { defineMachine, ProgramOutdated } from '../../src/index.ts'
-import { ActiveFeatures } from '../../src/state-machine/index.ts'
+import {
+  ActiveFeatures,
+  type ByteMachine,
+  jsonCodec,
+  withCodecs,
+} from '../../src/state-machine/index.ts'
 import { anyData, nested, notData, observed } from './any-values.ts'
 
 function machineWith(state: unknown) {
@@ -106,5 +111,83 @@ describe('the formats', () => {
     const [first = ''] = textsOf([undefined])
     const features = new ActiveFeatures({ version: 1, names: ['queries.all'] })
     expect(() => features.restore(JSON.parse(first))).toThrow(ProgramOutdated)
+  })
+})
+
+describe('a large state', () => {
+  const count = 5000
+  const numbers = () => Array.from({ length: count }, (_, at) => at)
+  const tree = () => ({
+    list: numbers(),
+    set: new Set(numbers()),
+    map: new Map(numbers().map((at) => [`"\\${at}\\`, { $: at, é: [at] }])),
+  })
+
+  test.each<[string, () => unknown]>([
+    ['a tree', tree],
+    ['a graph', () => ({ ...tree(), other: undefined })],
+    ['an array with a property', () => Object.assign(numbers(), { other: 1 })],
+    ['an array with a hidden one', () => Object.defineProperty(numbers(), 'other', { value: 1 })],
+    [
+      'an array with a fixed element',
+      () => Object.defineProperty(numbers(), 9, { writable: false }),
+    ],
+    ['an array with a hole', () => Object.assign(numbers(), { [count + 1]: 1 })],
+  ])('is restored: %s', (_what, make) => expectRestored(make()))
+
+  test('is the JSON that the first release reads', () => {
+    const [first, ...rest] = textsOf(tree()).filter((text) => text !== '')
+    expect(first).toBe(active)
+    expect(rest.length).toBeGreaterThan(5)
+    expect(JSON.parse(rest.join(''))).toEqual({
+      list: numbers(),
+      set: { $set: numbers() },
+      map: { $map: [...tree().map].map(([key, one]) => [key, { $object: Object.entries(one) }]) },
+    })
+  })
+
+  function growing(state: unknown[]) {
+    const commands = { add: (all: unknown[]) => all.unshift('new') }
+    const queries = { all: (all: unknown[]) => all.length }
+    const machine = defineMachine({ version: 1, state: () => state, commands, queries }).create()
+    machine.features?.activate(machine.features.known)
+    const json = jsonCodec()
+    return withCodecs(machine, { command: json, query: json, result: json, answer: json })
+  }
+  const [add, all] = [Buffer.from('["add"]'), Buffer.from('["all"]')]
+  const context = { index: 1, term: 1, timeMs: 0 }
+  const lengthIn = (machine: ByteMachine): number => {
+    return JSON.parse(`${Buffer.from(machine.query(all))}`).value
+  }
+
+  describe.each([0, undefined])('with the element %s', (element) => {
+    const state = () => [...numbers().map((at) => ({ at })), element]
+
+    test.each(['apply', 'applyInSteps'])('is that of the call, although %s follows', (method) => {
+      const machine = growing(state())
+      const chunks = machine.snapshot()
+      const result = Reflect.get(machine, method)(add, context)
+      if (method === 'applyInSteps') expect([...result].length).toBeGreaterThan(2)
+      const other = growing([])
+      other.restore(chunks)
+      expect([lengthIn(other), lengthIn(machine)]).toEqual([count + 1, count + 2])
+    })
+
+    test('replaces the old state in the last step of its restore', () => {
+      const machine = growing([1])
+      const { restoreInSteps } = machine as unknown as { restoreInSteps(chunks: unknown): [] }
+      const lengths = Array.from(restoreInSteps(growing(state()).snapshot()), () => {
+        return lengthIn(machine)
+      })
+      expect(lengths.length).toBeGreaterThan(2)
+      expect([new Set(lengths), lengthIn(machine)]).toEqual([new Set([1]), count + 1])
+    })
+  })
+
+  test('with a value that cannot be restored fails its snapshot, and not the command', () => {
+    const machine = growing([...numbers(), () => {}])
+    const chunks = machine.snapshot()
+    machine.apply(add, context)
+    expect(() => [...chunks]).toThrow(`state[${count}] is a function`)
   })
 })

@@ -1,6 +1,7 @@
 /** The hash of a state is the same on correct servers, and differs if a value differs. */
 import fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
+import { finish } from '../../src/base/steps.ts'
 import { defineMachine } from '../../src/library/define-machine.ts'
 import { decodeGraph, encodeGraph } from '../../src/library/state-graph.ts'
 import { hashedBytesMax, StateHasher } from '../../src/library/state-hash.ts'
@@ -12,7 +13,7 @@ const hashOf = (state: unknown, initial: unknown = {}) =>
 
 test('a restored state has the hash of the saved one', () => {
   const property = fc.property(anyData, (state) => {
-    expect(hashOf(decodeGraph(encodeGraph(state)))).toBe(hashOf(state) ?? 'a hash')
+    expect(hashOf(finish(decodeGraph(finish(encodeGraph(state)))))).toBe(hashOf(state) ?? 'a hash')
   })
   fc.assert(property, { seed: 16, numRuns: 100 })
 })

@@ -1,0 +1,76 @@
+/**
+ * The default snapshot of a defined machine. Commands change the state in place, so they wait while
+ * it is encoded. That takes several steps, and does not wait for the disk.
+ */
+import { bytesEqual } from '../base/bytes.ts'
+import type { Steps } from '../base/steps.ts'
+import { firstChunkOf, jsonCodec, snapshotPause } from '../state-machine/index.ts'
+import { encodeGraph } from './state-graph.ts'
+import { encodeTree } from './state-tree.ts'
+
+/**
+ * The first chunk of a snapshot in format 2. A release without that format reads it as the active
+ * features, and stops with `PROGRAM_OUTDATED`.
+ */
+const graphMark = jsonCodec().encode({ version: 1, names: ['snapshot format 2'] })
+
+interface Encoded {
+  readonly isGraph: boolean
+  readonly chunks: readonly Uint8Array[]
+}
+
+function* encoded(state: unknown): Steps<Encoded> {
+  const tree = yield* encodeTree(state)
+  return { isGraph: tree === null, chunks: tree ?? (yield* encodeGraph(state)) }
+}
+
+/** The encoding of one state. Both the reader of the chunks and a waiting command advance it. */
+export class StateEncoding {
+  readonly #steps: Steps<Encoded>
+  readonly #ended: () => void
+  #outcome: Encoded | { readonly error: unknown } | null = null
+
+  /** `ended` is called when the state may change again. */
+  constructor(state: unknown, ended: () => void) {
+    this.#steps = encoded(state)
+    this.#ended = ended
+  }
+
+  /** Runs the remaining steps. Only the reader of the chunks gets their exception. */
+  *complete(): Steps<void> {
+    while (this.#step() === null) yield
+  }
+
+  /** Returns the snapshot. `active` is the chunk with the active features. */
+  *chunks(active: Uint8Array): Generator<Uint8Array> {
+    let outcome = this.#step()
+    for (; outcome === null; outcome = this.#step()) yield snapshotPause
+    if ('error' in outcome) throw outcome.error
+    if (outcome.isGraph) yield graphMark
+    yield active
+    yield* outcome.chunks
+  }
+
+  #step(): Encoded | { readonly error: unknown } | null {
+    if (this.#outcome !== null) return this.#outcome
+    try {
+      this.#outcome = this.#steps.next().value ?? null
+    } catch (error) {
+      this.#outcome = { error }
+    }
+    if (this.#outcome !== null) this.#ended()
+    return this.#outcome
+  }
+}
+
+/** Splits a snapshot of a defined machine into its features and its state. */
+export function openSnapshot(all: Iterable<Uint8Array>): Pick<Encoded, 'isGraph'> & {
+  readonly active: Uint8Array
+  readonly rest: Iterable<Uint8Array>
+} {
+  const iterator = all[Symbol.iterator]()
+  const first = firstChunkOf(iterator)
+  const isGraph = bytesEqual(first, graphMark)
+  const active = isGraph ? firstChunkOf(iterator) : first
+  return { isGraph, active, rest: { [Symbol.iterator]: () => iterator } }
+}
