@@ -35,7 +35,6 @@ export type {
   GuardedServer,
   KontikiServer,
   MachineServer,
-  ServerEvents,
   ServerGuard,
 } from './open-server.ts'
 export { openGuardedServer, openServer, warnOfOverridden } from './open-server.ts'
@@ -77,6 +76,8 @@ export {
   serverSettingNames,
   tlsFilesIn,
 } from './options.ts'
+export type { Listener, ServerEvents } from './server-events.ts'
+export { ServerEmitter } from './server-events.ts'
 export { onAbort, withFirstOf } from './signals.ts'
 export type { Telemetry } from './telemetry.ts'
 export { checkTelemetry, OperationReporter, reportServer } from './telemetry.ts'

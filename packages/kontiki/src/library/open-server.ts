@@ -7,7 +7,6 @@
 import { createHash } from 'node:crypto'
 import { inspect } from 'node:util'
 import { crc32 } from 'node:zlib'
-import { OptionError } from '../base/options.ts'
 import { ClientCore, channelsOver, withinCluster, withMemberProof } from '../client/index.ts'
 import { migrationCommand } from '../key-value/index.ts'
 import { ClusterMember } from '../member/index.ts'
@@ -43,47 +42,11 @@ import {
   type ServerSettings,
   serverPlan,
 } from './options.ts'
+import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
 import { reportOperations, reportServer } from './telemetry.ts'
 import { withParsedText } from './text-options.ts'
+import { ThreadPoolWatch } from './thread-pool.ts'
 import { warnOfIgnored } from './warnings.ts'
-
-/**
- * The events of a server, with the value that each listener receives. Subscribe with `server.on`.
- */
-export interface ServerEvents {
-  /**
-   * The server's role has changed to `follower`, `preCandidate`, `candidate` or `leader`, or to
-   * `stopped` after a failure or `close`.
-   */
-  readonly role: { readonly role: ServerRole; readonly term: Term; readonly why: string }
-  /** The server has entered a new term. */
-  readonly term: { readonly term: Term }
-  /** The leader has changed. `leaderId` is null while this server knows of no leader. */
-  readonly leader: { readonly leaderId: ServerId | null; readonly term: Term }
-  /** This server has applied a committed entry. */
-  readonly commit: { readonly index: LogIndex; readonly term: Term }
-  /** A write to this server's log has become durable, after this time. */
-  readonly saved: { readonly durationMs: number }
-  /**
-   * The entry at `index` has removed this server from the cluster. The server is passive now, and
-   * can be closed.
-   */
-  readonly removed: { readonly index: LogIndex }
-  /** The entry at `index` has added this server to the cluster, as learner or voter. */
-  readonly added: { readonly index: LogIndex }
-  /**
-   * A condition that an operator should look at, as one line of text: rejected servers, a full
-   * disk, or what the server waits for before it takes part.
-   */
-  readonly warning: { readonly code: string; readonly text: string }
-  /**
-   * The server has failed permanently and is closed, for example after a disk error. Without a
-   * listener the error ends the process, as an uncaught exception.
-   */
-  readonly error: Error
-  /** The server is closed, after a failure or `close`. */
-  readonly closed: undefined
-}
 
 /** A running server, returned by `openServer`. */
 export interface KontikiServer<
@@ -192,6 +155,8 @@ export interface GuardedServer extends Pick<KontikiServer, 'propose' | 'query' |
   readonly places: SharedPlaces
   /** Whether the server leads, and has not applied all entries of earlier leaders. */
   readonly leadsWithOldState: boolean
+  /** Emits the event `warning`. */
+  warn(code: string, text: string): void
 }
 
 function clientsOf(server: () => Pick<AnyServer, 'guard' | 'member'> | null): ConnectionListener {
@@ -247,50 +212,6 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
   return running
 }
 
-type Listener<Name extends keyof ServerEvents> = (event: ServerEvents[Name]) => void
-
-class ServerEmitter {
-  readonly #listeners = new Map<keyof ServerEvents, Set<(event: never) => void>>()
-
-  on<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
-    if (typeof listener !== 'function') {
-      throw new OptionError('listener', `must be a function; it is ${String(listener)}`)
-    }
-    const listeners = this.#listeners.get(name) ?? new Set()
-    listeners.add(listener)
-    this.#listeners.set(name, listeners)
-  }
-
-  off<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
-    this.#listeners.get(name)?.delete(listener)
-  }
-
-  protected has(name: keyof ServerEvents): boolean {
-    return (this.#listeners.get(name)?.size ?? 0) > 0
-  }
-
-  /**
-   * Calls the listeners. An exception in a listener becomes an uncaught exception of the process.
-   * So does an `error` event without a listener, as with Node's EventEmitter.
-   */
-  protected emit<Name extends keyof ServerEvents>(name: Name, event: ServerEvents[Name]): void {
-    if (name === 'error' && !this.has(name)) raise(event)
-    for (const listener of [...(this.#listeners.get(name) ?? [])]) {
-      try {
-        ;(listener as Listener<Name>)(event)
-      } catch (error) {
-        raise(error)
-      }
-    }
-  }
-}
-
-function raise(error: unknown): void {
-  queueMicrotask(() => {
-    throw error
-  })
-}
-
 const exceptionsEveryMs = 10_000
 
 /** Interval at which a leader looks for members with a new program, while some have an old one. */
@@ -320,6 +241,7 @@ class TcpServer<Command, Query, Result, Answer>
   /** Whether the server has started without a cluster, to join one. */
   readonly #isJoining: boolean
   readonly #eventLoop: EventLoopWatch
+  readonly #threadPool = new ThreadPoolWatch((text) => this.warn('THREAD_POOL', text))
   readonly #client: ClientCore
   readonly #operations: Operations<Command, Query, Result, Answer>
   #term: Term = 0
@@ -353,8 +275,8 @@ class TcpServer<Command, Query, Result, Answer>
     this.timeoutMs = plan.client.timeoutMs
     this.#data = data
     this.#isJoining = plan.start === 'join' && data.record === null
-    this.#eventLoop = watchEventLoop(plan.raft, (text) => this.#warn('EVENT_LOOP', text))
-    if (plan.tls !== null) plan.tls.warn = (text) => this.#warn('CERTIFICATE', text)
+    this.#eventLoop = watchEventLoop(plan.raft, (text) => this.warn('EVENT_LOOP', text))
+    if (plan.tls !== null) plan.tls.warn = (text) => this.warn('CERTIFICATE', text)
     if (plan.tls !== null) this.on('closed', plan.tls.watchExpiry())
     this.member = new ClusterMember({
       plan,
@@ -378,10 +300,10 @@ class TcpServer<Command, Query, Result, Answer>
           this.#snapshotIfMigrated()
         },
         commandFailed: (error, index) => this.#commandFailed(error, index),
-        statesDiffer: (text) => this.#warn('DIVERGED', text),
+        statesDiffer: (text) => this.warn('DIVERGED', text),
         snapshotFailed: (error) => {
           const problem = 'the state machine threw at snapshot(), and the log cannot be trimmed'
-          this.#warn('SNAPSHOT_FAILED', `${problem}: ${placeOf(error)}`)
+          this.warn('SNAPSHOT_FAILED', `${problem}: ${placeOf(error)}`)
         },
         noticed: (notice) => {
           const { kind } = notice
@@ -391,7 +313,7 @@ class TcpServer<Command, Query, Result, Answer>
         },
         stopped: (error) => this.fail(error),
       },
-      warn: (code, text) => this.#warn(code, text),
+      warn: (code, text) => this.warn(code, text),
       failed: (error) => this.fail(error),
     })
     const { features } = plan.machine
@@ -408,12 +330,13 @@ class TcpServer<Command, Query, Result, Answer>
 
   start(): void {
     this.#eventLoop.start()
+    this.#threadPool.start()
     this.member.start()
     const { exposure } = this.#data
     // The caller can add listeners only after `openServer` has returned the server.
-    if (exposure !== null) setImmediate(() => this.#warn('DATA_READABLE', exposure))
+    if (exposure !== null) setImmediate(() => this.warn('DATA_READABLE', exposure))
     const { lowLimit } = this.#listener
-    if (lowLimit !== null) setImmediate(() => this.#warn('OPEN_FILES', lowLimit))
+    if (lowLimit !== null) setImmediate(() => this.warn('OPEN_FILES', lowLimit))
     this.#isOpen = this.failure === null
     this.#featureTimer = setInterval(() => this.#checkMachine(), featuresEveryMs).unref()
   }
@@ -445,25 +368,26 @@ class TcpServer<Command, Query, Result, Answer>
     return this.close()
   }
 
-  /** Returns the same storage, which measures its saves while `saved` has a listener. */
+  /** Returns the same storage, which measures its saves. */
   #timed(storage: Storage): Storage {
     return {
       space: storage.space ?? null,
       recover: () => storage.recover(),
       close: (closed) => storage.close(closed),
       save: (batches, done) => {
-        if (!this.has('saved')) return storage.save(batches, done)
+        this.#threadPool.writeBegan()
         const start = performance.now()
         storage.save(batches, (error) => {
           const durationMs = performance.now() - start
+          this.#threadPool.writeEnded()
           done(error)
-          if (error === null) this.emit('saved', { durationMs })
+          if (error === null && this.has('saved')) this.emit('saved', { durationMs })
         })
       },
     }
   }
 
-  #warn(code: string, text: string): void {
+  warn(code: string, text: string): void {
     this.emit('warning', { code, text })
   }
 
@@ -475,7 +399,7 @@ class TcpServer<Command, Query, Result, Answer>
     if (now < this.#exceptionsFrom) return
     this.#exceptionsFrom = now + exceptionsEveryMs
     const text = `the state machine threw at entry ${index}, and the command failed`
-    this.#warn('COMMAND_FAILED', `${text}: ${placeOf(error)}`)
+    this.warn('COMMAND_FAILED', `${text}: ${placeOf(error)}`)
   }
 
   /** Runs in each new term, and regularly. */
@@ -521,7 +445,7 @@ class TcpServer<Command, Query, Result, Answer>
     if (leader === null) this.#comparedWith = null
     const problem = leader && machineDifference(own, leader)
     if (problem === null) return
-    if (!this.#isJoining) return this.#warn('OTHER_MACHINE', `${problem}; run one program on both`)
+    if (!this.#isJoining) return this.warn('OTHER_MACHINE', `${problem}; run one program on both`)
     const remedy = 'let it join again with the program of the cluster and an empty directory'
     this.fail(new StorageError('OTHER_MACHINE', `${problem}; ${remedy}`))
   }
@@ -589,6 +513,7 @@ class TcpServer<Command, Query, Result, Answer>
 
   async #takeApart(): Promise<void> {
     this.#eventLoop.stop()
+    this.#threadPool.stop()
     clearInterval(this.#featureTimer)
     this.member.close()
     await this.#listener.stop()

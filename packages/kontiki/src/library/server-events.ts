@@ -1,0 +1,86 @@
+/** The events of a server, and their listeners. */
+import { OptionError } from '../base/options.ts'
+import type { LogIndex, ServerId, Term } from '../raft/index.ts'
+import type { ServerRole } from '../replica/index.ts'
+
+/**
+ * The events of a server, with the value that each listener receives. Subscribe with `server.on`.
+ */
+export interface ServerEvents {
+  /**
+   * The server's role has changed to `follower`, `preCandidate`, `candidate` or `leader`, or to
+   * `stopped` after a failure or `close`.
+   */
+  readonly role: { readonly role: ServerRole; readonly term: Term; readonly why: string }
+  /** The server has entered a new term. */
+  readonly term: { readonly term: Term }
+  /** The leader has changed. `leaderId` is null while this server knows of no leader. */
+  readonly leader: { readonly leaderId: ServerId | null; readonly term: Term }
+  /** This server has applied a committed entry. */
+  readonly commit: { readonly index: LogIndex; readonly term: Term }
+  /** A write to this server's log has become durable, after this time. */
+  readonly saved: { readonly durationMs: number }
+  /**
+   * The entry at `index` has removed this server from the cluster. The server is passive now, and
+   * can be closed.
+   */
+  readonly removed: { readonly index: LogIndex }
+  /** The entry at `index` has added this server to the cluster, as learner or voter. */
+  readonly added: { readonly index: LogIndex }
+  /**
+   * A condition that an operator should look at, as one line of text: rejected servers, a full
+   * disk, or what the server waits for before it takes part.
+   */
+  readonly warning: { readonly code: string; readonly text: string }
+  /**
+   * The server has failed permanently and is closed, for example after a disk error. Without a
+   * listener the error ends the process, as an uncaught exception.
+   */
+  readonly error: Error
+  /** The server is closed, after a failure or `close`. */
+  readonly closed: undefined
+}
+
+export type Listener<Name extends keyof ServerEvents> = (event: ServerEvents[Name]) => void
+
+export class ServerEmitter {
+  readonly #listeners = new Map<keyof ServerEvents, Set<(event: never) => void>>()
+
+  on<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
+    if (typeof listener !== 'function') {
+      throw new OptionError('listener', `must be a function; it is ${String(listener)}`)
+    }
+    const listeners = this.#listeners.get(name) ?? new Set()
+    listeners.add(listener)
+    this.#listeners.set(name, listeners)
+  }
+
+  off<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
+    this.#listeners.get(name)?.delete(listener)
+  }
+
+  protected has(name: keyof ServerEvents): boolean {
+    return (this.#listeners.get(name)?.size ?? 0) > 0
+  }
+
+  /**
+   * Calls the listeners. An exception in a listener becomes an uncaught exception of the process.
+   * So does an `error` event without a listener, as with Node's EventEmitter.
+   */
+  protected emit<Name extends keyof ServerEvents>(name: Name, event: ServerEvents[Name]): void {
+    if (name === 'error' && !this.has(name)) raise(event)
+    for (const listener of [...(this.#listeners.get(name) ?? [])]) {
+      try {
+        ;(listener as Listener<Name>)(event)
+      } catch (error) {
+        raise(error)
+      }
+    }
+  }
+}
+
+function raise(error: unknown): void {
+  queueMicrotask(() => {
+    throw error
+  })
+}

@@ -1,0 +1,70 @@
+/**
+ * Warns if writes to the log wait for libuv's thread pool, and not for the disk. While a write is
+ * late, a job that needs no disk is sent through the same pool.
+ */
+import { randomFill } from 'node:crypto'
+
+/** A write is late if it spans two looks, and so is the job. */
+const lookEveryMs = 50
+
+/** The job must be late for this number of looks, because a busy machine delays threads too. */
+const lateLooksMin = 2
+
+const quietMs = 60_000
+
+export class ThreadPoolWatch {
+  readonly #warn: (text: string) => void
+  readonly #submit: (done: () => void) => void
+  #timer: NodeJS.Timeout | undefined
+  /** The looks since the write in progress began; null if there is none. */
+  #writeLooks: number | null = null
+  /** The same for the job. */
+  #jobLooks: number | null = null
+  #quietUntil = 0
+
+  /** `submit` starts the job. */
+  constructor(
+    warn: (text: string) => void,
+    submit: (done: () => void) => void = (done) => randomFill(new Uint8Array(1), done),
+  ) {
+    this.#warn = warn
+    this.#submit = submit
+  }
+
+  start(): void {
+    // After a pause of the event loop, finished work is reported first.
+    this.#timer = setInterval(() => setImmediate(() => this.#look()), lookEveryMs).unref()
+  }
+
+  stop(): void {
+    clearInterval(this.#timer)
+  }
+
+  writeBegan(): void {
+    this.#writeLooks = 0
+  }
+
+  writeEnded(): void {
+    this.#writeLooks = null
+  }
+
+  #look(): void {
+    if (this.#writeLooks !== null) this.#writeLooks += 1
+    if (this.#jobLooks !== null) this.#jobLooks += 1
+    if ((this.#writeLooks ?? 0) < 2 || performance.now() < this.#quietUntil) return
+    if (this.#jobLooks === null) {
+      this.#jobLooks = 0
+      this.#submit(() => {
+        this.#jobLooks = null
+      })
+    } else if (this.#jobLooks >= lateLooksMin) {
+      this.#quietUntil = performance.now() + quietMs
+      const { UV_THREADPOOL_SIZE: size = '4' } = process.env
+      this.#warn(
+        `writes to the log wait because all ${Number.parseInt(size, 10) || 1} threads of Node's ` +
+          'thread pool are busy, for example with crypto, zlib or files: start the process ' +
+          'with a larger UV_THREADPOOL_SIZE, or run fewer of these calls at a time',
+      )
+    }
+  }
+}
