@@ -2,8 +2,7 @@
  * `openStore`: a member of a replicated store, inside this process. `kontiki serve` runs the same
  * member.
  */
-import { totalmem } from 'node:os'
-import { checkCount, checkNames } from '../base/options.ts'
+import { checkCount, checkNames, checkSwitch } from '../base/options.ts'
 import { checkTime } from '../client/index.ts'
 import { MigratingStore } from '../key-value/index.ts'
 import type { GuardedServer, ServerSettings } from '../library/index.ts'
@@ -19,12 +18,14 @@ import {
   withParsedText,
 } from '../library/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
-import { firstQuotaBytes, type StoreMachine } from '../store/index.ts'
-import { requestBytesMax as defaultRequestBytesMax } from './connection.ts'
+import type { StoreMachine } from '../store/index.ts'
+import { requestBytesMax as defaultRequestBytesMax, type StoreConnection } from './connection.ts'
 import { type GuardSettings, StoreGuard } from './guard.ts'
 import { type ByteServer, LocalConnection, type UpkeepLimits } from './local-connection.ts'
+import { containerBytes, defaultQuotaBytes, memoryProblem } from './memory.ts'
 import { checkValues, Store } from './store.ts'
 import { reportStore } from './telemetry.ts'
+import { openThreadMember } from './thread-connection.ts'
 
 export { hasStore, markStore } from '../library/index.ts'
 
@@ -44,26 +45,17 @@ export interface StoreLimits {
   readonly historyRevisions?: number
   /**
    * Maximum size of all keys, values and their history, in bytes. Beyond it, changes that need
-   * space are rejected with the code `noSpace`. Default: 2 GiB, or a quarter of the memory of the
-   * machine or container if that is less.
+   * space are rejected with the code `noSpace`. Default: 2 GiB, or what fits into the memory of the
+   * machine or container: a quarter of it, and less below 640 MiB.
    */
   readonly quotaBytes?: number
   /** The longest request, in bytes. Default: 1.5 MiB. */
   readonly requestBytesMax?: number
 }
 
-/**
- * Returns a quota that fits into the memory. A server needs more than the size of its data: for the
- * log, and for a second copy while it receives a snapshot.
- */
-function defaultQuotaBytes(): number {
-  // Without a limit for the process, Node.js returns 0 or a number beyond any memory.
-  const limit = process.constrainedMemory() || Infinity
-  return Math.min(firstQuotaBytes, Math.floor(Math.min(limit, totalmem()) / 4))
-}
-
 const storeSettingNames = [
   'values',
+  'thread',
   'historyMs',
   'historyRevisions',
   'quotaBytes',
@@ -158,6 +150,9 @@ export async function openStoreMember(
     parts = { guarded, guard: new StoreGuard(guarded, machine.access, guardSettings) }
     return parts.guard
   })
+  const problem = memoryProblem(quotaBytes, containerBytes())
+  // The caller can add listeners only after this function has returned.
+  if (problem !== null) setImmediate(() => parts.guarded.warn('LOW_MEMORY', problem))
   return new RunningStore(server, machine, { historyMs, historyRevisions, quotaBytes }, parts)
 }
 

@@ -1,5 +1,4 @@
 /** The settings and limits of a store and of its calls. None is ignored in silence. */
-import { totalmem } from 'node:os'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { expect, onTestFinished, test } from 'vitest'
@@ -14,6 +13,7 @@ import {
   type StoreSettings,
   textCodec,
 } from '../../src/index.ts'
+import { defaultQuotaBytes } from '../../src/store-api/memory.ts'
 import { clientPayloadBytesMax } from '../../src/wire/index.ts'
 
 async function open<Value>(settings: Partial<StoreSettings<Value>> = {}) {
@@ -152,10 +152,9 @@ test('`historyRevisions` keeps changes that are older than `historyMs`', async (
   expect(value).toMatchObject({ entry: { value: 8 } })
 })
 
-test('the quota is 2 GiB or a quarter of the memory, and a lease takes 512 bytes', async () => {
+test('a store has the default quota, and a lease takes 512 bytes', async () => {
   const store = await open()
-  const memory = Math.min(totalmem(), process.constrainedMemory() || Infinity)
-  const quotaBytes = Math.min(2 ** 31, Math.floor(memory / 4))
+  const quotaBytes = defaultQuotaBytes()
   await store.lease('1h')
   await waitFor('the quota', () => store.server.status().machine.quotaBytes === quotaBytes)
   expect(store.server.status().machine.bytes).toBe(512)

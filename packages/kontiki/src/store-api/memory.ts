@@ -1,0 +1,41 @@
+/** The memory that a member needs, and the quota that fits into its machine or container. */
+import { totalmem } from 'node:os'
+import { firstQuotaBytes } from '../store/index.ts'
+
+const mebi = 1024 * 1024
+
+/** What a busy member needs without any data: Node.js, its heap, and uncollected buffers. */
+const fixedBytes = 160 * mebi
+
+/** Each byte of the quota is needed for the data, the log, and a snapshot that is received. */
+const copies = 3
+
+const quotaBytesMin = 8 * mebi
+
+/** Returns the limit of the container; Infinity if there is none below that of the machine. */
+export function containerBytes(): number {
+  // Without a limit for the process, Node.js returns 0 or a number beyond any memory.
+  const limit = process.constrainedMemory() || Infinity
+  return limit < totalmem() ? limit : Infinity
+}
+
+export function defaultQuotaBytes(
+  memoryBytes: number = Math.min(containerBytes(), totalmem()),
+): number {
+  const fitting = Math.max(quotaBytesMin, (memoryBytes - fixedBytes) / copies)
+  return Math.floor(Math.min(firstQuotaBytes, memoryBytes / 4, fitting))
+}
+
+/** Returns a warning if a full store would not fit into the container; otherwise null. */
+export function memoryProblem(quotaBytes: number, limitBytes: number): string | null {
+  const neededBytes = fixedBytes + copies * quotaBytes
+  if (neededBytes <= limitBytes) return null
+  const inMebi = (bytes: number): string => `${Math.ceil(bytes / mebi)} MiB`
+  const fitting = Math.floor((limitBytes - fixedBytes) / copies / mebi) * mebi
+  const other = fitting < quotaBytesMin ? '' : `, or lower the quota to ${inMebi(fitting)}`
+  return (
+    `the container has ${inMebi(limitBytes)} of memory, but a server with a quota of ` +
+    `${inMebi(quotaBytes)} can need ${inMebi(neededBytes)}, and would then be killed: raise the ` +
+    `limit of the container${other}`
+  )
+}
