@@ -66,6 +66,11 @@ const storeSettingNames = [
 export type StoreSettings<Value = unknown> = StoreMemberSettings & {
   /** Converts values to bytes and back. Default: JSON. */
   readonly values?: Codec<Value>
+  /**
+   * Runs the member in a worker thread, so that pauses of this program do not delay the other
+   * members. Leases are still renewed by the program, so its locks end if it hangs. Default: false.
+   */
+  readonly thread?: boolean
 }
 
 /**
@@ -83,12 +88,14 @@ export async function openStore<Value = unknown>(
   settings: StoreSettings<Value>,
 ): Promise<MemberStore<Value>> {
   checkNames('openStore', settings, [...storeSettingNames, ...serverSettingNames])
-  const { values = jsonCodec<Value>(), telemetry, signal, ...others } = settings
+  const { values = jsonCodec<Value>(), thread, telemetry, signal, ...others } = settings
   checkValues(values)
+  checkSwitch('thread', thread)
   checkTelemetry(telemetry)
   checkSignal(signal)
   // Once the member runs, the signal closes the store, which revokes its leases first.
-  const member = await withFirstOf([signal], (opening) => {
+  const member = await withFirstOf([signal], (opening): Promise<Member> => {
+    if (thread === true) return openThreadMember(others, opening)
     return openStoreMember({ ...others, signal: opening })
   })
   member.closeWith(signal)
@@ -97,13 +104,15 @@ export async function openStore<Value = unknown>(
   return new MemberStore(member, values)
 }
 
+type Member = StoreConnection & { readonly server: ByteServer }
+
 /** A member of a replicated store, returned by `openStore`. */
 export class MemberStore<Value = unknown> extends Store<Value> {
   /** The server of this member, with its status and its events. */
   readonly server: ByteServer
 
   /** Use {@link openStore}. */
-  constructor(member: LocalConnection, values: Codec<Value>) {
+  constructor(member: Member, values: Codec<Value>) {
     super(member, values)
     this.server = member.server
   }

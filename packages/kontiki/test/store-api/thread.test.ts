@@ -1,0 +1,144 @@
+/** `openStore` with `thread: true`. A worker needs compiled code, so these tests use the build. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { Worker } from 'node:worker_threads'
+import { expect, onTestFinished, test } from 'vitest'
+import { runNode } from '../../../../test/harness/running.ts'
+import { waitFor } from '../../../../test/harness/waiting.ts'
+import { collectWarnings } from '../../../../test/harness/warnings.ts'
+import type { StoreSettings } from '../../src/index.ts'
+
+const library = new URL('../../dist/index.js', import.meta.url).href
+const kontiki = (await import(library)) as typeof import('../../src/index.ts')
+
+function directory(): string {
+  const path = mkdtempSync(join(tmpdir(), 'kontiki-thread-'))
+  onTestFinished(() => rmSync(path, { recursive: true, force: true }))
+  return path
+}
+
+async function open<Value>(settings: Partial<StoreSettings<Value>> = {}) {
+  const place = { id: 'a', servers: { a: '127.0.0.1:0' }, thread: true, timeoutMs: 60_000 }
+  const data = settings.dataDir === undefined ? { storage: 'memory' } : { bootstrap: true }
+  const store = await kontiki.openStore({ ...place, ...data, ...settings } as StoreSettings<Value>)
+  onTestFinished(() => store.close())
+  return store
+}
+
+/** Blocks this thread until the condition holds. */
+function hangUntil(condition: () => boolean): void {
+  const deadline = Date.now() + 60_000
+  while (!condition() && Date.now() < deadline) {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20)
+  }
+}
+
+test('keys, watches, large results, events and errors are as without a thread', async () => {
+  const store = await open({ values: kontiki.textCodec })
+  const commits: number[] = []
+  store.server.on('commit', ({ index }) => commits.push(index))
+  const early = store.watch({ prefix: '' })
+  const { revision } = await store.put('a', '1')
+  expect(store.server.status()).toMatchObject({ role: 'leader', machine: { revision } })
+  const late = store.watch({ prefix: '' })
+  const client = kontiki.connectStore({ servers: store.server.address, timeoutMs: 60_000 })
+  await client.delete('a').finally(() => client.close())
+  expect((await early.next()).value).toMatchObject({ revision, entry: { key: 'a', value: '1' } })
+  expect((await late.next()).value).toEqual({ kind: 'delete', key: 'a', revision: revision + 1 })
+  expect(commits.at(-1)).toBeGreaterThan(revision)
+
+  const keys = ['x', 'y', 'z']
+  for (const key of keys) await store.put(key, key.repeat(1e6))
+  const { entries } = await store.transaction({ do: keys.map((key) => ({ get: key })) })
+  expect(entries.map((one) => one?.value === one?.key.repeat(1e6))).toEqual([true, true, true])
+
+  await expect(store.put('k', 'v'.repeat(2e6))).rejects.toBeInstanceOf(kontiki.KontikiError)
+  const invalid = await store.get('k', { timeoutMs: -1 }).catch((error: unknown) => error)
+  expect(invalid).toBeInstanceOf(kontiki.OptionError)
+  expect(invalid).toMatchObject({ code: 'INVALID_OPTION', option: 'timeoutMs' })
+  const aborted = store.put('k', 'v', { signal: AbortSignal.abort('why') })
+  await expect(aborted).rejects.toMatchObject({ code: 'ABORTED', outcome: 'notApplied' })
+  await expect(aborted).rejects.toHaveProperty('cause', 'why')
+  expect(await store.get('k')).toBeNull()
+
+  const waiting = store.watch('k').next()
+  const ended = expect(waiting).rejects.toMatchObject({ code: 'CLOSED' })
+  await store.server.close()
+  await ended
+  await expect(store.get('k')).rejects.toMatchObject({ code: 'CLOSED', outcome: 'notApplied' })
+  expect(store.server.status().role).toBe('stopped')
+})
+
+test('the member works while its program hangs, and ends the lock of that program', async () => {
+  const store = await open()
+  const keys = () => store.server.status().machine.keys
+  const seen: unknown[] = []
+  const held = store.lock(
+    'job',
+    async ({ signal }) => {
+      seen.push(keys())
+      hangUntil(() => keys() === 0)
+      seen.push(keys())
+      await waitFor('the signal of the lock', () => signal.aborted)
+    },
+    { ttl: 2 },
+  )
+  await held.catch(() => {})
+  expect(seen).toEqual([1, 0])
+})
+
+test('a start fails with the error of the thread, and close frees the directory', async () => {
+  const dataDir = directory()
+  const warnings = collectWarnings()
+  const store = await open({ dataDir, service: { followerReads: true } })
+  await store.put('k', 1)
+  await waitFor('the warning', () => warnings.some((text) => text.includes('followerReads')))
+  const locked = await open({ dataDir }).catch((error: unknown) => error)
+  expect(locked).toBeInstanceOf(kontiki.DirectoryError)
+  expect(locked).toMatchObject({ name: 'DirectoryError', code: 'LOCKED', pid: process.pid })
+  await store.close()
+  expect(await (await open({ dataDir })).get('k')).toMatchObject({ value: 1 })
+})
+
+test('settings that cannot be passed to a thread are refused by name', async () => {
+  await expect(open({ raft: { sizeOfEntry: () => 1 } as never })).rejects.toThrow(
+    'raft must be plain data, without functions, if thread is true',
+  )
+  await expect(open({ thread: 3 as never })).rejects.toMatchObject({ option: 'thread' })
+  const stop = new AbortController()
+  const opening = open({ signal: stop.signal })
+  stop.abort('why')
+  await expect(opening).rejects.toBe('why')
+})
+
+test('the end of the thread is an error of the server, and fails waiting operations', async () => {
+  const started = new Promise<Worker>((resolve) => process.once('worker', resolve))
+  const store = await open({ servers: { a: '127.0.0.1:0' }, join: true })
+  const failed = new Promise((resolve) => store.server.on('error', resolve))
+  const stop = new AbortController()
+  const ready = store.ready({ signal: stop.signal })
+  const waiting = store.server.propose(Uint8Array.of(1)).catch((error: unknown) => error)
+  stop.abort()
+  await expect(ready).rejects.toMatchObject({ code: 'ABORTED' })
+  await (await started).terminate()
+  expect(await failed).toMatchObject({ message: expect.stringContaining('its thread ended') })
+  expect(await waiting).toMatchObject({ code: 'SERVER_FAILED', outcome: 'unknown' })
+  expect(store.server.status().role).toBe('stopped')
+})
+
+test('the process ends after close, and with process.exit', async () => {
+  const dataDir = directory()
+  const program = (end: string) => `
+    import { openStore } from '${library}'
+    const servers = { a: '127.0.0.1:0' }
+    const place = { id: 'a', servers, dataDir: ${JSON.stringify(dataDir)}, bootstrap: true }
+    const store = await openStore({ ...place, thread: true, timeoutMs: 60000 })
+    console.log(await store.update('starts', (count = 0) => count + 1))
+    ${end}`
+  const exited = await runNode(['--input-type=module', '-e', program('process.exit(3)')])
+  expect(exited).toMatchObject({ status: 3, stdout: '1\n', stderr: '' })
+  const path = join(directory(), 'program.mjs')
+  writeFileSync(path, program('await store.close()'))
+  expect(await runNode([path])).toMatchObject({ status: 0, stdout: '2\n', stderr: '' })
+})
