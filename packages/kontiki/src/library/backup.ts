@@ -35,7 +35,12 @@ export interface BackupHeader {
   readonly size: number
   /** Whether the state is that of a store, and not of another state machine. */
   readonly isStore: boolean
+  /** The addresses of the voters by their ids. Missing in large clusters and in early releases. */
+  readonly voters?: Readonly<Record<string, string>>
 }
+
+/** More voters might not fit into the 8 KiB in which earlier releases look for the header. */
+const listedVotersMax = 15
 
 export const backupFormat = 'kontiki backup 1'
 
@@ -59,7 +64,7 @@ export async function* takeBackup(
   const settings = signal === undefined ? {} : { signal }
   const address = await snapshotOfNow(core, admin, settings)
   const { json } = await call(core, 'status', {}, { ...settings, address })
-  const { id, cluster, machine } = JSON.parse(json) as ServerStatus
+  const { id, cluster, machine, voters, addresses } = JSON.parse(json) as ServerStatus
   const first = await call(
     core,
     'readSnapshot',
@@ -76,6 +81,9 @@ export async function* takeBackup(
     lastTerm,
     size,
     isStore: 'compactRevision' in machine,
+    ...(voters.length <= listedVotersMax && {
+      voters: Object.fromEntries(voters.map((voter) => [voter, addresses[voter] ?? ''])),
+    }),
   }
   const hash = createHash('sha256')
   const hashed = (bytes: Uint8Array): Uint8Array => {

@@ -1,7 +1,7 @@
 /** `kontiki backup` copies a running cluster, and `kontiki restore` creates a new one from it. */
-import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs'
+import { closeSync, fstatSync, openSync, readSync, statSync, writeFileSync } from 'node:fs'
 import { open, rename, rm } from 'node:fs/promises'
-import { dirname } from 'node:path'
+import { dirname, join } from 'node:path'
 import { Command, Option } from 'commander'
 import { type Admin, openAdmin } from 'kontiki'
 import {
@@ -30,7 +30,7 @@ import {
 import { complain, systemReason } from '../cli/errors.ts'
 import { sizeText } from '../cli/output.ts'
 import { interruption } from '../cli/signals.ts'
-import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt } from '../etcd/index.ts'
+import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt, nameOf } from '../etcd/index.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
 import { createDirectory, saveSnapshot } from './new-directory.ts'
 
@@ -103,7 +103,7 @@ async function writing<Result>(file: string, action: () => Promise<Result>): Pro
 }
 
 /** Makes the new name of a file durable. */
-async function syncDirectory(path: string): Promise<void> {
+export async function syncDirectory(path: string): Promise<void> {
   const directory = await open(path)
   try {
     await directory.sync()
@@ -125,7 +125,7 @@ export function restoreCommand(): Command {
         'with the same file. Then start the servers together: they create a cluster with the ' +
         'data. Their number, names and addresses can differ from those of the old cluster.',
     )
-    .argument('<file>', 'a file that `kontiki backup` or `etcdctl snapshot save` has written')
+    .argument('<file>', "a file of `kontiki backup` or `etcdctl snapshot save`, or etcd's database")
     .addOption(
       new Option('--id <name>', 'name of the server that will use the directory')
         .argParser(serverName)
@@ -142,7 +142,11 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
   try {
     const found = isBolt(file) ? checkEtcdSnapshot(file) : checkBackup(file)
     const { incarnation, write } = restorationOf(found, given.bumpRevision ?? null, Date.now())
-    await createDirectory({ flag: '--data-dir', path: dataDir, serverId: id, incarnation }, write)
+    const directory = { flag: '--data-dir', path: dataDir, serverId: id, incarnation }
+    await createDirectory(directory, (log) => {
+      writeFormerMembers(dataDir, found.voters)
+      return write(log)
+    })
     if (found.isStore) markStore(dataDir)
     const lines = [
       `${dataDir} is server ${id} with the data of ${found.origin}.`,
@@ -155,6 +159,17 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
   }
 }
 
+/** A restored directory has this file, with a line `name=host:port` for each voter of its backup. */
+export const formerMembersName = 'former-members'
+
+function writeFormerMembers(dataDir: string, voters: CheckedBackup['voters']): void {
+  // A database of etcd can still list the member that had an address before.
+  const byAddress = new Map(voters.map(({ name, address }) => [address, name]))
+  const lines = [...byAddress].flatMap(([address, name]) => (name ? [`${name}=${address}\n`] : []))
+  if (lines.length < 2) return
+  writeFileSync(join(dataDir, formerMembersName), lines.join(''), { mode: 0o600, flush: true })
+}
+
 function reading<Result>(file: string, action: () => Result): Result {
   try {
     return action()
@@ -163,7 +178,7 @@ function reading<Result>(file: string, action: () => Result): Result {
   }
 }
 
-function openBackupFile(name: string): ReadableFile & { close(): void } {
+export function openBackupFile(name: string): ReadableFile & { close(): void } {
   // The file is read more than once, which a pipe does not allow.
   if (!reading(name, () => statSync(name)).isFile()) {
     throw new Error(`${name} is not a regular file; save the backup in one, and restore that`)
@@ -192,6 +207,7 @@ function openBackupFile(name: string): ReadableFile & { close(): void } {
 interface CheckedBackup extends Pick<BackupHeader, 'lastIndex' | 'lastTerm' | 'isStore'> {
   /** Describes the source of the data. */
   readonly origin: string
+  readonly voters: readonly { readonly name: string; readonly address: string }[]
   /** Reads the snapshot for the server. */
   readonly content: () => Iterable<Uint8Array>
   /** The SHA-256 of the file. Servers with different backups cannot create a cluster. */
@@ -199,16 +215,26 @@ interface CheckedBackup extends Pick<BackupHeader, 'lastIndex' | 'lastTerm' | 'i
 }
 
 function checkEtcdSnapshot(file: ReadableFile): CheckedBackup {
-  const snapshot = new EtcdSnapshot(file)
+  const snapshot = openEtcdSnapshot(file)
   const { header, lastIndex, digest } = snapshot
+  if (!snapshot.hasChecksum) {
+    const lacks = "has no checksum, and lacks the changes that are only in etcd's write-ahead log"
+    complain('kontiki restore', `${file.name} ${lacks}; kontiki-etcd imports a whole directory`)
+  }
   const origin = `etcd at revision ${header.revision} (${sizeText(file.size)})`
   const content = () => snapshot.content()
-  const found = { origin, lastIndex, lastTerm: 1, isStore: true, content, digest }
+  const voters = snapshot.members().filter(({ isLearner }) => !isLearner)
+  return { origin, voters, lastIndex, lastTerm: 1, isStore: true, content, digest }
+}
+
+/** Reads a snapshot or a database of etcd. Throws if it is damaged, or if a user would be lost. */
+export function openEtcdSnapshot(file: ReadableFile): EtcdSnapshot {
+  const snapshot = new EtcdSnapshot(file)
   const [unusable] =
-    [...(header.access?.users ?? [])].find(([, { passwordHash }]) => {
+    [...(snapshot.header.access?.users ?? [])].find(([, { passwordHash }]) => {
       return passwordHash.startsWith('$2') && !isBcrypt(passwordHash)
     }) ?? []
-  if (unusable === undefined) return found
+  if (unusable === undefined) return snapshot
   throw new Error(
     `the password of ${JSON.stringify(unusable)} in ${file.name} cannot be checked: set it again ` +
       `in etcd, with a --bcrypt-cost up to ${bcryptCosts.max}`,
@@ -230,7 +256,10 @@ function checkBackup(file: ReadableFile): CheckedBackup {
     throw damaged(file, `it has ${file.size} bytes instead of ${expected}`)
   const origin = `cluster ${clusterId} from ${createdAt} (${sizeText(size)})`
   const content = () => partsOf(file, start, start + size)
-  return { origin, lastIndex, lastTerm, isStore, content, digest: checkedDigest(file) }
+  const voters = Object.entries(header.voters ?? {}).map(([id, address]) => {
+    return { name: nameOf(id), address }
+  })
+  return { origin, voters, lastIndex, lastTerm, isStore, content, digest: checkedDigest(file) }
 }
 
 function headerIn(line: Buffer): BackupHeader | null {
@@ -253,7 +282,7 @@ interface Restoration {
  * null for the default.
  */
 export function restorationOf(
-  { lastIndex, lastTerm, isStore, content, digest }: Omit<CheckedBackup, 'origin'>,
+  { lastIndex, lastTerm, isStore, content, digest }: Omit<CheckedBackup, 'origin' | 'voters'>,
   bumpRevision: number | null,
   nowMs: number,
 ): Restoration {

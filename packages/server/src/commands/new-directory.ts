@@ -1,4 +1,4 @@
-/** Creates data directories for `kontiki recover` and `kontiki restore`. */
+/** Writes data directories outside of a server: for `kontiki recover`, `restore` and imports. */
 import { randomBytes } from 'node:crypto'
 import { existsSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -22,7 +22,7 @@ interface NewDirectory {
   /** The server that the directory is for. */
   readonly serverId: string
   /** Identifies the directory. By default it is random. */
-  readonly incarnation?: number
+  readonly incarnation?: number | undefined
 }
 
 /**
@@ -40,21 +40,10 @@ export async function createDirectory(
   const lock = await lockDirectory(path)
   let isComplete = false
   try {
-    const log = openSegmentedLog(disk, {
-      identity: { serverId, servers: [] },
-      incarnation,
-      checksum: crc32,
-      random: new Random(randomBytes(16).toString('hex')),
-      soon: (callback) => setImmediate(callback),
+    const [logId, record] = await withLog(disk, { serverId, incarnation }, async (log) => {
+      return [log.logId, await write(log)] as const
     })
-    let record: ClusterRecord
-    try {
-      log.recover()
-      record = await write(log)
-    } finally {
-      await calling((done) => log.close(done))
-    }
-    writeClusterRecord(disk, log.logId, record, crc32)
+    writeClusterRecord(disk, logId, record, crc32)
     isComplete = true
   } finally {
     lock.release()
@@ -62,10 +51,37 @@ export async function createDirectory(
   }
 }
 
+/** Opens or creates the log of a locked directory, for the time of `use`. */
+export async function withLog<Result>(
+  disk: NodeDisk,
+  { serverId, incarnation }: Pick<NewDirectory, 'serverId' | 'incarnation'>,
+  use: (log: SegmentedLog) => Promise<Result>,
+): Promise<Result> {
+  const log = openSegmentedLog(disk, {
+    identity: { serverId, servers: [] },
+    incarnation,
+    checksum: crc32,
+    random: new Random(randomBytes(16).toString('hex')),
+    soon: (callback) => setImmediate(callback),
+    boundsTerms: disk.list().includes('terms.json'),
+  })
+  try {
+    log.recover()
+    return await use(log)
+  } finally {
+    await calling((done) => log.close(done))
+  }
+}
+
+/** The root of a new volume has `lost+found`, which belongs to the file system. */
+function filesIn(path: string): string[] {
+  return readdirSync(path).filter((name) => name !== 'lost+found')
+}
+
 function requireEmpty(flag: string, path: string): void {
   let isEmpty: boolean
   try {
-    isEmpty = !existsSync(path) || readdirSync(path).length === 0
+    isEmpty = !existsSync(path) || filesIn(path).length === 0
   } catch (error) {
     throw new Error(`cannot use ${flag} ${path}: ${systemReason(error)}`)
   }
@@ -73,7 +89,7 @@ function requireEmpty(flag: string, path: string): void {
 }
 
 function empty(path: string, existed: boolean): void {
-  const paths = existed ? readdirSync(path).map((name) => join(path, name)) : [path]
+  const paths = existed ? filesIn(path).map((name) => join(path, name)) : [path]
   for (const one of paths) rmSync(one, { recursive: true, force: true })
 }
 

@@ -202,7 +202,7 @@ export function survivorOf(path: string, inspection: Inspection): Survivor {
     clusterId: cluster.value?.clusterId ?? null,
     log: log.value,
     inspection,
-    configuration: configurationIn(inspection, log.value),
+    configuration: configurationIn(inspection),
   }
 }
 
@@ -210,18 +210,16 @@ export function survivorOf(path: string, inspection: Inspection): Survivor {
  * Returns the latest configuration in the log, committed or not; else that of the snapshot; else
  * that of the founding servers.
  */
-function configurationIn(
-  { snapshot, cluster }: Inspection,
-  { entries }: InspectedLog,
-): Configuration | null {
-  const entry = entries.findLast(({ kind }: Entry) => kind === 'configuration')
+export function configurationIn({ snapshot, cluster, log }: Inspection): Configuration | null {
+  const entry = log.value?.entries.findLast(({ kind }: Entry) => kind === 'configuration')
   const bytes = entry?.command ?? snapshot.value?.configuration ?? null
   if (bytes !== null) return decodeConfiguration(bytes)
   const founders = cluster.value?.founders ?? null
   if (founders === null) return null
   const voters = founders.map(({ id }) => id)
+  const addresses = new Map(founders.map(({ id, address }) => [id, address]))
   const incarnations = new Map(founders.map(({ id, incarnation }) => [id, incarnation]))
-  return { voters, votersOld: null, learners: [], addresses: new Map(), incarnations }
+  return { voters, votersOld: null, learners: [], addresses, incarnations }
 }
 
 /**

@@ -95,9 +95,15 @@ test('no node below a root has a single item', () => {
   }
 })
 
+test('a database without a checksum has the same store as its snapshot', async () => {
+  const bytes = await save(storeWith(3))
+  expect(restore(bytes.subarray(0, -32)).describe()).toEqual(restore(bytes).describe())
+})
+
 test('files that are incomplete or changed are refused', async () => {
   const bytes = await save(storeWith(0))
-  expect(() => restore(bytes.subarray(0, -32))).toThrow('file does not end with a checksum')
+  expect(() => restore(bytes.subarray(0, -31))).toThrow('file is damaged: it is incomplete')
+  expect(() => restore(bytes.subarray(0, -32 - 4096))).toThrow('a page is missing')
   expect(() => restore(withHash(bytes.subarray(0, 16_384)))).toThrow('a page is missing')
   expect(() => restore(bytes.fill(1, 9000, 9001))).toThrow('file is damaged: its checksum is wrong')
 })

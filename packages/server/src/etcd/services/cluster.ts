@@ -17,6 +17,7 @@ import { type EtcdBackend, type Methods, waitBriefly } from './backend.ts'
 import { etcdError } from './errors.ts'
 import { idOf, nameOf, tagOf, wantsVote } from './ids.ts'
 import type { Requester } from './requester.ts'
+import type { StoredMember } from './snapshots.ts'
 
 export interface MembershipRules {
   /** Whether a change needs enough members that have started, and that answer. */
@@ -138,6 +139,13 @@ function knownMembers({ server }: EtcdBackend): ListedMember[] {
     const address = (id === server.id ? configuredAddress : null) ?? addresses[id] ?? ''
     return { id, address, part: voters.includes(id) ? 'voter' : 'learner' }
   })
+}
+
+/** Returns the voters in the log of this server, for a snapshot. */
+export function votersOf(member: EtcdBackend): StoredMember[] {
+  return knownMembers(member)
+    .filter(({ part }) => part === 'voter')
+    .map(({ id, address }) => ({ id: idOf(id), name: nameOf(id), address, isLearner: false }))
 }
 
 /**

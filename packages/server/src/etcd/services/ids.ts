@@ -1,11 +1,11 @@
 /** Converts the ids of servers and clusters to etcd's ids and names. */
 import { createHash } from 'node:crypto'
 
-/** The end of the id of a server that `MemberAdd` has added: voter or learner, and etcd's id. */
+/** The end of the id of an added or imported server: voter or learner, and etcd's id. */
 const tagPattern = /\.([vl])([0-9a-f]{16})$/
 
 export function tagOf(hexId: string, votes: boolean): string {
-  return `.${votes ? 'v' : 'l'}${hexId}`
+  return `.${votes ? 'v' : 'l'}${hexId.padStart(16, '0')}`
 }
 
 /** Returns the name of a member. It is empty until its server has started. */
@@ -25,8 +25,11 @@ export function idOf(name: string): bigint {
   return createHash('sha256').update(name).digest().readBigUInt64BE()
 }
 
-/** It has 16 digits, because etcdctl pads shorter ones with spaces, which scripts do not expect. */
+/**
+ * A cluster with a tag continues an earlier one, and has its id. Other ids have 16 digits, because
+ * etcdctl pads shorter ones with spaces, which scripts do not expect.
+ */
 export function clusterIdOf(name: string): bigint {
   const id = idOf(name)
-  return id < 2n ** 60n ? id + 2n ** 60n : id
+  return id < 2n ** 60n && !tagPattern.test(name) ? id + 2n ** 60n : id
 }

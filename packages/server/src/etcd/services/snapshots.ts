@@ -5,6 +5,7 @@
  * - `key`: each change by its revision and its number in that revision;
  * - `lease`: each lease by its id;
  * - `authUsers`, `authRoles`: each user and role by its name; `auth`: whether they are in effect;
+ * - `members`: each member by its id, in JSON;
  * - `meta`: the revision of the last compaction, and the index of the last applied entry.
  */
 import { createHash } from 'node:crypto'
@@ -60,6 +61,17 @@ const indexKey = 'consistent_index'
 const enabledKey = 'authEnabled'
 const accessRevisionKey = 'authRevision'
 
+/** A member in the database of etcd. */
+export interface StoredMember {
+  /** Without a sign. */
+  readonly id: bigint
+  /** Empty until its server has started. */
+  readonly name: string
+  /** The `host:port` of its first peer URL. */
+  readonly address: string
+  readonly isLearner: boolean
+}
+
 /* From a store to a file. */
 
 /** About so many bytes are encoded in one turn of the event loop, and sent in one message. */
@@ -70,10 +82,12 @@ export async function sendSnapshot(
   machine: StoreMachine,
   lastIndex: number,
   call: Pick<ServerStreamingCall, 'write' | 'drained'>,
+  members: readonly StoredMember[] = [],
 ): Promise<void> {
   const { header } = readStoreSnapshot(machine.snapshot())
   const capture = (): Buckets => {
-    return bucketsOf(header, lastIndex, machine.watches.records.capture(header.compactRevision))
+    const changes = machine.watches.records.capture(header.compactRevision)
+    return bucketsOf(header, lastIndex, changes, members)
   }
   // A file begins with its size, so the changes are read twice.
   const [measured, written] = [capture(), capture()]
@@ -120,11 +134,12 @@ function* batchesOf<Item>(
   if (batch.length > 0) yield batch
 }
 
-/** These are the buckets of etcd 3.4. Its tools add the members when they restore the file. */
+/** These are the buckets of etcd 3.4. Its tools replace the members when they restore the file. */
 function bucketsOf(
   header: SnapshotHeader,
   lastIndex: number,
   changes: Iterable<KeyValue>,
+  members: readonly StoredMember[],
 ): Buckets {
   const { leases, compactRevision } = header
   const compaction = (compactRevision > 0 ? compactionKeys : []).map((name) => {
@@ -136,7 +151,7 @@ function bucketsOf(
     cluster: [],
     key: changeItems(changes),
     lease: leaseItems(leases),
-    members: [],
+    members: members.map(memberItem).sort(byKey),
     members_removed: [],
     meta: [{ key: Buffer.from(indexKey), value: eightBytes(BigInt(lastIndex)) }, ...compaction],
   }
@@ -156,7 +171,6 @@ function accessBuckets(access: AccessState | undefined): Buckets {
     const keyPermission = permissions.map(permissionMessage)
     return { key: Buffer.from(name), value: encode('StoredRole', { name, keyPermission }) }
   })
-  const byKey = (a: BoltItem, b: BoltItem): number => Buffer.compare(a.key, b.key)
   return {
     auth: [
       { key: Buffer.from(enabledKey), value: Uint8Array.of(Number(access.isEnabled)) },
@@ -165,6 +179,16 @@ function accessBuckets(access: AccessState | undefined): Buckets {
     authRoles: roles.sort(byKey),
     authUsers: users.sort(byKey),
   }
+}
+
+/** JSON.stringify cannot write a number with 64 bits. */
+function memberItem({ id, name, address, isLearner }: StoredMember): BoltItem {
+  const others = JSON.stringify({ peerURLs: [`http://${address}`], isLearner, name }).slice(1)
+  return { key: Buffer.from(id.toString(16)), value: Buffer.from(`{"id":${id},${others}`) }
+}
+
+function byKey(a: BoltItem, b: BoltItem): number {
+  return Buffer.compare(a.key, b.key)
 }
 
 function eightBytes(value: bigint): Buffer {
@@ -209,8 +233,10 @@ function* leaseItems(leases: SnapshotHeader['leases']): Generator<BoltItem> {
 /** Leaves half of the safe integers for later changes. */
 const numberMax = 2 ** 52
 
-/** A snapshot of etcd that was checked completely. */
+/** A snapshot or a database of etcd that was checked completely. */
 export class EtcdSnapshot {
+  /** False for the database of a data directory, which ends with its last page. */
+  readonly hasChecksum: boolean
   /** The SHA-256 of the file. */
   readonly digest: Buffer
   readonly header: SnapshotHeader
@@ -220,8 +246,9 @@ export class EtcdSnapshot {
 
   /** Throws if the file is damaged. */
   constructor(file: ReadableFile) {
-    requireChecksum(file)
-    this.digest = checkedDigest(file)
+    this.hasChecksum = file.size % backupUnit === backupHashBytes
+    if (!this.hasChecksum && file.size % backupUnit !== 0) throw damaged(file, 'it is incomplete')
+    this.digest = this.hasChecksum ? checkedDigest(file) : hashOf('', file)
     this.#file = file
     this.#bolt = new BoltReader(file)
     if (!this.#bolt.has('key')) throw damaged(file, 'it has no bucket for the keys of etcd')
@@ -248,6 +275,24 @@ export class EtcdSnapshot {
     const empty = new SectionReader(new SessionMachine(new StoreMachine()).snapshot())
     yield* writeSection(empty.section())
     yield* writeSection(writeStoreSnapshot(this.header, this.#changes()))
+  }
+
+  /** Before etcd 3.6, this can include members of an earlier cluster that was restored. */
+  members(): StoredMember[] {
+    return Array.from(this.#bolt.items('members'), ({ key, value }) => {
+      try {
+        return EtcdSnapshot.memberIn(BigInt(`0x${key}`), value)
+      } catch {
+        throw damaged(this.#file, 'a member is not valid')
+      }
+    })
+  }
+
+  /** Reads the JSON with which etcd describes a member, in its database and in its log. */
+  static memberIn(id: bigint, json: Uint8Array): StoredMember {
+    const { name = '', peerURLs, isLearner } = JSON.parse(Buffer.from(json).toString())
+    const address = `${peerURLs?.[0] ?? ''}`.replace(/^\w+:\/\//, '')
+    return { id, name: `${name}`, address, isLearner: isLearner === true }
   }
 
   #compactRevision(): number {
@@ -283,15 +328,9 @@ export class EtcdSnapshot {
     if (!isEnabled && users.length + roles.length === 0) return undefined
     const stored = this.#numberIn(Buffer.from(setting(accessRevisionKey) ?? eightBytes(0n)))
     const revision = Math.max(1, stored - 1)
-    const secret = isEnabled ? this.#secret() : ''
+    // All servers need the same secret. It must not follow from the digest, which is not secret.
+    const secret = isEnabled ? hashOf('secret', this.#file).toString('base64url') : ''
     return { isEnabled, revision, secret, users: new Map(users), roles: new Map(roles) }
-  }
-
-  /** All servers need the same secret. It must not follow from the digest, which is not secret. */
-  #secret(): string {
-    const hash = createHash('sha256').update('secret')
-    for (const part of partsOf(this.#file, 0, this.#file.size)) hash.update(part)
-    return hash.digest('base64url')
   }
 
   *#changes(): Generator<KeyValue> {
@@ -334,11 +373,8 @@ export class EtcdSnapshot {
   }
 }
 
-function requireChecksum(file: ReadableFile): void {
-  if (file.size % backupUnit !== backupHashBytes) {
-    throw new Error(
-      `${file.name} does not end with a checksum: it is incomplete, or a copy from a data ` +
-        'directory; use a file from `etcdctl snapshot save`',
-    )
-  }
+function hashOf(prefix: string, file: ReadableFile): Buffer {
+  const hash = createHash('sha256').update(prefix)
+  for (const part of partsOf(file, 0, file.size)) hash.update(part)
+  return hash.digest()
 }
