@@ -3,11 +3,13 @@
  * only at the first start. Later, the server's id and address are in a file of the data directory,
  * and the other members are in the log.
  */
+import { lookup } from 'node:dns/promises'
 import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { crc32 } from 'node:zlib'
 import type { MembersAnswer } from 'kontiki'
+import { hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client'
 import { lockDirectory, NodeDisk, readTextFile } from 'kontiki/internal/disk'
 import { type NextStep, takeSteps } from 'kontiki/internal/library'
@@ -15,10 +17,19 @@ import { inspectDirectory, writeIdentity } from 'kontiki/internal/storage'
 import type { RunningStore } from 'kontiki/internal/store-api'
 import { findStoreServer, readServers } from '../cli/arguments.ts'
 import { reasonFor, systemReason } from '../cli/errors.ts'
+import { formerMembersName } from '../commands/backup.ts'
+import { inspect } from '../commands/inspect.ts'
+import { configurationIn } from '../commands/recover.ts'
 import { nameOf, wantsVote } from '../etcd/index.ts'
 import { ServerLog } from '../service/log.ts'
 import { serve } from '../service/run.ts'
 import type { ServeSettings } from '../service/settings.ts'
+import { contentOf, storedIdIn } from './data-directory.ts'
+import { forceNewCluster } from './force-new-cluster.ts'
+import { refuseBesideEtcd } from './running-etcd.ts'
+import { isOn, listOf } from './tls.ts'
+
+type Flags = ReadonlyMap<string, string>
 
 /** The id of a server in the configuration of Raft, and where the other servers reach it. */
 interface OwnPlace {
@@ -38,21 +49,30 @@ const voteRetryMs = 1000
 /** A removed server has this time to answer the request that has removed it. */
 const stopAfterRemovalMs = 2000
 
-/** Runs the server. `advertised` replaces the stored address of a server that has moved. */
+/** Runs the server. */
 export async function startMember(
-  settings: ServeSettings,
+  given: ServeSettings,
   advertised: string | null,
+  flags: Flags = new Map(),
 ): Promise<void> {
+  const log = new ServerLog(given.logFormat, given.id, given.logLevel)
+  const isForced = isOn(flags, 'force-new-cluster')
+  const content = contentOf(given.dataDir)
+  const settings = content === 'backup' ? asFounder(given, isForced, log) : given
   const { id: name, dataDir } = settings
-  const { address } = findStoreServer(readServers(settings.servers), name)
-  let known = readPlace(dataDir, name)
-  if (known === null && settings.join === true && !existsSync(join(dataDir, 'cluster.json'))) {
-    known = { id: await claimMember(settings, address), address }
+  const servers = readServers(settings.servers)
+  const { address } = findStoreServer(servers, name)
+  let known = readPlace(dataDir)
+  if (content === 'member') known ??= await placeInLog(dataDir, address)
+  else await refuseBesideEtcd(servers, settings.tls)
+  if (known === null && settings.join === true) {
+    known = await claimMember(settings, address)
     await renameBlankLog(dataDir, name, known.id)
     writePlace(dataDir, known)
   }
-  const place =
-    known === null ? { id: name, address } : { ...known, address: advertised ?? known.address }
+  const place = known === null ? { id: name, address } : await moved(known, advertised)
+  if (!hasName(place, name)) checkOtherName(place, settings, flags, log)
+  if (isForced && content === 'member') await forceNewCluster(dataDir, place.address, log)
   const alone = {
     id: place.id,
     servers: `${place.id}=${place.address}`,
@@ -61,7 +81,7 @@ export async function startMember(
   }
   // Until the cluster exists, a founder needs the list of the others.
   const onReady = (): void => {
-    if (known?.address !== place.address) writePlace(dataDir, place)
+    if (readPlace(dataDir)?.address !== place.address) writePlace(dataDir, place)
   }
   const own = { ...(known === null ? {} : alone), onReady, stopAfterRemovalMs }
   const member = await serve({ ...settings, ...own })
@@ -70,16 +90,75 @@ export async function startMember(
   await takeVote(member, settings, new ServerLog(settings.logFormat, place.id, settings.logLevel))
 }
 
+/**
+ * Returns the settings with which a restored directory founds its cluster. The flags of a member
+ * list only those that existed when it was added. So if all listed servers are members of the
+ * backup, the others of those are founders too.
+ */
+function asFounder(settings: ServeSettings, isForced: boolean, log: ServerLog): ServeSettings {
+  const listed = readServers(settings.servers).map(({ id, address }) => `${id}=${address}`)
+  const path = join(settings.dataDir, formerMembersName)
+  const former = existsSync(path) ? readTextFile(path).trim().split('\n') : []
+  let founders = listed
+  if (isForced) founders = listed.filter((one) => one.startsWith(`${settings.id}=`))
+  else if (former.length > listed.length && listed.every((one) => former.includes(one))) {
+    founders = former
+    const line = `the new cluster has all members of the backup, ${former.join(', ')}`
+    log.write('warn', 'flags', `${line}; for only those of --initial-cluster, delete ${path}`)
+  }
+  return { ...settings, servers: founders.join(','), bootstrap: true, join: false }
+}
+
+/** Returns the place of a member whose directory another program has written. */
+async function placeInLog(dataDir: string, listed: string): Promise<OwnPlace | null> {
+  const id = storedIdIn(dataDir)
+  if (id === null) return null
+  const configuration = configurationIn(await inspect(dataDir, 'refuse'))
+  return { id, address: configuration?.addresses.get(id) ?? listed }
+}
+
+/** An advertised address replaces the stored one, unless it is only another name for that. */
+async function moved(place: OwnPlace, advertised: string | null): Promise<OwnPlace> {
+  if (advertised === null || (await isSamePlace(advertised, place.address))) return place
+  return { ...place, address: advertised }
+}
+
+/** Whether two addresses have the same port, and hosts with a common IP address. */
+async function isSamePlace(one: string, other: string): Promise<boolean> {
+  if (one === other) return true
+  const [a, b] = [hostAndPort(one), hostAndPort(other)]
+  if (a === null || b === null || a.port !== b.port) return false
+  const resolve = (host: string) => lookup(host, { all: true }).catch(() => [])
+  const [ofA, ofB] = await Promise.all([resolve(a.host), resolve(b.host)])
+  return ofA.some(({ address }) => ofB.some((found) => found.address === address))
+}
+
+function hasName({ id }: OwnPlace, name: string): boolean {
+  return nameOf(id) === name || id === name
+}
+
+/** As in etcd, another `--name` is no error, unless the flags show that this is another member. */
+function checkOtherName(place: OwnPlace, given: ServeSettings, flags: Flags, log: ServerLog): void {
+  const name = nameOf(place.id)
+  const urls = listOf(flags.get('initial-cluster')).filter((one) => one.startsWith(`${name}=`))
+  if (urls.length > 0 && !urls.some((url) => url.includes(`//${place.address}`))) {
+    throw new Error(`${given.dataDir} belongs to another server; use --name ${name}`)
+  }
+  const line = `this member keeps the name ${name} of its data, despite --name ${given.id}`
+  log.write('warn', 'flags', line)
+}
+
 /** Whether a data directory is that of the server with this name. */
 export function belongsTo(dataDir: string, name: string): boolean {
   try {
-    return readPlace(dataDir, name) !== null
+    const place = readPlace(dataDir)
+    return place !== null && hasName(place, name)
   } catch {
     return false
   }
 }
 
-function readPlace(dataDir: string, name: string): OwnPlace | null {
+function readPlace(dataDir: string): OwnPlace | null {
   const path = join(dataDir, fileName)
   if (!existsSync(path)) return null
   let place: Partial<OwnPlace> | null = null
@@ -95,8 +174,7 @@ function readPlace(dataDir: string, name: string): OwnPlace | null {
   if (typeof id !== 'string' || typeof address !== 'string') {
     throw new Error(`cannot read ${path}; it needs the "id" and "address" of kontiki member list`)
   }
-  if (nameOf(id) === name || id === name) return { id, address }
-  throw new Error(`${dataDir} belongs to another server; use --name ${nameOf(id)}`)
+  return { id, address }
 }
 
 function writePlace(dataDir: string, place: OwnPlace): void {
@@ -128,21 +206,25 @@ async function renameBlankLog(dataDir: string, name: string, serverId: string): 
   }
 }
 
-/** Gives this server's name to the member that was added with its address. Returns its id. */
+/** Gives this server's name to the member that was added with its address. */
 async function claimMember(
   { id: name, servers, tls }: ServeSettings,
-  address: string,
-): Promise<string> {
+  listed: string,
+): Promise<OwnPlace> {
   const others = readServers(servers).flatMap((one) => (one.id === name ? [] : [one.address]))
   if (others.length === 0) {
     throw new Error('--initial-cluster must contain the other members, to join their cluster')
   }
+  const step = (next: NextStep) => {
+    return takeSteps({ servers: others, tls }, next, { timeoutMs: joinTimeoutMs })
+  }
   try {
-    const next: NextStep = (view) => namingStep(view, name, address, tls ? 'https' : 'http')
-    const { members } = await takeSteps({ servers: others, tls }, next, {
-      timeoutMs: joinTimeoutMs,
-    })
-    return members.find((one) => one.address === address)?.id ?? name
+    const added = (await step(() => ({ kind: 'done' }))).members.map((one) => one.address)
+    const areSame = await Promise.all(added.map((one) => isSamePlace(one, listed)))
+    const address = added.includes(listed) ? listed : (added[areSame.indexOf(true)] ?? listed)
+    const scheme = tls ? 'https' : 'http'
+    const { members } = await step((view) => namingStep(view, name, address, scheme))
+    return { id: members.find((one) => one.address === address)?.id ?? name, address }
   } catch (error) {
     throw new Error(`cannot join the cluster of --initial-cluster: ${reasonFor(error)}`)
   }

@@ -1,0 +1,53 @@
+/** etcd's `--force-new-cluster`: a member keeps its data and its id, and becomes the only one. */
+import { randomBytes } from 'node:crypto'
+import { crc32 } from 'node:zlib'
+import { lockDirectory, NodeDisk } from 'kontiki/internal/disk'
+import { encodeConfiguration, entry, makeConfiguration, serversOf } from 'kontiki/internal/raft'
+import { incarnationOfLog, inspectDirectory, writeClusterRecord } from 'kontiki/internal/storage'
+import { save, withLog } from '../commands/new-directory.ts'
+import { survivorOf } from '../commands/recover.ts'
+import { clusterIdOf, nameOf, tagOf } from '../etcd/index.ts'
+import type { ServerLog } from '../service/log.ts'
+
+/** Returns the id for a new cluster, which etcd's clients see as `etcdId`. */
+export function successorOf(etcdId: bigint): string {
+  return randomBytes(8).toString('hex') + tagOf(etcdId.toString(16), true)
+}
+
+/** Changes a directory in place. After a crash it can be repeated. */
+export async function forceNewCluster(
+  dataDir: string,
+  address: string,
+  serverLog: ServerLog,
+): Promise<void> {
+  const lock = await lockDirectory(dataDir)
+  try {
+    const disk = new NodeDisk(dataDir)
+    const survivor = survivorOf(dataDir, inspectDirectory(disk, crc32))
+    const { serverId, logId, configuration, inspection } = survivor
+    if (configuration === null) throw new Error(`${dataDir} has received no data of its cluster`)
+    const others = serversOf(configuration).filter((id) => id !== serverId)
+    const without = others.map((id) => nameOf(id) || id).join(', ') || 'other members'
+    const line = `--force-new-cluster continues without ${without}; remove this flag`
+    serverLog.write('warn', 'flags', `${line}, or each start removes all other members`)
+    if (others.length === 0) return
+    // This comes first. With the old id, a majority of the others could replace this log.
+    const clusterId = successorOf(clusterIdOf(survivor.clusterId ?? ''))
+    const founders = inspection.cluster.value?.founders ?? null
+    writeClusterRecord(disk, logId, { clusterId, founders }, crc32)
+    const addresses = new Map([[serverId, address]])
+    const incarnations = new Map([[serverId, incarnationOfLog(logId)]])
+    const alone = makeConfiguration([serverId], null, [], addresses, incarnations)
+    const { lastIndex } = survivor.log
+    const currentTerm = survivor.log.currentTerm + 1
+    // There are two entries, because a server also connects to the members of the one before.
+    const entries = [1, 2].map((more) => {
+      return entry(lastIndex + more, currentTerm, 'configuration', encodeConfiguration(alone))
+    })
+    await withLog(disk, { serverId }, (log) => {
+      return save(log, { currentTerm, votedFor: serverId, truncateFrom: null, entries })
+    })
+  } finally {
+    lock.release()
+  }
+}
