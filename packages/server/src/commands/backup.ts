@@ -159,14 +159,14 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
   }
 }
 
-/** A restored directory has this file, with a line `name=host:port` for each voter of its backup. */
+/** The file of a restored directory with a line `name=host:port` for each voter of its backup. */
 export const formerMembersName = 'former-members'
 
 function writeFormerMembers(dataDir: string, voters: CheckedBackup['voters']): void {
   // A database of etcd can still list the member that had an address before.
   const byAddress = new Map(voters.map(({ name, address }) => [address, name]))
   const lines = [...byAddress].flatMap(([address, name]) => (name ? [`${name}=${address}\n`] : []))
-  if (lines.length < 2) return
+  if (lines.length === 0) return
   writeFileSync(join(dataDir, formerMembersName), lines.join(''), { mode: 0o600, flush: true })
 }
 

@@ -1,8 +1,27 @@
-/** Recognizes what the `--data-dir` of `kontiki-etcd` contains, without reading its log. */
-import { existsSync } from 'node:fs'
+/** The `--data-dir` of `kontiki-etcd`: what it contains, and which member it belongs to. */
+import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { readTextFile } from 'kontiki/internal/disk'
 import { clusterRecordName } from 'kontiki/internal/storage'
+import { systemReason } from '../cli/errors.ts'
+
+/** The file of an imported directory with the fingerprint of etcd's files. */
+export const sourceName = 'etcd-source'
+
+export function hasEtcdFiles(dataDir: string): boolean {
+  return existsSync(join(dataDir, 'member'))
+}
+
+/** Returns the directory for Kontiki's files beside those of etcd. */
+export function importedIn(dataDir: string): string {
+  return join(dataDir, 'kontiki')
+}
+
+/** Returns the directory with Kontiki's files. It stays the same when those of etcd are deleted. */
+export function ownDirectoryIn(dataDir: string): string {
+  const isImported = existsSync(join(importedIn(dataDir), sourceName))
+  return isImported && contentOf(dataDir) === 'nothing' ? importedIn(dataDir) : dataDir
+}
 
 /** `backup`: the directory was restored, and has not founded its cluster yet. */
 export function contentOf(dataDir: string): 'nothing' | 'backup' | 'member' {
@@ -12,7 +31,8 @@ export function contentOf(dataDir: string): 'nothing' | 'backup' | 'member' {
 
 /** Whether a directory determines the members. The flags for a first start then have no effect. */
 export function hasData(dataDir: string): boolean {
-  return contentOf(dataDir) === 'member'
+  const own = ownDirectoryIn(dataDir)
+  return hasEtcdFiles(dataDir) || contentOf(own) === 'member' || existsSync(join(own, placeName))
 }
 
 /** Returns the id of the server that a directory belongs to. */
@@ -27,5 +47,44 @@ function textIn(dataDir: string, file: string, field: string): string | null {
   } catch {
     // The server reports a damaged file when it opens the directory.
     return null
+  }
+}
+
+/** The id of a server in the configuration of Raft, and where the other servers reach it. */
+export interface OwnPlace {
+  readonly id: string
+  readonly address: string
+  readonly isRemoved?: true
+}
+
+const placeName = 'etcd-member.json'
+
+export function readPlace(dataDir: string): OwnPlace | null {
+  const path = join(dataDir, placeName)
+  if (!existsSync(path)) return null
+  let place: Partial<OwnPlace> | null = null
+  try {
+    place = JSON.parse(readTextFile(path)) as Partial<OwnPlace> | null
+  } catch {
+    // The error is reported below.
+  }
+  const { id, address, isRemoved } = place ?? {}
+  if (isRemoved) {
+    throw new Error(`the member in ${dataDir} was removed; add it again, with an empty --data-dir`)
+  }
+  if (typeof id !== 'string' || typeof address !== 'string') {
+    throw new Error(`cannot read ${path}; it needs the "id" and "address" of kontiki member list`)
+  }
+  return { id, address }
+}
+
+export function writePlace(dataDir: string, place: OwnPlace): void {
+  const path = join(dataDir, placeName)
+  try {
+    mkdirSync(dataDir, { recursive: true, mode: 0o700 })
+    writeFileSync(`${path}.new`, `${JSON.stringify(place)}\n`, { mode: 0o600, flush: true })
+    renameSync(`${path}.new`, path)
+  } catch (error) {
+    throw new Error(`cannot write ${path}: ${systemReason(error)}`)
   }
 }

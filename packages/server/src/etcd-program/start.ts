@@ -4,7 +4,7 @@
  * and the other members are in the log.
  */
 import { lookup } from 'node:dns/promises'
-import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { crc32 } from 'node:zlib'
@@ -16,7 +16,7 @@ import { type NextStep, takeSteps } from 'kontiki/internal/library'
 import { inspectDirectory, writeIdentity } from 'kontiki/internal/storage'
 import type { RunningStore } from 'kontiki/internal/store-api'
 import { findStoreServer, readServers } from '../cli/arguments.ts'
-import { reasonFor, systemReason } from '../cli/errors.ts'
+import { reasonFor } from '../cli/errors.ts'
 import { formerMembersName } from '../commands/backup.ts'
 import { inspect } from '../commands/inspect.ts'
 import { configurationIn } from '../commands/recover.ts'
@@ -24,21 +24,22 @@ import { nameOf, wantsVote } from '../etcd/index.ts'
 import { ServerLog } from '../service/log.ts'
 import { serve } from '../service/run.ts'
 import type { ServeSettings } from '../service/settings.ts'
-import { contentOf, storedIdIn } from './data-directory.ts'
+import {
+  contentOf,
+  hasEtcdFiles,
+  type OwnPlace,
+  ownDirectoryIn,
+  readPlace,
+  storedIdIn,
+  writePlace,
+} from './data-directory.ts'
+import { discoveryFlags } from './flag-table.ts'
 import { forceNewCluster } from './force-new-cluster.ts'
+import { importEtcd } from './import.ts'
 import { refuseBesideEtcd } from './running-etcd.ts'
 import { isOn, listOf } from './tls.ts'
 
 type Flags = ReadonlyMap<string, string>
-
-/** The id of a server in the configuration of Raft, and where the other servers reach it. */
-interface OwnPlace {
-  readonly id: string
-  readonly address: string
-  readonly isRemoved?: true
-}
-
-const fileName = 'etcd-member.json'
 
 /** How long a new server looks for the leader of its cluster. */
 const joinTimeoutMs = 30_000
@@ -57,14 +58,20 @@ export async function startMember(
 ): Promise<void> {
   const log = new ServerLog(given.logFormat, given.id, given.logLevel)
   const isForced = isOn(flags, 'force-new-cluster')
-  const content = contentOf(given.dataDir)
-  const settings = content === 'backup' ? asFounder(given, isForced, log) : given
-  const { id: name, dataDir } = settings
+  if (hasEtcdFiles(given.dataDir)) {
+    const walDir = flags.get('wal-dir') || join(given.dataDir, 'member', 'wal')
+    await importEtcd({ ...given, walDir, isForced }, log)
+  }
+  const dataDir = ownDirectoryIn(given.dataDir)
+  const content = contentOf(dataDir)
+  const settings = { ...(content === 'backup' ? asFounder(given, flags, log) : given), dataDir }
+  const { id: name } = settings
   const servers = readServers(settings.servers)
   const { address } = findStoreServer(servers, name)
+  const others = servers.filter(({ id }) => id !== name)
   let known = readPlace(dataDir)
   if (content === 'member') known ??= await placeInLog(dataDir, address)
-  else await refuseBesideEtcd(servers, settings.tls)
+  else await refuseBesideEtcd(others, settings.tls)
   if (known === null && settings.join === true) {
     known = await claimMember(settings, address)
     await renameBlankLog(dataDir, name, known.id)
@@ -95,13 +102,18 @@ export async function startMember(
  * list only those that existed when it was added. So if all listed servers are members of the
  * backup, the others of those are founders too.
  */
-function asFounder(settings: ServeSettings, isForced: boolean, log: ServerLog): ServeSettings {
+function asFounder(settings: ServeSettings, flags: Flags, log: ServerLog): ServeSettings {
   const listed = readServers(settings.servers).map(({ id, address }) => `${id}=${address}`)
   const path = join(settings.dataDir, formerMembersName)
   const former = existsSync(path) ? readTextFile(path).trim().split('\n') : []
   let founders = listed
-  if (isForced) founders = listed.filter((one) => one.startsWith(`${settings.id}=`))
-  else if (former.length > listed.length && listed.every((one) => former.includes(one))) {
+  if (isOn(flags, 'force-new-cluster')) {
+    founders = listed.filter((one) => one.startsWith(`${settings.id}=`))
+  } else if (!listed.every((one) => former.includes(one))) {
+    const discovery = discoveryFlags.find((name) => isOn(flags, name))
+    if (discovery !== undefined)
+      throw new Error(`--${discovery} is not supported; list the servers in --initial-cluster`)
+  } else if (former.length > listed.length) {
     founders = former
     const line = `the new cluster has all members of the backup, ${former.join(', ')}`
     log.write('warn', 'flags', `${line}; for only those of --initial-cluster, delete ${path}`)
@@ -151,40 +163,10 @@ function checkOtherName(place: OwnPlace, given: ServeSettings, flags: Flags, log
 /** Whether a data directory is that of the server with this name. */
 export function belongsTo(dataDir: string, name: string): boolean {
   try {
-    const place = readPlace(dataDir)
+    const place = readPlace(ownDirectoryIn(dataDir))
     return place !== null && hasName(place, name)
   } catch {
     return false
-  }
-}
-
-function readPlace(dataDir: string): OwnPlace | null {
-  const path = join(dataDir, fileName)
-  if (!existsSync(path)) return null
-  let place: Partial<OwnPlace> | null = null
-  try {
-    place = JSON.parse(readTextFile(path)) as Partial<OwnPlace> | null
-  } catch {
-    // The error is reported below.
-  }
-  const { id, address, isRemoved } = place ?? {}
-  if (isRemoved) {
-    throw new Error(`the member in ${dataDir} was removed; add it again, with an empty --data-dir`)
-  }
-  if (typeof id !== 'string' || typeof address !== 'string') {
-    throw new Error(`cannot read ${path}; it needs the "id" and "address" of kontiki member list`)
-  }
-  return { id, address }
-}
-
-function writePlace(dataDir: string, place: OwnPlace): void {
-  const path = join(dataDir, fileName)
-  try {
-    mkdirSync(dataDir, { recursive: true, mode: 0o700 })
-    writeFileSync(`${path}.new`, `${JSON.stringify(place)}\n`, { mode: 0o600, flush: true })
-    renameSync(`${path}.new`, path)
-  } catch (error) {
-    throw new Error(`cannot write ${path}: ${systemReason(error)}`)
   }
 }
 

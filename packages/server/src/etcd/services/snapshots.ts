@@ -277,6 +277,14 @@ export class EtcdSnapshot {
     yield* writeSection(writeStoreSnapshot(this.header, this.#changes()))
   }
 
+  /** Returns the types of the active alarms. They are not part of `content`. */
+  alarms(): number[] {
+    return Array.from(
+      this.#bolt.items('alarm'),
+      ({ key }) => this.#decode('AlarmMember', key).alarm,
+    )
+  }
+
   /** Before etcd 3.6, this can include members of an earlier cluster that was restored. */
   members(): StoredMember[] {
     return Array.from(this.#bolt.items('members'), ({ key, value }) => {

@@ -1,0 +1,128 @@
+/**
+ * Applies the entries of etcd's log that its database lacks, as etcd does when it starts. etcd
+ * saves its database only ten times a second, and answers clients before that. The entries are
+ * `InternalRaftRequest` of etcd's api/etcdserverpb/raft_internal.proto.
+ */
+import { SessionMachine } from 'kontiki/internal/state-machine'
+import {
+  anonymous,
+  clusterMember,
+  type Principal,
+  type StoreCommand,
+  type StoreErrorCode,
+  StoreMachine,
+  ttlSecondsMax,
+} from 'kontiki/internal/store'
+import { decode, type EtcdSnapshot, operationOf } from '../etcd/index.ts'
+import { Fields } from './fields.ts'
+import type { WalEntry } from './wal.ts'
+
+/** The fields of a request. It has a header, and one of the others. */
+const fieldOf = {
+  id: 1,
+  version2: 2,
+  put: 4,
+  delete: 5,
+  transaction: 6,
+  compaction: 7,
+  grant: 8,
+  revoke: 9,
+  alarm: 10,
+  header: 100,
+  enableAccess: 1000,
+  disableAccess: 1011,
+} as const
+
+/** Reads, logins, checkpoints of leases, and the versions and client URLs of members. */
+const withoutChange = [3, 11, 1012, 1013, 1102, 1106, 1107, 1202, 1300, 1301, 1302, 9900]
+
+/** etcd rejects a request in the same cases. */
+const commonErrors: readonly StoreErrorCode[] = [
+  'keyNotFound',
+  'leaseNotFound',
+  'leaseExists',
+  'compacted',
+  'futureRevision',
+  'permissionDenied',
+  'userEmpty',
+]
+
+type Database = Pick<EtcdSnapshot, 'header' | 'content' | 'alarms'>
+
+/** A command with its sender, or what an entry has that cannot be applied here. */
+type Step = { readonly command: StoreCommand; readonly by: Principal } | string
+
+/** Returns the snapshot of a server after the entries, or what they have that it would lack. */
+export function replay(
+  database: Database,
+  entries: readonly WalEntry[],
+): Iterable<Uint8Array> | string {
+  const steps = entries.flatMap((entry) => stepOf(entry, database) ?? [])
+  if (steps.length === 0) return database.content()
+  if (database.alarms().length > 0) return 'requests during an alarm'
+  const store = new StoreMachine()
+  const sessions = new SessionMachine(store)
+  sessions.restore(database.content())
+  const setQuota = (quotaBytes: number) =>
+    store.execute({ kind: 'setQuota', quotaBytes }, 1, clusterMember)
+  setQuota(Number.MAX_SAFE_INTEGER)
+  for (const step of steps) {
+    if (typeof step === 'string') return step
+    const result = store.execute(step.command, 1, step.by)
+    if (result.kind !== 'error' || commonErrors.includes(result.code)) continue
+    return `a request that Kontiki rejects (${result.code})`
+  }
+  setQuota(database.header.quotaBytes)
+  return sessions.snapshot()
+}
+
+/** Returns null if an entry changes nothing. */
+function stepOf({ isOfMembers, data }: WalEntry, { header: { access } }: Database): Step | null {
+  if (isOfMembers) return null
+  const request = new Fields(data)
+  const field = request.present.find((one) => one !== fieldOf.id && one !== fieldOf.header)
+  if (field === undefined || field === fieldOf.version2 || withoutChange.includes(field))
+    return null
+  const bytes = request.bytes(field)
+  const isEnabled = access?.isEnabled === true
+  // These only read the alarms, or have had their effect.
+  if (field === fieldOf.alarm) return decode('AlarmRequest', bytes).action === 0 ? null : 'an alarm'
+  if (field === (isEnabled ? fieldOf.enableAccess : fieldOf.disableAccess)) return null
+  if (field >= fieldOf.enableAccess) return 'a change of users or roles'
+  if (field === fieldOf.compaction) {
+    const { revision } = decode('CompactionRequest', bytes)
+    return { command: { kind: 'compact', revision }, by: clusterMember }
+  }
+  if (field === fieldOf.grant) {
+    const { ID: leaseId, TTL } = decode('LeaseGrantRequest', bytes)
+    const command = { kind: 'grantLease', leaseId, ttlSeconds: Math.max(TTL, 1) } as const
+    return TTL > ttlSecondsMax ? null : { command, by: clusterMember }
+  }
+  const command = changeOf(field, bytes)
+  if (command === null) return `an unknown request (${field})`
+  // etcd rejects a sender that it has checked before the last change of users and roles.
+  const sender = request.message(fieldOf.header)
+  const name = Buffer.from(sender.bytes(2)).toString()
+  const isCurrent = sender.number(3) > (access?.revision ?? 0)
+  return { command, by: isCurrent ? { kind: 'user', name, passwordRevision: 0 } : anonymous }
+}
+
+const noOperation = decode('RequestOp', new Uint8Array())
+
+function changeOf(field: number, bytes: Uint8Array): StoreCommand | null {
+  const operation = (one: Partial<typeof noOperation>): StoreCommand => {
+    return operationOf(Object.assign(Object.create(noOperation), one))
+  }
+  switch (field) {
+    case fieldOf.put:
+      return operation({ request_put: decode('PutRequest', bytes) })
+    case fieldOf.delete:
+      return operation({ request_delete_range: decode('DeleteRangeRequest', bytes) })
+    case fieldOf.transaction:
+      return operation({ request_txn: decode('TxnRequest', bytes) })
+    case fieldOf.revoke:
+      return { kind: 'revokeLease', leaseId: decode('LeaseRevokeRequest', bytes).ID, term: null }
+    default:
+      return null
+  }
+}
