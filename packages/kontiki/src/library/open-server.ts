@@ -5,13 +5,21 @@
  */
 
 import { createHash } from 'node:crypto'
+import { setTimeout as delay } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import { crc32 } from 'node:zlib'
 import { ClientCore, channelsOver, withinCluster, withMemberProof } from '../client/index.ts'
 import { migrationCommand } from '../key-value/index.ts'
 import { ClusterMember } from '../member/index.ts'
 import type { Connection, Listener as ConnectionListener, Storage } from '../ports/index.ts'
-import { type LogIndex, leaderIdOf, type Notice, type ServerId, type Term } from '../raft/index.ts'
+import {
+  type LogIndex,
+  leaderIdOf,
+  type Notice,
+  raftOptions,
+  type ServerId,
+  type Term,
+} from '../raft/index.ts'
 import {
   type ClientReplica,
   clientListener,
@@ -242,6 +250,8 @@ class TcpServer<Command, Query, Result, Answer>
   readonly #isJoining: boolean
   readonly #eventLoop: EventLoopWatch
   readonly #threadPool = new ThreadPoolWatch((text) => this.warn('THREAD_POOL', text))
+  /** How long a closing server still answers after it has transferred its leadership. */
+  readonly #redirectingMs: number
   readonly #client: ClientCore
   readonly #operations: Operations<Command, Query, Result, Answer>
   #term: Term = 0
@@ -275,6 +285,7 @@ class TcpServer<Command, Query, Result, Answer>
     this.timeoutMs = plan.client.timeoutMs
     this.#data = data
     this.#isJoining = plan.start === 'join' && data.record === null
+    this.#redirectingMs = Math.min(2 * raftOptions(plan.raft).heartbeatIntervalMs, 500)
     this.#eventLoop = watchEventLoop(plan.raft, (text) => this.warn('EVENT_LOOP', text))
     if (plan.tls !== null) plan.tls.warn = (text) => this.warn('CERTIFICATE', text)
     if (plan.tls !== null) this.on('closed', plan.tls.watchExpiry())
@@ -497,7 +508,10 @@ class TcpServer<Command, Query, Result, Answer>
     await new Promise<void>((resolve) => {
       this.#client.close(resolve, `server ${this.id} was closed`)
     })
+    const hasLed = this.member.status().role === 'leader'
     await new Promise<void>((resolve) => this.member.handOver(resolve))
+    // Without an answer, a command that is on its way here would have an unknown outcome.
+    if (hasLed && this.member.status().role !== 'leader') await delay(this.#redirectingMs)
     await this.#takeApart()
   }
 
