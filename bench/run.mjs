@@ -28,6 +28,7 @@ const benchmarks = {
   core: './core.mjs',
   store: './store.mjs',
   size: './size.mjs',
+  stalls: './dist/index.js',
   wire: './wire.mjs',
   grpc: './grpc.mjs',
   failover: './failover.mjs',
@@ -43,8 +44,9 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --rates LIST         operations per second in open loops (1000,5000,20000)
   --payload BYTES      size of a command (256)
   --rounds N           runs of each benchmark, in turn, whose medians are printed (3);
-                       failover, growth, sim and check run once
+                       failover, growth, stalls, sim and check run once
   --seconds S          duration of each measurement, after a second of warm-up (3)
+  --kinds LIST         kinds of requests in stalls (all)
   --json FILE          write all results to this file
   --compare FILE       compare the results with those of a file that --json has written`
 
@@ -66,6 +68,7 @@ function readArguments() {
     payload: { type: 'string', default: '256' },
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '3' },
+    kinds: { type: 'string' },
     json: { type: 'string' },
     compare: { type: 'string' },
     help: { type: 'boolean', short: 'h' },
@@ -101,8 +104,13 @@ const settings = {
   levels: values['in-flight'].split(',').map((text) => numberOf('in-flight', text, 100_000)),
   rates: values.rates.split(',').map((text) => numberOf('rates', text, 1_000_000)),
   payloadBytes: numberOf('payload', values.payload, 1024 * 1024),
+  kinds: values.kinds?.split(','),
   warmUpMs: 1000,
   measureMs: numberOf('seconds', values.seconds, 3600) * 1000,
+}
+for (const kind of settings.kinds ?? []) {
+  const { kindNames } = await import(benchmarks.stalls)
+  if (!kindNames.includes(kind)) fail(`stalls has no kind ${kind}; use ${kindNames.join(', ')}`)
 }
 const rounds = numberOf('rounds', values.rounds, 1000)
 const base = readyFiles()
@@ -146,7 +154,8 @@ const figures = [...measured].map(([key, rows]) => ({
   failed: rows.reduce((sum, row) => sum + (row.failed ?? 0), 0),
   rounds: rows.length,
 }))
-process.stdout.write(`\n${table(figures)}`)
+const unprinted = figures.filter(({ key }) => !measured.get(key)[0].isPrinted)
+if (unprinted.length > 0) process.stdout.write(`\n${table(unprinted)}`)
 process.stdout.write(ratios(figures))
 if (base !== null) process.stdout.write(compare(base.figures, figures))
 if (values.json !== undefined) {

@@ -1,0 +1,9 @@
+/** The types of group.mjs. */
+
+export class Group {
+  static start(program: string, settings: object, count?: number): Promise<Group>
+  ask<Answer>(number: number, ask: string, more?: object): Promise<Answer>
+  stop(): Promise<void>
+}
+
+export function answerParent(answers: Readonly<Record<string, (message: never) => unknown>>): void
