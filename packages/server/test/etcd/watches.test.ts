@@ -279,3 +279,11 @@ test('no progress overtakes a revision that is encoded in several turns', async 
   expect(response?.events.length).toBe(10_000)
   expect(progress).toBeLessThan((await deletion).header?.revision ?? 0)
 })
+
+test('a stream without watches ends after the last request of its client', async () => {
+  create('closed/')
+  watch.send({ cancel_request: { watch_id: 0 } })
+  watch.end()
+  const responses = [await watch.next(), await watch.next(), await watch.next()]
+  expect(responses).toMatchObject([{ created: true }, { canceled: true }, null])
+})

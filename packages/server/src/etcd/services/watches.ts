@@ -107,6 +107,8 @@ class WatchStream {
   readonly #ready = new Set<OpenWatch>()
   /** The watch whose changes were taken, and are not sent yet. */
   #reporting: OpenWatch | null = null
+  /** Resolves when the last request for progress is answered. */
+  #progress: Promise<void> | undefined
   #isSending = false
   #nextId = 0
 
@@ -133,6 +135,8 @@ class WatchStream {
       this.#receive(request, (typeof next === 'number' ? next : await next) - 1)
       await this.#call.drained()
     }
+    // Java's client ends its requests to close a stream, and never cancels the call.
+    if (this.#watches.size === 0) return this.#progress
     // The watches continue after the client's last request.
     const { signal } = this.#call
     if (!signal.aborted) await once(signal, 'abort')
@@ -146,7 +150,7 @@ class WatchStream {
     const { create_request: create, cancel_request: cancel } = request
     if (create !== null) this.#create(create, revision)
     else if (cancel !== null) this.#cancel(cancel.watch_id)
-    else if (request.progress_request !== null) void this.#confirmProgress()
+    else if (request.progress_request !== null) this.#progress = this.#confirmProgress()
   }
 
   #create(request: Message<'WatchCreateRequest'>, revision: number): void {
