@@ -1,7 +1,7 @@
 /** One connection with HTTP/1.1, which Node's server reads and writes. */
 import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
-import { tickMs } from './connection.ts'
+import { type Limits, tickMs } from './connection.ts'
 
 /** The most requests that a client may send without reading their responses. */
 const pipelinedMax = 4
@@ -17,9 +17,10 @@ export class HttpConnection {
   #acceptedBytes = 0
   #stalledMs = 0
 
-  constructor(socket: Socket, stalledMaxMs: number) {
-    this.#socket = socket
-    this.#stalledMaxMs = stalledMaxMs
+  constructor(socket: Socket, { stalledMs, silentMs }: Limits) {
+    // An idle connection stays open, so TCP has to notice if its client is gone.
+    this.#socket = socket.setKeepAlive(true, silentMs)
+    this.#stalledMaxMs = stalledMs
   }
 
   /** Counts a request until its response is sent. Returns false if it must not be answered. */

@@ -143,6 +143,8 @@ class NodeGrpcServer implements GrpcServer, Service {
     }
     // Node's servers for HTTP/1.1 listen themselves, so that their own time limits apply.
     this.#server = tls === undefined ? createServer(answer) : encryptedServer(tls, answer)
+    // A client can send a request just when an idle connection is closed, and would lose it.
+    this.#server.keepAliveTimeout = 0
     if (tls === undefined) this.#receiveSockets('connection')
     else this.#receiveSockets('secureConnection', admits)
     if (options.onTlsError) this.#server.prependListener('tlsClientError', options.onTlsError)
@@ -250,7 +252,7 @@ class NodeGrpcServer implements GrpcServer, Service {
       if (plain.destroyed) return
       if (start === http2Start) this.#connect(socket, first)
       else {
-        this.#httpConnections.set(socket, new HttpConnection(socket, this.limits.stalledMs))
+        this.#httpConnections.set(socket, new HttpConnection(socket, this.limits))
         socket.on('close', () => this.#httpConnections.delete(socket))
         socket.pause()
         socket.unshift(first)
