@@ -40,12 +40,18 @@ export class AnswerQueue {
   heldBytes = 0
   /** An answer is removed when it has been sent. */
   readonly #answers: (Answer | null)[] = []
+  readonly #prefixBytes: number
   #first = 0
   /** How much of the first answer, with its prefix, was sent. */
   #sentBytes = 0
   #parts: Iterator<Uint8Array> | null = null
   /** What is left of the last part that was taken. */
   #rest = noBytes
+
+  /** The body of a page is sent without a prefix. */
+  constructor(hasPrefixes: boolean = true) {
+    this.#prefixBytes = hasPrefixes ? prefixBytes : 0
+  }
 
   get isEmpty(): boolean {
     return this.#first === this.#answers.length
@@ -65,7 +71,7 @@ export class AnswerQueue {
     const start = this.#sentBytes
     if (this.#rest.length === 0) this.#rest = this.#nextPart(answer)
     const prefix =
-      start < prefixBytes ? prefixOf(answer).subarray(start, start + bytesMax) : noBytes
+      start < this.#prefixBytes ? prefixOf(answer).subarray(start, start + bytesMax) : noBytes
     const payload = this.#rest.subarray(0, bytesMax - prefix.length)
     const length = prefix.length + payload.length
     if (length === 0) return 0
@@ -74,12 +80,12 @@ export class AnswerQueue {
     writer.bytes(payload)
     this.#rest = this.#rest.subarray(payload.length)
     this.#sentBytes += length
-    if (this.#sentBytes === prefixBytes + answer.length) this.#removeFirst(answer)
+    if (this.#sentBytes === this.#prefixBytes + answer.length) this.#removeFirst(answer)
     return length
   }
 
   #nextPart(answer: Answer): Uint8Array {
-    const leftBytes = answer.length - Math.max(0, this.#sentBytes - prefixBytes)
+    const leftBytes = answer.length - Math.max(0, this.#sentBytes - this.#prefixBytes)
     if (leftBytes === 0) return noBytes
     if (answer instanceof Uint8Array) return answer
     this.#parts ??= answer.parts[Symbol.iterator]()

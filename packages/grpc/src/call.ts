@@ -1,9 +1,11 @@
 /** One call: reads its request messages, runs its handler, and sends its answers and status. */
 import { type Answer, AnswerQueue, isAnswer } from './answers.ts'
 import type { Connection } from './connection.ts'
-import { ConnectionError, ErrorCode, Flag } from './frames.ts'
+import { ConnectionError, ErrorCode, Flag, FrameType } from './frames.ts'
+import { decompressed } from './gzip.ts'
 import type { HeaderField } from './hpack.ts'
 import { MessageReader, messageLength, prefixBytes } from './message-reader.ts'
+import type { Page } from './pages.ts'
 import { GrpcError, percentEncode, Status } from './status.ts'
 
 /** What every handler can use. */
@@ -87,10 +89,12 @@ const outputBytesMax = 65_536
 /** A client that lets more than this wait must keep taking it. */
 const unattendedBytesMax = 16 * 1024 * 1024
 
+const unsupportedContent: Page = { fields: [{ name: ':status', value: '415' }], body: Buffer.of() }
+
 /** A promise that rejects if the call ends first. */
 class Waiting<T> {
   readonly promise: Promise<T>
-  resolve: (value: T) => void = () => undefined
+  resolve: (value: T | Promise<T>) => void = () => undefined
   reject: (error: GrpcError) => void = () => undefined
 
   constructor() {
@@ -136,12 +140,16 @@ export class ServerCall implements BidirectionalCall {
   sendWindow: number
   /** What the connection has reserved for a request that is larger than a window. */
   reservedBytes = 0
+  /** Whether this is no call of gRPC, but a request for a page. */
+  isPage = false
   readonly #connection: Connection
   #method: Method | null = null
   #counts: CallCounts | null = null
   /** The bytes that the client may send before it receives an update. */
   #receiveWindow = streamWindowBytes
   #requests: MessageReader | null = null
+  /** What is missing of the length that the request has announced; null if it has none. */
+  #missingBytes: number | null = null
   #clientIsDone = false
   #hasSentHeaders = false
   #isRunning = false
@@ -205,8 +213,11 @@ export class ServerCall implements BidirectionalCall {
   open(isLast: boolean): void {
     this.#clientIsDone = isLast
     let isGrpc = false
+    let httpMethod = ''
     for (const { name, value } of this.headers) {
       if (name === ':path') this.path = value
+      else if (name === ':method') httpMethod = value
+      else if (name === 'content-length') this.#missingBytes = Number(value)
       else if (name === 'content-type') isGrpc = isGrpcContent(value)
       else if (name === 'grpc-timeout') this.deadline = performance.now() + timeoutMs(value)
     }
@@ -215,7 +226,10 @@ export class ServerCall implements BidirectionalCall {
     if (isGrpc) this.#counts = service.counts?.get(this.path) ?? null
     if (this.#counts !== null) this.#counts.started += 1
     if (this.deadline !== Number.POSITIVE_INFINITY) service.watchDeadline(this)
-    if (!isGrpc) this.#refuseOtherContent()
+    if (!this.#hasItsLength(0)) this.#reset(ErrorCode.protocolError)
+    else if (!isGrpc) this.#answerOtherContent(httpMethod)
+    else if (httpMethod !== 'POST')
+      this.stop(new GrpcError(Status.INTERNAL, 'a call must use POST'))
     else if (this.#method === null) this.stop(unimplemented(this.path, service.methods))
     else if (Number.isNaN(this.deadline)) {
       this.stop(new GrpcError(Status.INTERNAL, 'malformed grpc-timeout'))
@@ -236,6 +250,8 @@ export class ServerCall implements BidirectionalCall {
       throw new ConnectionError(ErrorCode.flowControlError, 'the client exceeded a window')
     }
     this.#clientIsDone = isLast
+    if (!this.#hasItsLength(end - start)) this.#reset(ErrorCode.protocolError)
+    if (!this.isOpen || this.isPage) return
     if (this.#counts !== null) this.#counts.receivedBytes += end - start
     const method = this.#method as Method
     const hasOneRequest = !('bidirectional' in method)
@@ -291,11 +307,7 @@ export class ServerCall implements BidirectionalCall {
     if (this.#counts !== null) this.#counts.sentBytes += message.length + prefixBytes
     const isNext = this.#answers === null && message instanceof Uint8Array
     if (isNext && this.#connection.sendAnswer(this, message)) return true
-    this.#answers ??= new AnswerQueue()
-    const { heldBytes } = this.#answers
-    this.#answers.add(message)
-    this.#connection.hold(this.#answers.heldBytes - heldBytes)
-    this.#connection.sendLater(this)
+    this.#queue(message)
     return this.#waitingBytes < outputBytesMax
   }
 
@@ -389,6 +401,21 @@ export class ServerCall implements BidirectionalCall {
     return this.#answers?.waitingBytes ?? 0
   }
 
+  #queue(answer: Answer): void {
+    this.#answers ??= new AnswerQueue(!this.isPage)
+    const { heldBytes } = this.#answers
+    this.#answers.add(answer)
+    this.#connection.hold(this.#answers.heldBytes - heldBytes)
+    this.#connection.sendLater(this)
+  }
+
+  /** Counts received bytes. Returns false if they contradict the header `content-length`. */
+  #hasItsLength(bytes: number): boolean {
+    if (this.#missingBytes === null) return true
+    this.#missingBytes -= bytes
+    return this.#clientIsDone ? this.#missingBytes === 0 : this.#missingBytes >= 0
+  }
+
   /** Whether these bytes are exactly one message that the server accepts. */
   #isMessage(bytes: Buffer, start: number, end: number): boolean {
     const length = end - start - prefixBytes
@@ -401,7 +428,16 @@ export class ServerCall implements BidirectionalCall {
     if (!this.isOpen) return
     if (request === null || this.#requests?.length !== 0) {
       this.stop(new GrpcError(Status.INTERNAL, 'the request must be exactly one message'))
-    } else this.#run(request)
+    } else if (request instanceof Uint8Array) this.#run(request)
+    else this.#whenReady(request, (whole) => this.#run(whole))
+  }
+
+  /** Continues with the result of a promise, unless the call has ended by then. */
+  #whenReady<Result>(promise: Promise<Result>, use: (result: Result) => void): void {
+    const failed = (): void => this.#reset(ErrorCode.internalError)
+    promise
+      .then((result) => this.isOpen && use(result), failed)
+      .catch((error: unknown) => this.#connection.crash(error))
   }
 
   /** Runs the handler, with the only request if the method has one. */
@@ -481,8 +517,18 @@ export class ServerCall implements BidirectionalCall {
     writer.headers(this.id, block, 0)
   }
 
-  /** Sends the trailers. If nothing was sent before, an error is one block with the headers. */
   #sendStatus(error: GrpcError | null): void {
+    const { writer } = this.#connection
+    if (!this.isPage) this.#sendTrailers(error)
+    else if (error === null) writer.begin(0, FrameType.data, Flag.endStream, this.id)
+    // A page has no place for an error. After any end, the client need not send the rest.
+    const code = this.isPage && error !== null ? ErrorCode.cancel : ErrorCode.noError
+    if (!this.#clientIsDone || code !== ErrorCode.noError)
+      this.#connection.resetStream(this.id, code)
+  }
+
+  /** If nothing was sent before, an error is one block with the headers. */
+  #sendTrailers(error: GrpcError | null): void {
     const { encoder, writer } = this.#connection
     const blocks: Buffer[] = []
     if (!this.#hasSentHeaders) {
@@ -498,16 +544,29 @@ export class ServerCall implements BidirectionalCall {
       blocks.push(encoder.fields(error === null ? [status, ...added] : [status, message, ...added]))
       writer.headers(this.id, Buffer.concat(blocks), Flag.endStream)
     }
-    // The client need not send the rest.
-    if (!this.#clientIsDone) this.#connection.resetStream(this.id, ErrorCode.noError)
   }
 
-  #refuseOtherContent(): void {
+  #reset(code: number): void {
+    if (!this.isOpen) return
+    this.#connection.resetStream(this.id, code)
+    this.close(new GrpcError(Status.INTERNAL, 'the request was refused'))
+  }
+
+  #answerOtherContent(httpMethod: string): void {
+    this.isPage = true
+    if (httpMethod !== 'GET' && httpMethod !== 'HEAD') this.#sendPage(unsupportedContent)
+    else {
+      const page = this.#connection.pageFor(this)
+      if (page === null) this.#reset(ErrorCode.refusedStream)
+      else this.#whenReady(page, (whole) => this.#sendPage(whole))
+    }
+  }
+
+  #sendPage({ fields, body }: Page): void {
     const { encoder, writer } = this.#connection
-    const status = encoder.fields([{ name: ':status', value: '415' }])
-    writer.headers(this.id, status, Flag.endStream)
-    if (!this.#clientIsDone) this.#connection.resetStream(this.id, ErrorCode.noError)
-    this.close(null)
+    writer.headers(this.id, encoder.fields(fields), 0)
+    if (body.length > 0) this.#queue(body)
+    this.#end(null)
   }
 
   /** Gives a request, or the end of all, to the handler that waits for it. */
@@ -525,17 +584,21 @@ export class ServerCall implements BidirectionalCall {
     else setImmediate(() => this.read().then(reader.resolve, reader.reject))
   }
 
-  #takeRequest(): Uint8Array | null {
+  /** Returns a promise for a compressed request. If that rejects, the call has ended. */
+  #takeRequest(): Uint8Array | Promise<Uint8Array> | null {
     const requests = this.#requests
     if (requests === null || !this.#isAcceptable()) return null
-    const before = requests.length
+    const { length: before, isCompressed } = requests
     const request = requests.take()
     if (request !== null) {
       this.#connection.hold(requests.length - before)
       if ('bidirectional' in (this.#method as Method)) this.#connection.release(this)
     }
     this.extendWindow()
-    return request
+    if (request === null || !isCompressed) return request
+    const whole = decompressed(request, this.#connection.service.limits.messageBytesMax, this)
+    whole.catch((error: GrpcError) => this.stop(error))
+    return whole
   }
 
   /** Checks the prefix of the first request, and ends the call if it is refused. */
@@ -544,8 +607,9 @@ export class ServerCall implements BidirectionalCall {
     if (requests === null) return true
     const { messageBytesMax } = this.#connection.service.limits
     const length = requests.firstBytes - prefixBytes
-    if (requests.isCompressed) this.stop(this.#compressedRequest())
-    else if (length > messageBytesMax) {
+    if (requests.isCompressed && this.header('grpc-encoding') !== 'gzip') {
+      this.stop(this.#compressedRequest())
+    } else if (length > messageBytesMax) {
       const text = `grpc: received message larger than max (${length} vs. ${messageBytesMax})`
       this.stop(new GrpcError(Status.RESOURCE_EXHAUSTED, text))
     } else return true
@@ -557,7 +621,7 @@ export class ServerCall implements BidirectionalCall {
     if (encoding === 'identity') {
       return new GrpcError(Status.INTERNAL, 'a request is compressed without grpc-encoding')
     }
-    this.addTrailer('grpc-accept-encoding', 'identity')
+    this.addTrailer('grpc-accept-encoding', 'identity,gzip')
     return new GrpcError(Status.UNIMPLEMENTED, `the server does not decompress ${encoding}`)
   }
 }

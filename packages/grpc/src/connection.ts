@@ -15,10 +15,12 @@ import {
   FrameWriter,
   payloadBytesMax,
 } from './frames.ts'
+import { isWellFormed } from './headers.ts'
 import { HeaderDecoder, HeaderEncoder, type HeaderField } from './hpack.ts'
 import { prefixBytes } from './message-reader.ts'
+import type { Page, Pages } from './pages.ts'
 import { GrpcError, Status } from './status.ts'
-import { type Sender, sendInTurns } from './turns.ts'
+import { inTurns, type Step } from './turns.ts'
 
 /** What clients may demand from a server. */
 export interface Limits {
@@ -57,6 +59,7 @@ export interface Service {
   readonly methods: ReadonlyMap<string, Method>
   readonly counts?: ReadonlyMap<string, CallCounts> | undefined
   readonly limits: Limits
+  readonly pages?: Pages
   /** Counts bytes that begin to wait in memory, or no longer wait if negative. */
   hold(bytes: number): void
   /** Stops a call when its deadline passes. */
@@ -78,6 +81,9 @@ const cancelledCallFrames = 5
 const framesPerAnswer = 4
 /** Smaller parts of answers allow nothing: the client itself has asked for so little. */
 const usefulPartBytes = 1024
+/** Requests for pages at a time, as over HTTP/1.1, and the frames that each counts as. */
+const pagesMax = 4
+const pageFrames = 50
 const pingTimeoutMs = 20_000
 /** The time in which a client must read what a connection sends at its end. */
 const farewellMs = 1000
@@ -85,10 +91,19 @@ export const tickMs = 1000
 
 const Setting = {
   headerTableSize: 1,
+  enablePush: 2,
   maxConcurrentStreams: 3,
   initialWindowSize: 4,
+  maxFrameSize: 5,
   maxHeaderListSize: 6,
 }
+
+/** The frames that belong to no stream. */
+const connectionFrames: ReadonlySet<number> = new Set([
+  FrameType.settings,
+  FrameType.ping,
+  FrameType.goAway,
+])
 
 interface HeaderBlock {
   readonly id: number
@@ -97,7 +112,7 @@ interface HeaderBlock {
   bytes: number
 }
 
-export class Connection implements FrameReceiver, Sender {
+export class Connection implements FrameReceiver {
   readonly calls: Map<number, ServerCall> = new Map()
   readonly encoder: HeaderEncoder = new HeaderEncoder()
   readonly writer: FrameWriter
@@ -123,6 +138,9 @@ export class Connection implements FrameReceiver, Sender {
   /** Calls whose large requests wait until others are complete. */
   readonly #uploads: Set<ServerCall> = new Set()
   #reservedBytes = 0
+  readonly #pages: Set<ServerCall> = new Set()
+  /** The last headers that were checked. The decoder returns the same list for the same block. */
+  #wellFormed: readonly HeaderField[] | null = null
   /** Handlers that still run although their calls have ended. */
   #lateHandlers = 0
   #idleFrames = 0
@@ -159,7 +177,7 @@ export class Connection implements FrameReceiver, Sender {
     let start = 0
     while (this.#prefaceBytes < preface.length && start < chunk.length) {
       if (chunk[start++] !== preface[this.#prefaceBytes++]) {
-        throw new ConnectionError(ErrorCode.protocolError, 'this is not HTTP/2')
+        throw protocolError('this is not HTTP/2')
       }
     }
     this.#reader.push(start === 0 ? chunk : chunk.subarray(start))
@@ -171,7 +189,7 @@ export class Connection implements FrameReceiver, Sender {
     if (this.#isClosed) return
     this.#silentMs = 0
     if (this.#block !== null && type !== FrameType.continuation) {
-      throw new ConnectionError(ErrorCode.protocolError, 'another frame interrupts headers')
+      throw protocolError('another frame interrupts headers')
     }
     if (type === FrameType.data) this.#data(flags, id, bytes, start, end)
     else if (type === FrameType.headers) this.#headers(flags, id, bytes, start, end)
@@ -203,16 +221,14 @@ export class Connection implements FrameReceiver, Sender {
     }
   }
 
-  /** Sends a frame for the call whose turn it is, if windows and socket allow it. */
-  sendFrame(): boolean {
-    const [call] = this.#sending
-    if (call === undefined || this.#sendWindow <= 0 || this.#isBlocked) return false
-    this.#sending.delete(call)
-    const bytesMax = Math.min(payloadBytesMax, this.#sendWindow, call.sendWindow)
-    if (bytesMax <= 0) return true
-    this.#guard(() => call.sendFrame(bytesMax))
-    if (call.hasAnswers) this.#sending.add(call)
-    return true
+  /** Returns the page that a request asks for; null if the client has too many such requests. */
+  pageFor(call: ServerCall): Promise<Page> | null {
+    // A page takes longer than a call, and its answer must not make up for that.
+    this.#countIdleFrames(pageFrames)
+    const { pages } = this.service
+    if (pages === undefined || this.#pages.size >= pagesMax) return null
+    this.#pages.add(call)
+    return pages.get(call.headers, this.#socket, call.signal)
   }
 
   /** Sends the waiting answers of a call as soon as windows and socket allow it. */
@@ -278,6 +294,7 @@ export class Connection implements FrameReceiver, Sender {
     this.calls.delete(call.id)
     this.#sending.delete(call)
     this.#uploads.delete(call)
+    this.#pages.delete(call)
     this.release(call)
     if (isRunning) this.#lateHandlers += 1
     this.#closeIfDrained()
@@ -374,9 +391,9 @@ export class Connection implements FrameReceiver, Sender {
       this.updateWindow(0, this.#receivedBytes)
       this.#receivedBytes = 0
     }
-    const padding = flags & Flag.padded ? (bytes[start] as number) + 1 : 0
+    const padding = flags & Flag.padded ? (bytes[start] ?? 0) + 1 : 0
     const isLast = (flags & Flag.endStream) !== 0
-    if (padding > frameBytes) throw new ConnectionError(ErrorCode.protocolError, 'too much padding')
+    if (padding > frameBytes) throw protocolError('too much padding')
     if (padding === frameBytes && !isLast) this.#countIdleFrames(1)
     const call = this.#knownCall(id)
     if (call === undefined) this.#countIdleFrames(1)
@@ -385,12 +402,13 @@ export class Connection implements FrameReceiver, Sender {
   }
 
   #headers(flags: number, id: number, bytes: Buffer, start: number, end: number): void {
-    if (id % 2 === 0) throw new ConnectionError(ErrorCode.protocolError, `a call with the id ${id}`)
+    if (id % 2 === 0) throw protocolError(`a call with the id ${id}`)
     let from = start
     let to = end
-    if (flags & Flag.padded) to -= bytes[from++] as number
+    if (flags & Flag.padded) to -= bytes[from++] ?? 0
     if (flags & Flag.priority) from += 5
-    if (from > to) throw new ConnectionError(ErrorCode.protocolError, 'too much padding')
+    if (from > to) throw protocolError('too much padding')
+    if (flags & Flag.priority) checkPriority(id, bytes, from - 5)
     const isLast = (flags & Flag.endStream) !== 0
     if (flags & Flag.endHeaders) this.#request(id, isLast, bytes, from, to)
     else this.#block = { id, isLast, parts: [bytes.subarray(from, to)], bytes: to - from }
@@ -399,7 +417,7 @@ export class Connection implements FrameReceiver, Sender {
   #continuation(flags: number, id: number, payload: Buffer): void {
     const block = this.#block
     if (block === null || block.id !== id) {
-      throw new ConnectionError(ErrorCode.protocolError, 'a continuation without headers')
+      throw protocolError('a continuation without headers')
     }
     block.parts.push(payload)
     block.bytes += payload.length
@@ -417,6 +435,9 @@ export class Connection implements FrameReceiver, Sender {
     const fields = this.#decoder.decode(bytes, start, end)
     if (id <= this.#lastId) {
       // The trailers of a request, which gRPC does not use.
+      if (!isLast || fields?.some(({ name }) => name.startsWith(':'))) {
+        throw protocolError(`the id ${id} is not new`)
+      }
       this.#countIdleFrames(1)
       this.calls.get(id)?.receive(bytes, 0, 0, 0, isLast)
     } else if (this.#drain !== 'final') {
@@ -431,6 +452,12 @@ export class Connection implements FrameReceiver, Sender {
   }
 
   #open(id: number, fields: readonly HeaderField[] | null, isLast: boolean): void {
+    if (fields !== null && fields !== this.#wellFormed && !isWellFormed(fields)) {
+      this.#countIdleFrames(1)
+      this.resetStream(id, ErrorCode.protocolError)
+      return
+    }
+    this.#wellFormed = fields
     const call = new ServerCall(this, id, fields ?? [])
     this.calls.set(id, call)
     if (fields !== null) call.open(isLast)
@@ -441,6 +468,7 @@ export class Connection implements FrameReceiver, Sender {
   }
 
   #controlFrame(type: number, flags: number, id: number, payload: Buffer): void {
+    if (id !== 0 && connectionFrames.has(type)) throw protocolError(`a frame ${type} on a stream`)
     switch (type) {
       case FrameType.continuation:
         this.#continuation(flags, id, payload)
@@ -462,11 +490,16 @@ export class Connection implements FrameReceiver, Sender {
         break
       case FrameType.priority:
         requireLength(payload, 5)
+        checkPriority(id, payload, 0)
         break
       case FrameType.pushPromise:
-        throw new ConnectionError(ErrorCode.protocolError, 'a client cannot push')
+        throw protocolError('a client cannot push')
+      case FrameType.goAway:
+        // It needs no action.
+        requireLength(payload.subarray(0, 8), 8)
+        break
       default:
-      // GOAWAY needs no action, and unknown types must be ignored.
+      // Unknown types must be ignored.
     }
   }
 
@@ -485,7 +518,10 @@ export class Connection implements FrameReceiver, Sender {
   }
 
   #settings(flags: number, payload: Buffer): void {
-    if (flags & Flag.ack) return
+    if (flags & Flag.ack) {
+      requireLength(payload, 0)
+      return
+    }
     if (payload.length % 6 !== 0) {
       throw new ConnectionError(ErrorCode.frameSizeError, 'settings with a wrong length')
     }
@@ -496,6 +532,7 @@ export class Connection implements FrameReceiver, Sender {
       if (id === Setting.headerTableSize) this.encoder.limitTable(value)
       else if (id === Setting.initialWindowSize) window = value
       if (window > windowMax) throw windowError()
+      if (!isValidSetting(id, value)) throw protocolError(`the setting ${id} is ${value}`)
     }
     this.writer.begin(0, FrameType.settings, Flag.ack, 0)
     const more = window - this.initialSendWindow
@@ -531,7 +568,19 @@ export class Connection implements FrameReceiver, Sender {
 
   /** Sends parts of the answers that wait, in turn, as far as windows and socket allow. */
   #pump(): void {
-    if (this.#sending.size > 0) sendInTurns(this)
+    if (this.#sending.size > 0) inTurns(this.#sendFrame)
+  }
+
+  /** Sends a frame for the call whose turn it is, if windows and socket allow it. */
+  readonly #sendFrame: Step = () => {
+    const [call] = this.#sending
+    if (call === undefined || this.#sendWindow <= 0 || this.#isBlocked) return false
+    this.#sending.delete(call)
+    const bytesMax = Math.min(payloadBytesMax, this.#sendWindow, call.sendWindow)
+    if (bytesMax <= 0) return true
+    this.#guard(() => call.sendFrame(bytesMax))
+    if (call.hasAnswers) this.#sending.add(call)
+    return true
   }
 
   /** Runs when the socket has sent everything. A long answer refills it, so reading is first. */
@@ -551,7 +600,7 @@ export class Connection implements FrameReceiver, Sender {
   #knownCall(id: number): ServerCall | undefined {
     const call = this.calls.get(id)
     if (call === undefined && (id === 0 || (id > this.#lastId && this.#drain !== 'final'))) {
-      throw new ConnectionError(ErrorCode.protocolError, `there is no call with the id ${id}`)
+      throw protocolError(`there is no call with the id ${id}`)
     }
     return call
   }
@@ -594,4 +643,19 @@ function requireLength(payload: Buffer, length: number): void {
 
 function windowError(): ConnectionError {
   return new ConnectionError(ErrorCode.flowControlError, 'an impossible window')
+}
+
+function protocolError(text: string): ConnectionError {
+  return new ConnectionError(ErrorCode.protocolError, text)
+}
+
+function isValidSetting(id: number, value: number): boolean {
+  if (id === Setting.enablePush) return value <= 1
+  return id !== Setting.maxFrameSize || (value >= payloadBytesMax && value < 2 ** 24)
+}
+
+/** Priorities are ignored, but they must belong to a stream and depend on another one. */
+function checkPriority(id: number, bytes: Buffer, at: number): void {
+  const other = bytes.readUInt32BE(at) & windowMax
+  if (id === 0 || other === id) throw protocolError(`an invalid priority for the id ${id}`)
 }

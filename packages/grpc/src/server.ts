@@ -6,6 +6,7 @@ import type { TLSSocket, TlsOptions } from 'node:tls'
 import { CallCounts, type Method, type ServerCall } from './call.ts'
 import { Connection, type Limits, type Service, tickMs } from './connection.ts'
 import { HttpConnection } from './http-connection.ts'
+import { Pages } from './pages.ts'
 import { GrpcError, Status } from './status.ts'
 
 export interface GrpcServerOptions {
@@ -18,8 +19,9 @@ export interface GrpcServerOptions {
   /** A Unix socket to listen on, in place of the port. */
   readonly path?: string
   /**
-   * Answers requests over HTTP/1.1. Without it, they receive the status 404. A connection with more
-   * than four open requests is closed, and so is one with a write that takes over `stalledMs`.
+   * Answers requests over HTTP/1.1, and GET and HEAD over HTTP/2. Without it, they receive the
+   * status 404. A connection of HTTP/1.1 stays open while it is idle. It is closed with more than
+   * four open requests, or with a write that takes over `stalledMs`.
    */
   readonly http?: RequestListener
   /**
@@ -106,6 +108,7 @@ class NodeGrpcServer implements GrpcServer, Service {
   readonly methods: ReadonlyMap<string, Method>
   readonly counts: Service['counts']
   readonly limits: Limits
+  readonly pages: Pages
   port = 0
   readonly #server: Server
   readonly #onError: (error: unknown, path: string | null) => void
@@ -132,8 +135,7 @@ class NodeGrpcServer implements GrpcServer, Service {
     }
     this.limits = { ...defaultLimits, ...limits }
     this.#onError = onError ?? (() => undefined)
-    const answer: RequestListener = (request, response) => {
-      if (this.#httpConnections.get(request.socket)?.accepts(response) !== true) return
+    const listener: RequestListener = (request, response) => {
       const answered = new Promise((resolve) => resolve(http(request, response)))
       answered.catch((error: unknown) => {
         this.report(error, null)
@@ -141,6 +143,10 @@ class NodeGrpcServer implements GrpcServer, Service {
         else response.writeHead(500).end()
       })
     }
+    const answer: RequestListener = (request, response) => {
+      if (this.#httpConnections.get(request.socket)?.accepts(response)) listener(request, response)
+    }
+    this.pages = new Pages(listener)
     // Node's servers for HTTP/1.1 listen themselves, so that their own time limits apply.
     this.#server = tls === undefined ? createServer(answer) : encryptedServer(tls, answer)
     // A client can send a request just when an idle connection is closed, and would lose it.

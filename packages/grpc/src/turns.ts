@@ -1,37 +1,35 @@
 /**
- * Shares the event loop between the connections that have waiting answers. A client that reads as
- * fast as the server writes would otherwise keep the loop until its answer is complete.
+ * Shares the event loop between connections with long work. A client that reads as fast as the
+ * server writes would otherwise keep the loop until its answer is complete.
  */
 
-export interface Sender {
-  /** Sends one frame. Returns whether it can send another. Does not throw. */
-  sendFrame(): boolean
-}
+/** Does a little work, such as sending a frame. Returns whether it has more. Does not throw. */
+export type Step = () => boolean
 
 /** The time that all connections of the process have in one turn of the event loop. */
 const turnMs = 3
 
-const senders = new Set<Sender>()
+const steps = new Set<Step>()
 let leftMs = turnMs
-let isSending = false
+let isRunning = false
 let isScheduled = false
 
-/** Lets a sender send until it cannot: now as far as this turn allows, the rest in later ones. */
-export function sendInTurns(sender: Sender): void {
-  senders.add(sender)
-  if (!isSending) send()
+/** Repeats a step while it has work: now as far as this turn allows, the rest in later ones. */
+export function inTurns(step: Step): void {
+  steps.add(step)
+  if (!isRunning) run()
 }
 
-function send(): void {
-  isSending = true
+function run(): void {
+  isRunning = true
   const end = performance.now() + leftMs
-  for (const sender of senders) {
+  for (const step of steps) {
     if (leftMs <= 0) break
-    senders.delete(sender)
-    if (sender.sendFrame()) senders.add(sender)
+    steps.delete(step)
+    if (step()) steps.add(step)
     leftMs = end - performance.now()
   }
-  isSending = false
+  isRunning = false
   if (!isScheduled) setImmediate(nextTurn)
   isScheduled = true
 }
@@ -39,5 +37,5 @@ function send(): void {
 function nextTurn(): void {
   isScheduled = false
   leftMs = turnMs
-  if (senders.size > 0) send()
+  if (steps.size > 0) run()
 }

@@ -183,16 +183,37 @@ describe('a unary call', () => {
     expect(error).toMatchObject({ code: 12, details: 'unknown service a.B' })
   })
 
-  test('is refused if it is too large or compressed', async () => {
+  test('is refused if it is too large, or not compressed with gzip', async () => {
     const limits = { messageBytesMax: 1000 }
     const client = await start({ Echo: echo }, { limits })
     await expect(unary(client, 'Echo', 'x'.repeat(1001))).rejects.toMatchObject({
       code: 8,
       details: 'grpc: received message larger than max (1001 vs. 1000)',
     })
-    const gzip = { 'grpc.default_compression_algorithm': compressionAlgorithms.gzip }
-    const compressing = await start({ Echo: echo }, {}, gzip)
+    const deflate = { 'grpc.default_compression_algorithm': compressionAlgorithms.deflate }
+    const compressing = await start({ Echo: echo }, {}, deflate)
     await expect(unary(compressing, 'Echo', 'x')).rejects.toMatchObject({ code: 12 })
+  })
+
+  test('is decompressed up to the limit, also in a stream', async () => {
+    const chat: Method = {
+      bidirectional: async (call) => {
+        for await (const request of call) call.write(request)
+      },
+    }
+    const gzip = { 'grpc.default_compression_algorithm': compressionAlgorithms.gzip }
+    const client = await start({ Echo: echo, chat }, { limits: { messageBytesMax: 1000 } }, gzip)
+    const [largest, larger] = ['x'.repeat(1000), 'x'.repeat(1001)]
+    expect(`${(await unary(client, 'Echo', largest)).bytes}`).toBe(largest)
+    const details = 'grpc: received message after decompression larger than max 1000'
+    await expect(unary(client, 'Echo', larger)).rejects.toMatchObject({ code: 8, details })
+    const send = (...texts: string[]) => {
+      const call = client.makeBidiStreamRequest('/test.Test/chat', same, same)
+      for (const text of texts) call.write(Buffer.from(text))
+      return collect(call.end())
+    }
+    expect(await send('a', largest, 'b')).toEqual(['a', largest, 'b'])
+    await expect(send('a', larger)).rejects.toMatchObject({ code: 8, details })
   })
 
   test('ends at its deadline, and its handler can stop', async () => {
@@ -466,6 +487,34 @@ describe('the same port', () => {
       await sleep(5)
     }
     expect((await collect(socket)).join('')).toMatch(/^HTTP\/1\.1 200 OK.*fine/s)
+  })
+
+  test('sets no time limit for an idle connection of HTTP/1.1', async () => {
+    const { port } = await openServer({ methods: {} })
+    const { headers } = await fetch(`http://127.0.0.1:${port}`)
+    expect([headers.get('connection'), headers.get('keep-alive')]).toEqual(['keep-alive', null])
+  })
+
+  test('answers GET and HEAD over HTTP/2, four at a time', async () => {
+    const { port } = await openServer({
+      methods: {},
+      http: ({ url = '', headers, socket }, response) => {
+        response.writeHead(503, { seen: `${headers.host} ${headers.own} ${socket.remoteAddress}` })
+        if (url === '/broken') response.destroy()
+        else if (url !== '/never') response.end(url.repeat(20_000))
+      },
+    })
+    const client = session(port, {})
+    const get = async (path: string, method = 'GET'): Promise<unknown[]> => {
+      const call = client.request({ ':method': method, ':path': path, ':authority': 'a', own: 'b' })
+      const [headers] = await once(call, 'response')
+      return [headers[':status'], headers.seen, (await collect(call)).join('')]
+    }
+    expect(await get('/health')).toEqual([503, 'a b 127.0.0.1', '/health'.repeat(20_000)])
+    expect(await get('/health', 'HEAD')).toEqual([503, 'a b 127.0.0.1', ''])
+    await expect(get('/broken')).rejects.toThrow('INTERNAL_ERROR')
+    for (let i = 0; i < 4; i++) get('/never').catch(() => undefined)
+    await expect(get('/health')).rejects.toThrow('REFUSED_STREAM')
   })
 
   test('answers only HTTP/1.1 until the server is ready', async () => {

@@ -251,6 +251,19 @@ describe('a connection ends with an error after', () => {
     ],
     ['a frame that is too large', frameSizeError, [data(16_385)]],
     ['a ping with a wrong length', frameSizeError, [frame(FrameType.ping, 0, 0, Buffer.alloc(7))]],
+    ['settings on a stream', protocolError, [frame(FrameType.settings, 0, 1, Buffer.of())]],
+    ['a ping on a stream', protocolError, [frame(FrameType.ping, 0, 1, Buffer.alloc(8))]],
+    ['a GOAWAY on a stream', protocolError, [frame(FrameType.goAway, 0, 1, Buffer.alloc(8))]],
+    ['a short GOAWAY', frameSizeError, [frame(FrameType.goAway, 0, 0, Buffer.alloc(7))]],
+    ['an ack with settings', frameSizeError, [frame(FrameType.settings, 1, 0, Buffer.alloc(6))]],
+    ['an invalid setting for pushes', protocolError, [settings([2, 2])]],
+    ['a frame size that is too small', protocolError, [settings([5, 16_383])]],
+    ['a frame size that is too large', protocolError, [settings([5, 2 ** 24])]],
+    ['a priority without a stream', protocolError, [frame(2, 0, 0, Buffer.of(0, 0, 0, 1, 0))]],
+    ['a stream that depends on itself', protocolError, [frame(1, 36, 1, Buffer.of(0, 0, 0, 1, 0))]],
+    ['padding without its length', protocolError, [headers, frame(0, 8, 1, Buffer.of())]],
+    ['a second call with one id', protocolError, [headers, frame(1, 5, 1, requestHeaders(path))]],
+    ['trailers without the end', protocolError, [headers, frame(1, 4, 1, Buffer.of())]],
     ['malformed headers', compressionError, [frame(FrameType.headers, 4, 1, Buffer.from([0x80]))]],
   ])('%s', async (_, code, frames) => {
     const server = await open()
@@ -260,6 +273,36 @@ describe('a connection ends with an error after', () => {
     await client.closed
     await expectService(server)
   })
+})
+
+test.each<[string, Record<string, string>]>([
+  ['a capital in a name', { Name: 'a' }],
+  ['a line break in a value', { name: 'a\r\nb' }],
+  ['a header of HTTP/1.1', { connection: 'close' }],
+  ['another TE', { te: 'gzip' }],
+  ['an empty path', { ':path': '' }],
+  ['a late pseudo-header', { ':authority': 'a' }],
+  ['an unknown pseudo-header', { ':status': '200' }],
+  ['a wrong length', { 'content-length': '4' }],
+])('a request with %s is reset, and the connection continues', async (_, fields) => {
+  const client = new RawClient((await open()).port)
+  client.send(frame(FrameType.headers, Flag.endHeaders, 1, requestHeaders(path, fields)))
+  client.send(frame(FrameType.data, Flag.endStream, 1, message('')))
+  client.call(3, path)
+  await client.end(3)
+  expect(client.frames.filter(({ id }) => id === 1)).toMatchObject([
+    { type: FrameType.resetStream, payload: uint32(ErrorCode.protocolError) },
+  ])
+})
+
+test.each([
+  [{ ':method': 'GET' }, 0, 'a call must use POST'],
+  [{ 'grpc-encoding': 'gzip' }, 1, 'failed to decompress'],
+])('a call with %o is refused', async (fields, flag, problem) => {
+  const client = new RawClient((await open()).port)
+  client.send(frame(FrameType.headers, Flag.endHeaders, 1, requestHeaders(path, fields)))
+  client.send(frame(FrameType.data, Flag.endStream, 1, message('no gzip').fill(flag, 0, 1)))
+  expect((await client.end(1)).payload.toString('latin1')).toContain(problem)
 })
 
 /** A socket without a network, and the service that a connection expects. */
