@@ -100,6 +100,8 @@ export class EtcdBackend {
   #headerStart: Uint8Array | null = null
   /** The query that reads wait for, until it is sent. */
   #confirmation: Promise<void> | null = null
+  /** The wait that the writes of one turn share, until it begins. */
+  #catchingUp: Promise<void> | null = null
   /** The end of the log at the start; 0 once it is applied. */
   #replayIndex: number
 
@@ -357,8 +359,7 @@ export class EtcdBackend {
       const stats = await this.itself.ask({ kind: 'stats' }, 'stats')
       const { compactRevision, accessRevision = 0 } = stats
       await this.catchUp()
-      // A compaction has no revision of its own.
-      while (this.machine.watches.compactRevision < compactRevision) await this.#compacted()
+      await this.compactedAt(compactRevision)
       if (this.machine.access.revision >= accessRevision) return
       if (!(await this.guard.hasUsersOf(accessRevision, this.timeoutMs))) throw notApplied()
     })
@@ -366,9 +367,22 @@ export class EtcdBackend {
   }
 
   /** Resolves when this member has applied every change that its clients know. */
-  async catchUp(): Promise<void> {
-    const { revision } = this
-    if (this.machine.watches.revision < revision) await this.#applied(revision)
+  catchUp(): Promise<void> {
+    this.#catchingUp ??= Promise.resolve().then(async () => {
+      this.#catchingUp = null
+      const { revision } = this
+      if (!this.hasApplied(revision)) await this.#applied(revision)
+    })
+    return this.#catchingUp
+  }
+
+  hasApplied(revision: number): boolean {
+    return this.machine.watches.revision >= revision
+  }
+
+  /** Resolves when this member has applied a compaction, which has no revision of its own. */
+  async compactedAt(revision: number): Promise<void> {
+    while (this.machine.watches.compactRevision < revision) await this.#compacted()
   }
 
   /** Rejects if there is no leader for some time, and the client needs one. */

@@ -61,10 +61,16 @@ export class Requester {
     return { ...admin, login: guard.memberProof }
   }
 
-  /** Replicates a command. Throws if it is invalid. */
-  propose<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
-    const proposed = this.store.proposeListed(command, this.proposeSettings)
-    return proposed.then((result) => checked(result, kind))
+  /**
+   * Replicates a command. Throws if it is invalid. As in etcd, it resolves after this member has
+   * applied the change, so that the client's next serializable read sees it.
+   */
+  async propose<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
+    const member = this.#member
+    const result = checked(await this.store.proposeListed(command, this.proposeSettings), kind)
+    if (!member.hasApplied(result.revision)) await member.catchUp()
+    if (command.kind === 'compact') await member.compactedAt(command.revision)
+    return result
   }
 
   /**
@@ -108,7 +114,9 @@ class WaitingPut implements PutCaller {
   }
 
   resolve(revision: number): void {
-    this.#respond(this.#member.plainResponse(revision))
+    const response = this.#member.plainResponse(revision)
+    if (this.#member.hasApplied(revision)) this.#respond(response)
+    else this.#member.catchUp().then(() => this.#respond(response), this.#fail)
   }
 
   reject(error: unknown): void {
