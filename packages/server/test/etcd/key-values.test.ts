@@ -380,3 +380,14 @@ test('a full store has an alarm, which an operator can end', async () => {
     await full.server.close()
   }
 })
+
+test('a negative maximum revision leaves out all keys, and a negative minimum none', async () => {
+  await client.put('bounded', '')
+  const found = async (bounds: Given<'RangeRequest'>): Promise<number[]> => {
+    const { kvs, count } = await client.range({ key: bytesOf('bounded'), ...bounds })
+    return [kvs.length, count]
+  }
+  expect(await found({ max_mod_revision: -1 })).toEqual([0, 1])
+  expect(await found({ max_create_revision: -1 })).toEqual([0, 1])
+  expect(await found({ min_mod_revision: -1, min_create_revision: -1 })).toEqual([1, 1])
+})

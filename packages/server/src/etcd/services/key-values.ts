@@ -154,6 +154,8 @@ function rangeOf(request: Message<'RangeRequest'>): RangeRequest {
   if (sortBy === undefined || ![0, ascending, descending].includes(order)) {
     throw invalid('invalid sort option')
   }
+  // No revision is below a negative maximum. For the store, that is a minimum that none reaches.
+  const hasNone = request.max_mod_revision < 0 || request.max_create_revision < 0
   return {
     kind: 'range',
     keys,
@@ -161,7 +163,7 @@ function rangeOf(request: Message<'RangeRequest'>): RangeRequest {
     limit: Math.max(0, request.limit),
     sortBy,
     descending: order === descending,
-    minModRevision: Math.max(0, request.min_mod_revision),
+    minModRevision: hasNone ? Number.MAX_SAFE_INTEGER : Math.max(0, request.min_mod_revision),
     maxModRevision: Math.max(0, request.max_mod_revision),
     minCreateRevision: Math.max(0, request.min_create_revision),
     maxCreateRevision: Math.max(0, request.max_create_revision),
