@@ -52,8 +52,7 @@ export function leaseMethods(member: EtcdBackend): Methods {
       },
     ),
     '/etcdserverpb.Lease/LeaseLeases': member.unary('LeaseLeasesRequest', async (_, call, by) => {
-      await member.confirm()
-      const { revision, leaseIds } = await by.read({ kind: 'leases' }, 'leases')
+      const { revision, leaseIds } = await leaseIdsOf(member, by)
       const leases = listed(leaseIds, (ID) => ({ ID }))
       const header = member.header(revision)
       return member.respond(call, 'LeaseLeasesResponse', { header, leases })
@@ -74,6 +73,20 @@ export async function grantLease(
   const grant = { kind: 'grantLease', leaseId: ID, ttlSeconds: TTL } as const
   const { revision } = await by.propose(grant, 'done')
   return { revision, ID, TTL }
+}
+
+/** More ids would take too long to encode and decode in one message between servers. */
+const askedLeasesMax = 10_000
+
+/** A long list is that of this member, as in etcd. On a follower it can lack the newest grants. */
+async function leaseIdsOf(
+  member: EtcdBackend,
+  by: Requester,
+): Promise<Omit<ResultOf<'leases'>, 'kind'>> {
+  const isShort = member.machine.describe().leases <= askedLeasesMax
+  if (isShort) return by.store.leaseIds({ timeoutMs: member.timeoutMs })
+  await member.confirm()
+  return by.read({ kind: 'leases' }, 'leases')
 }
 
 /** Asks the leader for the time of a lease. Returns null if the lease does not exist. */
