@@ -325,17 +325,6 @@ test('a snapshot is a backup that etcdctl can save', async () => {
   expect(bytes.includes('content')).toBe(true)
 })
 
-test.each([
-  ['NOSPACE', 1],
-  ['CORRUPT', 2],
-])('the alarm %s cannot be raised by hand', async (_, alarm) => {
-  const types = ['AlarmRequest', 'AlarmResponse'] as const
-  const activation = client.call('Maintenance/Alarm', types, { action: 1, alarm })
-  const refusal = { code: 12, details: 'etcdserver: alarms cannot be activated by a request' }
-  await expect(activation).rejects.toMatchObject(refusal)
-  expect((await client.call('Maintenance/Alarm', types, {})).alarms).toEqual([])
-})
-
 test('an empty store has a size, because etcdctl divides by it', async () => {
   const empty = await openMember()
   const other = new EtcdClient(empty.port)

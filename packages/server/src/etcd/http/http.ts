@@ -1,5 +1,6 @@
 /** The HTTP paths of etcd for operators: version, health, probes for containers, and metrics. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { alarmsOf, kindOf } from '../services/alarms.ts'
 import type { EtcdBackend } from '../services/backend.ts'
 import { etcdErrorOf } from '../services/errors.ts'
 import { minorVersion, version } from '../services/status.ts'
@@ -58,9 +59,11 @@ async function pageAt(member: EtcdBackend, path: string, query: URLSearchParams)
       })
     case '/health': {
       const isLocal = query.get('serializable') === 'true'
-      const isFull =
-        member.machine.describe().isFull && !query.getAll('exclude').includes('NOSPACE')
-      const reason = isFull ? 'ALARM NOSPACE' : isLocal ? '' : await illness(member)
+      const excluded = query.getAll('exclude')
+      const alarm = alarmsOf(member)
+        .map(kindOf)
+        .find((kind) => !excluded.includes(kind))
+      const reason = alarm !== undefined ? `ALARM ${alarm}` : isLocal ? '' : await illness(member)
       return json(reason === '' ? 200 : 503, { health: String(reason === ''), reason })
     }
     default:
@@ -106,6 +109,8 @@ async function probe(
 /** Returns why a check fails, or an empty text. A server that answers can read its own data. */
 async function problemOf(member: EtcdBackend, check: string): Promise<string> {
   if (check === 'linearizable_read') return illness(member)
+  const isCorrupt = alarmsOf(member).map(kindOf).includes('CORRUPT')
+  if (check === 'data_corruption' && isCorrupt) return 'alarm activated: CORRUPT'
   const isLearner = check === 'non_learner' && member.server.status().part !== 'voter'
   return isLearner ? 'this server has no vote' : ''
 }

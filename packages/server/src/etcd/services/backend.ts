@@ -219,17 +219,25 @@ export class EtcdBackend {
    */
   async publish(urls: readonly string[]): Promise<boolean> {
     this.#clientUrls = urls
-    const publication = { kind: 'publish', serverId: this.server.id, urls } as const
     try {
-      await this.store.propose(publication, { timeoutMs: Infinity })
-      // The leader can answer before it has begun to send its log to this member.
-      await waitBriefly(() => isDeepStrictEqual(this.machine.clientUrls.get(this.server.id), urls))
+      await this.publishList(this.server.id, urls, Infinity)
       return !this.store.closed.aborted && this.server.status().part !== 'removed'
     } catch (error) {
       // The other members learn the URLs at the next start.
       if (!(error instanceof KontikiError && error.code === 'CLOSED')) throw error
       return false
     }
+  }
+
+  /** Stores a list of strings under a name in the cluster, and waits for it on this member. */
+  async publishList(
+    name: string,
+    urls: readonly string[],
+    timeoutMs: number = this.timeoutMs,
+  ): Promise<void> {
+    await this.store.propose({ kind: 'publish', serverId: name, urls }, { timeoutMs })
+    // The leader can answer before it has begun to send its log to this member.
+    await waitBriefly(() => isDeepStrictEqual(this.machine.clientUrls.get(name), urls))
   }
 
   /** Returns a method with one request of limited size and one response. */

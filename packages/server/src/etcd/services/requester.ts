@@ -11,8 +11,9 @@ import {
   type StoreQuery,
 } from 'kontiki/internal/store'
 import type { PutCaller, StoreConnection } from 'kontiki/internal/store-api'
+import { checkAlarms } from './alarms.ts'
 import type { EtcdBackend } from './backend.ts'
-import { etcdErrorOf } from './errors.ts'
+import { etcdErrorOf, throwEtcdError } from './errors.ts'
 
 type Success = Exclude<ListedResult, { readonly kind: 'error' }>
 
@@ -67,6 +68,9 @@ export class Requester {
    */
   async propose<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
     const member = this.#member
+    // The log can contain an alarm.
+    if (member.isReplaying) await member.confirm()
+    checkAlarms(member.machine, command)
     const result = checked(await this.store.proposeListed(command, this.proposeSettings), kind)
     if (!member.hasApplied(result.revision)) await member.catchUp()
     if (command.kind === 'compact') await member.compactedAt(command.revision)
@@ -78,7 +82,14 @@ export class Requester {
    * rejects with its error. Each further promise would add to the time of the most frequent call.
    */
   put(put: PutRequest): Promise<Uint8Array> {
+    if (this.#member.isReplaying)
+      return this.#member.confirm().then(() => this.#put(put), throwEtcdError)
+    return this.#put(put)
+  }
+
+  #put(put: PutRequest): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
+      checkAlarms(this.#member.machine, put)
       this.store.beginPut(put, this.proposeSettings, new WaitingPut(this.#member, resolve, reject))
     })
   }

@@ -5,6 +5,7 @@ import { crc32 } from 'node:zlib'
 import { type Call, GrpcError, type ServerStreamingCall, Status } from '@kontiki/grpc'
 import { openAdmin, StoreError } from 'kontiki'
 import { decode, encode, type Message } from '../protocol/messages.ts'
+import { alarmsOf, handleAlarm, kindOf } from './alarms.ts'
 import type { EtcdBackend, Methods } from './backend.ts'
 import { etcdError } from './errors.ts'
 import { idOf } from './ids.ts'
@@ -43,9 +44,11 @@ export function statusMethods(member: EtcdBackend): Methods {
     '/etcdserverpb.Maintenance/Status': member.unary('StatusRequest', async () => {
       await member.replayed()
       const { term, leaderId, commitIndex, lastApplied } = member.server.status()
-      const { heldBytes, bytes, quotaBytes, isFull, revision } = member.machine.describe()
+      const { heldBytes, bytes, quotaBytes, revision } = member.machine.describe()
       const errors = leaderId === null ? ['etcdserver: no leader'] : []
-      if (isFull) errors.push(`memberID:${alarmOf(member).memberID} alarm:NOSPACE `)
+      errors.push(
+        ...alarmsOf(member).map((one) => `memberID:${one.memberID} alarm:${kindOf(one)} `),
+      )
       return encode('StatusResponse', {
         header: member.header(revision),
         version,
@@ -90,17 +93,8 @@ export function statusMethods(member: EtcdBackend): Methods {
       moveLeader(member, request.targetID, call, by),
     ),
     '/etcdserverpb.Maintenance/Alarm': member.unary('AlarmRequest', async (request, _, by) => {
-      const { revision, isFull } = await by.ask({ kind: 'stats' }, 'stats')
-      if (request.action === alarmActions.activate) {
-        by.require('root')
-        // It would not stop changes, because the store ends its alarm whenever it has space.
-        throw etcdError(Status.UNIMPLEMENTED, 'alarms cannot be activated by a request')
-      }
-      const isEnded = request.alarm === noSpaceAlarm && request.action !== alarmActions.get
-      const isAsked = request.alarm === noSpaceAlarm || request.alarm === anyAlarm
-      if (isEnded) await by.propose({ kind: 'setAlarm', isFull: false }, 'done')
-      const alarms = isFull && isAsked ? [alarmOf(member)] : []
-      return encode('AlarmResponse', { header: member.header(revision), alarms })
+      const alarms = await handleAlarm(member, by, request)
+      return encode('AlarmResponse', { header: member.header(member.revision), alarms })
     }),
     '/etcdserverpb.Maintenance/Downgrade': member.unary('DowngradeRequest', refuseDowngrade),
   }
@@ -169,17 +163,6 @@ async function refuseDowngrade(request: Message<'DowngradeRequest'>): Promise<ne
     ? 'invalid downgrade target version'
     : 'wrong downgrade target version format'
   throw etcdError(Status.INVALID_ARGUMENT, problem)
-}
-
-const alarmActions = { get: 0, activate: 1 } as const
-
-/** The only kind of alarm: the store has reached its quota. */
-const noSpaceAlarm = 1
-const anyAlarm = 0
-
-/** Returns the alarm of the cluster as one of the leader, because etcd has alarms of members. */
-function alarmOf({ leaderId, server }: EtcdBackend) {
-  return { memberID: idOf(leaderId ?? server.id), alarm: noSpaceAlarm }
 }
 
 /** How many changes are hashed in one turn of the event loop. */

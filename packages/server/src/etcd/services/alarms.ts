@@ -1,0 +1,112 @@
+/**
+ * etcd's alarms. The store raises and ends the one for its quota itself. Clients can raise others,
+ * which refuse writes through etcd's API until they are disarmed.
+ *
+ * The store replicates a list of strings for each name, in which members publish their URLs. A
+ * raised alarm is such a list under a name that no server can have. So it needs no format of its
+ * own, and survives on members of earlier releases, which only do not act on it.
+ */
+import { Status } from '@kontiki/grpc'
+import { StoreError } from 'kontiki'
+import type { Operation, StoreCommand, StoreMachine } from 'kontiki/internal/store'
+import { enums } from '../protocol/json.ts'
+import type { Message } from '../protocol/messages.ts'
+import type { EtcdBackend } from './backend.ts'
+import { etcdError, throwEtcdError } from './errors.ts'
+import { idOf } from './ids.ts'
+import type { Requester } from './requester.ts'
+
+export type Alarm = Message<'AlarmMember'>
+
+/* The enums of etcd. */
+const actions = { get: 0, activate: 1, deactivate: 2 } as const
+const kinds = { any: 0, noSpace: 1, corrupt: 2 } as const
+
+/** Precedes the kind of an alarm and the id of its member. */
+const prefix = 'alarm '
+
+/** The name of an alarm stays after its end, so their number is limited. */
+const namesMax = 1000
+
+/** Returns the alarms that this member has applied. `isFull` is that of the store. */
+export function alarmsOf(
+  { machine, leaderId, server }: EtcdBackend,
+  isFull: boolean = machine.describe().isFull,
+): Alarm[] {
+  const raised = raisedIn(machine)
+  // Alarms of etcd belong to members, so that of the quota counts as the leader's.
+  const ofQuota = { memberID: idOf(leaderId ?? server.id), alarm: kinds.noSpace }
+  const isListed = raised.some((one) => nameOf(one) === nameOf(ofQuota))
+  return isFull && !isListed ? [ofQuota, ...raised] : raised
+}
+
+/** Returns `NOSPACE` or `CORRUPT`. */
+export function kindOf({ alarm }: Alarm): string {
+  return enums.AlarmMember?.alarm?.[alarm] ?? String(alarm)
+}
+
+/** Throws if an alarm that a client has raised forbids the command. */
+export function checkAlarms(machine: StoreMachine, command: StoreCommand): void {
+  for (const { alarm } of raisedIn(machine)) {
+    if (alarm === kinds.noSpace && needsSpace(command)) throwEtcdError(new StoreError('noSpace'))
+    if (alarm === kinds.corrupt && changesData.has(command.kind)) {
+      throw etcdError(Status.DATA_LOSS, 'corrupt cluster')
+    }
+  }
+}
+
+/** Lists, raises or ends alarms. Returns those that the request has concerned. */
+export async function handleAlarm(
+  member: EtcdBackend,
+  by: Requester,
+  { action, memberID, alarm }: Message<'AlarmRequest'>,
+): Promise<Alarm[]> {
+  if (action !== actions.get) by.require('root')
+  const { isFull } = await by.ask({ kind: 'stats' }, 'stats')
+  const all = alarmsOf(member, isFull)
+  const present = all.filter((one) => alarm === kinds.any || one.alarm === alarm)
+  if (action === actions.get) return present
+  if (alarm !== kinds.noSpace && alarm !== kinds.corrupt) return []
+  const name = nameOf({ memberID, alarm })
+  const names = member.machine.clientUrls
+  if (action === actions.activate) {
+    if (names.size >= namesMax && !names.has(name)) {
+      throw etcdError(Status.RESOURCE_EXHAUSTED, 'too many different alarms')
+    }
+    await member.publishList(name, ['raised'])
+    return [{ memberID, alarm }]
+  }
+  if (action !== actions.deactivate) return []
+  if (names.has(name)) await member.publishList(name, [])
+  if (alarm === kinds.noSpace) await by.propose({ kind: 'setAlarm', isFull: false }, 'done')
+  const left = new Set(alarmsOf(member, false).map(nameOf))
+  return present.filter((one) => !left.has(nameOf(one)))
+}
+
+function nameOf({ alarm, memberID }: Alarm): string {
+  return `${prefix}${alarm} ${BigInt.asUintN(64, memberID)}`
+}
+
+function raisedIn({ clientUrls }: StoreMachine): Alarm[] {
+  const raised: Alarm[] = []
+  for (const [name, list] of clientUrls) {
+    if (list.length === 0 || !name.startsWith(prefix)) continue
+    const [, alarm, memberID] = /^alarm (\d) (\d+)$/.exec(name) ?? []
+    if (memberID !== undefined) raised.push({ alarm: Number(alarm), memberID: BigInt(memberID) })
+  }
+  return raised
+}
+
+const changesData: ReadonlySet<StoreCommand['kind']> = new Set([
+  'put',
+  'delete',
+  'transaction',
+  'compact',
+  'grantLease',
+  'revokeLease',
+])
+
+function needsSpace(command: StoreCommand | Operation): boolean {
+  if (command.kind !== 'transaction') return command.kind === 'put' || command.kind === 'grantLease'
+  return command.success.some(needsSpace) || command.failure.some(needsSpace)
+}
