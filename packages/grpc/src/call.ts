@@ -1,6 +1,7 @@
 /** One call: reads its request messages, runs its handler, and sends its answers and status. */
 import { type Answer, AnswerQueue, isAnswer } from './answers.ts'
 import type { Connection } from './connection.ts'
+import type { CallCounts } from './counts.ts'
 import { ConnectionError, ErrorCode, Flag, FrameType } from './frames.ts'
 import { decompressed } from './gzip.ts'
 import type { HeaderField } from './hpack.ts'
@@ -67,21 +68,6 @@ export type Method =
     }
   | { readonly bidirectional: (call: BidirectionalCall) => Promise<void> }
 
-/** What the calls of one method have done so far. */
-export class CallCounts {
-  readonly kind: 'unary' | 'serverStreaming' | 'bidirectional'
-  started = 0
-  /** The number of calls that have ended, by the code of their status. */
-  readonly ended: number[] = Object.values(Status).map(() => 0)
-  /** The bytes of requests and of answers, each with its prefix of five bytes. */
-  receivedBytes = 0
-  sentBytes = 0
-
-  constructor(method: Method) {
-    this.kind = Object.keys(method)[0] as CallCounts['kind']
-  }
-}
-
 /** The window of a stream before any update, as the RFC sets it. */
 export const streamWindowBytes = 65_535
 /** Above this, `write` asks the handler to wait. */
@@ -145,6 +131,7 @@ export class ServerCall implements BidirectionalCall {
   readonly #connection: Connection
   #method: Method | null = null
   #counts: CallCounts | null = null
+  #startMs = 0
   /** The bytes that the client may send before it receives an update. */
   #receiveWindow = streamWindowBytes
   #requests: MessageReader | null = null
@@ -224,7 +211,7 @@ export class ServerCall implements BidirectionalCall {
     const { service } = this.#connection
     this.#method = service.methods.get(this.path) ?? null
     if (isGrpc) this.#counts = service.counts?.get(this.path) ?? null
-    if (this.#counts !== null) this.#counts.started += 1
+    if (this.#counts !== null) this.#startMs = this.#counts.start()
     if (this.deadline !== Number.POSITIVE_INFINITY) service.watchDeadline(this)
     if (!this.#hasItsLength(0)) this.#reset(ErrorCode.protocolError)
     else if (!isGrpc) this.#answerOtherContent(httpMethod)
@@ -382,7 +369,7 @@ export class ServerCall implements BidirectionalCall {
     this.isOpen = false
     this.#closedBy = reason
     const code = (reason ?? this.#status)?.code ?? Status.OK
-    if (this.#counts !== null) this.#counts.ended[code] = (this.#counts.ended[code] ?? 0) + 1
+    this.#counts?.end(code, this.#startMs)
     this.#connection.hold(-this.heldBytes)
     this.#requests = null
     this.#answers = null

@@ -4,7 +4,8 @@
  */
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
-import { type CallCounts, type Method, ServerCall, streamWindowBytes } from './call.ts'
+import { type Method, ServerCall, streamWindowBytes } from './call.ts'
+import type { CallCounts } from './counts.ts'
 import {
   ConnectionError,
   ErrorCode,

@@ -1,7 +1,8 @@
 /** A small, fast gRPC server on plain sockets. */
 export type { Answer, MessageInParts } from './answers.ts'
-export type { BidirectionalCall, Call, CallCounts, Method, ServerStreamingCall } from './call.ts'
+export type { BidirectionalCall, Call, Method, ServerStreamingCall } from './call.ts'
 export type { Limits } from './connection.ts'
+export type { CallCounts, Durations } from './counts.ts'
 export type { HeaderField } from './hpack.ts'
 export {
   type ConnectionPlaces,

@@ -1,8 +1,8 @@
-/** The metrics that need several members. */
+/** The histograms among the metrics. */
 import { expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { idOf } from '../../src/etcd/services/ids.ts'
-import { openMember } from './client.ts'
+import { EtcdClient, openMember } from './client.ts'
 
 test('each member measures the round trips to the members that answer', async () => {
   const [a, b, absent] = await freePorts(3)
@@ -29,4 +29,22 @@ test('each member measures the round trips to the members that answer', async ()
     expect(sample(`_sum{${label}}`)).toBeGreaterThan(0)
     expect(sample(`_sum{${label}}`)).toBeLessThan((performance.now() - openedMs) / 1000)
   }
+})
+
+test("the durations of calls have the labels that etcd's alerts read", async () => {
+  const { server, port } = await openMember()
+  const client = new EtcdClient(port)
+  onTestFinished(() => server.close().then(() => client.close()))
+  const beganMs = performance.now()
+  for (const value of ['1', '2']) await client.put('key', value)
+  const seconds = (performance.now() - beganMs) / 1000
+  const lines = (await (await fetch(`http://127.0.0.1:${port}/metrics`)).text()).split('\n')
+  const labels = 'grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"'
+  const sample = (suffix: string): number => {
+    const name = `grpc_server_handling_seconds_${suffix} `
+    return Number(lines.find((line) => line.startsWith(name))?.slice(name.length))
+  }
+  expect([sample(`count{${labels}}`), sample(`bucket{${labels},le="+Inf"}`)]).toEqual([2, 2])
+  expect(sample(`sum{${labels}}`)).toBeGreaterThan(0)
+  expect(sample(`sum{${labels}}`)).toBeLessThan(seconds)
 })

@@ -3,11 +3,12 @@
  * See docs/operations/monitoring.md.
  */
 import { X509Certificate } from 'node:crypto'
-import { type CallCounts, Status } from '@kontiki/grpc'
+import { type CallCounts, type Durations, Status } from '@kontiki/grpc'
 import type { ServerStatus } from 'kontiki'
 import type { Credentials } from 'kontiki/internal/transport'
 import type { EtcdBackend } from '../services/backend.ts'
 import { idOf } from '../services/ids.ts'
+import { minorVersion, version } from '../services/status.ts'
 
 /** What follows the name in a line, such as labels, and the value. */
 type Sample = readonly [suffix: string, value: number]
@@ -32,13 +33,16 @@ class Histogram {
   }
 
   samples(label?: string): Sample[] {
-    const [first, only] = label === undefined ? ['', ''] : [`${label},`, `{${label}}`]
-    const buckets = this.#buckets.map(({ bound, count }): Sample => {
-      return [`_bucket{${first}le="${bound === Infinity ? '+Inf' : bound}"}`, count]
-    })
-    const count = this.#buckets.at(-1)?.count ?? 0
-    return [...buckets, [`_sum${only}`, this.#seconds], [`_count${only}`, count]]
+    return samplesOf({ buckets: this.#buckets, seconds: this.#seconds }, label)
   }
+}
+
+function samplesOf({ buckets, seconds }: Durations, label?: string): Sample[] {
+  const [first, only] = label === undefined ? ['', ''] : [`${label},`, `{${label}}`]
+  const counts = buckets.map(({ bound, count }): Sample => {
+    return [`_bucket{${first}le="${bound === Infinity ? '+Inf' : bound}"}`, count]
+  })
+  return [...counts, [`_sum${only}`, seconds], [`_count${only}`, buckets.at(-1)?.count ?? 0]]
 }
 
 /** The calls of etcd's API over gRPC, by the paths of their methods. */
@@ -97,7 +101,12 @@ export class Metrics {
       return this.#roundTrips.get(id)?.samples(`To="${idOf(id).toString(16)}"`) ?? []
     })
     const saves = this.#saves.samples()
+    // Most methods are never called, and each would add fourteen lines.
+    const calls = [...this.#calls].flatMap(([path, counts]) => {
+      return counts.started === 0 ? [] : samplesOf(counts.durations, labelsOf(path, counts))
+    })
     return {
+      grpc_server_handling_seconds: ['Time from the start of a call to its end.', calls],
       etcd_disk_wal_fsync_duration_seconds: ['Time to write and sync the log.', saves],
       etcd_network_peer_round_trip_time_seconds: ['Time until a member answers a ping.', trips],
     }
@@ -110,7 +119,11 @@ function raftGauges(status: ServerStatus): Table {
   })
   // A running follower answers several heartbeats in this time.
   const [, contactMaxMs] = status.electionTimeoutMs
+  const [id, cluster] = [idOf(status.id).toString(16), minorVersion.replace(/\.0$/, '')]
   return {
+    etcd_server_id: ['The id of this member.', [[`{server_id="${id}"}`, 1]]],
+    etcd_server_version: ['The version of the API.', [[`{server_version="${version}"}`, 1]]],
+    etcd_cluster_version: ['Its minor version.', [[`{cluster_version="${cluster}"}`, 1]]],
     etcd_server_has_leader: ['1 if a leader is known.', status.leaderId !== null],
     etcd_server_is_leader: ['1 on the leader.', status.role === 'leader'],
     etcd_server_is_learner: ['1 on a member without a vote.', status.part === 'learner'],
@@ -188,14 +201,17 @@ const statusNames = Object.keys(Status).map((name) => {
   return name.toLowerCase().replace(/(?:^|_)(.)/g, (_, letter: string) => letter.toUpperCase())
 })
 
+function labelsOf(path: string, { kind }: CallCounts): string {
+  const [, service, method] = path.split('/')
+  return `grpc_method="${method}",grpc_service="${service}",grpc_type="${kindNames[kind]}"`
+}
+
 function callCounters(calls: CountedCalls): Table {
   const started: Sample[] = []
   const ended: Sample[] = []
   let [received, sent] = [0, 0]
   for (const [path, counts] of calls) {
-    const [, service, method] = path.split('/')
-    const type = kindNames[counts.kind]
-    const labels = `grpc_method="${method}",grpc_service="${service}",grpc_type="${type}"`
+    const labels = labelsOf(path, counts)
     started.push([`{${labels}}`, counts.started])
     // Prometheus sees the first failure as an increase only if it has seen a 0 before.
     for (const [code, name] of statusNames.entries()) {
