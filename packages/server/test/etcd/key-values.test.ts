@@ -245,6 +245,7 @@ test('the status and the members are those of the cluster', async () => {
   expect(status.leader).toBe(status.header?.member_id)
   const types = ['MemberListRequest', 'MemberListResponse'] as const
   const { members } = await client.call('Cluster/MemberList', types, { linearizable: true })
+  expect(status.downgradeInfo).toMatchObject({ enabled: false, targetVersion: '' })
   const clientURLs = [`http://127.0.0.1:${etcd.port}`]
   expect(members).toMatchObject([{ ID: status.leader, name: 'a', clientURLs }])
   const { alarms } = await client.call('Maintenance/Alarm', ['AlarmRequest', 'AlarmResponse'], {})

@@ -257,7 +257,9 @@ export const messages = {
     isLearner: [10, 'flag'],
     storageVersion: [11, 'text'],
     dbSizeQuota: [12, 'number'],
+    downgradeInfo: [13, 'DowngradeInfo'],
   },
+  DowngradeInfo: { enabled: [1, 'flag'], targetVersion: [2, 'text'] },
   LockRequest: {
     name: [1, 'bytes'],
     lease: [2, 'id'],
@@ -321,6 +323,7 @@ export const messages = {
   SnapshotResponse: {
     remaining_bytes: [2, 'number'],
     blob: [3, 'bytes'],
+    version: [4, 'text'],
   },
   /** A lease in the file of a snapshot. */
   StoredLease: {

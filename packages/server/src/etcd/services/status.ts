@@ -63,6 +63,7 @@ export function statusMethods(member: EtcdBackend): Methods {
         errors,
         isLearner: member.isLearner,
         storageVersion: minorVersion,
+        downgradeInfo: {},
       })
     }),
     // The store reclaims its memory by itself.
