@@ -1,4 +1,4 @@
-/** What a server reports about refused connections, over simulated connections. */
+/** What a server reports about refused and closed connections, over simulated connections. */
 import { expect, test } from 'vitest'
 import { PeerTransport } from '../../src/member/peer-transport.ts'
 import {
@@ -14,15 +14,38 @@ function identity(serverId: string): ServerIdentity {
   return { clusterId: 'red', serverId, incarnation: 5, standing: 'member', ...rest }
 }
 
+const nothing = (): void => {}
+const ends = { close: nothing, refuse: nothing, abandon: nothing }
+const connection: ServerConnection = {
+  remote: 'b:1',
+  sendBufferBytes: 0,
+  send: () => false,
+  ...ends,
+}
+const options = { address: 'a:1', backoffMinMs: 1, backoffMaxMs: 1, random: () => 0 }
+const hello = { kind: 'hello', lane: 'normal', from: identity('b'), address: 'b:1' } as const
+
+test('only the end of the connection with the normal messages of a peer is reported', () => {
+  const dialer = { connectToServer: () => connection, later: () => nothing }
+  const transport = new PeerTransport(identity('a'), [], dialer, options)
+  const reported: string[] = []
+  transport.onDisconnected((from) => reported.push(from))
+  transport.start(nothing)
+  const [replaced, bulk, current] = (['normal', 'bulk', 'normal'] as const).map((lane) => {
+    const decision = transport.accept(
+      { ...connection },
+      { ...hello, lane, to: 'a', toIncarnation: 0 },
+    )
+    return 'handlers' in decision ? decision.handlers : null
+  })
+  replaced?.closed(null)
+  bulk?.closed(null)
+  expect(reported).toEqual([])
+  current?.closed(null)
+  expect(reported).toEqual(['b'])
+})
+
 test('servers that refuse each other are reported once for each side', () => {
-  const nothing = (): void => {}
-  const ends = { close: nothing, refuse: nothing, abandon: nothing }
-  const connection: ServerConnection = {
-    remote: 'b:1',
-    sendBufferBytes: 0,
-    send: () => false,
-    ...ends,
-  }
   const links: ServerConnectionEvents[] = []
   const retries: (() => void)[] = []
   const dialer = {
@@ -36,7 +59,6 @@ test('servers that refuse each other are reported once for each side', () => {
     },
   }
   const reported: string[] = []
-  const options = { address: 'a:1', backoffMinMs: 1, backoffMaxMs: 1, random: () => 0 }
   const peer = { id: 'b', address: 'b:1', incarnation: 0 }
   const transport = new PeerTransport(identity('a'), [peer], dialer, options, {
     refused: ({ by, code }, isRepeated) => {
@@ -44,7 +66,6 @@ test('servers that refuse each other are reported once for each side', () => {
     },
   })
   transport.start(nothing)
-  const hello = { kind: 'hello', lane: 'normal', from: identity('b'), address: 'b:1' } as const
   for (let i = 0; i < 3; i++) {
     links.shift()?.closed({ code: 'OTHER_SERVER', message: 'this is c, not b' })
     transport.accept(connection, { ...hello, to: 'c', toIncarnation: 0 })
