@@ -20,6 +20,9 @@ const fewerTrials = Math.ceil(trials / 4)
 /** A write that was forwarded to a dead leader is lost, so the client sends further ones. */
 const repeatMs = 20
 
+/** Writes before each trial, while the restarted server catches up and connects to the others. */
+const settlingMs = 1000
+
 export const about =
   'time from a signal to the leader until a write is answered, with default settings: the store ' +
   `with connectStore, ${trials} trials (KONTIKI_BENCH_TRIALS); with SIGSTOP, and kontiki-etcd ` +
@@ -53,7 +56,8 @@ async function measure(cluster, signal, count) {
   try {
     while (timesMs.length < count) {
       const leader = await cluster.findLeader()
-      for (let i = 0; i < 20; i++) await cluster.write(leader)
+      const steadyAt = performance.now() + settlingMs
+      while (performance.now() < steadyAt) await cluster.write(leader)
       // On a busy machine another server may have become leader in the meantime.
       if ((await cluster.findLeader()) !== leader) continue
       const began = performance.now()
