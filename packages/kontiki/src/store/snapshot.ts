@@ -52,10 +52,7 @@ export interface SnapshotHeader {
   readonly access?: AccessState | undefined
 }
 
-/**
- * Writes a snapshot. `entries` must be as of the same moment as the header. A null among them ends
- * the turn, after a long search for the next entry.
- */
+/** Writes a snapshot. `entries` must be as of the same moment as the header. */
 export function* writeStoreSnapshot(
   {
     features,
@@ -67,7 +64,7 @@ export function* writeStoreSnapshot(
     isFull,
     access,
   }: SnapshotHeader,
-  entries: Iterable<KeyValue | null>,
+  entries: Iterable<KeyValue>,
 ): Generator<Uint8Array> {
   const pace = new Pace()
   const header = new ByteWriter().number(snapshotVersion)
@@ -88,10 +85,6 @@ export function* writeStoreSnapshot(
   yield header.finish()
   let writer = new ByteWriter(chunkBytes)
   for (const entry of entries) {
-    if (entry === null) {
-      yield snapshotPause
-      continue
-    }
     if (writer.length > 0 && writer.length + roomFor(entry) > chunkBytes) {
       yield writer.finish()
       writer = new ByteWriter(chunkBytes)
@@ -106,7 +99,7 @@ export function* writeStoreSnapshot(
  * {@link writeStoreSnapshot} did not write it.
  */
 export function readStoreSnapshot(chunks: Iterable<Uint8Array>): StoreSnapshot {
-  return finish(openStoreSnapshot(chunks, new Pace()))
+  return finish(openStoreSnapshot(chunks, new Pace(), () => {}))
 }
 
 interface StoreSnapshot {
@@ -114,13 +107,17 @@ interface StoreSnapshot {
   readonly entries: Iterable<KeyValue>
 }
 
-/** Like {@link readStoreSnapshot}, but reads the leases in steps. */
-export function* openStoreSnapshot(chunks: Iterable<Uint8Array>, pace: Pace): Steps<StoreSnapshot> {
+/** Like {@link readStoreSnapshot}, in steps. The first one passes the features to `check`. */
+export function* openStoreSnapshot(
+  chunks: Iterable<Uint8Array>,
+  pace: Pace,
+  check: (features: Features) => void,
+): Steps<StoreSnapshot> {
   const iterator = chunks[Symbol.iterator]()
   const first = firstChunkOf(iterator)
   if (first.length === 0) throw damaged()
   const reader = new ByteReader(first)
-  const header = yield* readHeader(reader, pace)
+  const header = yield* readHeader(reader, pace, check)
   if (!reader.isComplete) throw damaged()
   return { header, entries: snapshotEntries({ [Symbol.iterator]: () => iterator }, header) }
 }
@@ -146,12 +143,17 @@ function* snapshotEntries(
   if (lastRevision !== revision && !isSkipped) throw damaged()
 }
 
-function* readHeader(reader: ByteReader, pace: Pace): Steps<SnapshotHeader> {
+function* readHeader(
+  reader: ByteReader,
+  pace: Pace,
+  check: (features: Features) => void,
+): Steps<SnapshotHeader> {
   const version = reader.number()
   if (version < 1 || version > snapshotVersion) {
     throw new SnapshotError(`version ${version} of the store's snapshot is not known`)
   }
   const features = version === 1 ? { version, names: [] } : readFeatures(reader)
+  if (!reader.hasFailed) check(features)
   const [revision, compactRevision] = [reader.number(), reader.number() - 1]
   const leases: SnapshotHeader['leases'][number][] = []
   for (let left = reader.number(); left > 0 && !reader.hasFailed; left--) {
