@@ -179,7 +179,9 @@ export function settingsFrom(command: Command): ServeSettings {
     refuse(command, ['heartbeatMs', 'electionTimeoutMs'], problem)
   }
   const tls = given.autoTls === true ? automaticTls() : given.tls
-  return { ...given, tls, heartbeatMs, placeOf: (name) => placeInConfig(command, name) }
+  const source = command.getOptionValueSource(attributeOf(serveFlags.electionTimeoutMs.flag))
+  const placeOf = (name: SettingName) => placeInConfig(command, name)
+  return { ...given, tls, heartbeatMs, adaptsTimeout: source === 'default', placeOf }
 }
 
 /** Returns the value of a flag or of its alias: from the command line, a variable, or the file. */

@@ -113,6 +113,7 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
     // With data, these have no effect.
     ...(state === 'new' ? { bootstrap: true } : { join: true }),
     electionTimeoutMs,
+    adaptsTimeout: !flags.get('election-timeout'),
     heartbeatMs,
   }
 }

@@ -22,6 +22,8 @@ import { notifySystemd } from './systemd.ts'
 /** Codes of library warnings that need no action: a first start, and the end of a problem. */
 const goodNews: readonly string[] = ['WAITING', 'DISK_SPACE']
 
+const adaptiveTimeoutMaxMs = 5000
+
 /**
  * Settings of the engine for servers.
  *
@@ -88,6 +90,7 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<RunningSto
         preVote: true,
         electionTimeoutMinMs: electionTimeoutMs,
         electionTimeoutMaxMs: 2 * electionTimeoutMs,
+        adaptiveTimeoutMaxMs: settings.adaptsTimeout === true ? adaptiveTimeoutMaxMs : null,
         heartbeatIntervalMs: heartbeatMs,
         leaseClockDriftMax: leaseClockDrift ?? null,
         diskStallTimeoutMs: settings.diskStallTimeoutMs ?? null,

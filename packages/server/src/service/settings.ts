@@ -209,7 +209,8 @@ const rows = {
     // As in openServer: longer than a network round trip, even if the machine does other work.
     default: '200ms',
     help: 'T: elections start after T to 2T without a leader; the same on all servers',
-    details: 'Lease reads depend on it: turn them off before you change it.',
+    details: `Without this flag, T grows up to 5s while the server measures long delays. Lease reads
+      depend on T: turn them off before you change it.`,
   },
   heartbeatMs: {
     flag: '--heartbeat <time>',
@@ -235,8 +236,8 @@ const rows = {
     type: 'time',
     range: ['50ms', '10m'],
     otherwise: '2T',
-    help: 'a leader steps down if its disk completes no pending write for this time',
-    details: 'Raise it if all servers share a disk that stalls.',
+    help: `a leader hands over to a server with a faster disk if its own completes no write for
+      this time`,
   },
 
   quotaBytes: {
@@ -329,6 +330,8 @@ export type FlagSettings = Pick<Values, AlwaysSet> & Partial<Values>
 /** What a reader of flags passes to the service. */
 export type ServeSettings = FlagSettings & {
   readonly heartbeatMs: number
+  /** No election timeout was given, so it grows with the measured delays. */
+  readonly adaptsTimeout?: boolean
   /** Options of etcd's API that only the program `kontiki-etcd` has. */
   readonly etcd?: EtcdOptions
   /** Called when the cluster serves the clients of etcd. */

@@ -24,6 +24,7 @@ test('without flags, a server has the names and ports of etcd', () => {
     },
     bootstrap: true,
     electionTimeoutMs: 1000,
+    adaptsTimeout: true,
     heartbeatMs: 100,
   })
 })
@@ -110,6 +111,7 @@ test('values may have units, quotes, spaces and capitals', () => {
     etcdListen: '10.0.0.1:1,10.0.0.1:2',
     join: true,
     electionTimeoutMs: 2000,
+    adaptsTimeout: false,
     etcd: { quotaBytes: 8e9, historyMs: 86_400_000, checksChanges: false },
   })
 })
