@@ -21,6 +21,8 @@ const generalRows = {
   ],
   'initial-cluster': ['NAME=URL,...', 'all servers, for the first start (this server alone)'],
   'initial-cluster-state': ['STATE', 'new, or existing after etcdctl member add', 'new'],
+  'force-new-cluster': ['', 'continue with the data as the only member'],
+  'wal-dir': ['PATH', 'the write-ahead log of etcd, for the import (in --data-dir)'],
   'strict-reconfig-check': ['', 'refuse changes of the members while too few run', 'true'],
   'max-learners': ['NUMBER', 'the largest number of learners', '1'],
   'heartbeat-interval': ['MS', 'interval between heartbeats of the leader', '100'],
@@ -101,7 +103,6 @@ const peerTlsFlags: Readonly<Record<string, Row>> = {
 
 /** Flags that ask for something that this program cannot do, and what to do instead. */
 export const unsupported: Readonly<Record<string, string>> = {
-  'force-new-cluster': 'is not supported; see kontiki recover --help',
   proxy: 'is not supported',
 }
 
@@ -112,7 +113,7 @@ export const discoveryFlags: readonly string[] = words(`
 
 /** Flags without an effect, because the purpose does not exist here or is always fulfilled. */
 const withoutEffect = words(`
-  wal-dir snapshot-count max-snapshots max-wals backend-bbolt-freelist-type
+  snapshot-count max-snapshots max-wals backend-bbolt-freelist-type
   backend-batch-interval backend-batch-limit grpc-keepalive-min-time grpc-keepalive-timeout
   raft-read-timeout raft-write-timeout initial-cluster-token discovery-fallback
   discovery-proxy discovery-srv-name discovery-dial-timeout discovery-request-timeout
@@ -138,7 +139,6 @@ const otherSwitches = words(`
   discovery-insecure-transport discovery-insecure-skip-tls-verify next-cluster-version-compatible
   cluster-active-size cluster-remove-delay cluster-sync-interval config force max-result-buffer
   max-retry-attempts peer-heartbeat-interval peer-election-timeout retry-interval snapshot v vv
-  force-new-cluster
 `)
 
 function words(text: string): string[] {

@@ -67,7 +67,7 @@ async function start(flags: ReadonlyMap<string, string>): Promise<void> {
   for (const line of warnings(flags)) log.write('warn', 'flags', line)
   const [url] = listOf(flags.get('initial-advertise-peer-urls') ?? '')
   const advertised = url === undefined ? null : addressOf('initial-advertise-peer-urls', url)
-  await startMember(settings, advertised)
+  await startMember(settings, advertised, flags)
 }
 
 /** Returns the given flags by their names. */

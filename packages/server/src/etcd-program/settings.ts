@@ -1,6 +1,4 @@
 /** Translates the flags of `kontiki-etcd` into the settings of the service, with warnings. */
-import { existsSync } from 'node:fs'
-import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import {
   parseDuration,
@@ -14,6 +12,7 @@ import { bcryptCosts, type EtcdOptions } from '../etcd/index.ts'
 import type { LogLevel } from '../service/log.ts'
 import { bindable, isPublic } from '../service/ports.ts'
 import type { ServeSettings } from '../service/settings.ts'
+import { contentOf, hasData } from './data-directory.ts'
 import {
   discoveryFlags,
   flagValue,
@@ -71,17 +70,17 @@ function askedLogOutputs(flags: ReadonlyMap<string, string>): string[] {
   return [...new Set(asked.map((one) => (isUsual(one) ? 'stderr' : plain(one))))]
 }
 
-export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings {
+export function settingsFrom(all: ReadonlyMap<string, string>): ServeSettings {
+  const id = flagValue(all, 'name')
+  const dataDir = flagValue(all, 'data-dir') || `${id}.etcd`
+  // As in etcd, existing data determines the cluster.
+  const isIgnored = (name: string) => /^(initial-cluster|discovery)/.test(name) && hasData(dataDir)
+  const flags = new Map([...all].filter(([name]) => !isIgnored(name)))
   const given = (name: GeneralFlag): string => flagValue(flags, name)
   checkSwitches(flags)
   const addresses = (name: GeneralFlag) => listOf(given(name)).map((url) => addressOf(name, url))
-  const id = given('name')
-  const dataDir = given('data-dir') || `${id}.etcd`
-  if (existsSync(join(dataDir, 'member'))) {
-    throw new Error(`${dataDir} has data of etcd itself; give its snapshot to kontiki restore`)
-  }
   const discovery = discoveryFlags.find((name) => isOn(flags, name))
-  if (discovery !== undefined && !hasData(dataDir)) {
+  if (discovery !== undefined && contentOf(dataDir) !== 'backup') {
     throw new Error(`--${discovery} is not supported; list the servers in --initial-cluster`)
   }
   const state = given('initial-cluster-state')
@@ -110,18 +109,11 @@ export function settingsFrom(flags: ReadonlyMap<string, string>): ServeSettings 
     ...slotsFrom(given),
     logFormat: given('log-format') === 'json' ? 'json' : 'text',
     logLevel: logLevelOf(given('log-level')),
-    // With data, these have no effect.
     ...(state === 'new' ? { bootstrap: true } : { join: true }),
     electionTimeoutMs,
     adaptsTimeout: !flags.get('election-timeout'),
     heartbeatMs,
   }
-}
-
-function hasData(dataDir: string): boolean {
-  return ['etcd-member.json', 'cluster.json', 'member'].some((one) =>
-    existsSync(join(dataDir, one)),
-  )
 }
 
 /** Selects one address: the advertised one, or else the only one that other machines reach. */

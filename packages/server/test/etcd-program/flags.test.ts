@@ -227,11 +227,12 @@ describe('a configuration file', () => {
   })
 })
 
-test('a directory with data of etcd itself is not used', () => {
+test('with data, the flags for a first start are ignored', () => {
   const folder = mkdtempSync(join(tmpdir(), 'etcd-command-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))
   mkdirSync(join(folder, 'member'))
-  expect(() => settingsOf(`--data-dir ${folder}`)).toThrow('has data of etcd itself')
+  const first = '--initial-cluster b=https://b:1 --initial-cluster-state old --discovery http://b:2'
+  expect(settingsOf(`--data-dir ${folder} ${first}`)).toEqual(settingsOf(`--data-dir ${folder}`))
 })
 
 test('the limits of clients have the flags of kontiki serve', () => {
