@@ -53,7 +53,7 @@ class Machine {
       .replace(/\/(opt|etc|var\/lib)\/kontiki/g, `${workplace.folder}/${this.index}$&`)
       .replace(/10\.0\.0\.(\d):5001/g, (_, number) => at(number - 1))
       .replace(/kontiki-(\d)\.kontiki\.default\.svc:5001/g, (_, index) => at(index))
-      .replace(/[\d.]+:(5001|2379|2381)\b/g, (_, port) =>
+      .replace(/(?:[\d.]+|\[::\]):(5001|2379|2381)\b/g, (_, port) =>
         at(3 * offsets.indexOf(port) + this.index),
       )
   }

@@ -9,6 +9,7 @@ import { Client, credentials } from '@grpc/grpc-js'
 import { Program } from '@kontiki/testing/internal/process'
 import { expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { bytesOf, EtcdClient } from '../etcd/client.ts'
 
 const program = fileURLToPath(new URL('../../../../bin/etcd.js', import.meta.url))
 const ready = /ready to serve client requests/
@@ -85,6 +86,40 @@ test('a member without a cluster answers probes, and takes no client of gRPC', a
   expect(await connects(1000)).toBe(false)
   start(1)
   expect(await connects(60_000)).toBe(true)
+})
+
+test('a rolling restart cuts off no write, and ends the watches', async () => {
+  const { ports, start } = await cluster(3)
+  const patient = ['--heartbeat-interval=250', '--election-timeout=2000']
+  const runs = ports.map((_, at) => start(at, patient))
+  await Promise.all(runs.map((run) => run.says(ready)))
+  for (const [at, run] of runs.entries()) {
+    const clients = ports.map((port) => new EtcdClient(port))
+    const own = clients[at] as EtcdClient
+    const watch = own.stream('Watch/Watch', ['WatchRequest', 'WatchResponse'])
+    watch.send({ create_request: { key: bytesOf('idle') } })
+    await watch.next()
+    const failures: string[] = []
+    let [written, isRestarted] = [0, false]
+    const writers = [...clients, own, own, own].map(async (client) => {
+      try {
+        for (; !isRestarted; written++) await client.put('key', 'value')
+      } catch (error) {
+        // A call without a connection was never sent, so a client can repeat it elsewhere.
+        const isUnsent = client === own && /No connection established/.test(`${error}`)
+        if (!isUnsent) failures.push(`${error}`)
+      }
+    })
+    await waitFor('some writes', () => written > 30)
+    run.signal('SIGTERM')
+    await expect(watch.next()).rejects.toThrow('etcdserver: server stopped')
+    expect((await run.ended).status).toBe(0)
+    await start(at, patient).says(ready)
+    isRestarted = true
+    await Promise.all(writers)
+    for (const client of clients) client.close()
+    expect(failures).toEqual([])
+  }
 })
 
 test('a stopping member answers a running request of the gateway', async () => {

@@ -92,8 +92,10 @@ test('a server joins after a start without the state existing', { timeout }, asy
   await a.client.addMember(b.peerUrl)
   const mistaken = b.start(...joining.slice(1), '--initial-advertise-peer-urls', b.peerUrl)
   await mistaken.says(/listening on/)
-  await expect(b.client.put('color', 'red')).rejects.toThrow('etcdserver: ')
+  const put = expect(b.client.put('color', 'red')).rejects.toThrow('UNAVAILABLE')
+  await mistaken.says(/ warn +(?!without an effect)/)
   await mistaken.kill()
+  await put
   expect((await mistaken.ended).stderr).not.toMatch(ready)
   await b.start(...joining).says(ready)
   await waitFor('the vote of b', b.votes)
