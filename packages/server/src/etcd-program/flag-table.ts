@@ -38,13 +38,13 @@ const generalRows = {
   ],
   'quota-backend-bytes': [
     'NUMBER',
-    'the largest size of the store (2 GiB or a quarter of the memory)',
+    'the largest size of the store (2 GiB, or less with little memory)',
   ],
   'max-request-bytes': ['NUMBER', 'the longest request', '1572864'],
   'max-txn-ops': ['NUMBER', 'the largest number of operations in a transaction', '128'],
   'max-concurrent-streams': [
     'NUMBER',
-    'calls at a time on a connection (1024), and of all JSON clients',
+    'calls at a time on a connection (65536), and of all JSON clients',
   ],
   'clients-max': ['NUMBER', 'connections of clients; not a flag of etcd (4096)'],
   'clients-per-address': ['NUMBER', 'those from one address; not a flag of etcd (three quarters)'],

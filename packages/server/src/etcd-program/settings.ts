@@ -208,7 +208,7 @@ function httpFrom(given: (name: GeneralFlag) => string): EtcdOptions {
 
 function optionsFrom(given: (name: GeneralFlag) => string): EtcdOptions {
   const quota = given('quota-backend-bytes')
-  const hasCallsMax = !['', '0', `${noStreamsMax}`].includes(given('max-concurrent-streams'))
+  const hasCallsMax = !['', '0'].includes(given('max-concurrent-streams'))
   const numberFrom = (name: GeneralFlag): number => numberOf(name, given(name))
   return {
     clientUrls: [...new Set(listOf(given('advertise-client-urls') || given('listen-client-urls')))],

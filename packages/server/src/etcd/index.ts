@@ -58,11 +58,11 @@ export interface EtcdOptions {
   readonly historyMs?: number
   /** So many of the last revisions are kept even after that time. */
   readonly historyRevisions?: number
-  /** Maximum size of the store. Default: 2 GiB, or a quarter of the memory. */
+  /** Maximum size of the store. Default: 2 GiB, or less with little memory. */
   readonly quotaBytes?: number
   /** Whether a change of the members needs enough members that run. Default: true. */
   readonly checksChanges?: boolean
-  /** The most calls at a time on one connection (1,024), and in the whole gateway (any number). */
+  /** The most calls at a time on one connection (65,536), and in the whole gateway (any number). */
   readonly callsMax?: number
   /** Maximum number of watches on this server. Default: 250,000. */
   readonly watchesMax?: number
@@ -98,6 +98,9 @@ export interface EtcdSettings extends EtcdOptions {
 
 const defaultProgressMs = 10 * 60 * 1000
 
+/** etcd has no limit. Its client for Java needs a call for each of its watches. */
+const defaultCallsMax = 65_536
+
 /** The pause after a read has failed at the start. */
 const retryMs = 100
 
@@ -127,7 +130,8 @@ export async function serveEtcd(member: RunningStore, settings: EtcdSettings): P
   const ready = new Promise<void>((resolve) => {
     admitClients = resolve
   })
-  const common = { counts, places: member.connectionPlaces, limits, onError }
+  const places = member.connectionPlaces
+  const common = { counts, places, limits: { callsMax: defaultCallsMax, ...limits }, onError }
   const forClients = {
     ...common,
     methods,

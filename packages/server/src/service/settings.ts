@@ -245,7 +245,7 @@ const rows = {
     group: 'Storage',
     type: 'size',
     range: ['1MiB', '1TiB'],
-    otherwise: '2GiB, or a quarter of the memory if that is less',
+    otherwise: '2GiB, or less with little memory',
     help: 'maximum size of all keys, values and their history, the same on all servers',
     see: 'docs/operations/limits.md',
   },
