@@ -87,15 +87,15 @@ const quota = [
   {
     name: 'transaction-beyond-the-quota',
     file: machine,
-    replace: 'step.steps.reduce((size, one) => size + this.#sizeOf(one), 0)',
-    by: '0',
+    replace: "if (action.kind === 'put') size +=",
+    by: "if (action.kind === 'put' && isAlone) size +=",
     bug: 'the puts of a transaction are not checked against the quota',
     tests: testsOfMachine,
   },
   {
     name: 'compaction-frees-no-quota',
     file: machine,
-    replace: 'this.#releasedSize = this.#records.sizeReleasedAt(command.revision)',
+    replace: 'this.#releasedSize = this.#space.records.sizeReleasedAt(command.revision)',
     by: '',
     bug: 'compacted history still counts for the quota',
     tests: testsOfMachine,

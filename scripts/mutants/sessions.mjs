@@ -80,10 +80,10 @@ const sessions = [
     edits: [
       {
         file: 'packages/kontiki/src/replica/replica.ts',
-        replace: 'const outcome = this.#applier.apply(entry)',
+        replace: 'const outcome = this.#applier.applyStep(entry)',
         by:
           'Object.assign(this.#machine, { localMs: this.#parts.clock.now() })\n' +
-          '    const outcome = this.#applier.apply(entry)',
+          '    const outcome = this.#applier.applyStep(entry)',
       },
       {
         file: sessionMachine,
@@ -154,8 +154,8 @@ const sessions = [
   {
     name: 'refusal-not-stored',
     file: sessionMachine,
-    replace: '    session.keep(sequenceNum, response)\n',
-    by: "    if (response.kind === 'applied') session.keep(sequenceNum, response)\n",
+    replace: '    else session.keep(sequenceNum, response)\n',
+    by: "    else if (response.kind === 'applied') session.keep(sequenceNum, response)\n",
     bug: 'the repeat of a refused command may be executed',
     tests: ['packages/kontiki/test/state-machine/sessions.test.ts'],
   },
@@ -170,8 +170,8 @@ const sessions = [
   {
     name: 'failed-command-executed-again',
     file: sessionMachine,
-    replace: '    session.keep(sequenceNum, response)\n',
-    by: "    if (response.kind !== 'failed') session.keep(sequenceNum, response)\n",
+    replace: '    else session.keep(sequenceNum, response)\n',
+    by: "    else if (response.kind !== 'failed') session.keep(sequenceNum, response)\n",
     bug: 'a command at which the state machine threw is executed again by its repeat',
     tests: ['packages/kontiki/test/state-machine/sessions.test.ts'],
   },

@@ -2,6 +2,8 @@
 // list.mjs describes the fields. Most are mistakes of etcd or of other implementations of its API.
 
 const machine = 'packages/kontiki/src/store/store-machine.ts'
+const ranges = 'packages/kontiki/src/store/ranges.ts'
+const records = 'packages/kontiki/src/store/records.ts'
 const watch = 'packages/kontiki/src/store/watch.ts'
 const clock = 'packages/kontiki/src/store/lease-clock.ts'
 const watches = 'packages/server/src/etcd/services/watches.ts'
@@ -19,7 +21,7 @@ const overrides = { workload: 'sessions', members: false, servers: 3, safetyMs: 
 const revisions = [
   {
     name: 'revision-of-an-old-read',
-    file: machine,
+    file: ranges,
     replace: "return { kind: 'range', revision, entries, count, more }",
     by: "return { kind: 'range', revision: asOf, entries, count, more }",
     bug: 'a read of an old revision returns that one: a watch from there repeats changes',
@@ -28,17 +30,16 @@ const revisions = [
   {
     name: 'revision-for-nothing',
     file: machine,
-    replace: '    const firstChange = this.#firstChange\n    if (firstChange !== 0) {\n',
+    replace: '          this.#publish()\n          return result\n',
     by:
-      '    const firstChange = this.#firstChange\n' +
-      "    if (result.kind === 'delete' && firstChange === 0) this.#revision += 1\n" +
-      '    if (firstChange !== 0) {\n',
+      "          if (result.kind === 'delete' && result.deleted === 0) this.#revision += 1\n" +
+      '          this.#publish()\n          return result\n',
     bug: 'deleting nothing takes a revision',
     overrides,
   },
   {
     name: 'count-of-the-page',
-    file: machine,
+    file: ranges,
     replace: "return { kind: 'range', revision, entries, count, more }",
     by: "return { kind: 'range', revision, entries, count: entries.length, more }",
     bug: 'a read with a limit counts only what it returns: Kubernetes misses the other pages',
@@ -46,7 +47,7 @@ const revisions = [
   },
   {
     name: 'missing-value-is-different',
-    file: machine,
+    file: ranges,
     replace: "return condition.target !== 'value' && isTrue(condition, missingKey)",
     by: 'return isTrue(condition, missingKey)',
     bug: 'the value of a missing key counts as empty, and so as different from others',
@@ -55,8 +56,8 @@ const revisions = [
   {
     name: 'transaction-checked-in-part',
     file: machine,
-    replace: '        for (const one of step.steps) {\n',
-    by: '        for (const one of step.steps.slice(0, 1)) {\n',
+    replace: '    for (const action of actions) {\n',
+    by: '    for (const action of actions.slice(0, 1)) {\n',
     bug: 'a transaction changes something before it finds an operation impossible (etcd 18667)',
     tests: model,
   },
@@ -71,17 +72,16 @@ const revisions = [
   {
     name: 'damaged-command-throws',
     file: machine,
-    replace:
-      "const result = command === null ? refusal('malformed') : this.execute(command, term, by)",
+    replace: '    const command = decodeStoreCommand(rest)\n',
     by:
-      "if (command === null) throw new Error('this is no command')\n" +
-      '    const result = this.execute(command, term, by)',
+      '    const command = decodeStoreCommand(rest)\n' +
+      "    if (decodeStoreCommand(rest) === null) throw new Error('this is no command')\n",
     bug: 'a request that cannot be applied is in the log, and fails again at each start',
     tests: [`${tests}properties.test.ts`],
   },
   {
     name: 'compacted-deletion-forgotten',
-    file: 'packages/kontiki/src/store/records.ts',
+    file: records,
     replace:
       'return isDeletion && (this.numbers[place + modRevisionAt] as number) < compactRevision',
     by: 'return isDeletion && (this.numbers[place + modRevisionAt] as number) <= compactRevision',
@@ -142,9 +142,8 @@ const watchesOfStore = [
   {
     name: 'watch-divides-a-revision',
     file: watch,
-    replace:
-      'if (itsRevision !== revision && (bytes > bytesWanted || examined >= examinedMax)) break',
-    by: 'if (changes.length > 0 || (itsRevision !== revision && examined >= examinedMax)) break',
+    replace: 'if (itsRevision !== revision && isEnough) break',
+    by: 'if (isEnough) break',
     bug: 'the changes of a transaction are in several messages',
     tests: model,
   },
@@ -171,8 +170,8 @@ const leasesOfStore = [
   {
     name: 'overdue-lease-renewed',
     file: clock,
-    replace: 'if (timer === undefined || timer.deadlineMs <= this.#timeMs) return false',
-    by: 'if (timer === undefined) return false',
+    replace: 'if (this.#started(timer).deadlineMs <= this.#timeMs) return false',
+    by: 'this.#started(timer)',
     bug: 'a lease is renewed after its time, and ends a moment later (fixed in etcd 3.6.5)',
     tests: [`${tests}store-machine.test.ts`],
   },
@@ -180,7 +179,7 @@ const leasesOfStore = [
     name: 'lease-ended-by-an-old-leader',
     file: machine,
     replace:
-      "        if (command.term !== null && command.term !== term) return refusal('notLeader')\n",
+      "    if (command.term !== null && command.term !== term) return refusal('notLeader')\n",
     by: '',
     bug: 'a paused leader ends a lease that its successor has renewed (etcd 15247)',
     tests: [`${tests}store-machine.test.ts`],
@@ -188,24 +187,24 @@ const leasesOfStore = [
   {
     name: 'leases-end-with-their-leader',
     file: clock,
-    replace: 'for (const [leaseId, ttlMs] of leases) this.granted(leaseId, ttlMs)',
-    by: 'for (const [leaseId, ttlMs] of leases) this.granted(leaseId, 0 * ttlMs)',
+    replace: 'this.#start(timer, this.#leadsSinceMs)',
+    by: 'this.#start(timer, this.#leadsSinceMs - 1000 * timer.ttlSeconds)',
     bug: 'after an election all leases end at once, because no renewal could arrive',
     tests: [`${tests}store-machine.test.ts`],
   },
   {
     name: 'lease-unknown-to-a-follower',
     file: machine,
-    replace: "        if (this.#leaseClock.term === null) return refusal('notLeader')\n",
-    by: '',
+    replace: "if (this.#leaseClock.term === null) return refusal('notLeader')",
+    by: "if (this.#leaseClock.term === null) return refusal('leaseNotFound')",
     bug: 'a follower that is asked for a renewal answers that there is no such lease',
     tests: [`${tests}store-machine.test.ts`],
   },
   {
     name: 'lease-short-of-a-tick',
     file: clock,
-    replace: 'return this.#timeMs + stepMaxMs + ttlMs',
-    by: 'return this.#timeMs + ttlMs',
+    replace: 'return fromMs + stepMaxMs + 1000 * ttlSeconds',
+    by: 'return fromMs + 1000 * ttlSeconds',
     bug: 'the time since the last look at the clock is taken from the lease',
     tests: [`${tests}store-machine.test.ts`],
   },
@@ -220,8 +219,8 @@ const leasesOfStore = [
   {
     name: 'lease-ended-once',
     file: clock,
-    replace: '    for (const timer of expired) this.#examineAt(timer, this.#timeMs + repeatMs)\n',
-    by: '',
+    replace: 'isOver ? this.#timeMs + repeatMs :',
+    by: 'isOver ? this.#timeMs + 1e6 * repeatMs :',
     bug: 'if the command that ends a lease is lost, its keys stay forever',
     tests: [`${tests}store-machine.test.ts`],
   },
@@ -346,7 +345,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'watch-loses-its-place',
-    file: watch,
+    file: 'packages/kontiki/src/store/changes-query.ts',
     replace: 'return this.#result(changes, this.#from)',
     by: 'return this.#result(changes, { ...this.#from, skip: 0 })',
     bug: 'a server that is behind makes a remote watch repeat the first changes of a revision',

@@ -109,6 +109,9 @@ export const query: fc.Arbitrary<StoreQuery> = fc.oneof(
     keys,
     from: fc.record({ revision, skip: fc.constantFrom(0, 0, 1) }),
   }),
+  range.map(({ keys, revision, limit, keysOnly }) => {
+    return { kind: 'page' as const, keys, revision, limit, keysOnly }
+  }),
   fc.constant({ kind: 'leases' as const }),
   fc.constant({ kind: 'stats' as const }),
 )

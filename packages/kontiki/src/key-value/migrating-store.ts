@@ -7,6 +7,7 @@
  * they have applied the conversion, and every member must know how the log of its cluster begins.
  */
 import { bytesEqual, noBytes, utf8Encode } from '../base/bytes.ts'
+import type { Steps } from '../base/steps.ts'
 import type { LogIndex } from '../raft/index.ts'
 import type { ApplyContext } from '../state-machine/index.ts'
 import {
@@ -27,6 +28,8 @@ import {
 /** The command that converts the keys. It is invalid for both machines, so a repeat is harmless. */
 export const migrationCommand: Uint8Array = utf8Encode('migrate to the store')
 
+type Context = Pick<ApplyContext, 'term' | 'index'>
+
 export class MigratingStore extends StoreMachine {
   /** The state of the key-value machine; null if the state is that of the store. */
   #entries: Map<string, KvEntry> | null = null
@@ -41,9 +44,18 @@ export class MigratingStore extends StoreMachine {
     return this.#entries !== null
   }
 
-  override apply(bytes: Uint8Array, context: Pick<ApplyContext, 'term' | 'index'>): Uint8Array {
+  override applyInSteps(bytes: Uint8Array, context: Context): Steps<Uint8Array> {
     const entries = this.#entries
-    if (entries === null) return super.apply(bytes, context)
+    if (entries === null) return super.applyInSteps(bytes, context)
+    return this.#applyEarlier(entries, bytes, context)
+  }
+
+  // biome-ignore lint/correctness/useYield: a command of the key-value machine has one step.
+  *#applyEarlier(
+    entries: Map<string, KvEntry>,
+    bytes: Uint8Array,
+    context: Context,
+  ): Steps<Uint8Array> {
     if (!bytesEqual(bytes, migrationCommand)) {
       return encodeKvResult(executeKvCommand(entries, decodeKvCommand(bytes), context.index))
     }

@@ -56,7 +56,8 @@ import { Watching } from './watching.ts'
 export interface ClientServiceParts {
   /** The driver. Its owner passes its answers, notices and applied entries to this service. */
   readonly server: Pick<RaftDriver, 'propose' | 'read' | 'soon' | 'state'>
-  readonly machine: Pick<SessionMachine, 'query' | 'openWatch' | 'timeMs' | 'rules'>
+  readonly machine: Pick<SessionMachine, 'query' | 'openWatch' | 'timeMs' | 'rules'> &
+    Partial<Pick<SessionMachine, 'queryInSteps'>>
   readonly clock: Pick<Clock, 'now'>
   /** Returns a new number for a proposal or a read. No number is used twice. */
   readonly nextId: () => ProposalId

@@ -1,13 +1,21 @@
 /**
  * Answers ClientQuery without the log (§6.4). The core returns the read index, the query waits
- * until the log is applied up to it, and then the state machine answers.
+ * until the log is applied up to it, and then the state machine answers. A long query takes one
+ * step in each turn.
  */
 import { assert } from '../base/assert.ts'
+import { noBytes } from '../base/bytes.ts'
 import { Fifo } from '../base/fifo.ts'
+import { StepQueue, type Steps } from '../base/steps.ts'
 import type { Clock } from '../ports/index.ts'
 import type { LogIndex, Milliseconds, ProposalId, ReadAnswer } from '../raft/index.ts'
 import type { SessionMachine } from '../state-machine/index.ts'
-import type { Failure, RequestOf } from '../wire/index.ts'
+import {
+  type ClientResponseMessage,
+  type Failure,
+  type RequestOf,
+  responseTo,
+} from '../wire/index.ts'
 import type { ServiceOptions } from './client-service.ts'
 import type { RaftDriver } from './driver.ts'
 import {
@@ -15,6 +23,7 @@ import {
   callerOf,
   fail,
   failure,
+  queryFailure,
   queryResponse,
   type RefusalResponses,
   type Reply,
@@ -27,7 +36,7 @@ interface Reader {
 
 interface ReadingParts {
   readonly server: Pick<RaftDriver, 'read' | 'soon' | 'state'>
-  readonly machine: Pick<SessionMachine, 'query'>
+  readonly machine: Pick<SessionMachine, 'query'> & Partial<Pick<SessionMachine, 'queryInSteps'>>
   readonly clock: Pick<Clock, 'now'>
   /** Returns a new number for a read. No number is used twice. */
   readonly nextId: () => ProposalId
@@ -37,6 +46,9 @@ interface ReadingParts {
 
 /** Time for queries in one turn of the event loop, well below a heartbeat interval. */
 const turnMs: Milliseconds = 10
+
+/** So many long queries may be in progress. Each holds the memory of its first step. */
+const longQueriesMax = 1024
 
 const replaying: Failure = failure(
   'unavailable',
@@ -51,6 +63,10 @@ export class Reading {
   readonly #readable: { readonly index: LogIndex; readonly reader: Reader }[] = []
   /** Queries that can be answered, and wait for their turn. */
   readonly #ready = new Fifo<Reader>()
+  /** Queries that need more steps, and their callers. */
+  readonly #long: StepQueue
+  readonly #longCallers = new Set<Caller>()
+  #longBytes = 0
   /** Total bytes of the waiting queries. */
   #bytes = 0
   #lastApplied: LogIndex = 0
@@ -59,6 +75,7 @@ export class Reading {
 
   constructor(parts: ReadingParts) {
     this.#parts = parts
+    this.#long = new StepQueue((step) => parts.server.soon(step))
     this.#replayIndex = parts.server.state.log.lastIndex
   }
 
@@ -71,7 +88,7 @@ export class Reading {
 
   /** Number of queries without an answer. */
   get count(): number {
-    return this.#asked.size + this.#readable.length + this.#ready.length
+    return this.#asked.size + this.#readable.length + this.#ready.length + this.#long.length
   }
 
   ask(request: RequestOf<'query'>, reply: Reply): void {
@@ -140,7 +157,10 @@ export class Reading {
     const readable = this.#readable.splice(0).map(({ reader }) => reader)
     const callers = this.#leave([...this.#ready.takeAll(), ...readable, ...this.#asked.values()])
     this.#asked.clear()
-    if (why !== null) fail(callers, why)
+    this.#long.clear()
+    this.#longBytes = 0
+    if (why !== null) fail([...this.#longCallers, ...callers], why)
+    this.#longCallers.clear()
   }
 
   #waitFor(index: LogIndex, reader: Reader): void {
@@ -179,6 +199,42 @@ export class Reading {
 
   #read({ caller, query }: Reader): void {
     const { machine, options } = this.#parts
-    caller.reply(queryResponse(caller, query, machine, this.#lastApplied, options.responseBytesMax))
+    let answer: Uint8Array
+    try {
+      const steps = machine.queryInSteps?.(query, options.responseBytesMax) ?? null
+      const step = steps?.next()
+      if (steps !== null && step?.done !== true) {
+        this.#continue(caller, steps, query.length)
+        return
+      }
+      answer = step?.done === true ? step.value : machine.query(query)
+    } catch (error) {
+      fail([caller], queryFailure(error))
+      return
+    }
+    caller.reply(queryResponse(caller, answer, this.#lastApplied, options.responseBytesMax))
+  }
+
+  /** Runs the other steps of a query in later turns. */
+  #continue(caller: Caller, steps: Steps<Uint8Array>, bytes: number): void {
+    const { responseBytesMax, queriesBytesMax } = this.#parts.options
+    if (this.#long.length >= longQueriesMax || this.#longBytes + bytes > queriesBytesMax) {
+      steps.return(noBytes)
+      fail([caller], failure('overloaded', 'too many long queries are in progress'))
+      return
+    }
+    const index = this.#lastApplied
+    const reply = (response: ClientResponseMessage): void => {
+      this.#longCallers.delete(caller)
+      this.#longBytes -= bytes
+      caller.reply(response)
+    }
+    this.#longCallers.add(caller)
+    this.#longBytes += bytes
+    this.#long.add(
+      steps,
+      (answer) => reply(queryResponse(caller, answer, index, responseBytesMax)),
+      (error) => reply(responseTo(caller, queryFailure(error))),
+    )
   }
 }

@@ -383,6 +383,7 @@ export class Replica {
       options: snapshotOptions(snapshots.options),
       source: {
         take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id),
+        isApplying: () => this.#machine.isApplying,
         taking: (isTaking) => {
           if (this.#comparison !== null) this.#comparison.isTakingSnapshot = isTaking
         },
@@ -402,15 +403,18 @@ export class Replica {
     this.#service.restored(snapshot.lastIndex)
   }
 
-  #apply(entry: Entry): void {
+  #apply(entry: Entry): 'unfinished' | 'finished' | undefined {
+    const progress = this.#machine.isApplying ? 'finished' : undefined
     this.#comparison?.changing()
-    const outcome = this.#applier.apply(entry)
+    const outcome = this.#applier.applyStep(entry)
+    if (outcome === null) return 'unfinished'
     this.#digests?.applied(entry.index, this.#machine.digest)
     if (!this.isStopped) this.#comparison?.applied(entry.index)
-    if (this.isStopped) return
+    if (this.isStopped) return progress
     this.#events.applied?.(entry, outcome)
     this.#service.applied(entry, outcome)
     this.#observations.observer?.look()
+    return progress
   }
 
   #notice(notice: Notice): void {

@@ -15,12 +15,7 @@ import {
   serversOf,
   type TransferAnswer,
 } from '../raft/index.ts'
-import {
-  type Outcome,
-  requestOverheadMax,
-  type SessionMachine,
-  textOf,
-} from '../state-machine/index.ts'
+import { AnswerTooLarge, type Outcome, requestOverheadMax, textOf } from '../state-machine/index.ts'
 import {
   type ChangeQuestion,
   type ClientRequestMessage,
@@ -111,26 +106,26 @@ export function outcomeResponse(
   }
 }
 
-/** Runs a query on the state machine, as it is after `lastApplied`, and returns the response. */
+/** Returns the response with the state machine's answer, as it was after `lastApplied`. */
 export function queryResponse(
   caller: Caller,
-  query: Uint8Array,
-  machine: Pick<SessionMachine, 'query'>,
+  response: Uint8Array,
   lastApplied: LogIndex,
   responseBytesMax: number,
 ): ClientResponseMessage {
-  let response: Uint8Array
-  try {
-    response = machine.query(query)
-    // Checked by the size of its elements, as in SessionMachine.
-    if (response?.BYTES_PER_ELEMENT !== 1) throw new TypeError('query returned no bytes')
-  } catch (error) {
-    return responseTo(caller, failure('badRequest', textOf(error)))
+  // Checked by the size of its elements, as in SessionMachine.
+  if (response?.BYTES_PER_ELEMENT !== 1) {
+    return responseTo(caller, failure('badRequest', 'query returned no bytes'))
   }
   if (response.length > responseBytesMax) {
     return responseTo(caller, failure('tooLarge', tooLong(response, responseBytesMax)))
   }
   return clientQueryResponse(caller.requestId, 'ok', response, lastApplied)
+}
+
+/** Returns the failure of a query for which the state machine has thrown. */
+export function queryFailure(error: unknown): Failure {
+  return failure(error instanceof AnswerTooLarge ? 'tooLarge' : 'badRequest', textOf(error))
 }
 
 export function tooLong({ length }: Uint8Array, bytesMax: number): string {

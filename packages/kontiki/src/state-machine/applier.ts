@@ -54,16 +54,25 @@ export class Applier {
 
   /** Applies one entry. If this throws {@link ApplyError}, the applier cannot be used any more. */
   apply(entry: Entry): Outcome {
+    for (;;) {
+      const outcome = this.applyStep(entry)
+      if (outcome !== null) return outcome
+    }
+  }
+
+  /** Like `apply`, but returns null after a step of a long entry. Then call it with that again. */
+  applyStep(entry: Entry): Outcome | null {
     assert(!this.#hasFailed, 'nothing is applied after a failure')
     if (entry.index !== this.#lastApplied + 1) broken(`${entry.index} follows ${this.#lastApplied}`)
     assert(entry.term >= this.#lastAppliedTerm, 'terms only grow along the log')
-    let outcome: Outcome
+    let outcome: Outcome | null
     try {
-      outcome = this.#machine.apply(entry)
+      outcome = this.#machine.applyStep(entry)
     } catch (cause) {
       this.#hasFailed = true
       throw new ApplyError(entry, cause)
     }
+    if (outcome === null) return null
     this.#lastApplied = entry.index
     this.#lastAppliedTerm = entry.term
     return outcome

@@ -50,4 +50,4 @@ export type {
   StateMachine,
   WaitingQuery,
 } from './state-machine.ts'
-export { CommandRefused, LocalFailure } from './state-machine.ts'
+export { AnswerTooLarge, CommandRefused, LocalFailure } from './state-machine.ts'

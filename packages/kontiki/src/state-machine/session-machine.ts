@@ -9,6 +9,7 @@ import { noBytes, utf8Decode, utf8Encode, utf8Length } from '../base/bytes.ts'
 import { type Checksum, crc32 } from '../base/crc32.ts'
 import { NumberRing } from '../base/number-ring.ts'
 import { checkNames, OptionError } from '../base/options.ts'
+import type { Steps } from '../base/steps.ts'
 import type { Entry, LogIndex, Milliseconds, ServerId } from '../raft/index.ts'
 import {
   type ClientId,
@@ -52,6 +53,10 @@ export class SessionMachine {
   #rules: SessionRules = defaultSessionRules
   #timeMs: Milliseconds = 0
   #digest = 0
+  /** The rest of a command that is partly applied. */
+  #steps: Steps<Uint8Array> | null = null
+  /** The request of that command, if it has a session. */
+  #pending: { readonly session: Session; readonly sequenceNum: number } | null = null
 
   /** `checksum` is a CRC-32 for long inputs; that of Node is faster than the built-in one. */
   constructor(
@@ -96,7 +101,21 @@ export class SessionMachine {
    * used any more.
    */
   apply(entry: Entry): Outcome {
-    const outcome = this.#outcomeOf(entry)
+    for (;;) {
+      const outcome = this.applyStep(entry)
+      if (outcome !== null) return outcome
+    }
+  }
+
+  /** Whether an entry is partly applied. */
+  get isApplying(): boolean {
+    return this.#steps !== null
+  }
+
+  /** Like `apply`, but returns null after a step of a long entry. Then call it with that again. */
+  applyStep(entry: Entry): Outcome | null {
+    const outcome = this.#steps === null ? this.#outcomeOf(entry) : this.#continue(entry)
+    if (outcome === null) return null
     writeOutcome(this.#digested.number(entry.index), outcome)
     this.#digest = this.#digested.useAndClear(this.#digestOf)
     return outcome
@@ -105,6 +124,11 @@ export class SessionMachine {
   /** Answers a query. An exception of the machine is passed on, and concerns only this client. */
   query(query: Uint8Array): Uint8Array {
     return this.#machine.query(query)
+  }
+
+  /** Starts a query in steps. Returns null if the machine answers all queries at once. */
+  queryInSteps(query: Uint8Array, bytesMax: number): Steps<Uint8Array> | null {
+    return this.#machine.queryInSteps?.(query, bytesMax) ?? null
   }
 
   /** Starts a query that waits. Returns null if the machine has no such queries. */
@@ -118,6 +142,7 @@ export class SessionMachine {
    * server from which the state originates. It is added at the end, and is not part of the state.
    */
   snapshot(origin: ServerId | null = null): Iterable<Uint8Array> {
+    assert(!this.isApplying, 'a snapshot is taken between two entries')
     const header = { timeMs: this.#timeMs, digest: this.#digest, rules: this.#rules }
     const parts = [sessionChunks(header, this.#sessions), begun(this.#machine.snapshot())]
     return sections(origin === null ? parts : [...parts, [utf8Encode(origin)]])
@@ -129,6 +154,9 @@ export class SessionMachine {
    * each of the machine's chunks.
    */
   restore(chunks: Iterable<Uint8Array>, read?: (chunk: Uint8Array) => void): ServerId | null {
+    this.#steps?.return(noBytes)
+    this.#steps = null
+    this.#pending = null
     const reader = new SectionReader(chunks)
     const [header, sessions] = readSessions(reader.section())
     const machineChunks = reader.section(read)
@@ -144,7 +172,15 @@ export class SessionMachine {
     return origin
   }
 
-  #outcomeOf(entry: Entry): Outcome {
+  #continue(entry: Entry): Outcome | null {
+    const response = this.#execute(entry, noBytes)
+    if (response === null) return null
+    this.#pending?.session.keep(this.#pending.sequenceNum, response)
+    this.#pending = null
+    return response
+  }
+
+  #outcomeOf(entry: Entry): Outcome | null {
     switch (entry.kind) {
       case 'noop':
       case 'configuration':
@@ -158,7 +194,7 @@ export class SessionMachine {
     }
   }
 
-  #session(entry: Entry): Outcome {
+  #session(entry: Entry): Outcome | null {
     const session = decodeSessionCommand(entry.command)
     // A client cannot cause this, but a newer version of this program can. If this server skipped
     // the entry, its state would differ from that of servers that can read it.
@@ -202,7 +238,7 @@ export class SessionMachine {
     return session
   }
 
-  #request(entry: Entry, request: SessionCommand & { kind: 'request' }): Outcome {
+  #request(entry: Entry, request: SessionCommand & { kind: 'request' }): Outcome | null {
     const session = this.#active(request.clientId)
     if (session === undefined) return unknownSession
     const { sequenceNum, lowestUnanswered } = request
@@ -223,7 +259,8 @@ export class SessionMachine {
     const overload = sequenceNum === lowest ? null : this.#overloadOf(session)
     if (overload !== null) return overload
     const response = this.#execute(entry, request.command)
-    session.keep(sequenceNum, response)
+    if (response === null) this.#pending = { session, sequenceNum }
+    else session.keep(sequenceNum, response)
     return response
   }
 
@@ -241,10 +278,19 @@ export class SessionMachine {
     return null
   }
 
-  #execute({ index, term }: Entry, command: Uint8Array): Response {
+  /** Begins a command, or continues the one that is partly applied. Null if steps remain. */
+  #execute({ index, term }: Entry, command: Uint8Array): Response | null {
     assert(index > 0, 'an executed command is in the log')
     try {
-      const response = this.#machine.apply(command, { index, term, timeMs: this.#timeMs })
+      const context = { index, term, timeMs: this.#timeMs }
+      const steps = this.#steps ?? this.#machine.applyInSteps?.(command, context)
+      this.#steps = null
+      const step = steps?.next()
+      if (steps !== undefined && step?.done !== true) {
+        this.#steps = steps
+        return null
+      }
+      const response = step?.done === true ? step.value : this.#machine.apply(command, context)
       // Checked by the size of its elements, because a test runner may have its own Uint8Array.
       if (response?.BYTES_PER_ELEMENT !== 1) throw new TypeError('apply returned no bytes')
       return { kind: 'applied', response, index }

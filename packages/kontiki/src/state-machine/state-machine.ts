@@ -5,6 +5,7 @@
  */
 import { AssertionError, unreachable } from '../base/assert.ts'
 import type { ByteWriter } from '../base/byte-writer.ts'
+import type { Steps } from '../base/steps.ts'
 import type { LogIndex, Milliseconds, Term } from '../raft/index.ts'
 import type { ActiveFeatures } from './features.ts'
 import type { ClientId } from './session-encoding.ts'
@@ -85,6 +86,19 @@ export interface StateMachine<
 /** A state machine that works with bytes. The log drives machines of this type. */
 export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8Array, Uint8Array> {
   /**
+   * Like `apply`, in short steps. A server uses it instead. Between two steps it asks queries,
+   * which must see no part of the changes or all of them. It begins no other command and takes no
+   * snapshot, but it can abandon the steps and restore one.
+   */
+  applyInSteps?(command: Uint8Array, context: ApplyContext): Steps<Uint8Array>
+
+  /**
+   * Like `query`, in short steps, between which commands are applied. It may throw {@link
+   * AnswerTooLarge} instead of building an answer of more than `bytesMax`.
+   */
+  queryInSteps?(query: Uint8Array, bytesMax: number): Steps<Uint8Array>
+
+  /**
    * Starts a query that waits until the state has changed. `ready` is called when its `take` may
    * have an answer. That can be while a command is applied, so it must not use the machine.
    */
@@ -110,6 +124,16 @@ export interface WaitingQuery {
 export class CommandRefused extends Error {
   readonly code = 'COMMAND_REFUSED'
   override readonly name = 'CommandRefused'
+}
+
+/** Thrown by a state machine that does not build an answer, because it could not be sent. */
+export class AnswerTooLarge extends Error {
+  readonly code = 'TOO_LARGE'
+  override readonly name = 'AnswerTooLarge'
+
+  constructor(leastBytes: number, bytesMax: number) {
+    super(`the response has at least ${leastBytes} bytes; the limit is ${bytesMax}`)
+  }
 }
 
 /**

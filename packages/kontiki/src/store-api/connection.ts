@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { concatBytes, utf8Encode } from '../base/bytes.ts'
 import { OptionError } from '../base/options.ts'
 import { parseDuration } from '../base/quantities.ts'
+import { StepQueue, type Steps } from '../base/steps.ts'
 import { KontikiError, type Outcome } from '../client/index.ts'
 import type {
   ByteClient,
@@ -20,6 +21,7 @@ import {
   type KeyValue,
   type ListedResult,
   leasePageMax,
+  type PageRequest,
   type PutRequest,
   problemOf,
   type RangeRequest,
@@ -27,6 +29,7 @@ import {
   type StoreCommand,
   type StoreQuery,
   type StoreResult,
+  withArrays,
 } from '../store/index.ts'
 import { StoreError } from './errors.ts'
 import { Lease } from './lease.ts'
@@ -88,6 +91,7 @@ export abstract class StoreConnection {
   protected readonly beginnings: WatchBeginnings = new WatchBeginnings()
   /** The leases that may still exist. Those of locks are mapped to the end of their use. */
   readonly #leases = new Map<Lease, Promise<unknown> | null>()
+  readonly #steps = new StepQueue((step) => this.soon(step))
   #seenRevision = 0
   #closing: Promise<void> | null = null
 
@@ -170,19 +174,34 @@ export abstract class StoreConnection {
 
   /** Throws if the command is invalid. Each `async` function on this path takes much memory. */
   propose(command: StoreCommand, settings?: ProposeSettings): Promise<StoreResult> {
-    this.#batches.send()
-    const proposed = this.#client.propose(encoded(command, this.operationsMax), settings)
-    const answered = proposed.then((response) => {
-      const result = resultOf(response, 'unknown')
-      this.answered(result.revision)
-      return result.kind === 'large' ? this.largeResult(result.index) : result
-    })
-    return this.beginnings.follow(answered)
+    return this.#propose(command, settings, (result) => this.inTurns(withArrays(result)))
   }
 
   /** Like `propose`, but the keys of a large result need not be in arrays. */
   proposeListed(command: StoreCommand, settings?: ProposeSettings): Promise<ListedResult> {
-    return this.propose(command, settings)
+    return this.#propose(command, settings, (result) => result)
+  }
+
+  /** Runs the first step now, and the others in later turns. */
+  inTurns<Result>(steps: Steps<Result>): Result | Promise<Result> {
+    const first = steps.next()
+    if (first.done === true) return first.value
+    return new Promise((resolve, reject) => this.#steps.add(steps, resolve, reject))
+  }
+
+  #propose<Large extends ListedResult>(
+    command: StoreCommand,
+    settings: ProposeSettings | undefined,
+    ofLarge: (result: ListedResult) => Large | Promise<Large>,
+  ): Promise<StoreResult | Large> {
+    this.#batches.send()
+    const proposed = this.#client.propose(encoded(command, this.operationsMax), settings)
+    const answered = proposed.then<StoreResult | Large>((response) => {
+      const result = resultOf(response, 'unknown')
+      this.answered(result.revision)
+      return result.kind === 'large' ? this.largeResult(result.index).then(ofLarge) : result
+    })
+    return this.beginnings.follow(answered)
   }
 
   ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
@@ -197,7 +216,7 @@ export abstract class StoreConnection {
     return result
   }
 
-  async range(query: RangeRequest, settings?: QuerySettings): Promise<RangeResult> {
+  async range(query: RangeRequest | PageRequest, settings?: QuerySettings): Promise<RangeResult> {
     const result = await this.ask(query, settings)
     return result.kind === 'range' ? result : unexpected(result)
   }
@@ -211,13 +230,17 @@ export abstract class StoreConnection {
     settings: () => QuerySettings | undefined,
   ): AsyncGenerator<KeyValue, void> {
     let { keys, limit, revision } = range
+    let kind: 'page' | 'range' = 'page'
     for (;;) {
       let page: RangeResult
       try {
-        page = await this.range({ ...range, keys, limit, revision }, settings())
+        page = await this.range({ ...range, kind, keys, limit, revision }, settings())
       } catch (error) {
-        if (!isTooLarge(error) || limit === 1) throw error
-        limit = Math.ceil(limit / 4)
+        // Servers of earlier releases have no pages.
+        if (kind === 'page' && error instanceof StoreError && error.code === 'malformed')
+          kind = 'range'
+        else if (!isTooLarge(error) || limit === 1) throw error
+        else limit = Math.ceil(limit / 4)
         continue
       }
       yield* page.entries
@@ -349,7 +372,7 @@ export abstract class StoreConnection {
   }
 
   /** Returns the result of a command that is too large for a message. */
-  protected async largeResult(_index: LogIndex): Promise<StoreResult> {
+  protected async largeResult(_index: LogIndex): Promise<ListedResult> {
     const problem = 'the command was executed, but its result is too large for a message'
     throw new KontikiError('ANSWER_LOST', 'applied', problem)
   }

@@ -1,6 +1,5 @@
 /** The connection of a store whose server is in this process. */
 
-import { StepQueue, type Steps } from '../base/steps.ts'
 import type { ByteClient, KontikiServer } from '../library/index.ts'
 import { onAbort } from '../library/index.ts'
 import type { LogIndex, Term } from '../raft/index.ts'
@@ -13,7 +12,6 @@ import {
   PrincipalPrefix,
   type StoreMachine,
   type StoreQuery,
-  type StoreResult,
   StoreUpkeep,
   wholeWatch,
 } from '../store/index.ts'
@@ -37,6 +35,9 @@ export interface UpkeepLimits {
 /** How long this server may be behind the one that has returned a large result. */
 const largeResultMs = 5000
 
+/** So many changes of a watch are reported in one turn of the event loop, at most. */
+const changesPerTurn = 1000
+
 /** Reaches a store through its server in this process. Its own requests are always allowed. */
 export class LocalConnection<Server extends MemberServer = ByteServer> extends StoreConnection {
   readonly name: string
@@ -44,7 +45,6 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
   readonly machine: StoreMachine
   /** Commands for clients (see `actingFor`) that the cluster has not answered. A batch is one. */
   failedProposals = 0
-  readonly #steps = new StepQueue((step) => this.soon(step))
 
   constructor(
     server: Server,
@@ -64,7 +64,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
       now: () => this.runtime.now(),
       after: (ms, action) => this.runtime.after(ms, action),
       isLeader: () => server.status().role === 'leader',
-      propose: (command) => void this.propose(command).catch(() => {}),
+      propose: (command, done) => void this.propose(command).then(done, done),
     })
     server.on('closed', () => {
       stopUpkeep()
@@ -80,14 +80,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
 
   /** Answers a query from this server's store as it is. Only a long one returns a promise. */
   read(query: StoreQuery, by: Principal): ListedResult | Promise<ListedResult> {
-    return this.machine.answer(query, by)
-  }
-
-  /** Runs the first step now, and the others in later turns. */
-  inTurns<Result>(steps: Steps<Result>): Result | Promise<Result> {
-    const first = steps.next()
-    if (first.done === true) return first.value
-    return new Promise((resolve, reject) => this.#steps.add(steps, resolve, reject))
+    return this.inTurns(this.machine.answerInSteps(query, by))
   }
 
   override answered(revision: number): void {
@@ -115,21 +108,26 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     const wanted = { ...wholeWatch, keys, fromRevision: await fromRevision }
     const watch = this.machine.watches.open(wanted, wake)
     const cancellations = [onAbort(this.closed, wake), onAbort(signal, wake)]
+    let yielded = 0
     try {
       for (;;) {
         this.closed.throwIfAborted()
         signal?.throwIfAborted()
-        const message = watch.take()
+        const message = watch.takeListed()
         if (message === null) {
           await new Promise<void>((resolve) => {
             resume = resolve
           })
         } else if (message.kind === 'searching') {
-          await this.#delay(0)
+          await this.#nextTurn()
         } else if (message.kind === 'compacted') {
           throw new StoreError('compacted')
         } else {
-          for (const { entry } of message.changes) yield itemOf(entry)
+          for (const { entry } of message.changes) {
+            yield itemOf(entry)
+            // A reader that awaits nothing else would hold the event loop.
+            if (++yielded % changesPerTurn === 0) await this.#nextTurn()
+          }
         }
       }
     } finally {
@@ -172,17 +170,22 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     ask()
   }
 
+  #nextTurn(): Promise<void> {
+    return new Promise((resolve) => this.soon(resolve))
+  }
+
   #delay(ms: number): Promise<void> {
     return new Promise((resolve) => this.runtime.after(ms, resolve))
   }
 
   /** Waits until this server has applied the command too, and returns the result from there. */
-  override async largeResult(index: LogIndex): Promise<StoreResult> {
-    const deadline = this.runtime.now() + largeResultMs
+  override async largeResult(index: LogIndex): Promise<ListedResult> {
+    let deadline = this.runtime.now() + largeResultMs
     for (;;) {
       const result = this.machine.largeResult(index)
       if (result !== null) return result
       this.closed.throwIfAborted()
+      if (this.machine.isExecuting) deadline = this.runtime.now() + largeResultMs
       if (this.runtime.now() > deadline) return super.largeResult(index)
       await this.#delay(1)
     }
@@ -233,7 +236,7 @@ class Delegate extends StoreConnection {
     this.#member.soon(send)
   }
 
-  protected override largeResult(index: LogIndex): Promise<StoreResult> {
+  protected override largeResult(index: LogIndex): Promise<ListedResult> {
     return this.#member.largeResult(index)
   }
 }

@@ -4,6 +4,7 @@
  * that has revoked its permission. docs/decisions/0019-access-is-checked-by-the-store.md has more.
  */
 import { bytesEqual, compareBytes, concatBytes, utf8Length } from '../base/bytes.ts'
+import { finish, Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import type { KeyRange, StoreCommand, StoreErrorCode, StoreQuery } from './requests.ts'
 
 /** The first change of users or roles asks the leader to activate this feature of the store. */
@@ -96,14 +97,17 @@ const permissionKeyBytesMax = 4096
 
 const secretLengthMin = 32
 
-/** Returns the keys of a lease, or those of all leases for null. */
-type LeasedKeys = (leaseId: bigint | null) => Iterable<Uint8Array>
+/** Returns the keys of a lease, or those of all leases for null. A null among them is ignored. */
+export type LeasedKeys = (leaseId: bigint | null) => Iterable<Uint8Array | null>
+
+/** The leases whose keys a request needs, each with the keys that its sender may use for that. */
+export type NeededLeases = Map<bigint | null, KeySet>
 
 /**
  * Whether the sender of one command may write all keys of a lease. The command cannot change that,
  * because it attaches and detaches only keys that its sender may write.
  */
-export type CheckedLeases = Map<bigint, boolean>
+export type CheckedLeases = Map<bigint | null, boolean>
 
 export class AccessControl implements AccessState {
   isEnabled = false
@@ -148,8 +152,16 @@ export class AccessControl implements AccessState {
   refusalOf(
     by: Principal,
     needed: StoreCommand | StoreQuery | 'user' | 'root',
-    checked?: CheckedLeases,
   ): StoreErrorCode | null {
+    const found = this.check(by, needed)
+    return found instanceof Map ? finish(this.checkLeases(found, new Pace())) : found
+  }
+
+  /** Like `refusalOf`, but returns the leases if the answer depends on their keys. */
+  check(
+    by: Principal,
+    needed: StoreCommand | StoreQuery | 'user' | 'root',
+  ): StoreErrorCode | NeededLeases | null {
     if (!this.isEnabled || by.kind === 'member') return null
     if (by.kind === 'anonymous') return 'userEmpty'
     const user = this.#users.get(by.name)
@@ -158,9 +170,26 @@ export class AccessControl implements AccessState {
     }
     if (user === undefined) return 'permissionDenied'
     if (needed === 'user' || user.roles.includes(root)) return null
-    const isAllowed =
-      needed !== 'root' && this.#allows(this.#rightsOf(by.name, user), needed, checked)
-    return isAllowed ? null : 'permissionDenied'
+    const leases: NeededLeases = new Map()
+    if (needed === 'root' || !this.#allows(this.#rightsOf(by.name, user), needed, leases)) {
+      return 'permissionDenied'
+    }
+    return leases.size > 0 ? leases : null
+  }
+
+  /** Checks the keys of the leases that `check` has returned. */
+  *checkLeases(
+    leases: NeededLeases,
+    pace: Pace,
+    checked: CheckedLeases = new Map(),
+    keysOf: LeasedKeys = this.#leasedKeys,
+  ): Steps<StoreErrorCode | null> {
+    for (const [leaseId, allowed] of leases) {
+      const isAllowed = checked.get(leaseId) ?? (yield* allowed.hasAll(keysOf(leaseId), pace))
+      checked.set(leaseId, isAllowed)
+      if (!isAllowed) return 'permissionDenied'
+    }
+    return null
   }
 
   /** Makes a change, or returns why that is impossible. */
@@ -262,37 +291,35 @@ export class AccessControl implements AccessState {
     return rights
   }
 
-  /** The requests that are not listed here need the role root. */
-  #allows(rights: Rights, request: StoreCommand | StoreQuery, checked?: CheckedLeases): boolean {
+  /** The requests that are not listed here need the role root. Adds to `leases`. */
+  #allows(rights: Rights, request: StoreCommand | StoreQuery, leases: NeededLeases): boolean {
     const { read, write } = rights
     switch (request.kind) {
       case 'range':
+      case 'page':
       case 'changes':
         return read.covers(request.keys)
       case 'put': {
         const { key, leaseId, withPrevious } = request
         if (!write.has(key) || (withPrevious && !read.has(key))) return false
-        if (leaseId === null || leaseId === 0n) return true
-        const isAllowed = checked?.get(leaseId) ?? write.hasAll(this.#leasedKeys(leaseId))
-        checked?.set(leaseId, isAllowed)
-        return isAllowed
+        if (leaseId !== null && leaseId !== 0n) leases.set(leaseId, write)
+        return true
       }
       case 'delete':
         return write.covers(request.keys) && (!request.withPrevious || read.covers(request.keys))
-      case 'transaction': {
-        const leases = checked ?? new Map()
+      case 'transaction':
         return (
           request.conditions.every(({ keys }) => read.covers(keys)) &&
           [...request.success, ...request.failure].every((one) => this.#allows(rights, one, leases))
         )
-      }
       case 'revokeLease':
       case 'renewLease':
-        return write.hasAll(this.#leasedKeys(request.leaseId))
+        leases.set(request.leaseId, write)
+        return true
       case 'lease':
-        return read.hasAll(this.#leasedKeys(request.leaseId))
       case 'leases':
-        return read.hasAll(this.#leasedKeys(null))
+        leases.set(request.kind === 'lease' ? request.leaseId : null, read)
+        return true
       // Each put of a batch is checked when it is executed.
       case 'batch':
       case 'grantLease':
@@ -330,7 +357,7 @@ interface Interval {
 }
 
 /** A union of ranges. Several permissions together can cover the range of a request. */
-class KeySet {
+export class KeySet {
   /** In their order, with a gap between any two. */
   readonly #intervals: Interval[] = []
 
@@ -348,8 +375,11 @@ class KeySet {
     return found !== undefined && (found.end === null || compareBytes(key, found.end) < 0)
   }
 
-  hasAll(keys: Iterable<Uint8Array>): boolean {
-    for (const key of keys) if (!this.has(key)) return false
+  *hasAll(keys: Iterable<Uint8Array | null>, pace: Pace): Steps<boolean> {
+    for (const key of keys) {
+      if (key !== null && !this.has(key)) return false
+      if (pace.spend(4 + workOfBytes(key?.length ?? 0))) yield
+    }
     return true
   }
 

@@ -7,6 +7,7 @@ import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import { bytesEqual, concatBytes, noBytes } from '../base/bytes.ts'
 import { Slab } from '../base/slab.ts'
+import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import {
   type AccessAction,
   type AccessChange,
@@ -25,6 +26,8 @@ import {
   type HistoryPosition,
   type KeyRange,
   type KeyValue,
+  type List,
+  type ListedResult,
   type Operation,
   type PutOutcome,
   type PutRequest,
@@ -34,6 +37,7 @@ import {
   type StoreResult,
   sortTargets,
   storeErrorCodes,
+  type TransactionRequest,
   transactionDepthMax,
   wholeRange,
 } from './requests.ts'
@@ -66,6 +70,7 @@ const codes = {
   setAlarm: 15,
   batch: 16,
   access: 17,
+  page: 18,
 } as const
 
 type Request = StoreCommand | StoreQuery
@@ -114,6 +119,7 @@ export class BatchWriter {
 export function decodeStoreCommand(bytes: Uint8Array): StoreCommand | null {
   const request = decodeRequest(bytes)
   switch (request?.kind) {
+    case 'page':
     case 'changes':
     case 'lease':
     case 'leases':
@@ -130,6 +136,7 @@ export function decodeStoreQuery(bytes: Uint8Array): StoreQuery | null {
   const request = decodeRequest(bytes)
   switch (request?.kind) {
     case 'range':
+    case 'page':
     case 'changes':
     case 'lease':
     case 'leases':
@@ -175,12 +182,7 @@ function writeRequest(writer: ByteWriter, request: Request): void {
       writeFlag(writer, request.withPrevious)
       break
     case 'transaction':
-      writer.number(request.conditions.length)
-      for (const condition of request.conditions) writeCondition(writer, condition)
-      for (const operations of [request.success, request.failure]) {
-        writer.number(operations.length)
-        for (const operation of operations) writeRequest(writer, operation)
-      }
+      writeTransaction(writer, request)
       break
     case 'batch':
       for (const put of request.puts) writeRequest(writer, put)
@@ -214,6 +216,9 @@ function writeRequest(writer: ByteWriter, request: Request): void {
       writeLeaseId(writer, request.leaseId)
       if ('withoutKeys' in request) writer.byte(1)
       break
+    case 'page':
+      writeRange(writer, { ...wholeRange, ...request, kind: 'range' })
+      break
     case 'changes':
       writeKeys(writer, request.keys)
       writer.number(request.from.revision).number(request.from.skip)
@@ -224,6 +229,15 @@ function writeRequest(writer: ByteWriter, request: Request): void {
       break
     default:
       unreachable(request)
+  }
+}
+
+function writeTransaction(writer: ByteWriter, transaction: TransactionRequest): void {
+  writer.number(transaction.conditions.length)
+  for (const condition of transaction.conditions) writeCondition(writer, condition)
+  for (const operations of [transaction.success, transaction.failure]) {
+    writer.number(operations.length)
+    for (const operation of operations) writeRequest(writer, operation)
   }
 }
 
@@ -259,6 +273,10 @@ function readRequest(reader: ByteReader, depthLeft: number): Request | null {
       return { kind: 'leases', ...(reader.remaining === 0 ? {} : { from: readLeaseId(reader) }) }
     case codes.stats:
       return { kind: 'stats' }
+    case codes.page: {
+      const { keys, revision, limit, keysOnly } = readRange(reader)
+      return { kind: 'page', keys, revision, limit, keysOnly }
+    }
     case codes.changes:
       return { kind: 'changes', keys: readKeys(reader), from: readPosition(reader) }
     default:
@@ -598,19 +616,79 @@ const resultCodes = {
 } as const
 
 /** Encodes the result of a command. Sessions keep it for repeated requests. */
-export function encodeStoreResult(result: StoreResult): Uint8Array {
+export function encodeStoreResult(result: ListedResult): Uint8Array {
   return writtenResult(result).finish()
 }
 
 /** Encodes the result of a query, which is needed only for a short time. */
-export function encodeStoreAnswer(result: StoreResult): Uint8Array {
+export function encodeStoreAnswer(result: ListedResult): Uint8Array {
   return writtenResult(result).finishIn(answerSlab)
 }
 
-function writtenResult(result: StoreResult): ByteWriter {
+/** Encodes a result that can have many keys. */
+export function* encodeInSteps(result: ListedResult, pace: Pace): Steps<Uint8Array> {
   const writer = new ByteWriter().byte(formatVersion)
-  writeResult(writer, result)
+  yield* writeInSteps(writer, result, pace)
+  return writer.finish()
+}
+
+/** Results with so few keys or operations are encoded at once. */
+const fewItems = 128
+
+/** Whether a result is worth {@link encodeInSteps}. */
+export function hasManyItems(result: ListedResult): boolean {
+  return itemsIn(result) > fewItems
+}
+
+function itemsIn(result: ListedResult): number {
+  switch (result.kind) {
+    case 'range':
+      return result.entries.length
+    case 'delete':
+      return result.previous.length
+    case 'transaction':
+      return result.results.reduce((sum, one) => sum + 1 + itemsIn(one), 0)
+    case 'lease':
+      return result.keys.length
+    case 'leases':
+      return result.leaseIds.length
+    default:
+      return 0
+  }
+}
+
+/** Writes each item of a list. */
+type ListWriter = <Item>(writer: ByteWriter, items: List<Item>, write: ItemWriter<Item>) => void
+
+type ItemWriter<Item> = (writer: ByteWriter, item: Item) => void
+
+function writeAll<Item>(writer: ByteWriter, items: List<Item>, write: ItemWriter<Item>): void {
+  for (let at = 0; at < items.length; at++) write(writer, items.at(at) as Item)
+}
+
+function writtenResult(result: ListedResult): ByteWriter {
+  const writer = new ByteWriter().byte(formatVersion)
+  writeResult(writer, result, writeAll)
   return writer
+}
+
+/** Writes the result without its lists first, and then inserts their items. */
+function* writeInSteps(writer: ByteWriter, result: ListedResult, pace: Pace): Steps<void> {
+  const frame = new ByteWriter()
+  const lists: { at: number; items: List<unknown>; write: ItemWriter<never> }[] = []
+  writeResult(frame, result, (_, items, write) => lists.push({ at: frame.length, items, write }))
+  const bytes = frame.finish()
+  let written = 0
+  for (const { at, items, write } of lists) {
+    writer.raw(bytes.subarray(written, at))
+    written = at
+    for (const item of items) {
+      const before = writer.length
+      write(writer, item as never)
+      if (pace.spend(4 + workOfBytes(writer.length - before))) yield
+    }
+  }
+  writer.raw(bytes.subarray(written))
 }
 
 /** Decodes a result. Returns null if the bytes are invalid. Keys and values are views of them. */
@@ -621,7 +699,7 @@ export function decodeStoreResult(bytes: Uint8Array): StoreResult | null {
   return reader.isComplete ? result : null
 }
 
-function writeResult(writer: ByteWriter, result: StoreResult): void {
+function writeResult(writer: ByteWriter, result: ListedResult, writeList: ListWriter): void {
   writer.byte(resultCodes[result.kind])
   if (result.kind === 'error') {
     writer.byte(storeErrorCodes.indexOf(result.code))
@@ -630,7 +708,7 @@ function writeResult(writer: ByteWriter, result: StoreResult): void {
   writer.number(result.revision)
   switch (result.kind) {
     case 'range':
-      writeEntries(writer, result.entries)
+      writeList(writer.number(result.entries.length), result.entries, writeEntry)
       writer.number(result.count)
       writeFlag(writer, result.more)
       break
@@ -639,12 +717,12 @@ function writeResult(writer: ByteWriter, result: StoreResult): void {
       break
     case 'delete':
       writer.number(result.deleted)
-      writeEntries(writer, result.previous)
+      writeList(writer.number(result.previous.length), result.previous, writeEntry)
       break
     case 'transaction':
       writeFlag(writer, result.succeeded)
       writer.number(result.results.length)
-      for (const one of result.results) writeResult(writer, one)
+      for (const one of result.results) writeResult(writer, one, writeList)
       break
     case 'batch':
       writer.number(result.outcomes.length)
@@ -654,12 +732,10 @@ function writeResult(writer: ByteWriter, result: StoreResult): void {
       break
     case 'lease':
       writeNullable(writer.number(result.ttlSeconds), result.remainingMs)
-      writer.number(result.keys.length)
-      for (const key of result.keys) writer.bytes(key)
+      writeList(writer.number(result.keys.length), result.keys, (to, key) => to.bytes(key))
       break
     case 'leases':
-      writer.number(result.leaseIds.length)
-      for (const leaseId of result.leaseIds) writeLeaseId(writer, leaseId)
+      writeList(writer.number(result.leaseIds.length), result.leaseIds, writeLeaseId)
       break
     case 'stats':
       writer.number(result.compactRevision + 1).number(result.keys)

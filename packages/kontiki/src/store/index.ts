@@ -26,6 +26,7 @@ export {
   PrincipalPrefix,
   splitPrincipal,
 } from './encoding.ts'
+export { isPlainRange } from './ranges.ts'
 export type {
   ChangesRequest,
   ChangesResult,
@@ -38,6 +39,7 @@ export type {
   List,
   ListedResult,
   Operation,
+  PageRequest,
   PutOutcome,
   PutRequest,
   RangeRequest,
@@ -63,10 +65,11 @@ export {
   ttlSecondsMax,
   wholeRange,
 } from './requests.ts'
+export { withArrays } from './results.ts'
 export type { SnapshotHeader } from './snapshot.ts'
 export { readStoreSnapshot, writeStoreSnapshot } from './snapshot.ts'
 export type { StoreSizes } from './store-machine.ts'
-export { firstFeatures, isPlainRange, StoreMachine } from './store-machine.ts'
+export { firstFeatures, StoreMachine } from './store-machine.ts'
 export { PeriodicCompaction, StoreUpkeep } from './upkeep.ts'
 export type { Change, WatchMessage, WatchRequest } from './watch.ts'
 export { bytesOfChange, Watch, Watches, wholeWatch } from './watch.ts'

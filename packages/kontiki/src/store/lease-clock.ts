@@ -14,116 +14,154 @@ const stepMaxMs: Milliseconds = 500
 /** Timers whose deadlines are in the same slot of this length are examined together. */
 const slotMs: Milliseconds = 100
 
-/** Number of leases that `tick` returns, so that many of them do not end in a single moment. */
-const expiredMax = 500
+/** The most timers that one call of `tick` starts, and the most that it examines. */
+const examinedMax = 16_384
 
 /** After this time `tick` returns a lease again, in case that the first command was lost. */
 const repeatMs: Milliseconds = 5000
 
-interface Timer {
+/** The part of a lease that the clock uses. */
+export class Timer {
   readonly leaseId: bigint
-  readonly ttlMs: Milliseconds
-  deadlineMs: Milliseconds
-  /** The slot in which it is examined next. */
-  slot: number
+  readonly ttlSeconds: number
+  /** The other fields are valid only in this period of the clock. */
+  period = 0
+  deadlineMs: Milliseconds = 0
+  /** The slot in which it is examined next, and its position there. */
+  slot = 0
+  position = 0
+
+  constructor(leaseId: bigint, ttlSeconds: number) {
+    this.leaseId = leaseId
+    this.ttlSeconds = ttlSeconds
+  }
 }
 
 export class LeaseClock {
   /** The term in which this server leads; null on a follower. */
   #term: Term | null = null
+  /** Increases with each change of role. */
+  #period = 1
   #timeMs: Milliseconds = 0
+  #leadsSinceMs: Milliseconds = 0
   #lastTickMs: Milliseconds | null = null
-  readonly #timers = new Map<bigint, Timer>()
+  /** The leases whose timers may not have been started in this period. */
+  #unstarted: Iterator<Timer> | null = null
   /**
    * By the slot in which each timer must be examined. A renewal does not move its timer here, so
    * that it takes little time.
    */
-  readonly #slots = new Map<number, Set<Timer>>()
+  #slots = new Map<number, Timer[]>()
+  /** This slot and the earlier ones are empty. */
   #examinedSlot = 0
-  #expired: Timer[] = []
 
   get term(): Term | null {
     return this.#term
   }
 
-  /** Starts all leases again when this server becomes leader. Null: it does not lead any more. */
-  lead(term: Term | null, leases: Iterable<readonly [bigint, Milliseconds]>): void {
+  /** Whether the last `tick` has left work for the next one. */
+  get isBehind(): boolean {
+    return this.#unstarted !== null || this.#examinedSlot < Math.floor(this.#timeMs / slotMs)
+  }
+
+  /**
+   * Starts all leases again when this server becomes leader. Null: it does not lead any more. The
+   * leases are read later, and must follow the changes of the store.
+   */
+  lead(term: Term | null, leases: Iterator<Timer>): void {
     this.#term = term
-    this.#timers.clear()
-    this.#slots.clear()
-    this.#expired = []
-    if (term === null) return
-    for (const [leaseId, ttlMs] of leases) this.granted(leaseId, ttlMs)
+    this.#period += 1
+    this.#leadsSinceMs = this.#timeMs
+    this.#slots = new Map()
+    this.#unstarted = term === null ? null : leases
   }
 
-  granted(leaseId: bigint, ttlMs: Milliseconds): void {
-    if (this.#term === null) return
-    const timer = { leaseId, ttlMs, deadlineMs: this.#deadlineAfter(ttlMs), slot: 0 }
-    this.#timers.set(leaseId, timer)
-    this.#examineAt(timer, timer.deadlineMs)
+  granted(timer: Timer): void {
+    if (this.#term !== null) this.#start(timer, this.#timeMs)
   }
 
-  ended(leaseId: bigint): void {
-    const timer = this.#timers.get(leaseId)
-    if (timer === undefined) return
-    this.#timers.delete(leaseId)
+  ended(timer: Timer): void {
+    if (timer.period !== this.#period) return
     // Otherwise it would take memory for the rest of its time to live, which can be years.
-    const timers = this.#slots.get(timer.slot)
-    if (timers?.delete(timer) === true && timers.size === 0) this.#slots.delete(timer.slot)
+    const timers = this.#slots.get(timer.slot) as Timer[]
+    const last = timers.pop() as Timer
+    if (timers.length === 0) this.#slots.delete(timer.slot)
+    if (last === timer) return
+    timers[timer.position] = last
+    last.position = timer.position
   }
 
-  /** Returns false if the lease does not exist, or if its time is over. */
-  renew(leaseId: bigint): boolean {
-    const timer = this.#timers.get(leaseId)
-    if (timer === undefined || timer.deadlineMs <= this.#timeMs) return false
-    timer.deadlineMs = this.#deadlineAfter(timer.ttlMs)
+  /** Returns false if the lease's time is over. Only for the leader. */
+  renew(timer: Timer): boolean {
+    if (this.#started(timer).deadlineMs <= this.#timeMs) return false
+    timer.deadlineMs = deadlineOf(timer, this.#timeMs)
     return true
   }
 
   /** Returns how long a lease lasts at least; null if this server does not lead. */
-  remainingMs(leaseId: bigint): Milliseconds | null {
-    const timer = this.#timers.get(leaseId)
-    if (timer === undefined) return null
-    return Math.max(0, timer.deadlineMs - stepMaxMs - this.#timeMs)
+  remainingMs(timer: Timer): Milliseconds | null {
+    if (this.#term === null) return null
+    return Math.max(0, this.#started(timer).deadlineMs - stepMaxMs - this.#timeMs)
   }
 
-  /** Returns the leases whose time is over. Call it four times a second. */
-  tick(nowMs: Milliseconds): bigint[] {
+  /** Does not count the time since the last tick, because no renewal could be answered. */
+  skip(nowMs: Milliseconds): void {
+    this.#lastTickMs = Math.floor(nowMs)
+  }
+
+  /** Returns up to `wanted` leases whose time is over. Call it at least four times a second. */
+  tick(nowMs: Milliseconds, wanted: number): bigint[] {
     // Whole milliseconds, because the remaining time is sent to clients.
     const now = Math.floor(nowMs)
     const elapsedMs = now - (this.#lastTickMs ?? now)
     this.#lastTickMs = now
     this.#timeMs += Math.min(Math.max(elapsedMs, 0), stepMaxMs)
-    while (this.#examinedSlot < Math.floor(this.#timeMs / slotMs)) {
-      this.#examinedSlot += 1
-      const timers = this.#slots.get(this.#examinedSlot) ?? []
-      this.#slots.delete(this.#examinedSlot)
-      for (const timer of timers) this.#examine(timer)
+    for (let started = 0; started < examinedMax && this.#unstarted !== null; started++) {
+      const next = this.#unstarted.next()
+      if (next.done === true) this.#unstarted = null
+      else this.#started(next.value)
     }
-    const expired = this.#expired.splice(0, expiredMax).filter((timer) => this.#isCurrent(timer))
-    for (const timer of expired) this.#examineAt(timer, this.#timeMs + repeatMs)
-    return expired.map(({ leaseId }) => leaseId)
+    const expired: bigint[] = []
+    for (let examined = 0; examined < examinedMax && expired.length < wanted; examined++) {
+      const timer = this.#takeDue()
+      if (timer === null) break
+      const isOver = timer.deadlineMs <= this.#timeMs
+      if (isOver) expired.push(timer.leaseId)
+      this.#examineAt(timer, isOver ? this.#timeMs + repeatMs : timer.deadlineMs)
+    }
+    return expired
   }
 
-  #examine(timer: Timer): void {
-    if (timer.deadlineMs <= this.#timeMs) this.#expired.push(timer)
-    else this.#examineAt(timer, timer.deadlineMs)
+  #takeDue(): Timer | null {
+    for (; this.#examinedSlot < Math.floor(this.#timeMs / slotMs); this.#examinedSlot++) {
+      const timer = this.#slots.get(this.#examinedSlot + 1)?.pop()
+      if (timer !== undefined) return timer
+      this.#slots.delete(this.#examinedSlot + 1)
+    }
+    return null
+  }
+
+  /** Starts the timer of a lease from before this period, unless it runs already. */
+  #started(timer: Timer): Timer {
+    if (timer.period !== this.#period) this.#start(timer, this.#leadsSinceMs)
+    return timer
+  }
+
+  #start(timer: Timer, fromMs: Milliseconds): void {
+    timer.period = this.#period
+    timer.deadlineMs = deadlineOf(timer, fromMs)
+    this.#examineAt(timer, timer.deadlineMs)
   }
 
   #examineAt(timer: Timer, timeMs: Milliseconds): void {
-    timer.slot = Math.ceil(timeMs / slotMs)
-    const timers = this.#slots.get(timer.slot)
-    if (timers === undefined) this.#slots.set(timer.slot, new Set([timer]))
-    else timers.add(timer)
+    timer.slot = Math.max(Math.ceil(timeMs / slotMs), this.#examinedSlot + 1)
+    const timers = this.#slots.get(timer.slot) ?? []
+    if (timers.length === 0) this.#slots.set(timer.slot, timers)
+    timer.position = timers.push(timer) - 1
   }
+}
 
-  /** False if the lease has ended, even if another one has the same id now. */
-  #isCurrent(timer: Timer): boolean {
-    return this.#timers.get(timer.leaseId) === timer
-  }
-
-  /** Part of the time until the next tick has already passed, so one step is added. */
-  #deadlineAfter(ttlMs: Milliseconds): Milliseconds {
-    return this.#timeMs + stepMaxMs + ttlMs
-  }
+/** Part of the time until the next tick has already passed, so one step is added. */
+function deadlineOf({ ttlSeconds }: Timer, fromMs: Milliseconds): Milliseconds {
+  return fromMs + stepMaxMs + 1000 * ttlSeconds
 }

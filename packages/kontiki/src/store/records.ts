@@ -12,6 +12,7 @@
  * is added. So the memory is at most a third larger than the records that are needed.
  */
 import { copyBytes, noBytes } from '../base/bytes.ts'
+import { type Pace, workOfBytes } from '../base/steps.ts'
 import { LocalFailure } from '../state-machine/index.ts'
 import type { KeyIndex } from './key-index.ts'
 import type { KeyValue } from './requests.ts'
@@ -56,7 +57,13 @@ const headerUnits = 8
 const examinedMax = 64
 const copiedMax = 4
 
-class Block {
+const numberFields: Record<'modRevision' | 'createRevision' | 'version', number> = {
+  modRevision: modRevisionAt,
+  createRevision: createRevisionAt,
+  version: versionAt,
+}
+
+export class Block {
   readonly id: number
   readonly units: number
   readonly memory: ArrayBuffer
@@ -70,6 +77,8 @@ class Block {
   superseded = 0
   /** The compaction for which this block was examined last. */
   examinedFor = -1
+  /** The id of the block that was added after this one. Not valid before the last compaction. */
+  followingId = 0
 
   constructor(id: number, units: number) {
     const memory = new ArrayBuffer(8 * units)
@@ -93,6 +102,31 @@ class Block {
   sizeAt(place: number): number {
     const keyLength = this.words[2 * place + keyLengthAt] as number
     return sizeOfChange(keyLength, this.words[2 * place + valueLengthAt] as number)
+  }
+
+  keyLengthAt(place: number): number {
+    return this.words[2 * place + keyLengthAt] as number
+  }
+
+  valueLengthAt(place: number): number {
+    return this.words[2 * place + valueLengthAt] as number
+  }
+
+  numberAt(place: number, field: keyof typeof numberFields): number {
+    return this.numbers[place + numberFields[field]] as number
+  }
+
+  /** Compares the values of two records, like a sort function. */
+  compareValue(place: number, other: Block, otherPlace: number, pace: Pace): number {
+    const start = 8 * (place + headerUnits) + this.keyLengthAt(place)
+    const otherStart = 8 * (otherPlace + headerUnits) + other.keyLengthAt(otherPlace)
+    const longerBy = this.valueLengthAt(place) - other.valueLengthAt(otherPlace)
+    const length = this.valueLengthAt(place) - Math.max(longerBy, 0)
+    let at = 0
+    while (at < length && this.bytes[start + at] === other.bytes[otherStart + at]) at++
+    pace.add(1 + 2 * workOfBytes(at))
+    if (at === length) return longerBy
+    return (this.bytes[start + at] as number) - (other.bytes[otherStart + at] as number)
   }
 
   entryAt(place: number): KeyValue {
@@ -142,12 +176,13 @@ export class Records {
   #size = 0
   /** Size of the changes that are not part of the current state: superseded ones and deletions. */
   #supersededSize = 0
-  /** Whether a block was added since `reclaim` was called. */
   #hasGrown = false
   /** Position in `#order` of the next block to examine. */
   #examinedUpTo = 0
   /** The block that receives copies of old records. It is right before the next one to examine. */
   #copies: Block | null = null
+  #firstPending: Address = 0
+  #pendingCount = 0
 
   /** Tests use small blocks. */
   constructor(blockUnits: number = blockUnitsMax) {
@@ -156,6 +191,34 @@ export class Records {
 
   get heldBytes(): number {
     return 8 * this.#heldUnits
+  }
+
+  /** Whether a block was added since the last `reclaim`. */
+  get hasGrown(): boolean {
+    return this.#hasGrown
+  }
+
+  /**
+   * The first change of the command that is being executed; 0 if there is none. Readers must not
+   * see this record and the later ones.
+   */
+  get firstPending(): Address {
+    return this.#firstPending
+  }
+
+  get pendingCount(): number {
+    return this.#pendingCount
+  }
+
+  /** Makes the pending changes part of the history. */
+  publish(): void {
+    this.#firstPending = 0
+    this.#pendingCount = 0
+  }
+
+  /** Returns the address, or 0 if it is that of the first pending change. */
+  published(address: Address): Address {
+    return address === this.#firstPending ? 0 : address
   }
 
   /** Size of the existing keys and their values. */
@@ -175,12 +238,12 @@ export class Records {
   sizeReleasedAt(compactRevision: number): number {
     const next = this.locate(compactRevision + 1)
     if (next === 0) return this.#supersededSize
-    return this.#blockOf(next).numbers[(next & placeMask) + supersededBeforeAt] as number
+    return this.blockOf(next).numbers[(next & placeMask) + supersededBeforeAt] as number
   }
 
   /**
-   * Appends a change. A deletion has the createRevision 0 and no value. `previous` is the key's
-   * latest record; 0 if it has none.
+   * Appends a pending change. A deletion has the createRevision 0 and no value. `previous` is the
+   * key's latest record; 0 if it has none.
    */
   append(entry: KeyValue, previous: Address): Address {
     const { key, value, modRevision, leaseId } = entry
@@ -209,35 +272,36 @@ export class Records {
     }
     const address = block.id * blockUnitsMax + place
     if (previous !== 0) this.#supersede(previous, address, modRevision)
+    if (this.#pendingCount++ === 0) this.#firstPending = address
     return address
   }
 
   entry(address: Address): KeyValue {
-    return this.#blockOf(address).entryAt(address & placeMask)
+    return this.blockOf(address).entryAt(address & placeMask)
   }
 
   key(address: Address): Uint8Array {
-    const { bytes, words } = this.#blockOf(address)
+    const { bytes, words } = this.blockOf(address)
     const place = address & placeMask
     const start = 8 * (place + headerUnits)
     return bytes.subarray(start, start + (words[2 * place + keyLengthAt] as number))
   }
 
   modRevision(address: Address): number {
-    return this.#blockOf(address).numbers[(address & placeMask) + modRevisionAt] as number
+    return this.blockOf(address).numbers[(address & placeMask) + modRevisionAt] as number
   }
 
   /** Revision of the put that created the key; 0 for a deletion. */
   createRevision(address: Address): number {
-    return this.#blockOf(address).numbers[(address & placeMask) + createRevisionAt] as number
+    return this.blockOf(address).numbers[(address & placeMask) + createRevisionAt] as number
   }
 
   version(address: Address): number {
-    return this.#blockOf(address).numbers[(address & placeMask) + versionAt] as number
+    return this.blockOf(address).numbers[(address & placeMask) + versionAt] as number
   }
 
   leaseId(address: Address): bigint {
-    return this.#blockOf(address).leaseIdAt(address & placeMask)
+    return this.blockOf(address).leaseIdAt(address & placeMask)
   }
 
   /**
@@ -245,12 +309,12 @@ export class Records {
    * change is after the last compaction.
    */
   previous(address: Address): Address {
-    return this.#blockOf(address).words[2 * (address & placeMask) + previousAt] as number
+    return this.blockOf(address).words[2 * (address & placeMask) + previousAt] as number
   }
 
   /** Returns the number of bytes with which both the key of a record and another key begin. */
   commonKeyLength(address: Address, key: Uint8Array): number {
-    const { bytes, words } = this.#blockOf(address)
+    const { bytes, words } = this.blockOf(address)
     const place = address & placeMask
     const start = 8 * (place + headerUnits)
     const end = Math.min(words[2 * place + keyLengthAt] as number, key.length)
@@ -261,7 +325,7 @@ export class Records {
 
   /** Returns one byte of a record's key; -1 after its end. */
   keyByte(address: Address, at: number): number {
-    const { bytes, words } = this.#blockOf(address)
+    const { bytes, words } = this.blockOf(address)
     const place = address & placeMask
     if (at >= (words[2 * place + keyLengthAt] as number)) return -1
     return bytes[8 * (place + headerUnits) + at] as number
@@ -288,34 +352,34 @@ export class Records {
     return block.id * blockUnitsMax + place
   }
 
-  /** Returns the record after this one; 0 if it is the last. */
+  /** Returns the record after this one, which is not compacted; 0 if it is the last. */
   after(address: Address): Address {
-    const block = this.#blockOf(address)
+    const block = this.blockOf(address)
     const place = address & placeMask
     const units = block.unitsAt(place)
     if (place + units < block.used) return address + units
-    if (block === this.#newest) return 0
-    const following = this.#order[this.#order.lastIndexOf(block) + 1]
-    return following === undefined ? 0 : following.id * blockUnitsMax
+    return block.followingId * blockUnitsMax
   }
 
   /**
-   * Returns the records that are necessary after the last compaction, as of this call. Further
-   * changes do not affect them.
+   * Returns the records that are necessary after the last compaction, as of this call. Pending
+   * and further changes do not affect them.
    */
   capture(compactRevision: number): Iterable<KeyValue> {
     // Otherwise later copies would appear in the snapshot a second time.
     this.#finishCopies()
-    return capturedEntries([...this.#order], this.#newest.used, compactRevision)
+    const pending = this.#firstPending
+    const last = pending === 0 ? this.#newest : this.blockOf(pending)
+    const blocks = this.#order.slice(0, this.#order.lastIndexOf(last) + 1)
+    return capturedEntries(blocks, pending === 0 ? last.used : placeOf(pending), compactRevision)
   }
 
   /**
-   * Makes memory available that compactions have released. Call it after each command. It moves
+   * Makes memory available that compactions have released. Call it when a block was added. It moves
    * records that are older than the last compaction, and updates the index. All other addresses
-   * remain valid.
+   * remain valid. Returns true if it has reached the last such block.
    */
-  reclaim(compactRevision: number, index: KeyIndex): void {
-    if (!this.#hasGrown) return
+  reclaim(compactRevision: number, index: KeyIndex): boolean {
     this.#hasGrown = false
     let copied = 0
     for (let examined = 0; examined < examinedMax && copied < copiedMax; examined++) {
@@ -323,7 +387,7 @@ export class Records {
       if (block === undefined || block === this.#newest || block.lastRevision >= compactRevision) {
         this.#finishCopies()
         this.#examinedUpTo = 0
-        return
+        return true
       }
       if (isSparse(block, compactRevision)) {
         this.#empty(block, compactRevision, index)
@@ -333,14 +397,15 @@ export class Records {
         this.#examinedUpTo += 1
       }
     }
+    return false
   }
 
-  #blockOf(address: Address): Block {
+  blockOf(address: Address): Block {
     return this.#blocks[address >>> placeBits] as Block
   }
 
   #supersede(address: Address, next: Address, revision: number): void {
-    const block = this.#blockOf(address)
+    const block = this.blockOf(address)
     const place = address & placeMask
     block.numbers[place + supersededAt] = revision
     block.words[2 * place + nextAt] = next
@@ -354,6 +419,8 @@ export class Records {
     // A long record can leave much of the block before it unused.
     if (2 * this.#newest.used < this.#newest.units) this.#fit(this.#order.length - 1)
     this.#newest = this.#newBlock(Math.max(units, this.#blockUnits))
+    const before = this.#order.at(-1)
+    if (before !== undefined) before.followingId = this.#newest.id
     this.#order.push(this.#newest)
     this.#hasGrown = true
     return this.#newest
@@ -378,7 +445,7 @@ export class Records {
       const address = isNeeded ? this.#copy(block, place, units) : 0
       if (superseded > compactRevision) {
         const next = block.words[2 * place + nextAt] as number
-        this.#blockOf(next).words[2 * (next & placeMask) + previousAt] = address
+        this.blockOf(next).words[2 * (next & placeMask) + previousAt] = address
       } else if (superseded === 0) {
         const { key } = block.entryAt(place)
         if (address === 0) index.delete(key)
@@ -428,6 +495,10 @@ export class Records {
     this.#order[position] = fitted
     this.#heldUnits -= block.units - block.used
   }
+}
+
+export function placeOf(address: Address): number {
+  return address & placeMask
 }
 
 /** Returns the size of a change for the quota: its bytes, and some for the memory beside them. */

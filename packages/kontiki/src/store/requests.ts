@@ -185,7 +185,17 @@ export type StoreQuery =
   /** With `from`, the answer has only the lowest {@link leasePageMax} ids from that one on. */
   | { readonly kind: 'leases'; readonly from?: bigint }
   | { readonly kind: 'stats' }
+  | PageRequest
   | ChangesRequest
+
+/**
+ * Reads the first keys of a range, as many as fit into an answer. Unlike a range, it does not count
+ * the others: the `count` of its result is that of the page. Earlier releases answer `malformed`.
+ */
+export interface PageRequest
+  extends Pick<RangeRequest, 'keys' | 'revision' | 'limit' | 'keysOnly'> {
+  readonly kind: 'page'
+}
 
 /** Reads changes from the history, in their order. */
 export interface ChangesRequest {
@@ -380,6 +390,8 @@ export function problemOf(
     case 'put':
     case 'delete':
       return operationProblem(request)
+    case 'page':
+      return operationProblem({ ...wholeRange, ...request, kind: 'range' })
     case 'compact':
       return isWhole(request.revision) ? null : 'malformed'
     case 'setQuota':

@@ -5,11 +5,16 @@
  *
  * `apply` accepts any bytes. An invalid command returns an error, which is the same on every
  * server, and changes nothing.
+ *
+ * Commands and queries run in steps. The changes of a command are pending until its last change is
+ * made, and then they are published at once. A query reads the revision at which it began.
  */
-import { compareBytes, concatBytes, latin1Decode, latin1Encode, noBytes } from '../base/bytes.ts'
+import { concatBytes, noBytes } from '../base/bytes.ts'
+import { finish, Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import type { LogIndex, Milliseconds, Term } from '../raft/index.ts'
 import {
   ActiveFeatures,
+  AnswerTooLarge,
   type ApplyContext,
   type ByteMachine,
   type Features,
@@ -20,58 +25,48 @@ import {
   accessFeature,
   anonymous,
   type CheckedLeases,
+  type NeededLeases,
   type Principal,
 } from './access.ts'
+import { Bookmarks, ChangesQuery } from './changes-query.ts'
 import {
   decodeStoreCommand,
   decodeStoreQuery,
+  encodeInSteps,
   encodeStoreAnswer,
   encodeStoreResult,
+  hasManyItems,
   hasPrincipal,
   splitPrincipal,
 } from './encoding.ts'
-import { KeyIndex, leafKeysMax } from './key-index.ts'
+import { leafKeysMax } from './key-index.ts'
+import { KeySpace } from './key-space.ts'
 import { LeaseClock } from './lease-clock.ts'
-import { type Address, blockUnitsMax, Records, sizeOfChange } from './records.ts'
+import { attachedKeys, Leases } from './leases.ts'
+import { isPlainRange, readPage, readRange, type View } from './ranges.ts'
+import { type Address, blockUnitsMax, sizeOfChange } from './records.ts'
 import {
-  type Comparison,
-  type Condition,
-  contains,
+  type ChangesRequest,
   type DeleteRequest,
   firstQuotaBytes,
   firstRevision,
-  hasTooManyParts,
   type KeyRange,
   type KeyValue,
-  leasePageMax,
+  type ListedResult,
   type Operation,
+  type PutOutcome,
   type PutRequest,
-  type RangeRequest,
-  type RangeResult,
   type StoreCommand,
   type StoreErrorCode,
   type StoreQuery,
   type StoreResult,
   type StoreStats,
-  type TransactionRequest,
 } from './requests.ts'
+import { isLarge, LargeResults, leastSizeOf, withArrays } from './results.ts'
+import { Selection } from './selection.ts'
 import { readStoreSnapshot, writeStoreSnapshot } from './snapshot.ts'
-import { ChangesQuery, Watches } from './watch.ts'
-
-interface Lease {
-  readonly ttlSeconds: number
-  /** The attached keys, as texts with one character for each byte. */
-  readonly keys: Set<string>
-}
-
-/** A transaction whose conditions are decided. */
-interface Branch {
-  readonly kind: 'branch'
-  readonly succeeded: boolean
-  readonly steps: readonly Step[]
-}
-
-type Step = RangeRequest | PutRequest | DeleteRequest | Branch
+import { type Action, type Branch, decided } from './transactions.ts'
+import { Watches } from './watch.ts'
 
 /** Sizes of the parts of the memory. Tests use small ones. */
 export interface StoreSizes {
@@ -79,6 +74,8 @@ export interface StoreSizes {
   readonly leafKeys: number
   /** The size of one answer to a remote watch. */
   readonly changesBytes?: number
+  /** The work of one step; see {@link Pace}. */
+  readonly stepWork?: number
 }
 
 /**
@@ -87,11 +84,8 @@ export interface StoreSizes {
  */
 const freeShare = 0.1
 
-/** A transaction can read or delete each key of the store twice, and so many keys in addition. */
-const repeatedKeysMax = 100_000
-
-/** Maximum number of ranges in a transaction and its nested ones. Single keys do not count. */
-const rangesMax = 1024
+/** The work of changing a key, as a multiple of that of looking at one. */
+const changeWork = 6
 
 /** What a lease counts for the quota, as an estimate of its memory. */
 const leaseBytes = 512
@@ -110,33 +104,35 @@ const storeFeatures: Features = { version: 1, names: [accessFeature] }
 /** The features that are active in an empty store. They never change. */
 export const firstFeatures: Features = { version: 1, names: [] }
 
+type Context = Pick<ApplyContext, 'term' | 'index'>
+
 export class StoreMachine implements ByteMachine {
   readonly features: ActiveFeatures = new ActiveFeatures(storeFeatures, [accessFeature])
-  readonly access: AccessControl = new AccessControl((leaseId) => this.#leasedKeys(leaseId))
+  readonly access: AccessControl = new AccessControl((leaseId) => this.#leases.keysOf(leaseId))
   readonly watches: Watches
   readonly #leaseClock = new LeaseClock()
   readonly #largeResults = new LargeResults()
   readonly #sizes: StoreSizes
-  #records: Records
-  #index: KeyIndex
-  #leases = new Map<bigint, Lease>()
+  #space: KeySpace
+  #bookmarks = new Bookmarks()
+  #leases = new Leases()
   #clientUrls = new Map<string, readonly string[]>()
   #revision = firstRevision
   #compactRevision = -1
-  #keys = 0
   /** Size of the changes that the last compaction has released. */
   #releasedSize = 0
   #quotaBytes = firstQuotaBytes
   #isFull = false
-  /** The first change of the command that is being executed; 0 before there is one. */
-  #firstChange: Address = 0
+  /** The numbers before the command that is being executed in steps; null if there is none. */
+  #before: StoreStats | null = null
+  /** `#before` at the last tick. */
+  #beforeAtTick: StoreStats | null = null
 
   constructor(sizes: StoreSizes = defaultSizes) {
     this.features.restore(firstFeatures)
     this.#sizes = sizes
-    this.#records = new Records(sizes.blockUnits)
-    this.#index = new KeyIndex(this.#records, sizes.leafKeys)
-    this.watches = new Watches(this.#records)
+    this.#space = new KeySpace(sizes.blockUnits, sizes.leafKeys)
+    this.watches = new Watches(this.#space.records)
   }
 
   /** The URLs at which clients reach each server, as far as the servers have published them. */
@@ -144,129 +140,178 @@ export class StoreMachine implements ByteMachine {
     return this.#clientUrls
   }
 
-  apply(bytes: Uint8Array, { term, index }: Pick<ApplyContext, 'term' | 'index'>): Uint8Array {
-    if (!hasPrincipal(bytes) || !this.features.has(accessFeature)) {
-      return this.#apply(bytes, term, index, anonymous)
-    }
-    const [by, command] = splitPrincipal(bytes)
-    const prefix = bytes.subarray(0, bytes.length - command.length)
-    return concatBytes([prefix, this.#apply(command, term, index, by)])
+  /** Whether a long command is partly executed. */
+  get isExecuting(): boolean {
+    return this.#before !== null
   }
 
-  #apply(bytes: Uint8Array, term: Term, index: LogIndex, by: Principal): Uint8Array {
-    const command = decodeStoreCommand(bytes)
-    const result = command === null ? refusal('malformed') : this.execute(command, term, by)
-    if (sizeOf(result) <= resultBytesMax) return encodeStoreResult(result)
-    this.#largeResults.add(index, result)
-    return encodeStoreResult({ kind: 'large', revision: this.#revision, index })
+  apply(bytes: Uint8Array, context: Context): Uint8Array {
+    return finish(this.applyInSteps(bytes, context))
+  }
+
+  *applyInSteps(bytes: Uint8Array, { term, index }: Context): Steps<Uint8Array> {
+    const isNamed = hasPrincipal(bytes) && this.features.has(accessFeature)
+    const [by, rest] = isNamed ? splitPrincipal(bytes) : [anonymous, bytes]
+    const command = decodeStoreCommand(rest)
+    let result: ListedResult =
+      command === null
+        ? refusal('malformed')
+        : (this.#putAtOnce(command, by) ?? (yield* this.executeInSteps(command, term, by)))
+    if (isLarge(result)) {
+      this.#largeResults.add(index, result)
+      result = { kind: 'large', revision: this.#revision, index }
+    }
+    const encoded = hasManyItems(result)
+      ? yield* encodeInSteps(result, this.#pace())
+      : encodeStoreResult(result)
+    return isNamed ? concatBytes([bytes.subarray(0, bytes.length - rest.length), encoded]) : encoded
   }
 
   /**
    * Returns the result of a command that was too large for a message. Null if this server has not
    * applied the command, or some time ago.
    */
-  largeResult(index: LogIndex): StoreResult | null {
+  largeResult(index: LogIndex): ListedResult | null {
     return this.#largeResults.at(index)
   }
 
   query(bytes: Uint8Array): Uint8Array {
+    return finish(this.queryInSteps(bytes, Infinity))
+  }
+
+  *queryInSteps(bytes: Uint8Array, bytesMax: number): Steps<Uint8Array> {
     const [by, rest] = splitPrincipal(bytes)
     const query = decodeStoreQuery(rest)
-    return encodeStoreAnswer(query === null ? refusal('malformed') : this.answer(query, by))
+    const result =
+      query === null
+        ? refusal('malformed')
+        : (this.#getAtOnce(query, by) ?? (yield* this.answerInSteps(query, by)))
+    const leastBytes = leastSizeOf(result)
+    if (leastBytes > bytesMax) throw new AnswerTooLarge(leastBytes, bytesMax)
+    if (hasManyItems(result)) return yield* encodeInSteps(result, this.#pace())
+    return encodeStoreAnswer(result)
   }
 
-  /**
-   * Executes a command of a term, like `apply` but without encoding. Returned keys and values are
-   * views.
-   */
+  /** Executes a command of a term at once, and without encoding. Keys and values are views. */
   execute(command: StoreCommand, term: Term, by: Principal = anonymous): StoreResult {
-    return this.#executeIfAllowed(command, term, by)
+    return finish(withArrays(finish(this.executeInSteps(command, term, by))))
   }
 
-  #executeIfAllowed(
-    command: StoreCommand,
-    term: Term,
-    by: Principal,
-    checked?: CheckedLeases,
-  ): StoreResult {
-    const denial = this.access.refusalOf(by, command, checked)
+  /** No other command may begin until the last step. */
+  *executeInSteps(command: StoreCommand, term: Term, by: Principal): Steps<ListedResult> {
+    const pace = this.#pace()
+    const needed = this.access.check(by, command)
+    const denial = needed instanceof Map ? yield* this.access.checkLeases(needed, pace) : needed
     if (denial !== null) return refusal(denial)
-    const result = this.#execute(command, term, by)
-    const firstChange = this.#firstChange
-    if (firstChange !== 0) {
-      this.#revision += 1
-      this.#firstChange = 0
-      this.watches.changed(firstChange, this.#revision)
-      this.#records.reclaim(this.#compactRevision, this.#index)
+    switch (command.kind) {
+      case 'batch':
+        return yield* this.#putAll(command.puts, by, pace)
+      case 'range':
+      case 'put':
+      case 'delete':
+      case 'transaction':
+      case 'revokeLease':
+        this.#before = this.describe()
+        try {
+          if (command.kind === 'revokeLease') return yield* this.#revoke(command, term, pace)
+          const result = yield* this.#operate(command, this.#view(pace), true)
+          if (this.#space.records.pendingCount > 1) yield* this.watches.prepare(pace)
+          this.#publish()
+          return result
+        } finally {
+          this.#before = null
+        }
+      default:
+        return this.#administer(command, by)
     }
-    return result
   }
 
-  /** Answers a query, like `query` but without encoding. */
+  /** Answers a query at once, and without encoding. */
   answer(query: StoreQuery, by: Principal = anonymous): StoreResult {
-    const denial = this.access.refusalOf(by, query)
+    return finish(withArrays(finish(this.answerInSteps(query, by))))
+  }
+
+  /** Answers a query as of its first step. Call `return` if the steps are not run to their end. */
+  *answerInSteps(query: StoreQuery, by: Principal): Steps<ListedResult> {
+    const found = this.#getAtOnce(query, by)
+    if (found !== null) return found
+    const pace = this.#pace()
+    const needed = this.access.check(by, query)
+    if (typeof needed === 'string') return refusal(needed)
+    if (query.kind === 'lease' && query.withoutKeys !== true) {
+      const reader = this.#leaseWithKeys(query.leaseId, needed, pace)
+      return yield* this.#space.keeping(this.#compactRevision, reader)
+    }
+    const denial = needed === null ? null : yield* this.access.checkLeases(needed, pace)
     if (denial !== null) return refusal(denial)
     const revision = this.#revision
     switch (query.kind) {
-      case 'lease': {
-        const lease = this.#leases.get(query.leaseId)
-        if (lease === undefined) return refusal('leaseNotFound')
-        const { ttlSeconds } = lease
-        const remainingMs = this.#leaseClock.remainingMs(query.leaseId)
-        const keys = query.withoutKeys === true ? [] : attachedKeys(lease)
-        return { kind: 'lease', revision, ttlSeconds, remainingMs, keys }
-      }
+      case 'lease':
+        return this.#lease(query.leaseId)
       case 'renewLease': {
-        const { leaseId } = query
         if (this.#leaseClock.term === null) return refusal('notLeader')
-        const lease = this.#leases.get(leaseId)
-        if (lease === undefined || !this.#leaseClock.renew(leaseId)) return refusal('leaseNotFound')
-        const remainingMs = this.#leaseClock.remainingMs(leaseId)
-        return { kind: 'lease', revision, ttlSeconds: lease.ttlSeconds, remainingMs, keys: [] }
+        const lease = this.#leases.get(query.leaseId)
+        if (lease === undefined || !this.#leaseClock.renew(lease)) return refusal('leaseNotFound')
+        return this.#lease(query.leaseId)
       }
       case 'leases':
-        return { kind: 'leases', revision, leaseIds: pageOf([...this.#leases.keys()], query.from) }
+        return { kind: 'leases', revision, leaseIds: yield* this.#leases.ids(query.from, pace) }
       case 'stats':
         return { kind: 'stats', ...this.describe() }
       case 'changes':
-        return new ChangesQuery(this.watches, query, () => {}, this.#sizes.changesBytes).takeAll()
-      default:
-        return this.#operate(query)
+        return yield* this.#changesQuery(query, () => {}).takeAll()
+      default: {
+        const view = this.#view(pace)
+        const problem = query.kind === 'page' ? revisionProblem(query.revision, view) : null
+        if (problem !== null) return refusal(problem)
+        const reader: Steps<ListedResult> =
+          query.kind === 'page' ? readPage(view, query) : this.#operate(query, view, false)
+        return yield* this.#space.keeping(this.#compactRevision, reader)
+      }
     }
   }
 
   /** Returns numbers for the status of the server. */
   describe(): StoreStats {
-    const { heldBytes, currentSize } = this.#records
-    return {
+    if (this.#before !== null) return this.#before
+    const { heldBytes, currentSize } = this.#space.records
+    const stats = {
       revision: this.#revision,
       compactRevision: this.#compactRevision,
-      keys: this.#keys,
+      keys: this.#space.count,
       leases: this.#leases.size,
       bytes: this.#size,
       historyBytes: this.#size - currentSize - leaseBytes * this.#leases.size,
       quotaBytes: this.#quotaBytes,
       isFull: this.#isFull,
       heldBytes,
-      ...(this.access.revision === 0 ? {} : { accessRevision: this.access.revision }),
     }
+    return this.access.revision === 0 ? stats : { ...stats, accessRevision: this.access.revision }
   }
 
-  /**
-   * Returns the first keys of a range as of a revision, which must not be compacted. It does not
-   * count the others, so that a long range can be read in parts.
-   */
+  /** Returns the first keys of a range at once, as of a revision that is not compacted. */
   page(keys: KeyRange, revision: number, wanted: number): KeyValue[] {
-    const { addresses } = this.#select(keys, revision, wanted, false)
-    return addresses.map((address) => this.#records.entry(address))
+    const { records } = this.#space
+    const entries: KeyValue[] = []
+    const visit = (address: Address) => entries.push(records.entry(address)) < wanted
+    if (wanted > 0) finish(this.#space.scan(keys, revision, visit, false, this.#pace()))
+    return entries
   }
 
-  /** A query for changes waits until there are some. Any other is answered at once. */
+  /** Frees the memory that compactions have released, without waiting for further changes. */
+  defragment(): Steps<void> {
+    const space = this.#space
+    // After a restored snapshot, the earlier records are only read.
+    return space.reclaimAll(() => (space === this.#space ? this.#compactRevision : -1))
+  }
+
+  /** A query for changes waits until there are some. Any other does not wait. */
   openWatch(bytes: Uint8Array, ready: () => void): WaitingQuery {
     const [by, rest] = splitPrincipal(bytes)
     const query = decodeStoreQuery(rest)
-    if (query?.kind !== 'changes') return { take: () => this.query(bytes), close: () => {} }
-    const changes = new ChangesQuery(this.watches, query, ready, this.#sizes.changesBytes)
+    if (query?.kind !== 'changes')
+      return steppedQuery(this.queryInSteps(bytes, messageBytesMax), ready)
+    const changes = this.#changesQuery(query, ready)
     return {
       take: () => {
         const denial = this.access.refusalOf(by, query)
@@ -279,78 +324,167 @@ export class StoreMachine implements ByteMachine {
 
   /** Call it when this server becomes leader, with its term, and with null when it steps down. */
   lead(term: Term | null): void {
-    const leases = [...this.#leases].map(([id, { ttlSeconds }]) => [id, ttlSeconds * 1000] as const)
-    this.#leaseClock.lead(term, leases)
+    this.#leaseClock.lead(term, this.#leases.values())
   }
 
   /**
-   * Returns the commands that end leases whose time is over. On the leader, call it four times a
-   * second and propose the commands.
+   * Returns up to `wanted` commands that end leases whose time is over. On the leader, call it four
+   * times a second, and sooner while `hasLeasesDue`. Propose the commands.
    */
-  tick(nowMs: Milliseconds): StoreCommand[] {
-    this.#largeResults.tick()
+  tick(nowMs: Milliseconds, wanted: number = Infinity): StoreCommand[] {
+    this.#largeResults.tick(nowMs)
+    // Renewals wait for a long command.
+    if (this.#before !== null && this.#before === this.#beforeAtTick) this.#leaseClock.skip(nowMs)
+    this.#beforeAtTick = this.#before
     const { term } = this.#leaseClock
-    const expired = this.#leaseClock.tick(nowMs)
+    const expired = this.#leaseClock.tick(nowMs, wanted)
     return expired.map((leaseId) => ({ kind: 'revokeLease', leaseId, term }))
+  }
+
+  /** Whether the last `tick` could not examine all leases that were due. */
+  get hasLeasesDue(): boolean {
+    return this.#leaseClock.term !== null && this.#leaseClock.isBehind
   }
 
   nextSnapshotBytes(): number {
     // Most revisions have one change.
-    const changes = Math.max(this.#keys, this.#revision - this.#compactRevision)
+    const changes = Math.max(this.#space.count, this.#revision - this.#compactRevision)
     return Math.max(0, this.#size - changes * (sizeOfChange(0, 0) - snapshotEntryBytes))
   }
 
   snapshot(): Iterable<Uint8Array> {
-    const leases = [...this.#leases].map(([leaseId, { ttlSeconds }]) => ({ leaseId, ttlSeconds }))
     const header = {
       features: this.features.active ?? firstFeatures,
       revision: this.#revision,
       compactRevision: this.#compactRevision,
-      leases,
+      leases: [...this.#leases.values()],
       clientUrls: new Map(this.#clientUrls),
       quotaBytes: this.#quotaBytes,
-      isFull: this.#isFull,
+      isFull: this.describe().isFull,
       access: this.features.has(accessFeature) ? this.access.capture() : undefined,
     }
-    return writeStoreSnapshot(header, this.#records.capture(this.#compactRevision))
+    return writeStoreSnapshot(header, this.#space.records.capture(this.#compactRevision))
   }
 
   restore(chunks: Iterable<Uint8Array>): void {
     const { header, entries } = readStoreSnapshot(chunks)
     this.features.restore(header.features)
-    this.#records = new Records(this.#sizes.blockUnits)
-    this.#index = new KeyIndex(this.#records, this.#sizes.leafKeys)
-    this.#leases = new Map(
-      header.leases.map(({ leaseId, ttlSeconds }) => [leaseId, { ttlSeconds, keys: new Set() }]),
-    )
+    this.#space = new KeySpace(this.#sizes.blockUnits, this.#sizes.leafKeys)
+    this.#bookmarks = new Bookmarks()
+    this.#leases = new Leases()
+    for (const { leaseId, ttlSeconds } of header.leases) this.#leases.add(leaseId, ttlSeconds)
+    this.lead(this.#leaseClock.term)
     this.#revision = header.revision
     this.#compactRevision = header.compactRevision
     this.#clientUrls = new Map(header.clientUrls)
     this.#quotaBytes = header.quotaBytes
     this.#isFull = header.isFull
     this.access.restore(header.access)
-    this.#keys = 0
-    for (const entry of entries) this.#append(entry, this.#index.find(entry.key))
-    this.#releasedSize = this.#records.sizeReleasedAt(this.#compactRevision)
-    this.#firstChange = 0
-    this.watches.restored(this.#records, this.#revision, this.#compactRevision)
+    const { records } = this.#space
+    for (const entry of entries) this.#append(entry, this.#space.latest(entry.key))
+    records.publish()
+    this.#releasedSize = records.sizeReleasedAt(this.#compactRevision)
+    this.watches.restored(records, this.#revision, this.#compactRevision)
   }
 
-  #execute(command: StoreCommand, term: Term, by: Principal): StoreResult {
-    switch (command.kind) {
-      case 'batch': {
-        const checked: CheckedLeases = new Map()
-        const outcomes = command.puts.map((put) => {
-          const result = this.#executeIfAllowed(put, term, by, checked)
-          return result.kind === 'error' ? result.code : result.revision
-        })
-        return { kind: 'batch', revision: this.#revision, outcomes }
+  #pace(): Pace {
+    return new Pace(this.#sizes.stepWork)
+  }
+
+  #view(pace: Pace): View {
+    const [space, revision, compactRevision] = [this.#space, this.#revision, this.#compactRevision]
+    return { space, revision, compactRevision, keys: this.#before?.keys ?? space.count, pace }
+  }
+
+  #changesQuery(query: ChangesRequest, ready: () => void): ChangesQuery {
+    const { watches } = this
+    const parts = { watches, pace: this.#pace(), bytesMax: this.#sizes.changesBytes }
+    return new ChangesQuery({ ...parts, bookmarks: () => this.#bookmarks }, query, ready)
+  }
+
+  /* The most frequent requests need no steps. */
+
+  /** Executes a put. Returns null for another command, or if a lease's keys must be checked. */
+  #putAtOnce(command: StoreCommand, by: Principal): StoreResult | null {
+    if (command.kind !== 'put') return null
+    const denial = this.access.check(by, command)
+    if (denial === null) return this.#putAlone(command)
+    return denial instanceof Map ? null : refusal(denial)
+  }
+
+  #putAlone(put: PutRequest): StoreResult {
+    const problem = this.#putProblem(put)
+    if (problem !== null) return refusal(problem)
+    if (!this.#hasSpaceFor(this.#sizeOf(put))) return refusal('noSpace')
+    const result = this.#put(put)
+    this.#publish()
+    return result
+  }
+
+  /** Reads the present value of one key. Returns null for any other query. */
+  #getAtOnce(query: StoreQuery, by: Principal): StoreResult | null {
+    if (query.kind !== 'range' || query.keys.kind !== 'key') return null
+    if (query.revision !== 0 || query.keysOnly || !isPlainRange(query)) return null
+    if (this.access.check(by, query) !== null) return null
+    const revision = this.#revision
+    const address = this.#space.published(query.keys.key, revision)
+    const entries = address === 0 ? [] : [this.#space.records.entry(address)]
+    return { kind: 'range', revision, entries, count: entries.length, more: false }
+  }
+
+  /* Commands. */
+
+  *#putAll(puts: readonly PutRequest[], by: Principal, pace: Pace): Steps<StoreResult> {
+    const outcomes: PutOutcome[] = []
+    let checked: CheckedLeases | undefined
+    let size = this.#size
+    for (const put of puts) {
+      // A put that keeps its value can be far longer than its command.
+      if (pace.spend(workOfBytes(this.#size - size))) yield
+      size = this.#size
+      let denial = this.access.check(by, put)
+      if (denial instanceof Map) {
+        checked ??= new Map()
+        denial = yield* this.access.checkLeases(denial, pace, checked)
       }
+      const result = denial === null ? this.#putAlone(put) : refusal(denial)
+      outcomes.push(result.kind === 'error' ? result.code : result.revision)
+    }
+    return { kind: 'batch', revision: this.#revision, outcomes }
+  }
+
+  *#revoke(
+    command: StoreCommand & { kind: 'revokeLease' },
+    term: Term,
+    pace: Pace,
+  ): Steps<StoreResult> {
+    const lease = this.#leases.get(command.leaseId)
+    if (lease === undefined) return refusal('leaseNotFound')
+    if (command.term !== null && command.term !== term) return refusal('notLeader')
+    const { records } = this.#space
+    for (const key of yield* attachedKeys(lease, records, pace)) {
+      this.#remove(key, this.#space.latest(key))
+      if (pace.spend(2 * changeWork + workOfBytes(key.length))) yield
+    }
+    if (records.pendingCount > 1) yield* this.watches.prepare(pace)
+    this.#leases.delete(lease)
+    this.#leaseClock.ended(lease)
+    this.#endAlarmIfFree()
+    this.#publish()
+    return this.#done()
+  }
+
+  /** Executes a command that changes no key. */
+  #administer(
+    command: Exclude<StoreCommand, Operation | { kind: 'batch' | 'revokeLease' }>,
+    by: Principal,
+  ): StoreResult {
+    switch (command.kind) {
       case 'compact':
         if (command.revision <= this.#compactRevision) return refusal('compacted')
         if (command.revision > this.#revision) return refusal('futureRevision')
         this.#compactRevision = command.revision
-        this.#releasedSize = this.#records.sizeReleasedAt(command.revision)
+        this.#releasedSize = this.#space.records.sizeReleasedAt(command.revision)
         this.#endAlarmIfFree()
         this.watches.compacted(command.revision)
         return this.#done()
@@ -358,20 +492,9 @@ export class StoreMachine implements ByteMachine {
         const { leaseId, ttlSeconds } = command
         // 0n means that a key has no lease.
         if (leaseId === 0n) return refusal('malformed')
-        if (this.#leases.has(leaseId)) return refusal('leaseExists')
+        if (this.#leases.get(leaseId) !== undefined) return refusal('leaseExists')
         if (!this.#hasSpaceFor(leaseBytes)) return refusal('noSpace')
-        this.#leases.set(leaseId, { ttlSeconds, keys: new Set() })
-        this.#leaseClock.granted(leaseId, ttlSeconds * 1000)
-        return this.#done()
-      }
-      case 'revokeLease': {
-        const lease = this.#leases.get(command.leaseId)
-        if (lease === undefined) return refusal('leaseNotFound')
-        if (command.term !== null && command.term !== term) return refusal('notLeader')
-        for (const key of attachedKeys(lease)) this.#remove(key, this.#index.find(key))
-        this.#leases.delete(command.leaseId)
-        this.#leaseClock.ended(command.leaseId)
-        this.#endAlarmIfFree()
+        this.#leaseClock.granted(this.#leases.add(leaseId, ttlSeconds))
         return this.#done()
       }
       case 'access': {
@@ -391,66 +514,60 @@ export class StoreMachine implements ByteMachine {
       case 'publish':
         this.#clientUrls.set(command.serverId, command.urls)
         return this.#done()
-      default:
-        return this.#operate(command)
     }
   }
 
-  *#leasedKeys(leaseId: bigint | null): Generator<Uint8Array> {
-    for (const id of leaseId === null ? this.#leases.keys() : [leaseId]) {
-      for (const key of this.#leases.get(id)?.keys ?? []) yield latin1Encode(key)
-    }
+  /** Makes the pending changes visible, as the next revision. */
+  #publish(): void {
+    const { records } = this.#space
+    const firstChange = records.firstPending
+    if (firstChange === 0) return
+    this.#revision += 1
+    records.publish()
+    this.watches.changed(firstChange, this.#revision)
+    this.#space.reclaim(this.#compactRevision)
   }
+
+  /* Leases. */
+
+  #lease(leaseId: bigint): StoreResult {
+    const lease = this.#leases.get(leaseId)
+    if (lease === undefined) return refusal('leaseNotFound')
+    const [revision, remainingMs] = [this.#revision, this.#leaseClock.remainingMs(lease)]
+    return { kind: 'lease', revision, ttlSeconds: lease.ttlSeconds, remainingMs, keys: [] }
+  }
+
+  /** The permission is checked for the very keys that are returned. */
+  *#leaseWithKeys(leaseId: bigint, needed: NeededLeases | null, pace: Pace): Steps<StoreResult> {
+    const [lease, result] = [this.#leases.get(leaseId), this.#lease(leaseId)]
+    if (lease === undefined || result.kind !== 'lease') return result
+    const keys = yield* attachedKeys(lease, this.#space.records, pace)
+    const denial = needed && (yield* this.access.checkLeases(needed, pace, new Map(), () => keys))
+    return denial === null ? { ...result, keys } : refusal(denial)
+  }
+
+  /* Ranges, puts, deletions and transactions. */
 
   /** Everything that can fail is checked before the first change. */
-  #operate(operation: Operation): StoreResult {
-    if (operation.kind === 'transaction') {
-      if (hasTooManyParts(operation)) return refusal('tooManyOperations')
-      if (this.#readsTooMuch(operation)) return refusal('tooManyKeys')
+  *#operate(operation: Operation, view: View, isCommand: boolean): Steps<ListedResult> {
+    const isAlone = operation.kind !== 'transaction'
+    const actions: Action[] = isAlone ? [operation] : []
+    const part = isAlone ? operation : yield* decided(view, operation, actions)
+    if (typeof part === 'string') return refusal(part)
+    let size = 0
+    for (const action of actions) {
+      const problem = this.#problemOf(action, view)
+      if (problem !== null) return refusal(problem)
+      if (action.kind === 'put') size += this.#sizeOf(action)
+      if (view.pace.spend(1)) yield
     }
-    const step = operation.kind === 'transaction' ? this.#decide(operation) : operation
-    if (step.kind === 'branch' && repeatsKey(step)) return refusal('duplicateKey')
-    const problem = this.#problemOf(step)
-    if (problem !== null) return refusal(problem)
-    return this.#hasSpaceFor(this.#sizeOf(step)) ? this.#carryOut(step) : refusal('noSpace')
-  }
-
-  /**
-   * Whether the ranges of a transaction contain many more keys than the store. Otherwise a short
-   * command could exhaust the memory of all servers, and again after each restart.
-   */
-  #readsTooMuch(transaction: TransactionRequest): boolean {
-    let ranges = 0
-    let puts = 0
-    const countOf = (keys: KeyRange, revision = 0): number => {
-      if (keys.kind === 'key') return 0
-      if (++ranges > rangesMax) return Infinity
-      const isKept = revision !== 0 && revision >= this.#compactRevision
-      // Any earlier put of the transaction may be in the range.
-      return this.#select(keys, isKept ? revision : this.#revision, 0).count + puts
-    }
-    const keysOf = (operation: Operation): number => {
-      switch (operation.kind) {
-        case 'put':
-          puts += 1
-          return 0
-        case 'delete':
-          return countOf(operation.keys)
-        case 'range':
-          return Math.min(countOf(operation.keys, operation.revision), keysWantedBy(operation))
-        default: {
-          const compared = operation.conditions.reduce((sum, { keys }) => sum + countOf(keys), 0)
-          return compared + Math.max(keysOfAll(operation.success), keysOfAll(operation.failure))
-        }
-      }
-    }
-    const keysOfAll = (all: readonly Operation[]) => all.reduce((sum, one) => sum + keysOf(one), 0)
-    return keysOf(transaction) > 2 * this.#keys + repeatedKeysMax || ranges > rangesMax
+    if (!this.#hasSpaceFor(size)) return refusal('noSpace')
+    return yield* this.#carryOut(part, view, isCommand)
   }
 
   /** Size of the keys, the values, their history, and the leases. */
   get #size(): number {
-    return this.#records.size - this.#releasedSize + leaseBytes * this.#leases.size
+    return this.#space.records.size - this.#releasedSize + leaseBytes * this.#leases.size
   }
 
   /**
@@ -469,103 +586,67 @@ export class StoreMachine implements ByteMachine {
     this.#isFull &&= this.#size > (1 - freeShare) * this.#quotaBytes
   }
 
-  /** Returns the size of the keys and values that a step adds. */
-  #sizeOf(step: Step): number {
-    switch (step.kind) {
-      case 'put': {
-        const { key, value } = step
-        return sizeOfChange(key.length, (value ?? this.#valueOf(key)).length)
-      }
-      case 'branch':
-        return step.steps.reduce((size, one) => size + this.#sizeOf(one), 0)
-      default:
-        return 0
-    }
+  /** Returns the size of the key and the value that a put adds. */
+  #sizeOf({ key, value }: PutRequest): number {
+    return sizeOfChange(key.length, (value ?? this.#valueOf(key)).length)
   }
 
   #valueOf(key: Uint8Array): Uint8Array {
-    const current = this.#existing(this.#index.find(key))
-    return current === 0 ? noBytes : this.#records.entry(current).value
+    const current = this.#space.existing(this.#space.latest(key))
+    return current === 0 ? noBytes : this.#space.records.entry(current).value
   }
 
-  #decide({ conditions, success, failure }: TransactionRequest): Branch {
-    const succeeded = conditions.every((condition) => this.#holds(condition))
-    const steps = (succeeded ? success : failure).map((operation) => {
-      return operation.kind === 'transaction' ? this.#decide(operation) : operation
-    })
-    return { kind: 'branch', succeeded, steps }
+  #problemOf(action: Action, view: View): StoreErrorCode | null {
+    if (action.kind === 'put') return this.#putProblem(action)
+    return action.kind === 'range' ? revisionProblem(action.revision, view) : null
   }
 
-  #holds(condition: Condition): boolean {
-    const { addresses } = this.#select(condition.keys, this.#revision, Infinity)
-    if (addresses.length === 0) return condition.target !== 'value' && isTrue(condition, missingKey)
-    return addresses.every((address) => isTrue(condition, this.#records.entry(address)))
+  #putProblem({ key, value, leaseId }: PutRequest): StoreErrorCode | null {
+    const hasLease = leaseId !== null && leaseId !== 0n
+    if (hasLease && this.#leases.get(leaseId) === undefined) return 'leaseNotFound'
+    if (value !== null && leaseId !== null) return null
+    return this.#space.existing(this.#space.latest(key)) === 0 ? 'keyNotFound' : null
   }
 
-  #problemOf(step: Step): StoreErrorCode | null {
-    switch (step.kind) {
+  *#carryOut(part: Action | Branch, view: View, isCommand: boolean): Steps<ListedResult> {
+    switch (part.kind) {
       case 'range':
-        if (step.revision > this.#revision) return 'futureRevision'
-        return step.revision !== 0 && step.revision < this.#compactRevision ? 'compacted' : null
+        return yield* readRange(view, part, isCommand ? this.#ownRevision : view.revision)
       case 'put': {
-        const { key, value, leaseId } = step
-        if (leaseId !== null && leaseId !== 0n && !this.#leases.has(leaseId)) return 'leaseNotFound'
-        if (value !== null && leaseId !== null) return null
-        return this.#existing(this.#index.find(key)) === 0 ? 'keyNotFound' : null
+        const before = this.#size
+        const result = this.#put(part)
+        if (view.pace.spend(changeWork + workOfBytes(this.#size - before))) yield
+        return result
       }
       case 'delete':
-        return null
-      default:
-        for (const one of step.steps) {
-          const problem = this.#problemOf(one)
-          if (problem !== null) return problem
-        }
-        return null
-    }
-  }
-
-  #carryOut(step: Step): StoreResult {
-    switch (step.kind) {
-      case 'range':
-        return this.#range(step)
-      case 'put':
-        return this.#put(step)
-      case 'delete': {
-        const { addresses } = this.#select(step.keys, this.#visibleRevision, Infinity)
-        const entries = addresses.map((address) => this.#records.entry(address))
-        for (const [at, { key }] of entries.entries()) this.#remove(key, addresses[at] as Address)
-        const previous = step.withPrevious ? entries : []
-        const revision = this.#visibleRevision
-        return { kind: 'delete', revision, deleted: entries.length, previous }
-      }
+        return yield* this.#delete(part, view.pace)
       default: {
-        const results = step.steps.map((one) => this.#carryOut(one))
-        const revision = this.#visibleRevision
-        return { kind: 'transaction', revision, succeeded: step.succeeded, results }
+        const results: ListedResult[] = []
+        for (const one of part.parts) results.push(yield* this.#carryOut(one, view, isCommand))
+        const revision = isCommand ? this.#ownRevision : view.revision
+        return { kind: 'transaction', revision, succeeded: part.succeeded, results }
       }
     }
   }
 
-  #range(request: RangeRequest): RangeResult {
-    const { limit, countOnly } = request
-    const revision = this.#visibleRevision
-    const asOf = request.revision === 0 ? revision : request.revision
-    const isPlain = !isSorted(request) && !isBounded(request)
-    const { addresses, count } = this.#select(request.keys, asOf, keysWantedBy(request))
-    let entries = addresses.map((address) => this.#records.entry(address))
-    if (isBounded(request)) entries = entries.filter((entry) => isWithinBounds(request, entry))
-    if (isSorted(request)) entries.sort(orderOf(request))
-    const available = isPlain && !countOnly ? count : entries.length
-    const more = limit > 0 && available > limit
-    if (more) entries = entries.slice(0, limit)
-    if (request.keysOnly) entries = entries.map((entry) => ({ ...entry, value: noBytes }))
-    return { kind: 'range', revision, entries, count, more }
+  *#delete({ keys, withPrevious }: DeleteRequest, pace: Pace): Steps<ListedResult> {
+    const { records } = this.#space
+    const previous = new Selection()
+    const visit = (address: Address): boolean => {
+      const key = records.key(address)
+      if (withPrevious) previous.add(records, address)
+      this.#remove(key, address)
+      pace.add(changeWork + workOfBytes(key.length))
+      return true
+    }
+    const deleted = yield* this.#space.scan(keys, this.#revision + 1, visit, true, pace)
+    return { kind: 'delete', revision: this.#ownRevision, deleted, previous }
   }
 
   #put({ key, value, leaseId, withPrevious }: PutRequest): StoreResult {
-    const records = this.#records
-    const latest = this.#index.find(key)
-    const current = this.#existing(latest)
+    const { records } = this.#space
+    const latest = this.#space.latest(key)
+    const current = this.#space.existing(latest)
     const modRevision = this.#revision + 1
     const previous =
       current !== 0 && (withPrevious || value === null) ? records.entry(current) : null
@@ -591,266 +672,39 @@ export class StoreMachine implements ByteMachine {
 
   /** Records a change. `latest` is the key's latest record; 0 if there is none. */
   #append(entry: KeyValue, latest: Address): void {
-    const { key, leaseId } = entry
-    const leaseBefore = latest === 0 ? 0n : this.#records.leaseId(latest)
-    if (entry.createRevision !== 0) this.#keys += 1
-    if (this.#existing(latest) !== 0) this.#keys -= 1
-    const address = this.#records.append(entry, latest)
-    this.#index.set(key, address)
-    if (leaseBefore !== leaseId) {
-      // While a snapshot is restored, its history can contain leases that have ended.
-      const text = latin1Decode(key)
-      this.#leases.get(leaseBefore)?.keys.delete(text)
-      this.#leases.get(leaseId)?.keys.add(text)
-    }
-    if (this.#firstChange === 0) this.#firstChange = address
+    const leaseBefore = latest === 0 ? 0n : this.#space.records.leaseId(latest)
+    this.#space.append(entry, latest)
+    if (leaseBefore !== entry.leaseId) this.#leases.move(entry.key, leaseBefore, entry.leaseId)
   }
 
-  /** The store's revision, including the changes of the command that is being executed. */
-  get #visibleRevision(): number {
-    return this.#firstChange === 0 ? this.#revision : this.#revision + 1
+  /** The store's revision for the command that is being executed, which sees its own changes. */
+  get #ownRevision(): number {
+    return this.#space.records.firstPending === 0 ? this.#revision : this.#revision + 1
   }
 
   #done(): StoreResult {
-    return { kind: 'done', revision: this.#visibleRevision }
-  }
-
-  /** Returns the record, or 0 if it is a deletion or there is none. */
-  #existing(address: Address): Address {
-    return address === 0 || this.#records.createRevision(address) === 0 ? 0 : address
-  }
-
-  /** Returns a key's record as of a revision that is not compacted; 0 if it did not exist. */
-  #asOf(latest: Address, revision: number): Address {
-    let address = latest
-    while (address !== 0 && this.#records.modRevision(address) > revision) {
-      address = this.#records.previous(address)
-    }
-    return this.#existing(address)
-  }
-
-  /** Returns up to `wanted` keys of a range as of a revision, and the number of all its keys. */
-  #select(
-    keys: KeyRange,
-    revision: number,
-    wanted: number,
-    countsAll: boolean = true,
-  ): { readonly addresses: Address[]; readonly count: number } {
-    if (keys.kind === 'key') {
-      const address = this.#asOf(this.#index.find(keys.key), revision)
-      return {
-        addresses: address === 0 || wanted === 0 ? [] : [address],
-        count: address === 0 ? 0 : 1,
-      }
-    }
-    const addresses: Address[] = []
-    let count = 0
-    for (const { leaf, start, end } of this.#index.slices(keys.first, keys.end)) {
-      if (!countsAll && addresses.length >= wanted) break
-      const isWhole = start === 0 && end === leaf.count
-      if (isWhole && addresses.length >= wanted && leaf.newestRevision <= revision) {
-        count += leaf.existing
-        continue
-      }
-      for (let at = start; at < end; at++) {
-        const address = this.#asOf(leaf.addresses[at] as Address, revision)
-        if (address === 0) continue
-        count += 1
-        if (addresses.length < wanted) addresses.push(address)
-      }
-    }
-    return { addresses, count }
+    return { kind: 'done', revision: this.#revision }
   }
 }
 
-/**
- * Whether a branch puts a key that it also puts again or deletes. The checks before the first
- * change, such as that of the quota, would be wrong for it. Unlike `problemOf`, this ignores the
- * branches that are not carried out, and so it needs only the time to sort the keys.
- */
-function repeatsKey(branch: Branch): boolean {
-  if (branch.steps.length <= 1 && branch.steps[0]?.kind !== 'branch') return false
-  const puts: Uint8Array[] = []
-  const deletions: KeyRange[] = []
-  const collect = (step: Step): void => {
-    if (step.kind === 'put') puts.push(step.key)
-    else if (step.kind === 'delete') deletions.push(step.keys)
-    else if (step.kind === 'branch') step.steps.forEach(collect)
-  }
-  collect(branch)
-  puts.sort(compareBytes)
-  return (
-    puts.some((key, at) => at > 0 && compareBytes(key, puts[at - 1] as Uint8Array) === 0) ||
-    deletions.some((keys) => containsAny(keys, puts))
-  )
+function revisionProblem(revision: number, view: View): StoreErrorCode | null {
+  if (revision > view.revision) return 'futureRevision'
+  return revision !== 0 && revision < view.compactRevision ? 'compacted' : null
 }
 
-function containsAny(keys: KeyRange, sorted: readonly Uint8Array[]): boolean {
-  const first = keys.kind === 'key' ? keys.key : keys.first
-  let [low, high] = [0, sorted.length]
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    if (compareBytes(sorted[middle] as Uint8Array, first) < 0) low = middle + 1
-    else high = middle
+/** No answer is longer than a message. */
+const messageBytesMax = 2 * 1024 * 1024
+
+/** Returns a query that does one step for each `take`. */
+function steppedQuery(steps: Steps<Uint8Array>, ready: () => void): WaitingQuery {
+  const take = (): Uint8Array | null => {
+    const step = steps.next()
+    if (step.done !== true) ready()
+    return step.value ?? null
   }
-  return low < sorted.length && contains(keys, sorted[low] as Uint8Array)
-}
-
-/** Larger results do not fit into a message of 2 MiB. */
-const resultBytesMax = 2_000_000
-
-/** What a key in a result takes in addition to its name and value, at most. */
-const besideKeyAndValue = 50
-
-/** Returns about how many bytes a result takes, or somewhat more. */
-function sizeOf(result: StoreResult): number {
-  switch (result.kind) {
-    case 'range':
-      return sizeOfEntries(result.entries)
-    case 'put':
-      return result.previous === null ? 0 : sizeOfEntries([result.previous])
-    case 'delete':
-      return sizeOfEntries(result.previous)
-    case 'transaction':
-      return result.results.reduce((sum, one) => sum + sizeOf(one), 0)
-    default:
-      return 0
-  }
-}
-
-function sizeOfEntries(entries: readonly KeyValue[]): number {
-  return entries.reduce((sum, { key, value }) => {
-    return sum + key.length + value.length + besideKeyAndValue
-  }, 0)
-}
-
-/** Large results are kept for this number of ticks, which is about ten seconds. */
-const largeResultTicks = 40
-
-/** Size of all large results that are kept, unless it is only one. */
-const largeResultsBytesMax = 128 * 1024 * 1024
-
-/** The results that are too large for a message, by the indexes of their commands. */
-class LargeResults {
-  readonly #results = new Map<LogIndex, { result: StoreResult; tick: number; bytes: number }>()
-  #bytes = 0
-  #ticks = 0
-
-  add(index: LogIndex, result: StoreResult): void {
-    const bytes = sizeOf(result)
-    this.#results.set(index, { result, tick: this.#ticks, bytes })
-    this.#bytes += bytes
-    while (this.#bytes > largeResultsBytesMax && this.#results.size > 1) this.#removeFirst()
-  }
-
-  at(index: LogIndex): StoreResult | null {
-    return this.#results.get(index)?.result ?? null
-  }
-
-  tick(): void {
-    this.#ticks += 1
-    for (const { tick } of this.#results.values()) {
-      if (this.#ticks - tick <= largeResultTicks) return
-      this.#removeFirst()
-    }
-  }
-
-  #removeFirst(): void {
-    const [first] = this.#results
-    if (first === undefined) return
-    const [index, { bytes }] = first
-    this.#results.delete(index)
-    this.#bytes -= bytes
-  }
+  return { take, close: () => steps.return(noBytes) }
 }
 
 function refusal(code: StoreErrorCode): StoreResult {
   return { kind: 'error', code }
-}
-
-function pageOf(leaseIds: bigint[], from: bigint | undefined): bigint[] {
-  if (from === undefined) return leaseIds
-  const sorted = new BigInt64Array(leaseIds.filter((id) => id >= from)).sort()
-  return [...sorted.subarray(0, leasePageMax)]
-}
-
-function attachedKeys({ keys }: Lease): Uint8Array[] {
-  return [...keys].sort().map(latin1Encode)
-}
-
-/** Stands for a key that does not exist, in conditions. */
-const missingKey: KeyValue = {
-  key: noBytes,
-  value: noBytes,
-  createRevision: 0,
-  modRevision: 0,
-  version: 0,
-  leaseId: 0n,
-}
-
-function isTrue(condition: Condition, entry: KeyValue): boolean {
-  switch (condition.target) {
-    case 'value':
-      return isSatisfied(condition.comparison, compareBytes(entry.value, condition.operand))
-    case 'leaseId':
-      return isSatisfied(condition.comparison, compare(entry.leaseId, condition.operand))
-    default:
-      return isSatisfied(condition.comparison, compare(entry[condition.target], condition.operand))
-  }
-}
-
-/** `order` is below 0 if the key's field is less than the operand. */
-function isSatisfied(comparison: Comparison, order: number): boolean {
-  switch (comparison) {
-    case 'equal':
-      return order === 0
-    case 'notEqual':
-      return order !== 0
-    case 'less':
-      return order < 0
-    default:
-      return order > 0
-  }
-}
-
-function compare<T extends number | bigint>(a: T, b: T): number {
-  return a < b ? -1 : a > b ? 1 : 0
-}
-
-/** Whether a range returns its first keys in their order, without filters. */
-export function isPlainRange(request: RangeRequest): boolean {
-  return !isSorted(request) && !isBounded(request) && !request.countOnly
-}
-
-/** Returns how many keys of a range must be read at most. */
-function keysWantedBy(request: RangeRequest): number {
-  if (request.countOnly) return 0
-  return isPlainRange(request) && request.limit > 0 ? request.limit : Infinity
-}
-
-function isSorted({ sortBy, descending }: RangeRequest): boolean {
-  return sortBy !== 'key' || descending
-}
-
-/** Returns a sort function. Entries that are equal in it remain in the order of their keys. */
-function orderOf({ sortBy, descending }: RangeRequest): (a: KeyValue, b: KeyValue) => number {
-  const sign = descending ? -1 : 1
-  if (sortBy === 'key' || sortBy === 'value') {
-    return (a, b) => sign * compareBytes(a[sortBy], b[sortBy])
-  }
-  return (a, b) => sign * compare(a[sortBy], b[sortBy])
-}
-
-function isBounded(request: RangeRequest): boolean {
-  const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request
-  return minModRevision + maxModRevision + minCreateRevision + maxCreateRevision > 0
-}
-
-function isWithinBounds(request: RangeRequest, entry: KeyValue): boolean {
-  return (
-    entry.modRevision >= request.minModRevision &&
-    entry.modRevision <= (request.maxModRevision || Infinity) &&
-    entry.createRevision >= request.minCreateRevision &&
-    entry.createRevision <= (request.maxCreateRevision || Infinity)
-  )
 }

@@ -13,13 +13,17 @@ const steps = 10
 /** How often a server looks for leases and history whose time is over. */
 const tickMs: Milliseconds = 250
 
+/** So many commands that end leases wait for the log at a time. Those of clients fit between. */
+const endingMax = 512
+
 /** What the upkeep needs from the process of its server. */
 interface UpkeepHost {
   now(): Milliseconds
   /** Starts a timer, and returns the function that cancels it. */
   after(ms: Milliseconds, action: () => void): () => void
   isLeader(): boolean
-  propose(command: StoreCommand): void
+  /** Calls `done` when the command is applied or has failed. */
+  propose(command: StoreCommand, done: () => void): void
 }
 
 /** The commands that the leader proposes without a request. */
@@ -41,11 +45,21 @@ export class StoreUpkeep {
 
   /** Proposes commands from now on. Call it on every server. Returns the function that ends it. */
   start(host: UpkeepHost, everyMs: Milliseconds = tickMs): () => void {
-    const next = (): void => {
-      for (const command of this.tick(host.now(), host.isLeader())) host.propose(command)
-      cancel = host.after(everyMs, next)
+    let waiting = 0
+    let tickedAt = host.now()
+    const next = (isExtra: boolean = false): void => {
+      const [now, wanted] = [host.now(), endingMax - waiting]
+      const isTick = !isExtra || now >= tickedAt + everyMs
+      if (isTick) tickedAt = now
+      const commands = isTick
+        ? this.tick(now, host.isLeader(), wanted)
+        : this.#machine.tick(now, wanted)
+      waiting += commands.length
+      for (const command of commands) host.propose(command, () => waiting--)
+      const isBehind = this.#machine.hasLeasesDue
+      cancel = host.after(isBehind ? 1 : everyMs, () => next(isBehind))
     }
-    let cancel = host.after(everyMs, next)
+    let cancel = host.after(everyMs, () => next())
     return () => cancel()
   }
 
@@ -53,8 +67,8 @@ export class StoreUpkeep {
    * Returns the commands to propose now. If a command fails, it is returned again later, or another
    * one has the same effect.
    */
-  tick(nowMs: Milliseconds, isLeader: boolean): StoreCommand[] {
-    const commands = this.#machine.tick(nowMs)
+  tick(nowMs: Milliseconds, isLeader: boolean, endingsWanted?: number): StoreCommand[] {
+    const commands = this.#machine.tick(nowMs, endingsWanted)
     const stats = this.#machine.describe()
     const revision = this.#compaction.tick(nowMs, stats)
     if (!isLeader) return commands

@@ -8,20 +8,18 @@
  * compaction deletes changes that a watch has not reported yet, the watch ends.
  */
 import { latin1Decode } from '../base/bytes.ts'
+import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import { type Address, type Records, sizeOfChange } from './records.ts'
 import {
-  type ChangesRequest,
-  type ChangesResult,
   contains,
   everyKey,
   firstRevision,
-  type HistoryPosition,
   type KeyRange,
   type KeyValue,
   keysWithPrefix,
   type List,
-  type StoreResult,
 } from './requests.ts'
+import { Selection } from './selection.ts'
 
 export interface WatchRequest {
   readonly keys: KeyRange
@@ -67,16 +65,55 @@ export type WatchMessage<Changes = readonly Change[]> =
    * from the revision after that.
    */
   | { readonly kind: 'compacted'; readonly compactRevision: number }
-  /** Many changes were examined, and none was to be reported. Call `take` again in a later turn. */
+  /** Many changes were examined, and no message is complete. Call `take` again in a later turn. */
   | { readonly kind: 'searching' }
 
-const searching: WatchMessage = { kind: 'searching' }
+const searching = { kind: 'searching' } as const
 
 /** How many changes one call of `take` examines: about a millisecond. */
-const examinedMax = 10_000
+export const examinedMax = 10_000
 
 /** Stands for the next revision to report if there is none yet. */
 const upToDate = Infinity
+
+/** The changes of a message, as references to their records. */
+class ChangeList implements List<Change> {
+  readonly #entries = new Selection()
+  readonly #previous = new Selection()
+  /** Of each change: the position of its previous record; -1 if there is none. */
+  readonly #previousAt: number[] = []
+  /** The revision of the last change. */
+  revision = 0
+
+  get length(): number {
+    return this.#entries.length
+  }
+
+  /** The sum of {@link bytesOfChange}. */
+  get bytes(): number {
+    const count = this.length + this.#previous.length
+    return this.#entries.bytes + this.#previous.bytes + count * sizeOfChange(0, 0)
+  }
+
+  add(records: Records, address: Address, previous: Address): void {
+    this.revision = records.modRevision(address)
+    this.#entries.add(records, address)
+    this.#previousAt.push(previous === 0 ? -1 : this.#previous.length)
+    if (previous !== 0) this.#previous.add(records, previous)
+  }
+
+  at(index: number): Change | undefined {
+    const entry = this.#entries.at(index)
+    if (entry === undefined) return undefined
+    const at = this.#previousAt.at(index) as number
+    const previous = at < 0 ? null : (this.#previous.at(at) as KeyValue)
+    return { kind: entry.createRevision === 0 ? 'delete' : 'put', entry, previous }
+  }
+
+  *[Symbol.iterator](): Generator<Change> {
+    for (let at = 0; at < this.length; at++) yield this.at(at) as Change
+  }
+}
 
 export class Watch {
   readonly request: WatchRequest
@@ -88,6 +125,8 @@ export class Watch {
   #nextRevision: number
   /** The next change to examine. Only valid if its revision is not before the last compaction. */
   #next: Address = 0
+  /** The changes before `#next` that wait for the rest of their revision. */
+  #begun: ChangeList | null = null
 
   /** Use {@link Watches.open}. */
   constructor(watches: Watches, request: WatchRequest, ready: () => void) {
@@ -112,47 +151,64 @@ export class Watch {
     return this.#nextRevision
   }
 
+  /** Like `takeListed`, with the changes in an array. */
+  take(bytesWanted: number = 0): WatchMessage | null {
+    const message = this.takeListed(bytesWanted)
+    return message?.kind === 'changes' ? { ...message, changes: [...message.changes] } : message
+  }
+
   /**
    * Returns the next message. Null if there is none until `ready` is called. Further revisions join
    * the message until it has more than `bytesWanted`.
    */
-  take(bytesWanted: number = 0): WatchMessage | null {
+  takeListed(bytesWanted: number = 0): WatchMessage<List<Change>> | null {
     if (this.isUpToDate) return null
     const { records, compactRevision } = this.#watches
     if (this.#nextRevision < compactRevision) {
       this.close()
       return { kind: 'compacted', compactRevision }
     }
-    const changes: Change[] = []
-    let revision = 0
-    let examined = 0
-    let bytes = 0
-    while (this.#next !== 0) {
+    const changes = this.#begun ?? new ChangeList()
+    let revision = this.#begun === null ? 0 : records.modRevision(this.#next)
+    this.#begun = null
+    for (let examined = 0; this.#next !== 0; examined++) {
       const itsRevision = records.modRevision(this.#next)
-      if (itsRevision !== revision && (bytes > bytesWanted || examined >= examinedMax)) break
+      const isEnough = changes.bytes > bytesWanted || examined >= examinedMax
+      if (itsRevision !== revision && isEnough) break
+      if (examined >= examinedMax) {
+        if (changes.length === 0) this.#nextRevision = revision
+        this.#begun = changes
+        return searching
+      }
       revision = itsRevision
-      examined += 1
-      const change = this.#changeAt(this.#next)
-      this.#next = records.after(this.#next)
-      if (change === null) continue
-      changes.push(change)
-      bytes += bytesOfChange(change)
+      if (this.#isWanted(this.#next)) changes.add(records, this.#next, this.#previous(this.#next))
+      this.#next = records.published(records.after(this.#next))
     }
     this.#nextRevision = this.#next === 0 ? upToDate : records.modRevision(this.#next)
-    const last = changes.at(-1)
-    if (last !== undefined) return { kind: 'changes', revision: last.entry.modRevision, changes }
+    if (changes.length > 0) return { kind: 'changes', revision: changes.revision, changes }
     return this.isUpToDate ? null : searching
   }
 
-  /** Like `take`, but the changes need not be in an array. */
-  takeListed(bytesWanted: number = 0): WatchMessage<List<Change>> | null {
-    return this.take(bytesWanted)
+  /**
+   * Passes some changes that are not to be reported. Returns false if there is no message until
+   * `ready` is called.
+   */
+  seek(): boolean {
+    const { records, compactRevision } = this.#watches
+    if (this.#nextRevision < compactRevision) return true
+    for (let examined = 0; examined < examinedMax && !this.isUpToDate; examined++) {
+      if (this.#isWanted(this.#next)) break
+      this.#next = records.published(records.after(this.#next))
+      this.#nextRevision = this.#next === 0 ? upToDate : records.modRevision(this.#next)
+    }
+    return !this.isUpToDate
   }
 
   /** Ends the watch. `ready` is not called any more. */
   close(): void {
     this.#firstRevision = Infinity
     this.#nextRevision = upToDate
+    this.#begun = null
     this.#watches.remove(this)
   }
 
@@ -166,6 +222,7 @@ export class Watch {
 
   /** Called when a snapshot has replaced the store, which was at `revision` before. */
   restored(revision: number): void {
+    this.#begun = null
     if (this.isUpToDate) this.#nextRevision = Math.max(revision + 1, this.#firstRevision)
     this.#locate()
     if (!this.isUpToDate) this.#ready()
@@ -174,22 +231,25 @@ export class Watch {
   #locate(): void {
     const { records, revision, compactRevision } = this.#watches
     if (this.#nextRevision < compactRevision) return
-    this.#next = this.#nextRevision > revision ? 0 : records.locate(this.#nextRevision)
+    this.#next =
+      this.#nextRevision > revision ? 0 : records.published(records.locate(this.#nextRevision))
     if (this.#next === 0) this.#nextRevision = upToDate
   }
 
-  /** Returns a change if it is to be reported. */
-  #changeAt(address: Address): Change | null {
-    const { keys, withPrevious, withoutPuts, withoutDeletions } = this.request
+  /** Whether a change is to be reported. */
+  #isWanted(address: Address): boolean {
+    const { keys, withoutPuts, withoutDeletions } = this.request
+    const { records } = this.#watches
+    if (records.createRevision(address) === 0 ? withoutDeletions : withoutPuts) return false
+    return contains(keys, records.key(address))
+  }
+
+  /** Returns the key before a change, if that is to be reported; otherwise 0. */
+  #previous(address: Address): Address {
     const { records, compactRevision } = this.#watches
-    const kind = records.createRevision(address) === 0 ? 'delete' : 'put'
-    if (kind === 'put' ? withoutPuts : withoutDeletions) return null
-    if (!contains(keys, records.key(address))) return null
-    const entry = records.entry(address)
-    const hasPrevious = withPrevious && entry.modRevision > compactRevision
-    const before = hasPrevious ? records.previous(address) : 0
-    const existed = before !== 0 && records.createRevision(before) !== 0
-    return { kind, entry, previous: existed ? records.entry(before) : null }
+    if (!this.request.withPrevious || records.modRevision(address) <= compactRevision) return 0
+    const before = records.previous(address)
+    return before !== 0 && records.createRevision(before) !== 0 ? before : 0
   }
 }
 
@@ -206,6 +266,10 @@ export class Watches {
   readonly #ofKeys = new WatchTable()
   readonly #ofPrefixes = new WatchTable()
   readonly #others = new Set<Watch>()
+  /** While the watches of a revision are searched: each group with its first change. */
+  #affected: Map<Set<Watch> | Watch, Address> | null = null
+  /** The watches that were opened during that search. */
+  readonly #latecomers = new Set<Watch>()
   /** Called after each compaction. */
   readonly onCompaction: Set<() => void> = new Set()
 
@@ -242,6 +306,8 @@ export class Watches {
     if (keys.kind === 'key') this.#ofKeys.add(keys.key, watch)
     else if (prefix !== null) this.#ofPrefixes.add(prefix, watch)
     else this.#others.add(watch)
+    // The search may have passed its keys already.
+    if (this.#affected !== null) this.#latecomers.add(watch)
     return watch
   }
 
@@ -255,22 +321,46 @@ export class Watches {
     if (isRemoved) this.#size -= 1
   }
 
-  /** Called after a command with the first of its changes. */
-  changed(first: Address, revision: number): void {
-    this.#revision = revision
-    if (this.#size === 0) return
-    for (let address = first; address !== 0; address = this.#records.after(address)) {
-      const key = this.#records.key(address)
-      const text = latin1Decode(key)
-      this.#ofKeys.changed(text, address, revision)
-      for (const length of this.#ofPrefixes.lengths.keys()) {
-        if (length > text.length) continue
-        this.#ofPrefixes.changed(text.slice(0, length), address, revision)
-      }
-      for (const watch of this.#others) {
-        if (contains(watch.request.keys, key)) watch.changed(address, revision)
-      }
+  /** Searches the watches of many pending changes in steps, so that `changed` need not do it. */
+  *prepare(pace: Pace): Steps<void> {
+    const records = this.#records
+    const affected = new Map<Set<Watch> | Watch, Address>()
+    this.#affected = affected
+    let address = records.firstPending
+    const note = (watches: Set<Watch> | Watch): void => {
+      if (!affected.has(watches)) affected.set(watches, address)
     }
+    for (; address !== 0 && this.#size > 0; address = records.after(address)) {
+      const key = records.key(address)
+      this.#find(key, note)
+      const lookups = 4 + this.#ofPrefixes.lengths.size + this.#others.size
+      if (pace.spend(lookups * (1 + workOfBytes(key.length)))) yield
+    }
+  }
+
+  /** Called when a revision is published, with its first change. Several need `prepare`. */
+  changed(first: Address, revision: number): void {
+    const affected = this.#affected
+    this.#revision = revision
+    this.#affected = null
+    if (affected === null) {
+      if (this.#size === 0) return
+      this.#find(this.#records.key(first), (watches) => notify(watches, first, revision))
+      return
+    }
+    notify(this.#latecomers, first, revision)
+    this.#latecomers.clear()
+    for (const [watches, address] of affected) notify(watches, address, revision)
+  }
+
+  /** Passes on the watches of a key. */
+  #find(key: Uint8Array, found: (watches: Set<Watch> | Watch) => void): void {
+    const text = latin1Decode(key)
+    this.#ofKeys.find(text, found)
+    for (const length of this.#ofPrefixes.lengths.keys()) {
+      if (length <= text.length) this.#ofPrefixes.find(text.slice(0, length), found)
+    }
+    for (const watch of this.#others) if (contains(watch.request.keys, key)) found(watch)
   }
 
   /** Called after a compaction. */
@@ -282,6 +372,8 @@ export class Watches {
   /** Called when a snapshot has replaced the store. */
   restored(records: Records, revision: number, compactRevision: number): void {
     const before = this.#revision
+    this.#affected = null
+    this.#latecomers.clear()
     const isCompacted = compactRevision > this.#compactRevision
     this.#records = records
     this.#revision = revision
@@ -326,11 +418,15 @@ class WatchTable {
     return true
   }
 
-  changed(text: string, address: Address, revision: number): void {
+  find(text: string, found: (watches: Set<Watch>) => void): void {
     const watches = this.#watches.get(text)
-    if (watches === undefined) return
-    for (const watch of watches) watch.changed(address, revision)
+    if (watches !== undefined) found(watches)
   }
+}
+
+function notify(watches: Set<Watch> | Watch, address: Address, revision: number): void {
+  if (watches instanceof Watch) watches.changed(address, revision)
+  else for (const watch of watches) watch.changed(address, revision)
 }
 
 /** Returns the prefix if a range has exactly the keys that begin with it; otherwise null. */
@@ -340,92 +436,4 @@ function prefixOf(keys: KeyRange): Uint8Array | null {
   const end = whole.kind === 'range' ? whole.end : null
   if (end === null || keys.end === null) return end === keys.end ? keys.first : null
   return latin1Decode(end) === latin1Decode(keys.end) ? keys.first : null
-}
-
-/** A result has at most so many bytes, or only one change. So it fits into a message. */
-const changesBytesMax = 256 * 1024
-
-/** The size of a change, in addition to its key and its value. */
-const changeBytes = 32
-
-/**
- * A client's request for changes, which waits until there are some. The server remembers nothing
- * afterwards: the result contains where the next request continues, and any server can answer it.
- */
-export class ChangesQuery {
-  readonly #watches: Watches
-  readonly #from: HistoryPosition
-  readonly #ready: () => void
-  readonly #watch: Watch
-  readonly #compactRevision: number
-  readonly #bytesMax: number
-
-  constructor(
-    watches: Watches,
-    { keys, from }: ChangesRequest,
-    ready: () => void,
-    bytesMax: number = changesBytesMax,
-  ) {
-    this.#bytesMax = bytesMax
-    this.#watches = watches
-    this.#from = from
-    this.#ready = ready
-    this.#watch = watches.open({ ...wholeWatch, keys, fromRevision: from.revision }, ready)
-    this.#compactRevision = watches.compactRevision
-    watches.onCompaction.add(ready)
-  }
-
-  /**
-   * Returns the changes, which ends the query. Null if there are none until `ready` is called.
-   * After a compaction the result can be empty. Then the client continues from a later revision,
-   * and a lost connection does not leave it behind the history.
-   */
-  take(): StoreResult | null {
-    const message = this.#watch.take()
-    const isOutdated = this.#watches.compactRevision !== this.#compactRevision
-    return message === null && !isOutdated ? null : this.#end(message)
-  }
-
-  /** Returns the changes until now, even if there are none, and ends the query. */
-  takeAll(): StoreResult {
-    return this.#end(this.#watch.take())
-  }
-
-  close(): void {
-    this.#watch.close()
-    this.#watches.onCompaction.delete(this.#ready)
-  }
-
-  #end(first: WatchMessage | null): StoreResult {
-    const result = this.#resultFrom(first)
-    this.close()
-    return result
-  }
-
-  #resultFrom(first: WatchMessage | null): StoreResult {
-    const changes: KeyValue[] = []
-    let bytes = 0
-    let message = first
-    for (; message?.kind === 'changes'; message = this.#watch.take()) {
-      const { revision } = message
-      const reported = revision === this.#from.revision ? this.#from.skip : 0
-      for (const [at, { entry }] of message.changes.entries()) {
-        if (at < reported) continue
-        bytes += entry.key.length + entry.value.length + changeBytes
-        if (bytes > this.#bytesMax && changes.length > 0) {
-          return this.#result(changes, { revision, skip: at })
-        }
-        changes.push(entry)
-      }
-    }
-    if (message?.kind === 'compacted') return { kind: 'error', code: 'compacted' }
-    const next = Math.min(this.#watch.nextRevision, this.#watches.revision + 1)
-    // A server that is behind must not forget which changes of a revision the client has.
-    if (next <= this.#from.revision) return this.#result(changes, this.#from)
-    return this.#result(changes, { revision: next, skip: 0 })
-  }
-
-  #result(changes: readonly KeyValue[], next: HistoryPosition): ChangesResult {
-    return { kind: 'changes', revision: this.#watches.revision, changes, next }
-  }
 }

@@ -23,6 +23,7 @@ import {
   type StoreQuery,
   type StoreResult,
   type TransactionRequest,
+  wholeRange,
 } from 'kontiki/internal/store'
 import type { RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
@@ -231,6 +232,11 @@ class Draft {
         if (from.revision < this.#before.compactRevision) throw new Refusal('compacted')
         const next = from.revision > revision ? from : { revision: revision + 1, skip: 0 }
         return { kind: 'changes', revision, changes: changesSince(this.#before, request), next }
+      }
+      case 'page': {
+        // The values of the model are so small that only the limit ends a page.
+        const result = this.#operate({ ...wholeRange, ...request, kind: 'range' })
+        return result.kind === 'range' ? { ...result, count: result.entries.length } : result
       }
       case 'access':
         // The model is a store that has not activated users and roles.
@@ -614,6 +620,7 @@ export function requestText(input: StoreInput): string {
         `${bytesText(input.key)}${input.leaseId ? ` with lease ${input.leaseId}` : ''}`
       )
     case 'range':
+    case 'page':
       return `get ${keysText(input.keys)}${input.revision > 0 ? ` at ${input.revision}` : ''}`
     case 'delete':
       return `delete ${keysText(input.keys)}`

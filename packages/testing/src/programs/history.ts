@@ -3,6 +3,7 @@
  * applied it. The checkers compare with it what programs see.
  */
 
+import type { Steps } from 'kontiki/internal/base/steps.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { ApplyContext } from 'kontiki/internal/state-machine'
 import { everyKey, type KeyValue, StoreMachine, wholeWatch } from 'kontiki/internal/store'
@@ -119,13 +120,22 @@ export class RecordedStore extends StoreMachine {
   readonly #history: History
 
   constructor(history: History) {
-    super({ blockUnits: 1024, leafKeys: 8, changesBytes: 64 })
+    super({ blockUnits: 1024, leafKeys: 8, changesBytes: 64, stepWork: 8 })
     this.#history = history
   }
 
-  override apply(bytes: Uint8Array, context: Pick<ApplyContext, 'term' | 'index'>): Uint8Array {
-    const result = super.apply(bytes, context)
-    this.#history.record(this)
-    return result
+  override *applyInSteps(bytes: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
+    const steps = super.applyInSteps(bytes, context)
+    try {
+      for (;;) {
+        const step = steps.next()
+        // A revision can be visible before the last step.
+        this.#history.record(this)
+        if (step.done === true) return step.value
+        yield
+      }
+    } finally {
+      steps.return(bytes)
+    }
   }
 }

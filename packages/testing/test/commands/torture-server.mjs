@@ -30,11 +30,11 @@ switch (process.env.DEFECT) {
     data = { storage: 'memory' }
     break
   case 'drops': // Answers some changes without executing them.
-    changeSomeUpdates((machine, command, term) => {
+    changeSomeUpdates((machine, command, term, by) => {
       const success = command.success.map((one) =>
         one === command.success[0] ? keeping(one) : one,
       )
-      return machine.execute({ ...command, success }, term)
+      return machine.executeInSteps({ ...command, success }, term, by)
     })
     break
   case 'repeats': // Forgets its answers, so that repeated requests are executed again.
@@ -52,14 +52,14 @@ switch (process.env.DEFECT) {
   }
   case 'parts': // One server differs from the others.
     if (id !== 'b') break
-    changeSomeUpdates((_, command, term) => new StoreMachine().execute(command, term))
+    changeSomeUpdates((_, ...given) => new StoreMachine().executeInSteps(...given))
     break
   case 'swaps': {
     // The puts of a batch receive each other's revisions.
-    const { execute } = StoreMachine.prototype
-    StoreMachine.prototype.execute = function (command, term) {
+    const { executeInSteps: execute } = StoreMachine.prototype
+    StoreMachine.prototype.executeInSteps = function (command, term, by) {
       const swapped = command.kind === 'batch' ? { puts: command.puts.toReversed() } : {}
-      return execute.call(this, { ...command, ...swapped }, term)
+      return execute.call(this, { ...command, ...swapped }, term, by)
     }
     break
   }
@@ -91,15 +91,15 @@ function keeping(put) {
  * has not changed.
  */
 function changeSomeUpdates(replacement) {
-  const { execute } = StoreMachine.prototype
+  const { executeInSteps: execute } = StoreMachine.prototype
   let count = 0
-  StoreMachine.prototype.execute = function (command, term) {
+  StoreMachine.prototype.executeInSteps = function (command, term, by) {
     const [condition] = command.conditions ?? []
     const isUpdate = condition?.target === 'modRevision' && condition.comparison === 'equal'
     if (isUpdate) count += 1
-    if (!isUpdate || count % 10 !== 0) return execute.call(this, command, term)
+    if (!isUpdate || count % 10 !== 0) return execute.call(this, command, term, by)
     count += 1
-    return replacement(this, command, term)
+    return replacement(this, command, term, by)
   }
 }
 

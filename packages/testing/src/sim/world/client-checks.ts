@@ -2,7 +2,9 @@
  * Checks the results of clients: every command happens exactly once, answers are correct, and
  * leases last for their time. Also here: the outcomes of entries, and the state machine in use.
  */
+
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
+import type { Steps } from 'kontiki/internal/base/steps.js'
 import type { Entry, LogIndex, Milliseconds, Term } from 'kontiki/internal/raft'
 import type { ApplyContext, Outcome } from 'kontiki/internal/state-machine'
 import {
@@ -345,8 +347,8 @@ export class NumberedMachine extends StoreMachine {
     this.#witness = witness
   }
 
-  override apply(command: Uint8Array, context: ApplyContext): Uint8Array {
-    const response = super.apply(command.subarray(serialBytes), context)
+  override *applyInSteps(command: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
+    const response = yield* super.applyInSteps(command.subarray(serialBytes), context)
     const number = serialOf(command)
     const serial = number % throwsBit
     this.#witness(serial, context, response)

@@ -98,11 +98,12 @@ export class ServiceObserver {
   #query(serving: Serving, request: RequestOf<'query'>, reply: Reply): Reply {
     const { role, commitIndex } = serving.state
     const askedAt = this.#world.now
+    const { answeredTo } = serving
     const isEarly = role.kind === 'leader' && commitIndex < role.firstIndexOfTerm
     return (response) => {
       if (response.kind === 'clientQueryResponse') {
         if (response.status === 'ok') {
-          this.#answered(serving, request, response, askedAt)
+          this.#answered(serving, request, response, askedAt, answeredTo)
           if (isEarly && request.consistency !== 'stale') {
             this.#marks.hit('read waited for the no-op')
           }
@@ -119,15 +120,17 @@ export class ServiceObserver {
     { consistency }: RequestOf<'query'>,
     { index }: ResponseOf<'query'>,
     askedAt: Milliseconds,
+    answeredTo: LogIndex,
   ): void {
     const { role, options, configuration } = serving.state
-    if (index < serving.answeredTo) {
+    // A short query can overtake a long one, so only the answers before the request count.
+    if (index < answeredTo) {
       this.#world.fail(
         'exactly once',
-        `${serving.owner.id} reads at ${index}, but has already read at ${serving.answeredTo}`,
+        `${serving.owner.id} reads at ${index}, but has already read at ${answeredTo}`,
       )
     }
-    serving.answeredTo = index
+    serving.answeredTo = Math.max(serving.answeredTo, index)
     if (consistency === 'stale') {
       this.#marks.hit(index < this.#appliedTo ? 'stale read was stale' : 'stale read was fresh')
     } else if (role.kind !== 'leader') {

@@ -88,9 +88,13 @@ export class Clients {
 
   /** Creates the state machine of a server that starts. */
   machine({ id }: SimServer): NumberedMachine {
-    return new NumberedMachine((serial, context, response) => {
-      this.oracle.execute(id, serial, context, response)
-    }, this.#options.sizes)
+    const { sizes } = this.#options
+    // Most requests take several steps, and the servers divide them differently.
+    const stepWork = this.#random.pick([1, 8, 40])
+    return new NumberedMachine(
+      (serial, context, response) => this.oracle.execute(id, serial, context, response),
+      { ...sizes, stepWork },
+    )
   }
 
   /** Accepts client connections for a server in this process. */
@@ -259,7 +263,10 @@ export class Clients {
       },
       // Later, compactions would look like progress.
       isLeader: () => life.state.role.kind === 'leader' && world.now < world.options.safetyMs,
-      propose: (request) => this.#propose(host, request),
+      propose: (request, done) => {
+        this.#propose(host, request)
+        done()
+      },
     }
     upkeep.start(timers, tickMs)
   }

@@ -1,0 +1,162 @@
+/**
+ * A client's request for changes, which waits until there are some. The result contains where the
+ * next request continues, and any server can answer that.
+ */
+import { latin1Decode } from '../base/bytes.ts'
+import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
+import type { Address } from './records.ts'
+import {
+  type ChangesRequest,
+  contains,
+  type HistoryPosition,
+  type KeyRange,
+  type KeyValue,
+  type StoreResult,
+} from './requests.ts'
+import { examinedMax, type Watch, type Watches, wholeWatch } from './watch.ts'
+
+/** A result has at most so many bytes, or only one change. So it fits into a message. */
+const changesBytesMax = 256 * 1024
+
+/** The size of a change, in addition to its key and its value. */
+const changeBytes = 32
+
+/** The total length of the names of the bookmarks. Some ten thousand of them fit. */
+const bookmarksLengthMax = 1024 * 1024
+
+/**
+ * Where recent results have ended within a revision. Without a bookmark, the next request has to
+ * read that revision from its start.
+ */
+export class Bookmarks {
+  readonly #addresses = new Map<string, Address>()
+  #length = 0
+
+  get(keys: KeyRange, position: HistoryPosition): Address | undefined {
+    return this.#addresses.get(nameOf(keys, position))
+  }
+
+  set(keys: KeyRange, position: HistoryPosition, address: Address): void {
+    const name = nameOf(keys, position)
+    if (this.#addresses.has(name)) return
+    this.#length += name.length
+    for (const oldest of this.#addresses.keys()) {
+      if (this.#length <= bookmarksLengthMax) break
+      this.#addresses.delete(oldest)
+      this.#length -= oldest.length
+    }
+    this.#addresses.set(name, address)
+  }
+}
+
+function nameOf(keys: KeyRange, { revision, skip }: HistoryPosition): string {
+  const ends = keys.kind === 'key' ? [keys.key] : [keys.first, keys.end]
+  return JSON.stringify([revision, skip, ...ends.map((end) => end && latin1Decode(end))])
+}
+
+/** What a query needs from its store. */
+export interface ChangesParts {
+  readonly watches: Watches
+  /** Returns the bookmarks for the present records of `watches`. */
+  readonly bookmarks: () => Bookmarks
+  readonly pace: Pace
+  readonly bytesMax: number | undefined
+}
+
+export class ChangesQuery {
+  readonly #parts: ChangesParts
+  readonly #keys: KeyRange
+  readonly #from: HistoryPosition
+  readonly #ready: () => void
+  readonly #watch: Watch
+  readonly #compactRevision: number
+  #reading: Steps<StoreResult> | null = null
+
+  constructor(parts: ChangesParts, { keys, from }: ChangesRequest, ready: () => void) {
+    const { watches } = parts
+    this.#parts = parts
+    this.#keys = keys
+    this.#from = from
+    this.#ready = ready
+    this.#watch = watches.open({ ...wholeWatch, keys, fromRevision: from.revision }, ready)
+    this.#compactRevision = watches.compactRevision
+    watches.onCompaction.add(ready)
+  }
+
+  /**
+   * Returns the changes, which ends the query. Null if there are none until `ready` is called,
+   * which can be during this call. After a compaction the result can be empty. Then the client
+   * continues from a later revision, and a lost connection does not leave it behind the history.
+   */
+  take(): StoreResult | null {
+    const isOutdated = this.#parts.watches.compactRevision !== this.#compactRevision
+    if (this.#reading === null && !isOutdated && !this.#watch.seek()) return null
+    this.#reading ??= this.takeAll()
+    const step = this.#reading.next()
+    if (step.done === true) return step.value
+    this.#ready()
+    return null
+  }
+
+  /** Returns the changes until now, even if there are none, and ends the query. */
+  *takeAll(): Steps<StoreResult> {
+    const { watches } = this.#parts
+    const first = this.#watch.nextRevision
+    this.close()
+    if (first < watches.compactRevision) return compacted
+    return first === Infinity ? this.#resultUpTo([], watches.revision) : yield* this.#read(first)
+  }
+
+  close(): void {
+    this.#watch.close()
+    this.#parts.watches.onCompaction.delete(this.#ready)
+  }
+
+  *#read(first: number): Steps<StoreResult> {
+    const { watches, pace, bytesMax = changesBytesMax } = this.#parts
+    const [{ records }, bookmarks] = [watches, this.#parts.bookmarks()]
+    const [keys, from] = [this.#keys, this.#from]
+    const marked = first === from.revision && from.skip > 0 ? bookmarks.get(keys, from) : undefined
+    const changes: KeyValue[] = []
+    let [revision, skip] = [first, marked === undefined ? 0 : from.skip]
+    let [bytes, examined] = [0, 0]
+    let address = marked ?? records.locate(first)
+    for (; address !== 0; address = records.published(records.after(address)), examined++) {
+      if (records.modRevision(address) !== revision) {
+        revision = records.modRevision(address)
+        skip = 0
+        if (examined >= examinedMax) return this.#result(changes, { revision, skip })
+      }
+      const key = records.key(address)
+      if (contains(keys, key)) {
+        if (revision !== from.revision || skip >= from.skip) {
+          const entry = records.entry(address)
+          bytes += key.length + entry.value.length + changeBytes
+          if (bytes > bytesMax && changes.length > 0) {
+            if (skip > 0) bookmarks.set(keys, { revision, skip }, address)
+            return this.#result(changes, { revision, skip })
+          }
+          changes.push(entry)
+        }
+        skip += 1
+      }
+      if (!pace.spend(1 + workOfBytes(key.length))) continue
+      yield
+      if (revision < watches.compactRevision) return compacted
+    }
+    // A snapshot may have replaced the records meanwhile.
+    return this.#resultUpTo(changes, records === watches.records ? watches.revision : revision)
+  }
+
+  #resultUpTo(changes: readonly KeyValue[], revision: number): StoreResult {
+    // A server that is behind must not forget which changes of a revision the client has.
+    if (revision < this.#from.revision) return this.#result(changes, this.#from)
+    return this.#result(changes, { revision: revision + 1, skip: 0 })
+  }
+
+  #result(changes: readonly KeyValue[], next: HistoryPosition): StoreResult {
+    return { kind: 'changes', revision: this.#parts.watches.revision, changes, next }
+  }
+}
+
+const compacted: StoreResult = { kind: 'error', code: 'compacted' }

@@ -1,0 +1,181 @@
+/**
+ * The keys of the store at each revision: the records with their index. A range can be read in
+ * steps while commands are applied, because it is read as of a revision.
+ */
+import type { Pace, Steps } from '../base/steps.ts'
+import { KeyIndex } from './key-index.ts'
+import { type Address, Records } from './records.ts'
+import type { KeyRange, KeyValue } from './requests.ts'
+
+/**
+ * Receives the record of a key, and returns false if it needs no more. The address is valid only
+ * during the call. It may change that key, but no other.
+ */
+export type Visitor = (address: Address) => boolean
+
+/** A walk through a range. */
+interface Scan {
+  readonly revision: number
+  readonly countsAll: boolean
+  readonly pace: Pace
+  /** Null if no more keys are needed. */
+  visit: Visitor | null
+  count: number
+  /** Where the history of the first key is followed further; 0 for its latest record. */
+  resumed: Address
+}
+
+export class KeySpace {
+  readonly records: Records
+  readonly #index: KeyIndex
+  #count = 0
+  /** The numbers of readers, by the last compaction at their start. The lowest is first. */
+  readonly #readers = new Map<number, number>()
+
+  constructor(blockUnits: number, leafKeys: number) {
+    this.records = new Records(blockUnits)
+    this.#index = new KeyIndex(this.records, leafKeys)
+  }
+
+  /** The number of existing keys, after the pending changes. */
+  get count(): number {
+    return this.#count
+  }
+
+  /** Returns a key's latest record, which can be a deletion or pending; 0 if there is none. */
+  latest(key: Uint8Array): Address {
+    return this.#index.find(key)
+  }
+
+  /** Returns the record, or 0 if it is a deletion or there is none. */
+  existing(address: Address): Address {
+    return address === 0 || this.records.createRevision(address) === 0 ? 0 : address
+  }
+
+  /** Returns a key's record before the pending changes; 0 if it does not exist. */
+  published(key: Uint8Array, revision: number): Address {
+    const latest = this.latest(key)
+    // A revision changes a key only once.
+    return this.existing(this.#isLater(latest, revision) ? this.records.previous(latest) : latest)
+  }
+
+  /** Records a change. `latest` is the key's latest record; 0 if there is none. */
+  append(entry: KeyValue, latest: Address): void {
+    if (entry.createRevision !== 0) this.#count += 1
+    if (this.existing(latest) !== 0) this.#count -= 1
+    this.#index.set(entry.key, this.records.append(entry, latest))
+  }
+
+  /** Runs a reader. Until it ends, later compactions do not free the history. */
+  *keeping<Result>(compactRevision: number, reader: Steps<Result>): Steps<Result> {
+    const readers = this.#readers
+    readers.set(compactRevision, (readers.get(compactRevision) ?? 0) + 1)
+    try {
+      return yield* reader
+    } finally {
+      const others = (readers.get(compactRevision) as number) - 1
+      if (others > 0) readers.set(compactRevision, others)
+      else readers.delete(compactRevision)
+    }
+  }
+
+  /** See {@link Records.reclaim}. */
+  reclaim(compactRevision: number): void {
+    if (this.records.hasGrown) this.records.reclaim(this.#unread(compactRevision), this.#index)
+  }
+
+  /** Frees the memory of all sparsely used blocks. */
+  *reclaimAll(compactRevision: () => number): Steps<void> {
+    // The first round can begin in the middle.
+    for (let rounds = 0; rounds < 2; yield) {
+      if (this.records.reclaim(this.#unread(compactRevision()), this.#index)) rounds += 1
+    }
+  }
+
+  /**
+   * Visits the keys of a range in their order, as of a revision whose history is kept. Returns the
+   * number of visited keys or, with `countsAll`, of all of them.
+   */
+  *scan(
+    keys: KeyRange,
+    revision: number,
+    visit: Visitor | null,
+    countsAll: boolean,
+    pace: Pace,
+  ): Steps<number> {
+    if (keys.kind === 'key') {
+      if (pace.spend(4)) yield
+      let address = this.#back(this.latest(keys.key), revision, pace)
+      while (this.#isLater(address, revision)) {
+        yield
+        address = this.#back(address, revision, pace)
+      }
+      if (this.existing(address) === 0) return 0
+      visit?.(address)
+      return 1
+    }
+    const scan: Scan = { revision, countsAll, pace, visit, count: 0, resumed: 0 }
+    // The index can change between two steps, so each one searches for its first key.
+    let rest = this.#scanFrom(keys.first, keys.end, scan)
+    while (rest !== null) {
+      yield
+      rest = this.#scanFrom(rest, keys.end, scan)
+    }
+    if (pace.spend(8)) yield
+    return scan.count
+  }
+
+  /** Does one step of a scan. Returns the first key of the next step; null at the end. */
+  #scanFrom(first: Uint8Array, last: Uint8Array | null, scan: Scan): Uint8Array | null {
+    const { records } = this
+    const { revision, pace } = scan
+    let isOver = false
+    for (const { leaf, start, end } of this.#index.slices(first, last)) {
+      const isCounted = leaf.existing === 0 || (scan.visit === null && end - start === leaf.count)
+      if (!isOver && isCounted && leaf.newestRevision <= revision) {
+        scan.count += leaf.existing
+        isOver = pace.spend(1)
+        continue
+      }
+      for (let at = start; at < end; at++) {
+        const latest = leaf.addresses[at] as Address
+        if (isOver) return records.key(latest)
+        const address = this.#back(scan.resumed || latest, revision, pace)
+        if (this.#isLater(address, revision)) {
+          scan.resumed = address
+          return records.key(latest)
+        }
+        scan.resumed = 0
+        if (this.existing(address) !== 0) {
+          scan.count += 1
+          if (scan.visit?.(address) === false) scan.visit = null
+          if (scan.visit === null && !scan.countsAll) return null
+        }
+        isOver = pace.spend(1)
+      }
+    }
+    return null
+  }
+
+  /**
+   * Follows the history of a key back to a revision. If the step is over first, it returns a later
+   * record. That is newer than the compaction, so its address remains valid.
+   */
+  #back(from: Address, revision: number, pace: Pace): Address {
+    let address = from
+    while (this.#isLater(address, revision)) {
+      address = this.records.previous(address)
+      if (this.#isLater(address, revision) && pace.spend(1)) break
+    }
+    return address
+  }
+
+  #isLater(address: Address, revision: number): boolean {
+    return address !== 0 && this.records.modRevision(address) > revision
+  }
+
+  /** Returns the last compaction whose deleted history no reader needs. */
+  #unread(compactRevision: number): number {
+    return this.#readers.keys().next().value ?? compactRevision
+  }
+}

@@ -1,0 +1,102 @@
+/** The leases of the store, and the keys that are attached to them. */
+import { latin1Decode, latin1Encode } from '../base/bytes.ts'
+import { type Pace, type Steps, sorted, workOfBytes } from '../base/steps.ts'
+import { Timer } from './lease-clock.ts'
+import { compare } from './ranges.ts'
+import type { Records } from './records.ts'
+import { leasePageMax } from './requests.ts'
+
+export class Lease extends Timer {
+  /** The attached keys, as texts with one character for each byte. Null before the first. */
+  keys: Set<string> | null = null
+}
+
+export class Leases {
+  /** In the order in which they were granted. */
+  readonly #leases = new Map<bigint, Lease>()
+
+  get size(): number {
+    return this.#leases.size
+  }
+
+  get(leaseId: bigint): Lease | undefined {
+    return this.#leases.get(leaseId)
+  }
+
+  /** Returns the leases in the order in which they were granted. They can change meanwhile. */
+  values(): IterableIterator<Lease> {
+    return this.#leases.values()
+  }
+
+  add(leaseId: bigint, ttlSeconds: number): Lease {
+    const lease = new Lease(leaseId, ttlSeconds)
+    this.#leases.set(leaseId, lease)
+    return lease
+  }
+
+  delete({ leaseId }: Lease): void {
+    this.#leases.delete(leaseId)
+  }
+
+  /** Attaches a key to another lease. 0n is none. */
+  move(key: Uint8Array, from: bigint, to: bigint): void {
+    const text = latin1Decode(key)
+    // While a snapshot is restored, its history can contain leases that have ended.
+    this.get(from)?.keys?.delete(text)
+    const lease = this.get(to)
+    if (lease === undefined) return
+    lease.keys ??= new Set()
+    lease.keys.add(text)
+  }
+
+  /**
+   * Iterates over the keys of a lease, or those of all leases for null. It also yields a null for
+   * each lease, so that a reader can count its work.
+   */
+  *keysOf(leaseId: bigint | null): Generator<Uint8Array | null> {
+    for (const lease of leaseId === null ? this.values() : [this.get(leaseId)]) {
+      for (const key of lease?.keys ?? []) yield latin1Encode(key)
+      yield null
+    }
+  }
+
+  /** Returns the ids of all leases, or the lowest {@link leasePageMax} from one on. */
+  *ids(from: bigint | undefined, pace: Pace): Steps<bigint[]> {
+    const ids: bigint[] = []
+    for (const { leaseId } of [...this.values()]) {
+      if (from === undefined || leaseId >= from) ids.push(leaseId)
+      if (pace.spend(1)) yield
+    }
+    return from === undefined ? ids : (yield* sorted(ids, compare, pace)).slice(0, leasePageMax)
+  }
+}
+
+/**
+ * Returns the keys of a lease in their order, as they are before the pending changes. The history
+ * of the present revision must be kept meanwhile.
+ */
+export function* attachedKeys(lease: Lease, records: Records, pace: Pace): Steps<Uint8Array[]> {
+  const { leaseId } = lease
+  const texts = [...(lease.keys ?? [])]
+  const added = new Set<string>()
+  let address = records.firstPending
+  for (let left = records.pendingCount; left > 0; left--) {
+    const previous = records.previous(address)
+    const was = previous !== 0 && records.leaseId(previous) === leaseId
+    const is = records.leaseId(address) === leaseId
+    if (was && !is) texts.push(latin1Decode(records.key(address)))
+    if (is && !was) added.add(latin1Decode(records.key(address)))
+    address = records.after(address)
+    if (pace.spend(4)) yield
+  }
+  const inOrder = (a: string, b: string): number => {
+    pace.add(1 + workOfBytes(a.length))
+    return a < b ? -1 : 1
+  }
+  const keys: Uint8Array[] = []
+  for (const text of yield* sorted(texts, inOrder, pace)) {
+    if (!added.has(text)) keys.push(latin1Encode(text))
+    if (pace.spend(4 + workOfBytes(text.length))) yield
+  }
+  return keys
+}

@@ -1,0 +1,156 @@
+/** Reads ranges of keys, with their limits, bounds and orders, and compares them for conditions. */
+import { compareBytes, noBytes } from '../base/bytes.ts'
+import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
+import type { KeySpace } from './key-space.ts'
+import type { Address, Records } from './records.ts'
+import type {
+  Comparison,
+  Condition,
+  KeyValue,
+  PageRequest,
+  RangeRequest,
+  RangeResult,
+} from './requests.ts'
+import { Selection } from './selection.ts'
+
+/** The store as it was when a request began. */
+export interface View {
+  readonly space: KeySpace
+  readonly revision: number
+  readonly compactRevision: number
+  /** The number of keys. */
+  readonly keys: number
+  readonly pace: Pace
+}
+
+/** A page has at most so many bytes of keys and values, or only one key. */
+const pageBytesMax = 1024 * 1024
+
+/** A page has at most so many keys. So it fits into a message, and is decoded quickly. */
+const pageKeysMax = 10_000
+
+/** Reads a range. `revision` is that of the store, with the earlier changes of the request. */
+export function* readRange(
+  { space, pace }: View,
+  request: RangeRequest,
+  revision: number,
+): Steps<RangeResult<Selection>> {
+  const { records } = space
+  const wanted = request.limit || Infinity
+  const asOf = request.revision === 0 ? revision : request.revision
+  const [needsAll, hasBounds] = [isSorted(request), isBounded(request)]
+  let entries = new Selection(request.keysOnly)
+  let more = false
+  const visit = (address: Address): boolean => {
+    if (hasBounds && !isWithinBounds(request, records, address)) return true
+    more = entries.length >= wanted
+    if (more && !needsAll) return false
+    entries.add(records, address)
+    return true
+  }
+  const count = yield* space.scan(request.keys, asOf, request.countOnly ? null : visit, true, pace)
+  if (needsAll) entries = yield* entries.sortedBy(request.sortBy, request.descending, wanted, pace)
+  return { kind: 'range', revision, entries, count, more }
+}
+
+/** Reads the first keys of a range. Its time does not depend on the keys after them. */
+export function* readPage(
+  { space, revision, pace }: View,
+  request: PageRequest,
+): Steps<RangeResult<Selection>> {
+  const wanted = Math.min(request.limit || Infinity, pageKeysMax)
+  const entries = new Selection(request.keysOnly)
+  let more = false
+  const visit = (address: Address): boolean => {
+    entries.add(space.records, address)
+    more = entries.length > wanted || (entries.length > 1 && entries.bytes > pageBytesMax)
+    if (more) entries.removeLast()
+    return !more
+  }
+  yield* space.scan(request.keys, request.revision || revision, visit, false, pace)
+  return { kind: 'range', revision, entries, count: entries.length, more }
+}
+
+/** Whether a condition is true for all its keys. */
+export function* holds({ space, revision, pace }: View, condition: Condition): Steps<boolean> {
+  const work = 2 + (condition.target === 'value' ? workOfBytes(condition.operand.length) : 0)
+  let isTrueSoFar = true
+  const visit = (address: Address): boolean => {
+    pace.add(work)
+    isTrueSoFar = isTrue(condition, space.records.entry(address))
+    return isTrueSoFar
+  }
+  const count = yield* space.scan(condition.keys, revision, visit, false, pace)
+  if (count === 0) return condition.target !== 'value' && isTrue(condition, missingKey)
+  return isTrueSoFar
+}
+
+/** Stands for a key that does not exist, in conditions. */
+const missingKey: KeyValue = {
+  key: noBytes,
+  value: noBytes,
+  createRevision: 0,
+  modRevision: 0,
+  version: 0,
+  leaseId: 0n,
+}
+
+function isTrue(condition: Condition, entry: KeyValue): boolean {
+  switch (condition.target) {
+    case 'value':
+      return isSatisfied(condition.comparison, compareBytes(entry.value, condition.operand))
+    case 'leaseId':
+      return isSatisfied(condition.comparison, compare(entry.leaseId, condition.operand))
+    default:
+      return isSatisfied(condition.comparison, compare(entry[condition.target], condition.operand))
+  }
+}
+
+/** `order` is below 0 if the key's field is less than the operand. */
+function isSatisfied(comparison: Comparison, order: number): boolean {
+  switch (comparison) {
+    case 'equal':
+      return order === 0
+    case 'notEqual':
+      return order !== 0
+    case 'less':
+      return order < 0
+    default:
+      return order > 0
+  }
+}
+
+export function compare<T extends number | bigint>(a: T, b: T): number {
+  return a < b ? -1 : a > b ? 1 : 0
+}
+
+/** Whether a range returns its first keys in their order, without filters. */
+export function isPlainRange(request: RangeRequest): boolean {
+  return !isSorted(request) && !isBounded(request) && !request.countOnly
+}
+
+/** Returns how many keys of a range must be read at most. */
+export function keysWantedBy(request: RangeRequest): number {
+  if (request.countOnly) return 0
+  return isPlainRange(request) && request.limit > 0 ? request.limit : Infinity
+}
+
+function isSorted({ sortBy, descending }: RangeRequest): boolean {
+  return sortBy !== 'key' || descending
+}
+
+function isBounded(request: RangeRequest): boolean {
+  const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request
+  return minModRevision + maxModRevision + minCreateRevision + maxCreateRevision > 0
+}
+
+function isWithinBounds(request: RangeRequest, records: Records, address: Address): boolean {
+  const modRevision = records.modRevision(address)
+  const createRevision = records.createRevision(address)
+  return (
+    modRevision >= request.minModRevision &&
+    modRevision <= (request.maxModRevision || Infinity) &&
+    createRevision >= request.minCreateRevision &&
+    createRevision <= (request.maxCreateRevision || Infinity)
+  )
+}

@@ -1,0 +1,119 @@
+/** Checks the limits of a transaction and decides its conditions, before anything is changed. */
+import { compareBytes } from '../base/bytes.ts'
+import { type Pace, type Steps, sorted } from '../base/steps.ts'
+import { holds, keysWantedBy, type View } from './ranges.ts'
+import {
+  contains,
+  type DeleteRequest,
+  hasTooManyParts,
+  type KeyRange,
+  type Operation,
+  type PutRequest,
+  type RangeRequest,
+  type StoreErrorCode,
+  type TransactionRequest,
+} from './requests.ts'
+
+/** An operation that is no transaction. */
+export type Action = RangeRequest | PutRequest | DeleteRequest
+
+/** A transaction whose conditions are decided. */
+export interface Branch {
+  readonly kind: 'branch'
+  readonly succeeded: boolean
+  readonly parts: readonly (Action | Branch)[]
+}
+
+/** A transaction can read or delete each key of the store twice, and so many keys in addition. */
+const repeatedKeysMax = 100_000
+
+/** Maximum number of ranges in a transaction and its nested ones. Single keys do not count. */
+const rangesMax = 1024
+
+/** Returns what a transaction does, or why it is refused. `actions` receives all its actions. */
+export function* decided(
+  view: View,
+  transaction: TransactionRequest,
+  actions: Action[],
+): Steps<Branch | StoreErrorCode> {
+  if (hasTooManyParts(transaction)) return 'tooManyOperations'
+  if (hasRanges(transaction) && (yield* readsTooMuch(view, transaction))) return 'tooManyKeys'
+  const branch = yield* branchOf(view, transaction, actions)
+  return actions.length > 1 && (yield* repeatsKey(actions, view.pace)) ? 'duplicateKey' : branch
+}
+
+function hasRanges(operation: Operation): boolean {
+  if (operation.kind === 'put') return false
+  if (operation.kind !== 'transaction') return operation.keys.kind === 'range'
+  const { conditions, success, failure } = operation
+  if (conditions.some(({ keys }) => keys.kind === 'range')) return true
+  return success.some(hasRanges) || failure.some(hasRanges)
+}
+
+/**
+ * Whether the ranges of a transaction contain many more keys than the store. Otherwise a short
+ * command could exhaust the memory of all servers, and again after each restart.
+ */
+function* readsTooMuch(view: View, transaction: TransactionRequest): Steps<boolean> {
+  let ranges = 0
+  let puts = 0
+  function* countOf(keys: KeyRange, revision = 0): Steps<number> {
+    if (keys.kind === 'key') return 0
+    if (++ranges > rangesMax) return Infinity
+    const isKept = revision !== 0 && revision >= view.compactRevision
+    const asOf = isKept ? Math.min(revision, view.revision) : view.revision
+    // Any earlier put of the transaction may be in the range.
+    return (yield* view.space.scan(keys, asOf, null, true, view.pace)) + puts
+  }
+  function* keysOf(operations: readonly Operation[]): Steps<number> {
+    let sum = 0
+    for (const one of operations) {
+      if (one.kind === 'put') puts += 1
+      else if (one.kind === 'delete') sum += yield* countOf(one.keys)
+      else if (one.kind === 'range') {
+        sum += Math.min(yield* countOf(one.keys, one.revision), keysWantedBy(one))
+      } else {
+        for (const { keys } of one.conditions) sum += yield* countOf(keys)
+        sum += Math.max(yield* keysOf(one.success), yield* keysOf(one.failure))
+      }
+    }
+    return sum
+  }
+  return (yield* keysOf([transaction])) > 2 * view.keys + repeatedKeysMax || ranges > rangesMax
+}
+
+function* branchOf(view: View, transaction: TransactionRequest, actions: Action[]): Steps<Branch> {
+  let succeeded = true
+  for (const condition of transaction.conditions) succeeded &&= yield* holds(view, condition)
+  const parts: (Action | Branch)[] = []
+  for (const one of succeeded ? transaction.success : transaction.failure) {
+    if (one.kind !== 'transaction') actions.push(one)
+    parts.push(one.kind === 'transaction' ? yield* branchOf(view, one, actions) : one)
+  }
+  return { kind: 'branch', succeeded, parts }
+}
+
+/**
+ * Whether a key is put, and also put again or deleted. The checks before the first change, such as
+ * that of the quota, would be wrong for it. Unlike `problemOf`, this ignores the branches that are
+ * not carried out, and so it needs only the time to sort the keys.
+ */
+function* repeatsKey(actions: readonly Action[], pace: Pace): Steps<boolean> {
+  const keys = actions.filter((one) => one.kind === 'put').map(({ key }) => key)
+  const puts = yield* sorted(keys, compareBytes, pace)
+  return (
+    puts.some((key, at) => at > 0 && compareBytes(key, puts[at - 1] as Uint8Array) === 0) ||
+    actions.some((one) => one.kind === 'delete' && containsAny(one.keys, puts))
+  )
+}
+
+function containsAny(keys: KeyRange, ascending: readonly Uint8Array[]): boolean {
+  const first = keys.kind === 'key' ? keys.key : keys.first
+  let [low, high] = [0, ascending.length]
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if (compareBytes(ascending[middle] as Uint8Array, first) < 0) low = middle + 1
+    else high = middle
+  }
+  return low < ascending.length && contains(keys, ascending[low] as Uint8Array)
+}
