@@ -108,7 +108,10 @@ export class PeriodicCompaction {
     const old = this.#marks.findIndex(({ timeMs }) => nowMs - timeMs < this.#keptMs)
     const olderHalf = isShort ? Math.ceil(this.#marks.length / 2) : 0
     const aged = this.#marks.splice(0, Math.max(old, olderHalf)).at(-1)?.revision ?? -1
-    const due = isShort ? aged : Math.min(aged, stats.revision - this.#keptRevisions)
+    // A very long time has no marks that could divide the history.
+    const isUnmarked = this.#keptMs >= Number.MAX_SAFE_INTEGER && !stats.isFull
+    const middle = isUnmarked ? Math.ceil((stats.compactRevision + stats.revision) / 2) : Infinity
+    const due = Math.min(aged, isShort ? middle : stats.revision - this.#keptRevisions)
     // An idle store must not fill the log with compactions.
     return due > stats.compactRevision ? due : null
   }

@@ -49,3 +49,11 @@ test('does not compact again if nothing has changed', () => {
   }
   expect(compacted).toEqual([7])
 })
+
+test('a history without a time limit loses only its older half at the quota', () => {
+  const compaction = new PeriodicCompaction(Number.MAX_SAFE_INTEGER)
+  const stats = { ...empty, revision: 1000, compactRevision: 0, quotaBytes: 1000 }
+  expect([0, 250].map((ms) => compaction.tick(ms, stats))).toEqual([null, null])
+  const short = { ...stats, bytes: 900, historyBytes: 800 }
+  expect(compaction.tick(500, short)).toBe(500)
+})
