@@ -7,6 +7,7 @@ import { openAdmin, StoreError } from 'kontiki'
 import { decode, encode, type Message } from '../protocol/messages.ts'
 import { alarmsOf, handleAlarm, kindOf } from './alarms.ts'
 import type { EtcdBackend, Methods } from './backend.ts'
+import { votersOf } from './cluster.ts'
 import { etcdError } from './errors.ts'
 import { idOf } from './ids.ts'
 import { keyValueOf } from './key-values.ts'
@@ -108,7 +109,7 @@ async function sendBackup(
 ): Promise<void> {
   await requireNewestData(member)
   by.require('root')
-  await sendSnapshot(member.machine, member.server.status().lastApplied, call)
+  await sendSnapshot(member.machine, member.server.status().lastApplied, call, votersOf(member))
 }
 
 const notLoaded =
