@@ -1,9 +1,9 @@
 /** The state of the cluster: etcd's service `Maintenance`, and that of gRPC. */
 import { once } from 'node:events'
-import { setImmediate as nextTurn } from 'node:timers/promises'
 import { crc32 } from 'node:zlib'
 import { type Call, GrpcError, type ServerStreamingCall, Status } from '@kontiki/grpc'
 import { openAdmin, StoreError } from 'kontiki'
+import { Pace, type Steps, workOfBytes } from 'kontiki/internal/base/steps.js'
 import { decode, encode, type Message } from '../protocol/messages.ts'
 import { alarmsOf, handleAlarm, kindOf } from './alarms.ts'
 import type { EtcdBackend, Methods } from './backend.ts'
@@ -71,19 +71,19 @@ export function statusMethods(member: EtcdBackend): Methods {
     '/etcdserverpb.Maintenance/Defragment': member.unary('DefragmentRequest', async () => {
       return encode('DefragmentResponse', {})
     }),
-    '/etcdserverpb.Maintenance/Hash': member.unary('HashRequest', async () => {
+    '/etcdserverpb.Maintenance/Hash': member.unary('HashRequest', async (_, call) => {
       await member.replayed()
       const { revision } = member.machine.watches
-      const hash = await hashOf(member, revision)
+      const hash = await member.inTurns(call, hashOf(member, revision))
       return encode('HashResponse', { header: member.header(revision), hash })
     }),
-    '/etcdserverpb.Maintenance/HashKV': member.unary('HashKVRequest', async (request) => {
+    '/etcdserverpb.Maintenance/HashKV': member.unary('HashKVRequest', async (request, call) => {
       await member.replayed()
       const { revision: current, compactRevision } = member.machine.watches
       const revision = request.revision > 0 ? request.revision : current
       return encode('HashKVResponse', {
         header: member.header(current),
-        hash: await hashOf(member, revision),
+        hash: await member.inTurns(call, hashOf(member, revision)),
         compact_revision: compactRevision,
         hash_revision: revision,
       })
@@ -167,25 +167,21 @@ async function refuseDowngrade(request: Message<'DowngradeRequest'>): Promise<ne
   throw etcdError(Status.INVALID_ARGUMENT, problem)
 }
 
-/** How many changes are hashed in one turn of the event loop. */
-const hashedMax = 1000
-
 /**
  * Returns a checksum of the history up to a revision. It is equal on all members that have the same
  * last compaction, but it is not that of etcd.
  */
-async function hashOf({ machine }: EtcdBackend, revision: number): Promise<number> {
+function* hashOf({ machine }: EtcdBackend, revision: number): Steps<number> {
   const { records, revision: current, compactRevision } = machine.watches
   if (revision > current) throw new StoreError('futureRevision')
   if (revision < compactRevision) throw new StoreError('compacted')
   // Clients take 0 for a missing checksum.
   let hash = 1
-  let hashed = 0
+  const pace = new Pace()
   for (const change of records.capture(compactRevision)) {
     if (change.modRevision > revision) break
     hash = crc32(encode('KeyValue', keyValueOf(change)), hash)
-    hashed += 1
-    if (hashed % hashedMax === 0) await nextTurn()
+    if (pace.spend(4 + workOfBytes(change.key.length + change.value.length))) yield
   }
   return hash
 }
