@@ -1,10 +1,16 @@
 /** No operation of a store leaves memory behind, also not in a signal that outlives it. */
 import { getEventListeners } from 'node:events'
+import { createRequire } from 'node:module'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { connectStore, openStore, type Store } from '../../src/index.ts'
+import type { Store } from '../../src/index.ts'
+
+// The compiled code is much faster than the sources in the test runner.
+const { connectStore, openStore }: typeof import('../../src/index.ts') = createRequire(
+  import.meta.url,
+)('../../dist/index.js')
 
 type Operation = (store: Store, name: string, signal: AbortSignal) => Promise<unknown>
 
@@ -83,15 +89,18 @@ describe.each([
     const store = kind === 'openStore' ? member : connectStore({ servers, timeoutMs: Infinity })
     onTestFinished(() => store.close().then(() => member.close()))
     const { signal } = new AbortController()
-    const repeat = async (times: number): Promise<number> => {
+    const repeat = async (times: number): Promise<void> => {
       const lane = async (_: unknown, at: number): Promise<void> => {
         for (let done = 0; done < times; done += lanes) await operation(store, `k${at}`, signal)
       }
       await Promise.all(Array.from({ length: lanes }, lane))
-      return await heapBytes()
     }
-    const before = await repeat(count / 20)
-    expect((await repeat(count)) - before).toBeLessThan(growthBytesMax)
+    await repeat(count / 20)
+    const before = await heapBytes()
+    await repeat(count)
+    // Recent history and unacknowledged responses go away after a while. A leak stays.
+    const growth = async () => (await heapBytes()) - before
+    await expect.poll(growth, { interval: 500, timeout: 30_000 }).toBeLessThan(growthBytesMax)
     expect(getEventListeners(signal, 'abort')).toEqual([])
   })
 })
