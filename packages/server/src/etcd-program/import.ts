@@ -106,11 +106,15 @@ async function takePart(
   settings: ImportSettings,
   log: ServerLog,
 ): Promise<void> {
-  const { id: name, dataDir, isForced } = settings
+  const { id: name, dataDir, isForced, tls } = settings
   const listed = etcd.members.find(({ id }) => id === etcd.memberId)
   if (listed === undefined && !isForced) {
     throw new Error(`the member in ${dataDir} was removed; add it again, with an empty --data-dir`)
   }
+  await refuseBesideEtcd(
+    etcd.members.filter((one) => one === listed || !isForced),
+    tls,
+  )
   const [advertised] = readServers(settings.servers).filter(({ id }) => id === name)
   const address = listed?.address ?? advertised?.address ?? ''
   const isLearner = listed?.isLearner === true && !isForced
@@ -149,7 +153,6 @@ async function waitForOthers(
   log: ServerLog,
 ): Promise<Candidate[] | null> {
   const others = etcd.members.filter(({ id }) => id !== own.id)
-  await refuseBesideEtcd(others, tls)
   const { server, machine } = await openStoreMember({
     id: own.serverId,
     servers: `${own.serverId}=${own.address}`,
@@ -158,10 +161,10 @@ async function waitForOthers(
     tls,
     ...(listen !== undefined && { listen }),
   })
-  server.on(
-    'warning',
-    ({ code, text }) => code === 'WAITING' || log.write('warn', 'warning', text, { code }),
-  )
+  server.on('warning', ({ code, text }) => {
+    if (code !== 'WAITING') log.write('warn', 'warning', text, { code })
+  })
+  // The status of a server includes the numbers with which its machine describes itself.
   const etcdCluster = etcd.clusterId.toString(16)
   const describe = machine.describe.bind(machine)
   machine.describe = () => ({ ...describe(), ...own.progress, etcdCluster })
@@ -175,10 +178,8 @@ async function waitForOthers(
       const missing = others.filter((one) => !waiting.some(({ id }) => id === one.id))
       const [newest] = [own, ...waiting].sort(byProgress)
       if (missing.length === 0 && newest === own) return [own, ...waiting]
-      await refuseBesideEtcd(
-        others.filter((_, at) => !statuses[at]),
-        tls,
-      )
+      const silent = others.filter((_, at) => statuses[at] === null)
+      await refuseBesideEtcd(silent, tls)
       const line = waitingLine(missing, newest as Candidate)
       if (line !== shown) log.write('info', 'import', line)
       shown = line
@@ -216,7 +217,7 @@ function waitingLine(missing: readonly EtcdMember[], newest: Candidate): string 
   const names = missing.map(({ id, name, address }) => `${name || id.toString(16)} at ${address}`)
   return (
     `the import of etcd's data needs all members, and waits for ${names.join(', ')}; ` +
-    'if one is lost, start etcd again and remove it'
+    'the log of each shows whether it is importing, or why it has not started'
   )
 }
 
