@@ -77,6 +77,9 @@ export interface StoredMember {
 /** About so many bytes are encoded in one turn of the event loop, and sent in one message. */
 const turnBytes = 64 * 1024
 
+/** The storage version of the server, as in `Status`. The file has the layout of etcd 3.4. */
+const version = '3.6.0'
+
 /** Sends the store as it is now. It can change meanwhile, and is not copied. */
 export async function sendSnapshot(
   machine: StoreMachine,
@@ -101,11 +104,11 @@ export async function sendSnapshot(
     for (let at = 0; at < bytes.length; at += turnBytes) {
       const blob = bytes.subarray(at, at + turnBytes)
       remaining_bytes -= blob.length
-      call.write(encode('SnapshotResponse', { remaining_bytes, blob }))
+      call.write(encode('SnapshotResponse', { remaining_bytes, blob, version }))
     }
     await pause()
   }
-  call.write(encode('SnapshotResponse', { blob: hash.digest() }))
+  call.write(encode('SnapshotResponse', { blob: hash.digest(), version }))
 }
 
 async function rootOf(buckets: Buckets, pause: () => Promise<void>): Promise<BoltNode> {
