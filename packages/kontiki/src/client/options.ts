@@ -101,8 +101,12 @@ const counts: ReadonlySet<string> = new Set([
 
 /**
  * Returns the defaults, overridden by `given`. Throws an {@link OptionError} if a value is invalid.
+ * `payloadBytesMax` is what the client's connections can carry.
  */
-export function clientOptions(given: Partial<ClientOptions> = {}): ClientOptions {
+export function clientOptions(
+  given: Partial<ClientOptions> = {},
+  payloadBytesMax: number = clientPayloadBytesMax,
+): ClientOptions {
   checkNames('the client', given, Object.keys(defaultClientOptions))
   const options = { ...defaultClientOptions }
   for (const name of Object.keys(defaultClientOptions) as (keyof ClientOptions)[]) {
@@ -121,10 +125,10 @@ export function clientOptions(given: Partial<ClientOptions> = {}): ClientOptions
     const problem = `must be at most ${sequenceSpanLimit}; it is ${options.sequenceSpanMax}`
     throw new OptionError('sequenceSpanMax', problem)
   }
-  if (options.requestBytesMax > clientPayloadBytesMax) {
+  if (options.requestBytesMax > payloadBytesMax) {
     throw new OptionError(
       'requestBytesMax',
-      `must be at most ${clientPayloadBytesMax}, which is what a message holds; it is ` +
+      `must be at most ${payloadBytesMax}, which is what a message holds; it is ` +
         String(options.requestBytesMax),
     )
   }

@@ -44,6 +44,7 @@ import {
   type QuerySettings,
 } from './operations.ts'
 import {
+  forwardingLimits,
   type MachineServerSettings,
   makeRandom,
   type ServerPlan,
@@ -185,7 +186,11 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
   const plan = serverPlan(settings)
   settings.signal?.throwIfAborted()
   const place = await takePlace(plan, new MachineRecord(plan.machine, settings))
-  const listener = new TcpListener({ ...plan.connections, tls: plan.tls })
+  const listener = new TcpListener({
+    ...plan.connections,
+    clientLimits: forwardingLimits(plan),
+    tls: plan.tls,
+  })
   let server: TcpServer<Command, Query, Result, Answer> | null = null
   let data: Data | null = null
   try {
@@ -478,7 +483,7 @@ class TcpServer<Command, Query, Result, Answer>
     servers: ReadonlyMap<string, string>,
     guard?: ServerGuard,
   ): ClientCore {
-    const plain = channelsOver(new TcpDialer({ tls: plan.tls }))
+    const plain = channelsOver(new TcpDialer({ limits: forwardingLimits(plan), tls: plan.tls }))
     const proven = guard === undefined ? plain : withMemberProof(plain, guard.memberProof)
     const elsewhere = withinCluster(proven, this.member)
     return new ClientCore({

@@ -41,11 +41,13 @@ import {
 } from '../replica/index.ts'
 import { type ByteMachine, type StateMachine, withCodecs } from '../state-machine/index.ts'
 import {
+  type ConnectionLimits,
   Credentials,
   defaultTcpListenerOptions,
   TcpDialer,
   type TlsFiles,
 } from '../transport/index.ts'
+import { clientMessageBytesMax, clientPayloadBytesMax, forwardedBytesMax } from '../wire/index.ts'
 import type { Machine } from './define-machine.ts'
 import {
   type CodecsForBytes,
@@ -318,7 +320,10 @@ export function replicaOptions(
 
 /** Returns the options of a client that belongs to a server, which answers it at once. */
 export function ownClientOptions(given: Partial<ClientOptions> = {}): ClientOptions {
-  return clientOptions({ inFlightMax: windowMax, sequenceSpanMax: windowMax, ...given })
+  return clientOptions(
+    { inFlightMax: windowMax, sequenceSpanMax: windowMax, ...given },
+    forwardedBytesMax,
+  )
 }
 
 /**
@@ -375,6 +380,14 @@ export function channelsOf(tls?: TlsSetting, login?: LoginSetting): OpenChannel 
     throw new OptionError('login', 'must have the texts user and password')
   }
   return withPassword(open, { user: login.user, password: login.password })
+}
+
+/** Returns limits for connections of clients, over which servers pass their longest commands. */
+export function forwardingLimits({ client }: ServerPlan): Partial<ConnectionLimits> {
+  const moreBytes = client.requestBytesMax - clientPayloadBytesMax
+  if (moreBytes <= 0) return {}
+  const frameBytesMax = clientMessageBytesMax + moreBytes
+  return { frameBytesMax, sendBufferBytesMax: 4 * frameBytesMax }
 }
 
 /** Returns the default address to listen on. An empty host means all addresses of the machine. */

@@ -44,6 +44,12 @@ export const explanationLengthMax = 1024
  */
 export const clientPayloadBytesMax: number = clientMessageBytesMax - 4096
 
+/**
+ * The longest command that servers can be set to pass to their leader. It must fit into one message
+ * between servers. By default, connections and the log accept much less.
+ */
+export const forwardedBytesMax: number = 15 * 1024 * 1024
+
 /* The types of fields, and how the generated code represents their values. */
 
 /** The fields that every response has are described like those in the table. */

@@ -55,12 +55,12 @@ export function decodeEnvelope(
 
 /**
  * Decodes a client's request. Returns null if the bytes are none. The command is a view of the
- * bytes, so it has to be copied before it is kept.
+ * bytes, so it has to be copied before it is kept. The connection has limited their length.
  */
 export function decodeFromClient(bytes: Uint8Array): ClientRequestMessage | null {
   let message = decodeOrdinary(bytes, 'views')
   if (message === null) {
-    const decoded = decodeByFields(bytes, null, '')
+    const decoded = decodeByFields(bytes, null, '', Infinity)
     if (decoded.kind !== 'clientMessage') return null
     message = decoded.message
   }
@@ -81,13 +81,14 @@ export function decodeByFields(
   bytes: Uint8Array,
   from: ServerId | null,
   to: ServerId,
+  clientBytesMax: number = clientMessageBytesMax,
 ): DecodedEnvelope {
   const raft = readRaft(bytes)
   if (typeof raft === 'string') return { kind: 'invalid', reason: raft }
   const message = decodeClientMessage(raft)
   if (message === null) return decodeRaft(raft, from, to)
   if (typeof message === 'string') return { kind: 'invalid', reason: message }
-  return bytes.length > clientMessageBytesMax
+  return bytes.length > clientBytesMax
     ? { kind: 'invalid', reason: 'clientMessageTooLarge' }
     : { kind: 'clientMessage', message }
 }

@@ -17,6 +17,7 @@ export {
   clientPayloadBytesMax,
   encodeClientMessage,
   explanationLengthMax,
+  forwardedBytesMax,
   methodOf,
   requestOf,
   responseTo,

@@ -24,7 +24,7 @@ import {
 import { isEncrypted, isOff, isOn, listOf, tlsFrom, tlsWarnings } from './tls.ts'
 
 /** A larger request does not fit into a message between the servers. */
-const largestRequestBytes = 2_000_000
+const largestRequestBytes = 15 * 1024 * 1024
 
 /** The largest number of streams in HTTP/2, which is the default of etcd. */
 const noStreamsMax = 2 ** 32 - 1
