@@ -1,0 +1,64 @@
+/** Benchmark of `thread: true`: how a program that blocks affects the other two of its cluster. */
+import { fileURLToPath } from 'node:url'
+import { Group } from '../load/group.mjs'
+import type { Puts } from './busy-server.ts'
+
+const program = fileURLToPath(new URL('./busy-server.js', import.meta.url))
+
+/** The program blocks for this time, after a pause of a quarter of it. */
+const blockMs = 2000
+
+export const about = 'puts of two programs, while that of the leader blocks for 2 s at a time'
+
+interface Row {
+  readonly what: string
+  readonly unit: string
+  readonly value: number
+  readonly p50Ms?: number
+  readonly p99Ms?: number
+  readonly p999Ms?: number
+  readonly failed?: number
+}
+
+export async function run({ measureMs }: { readonly measureMs: number }): Promise<Row[]> {
+  const durationMs = Math.max(measureMs, 3 * blockMs)
+  return [...(await measure(true, durationMs)), ...(await measure(false, durationMs))]
+}
+
+async function measure(thread: boolean, durationMs: number): Promise<Row[]> {
+  const group = await Group.start(program, { thread })
+  const all = [0, 1, 2]
+  try {
+    await Promise.all(all.map((one) => group.ask(one, 'put', { durationMs: 2000 })))
+    const leads = await Promise.all(all.map((one) => group.ask<boolean>(one, 'leads')))
+    const busy = Math.max(0, leads.indexOf(true))
+    const putting = async (what: string): Promise<Row> => {
+      const others = all.filter((one) => one !== busy)
+      const puts = others.map((one) => group.ask<Puts>(one, 'put', { durationMs }))
+      return rowOf(`thread: ${thread}, ${what}`, await Promise.all(puts))
+    }
+    const quiet = await putting('no program blocks')
+    const [disturbed] = await Promise.all([
+      putting('one program blocks'),
+      group.ask(busy, 'block', { durationMs, blockMs }),
+    ])
+    const value = disturbed.value / quiet.value
+    return [quiet, disturbed, { what: `thread: ${thread}, ratio of the two`, unit: 'times', value }]
+  } finally {
+    await group.stop()
+  }
+}
+
+function rowOf(what: string, puts: readonly Puts[]): Row {
+  const times = puts.flatMap(({ latenciesMs }) => latenciesMs).sort((a, b) => a - b)
+  const at = (share: number): number => times[Math.floor(share * times.length)] ?? Number.NaN
+  return {
+    what,
+    unit: 'mean ms',
+    value: times.reduce((sum, time) => sum + time, 0) / times.length,
+    p50Ms: at(0.5),
+    p99Ms: at(0.99),
+    p999Ms: at(0.999),
+    failed: puts.reduce((sum, { failed }) => sum + failed, 0),
+  }
+}
