@@ -4,13 +4,14 @@
  * copies no value, and takes about 16 bytes for each key.
  */
 import { noBytes } from '../base/bytes.ts'
+import { LongArray } from '../base/long-array.ts'
 import { type Pace, type Steps, sorted } from '../base/steps.ts'
 import { type Address, type Block, placeOf, type Records } from './records.ts'
 import type { KeyValue, List, SortTarget } from './requests.ts'
 
 export class Selection implements List<KeyValue> {
-  readonly #blocks: Block[] = []
-  readonly #places: number[] = []
+  readonly #blocks = new LongArray<Block>()
+  readonly #places = new LongArray<number>()
   readonly #keysOnly: boolean
   #bytes = 0
 
@@ -32,12 +33,14 @@ export class Selection implements List<KeyValue> {
   }
 
   removeLast(): void {
-    this.#bytes -= this.#bytesAt(this.#blocks.pop() as Block, this.#places.pop() as number)
+    this.#bytes -= this.#bytesAt(this.#blocks.pop(), this.#places.pop())
   }
 
   at(index: number): KeyValue | undefined {
-    const entry = this.#blocks.at(index)?.entryAt(this.#places.at(index) as number)
-    return this.#keysOnly && entry !== undefined ? { ...entry, value: noBytes } : entry
+    const at = index < 0 ? index + this.length : index
+    if (at < 0 || at >= this.length) return undefined
+    const entry = this.#blocks.get(at).entryAt(this.#places.get(at))
+    return this.#keysOnly ? { ...entry, value: noBytes } : entry
   }
 
   *[Symbol.iterator](): Generator<KeyValue> {
@@ -55,14 +58,14 @@ export class Selection implements List<KeyValue> {
     for (let at = 0; at < this.length; at++) {
       order.push(target === 'key' && descending ? this.length - 1 - at : at)
       if (target !== 'key' && target !== 'value') {
-        numbers[at] = (blocks[at] as Block).numberAt(places[at] as number, target)
+        numbers[at] = blocks.get(at).numberAt(places.get(at), target)
       }
       if (pace.spend(1)) yield
     }
     const byNumber = (a: number, b: number) => (numbers[a] as number) - (numbers[b] as number)
     const byValue = (a: number, b: number): number => {
-      const [one, other] = [blocks[a] as Block, blocks[b] as Block]
-      return one.compareValue(places[a] as number, other, places[b] as number, pace)
+      const [one, other] = [blocks.get(a), blocks.get(b)]
+      return one.compareValue(places.get(a), other, places.get(b), pace)
     }
     const compare = target === 'value' ? byValue : byNumber
     if (target !== 'key') {
@@ -71,7 +74,7 @@ export class Selection implements List<KeyValue> {
     const first = new Selection(this.#keysOnly)
     for (let rank = 0; rank < Math.min(order.length, wanted); rank++) {
       const at = order[rank] as number
-      first.#add(blocks[at] as Block, places[at] as number)
+      first.#add(blocks.get(at), places.get(at))
       if (pace.spend(1)) yield
     }
     return first

@@ -8,6 +8,7 @@
  * compaction deletes changes that a watch has not reported yet, the watch ends.
  */
 import { latin1Decode } from '../base/bytes.ts'
+import { LongArray } from '../base/long-array.ts'
 import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import { type Address, type Records, sizeOfChange } from './records.ts'
 import {
@@ -81,7 +82,7 @@ class ChangeList implements List<Change> {
   readonly #entries = new Selection()
   readonly #previous = new Selection()
   /** Of each change: the position of its previous record; -1 if there is none. */
-  readonly #previousAt: number[] = []
+  readonly #previousAt = new LongArray<number>()
   /** The revision of the last change. */
   revision = 0
 
@@ -105,7 +106,7 @@ class ChangeList implements List<Change> {
   at(index: number): Change | undefined {
     const entry = this.#entries.at(index)
     if (entry === undefined) return undefined
-    const at = this.#previousAt.at(index) as number
+    const at = this.#previousAt.get(index < 0 ? index + this.length : index)
     const previous = at < 0 ? null : (this.#previous.at(at) as KeyValue)
     return { kind: entry.createRevision === 0 ? 'delete' : 'put', entry, previous }
   }
