@@ -29,6 +29,7 @@ const benchmarks = {
   store: './store.mjs',
   size: './size.mjs',
   stalls: './dist/index.js',
+  thread: './dist/busy-program.js',
   wire: './wire.mjs',
   grpc: './grpc.mjs',
   failover: './failover.mjs',
