@@ -60,9 +60,13 @@ export function* sorted<Item>(
     for (let start = 0; start < length; start += 2 * width) {
       const middle = Math.min(start + width, length)
       const end = Math.min(middle + width, length)
+      // Keys often arrive in their order.
+      const isInOrder =
+        middle === end || compare(from[middle - 1] as Item, from[middle] as Item) <= 0
       for (let at = start, left = start, right = middle; at < end; at++) {
         const isLeft =
-          right === end || (left < middle && compare(from[left] as Item, from[right] as Item) <= 0)
+          right === end ||
+          (left < middle && (isInOrder || compare(from[left] as Item, from[right] as Item) <= 0))
         to[at] = from[isLeft ? left++ : right++] as Item
         if (pace.spend(0.5)) yield
       }

@@ -94,8 +94,11 @@ export function* attachedKeys(lease: Lease, records: Records, pace: Pace): Steps
     return a < b ? -1 : 1
   }
   const keys: Uint8Array[] = []
+  let before: string | null = null
   for (const text of yield* sorted(texts, inOrder, pace)) {
-    if (!added.has(text)) keys.push(latin1Encode(text))
+    // A lease that is ending still has the keys that are deleted already.
+    if (text !== before && !added.has(text)) keys.push(latin1Encode(text))
+    before = text
     if (pace.spend(4 + workOfBytes(text.length))) yield
   }
   return keys

@@ -463,7 +463,8 @@ export class StoreMachine implements ByteMachine {
     if (command.term !== null && command.term !== term) return refusal('notLeader')
     const { records } = this.#space
     for (const key of yield* attachedKeys(lease, records, pace)) {
-      this.#remove(key, this.#space.latest(key))
+      // The lease keeps its set of keys, which ends with it.
+      this.#space.append(this.#deletionOf(key), this.#space.latest(key))
       if (pace.spend(2 * changeWork + workOfBytes(key.length))) yield
     }
     if (records.pendingCount > 1) yield* this.watches.prepare(pace)
@@ -635,7 +636,7 @@ export class StoreMachine implements ByteMachine {
     const visit = (address: Address): boolean => {
       const key = records.key(address)
       if (withPrevious) previous.add(records, address)
-      this.#remove(key, address)
+      this.#append(this.#deletionOf(key), address)
       pace.add(changeWork + workOfBytes(key.length))
       return true
     }
@@ -662,12 +663,9 @@ export class StoreMachine implements ByteMachine {
     return { kind: 'put', revision: modRevision, previous: withPrevious ? previous : null }
   }
 
-  /** Deletes an existing key. */
-  #remove(key: Uint8Array, latest: Address): void {
+  #deletionOf(key: Uint8Array): KeyValue {
     const modRevision = this.#revision + 1
-    const value = noBytes
-    const deletion = { key, value, createRevision: 0, modRevision, version: 0, leaseId: 0n }
-    this.#append(deletion, latest)
+    return { key, value: noBytes, createRevision: 0, modRevision, version: 0, leaseId: 0n }
   }
 
   /** Records a change. `latest` is the key's latest record; 0 if there is none. */

@@ -302,7 +302,7 @@ test('sorting in steps is stable, and yields', () => {
       const steps = sorted([...items], compare, new Pace(1))
       let step = steps.next()
       for (; step.done !== true; step = steps.next()) {
-        expect(compare.mock.calls.length).toBeLessThanOrEqual(2)
+        expect(compare.mock.calls.length).toBeLessThanOrEqual(3)
         compare.mockClear()
       }
       expect(step.value).toEqual([...items].sort(compare))
