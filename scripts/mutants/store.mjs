@@ -10,6 +10,7 @@ const watches = 'packages/server/src/etcd/services/watches.ts'
 const leases = 'packages/server/src/etcd/services/leases.ts'
 
 const tests = 'packages/kontiki/test/store/'
+const steps = [`${tests}steps.test.ts`]
 const model = ['packages/testing/test/store-model.test.ts']
 const watchesOfEtcd = ['packages/server/test/etcd/watches.test.ts']
 const leasesOfEtcd = ['packages/server/test/etcd/leases.test.ts']
@@ -87,6 +88,30 @@ const revisions = [
     by: 'return isDeletion && (this.numbers[place + modRevisionAt] as number) <= compactRevision',
     bug: 'a deletion at the compacted revision is lost, and no watch reports it (etcd 18089)',
     tests: [...model, `${tests}watch.test.ts`],
+  },
+  {
+    name: 'half-a-revision-read',
+    file: machine,
+    replace: 'readRange(view, part, isCommand ? this.#ownRevision : view.revision)',
+    by: 'readRange(view, part, this.#ownRevision)',
+    bug: 'a range sees the changes of a command that is only partly applied',
+    overrides,
+  },
+  {
+    name: 'half-a-revision-watched',
+    file: records,
+    replace: 'return address === this.#firstPending ? 0 : address',
+    by: 'return address',
+    bug: 'a watch reports the changes of a command that is only partly applied',
+    tests: steps,
+  },
+  {
+    name: 'history-freed-under-a-reader',
+    file: 'packages/kontiki/src/store/key-space.ts',
+    replace: 'return this.#readers.keys().next().value ?? compactRevision',
+    by: 'return compactRevision',
+    bug: 'a compaction between two steps of a range removes keys from its answer',
+    tests: steps,
   },
 ]
 
