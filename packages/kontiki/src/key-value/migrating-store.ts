@@ -69,13 +69,14 @@ export class MigratingStore extends StoreMachine {
     return writeKvSnapshot(sorted.length, sorted)
   }
 
-  override restore(chunks: Iterable<Uint8Array>): void {
+  override *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
     const iterator = chunks[Symbol.iterator]()
     const first: Uint8Array = iterator.next().value ?? noBytes
     const all = joined(first, { [Symbol.iterator]: () => iterator })
-    this.#entries = kvSnapshotCount(first) === null ? null : new Map()
-    if (this.#entries === null) super.restore(all)
-    else for (const entry of readKvSnapshot(all)) this.#entries.set(entry.key, entry)
+    const entries = kvSnapshotCount(first) === null ? null : new Map<string, KvEntry>()
+    if (entries === null) yield* super.restoreInSteps(all)
+    else for (const entry of readKvSnapshot(all)) entries.set(entry.key, entry)
+    this.#entries = entries
   }
 
   /**

@@ -5,6 +5,7 @@
  */
 import type { Checksum } from '../base/crc32.ts'
 import type { Random } from '../base/random.ts'
+import type { Steps } from '../base/steps.ts'
 import type { Clock, SnapshotStore, Storage, Transport } from '../ports/index.ts'
 import {
   type Answer,
@@ -72,6 +73,8 @@ export class Replica {
   readonly #observations: Observations
   readonly #recent = new RecentEvents()
   readonly #madeAt: number
+  /** Whether a snapshot is partly restored. The entries after it wait. */
+  #isRestoring = false
   #lastId = 0
   #leaderId: ServerId | null = null
 
@@ -383,7 +386,7 @@ export class Replica {
       options: snapshotOptions(snapshots.options),
       source: {
         take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id),
-        isApplying: () => this.#machine.isApplying,
+        isApplying: () => this.#machine.isApplying || this.#isRestoring,
         taking: (isTaking) => {
           if (this.#comparison !== null) this.#comparison.isTakingSnapshot = isTaking
         },
@@ -393,9 +396,12 @@ export class Replica {
     }
   }
 
-  #restore(chunks: Iterable<Uint8Array>, snapshot: Snapshot): void {
+  *#restore(chunks: Iterable<Uint8Array>, snapshot: Snapshot): Steps<void> {
     const read = this.#comparison?.restoring()
-    const origin = this.#machine.restore(chunks, read) ?? leaderIdOf(this.state) ?? this.id
+    const sender = leaderIdOf(this.state) ?? this.id
+    this.#isRestoring = true
+    const origin = (yield* this.#machine.restoreInSteps(chunks, read)) ?? sender
+    this.#isRestoring = false
     this.#digests?.restored(origin)
     this.#comparison?.restored(origin, snapshot.size)
     this.#applier.restored(snapshot.lastIndex, snapshot.lastTerm)
@@ -404,6 +410,7 @@ export class Replica {
   }
 
   #apply(entry: Entry): 'unfinished' | 'finished' | undefined {
+    if (this.#isRestoring) return 'unfinished'
     const progress = this.#machine.isApplying ? 'finished' : undefined
     this.#comparison?.changing()
     const outcome = this.#applier.applyStep(entry)

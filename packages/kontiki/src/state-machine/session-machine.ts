@@ -9,7 +9,7 @@ import { noBytes, utf8Decode, utf8Encode, utf8Length } from '../base/bytes.ts'
 import { type Checksum, crc32 } from '../base/crc32.ts'
 import { NumberRing } from '../base/number-ring.ts'
 import { checkNames, OptionError } from '../base/options.ts'
-import type { Steps } from '../base/steps.ts'
+import { finish, type Steps } from '../base/steps.ts'
 import type { Entry, LogIndex, Milliseconds, ServerId } from '../raft/index.ts'
 import {
   type ClientId,
@@ -154,13 +154,23 @@ export class SessionMachine {
    * each of the machine's chunks.
    */
   restore(chunks: Iterable<Uint8Array>, read?: (chunk: Uint8Array) => void): ServerId | null {
-    this.#steps?.return(noBytes)
-    this.#steps = null
-    this.#pending = null
+    return finish(this.restoreInSteps(chunks, read))
+  }
+
+  /** Like `restore`. The last step replaces the state. No entry may be applied before that. */
+  *restoreInSteps(
+    chunks: Iterable<Uint8Array>,
+    read?: (chunk: Uint8Array) => void,
+  ): Steps<ServerId | null> {
     const reader = new SectionReader(chunks)
     const [header, sessions] = readSessions(reader.section())
     const machineChunks = reader.section(read)
-    this.#machine.restore(machineChunks)
+    if (this.#machine.restoreInSteps === undefined) this.#machine.restore(machineChunks)
+    else yield* this.#machine.restoreInSteps(machineChunks)
+    // Until now, a partly applied command had to hide its changes from queries.
+    this.#steps?.return(noBytes)
+    this.#steps = null
+    this.#pending = null
     // Read the chunks that the machine has not read, to detect a truncated snapshot.
     for (const _ of machineChunks);
     const origin = reader.isAtEnd ? null : originIn([...reader.section()])

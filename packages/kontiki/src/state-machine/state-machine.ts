@@ -93,6 +93,12 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
   applyInSteps?(command: Uint8Array, context: ApplyContext): Steps<Uint8Array>
 
   /**
+   * Like `restore`, in short steps. Queries between them must see the old state. A server can
+   * abandon the steps, and restore another snapshot.
+   */
+  restoreInSteps?(chunks: Iterable<Uint8Array>): Steps<void>
+
+  /**
    * Like `query`, in short steps, between which commands are applied. It may throw {@link
    * AnswerTooLarge} instead of building an answer of more than `bytesMax`.
    */

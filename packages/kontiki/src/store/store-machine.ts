@@ -64,7 +64,7 @@ import {
 } from './requests.ts'
 import { isLarge, LargeResults, leastSizeOf, withArrays } from './results.ts'
 import { Selection } from './selection.ts'
-import { readStoreSnapshot, writeStoreSnapshot } from './snapshot.ts'
+import { openStoreSnapshot, writeStoreSnapshot } from './snapshot.ts'
 import { type Action, type Branch, decided } from './transactions.ts'
 import { Watches } from './watch.ts'
 
@@ -367,12 +367,28 @@ export class StoreMachine implements ByteMachine {
   }
 
   restore(chunks: Iterable<Uint8Array>): void {
-    const { header, entries } = readStoreSnapshot(chunks)
+    finish(this.restoreInSteps(chunks))
+  }
+
+  /** Builds the keys and leases aside, so that readers see the old state until the last step. */
+  *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
+    const pace = this.#pace()
+    const next = new StoreMachine(this.#sizes)
+    // Throws in the first step if this program is too old.
+    const check = (features: Features): void => next.features.restore(features)
+    const { header, entries } = yield* openStoreSnapshot(chunks, pace, check)
+    for (const { leaseId, ttlSeconds } of header.leases) {
+      next.#leases.add(leaseId, ttlSeconds)
+      if (pace.spend(2)) yield
+    }
+    for (const entry of entries) {
+      next.#append(entry, next.#space.latest(entry.key))
+      if (pace.spend(2 + workOfBytes(entry.key.length + entry.value.length))) yield
+    }
     this.features.restore(header.features)
-    this.#space = new KeySpace(this.#sizes.blockUnits, this.#sizes.leafKeys)
+    this.#space = next.#space
     this.#bookmarks = new Bookmarks()
-    this.#leases = new Leases()
-    for (const { leaseId, ttlSeconds } of header.leases) this.#leases.add(leaseId, ttlSeconds)
+    this.#leases = next.#leases
     this.lead(this.#leaseClock.term)
     this.#revision = header.revision
     this.#compactRevision = header.compactRevision
@@ -381,7 +397,6 @@ export class StoreMachine implements ByteMachine {
     this.#isFull = header.isFull
     this.access.restore(header.access)
     const { records } = this.#space
-    for (const entry of entries) this.#append(entry, this.#space.latest(entry.key))
     records.publish()
     this.#releasedSize = records.sizeReleasedAt(this.#compactRevision)
     this.watches.restored(records, this.#revision, this.#compactRevision)

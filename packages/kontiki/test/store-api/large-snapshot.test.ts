@@ -1,0 +1,64 @@
+/** A large snapshot of the store is taken and restored in steps, as the state of one index. */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, onTestFinished, test } from 'vitest'
+import { put, run } from '../../../../test/harness/store-requests.ts'
+import { freePorts, turn, waitFor } from '../../../../test/harness/waiting.ts'
+import { openStore } from '../../src/index.ts'
+import { snapshotPause } from '../../src/state-machine/index.ts'
+import { StoreMachine } from '../../src/store/index.ts'
+
+test('many leases are written and read in steps, while readers see the old state', () => {
+  const [large, other] = [new StoreMachine(), new StoreMachine()]
+  for (let id = 1n; id <= 10_000n; id++)
+    run(large, { kind: 'grantLease', leaseId: id, ttlSeconds: 5 })
+  run(large, put('a', '', { leaseId: 7n }), put('b'))
+  run(other, put('old'))
+  const chunks = large.snapshot()
+  run(large, { kind: 'revokeLease', leaseId: 7n, term: null })
+  const taken = [...chunks]
+  expect(taken.filter((chunk) => chunk === snapshotPause).length).toBeGreaterThan(1)
+  const before = other.describe()
+  const seen = Array.from(other.restoreInSteps(taken), () => other.describe())
+  expect(seen.length).toBeGreaterThan(3)
+  expect(seen).toEqual(seen.map(() => before))
+  expect(other.describe()).toMatchObject({ keys: 2, leases: 10_000 })
+})
+
+test('a follower restores a received snapshot over several turns, and then goes on', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'kontiki-snapshot-'))
+  onTestFinished(() => rmSync(directory, { recursive: true }))
+  const ports = await freePorts(3)
+  const servers = ['a', 'b', 'c'].map((id, at) => `${id}=127.0.0.1:${ports[at]}`).join()
+  const open = async (id: string) => {
+    const place = { id, servers, dataDir: join(directory, id), bootstrap: true }
+    const trimming = { snapshots: { logEntriesMax: 5 }, raft: { trailingEntriesMax: 0 } }
+    const store = await openStore({ ...place, ...trimming, timeoutMs: 60_000 })
+    onTestFinished(() => store.close())
+    return store
+  }
+  const [a, b, away] = await Promise.all([open('a'), open('b'), open('c')])
+  await away.put('first', 0)
+  await away.close()
+  const value = 'v'.repeat(20_000)
+  for (let round = 0; round < 4; round++) {
+    await Promise.all(Array.from({ length: 100 }, (_, at) => a.put(`${round}/${at}`, value)))
+  }
+  await waitFor('large snapshots', async () => {
+    await a.put('last', 0)
+    return [a, b].every(({ server }) => server.status().snapshotBytes > 8e6)
+  })
+  const last = await a.put('last', 1)
+  const { server } = await open('c')
+  const keysMeanwhile: unknown[] = []
+  const deadline = Date.now() + 60_000
+  for (; server.status().machine.revision !== last.revision; await turn()) {
+    const { firstLogIndex, lastApplied, machine } = server.status()
+    if (firstLogIndex > lastApplied + 1) keysMeanwhile.push(machine.keys)
+    if (Date.now() > deadline) throw new Error('the follower has not caught up')
+  }
+  expect(keysMeanwhile.length).toBeGreaterThan(1)
+  expect(Math.max(...(keysMeanwhile as number[]))).toBeLessThanOrEqual(1)
+  expect(server.status().machine.keys).toBe(402)
+})
