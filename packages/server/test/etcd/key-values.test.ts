@@ -267,8 +267,19 @@ test('the checksum of the history depends on every change up to a revision', asy
   expect(await client.hash(revision)).toBe(hash)
   expect(await client.hash(0)).not.toBe(hash)
   await expect(client.hash(revision + 2)).rejects.toMatchObject({ code: 11 })
+})
+
+test('Defragment frees the memory of compacted history', async () => {
+  const status = ['StatusRequest', 'StatusResponse'] as const
+  const size = async () => Number((await client.call('Maintenance/Status', status, {})).dbSize)
+  for (let count = 0; count < 40; count++) await client.put('history', 'x'.repeat(500_000))
+  const { header } = await client.put('history', '')
+  const before = await size()
+  const compaction = ['CompactionRequest', 'CompactionResponse'] as const
+  await client.call('KV/Compact', compaction, { revision: header?.revision ?? 0 })
   const types = ['DefragmentRequest', 'DefragmentResponse'] as const
   expect(await client.call('Maintenance/Defragment', types, {})).toMatchObject({ header: null })
+  expect(await size()).toBeLessThan(before / 4)
 })
 
 async function read(path: string, { port } = etcd): Promise<[number, string]> {

@@ -67,8 +67,8 @@ export function statusMethods(member: EtcdBackend): Methods {
         downgradeInfo: {},
       })
     }),
-    // The store reclaims its memory by itself.
-    '/etcdserverpb.Maintenance/Defragment': member.unary('DefragmentRequest', async () => {
+    '/etcdserverpb.Maintenance/Defragment': member.unary('DefragmentRequest', async (_, call) => {
+      await member.inTurns(call, member.machine.defragment())
       return encode('DefragmentResponse', {})
     }),
     '/etcdserverpb.Maintenance/Hash': member.unary('HashRequest', async (_, call) => {
