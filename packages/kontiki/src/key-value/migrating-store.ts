@@ -10,12 +10,7 @@ import { bytesEqual, noBytes, utf8Encode } from '../base/bytes.ts'
 import type { Steps } from '../base/steps.ts'
 import type { LogIndex } from '../raft/index.ts'
 import type { ApplyContext } from '../state-machine/index.ts'
-import {
-  type KeyValue,
-  readStoreSnapshot,
-  StoreMachine,
-  writeStoreSnapshot,
-} from '../store/index.ts'
+import { type KeyValue, StoreMachine, writeStoreSnapshot } from '../store/index.ts'
 import { executeKvCommand, type KvEntry } from './commands.ts'
 import {
   decodeKvCommand,
@@ -84,7 +79,7 @@ export class MigratingStore extends StoreMachine {
    * conversion. So every later revision is above all earlier fencing tokens, also of deleted keys.
    */
   #convert(entries: KvEntry[], revision: LogIndex): void {
-    const { header } = readStoreSnapshot(super.snapshot())
+    const header = this.snapshotHeader()
     const records = recordsOf(entries.sort((a, b) => a.modificationIndex - b.modificationIndex))
     this.restore(writeStoreSnapshot({ ...header, revision, compactRevision: revision }, records))
   }

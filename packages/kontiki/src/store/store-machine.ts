@@ -64,7 +64,7 @@ import {
 } from './requests.ts'
 import { isLarge, LargeResults, leastSizeOf, withArrays } from './results.ts'
 import { Selection } from './selection.ts'
-import { openStoreSnapshot, writeStoreSnapshot } from './snapshot.ts'
+import { openStoreSnapshot, type SnapshotHeader, writeStoreSnapshot } from './snapshot.ts'
 import { type Action, type Branch, decided } from './transactions.ts'
 import { Watches } from './watch.ts'
 
@@ -127,6 +127,7 @@ export class StoreMachine implements ByteMachine {
   #before: StoreStats | null = null
   /** `#before` at the last tick. */
   #beforeAtTick: StoreStats | null = null
+  #isRestoring = false
 
   constructor(sizes: StoreSizes = defaultSizes) {
     this.features.restore(firstFeatures)
@@ -333,8 +334,9 @@ export class StoreMachine implements ByteMachine {
    */
   tick(nowMs: Milliseconds, wanted: number = Infinity): StoreCommand[] {
     this.#largeResults.tick(nowMs)
-    // Renewals wait for a long command.
-    if (this.#before !== null && this.#before === this.#beforeAtTick) this.#leaseClock.skip(nowMs)
+    // Renewals wait for a long command, and for a snapshot that is being restored.
+    const isLong = this.#before !== null && this.#before === this.#beforeAtTick
+    if (isLong || this.#isRestoring) this.#leaseClock.skip(nowMs)
     this.#beforeAtTick = this.#before
     const { term } = this.#leaseClock
     const expired = this.#leaseClock.tick(nowMs, wanted)
@@ -353,7 +355,13 @@ export class StoreMachine implements ByteMachine {
   }
 
   snapshot(): Iterable<Uint8Array> {
-    const header = {
+    const records = this.#space.records.capture(this.#compactRevision)
+    return writeStoreSnapshot(this.snapshotHeader(), records)
+  }
+
+  /** Returns a copy of the state, except for the records. */
+  snapshotHeader(): SnapshotHeader {
+    return {
       features: this.features.active ?? firstFeatures,
       revision: this.#revision,
       compactRevision: this.#compactRevision,
@@ -363,7 +371,6 @@ export class StoreMachine implements ByteMachine {
       isFull: this.describe().isFull,
       access: this.features.has(accessFeature) ? this.access.capture() : undefined,
     }
-    return writeStoreSnapshot(header, this.#space.records.capture(this.#compactRevision))
   }
 
   restore(chunks: Iterable<Uint8Array>): void {
@@ -374,6 +381,7 @@ export class StoreMachine implements ByteMachine {
   *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
     const pace = this.#pace()
     const next = new StoreMachine(this.#sizes)
+    this.#isRestoring = true
     // Throws in the first step if this program is too old.
     const check = (features: Features): void => next.features.restore(features)
     const { header, entries } = yield* openStoreSnapshot(chunks, pace, check)
@@ -385,6 +393,7 @@ export class StoreMachine implements ByteMachine {
       next.#append(entry, next.#space.latest(entry.key))
       if (pace.spend(2 + workOfBytes(entry.key.length + entry.value.length))) yield
     }
+    this.#isRestoring = false
     this.features.restore(header.features)
     this.#space = next.#space
     this.#bookmarks = new Bookmarks()

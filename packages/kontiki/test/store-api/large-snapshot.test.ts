@@ -26,6 +26,21 @@ test('many leases are written and read in steps, while readers see the old state
   expect(other.describe()).toMatchObject({ keys: 2, leases: 10_000 })
 })
 
+test('a leader that still restores a snapshot ends no lease, since it cannot renew any', () => {
+  const [source, leader] = [new StoreMachine(), new StoreMachine()]
+  for (let id = 1n; id <= 10_000n; id++)
+    run(source, { kind: 'grantLease', leaseId: id, ttlSeconds: 5 })
+  run(leader, { kind: 'grantLease', leaseId: 1n, ttlSeconds: 5 })
+  const steps = leader.restoreInSteps([...source.snapshot()])
+  steps.next()
+  leader.lead(2)
+  const endedFrom = (startMs: number) =>
+    Array.from({ length: 40 }, (_, tick) => leader.tick(startMs + 250 * tick)).flat()
+  expect(endedFrom(0)).toEqual([])
+  Array.from(steps)
+  expect(endedFrom(10_000)).toContainEqual({ kind: 'revokeLease', leaseId: 1n, term: 2 })
+})
+
 test('a follower restores a received snapshot over several turns, and then goes on', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'kontiki-snapshot-'))
   onTestFinished(() => rmSync(directory, { recursive: true }))

@@ -28,7 +28,6 @@ import {
   firstQuotaBytes,
   firstRevision,
   type KeyValue,
-  readStoreSnapshot,
   type SnapshotHeader,
   StoreMachine,
   ttlSecondsMax,
@@ -87,7 +86,7 @@ export async function sendSnapshot(
   call: Pick<ServerStreamingCall, 'write' | 'drained'>,
   members: readonly StoredMember[] = [],
 ): Promise<void> {
-  const { header } = readStoreSnapshot(machine.snapshot())
+  const header = machine.snapshotHeader()
   const capture = (): Buckets => {
     const changes = machine.watches.records.capture(header.compactRevision)
     return bucketsOf(header, lastIndex, changes, members)
