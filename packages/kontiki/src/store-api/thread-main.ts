@@ -1,5 +1,6 @@
 /** The program of the worker thread that runs a member for `openStore` with `thread: true`. */
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads'
+import { Pace } from '../base/steps.ts'
 import type {
   ByteClient,
   OperationSettings,
@@ -10,7 +11,7 @@ import type {
 import { onAbort } from '../library/index.ts'
 import type { LogIndex } from '../raft/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
-import { clusterMember, encodeStoreResult, PrincipalPrefix } from '../store/index.ts'
+import { clusterMember, encodeInSteps, PrincipalPrefix } from '../store/index.ts'
 import { asMember } from './as-member.ts'
 import { openStoreMember, type RunningStore, type StoreMemberSettings } from './open-store.ts'
 import {
@@ -119,7 +120,7 @@ export class ThreadCalls {
   }
 
   async largeResult(_: Signal, index: LogIndex): Promise<Uint8Array> {
-    return encodeStoreResult(await this.#member.largeResult(index))
+    return this.#member.inTurns(encodeInSteps(await this.#member.largeResult(index), new Pace()))
   }
 
   status(): ServerStatus {

@@ -20,6 +20,7 @@ export {
   decodeStoreCommand,
   decodeStoreQuery,
   decodeStoreResult,
+  encodeInSteps,
   encodeStoreRequest,
   encodeStoreResult,
   hasPrincipal,
