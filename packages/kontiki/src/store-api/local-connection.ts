@@ -30,6 +30,8 @@ export interface UpkeepLimits {
   readonly historyMs: number
   readonly historyRevisions: number
   readonly quotaBytes: number
+  /** Another quota that the store keeps if it has it. */
+  readonly keptQuotaBytes?: number
 }
 
 /** How long this server may be behind the one that has returned a large result. */
@@ -49,7 +51,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
   constructor(
     server: Server,
     machine: StoreMachine,
-    { historyMs, historyRevisions, quotaBytes }: UpkeepLimits,
+    { historyMs, historyRevisions, quotaBytes, keptQuotaBytes }: UpkeepLimits,
     runtime?: StoreRuntime,
   ) {
     super(asMember(server, machine.access), runtime)
@@ -59,7 +61,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     const { role, term } = server.status()
     if (role === 'leader') machine.lead(term)
     server.on('role', (event) => machine.lead(event.role === 'leader' ? event.term : null))
-    const upkeep = new StoreUpkeep(machine, historyMs, quotaBytes, historyRevisions)
+    const upkeep = new StoreUpkeep(machine, historyMs, quotaBytes, historyRevisions, keptQuotaBytes)
     const stopUpkeep = upkeep.start({
       now: () => this.runtime.now(),
       after: (ms, action) => this.runtime.after(ms, action),

@@ -19,11 +19,18 @@ export function containerBytes(): number {
   return limit < totalmem() ? limit : Infinity
 }
 
-export function defaultQuotaBytes(
-  memoryBytes: number = Math.min(containerBytes(), totalmem()),
-): number {
+function availableBytes(): number {
+  return Math.min(containerBytes(), totalmem())
+}
+
+/** Returns the default quota of 0.2.0. A store keeps it, because its data may need it. */
+export function quarterOf(memoryBytes: number = availableBytes()): number {
+  return Math.min(firstQuotaBytes, Math.floor(memoryBytes / 4))
+}
+
+export function defaultQuotaBytes(memoryBytes: number = availableBytes()): number {
   const fitting = Math.max(quotaBytesMin, (memoryBytes - fixedBytes) / copies)
-  return Math.floor(Math.min(firstQuotaBytes, memoryBytes / 4, fitting))
+  return Math.floor(Math.min(quarterOf(memoryBytes), fitting))
 }
 
 /** Returns a warning if a full store would not fit into the container; otherwise null. */

@@ -22,7 +22,7 @@ import type { StoreMachine } from '../store/index.ts'
 import { requestBytesMax as defaultRequestBytesMax, type StoreConnection } from './connection.ts'
 import { type GuardSettings, StoreGuard } from './guard.ts'
 import { type ByteServer, LocalConnection, type UpkeepLimits } from './local-connection.ts'
-import { containerBytes, defaultQuotaBytes, memoryProblem } from './memory.ts'
+import { containerBytes, defaultQuotaBytes, memoryProblem, quarterOf } from './memory.ts'
 import { checkValues, Store } from './store.ts'
 import { reportStore } from './telemetry.ts'
 import { openThreadMember } from './thread-connection.ts'
@@ -159,10 +159,13 @@ export async function openStoreMember(
     parts = { guarded, guard: new StoreGuard(guarded, machine.access, guardSettings) }
     return parts.guard
   })
-  const problem = memoryProblem(quotaBytes, containerBytes())
+  const keptQuotaBytes = settings.quotaBytes ?? quarterOf()
+  const isKept = machine.describe().quotaBytes === keptQuotaBytes
+  const problem = memoryProblem(isKept ? keptQuotaBytes : quotaBytes, containerBytes())
   // The caller can add listeners only after this function has returned.
   if (problem !== null) setImmediate(() => parts.guarded.warn('LOW_MEMORY', problem))
-  return new RunningStore(server, machine, { historyMs, historyRevisions, quotaBytes }, parts)
+  const limits = { historyMs, historyRevisions, quotaBytes, keptQuotaBytes }
+  return new RunningStore(server, machine, limits, parts)
 }
 
 /** Returns the settings that make a server one of a store, in a real or a simulated cluster. */

@@ -31,16 +31,20 @@ export class StoreUpkeep {
   readonly #machine: StoreMachine
   readonly #compaction: PeriodicCompaction
   readonly #quotaBytes: number
+  readonly #keptQuotaBytes: number
 
+  /** A store whose quota is `keptQuotaBytes` keeps it. Any other gets `quotaBytes`. */
   constructor(
     machine: StoreMachine,
     historyMs: Milliseconds,
     quotaBytes: number,
     historyRevisions = 0,
+    keptQuotaBytes: number = quotaBytes,
   ) {
     this.#machine = machine
     this.#compaction = new PeriodicCompaction(historyMs, historyRevisions)
     this.#quotaBytes = quotaBytes
+    this.#keptQuotaBytes = keptQuotaBytes
   }
 
   /** Proposes commands from now on. Call it on every server. Returns the function that ends it. */
@@ -73,7 +77,7 @@ export class StoreUpkeep {
     const revision = this.#compaction.tick(nowMs, stats)
     if (!isLeader) return commands
     if (revision !== null) commands.push({ kind: 'compact', revision })
-    if (stats.quotaBytes !== this.#quotaBytes) {
+    if (stats.quotaBytes !== this.#quotaBytes && stats.quotaBytes !== this.#keptQuotaBytes) {
       commands.push({ kind: 'setQuota', quotaBytes: this.#quotaBytes })
     }
     return commands

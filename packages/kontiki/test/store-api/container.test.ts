@@ -2,7 +2,8 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { openStore } from '../../src/index.ts'
-import { defaultQuotaBytes, memoryProblem } from '../../src/store-api/memory.ts'
+import { StoreMachine, StoreUpkeep } from '../../src/store/index.ts'
+import { defaultQuotaBytes, memoryProblem, quarterOf } from '../../src/store-api/memory.ts'
 
 const mebi = 2 ** 20
 
@@ -32,4 +33,12 @@ test('a container that is too small is reported at the start, and the store work
   })
   expect(warning).toMatch(/has 128 MiB.*need 184 MiB.*raise the limit of the container$/)
   await waitFor('the quota', () => store.server.status().machine.quotaBytes === 8 * mebi)
+})
+
+test('a store keeps the larger default quota of an earlier release', () => {
+  const machine = new StoreMachine()
+  const upkeep = new StoreUpkeep(machine, Infinity, 32 * mebi, 0, quarterOf(256 * mebi))
+  expect(upkeep.tick(0, true)).toEqual([{ kind: 'setQuota', quotaBytes: 32 * mebi }])
+  machine.execute({ kind: 'setQuota', quotaBytes: 64 * mebi }, 1)
+  expect(upkeep.tick(250, true)).toEqual([])
 })
