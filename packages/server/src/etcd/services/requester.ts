@@ -15,6 +15,9 @@ import { checkAlarms } from './alarms.ts'
 import type { EtcdBackend } from './backend.ts'
 import { etcdErrorOf, throwEtcdError } from './errors.ts'
 
+/** A command can change every key. Its timeout allows for this speed, that of a busy machine. */
+const keysPerMs = 25
+
 type Success = Exclude<ListedResult, { readonly kind: 'error' }>
 
 type Kind = Success['kind']
@@ -71,7 +74,9 @@ export class Requester {
     // The log can contain an alarm.
     if (member.isReplaying) await member.confirm()
     checkAlarms(member.machine, command)
-    const result = checked(await this.store.proposeListed(command, this.proposeSettings), kind)
+    const workMs = Math.floor(member.machine.describe().keys / keysPerMs)
+    const settings = { ...this.proposeSettings, timeoutMs: member.timeoutMs + workMs }
+    const result = checked(await this.store.proposeListed(command, settings), kind)
     if (!member.hasApplied(result.revision)) await member.catchUp()
     if (command.kind === 'compact') await member.compactedAt(command.revision)
     return result
