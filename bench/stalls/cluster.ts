@@ -88,6 +88,7 @@ export class Cluster {
       otherCallMs,
       newTerms: term - trial.leader.term - terms,
       pauseMs: most('pauseMs'),
+      ownPauseMs: most('ownPauseMs'),
       pauseCpuMs: most('pauseCpuMs'),
       peakBytes: most('peakBytes'),
       addedBytes: most('addedBytes'),

@@ -35,7 +35,7 @@ export async function run(settings: { readonly kinds?: readonly string[] }): Pro
     return [lineOf(name, keys / 10, small), lineOf(name, keys, large, small)]
   })
   const head = ['kind', 'size', 'ms', 'ratio', 'peak MiB', 'ratio', 'added MiB']
-  const pauses = ['pause ms', 'its CPU ms', 'other call ms', 'new terms']
+  const pauses = ['pause ms', 'own ms', 'its CPU ms', 'other call ms', 'new terms']
   process.stdout.write(`\n${columns([...head, ...pauses], lines)}`)
   return [...rowsOf(usual, keys / 10), ...rowsOf(tenfold, keys)]
 }
@@ -70,13 +70,13 @@ async function measureAll(names: readonly string[], count: number): Promise<Resu
 
 function lineOf(name: string, count: number, result?: Result, usual?: Result): string[] {
   const start = [name, figure(sizeOf((kinds[name] as Kind).content, count))]
-  if (result === undefined) return [...start, 'failed', ...Array<string>(8).fill('')]
+  if (result === undefined) return [...start, 'failed', ...Array<string>(9).fill('')]
   const { timeMs, peakBytes, addedBytes, pauseMs, pauseCpuMs, otherCallMs, newTerms } = result
   const costs = [
     ...[timeMs, usual && timeMs / usual.timeMs],
     ...[peakBytes / mebibyte, usual && peakBytes / usual.peakBytes, addedBytes / mebibyte],
   ]
-  const figures = [...costs, pauseMs, pauseCpuMs, otherCallMs, newTerms]
+  const figures = [...costs, pauseMs, result.ownPauseMs, pauseCpuMs, otherCallMs, newTerms]
   return [...start, ...figures.map((one) => (Number.isFinite(one) ? figure(one) : ''))]
 }
 

@@ -3,6 +3,8 @@ import { existsSync, readFileSync } from 'node:fs'
 
 export interface Usage {
   readonly pauseMs: number
+  /** The longest pause without the time for which the main thread waited for a core. */
+  readonly ownPauseMs: number
   /** The most CPU time of the main thread in one pause. Other programs hardly affect it. */
   readonly pauseCpuMs: number
   /** Resident memory at its peak, and how much of that was added during the measurement. */
@@ -13,28 +15,36 @@ export interface Usage {
 const schedule = '/proc/thread-self/schedstat'
 const hasSchedule = existsSync(schedule)
 
-/** Returns the CPU time of this thread, or NaN on other systems than Linux. */
-function threadCpuMs(): number {
-  return hasSchedule ? Number.parseInt(readFileSync(schedule, 'latin1'), 10) / 1e6 : Number.NaN
+interface Times {
+  readonly nowMs: number
+  /** How long this thread has run, and has waited for a core; NaN on other systems than Linux. */
+  readonly cpuMs: number
+  readonly queuedMs: number
+}
+
+function times(): Times {
+  const [cpuNs, queuedNs] = hasSchedule ? readFileSync(schedule, 'latin1').split(' ') : []
+  return { nowMs: performance.now(), cpuMs: Number(cpuNs) / 1e6, queuedMs: Number(queuedNs) / 1e6 }
 }
 
 /** Starts to measure. Returns the function that ends it. */
 export function startMeter(): () => Usage {
   const beforeBytes = process.memoryUsage.rss()
-  let [pauseMs, pauseCpuMs, peakBytes] = [0, 0, beforeBytes]
-  let [lastMs, lastCpuMs] = [performance.now(), threadCpuMs()]
+  let [pauseMs, ownPauseMs, pauseCpuMs, peakBytes] = [0, 0, 0, beforeBytes]
+  let last = times()
   const sample = (): void => {
-    const [nowMs, cpuMs] = [performance.now(), threadCpuMs()]
-    pauseMs = Math.max(pauseMs, nowMs - lastMs)
-    pauseCpuMs = Math.max(pauseCpuMs, cpuMs - lastCpuMs)
+    const next = times()
+    const passedMs = next.nowMs - last.nowMs
+    pauseMs = Math.max(pauseMs, passedMs)
+    ownPauseMs = Math.max(ownPauseMs, passedMs - (next.queuedMs - last.queuedMs))
+    pauseCpuMs = Math.max(pauseCpuMs, next.cpuMs - last.cpuMs)
     peakBytes = Math.max(peakBytes, process.memoryUsage.rss())
-    lastMs = nowMs
-    lastCpuMs = cpuMs
+    last = next
   }
   const timer = setInterval(sample, 1)
   return () => {
     clearInterval(timer)
     sample()
-    return { pauseMs, pauseCpuMs, peakBytes, addedBytes: peakBytes - beforeBytes }
+    return { pauseMs, ownPauseMs, pauseCpuMs, peakBytes, addedBytes: peakBytes - beforeBytes }
   }
 }
