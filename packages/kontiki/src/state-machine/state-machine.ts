@@ -87,7 +87,7 @@ export interface StateMachine<
 export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8Array, Uint8Array> {
   /**
    * Like `apply`, in short steps. A server uses it instead. Between two steps it asks queries,
-   * which must see no part of the changes or all of them. It begins no other command and takes no
+   * which must never see a part of an atomic change. It begins no other command and takes no
    * snapshot, but it can abandon the steps and restore one.
    */
   applyInSteps?(command: Uint8Array, context: ApplyContext): Steps<Uint8Array>
