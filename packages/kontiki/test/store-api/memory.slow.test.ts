@@ -96,11 +96,18 @@ describe.each([
       await Promise.all(Array.from({ length: lanes }, lane))
     }
     await repeat(count / 20)
-    const before = await heapBytes()
-    await repeat(count)
-    // Recent history and unacknowledged responses go away after a while. A leak stays.
-    const growth = async () => (await heapBytes()) - before
-    await expect.poll(growth, { interval: 500, timeout: 30_000 }).toBeLessThan(growthBytesMax)
+    const growthInRound = async (): Promise<number> => {
+      const before = await heapBytes()
+      await repeat(count)
+      // Recent history goes away after a while.
+      for (const deadline = performance.now() + 10_000; ; ) {
+        const growth = (await heapBytes()) - before
+        if (growth < growthBytesMax || performance.now() > deadline) return growth
+      }
+    }
+    // Compiled code and the capacities of tables grow once. A leak grows in each round.
+    const growth = await growthInRound()
+    expect(growth < growthBytesMax ? growth : await growthInRound()).toBeLessThan(growthBytesMax)
     expect(getEventListeners(signal, 'abort')).toEqual([])
   })
 })
