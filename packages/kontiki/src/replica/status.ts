@@ -213,7 +213,7 @@ export function statusOf(raft: RaftState, driver: DriverStatus): ServerStatus {
 }
 
 const delayTexts: Readonly<Record<DelayKind, string>> = {
-  pause: 'pauses of this process',
+  pause: 'its own pauses',
   heartbeat: "delays of the leader's heartbeats",
   roundTrip: 'round trips',
 }
@@ -225,7 +225,8 @@ function timeoutReasonOf(
   if (configured.leaseClockDriftMax !== null) return { electionTimeoutReason: 'fixed for leases' }
   if (!adapts(configured)) return { electionTimeoutReason: 'fixed by the settings' }
   const delay = decisiveDelay(raft)
-  if (delay === null || options === configured) return { electionTimeoutReason: 'no long delays' }
+  if (delay === null || options === configured)
+    return { electionTimeoutReason: 'no repeated delays' }
   return {
     electionTimeoutReason: `${delayTexts[delay.kind]} of ${Math.round(delay.ms)} ms`,
     configuredElectionTimeoutMs: [configured.electionTimeoutMinMs, configured.electionTimeoutMaxMs],

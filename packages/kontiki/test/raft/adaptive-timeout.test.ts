@@ -65,7 +65,7 @@ describe('the election timeout', () => {
     expect(afterPauses({}, 9000, 9000).electionTimeoutMs).toEqual([5000, 10_000])
     expect(afterPauses({}, 300, 9000, 500)).toMatchObject({
       electionTimeoutMs: [1500, 3000],
-      electionTimeoutReason: 'pauses of this process of 500 ms',
+      electionTimeoutReason: 'its own pauses of 500 ms',
       configuredElectionTimeoutMs: [200, 400],
     })
   })

@@ -17,6 +17,6 @@ export function timeoutLines({ servers }: ClusterView): string[] {
 
 function timeoutText(status: ServerStatus): string {
   const { electionTimeoutMs, electionTimeoutReason, configuredElectionTimeoutMs: from } = status
-  const lengthened = from === undefined ? '' : `lengthened from ${from.join(' to ')} ms after `
+  const lengthened = from === undefined ? '' : `normally ${from.join(' to ')} ms, but longer after `
   return `${electionTimeoutMs.join(' to ')} ms: ${lengthened}${electionTimeoutReason}`
 }

@@ -7,7 +7,7 @@ import { viewOf } from '../../src/diagnosis/cluster-view.ts'
 import { findings } from '../../src/diagnosis/findings.ts'
 import { answering, leads, status } from '../statuses.ts'
 
-const usual = { electionTimeoutReason: 'no long delays' }
+const usual = { electionTimeoutReason: 'no repeated delays' }
 const longer: Partial<ServerStatus> = {
   electionTimeoutMs: [1500, 3000],
   electionTimeoutReason: 'round trips of 500 ms',
@@ -15,13 +15,13 @@ const longer: Partial<ServerStatus> = {
 }
 
 test.each([
-  [usual, ['the election timeout is 400 to 800 ms: no long delays']],
+  [usual, ['the election timeout is 400 to 800 ms: no repeated delays']],
   [
     longer,
     [
-      'the election timeout of a is 1500 to 3000 ms: lengthened from 400 to 800 ms after round ' +
-        'trips of 500 ms',
-      'the election timeout of b, c is 400 to 800 ms: no long delays',
+      'the election timeout of a is 1500 to 3000 ms: normally 400 to 800 ms, but longer after ' +
+        'round trips of 500 ms',
+      'the election timeout of b, c is 400 to 800 ms: no repeated delays',
     ],
   ],
 ])('both show the value and its reason (%#)', (ofLeader, lines) => {
