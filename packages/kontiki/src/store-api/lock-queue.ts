@@ -78,15 +78,18 @@ export class LockQueue {
 
   /**
    * Waits until a key is the oldest. Resolves with the revision of the store, or with null if the
-   * key is gone by then.
+   * key is gone by then. Also with null after a restore or a recovery: later holders may have been
+   * lost with the old cluster, so the revision of this key is too low for a fencing token.
    */
-  async waitForTurn(place: Place, signal: AbortSignal): Promise<number | null> {
+  async waitForTurn(place: EnteredPlace, signal: AbortSignal): Promise<number | null> {
     const earlier = { descending: true, keysOnly: true, maxCreateRevision: place.revision - 1 }
     const query = transaction(exists(place), [{ ...this.oldest, ...earlier }], [])
-    for (;;) {
+    const { runtime } = this.#connection
+    for (let [seen, seenAtMs] = [place.enteredAt, runtime.now()]; ; ) {
       const result = await this.#connection.ask(query, { signal, timeoutMs: Infinity })
       const { succeeded, revision, found } = readsOf(result)
-      if (!succeeded) return null
+      if (!succeeded || isSkip(revision - seen, runtime.now() - seenAtMs)) return null
+      ;[seen, seenAtMs] = [revision, runtime.now()]
       const [before] = found
       if (before === undefined) return revision
       this.#warnIfForeign(before)
@@ -124,6 +127,14 @@ export class LockQueue {
       `lock ${name}`,
     )
   }
+}
+
+/**
+ * Whether the revision has risen faster than a store can change. A cluster that is made from old
+ * data skips to the time in microseconds (member/continuation.ts).
+ */
+function isSkip(revisions: number, elapsedMs: number): boolean {
+  return revisions > 200 * Math.max(elapsedMs, 1000)
 }
 
 function nameOnly(key: Uint8Array): RangeRequest {
