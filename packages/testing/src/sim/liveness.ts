@@ -15,7 +15,7 @@ import type { Director, World } from './world/world.ts'
 
 /**
  * Time limit without progress, in maximum election timeouts. It starts again each time a healed
- * server receives or applies an entry.
+ * server receives or applies an entry, or has fewer requests to answer.
  */
 const livenessTimeouts = 200
 
@@ -120,11 +120,16 @@ function longestTimeoutMs({ options, servers }: World): Milliseconds {
 
 /** Fails the run if a lease remains that no client renews any more. */
 function requireEndOfLeases(world: World): void {
-  const leases = world.clients?.leases.existing ?? []
-  // A busy leader refuses some of its own commands, and repeats them.
-  const until = world.now + leasesMs + leases.length * leaseRepeatMs
+  const seen = new Set<unknown>()
+  let until = Number.POSITIVE_INFINITY
   while (world.failure === null && world.now < until) {
-    if (world.clients === null || world.clients.leases.existing.length === 0) return
+    const leases = world.clients?.leases.existing ?? []
+    if (leases.length === 0) return
+    // A slow cluster can still be granting leases. A busy leader refuses some of its own commands,
+    // and repeats them.
+    const count = seen.size
+    for (const lease of leases) seen.add(lease)
+    if (seen.size > count) until = world.now + leasesMs + leases.length * leaseRepeatMs
     world.run(world.now + leaseRepeatMs / 10)
   }
   if (world.failure !== null) return
@@ -146,9 +151,10 @@ function watch(world: World, random: Random, core: readonly SimServer[]): Millis
     if (wantsProbe(probes, world.now - probeTimeouts * timeoutMs)) {
       probes.push(world.clients?.probe() ?? (presentLeader(world) ?? random.pick(core)).propose())
     }
+    const unsettled = unsettledOf(core)
     world.run(world.now + timeoutMs / 4)
     if (hasGoneOn(world, core, probes)) return world.now - began
-    if (progressOf(core) > progress) progressAt = world.now
+    if (progressOf(core) > progress || unsettledOf(core) < unsettled) progressAt = world.now
     progress = Math.max(progress, progressOf(core))
   }
   if (world.failure === null) fail(world, core, probes)
@@ -166,6 +172,11 @@ function progressOf(core: readonly SimServer[]): number {
   return core.reduce((sum, { state }) => {
     return state === null ? sum : sum + state.lastApplied + state.log.lastIndex
   }, 0)
+}
+
+/** With tiny steps, a server needs a minute for the long queries that it can have accepted. */
+function unsettledOf(core: readonly SimServer[]): number {
+  return core.reduce((sum, { life }) => sum + (life?.unsettled ?? 0), 0)
 }
 
 function breakForGood(world: World, random: Random, server: SimServer): string {
