@@ -341,7 +341,7 @@ export const mutantsOfPrograms = [
     edits: [
       withoutGuard,
       { file: storeApi('locks'), replace: '        place = entered\n', by: '' },
-      { file: storeApi('lock-queue'), replace: '      if (!succeeded) return null\n', by: '' },
+      { file: storeApi('lock-queue'), replace: '!succeeded || ', by: '' },
     ],
     bug: 'a candidate never reads its own key again: after a deletion, a lock has two holders',
     overrides: ofPrograms,
