@@ -83,7 +83,8 @@ describe('between two steps', () => {
         for (const { watch } of watches) watch.close()
       }
     })
-    fc.assert(property, { numRuns: 20 })
+    const all = prefix('key/')
+    fc.assert(property, { numRuns: 20, examples: [[[[remove(all), range(all), all]]]] })
   })
 
   test('of a query, commands and compactions do not change its answer', () => {
