@@ -383,7 +383,7 @@ export class StoreMachine implements ByteMachine {
     const next = new StoreMachine(this.#sizes)
     this.#isRestoring = true
     // Throws in the first step if this program is too old.
-    const check = (features: Features): void => next.features.restore(features)
+    const check = (some: Features): void => new ActiveFeatures(this.features.known).restore(some)
     const { header, entries } = yield* openStoreSnapshot(chunks, pace, check)
     for (const { leaseId, ttlSeconds } of header.leases) {
       next.#leases.add(leaseId, ttlSeconds)
