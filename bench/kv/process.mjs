@@ -26,7 +26,7 @@ async function start() {
     return true
   }
   store = connectStore({ servers: addresses, tls, timeoutMs: 30_000, values: bytesCodec })
-  await store.put('key-0', 'x')
+  await store.put('key-0', value)
   return true
 }
 
