@@ -95,8 +95,8 @@ function mostUpToDate(
 }
 
 /**
- * Sends TimeoutNow once the successor holds the leader's whole log. Repeats it at every heartbeat
- * interval, since messages may be lost. Called once per batch.
+ * Sends TimeoutNow once the successor holds the leader's whole log, and all of it is committed.
+ * Repeats it at every heartbeat interval, since messages may be lost. Called once per batch.
  */
 export function advanceTransfer(raft: RaftState): void {
   const { role, transfer, now } = raft
@@ -105,6 +105,10 @@ export function advanceTransfer(raft: RaftState): void {
   if (askedAt !== null && now < askedAt + raft.options.heartbeatIntervalMs) return
   const peer = role.peers.get(transfer.to)
   if (peer === undefined || peer.matchIndex < raft.log.lastIndex) return
+  // A leader that steps down cannot answer the proposals that it has not committed. It waits for
+  // them, unless its own disk, which the majority may need, is the reason to leave.
+  const diskWorks = !raft.diskIsFull && !diskIsStalled(raft)
+  if (diskWorks && raft.commitIndex < raft.log.lastIndex) return
   renounceLeases(role)
   transfer.askedAt = now
   sendNow(raft, timeoutNowRequest(raft.id, transfer.to, raft.currentTerm))

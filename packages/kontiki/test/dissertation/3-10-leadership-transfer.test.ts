@@ -37,6 +37,15 @@ describe('the leader', () => {
     expect(server.takeSent('timeoutNowRequest')).toMatchObject([{ to: 's3' }])
   })
 
+  test('first commits its proposals, so that their clients get an answer', () => {
+    const server = transfer(leading({ voters: 5 }).propose('x'), 's3')
+    const requests = server.takeSent('appendEntriesRequest')
+    server.receive(...acceptedBy('s3', requests))
+    expect(server.takeSent('timeoutNowRequest')).toEqual([])
+    server.receive(...acceptedBy('s2', requests))
+    expect(server.takeSent('timeoutNowRequest')).toMatchObject([{ to: 's3' }])
+  })
+
   test('accepts no proposals in the meantime, and still serves reads', () => {
     const server = transfer(leading(), 's3').propose('x').read(1)
     expect(server.answers).toMatchObject([{ kind: 'refused', refusal: 'transferring' }])
@@ -86,7 +95,7 @@ describe('the leader', () => {
   })
 
   test('chooses the voter with most of its log if no successor is named', () => {
-    const server = leading({ voters: 4 }).propose('x')
+    const server = leading().propose('x')
     server.receive(...acceptedBy('s3', server.takeSent('appendEntriesRequest')))
     expect(transfer(server, null).takeSent('timeoutNowRequest')).toMatchObject([{ to: 's3' }])
   })
