@@ -1,8 +1,10 @@
 /** A client that asks servers what they do, for a page that shows a running cluster. */
 import { ClientCore, clientOptions } from '../client/index.ts'
+import type { ServerStatus } from '../replica/index.ts'
 import { NodeClock } from '../transport/index.ts'
 import type { ObservedAnswer } from '../wire/index.ts'
 import { ask } from './admin.ts'
+import { call } from './operations.ts'
 import {
   channelsOf,
   type LoginSetting,
@@ -12,7 +14,7 @@ import {
   type TlsSetting,
 } from './options.ts'
 
-/** A server that has not answered by then counts as stopped. */
+/** A server that has not answered by then counts as unreachable. */
 const timeoutMs = 1000
 
 export class ObservingClient {
@@ -34,6 +36,12 @@ export class ObservingClient {
    */
   observe(address: string, after: number): Promise<ObservedAnswer> {
     return ask(this.#core, { kind: 'observe', after }, ['observed'], { address, timeoutMs })
+  }
+
+  /** Asks the server at an address for its status. Rejects if it does not answer. */
+  async status(address: string): Promise<ServerStatus> {
+    const { json } = await call(this.#core, 'status', {}, { address, timeoutMs })
+    return JSON.parse(json) as ServerStatus
   }
 
   close(): Promise<void> {

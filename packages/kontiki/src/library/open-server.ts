@@ -35,6 +35,7 @@ import { type EventLoopWatch, watchEventLoop } from './event-loop.ts'
 import { LocalChannel } from './local-channel.ts'
 import { machineDifference } from './machine-kind.ts'
 import { MachineRecord } from './machine-record.ts'
+import { Measurements } from './measurements.ts'
 import {
   call,
   codecsOf,
@@ -254,6 +255,7 @@ class TcpServer<Command, Query, Result, Answer>
   /** Whether the server has started without a cluster, to join one. */
   readonly #isJoining: boolean
   readonly #eventLoop: EventLoopWatch
+  readonly #measurements: Measurements
   readonly #threadPool = new ThreadPoolWatch((text) => this.warn('THREAD_POOL', text))
   /** How long a closing server still answers after it has transferred its leadership. */
   readonly #redirectingMs: number
@@ -294,6 +296,7 @@ class TcpServer<Command, Query, Result, Answer>
     this.#eventLoop = watchEventLoop(plan.raft, (text) => this.warn('EVENT_LOOP', text))
     if (plan.tls !== null) plan.tls.warn = (text) => this.warn('CERTIFICATE', text)
     if (plan.tls !== null) this.on('closed', plan.tls.watchExpiry())
+    this.#measurements = new Measurements(plan.tls)
     this.member = new ClusterMember({
       plan,
       servers,
@@ -305,6 +308,7 @@ class TcpServer<Command, Query, Result, Answer>
       hash: (text) => createHash('sha256').update(text).digest('hex'),
       migration: data.machine,
       eventLoop: () => this.#eventLoop.status,
+      measured: () => this.#measurements.status,
       events: {
         roleChanged: (role, term, why) => this.#roleChanged(role, term, why),
         leaderChanged: (leaderId, term) => this.emit('leader', { leaderId, term }),
@@ -396,6 +400,7 @@ class TcpServer<Command, Query, Result, Answer>
         storage.save(batches, (error) => {
           const durationMs = performance.now() - start
           this.#threadPool.writeEnded()
+          if (error === null) this.#measurements.synced(durationMs)
           done(error)
           if (error === null && this.has('saved')) this.emit('saved', { durationMs })
         })

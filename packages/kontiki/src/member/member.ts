@@ -75,6 +75,7 @@ export interface MemberParts {
   readonly hash: (text: string) => string
   readonly migration?: Migration
   readonly eventLoop?: () => EventLoopStatus
+  readonly measured?: () => Pick<ServerStatus, 'syncs' | 'certificateExpiresAt'>
   readonly events: Partial<ReplicaEvents>
   /** Reports a problem to the operator. */
   readonly warn: (code: string, text: string) => void
@@ -282,6 +283,7 @@ export class ClusterMember {
       incarnationOf: (id) => this.#incarnationOf(id),
       cluster: () => this.#clusterStatus(),
       ...(eventLoop === undefined ? {} : { eventLoop }),
+      measured: this.#parts.measured,
       events: {
         ...events,
         noticed: (notice) => {

@@ -17,7 +17,7 @@ import {
   serversOf,
   type Term,
 } from '../raft/index.ts'
-import { decodeSessionCommand } from '../state-machine/index.ts'
+import { type ByteMachine, decodeSessionCommand } from '../state-machine/index.ts'
 import type { ObservedAnswer } from '../wire/index.ts'
 
 /** What a server did in one turn. All of it can be written as JSON. */
@@ -91,6 +91,7 @@ export interface ObserverParts {
   readonly clock: Pick<Clock, 'now' | 'soon'>
   readonly state: () => RaftState
   readonly isSuspended: () => boolean
+  readonly describeCommand?: ByteMachine['describeCommand']
   /**
    * Receives each observation. Returns false if it was dropped, so that the next one repeats what
    * has changed.
@@ -163,7 +164,8 @@ export class Observer {
     if (isSame && lastIndex === this.#knownLog.lastIndex) return null
     const known = isSame ? this.#knownLog.lastIndex : 0
     const after = Math.max(known, baseIndex, lastIndex - observedEntriesMax)
-    return { after, entries: log.slice(after + 1, lastIndex + 1).map(observedEntry) }
+    const entries = log.slice(after + 1, lastIndex + 1)
+    return { after, entries: entries.map((one) => observedEntry(one, this.#parts.describeCommand)) }
   }
 }
 
@@ -186,7 +188,10 @@ function observedState(state: RaftState, isSuspended: boolean): ObservedState {
   }
 }
 
-export function observedEntry(entry: Entry): ObservedEntry {
+export function observedEntry(
+  entry: Entry,
+  describe?: ByteMachine['describeCommand'],
+): ObservedEntry {
   const { index, term, kind, command } = entry
   if (kind === 'noop') return { index, term, kind, text: '' }
   if (kind === 'configuration') {
@@ -195,19 +200,15 @@ export function observedEntry(entry: Entry): ObservedEntry {
   const session = kind === 'session' ? decodeSessionCommand(command) : null
   // Clients also open their sessions through the log, and close them.
   if (session !== null && session.kind !== 'request') return { index, term, kind: 'noop', text: '' }
-  const text = readable(session?.command ?? command)
+  const bytes = session?.command ?? command
+  const text = describe?.(bytes) ?? readable(bytes)
   return { index, term, kind: 'command', text: text.slice(0, textLengthMax) }
 }
 
-/** Returns a command that is text, and the readable words of any other one, each once. */
+/** Returns a command that is text, and the size of any other one. */
 function readable(command: Uint8Array): string {
   const text = command.some((byte) => byte < 9) ? null : utf8Decode(command)
-  if (text !== null) return text
-  const letters = Array.from(command.subarray(0, textLengthMax), (byte) => {
-    return byte > 32 && byte < 127 ? String.fromCharCode(byte) : ' '
-  })
-  const words = new Set(letters.join('').split(' ').filter(Boolean))
-  return [...words].join(' ') || `${command.length} bytes`
+  return text ?? `${command.length} bytes`
 }
 
 function observedMessage(message: Message): ObservedMessage {

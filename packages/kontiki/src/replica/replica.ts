@@ -93,6 +93,7 @@ export class Replica {
       clock: parts.clock,
       state: () => this.state,
       isSuspended: () => this.isSuspended,
+      describeCommand: parts.machine.describeCommand,
     })
     this.#server = this.#makeServer()
     this.#digests = this.#makeDigests()
@@ -216,7 +217,8 @@ export class Replica {
     const reached = [...addresses].map(([id, address]) => [id, this.#addressOf(id) || address])
     const own = addresses.get(status.id)
     const moved = own && own !== this.#addressOf(status.id) ? { configuredAddress: own } : {}
-    return { ...status, ...moved, addresses: Object.fromEntries(reached) }
+    const measured = this.#parts.measured?.()
+    return { ...status, ...moved, ...measured, addresses: Object.fromEntries(reached) }
   }
 
   /**
@@ -482,6 +484,8 @@ export interface ReplicaParts {
   readonly incarnationOf?: (id: ServerId) => number | null
   /** Delays of the event loop, if they are measured. */
   readonly eventLoop?: () => EventLoopStatus
+  /** The parts of the status that only a real server has. */
+  readonly measured?: (() => Pick<ServerStatus, 'syncs' | 'certificateExpiresAt'>) | undefined
   /** The cluster's identity, if the servers have one. */
   readonly cluster?: () => ClusterStatus
   readonly events?: Partial<ReplicaEvents>

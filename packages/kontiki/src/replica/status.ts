@@ -101,6 +101,10 @@ export interface ServerStatus {
   readonly configuredElectionTimeoutMs?: readonly [Milliseconds, Milliseconds]
   /** The latest events on this server, oldest first. */
   readonly recent: readonly RecentEvent[]
+  /** The completed writes of the log since the start, and their total time. Absent if unknown. */
+  readonly syncs?: { readonly count: number; readonly totalMs: Milliseconds }
+  /** When the server's certificate expires, in milliseconds since 1970. Absent without TLS. */
+  readonly certificateExpiresAt?: number
 }
 
 /** Delays of the process's event loop. */

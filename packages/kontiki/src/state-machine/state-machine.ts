@@ -112,6 +112,9 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
 
   /** Estimates the size that a snapshot would have now. It is called often, so it must be fast. */
   nextSnapshotBytes?(): number
+
+  /** Describes a command in a few words, for a page that shows the log. Null if it is invalid. */
+  readonly describeCommand?: (command: Uint8Array) => string | null
 }
 
 /** A query that waits until the state has changed. */

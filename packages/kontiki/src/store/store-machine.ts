@@ -29,6 +29,7 @@ import {
   type Principal,
 } from './access.ts'
 import { Bookmarks, ChangesQuery } from './changes-query.ts'
+import { describeCommand } from './describe.ts'
 import {
   decodeStoreCommand,
   decodeStoreQuery,
@@ -42,7 +43,7 @@ import {
 import { leafKeysMax } from './key-index.ts'
 import { KeySpace } from './key-space.ts'
 import { LeaseClock } from './lease-clock.ts'
-import { attachedKeys, Leases } from './leases.ts'
+import { attachedKeys, type Lease, Leases } from './leases.ts'
 import { isPlainRange, readPage, readRange, type View } from './ranges.ts'
 import { type Address, blockUnitsMax, sizeOfChange } from './records.ts'
 import {
@@ -110,6 +111,7 @@ export class StoreMachine implements ByteMachine {
   readonly features: ActiveFeatures = new ActiveFeatures(storeFeatures, [accessFeature])
   readonly access: AccessControl = new AccessControl((leaseId) => this.#leases.keysOf(leaseId))
   readonly watches: Watches
+  readonly describeCommand: typeof describeCommand = describeCommand
   readonly #leaseClock = new LeaseClock()
   readonly #largeResults = new LargeResults()
   readonly #sizes: StoreSizes
@@ -139,6 +141,11 @@ export class StoreMachine implements ByteMachine {
   /** The URLs at which clients reach each server, as far as the servers have published them. */
   get clientUrls(): ReadonlyMap<string, readonly string[]> {
     return this.#clientUrls
+  }
+
+  /** Iterates over the leases, oldest first. Their keys have one character for each byte. */
+  leases(): Iterable<Readonly<Pick<Lease, 'leaseId' | 'ttlSeconds' | 'keys'>>> {
+    return this.#leases.values()
   }
 
   /** Whether a long command is partly executed. */

@@ -332,7 +332,7 @@ export function diskView(dataDir: string): DiskView | null {
     const after = lastIndex - shown.length
     const changed = { currentTerm, votedFor, durableIndex: lastIndex }
     const state = { ...changed, commitIndex: 0, lastApplied: 0 }
-    return { changed: state, log: { after, entries: shown.map(observedEntry) } }
+    return { changed: state, log: { after, entries: shown.map((one) => observedEntry(one)) } }
   } catch {
     // There is no directory yet, or the server is being started again.
     return null

@@ -43,8 +43,10 @@ test('shows elections, commands, and stopped and moved servers of the whole clus
   const leader = await store.leader()
   await waitFor('the page knows the leader', () => hasReported(leader, 'role', 'leader'))
   expect(stream.text).toContain('event: start\ndata: ["a","b","c"]\n\n')
-  await store.run(['kv', 'put', 'color', 'green'])
-  await waitFor('the page shows the command', () => stream.text.includes('"text":"color green"'))
+  await store.run(['kv', 'put', 'city', 'Zürich'])
+  await waitFor('the page shows the command', () =>
+    stream.text.includes('"text":"put city Zürich"'),
+  )
   await store.kill('c')
   await waitFor('the page shows the end of c', () => hasReported('c', 'status', 'stopped'))
 

@@ -1,0 +1,32 @@
+/** What a real server adds to its status: the time of its syncs, and its certificate's expiry. */
+import { X509Certificate } from 'node:crypto'
+import type { ServerStatus } from '../replica/index.ts'
+import type { Credentials } from '../transport/index.ts'
+
+/** The status is read often, and the files of the certificate only once in this time. */
+const certificateEveryMs = 60_000
+
+export class Measurements {
+  readonly #tls: Credentials | null
+  #syncs = { count: 0, totalMs: 0 }
+  #certificate: Pick<ServerStatus, 'certificateExpiresAt'> = {}
+  #readAt = Number.NEGATIVE_INFINITY
+
+  constructor(tls: Credentials | null) {
+    this.#tls = tls
+  }
+
+  synced(durationMs: number): void {
+    this.#syncs = { count: this.#syncs.count + 1, totalMs: this.#syncs.totalMs + durationMs }
+  }
+
+  get status(): Pick<ServerStatus, 'syncs' | 'certificateExpiresAt'> {
+    if (this.#tls !== null && performance.now() > this.#readAt + certificateEveryMs) {
+      this.#readAt = performance.now()
+      const { cert } = this.#tls.serverOptions
+      const validTo = cert ? new X509Certificate(cert as string).validTo : null
+      this.#certificate = validTo === null ? {} : { certificateExpiresAt: Date.parse(validTo) }
+    }
+    return { syncs: this.#syncs, ...this.#certificate }
+  }
+}

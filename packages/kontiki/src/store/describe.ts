@@ -1,0 +1,60 @@
+/** Describes the commands of the store in a few words, for a page that shows the log. */
+import { utf8Decode } from '../base/bytes.ts'
+import { printable } from '../base/printable.ts'
+import { decodeStoreCommand, splitPrincipal } from './encoding.ts'
+import type { StoreCommand } from './requests.ts'
+
+/** Longer keys and values are described by their size. */
+const textBytesMax = 100
+
+/** Longer commands are not decoded. */
+const commandBytesMax = 16 * 1024
+
+/** So many operations of a batch or a transaction are named. */
+const operationsMax = 3
+
+/** Returns null for an invalid or a long command. Hashes of passwords and secrets are left out. */
+export function describeCommand(bytes: Uint8Array): string | null {
+  if (bytes.length > commandBytesMax) return null
+  const command = decodeStoreCommand(splitPrincipal(bytes)[1])
+  return command === null ? null : textOf(command)
+}
+
+function textOf(command: StoreCommand): string {
+  switch (command.kind) {
+    case 'put':
+      return `put ${shown(command.key)} ${shown(command.value)}`.trimEnd()
+    case 'range':
+    case 'delete': {
+      const { kind, keys } = command
+      const which = keys.kind === 'key' ? shown(keys.key) : `from ${shown(keys.first)}`
+      return `${kind === 'range' ? 'get' : kind} ${which}`
+    }
+    case 'batch':
+      return listOf(command.puts)
+    case 'transaction':
+      return `transaction: ${listOf(command.success)}`
+    case 'grantLease':
+      return `grant a lease of ${command.ttlSeconds} s`
+    case 'revokeLease':
+      return `revoke lease ${BigInt.asUintN(64, command.leaseId).toString(16)}`
+    case 'compact':
+      return `compact to revision ${command.revision}`
+    case 'access':
+      return command.change.action
+    default:
+      return command.kind
+  }
+}
+
+function listOf(commands: readonly StoreCommand[]): string {
+  const others = commands.length - operationsMax
+  const named = commands.slice(0, operationsMax).map(textOf).join(', ')
+  return others > 0 ? `${named} and ${others} more` : named
+}
+
+function shown(bytes: Uint8Array | null): string {
+  if (bytes === null) return ''
+  const text = bytes.length > textBytesMax ? null : utf8Decode(bytes)
+  return text === null ? `(${bytes.length} bytes)` : printable(text)
+}
