@@ -25,7 +25,9 @@ function importsOf(code: Code): Import[] {
       found.push({ node, target: textOf(node.moduleSpecifier) })
     } else if (ts.isCallExpression(node) && node.expression.kind === ts.SyntaxKind.ImportKeyword) {
       const [target] = node.arguments
-      if (target !== undefined) found.push({ node, target: textOf(target) })
+      // `RunningStore.extend` loads a module of its caller, whose own imports are checked.
+      const isOfCaller = code.path.endsWith('/open-store.ts') && target?.getText() === 'moduleUrl'
+      if (target !== undefined && !isOfCaller) found.push({ node, target: textOf(target) })
     } else if (ts.isNewExpression(node) && node.expression.getText() === 'Worker') {
       // `new Worker(new URL('./worker.ts', import.meta.url))`, as Vite expects it.
       const [url] = node.arguments ?? []

@@ -36,6 +36,7 @@ export {
   defaultHistoryMs,
   MemberStore,
   markStore,
+  memberOf,
   openStore,
   openStoreMember,
   RunningStore,

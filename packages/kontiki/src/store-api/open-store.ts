@@ -104,7 +104,14 @@ export async function openStore<Value = unknown>(
   return new MemberStore(member, values)
 }
 
-type Member = StoreConnection & { readonly server: ByteServer }
+type Member = StoreConnection & Pick<RunningStore, 'server'> & Partial<Pick<RunningStore, 'extend'>>
+
+const members = new WeakMap<object, Member>()
+
+/** Returns the member behind the result of `openStore`; undefined for any other object. */
+export function memberOf(store: object): Member | undefined {
+  return members.get(store)
+}
 
 /** A member of a replicated store, returned by `openStore`. */
 export class MemberStore<Value = unknown> extends Store<Value> {
@@ -115,6 +122,7 @@ export class MemberStore<Value = unknown> extends Store<Value> {
   constructor(member: Member, values: Codec<Value>) {
     super(member, values)
     this.server = member.server
+    members.set(this, member)
   }
 }
 
@@ -156,8 +164,9 @@ export async function openStoreMember(
   } as ByteServerSettings
   let parts!: ServerParts
   const server = await openGuardedServer(serverSettings, (guarded) => {
-    parts = { guarded, guard: new StoreGuard(guarded, machine.access, guardSettings) }
-    return parts.guard
+    const guard = new StoreGuard(guarded, machine.access, guardSettings)
+    parts = { guarded, guard, tls: settings.tls }
+    return guard
   })
   const keptQuotaBytes = settings.quotaBytes ?? quarterOf()
   const isKept = machine.describe().quotaBytes === keptQuotaBytes
@@ -185,6 +194,7 @@ export function storeServerSettings(
 interface ServerParts {
   readonly guarded: GuardedServer
   readonly guard: StoreGuard
+  readonly tls: StoreMemberSettings['tls']
 }
 
 /** A store with a real server: all that `kontiki serve` and etcd's API need of it. */
@@ -194,11 +204,25 @@ export class RunningStore extends LocalConnection {
   readonly peers: GuardedServer['member']['transport']
   /** The connection slots, which all ports of the server share. */
   readonly connectionPlaces: GuardedServer['places']
+  /** The setting with which further clients of this member reach the others. */
+  readonly tls: StoreMemberSettings['tls']
 
   constructor(server: ByteServer, machine: StoreMachine, limits: UpkeepLimits, parts: ServerParts) {
     super(server, machine, limits)
     this.guard = parts.guard
     this.peers = parts.guarded.member.transport
     this.connectionPlaces = parts.guarded.places
+    this.tls = parts.tls
+  }
+
+  /**
+   * Calls the function `extend` of a module with this member, in the member's thread. The settings
+   * and the result must be plain data.
+   */
+  async extend(moduleUrl: string, settings: unknown): Promise<unknown> {
+    return (await import(/* @vite-ignore */ /* webpackIgnore: true */ moduleUrl)).extend(
+      this,
+      settings,
+    )
   }
 }

@@ -65,6 +65,10 @@ export class ThreadConnection extends RemoteConnection {
     return beginning
   }
 
+  extend(moduleUrl: string, settings: unknown): Promise<unknown> {
+    return this.#thread.call('extend', undefined, moduleUrl, settings)
+  }
+
   protected override soon(send: () => void): void {
     setImmediate(send)
   }

@@ -123,6 +123,10 @@ export class ThreadCalls {
     return this.#member.inTurns(encodeInSteps(await this.#member.largeResult(index), new Pace()))
   }
 
+  extend(_: Signal, moduleUrl: string, settings: unknown): Promise<unknown> {
+    return this.#member.extend(moduleUrl, settings)
+  }
+
   status(): ServerStatus {
     return this.#member.server.status()
   }
