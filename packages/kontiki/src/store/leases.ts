@@ -1,10 +1,11 @@
 /** The leases of the store, and the keys that are attached to them. */
 import { latin1Decode, latin1Encode } from '../base/bytes.ts'
 import { type Pace, type Steps, sorted, workOfBytes } from '../base/steps.ts'
+import type { KeySpace } from './key-space.ts'
 import { Timer } from './lease-clock.ts'
 import { compare } from './ranges.ts'
-import type { Records } from './records.ts'
-import { leasePageMax } from './requests.ts'
+import type { Address, Records } from './records.ts'
+import { everyKey, leasePageMax } from './requests.ts'
 
 export class Lease extends Timer {
   /** The attached keys, as texts with one character for each byte. Null before the first. */
@@ -102,4 +103,29 @@ export function* attachedKeys(lease: Lease, records: Records, pace: Pace): Steps
     if (pace.spend(4 + workOfBytes(text.length))) yield
   }
   return keys
+}
+
+/** Sorting a key of a lease and searching for it costs as much as passing so many in the index. */
+const keysPassedPerSearch = 8
+
+/** Visits the latest records of a lease's keys in their order. No changes may be pending before. */
+export function* visitKeys(
+  lease: Lease,
+  space: KeySpace,
+  revision: number,
+  pace: Pace,
+  visit: (address: Address) => void,
+): Steps<void> {
+  if ((lease.keys?.size ?? 0) * keysPassedPerSearch <= space.count) {
+    for (const key of yield* attachedKeys(lease, space.records, pace)) {
+      visit(space.latest(key))
+      if (pace.spend(4)) yield
+    }
+    return
+  }
+  const visitOwn = (address: Address): boolean => {
+    if (space.records.leaseId(address) === lease.leaseId) visit(address)
+    return true
+  }
+  yield* space.scan(everyKey, revision, visitOwn, false, pace)
 }

@@ -43,7 +43,7 @@ import {
 import { leafKeysMax } from './key-index.ts'
 import { KeySpace } from './key-space.ts'
 import { LeaseClock } from './lease-clock.ts'
-import { attachedKeys, type Lease, Leases } from './leases.ts'
+import { attachedKeys, type Lease, Leases, visitKeys } from './leases.ts'
 import { isPlainRange, readPage, readRange, type View } from './ranges.ts'
 import { type Address, blockUnitsMax, sizeOfChange } from './records.ts'
 import {
@@ -493,11 +493,12 @@ export class StoreMachine implements ByteMachine {
     if (lease === undefined) return refusal('leaseNotFound')
     if (command.term !== null && command.term !== term) return refusal('notLeader')
     const { records } = this.#space
-    for (const key of yield* attachedKeys(lease, records, pace)) {
+    yield* visitKeys(lease, this.#space, this.#revision, pace, (address) => {
+      const key = records.key(address)
       // The lease keeps its set of keys, which ends with it.
-      this.#space.append(this.#deletionOf(key), this.#space.latest(key))
-      if (pace.spend(2 * changeWork + workOfBytes(key.length))) yield
-    }
+      this.#space.append(this.#deletionOf(key), address)
+      pace.add(changeWork + workOfBytes(key.length))
+    })
     if (records.pendingCount > 1) yield* this.watches.prepare(pace)
     this.#leases.delete(lease)
     this.#leaseClock.ended(lease)

@@ -47,6 +47,19 @@ describe('watches', () => {
     expect(watch.take()).toBeNull()
   })
 
+  test.each([1, 100])('report the end of a lease in the order of its keys, among %i', (others) => {
+    const machine = new StoreMachine()
+    for (let at = 0; at < others; at++) run(machine, put(`b${at}`))
+    run(machine, { kind: 'grantLease', leaseId: 1n, ttlSeconds: 5 })
+    run(machine, ...[...'cdab'].map((name) => put(name, '', { leaseId: 1n })), remove(key('d')))
+    const watch = machine.watches.open({ ...wholeWatch, keys: prefix('') }, () => {})
+    run(machine, { kind: 'revokeLease', leaseId: 1n, term: null })
+    const message = watch.take()
+    if (message?.kind !== 'changes') throw new Error('no changes')
+    const changes = [...message.changes].map(({ kind, entry }) => `${kind} ${text(entry.key)}`)
+    expect(changes).toEqual(['delete a', 'delete b', 'delete c'])
+  })
+
   test('of an empty store report its first change', () => {
     const machine = new StoreMachine()
     const watch = machine.watches.open({ ...wholeWatch, fromRevision: 1, keys: key('a') }, () => {})
