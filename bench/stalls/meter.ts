@@ -32,18 +32,21 @@ export function startMeter(): () => Usage {
   const beforeBytes = process.memoryUsage.rss()
   let [pauseMs, ownPauseMs, pauseCpuMs, peakBytes] = [0, 0, 0, beforeBytes]
   let last = times()
+  let samples = 0
   const sample = (): void => {
     const next = times()
     const passedMs = next.nowMs - last.nowMs
     pauseMs = Math.max(pauseMs, passedMs)
     ownPauseMs = Math.max(ownPauseMs, passedMs - (next.queuedMs - last.queuedMs))
     pauseCpuMs = Math.max(pauseCpuMs, next.cpuMs - last.cpuMs)
-    peakBytes = Math.max(peakBytes, process.memoryUsage.rss())
+    // Reading the memory in each sample would take a seventh of the server's time.
+    if (samples++ % 16 === 0) peakBytes = Math.max(peakBytes, process.memoryUsage.rss())
     last = next
   }
   const timer = setInterval(sample, 1)
   return () => {
     clearInterval(timer)
+    samples = 0
     sample()
     return { pauseMs, ownPauseMs, pauseCpuMs, peakBytes, addedBytes: peakBytes - beforeBytes }
   }
