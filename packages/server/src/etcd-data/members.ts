@@ -1,7 +1,8 @@
 /**
  * Determines the members of a stopped cluster of etcd. Its database describes them, but can lack
- * the last changes, and can list members of an earlier cluster (etcd's issue 13196). So their ids
- * come from the last snapshot of Raft, and from the log after it.
+ * the last changes, and can list members of an earlier cluster (etcd's issue 13196). Versions 3.5.1
+ * to 3.5.19 never save a promotion or a new address in it (issue 19557). So the last snapshot of
+ * Raft, and the log after it, take precedence.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -13,7 +14,7 @@ export type EtcdMember = ReturnType<EtcdSnapshot['members']>[number]
 
 export interface RaftSnapshot {
   readonly index: number
-  readonly ids: readonly bigint[]
+  readonly members: readonly Pick<EtcdMember, 'id' | 'address' | 'isLearner'>[]
   /** Whether it has keys of etcd's API version 2. */
   readonly hasOldKeys: boolean
 }
@@ -27,10 +28,26 @@ export function lastRaftSnapshot(directory: string, appliedIndex: number): RaftS
     const metadata = snapshot.message(2)
     const index = metadata.number(2)
     if (crc32c(file.bytes(2), 0) !== file.number(1) || index === 0 || index > appliedIndex) continue
-    const ids = [...metadata.message(1).ids(1), ...metadata.message(1).ids(2)]
-    return { index, ids, hasOldKeys: Buffer.from(snapshot.bytes(1)).includes('"Path":"/1/') }
+    const [voters, learners] = [metadata.message(1).ids(1), metadata.message(1).ids(2)]
+    const root: OldNode | undefined = JSON.parse(`${Buffer.from(snapshot.bytes(1))}` || '{}').Root
+    const members = [...voters, ...learners].map((id) => {
+      const json = nodeAt(root, `0/members/${id.toString(16)}/raftAttributes`)?.Value ?? '{}'
+      const { address } = EtcdSnapshot.memberIn(id, Buffer.from(json))
+      return { id, address, isLearner: learners.includes(id) }
+    })
+    return { index, members, hasOldKeys: Object.keys(nodeAt(root, '1')?.Children ?? {}).length > 0 }
   }
   return null
+}
+
+/** A snapshot contains the tree of etcd's API version 2. `0` has the members, and `1` the keys. */
+interface OldNode {
+  readonly Value?: string
+  readonly Children?: Readonly<Record<string, OldNode>> | null
+}
+
+function nodeAt(root: OldNode | undefined, path: string): OldNode | undefined {
+  return path.split('/').reduce((node, name) => node?.Children?.[name], root)
 }
 
 const changeTypes = { add: 0, remove: 1, update: 2, addLearner: 3 } as const
@@ -42,7 +59,12 @@ export function membersOf(
   entries: readonly WalEntry[],
 ): EtcdMember[] {
   const described = new Map(database.members().map((member) => [member.id, member]))
-  const ids = new Set(snapshot?.ids ?? described.keys())
+  const ids = new Set(snapshot?.members.map(({ id }) => id) ?? described.keys())
+  for (const member of snapshot?.members ?? []) {
+    const { name = '', address = '' } = described.get(member.id) ?? {}
+    const known = { ...member, name, address: member.address || address }
+    if (known.address !== '') described.set(member.id, known)
+  }
   for (const { index, data } of entries.filter(({ isOfMembers }) => isOfMembers)) {
     const change = new Fields(data)
     const [type, id] = [change.number(2), change.id(3)]
@@ -53,7 +75,7 @@ export function membersOf(
     }
     const before = described.get(id)
     // `etcdctl snapshot restore` of etcd 3.4 describes the members only in the log.
-    if (index > database.lastIndex || (before === undefined && ids.has(id))) {
+    if (index > database.lastIndex || (before === undefined ? ids.has(id) : isAfterSnapshot)) {
       const member = changed(before, EtcdSnapshot.memberIn(id, change.bytes(4)), type)
       // The log also has the changes that etcd has rejected.
       const isTaken = [...ids].some((one) => {

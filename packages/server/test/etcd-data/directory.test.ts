@@ -55,17 +55,19 @@ function walOf(...records: readonly WalRecord[]): Buffer {
 }
 
 /** The database has applied 10 entries. Its member 3 belongs to an earlier cluster. */
-async function open(wal: Buffer): Promise<EtcdDirectory> {
+async function open(wal: Buffer, tree = '', firstLearner = 4n): Promise<EtcdDirectory> {
   const folder = mkdtempSync(join(tmpdir(), 'etcd-data-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))
   const snap = join(folder, 'member', 'snap')
   mkdirSync(snap, { recursive: true })
   const blobs: Uint8Array[] = []
   const write = (bytes: Uint8Array) => blobs.push(decode('SnapshotResponse', bytes).blob) > 0
-  const members = [1n, 2n, 3n].map((id) => ({ id, name: '', address: `h:${id}`, isLearner: false }))
+  const members = [1n, 2n, 3n].map((id) => {
+    return { id, name: '', address: `h:${id}`, isLearner: id >= firstLearner }
+  })
   await sendSnapshot(new StoreMachine(), 10, { write, drained: async () => {} }, members)
   writeFileSync(join(snap, 'db'), Buffer.concat(blobs.slice(0, -1)))
-  const snapshot = message({ 2: message({ 1: message({ 1: [1, 2] }), 2: 5 }) })
+  const snapshot = message({ 1: tree, 2: message({ 1: message({ 1: [1, 2] }), 2: 5 }) })
   const name = '0000000000000000-0000000000000000'
   writeFileSync(join(snap, `${name}.snap`), message({ 1: crc32c(snapshot, 0), 2: snapshot }))
   writeFileSync(join(folder, `${name}.wal`), wal)
@@ -144,4 +146,18 @@ test('the members are those of Raft, after the changes that etcd accepts', async
     { id: 6n, address: 'h:6', isLearner: false },
     { id: 7n, address: 'h:2', isLearner: true },
   ])
+})
+
+test('promotions and new addresses count, although the database of etcd 3.5 lacks them', async () => {
+  const folder = (Children: object) => ({ Children })
+  const raftAttributes = { Value: '{"peerURLs":["https://moved:2"]}' }
+  const members = folder({ 2: folder({ raftAttributes }) })
+  const tree = JSON.stringify({ Root: folder({ 0: folder({ members }), 1: folder({}) }) })
+  const wal = walOf(change(6, 3, 3, 'h:3'), change(7, 0, 3), change(8, 2, 1, 'moved:1'))
+  expect(await open(wal, tree, 2n)).toMatchObject({
+    members: [1n, 2n, 3n].map((id) => {
+      return { id, address: id === 3n ? 'h:3' : `moved:${id}`, isLearner: false }
+    }),
+    hasOldKeys: false,
+  })
 })
