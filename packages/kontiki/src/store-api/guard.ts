@@ -38,6 +38,8 @@ import { type PasswordSettings, Passwords, Tokens } from './logins.ts'
 export interface GuardSettings extends PasswordSettings {
   /** How long a token is accepted after its last use. */
   readonly tokenTtlMs?: number | undefined
+  /** False if that time counts from the login. Default: true. */
+  readonly renewsTokens?: boolean | undefined
   /** Called when a client has changed the members or the leader, or may have. */
   readonly onMembers?: (action: string, by: Principal, details: Record<string, string>) => void
 }
@@ -60,7 +62,7 @@ export class StoreGuard implements ServerGuard {
     this.#server = server
     this.access = access
     this.passwords = new Passwords(access, settings)
-    this.tokens = new Tokens(access, Date.now, settings.tokenTtlMs)
+    this.tokens = new Tokens(access, Date.now, settings.tokenTtlMs, settings.renewsTokens)
     this.onMembers = settings.onMembers ?? (() => {})
   }
 

@@ -211,6 +211,7 @@ export class Tokens {
   readonly ttlMs: number
   readonly #access: AccessState
   readonly #date: () => number
+  readonly #isRenewed: boolean
   readonly #used = new Map<string, UsedToken>()
   #keys = { revision: 0, signing: '', member: '' }
 
@@ -218,7 +219,9 @@ export class Tokens {
     access: AccessState,
     date: () => number = Date.now,
     ttlMs: number = defaultTokenTtlMs,
+    isRenewed = true,
   ) {
+    this.#isRenewed = isRenewed
     this.ttlMs = ttlMs
     this.#access = access
     this.#date = date
@@ -249,7 +252,7 @@ export class Tokens {
     const used = this.#used.get(token) ?? remember(this.#used, token, this.#read(token))
     const now = this.#date()
     if (now - used.usedAt > this.ttlMs) throw new StoreError('invalidToken')
-    used.usedAt = now
+    if (this.#isRenewed) used.usedAt = now
     return used.user
   }
 

@@ -55,6 +55,8 @@ export interface TlsRules {
   readonly checksIssuers?: boolean
   /** Resolves with whether a trusted certificate may be used from an IP address. */
   readonly allowsSource?: (certificate: X509Certificate, address: string) => Promise<boolean>
+  /** The IP address from which this server opens connections. */
+  readonly localAddress?: string | undefined
   /** Another certificate for the connections that this server opens. */
   readonly dialsWith?: Pick<TlsFiles, 'certFile' | 'keyFile'> | undefined
 }
@@ -214,7 +216,8 @@ export class Credentials {
     const checks = { secureContext: loaded.context, checkServerIdentity, rejectUnauthorized }
     // A proxy can select the server by this name (SNI), which must not be an address.
     const servername = isIP(host) === 0 ? host.replace(/\.$/, '') : ''
-    return connect({ host, port, servername, lookup, ...checks }).on('error', (error) => {
+    const ends = { host, port, localAddress: this.#files.rules?.localAddress }
+    return connect({ ...ends, servername, lookup, ...checks }).on('error', (error) => {
       // The other end is not running, or is not reachable.
       if ('syscall' in error || 'errors' in error || systemCode(error) === 'ECONNRESET') return
       const reason = 'reason' in error ? error.reason : error.message

@@ -89,6 +89,15 @@ test('a token is valid on every member, until it is not used for some time', () 
   expect(() => other.check(token)).toThrow('not valid')
 })
 
+test('a token that is not renewed expires while it is used', () => {
+  let now = 0
+  const tokens = new Tokens(state(), () => now, 1000, false)
+  const token = tokens.issue(user)
+  for (now of [500, 1000]) expect(tokens.check(token)).toEqual(user)
+  now += 1
+  expect(() => tokens.check(token)).toThrow('not valid')
+})
+
 test('a token is refused if it is changed, foreign, or older than the password of root', () => {
   const access = state()
   const tokens = new Tokens(access)

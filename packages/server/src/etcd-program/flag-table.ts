@@ -55,7 +55,8 @@ const generalRows = {
   'listen-metrics-urls': ['URL,...', 'further addresses for metrics and health checks'],
   'watch-progress-notify-interval': ['TIME', 'how often idle watches report their progress', '10m'],
   'auth-token-ttl': ['SECONDS', 'how long an unused token stays valid', '300'],
-  'auth-token': ['TYPE', 'simple, or jwt,OPTIONS of which only ttl has an effect', 'simple'],
+  'auth-token': ['TYPE', 'simple, or jwt,OPTIONS for tokens that expire after its ttl', 'simple'],
+  'feature-gates': ['NAME=BOOL,...', 'another form of some switches, such as SetMemberLocalAddr'],
   'bcrypt-cost': ['NUMBER', 'store new passwords with bcrypt, as etcd does (scrypt)'],
   'log-format': ['FORMAT', 'console or json', 'console'],
   'log-outputs': ['TARGET,...', 'stderr, stdout or files, which are not rotated', 'stderr'],
@@ -77,7 +78,7 @@ const clientTlsFlags: Readonly<Record<string, Row>> = {
   'cert-file': ['PATH', 'the certificate of this server'],
   'key-file': ['PATH', 'its key'],
   'trusted-ca-file': ['PATH', 'require a certificate of these authorities'],
-  'client-cert-auth': ['', 'follows from --trusted-ca-file, and needs it'],
+  'client-cert-auth': ['', 'the common name in a certificate is a user; needs that file'],
   'client-crl-file': ['PATH', 'refuse these revoked certificates'],
   'client-cert-allowed-cn': ['NAME,...', 'require one of these common names'],
   'client-cert-allowed-hostname': ['HOST,...', 'require a certificate for one of these hosts'],
@@ -98,7 +99,8 @@ const peerTlsFlags: Readonly<Record<string, Row>> = {
   'peer-auto-tls': ['', ''],
   'peer-client-cert-file': ['PATH', 'another certificate for connections to the others'],
   'peer-client-key-file': ['PATH', 'its key'],
-  'peer-skip-client-san-verification': ['', "false compares a peer's IP address and hosts", 'true'],
+  'peer-skip-client-san-verification': ['', "do not compare a peer's address and certificate"],
+  'set-member-localaddr': ['', 'connect from the IP address of the advertised peer URL'],
 }
 
 /** Flags that ask for something that this program cannot do, and what to do instead. */
@@ -126,7 +128,7 @@ const withoutEffect = words(`
   proxy-write-timeout proxy-read-timeout corrupt-check-time compact-hash-check-time enable-v2v3
   compaction-batch-limit compaction-sleep-interval downgrade-check-time warning-apply-duration
   warning-unary-request-duration bootstrap-defrag-threshold-megabytes
-  snapshot-catchup-entries feature-gates peer-local-addr wait-cluster-ready-timeout
+  snapshot-catchup-entries peer-local-addr wait-cluster-ready-timeout
 `)
 
 /** Further flags that need no value. Like all programs in Go, etcd takes one only after `=`. */
@@ -135,11 +137,22 @@ const otherSwitches = words(`
   pre-vote enable-v2 enable-pprof enable-log-rotation debug initial-corrupt-check
   enable-lease-checkpoint enable-lease-checkpoint-persist compact-hash-check-enabled
   memory-mlock txn-mode-write-with-shared-buffer
-  stop-grpc-service-on-defrag enable-distributed-tracing set-member-localaddr unsafe-no-fsync
+  stop-grpc-service-on-defrag enable-distributed-tracing unsafe-no-fsync
   discovery-insecure-transport discovery-insecure-skip-tls-verify next-cluster-version-compatible
   cluster-active-size cluster-remove-delay cluster-sync-interval config force max-result-buffer
   max-retry-attempts peer-heartbeat-interval peer-election-timeout retry-interval snapshot v vv
 `)
+
+/** The switches that etcd 3.6 has replaced by `--feature-gates`. */
+export const switchOfGate: ReadonlyMap<string, string> = new Map([
+  ['InitialCorruptCheck', 'initial-corrupt-check'],
+  ['CompactHashCheck', 'compact-hash-check-enabled'],
+  ['LeaseCheckpoint', 'enable-lease-checkpoint'],
+  ['LeaseCheckpointPersist', 'enable-lease-checkpoint-persist'],
+  ['SetMemberLocalAddr', 'set-member-localaddr'],
+  ['StopGRPCServiceOnDefrag', 'stop-grpc-service-on-defrag'],
+  ['TxnModeWriteWithSharedBuffer', 'txn-mode-write-with-shared-buffer'],
+])
 
 function words(text: string): string[] {
   return text.trim().split(/\s+/)

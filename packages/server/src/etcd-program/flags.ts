@@ -9,7 +9,7 @@ import { complain, reasonFor, systemReason } from '../cli/errors.ts'
 import { etcdVersion } from '../etcd/index.ts'
 import { version } from '../kontiki.ts'
 import { logTo, ServerLog } from '../service/log.ts'
-import { generalFlags, help, isKnown, isSwitch } from './flag-table.ts'
+import { generalFlags, help, isKnown, isSwitch, switchOfGate } from './flag-table.ts'
 import { addressOf, logOutputsFrom, settingsFrom, warnings } from './settings.ts'
 import { startMember } from './start.ts'
 import { isOn, listOf } from './tls.ts'
@@ -76,7 +76,19 @@ export function flagsFrom(
   environment: NodeJS.ProcessEnv,
 ): ReadonlyMap<string, string> {
   const given = [...variables(environment), ...parse(args)]
-  return new Map(given.map(([name, value]) => [name, plainValue(name, value)]))
+  return withGates(new Map(given.map(([name, value]) => [name, plainValue(name, value)])))
+}
+
+/** Replaces `--feature-gates` by its switches. Any other gate gets the name that a warning shows. */
+function withGates<Flags extends Map<string, string>>(flags: Flags): Flags {
+  for (const gate of listOf(flags.get('feature-gates'))) {
+    const [name = '', value = ''] = gate.split('=').map((part) => part.trim())
+    if (parseSwitch(value) === null || value === '') {
+      throw new UsageError(`--feature-gates must have NAME=true or NAME=false; one is '${gate}'`)
+    }
+    flags.set(switchOfGate.get(name) ?? `feature-gates ${name}`, value)
+  }
+  return flags
 }
 
 /** Returns a value in the one form that the other functions expect. */
@@ -140,5 +152,5 @@ export async function flagsInFile(path: string): Promise<FlagsInFile> {
     flags.set(name, plainValue(name, value))
     flags.places.set(name, place)
   }
-  return flags
+  return withGates(flags)
 }

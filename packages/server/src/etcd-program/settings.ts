@@ -45,7 +45,7 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
     lines.push('the other servers can connect only to one of --listen-peer-urls')
   }
   if (/^jwt/i.test(flagValue(flags, 'auth-token'))) {
-    lines.push('tokens are no JWTs, despite --auth-token; they expire when unused for its ttl')
+    lines.push('tokens are no JWTs, despite --auth-token; a new password of root revokes them')
   }
   if (!isDeepStrictEqual(logOutputsFrom(flags), askedLogOutputs(flags))) {
     lines.push('files are not rotated, so their log goes to standard error')
@@ -162,7 +162,8 @@ function clientTlsFrom(
     )
   })
   if (both !== undefined) throw new Error(`${both} is also listed without TLS; use two ports`)
-  return { clientTls: tlsFrom(flags, 'client', urls), unencrypted }
+  const certifiesUsers = isOn(flags, 'client-cert-auth')
+  return { clientTls: tlsFrom(flags, 'client', urls), unencrypted, certifiesUsers }
 }
 
 function slotsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings> {
@@ -178,17 +179,22 @@ function loginsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings
   if (!/^(simple|jwt)$/i.test(type)) {
     throw new Error(`--auth-token must begin with simple or jwt; it has '${type}'`)
   }
-  const ttl = /^jwt$/i.test(type) ? options.find((one) => one.startsWith('ttl=')) : undefined
+  const isJwt = /^jwt$/i.test(type)
+  const option = (name: string) => options.find((one) => one.startsWith(`${name}=`))?.split('=')[1]
+  // In etcd, this turns off logins with passwords.
+  if (isJwt && option('pub-key') && !option('priv-key')) {
+    throw new Error('--auth-token without priv-key is not supported: only members can issue tokens')
+  }
   // As in etcd, 0 selects the default.
   const seconds = given('auth-token-ttl').replace(/^0$/, flagValue(new Map(), 'auth-token-ttl'))
-  const authTokenTtl =
-    ttl === undefined
-      ? timeoutOf('auth-token-ttl', seconds, 1000)
-      : timeoutOf('auth-token', ttl.slice('ttl='.length), 1000)
-  if (given('bcrypt-cost') === '') return { authTokenTtl }
+  const authTokenTtl = isJwt
+    ? timeoutOf('auth-token', option('ttl') || '5m', 1000)
+    : timeoutOf('auth-token-ttl', seconds, 1000)
+  const tokens = { authTokenTtl, renewsTokens: !isJwt }
+  if (given('bcrypt-cost') === '') return tokens
   const bcryptCost = numberOf('bcrypt-cost', given('bcrypt-cost'))
   const { min, max } = bcryptCosts
-  if (bcryptCost >= min && bcryptCost <= max) return { authTokenTtl, bcryptCost }
+  if (bcryptCost >= min && bcryptCost <= max) return { ...tokens, bcryptCost }
   throw new Error(`--bcrypt-cost must be from ${min} to ${max}; it is ${bcryptCost}`)
 }
 

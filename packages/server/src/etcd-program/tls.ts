@@ -166,8 +166,12 @@ function checksOf(flags: Flags, side: TlsSide): Rules {
 function peerRulesOf(flags: Flags): Rules {
   const certFile = flags.get('peer-client-cert-file') ?? ''
   const keyFile = flags.get('peer-client-key-file') ?? ''
-  const checksSource = isOff(flags.get('peer-skip-client-san-verification') || 'true')
+  const checksSource = !isOn(flags, 'peer-skip-client-san-verification')
+  const localAddress = listOf(flags.get('initial-advertise-peer-urls'))
+    .map((url) => /\/\/\[?(.*?)\]?:\d+\/?$/.exec(url)?.[1] ?? '')
+    .find((host) => isIP(host) !== 0)
   return {
+    ...(isOn(flags, 'set-member-localaddr') && { localAddress }),
     ...(certFile !== '' && { dialsWith: { certFile, keyFile } }),
     ...(checksSource && { allowsSource }),
   }

@@ -50,6 +50,8 @@ export interface EtcdOptions {
   readonly metrics?: readonly (HostAndPort | string)[]
   /** TLS for these addresses and sockets. Default: that of the member. */
   readonly clientTls?: TlsSetting | undefined
+  /** Whether the name in a client's certificate is a user. Default: true. */
+  readonly certifiesUsers?: boolean
   /** Those of the addresses and sockets that have no TLS. */
   readonly unencrypted?: readonly (HostAndPort | string)[]
   /** Interval at which idle watches report their progress. Default: 10 minutes. */
@@ -116,6 +118,7 @@ export async function serveEtcd(member: RunningStore, settings: EtcdSettings): P
   const { server } = member
   const Backend = settings.isDefault ? UnpublishedBackend : EtcdBackend
   const etcd = new Backend(member, settings.tls, settings.operationsMax)
+  etcd.certifiesUsers = settings.certifiesUsers ?? true
   const at = placesOf(member, settings)
   const endless = new EndlessCalls()
   const methods = endless.track(methodsOf(etcd, settings))

@@ -117,6 +117,7 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<RunningSto
     },
     {
       tokenTtlMs: settings.authTokenTtl,
+      renewsTokens: settings.renewsTokens,
       otherHashes: bcryptHashes(settings.bcryptCost),
       ...auditSettings(log),
     },

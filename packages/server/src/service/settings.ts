@@ -332,6 +332,8 @@ export type ServeSettings = FlagSettings & {
   readonly heartbeatMs: number
   /** No election timeout was given, so it grows with the measured delays. */
   readonly adaptsTimeout?: boolean
+  /** False if a token expires even while it is used. */
+  readonly renewsTokens?: boolean
   /** Options of etcd's API that only the program `kontiki-etcd` has. */
   readonly etcd?: EtcdOptions
   /** Called when the cluster serves the clients of etcd. */

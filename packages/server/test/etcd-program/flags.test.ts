@@ -81,6 +81,12 @@ test('flags without an effect are accepted with a warning', () => {
   expect(warnings(flagsFrom(['--name', 'a'], {}))).toEqual([])
 })
 
+test('a feature gate is its switch, or has a warning of its own', () => {
+  const flags = flagsFrom(['--feature-gates=SetMemberLocalAddr=true, PriorityRequest=true'], {})
+  expect(flags.get('set-member-localaddr')).toBe('true')
+  expect(warnings(flags)).toEqual(['without an effect: --feature-gates PriorityRequest'])
+})
+
 test('a URL without TLS causes a warning if other machines can reach it', () => {
   const clients = '--listen-client-urls=http://127.0.0.1:1,unix://a,http://0.0.0.0:2'
   expect(warnings(flagsFrom([clients, '--listen-peer-urls=http://10.0.0.1:3'], {}))).toEqual([
@@ -128,7 +134,8 @@ test.each([
   ['--listen-peer-urls http://a:1,http://a:1 --', { listen: 'a:1' }],
   ['--listen-peer-urls http://127.0.0.1:1,http://10.0.0.1:1', { listen: '10.0.0.1:1' }],
   ['--auth-token-ttl 0 --max-learners 0', { authTokenTtl: 300_000, etcd: { learnersMax: 0 } }],
-  ['--auth-token jwt,sign-method=RS256,ttl=10s', { authTokenTtl: 10_000 }],
+  ['--auth-token jwt,sign-method=RS256,ttl=10s', { authTokenTtl: 10_000, renewsTokens: false }],
+  ['--auth-token jwt --auth-token-ttl 9', { authTokenTtl: 300_000, renewsTokens: false }],
   ['--grpc-keepalive-interval 30s', { etcd: { silentMs: 30_000 } }],
   ['--discovery-insecure-transport --discovery-user a -vv --name b', { id: 'b' }],
 ])('%s is read as in etcd', (flags, expected) => {
@@ -151,6 +158,8 @@ describe('an error names the flag', () => {
     ['--discovery-endpoints http://a:1', '--discovery-endpoints is not supported'],
     ['--listen-client-http-urls http://127.0.0.1:2379', 'must not have a URL of --listen-client'],
     ['--auth-token none', '--auth-token must begin with simple or jwt'],
+    ['--auth-token jwt,pub-key=a', '--auth-token without priv-key is not supported'],
+    ['--feature-gates LeaseCheckpoint', '--feature-gates must have NAME=true or NAME=false'],
     ['--name', '--name needs a value'],
     ['start', "'start' is not a flag"],
     ['--listen-client-urls https://a:1', 'https://a:1 needs --cert-file and --key-file, or'],

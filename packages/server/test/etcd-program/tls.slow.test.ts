@@ -100,6 +100,22 @@ test('a client needs a trusted certificate that is allowed and not revoked', asy
   expect(await accepted()).toEqual([false, false, false])
 })
 
+test.each([
+  [true, 'users'],
+  [false, 'user name is empty'],
+])('with --client-cert-auth=%s, a certificate of a user gets: %s', async (isOn, answer) => {
+  const [peerPort, port] = await freePorts(2)
+  const flags = [`--listen-client-urls=https://${host}:${port}`, ...filesOf('', 'ours/one')]
+  await start(`http://${host}:${peerPort}`, ...flags, `--client-cert-auth=${isOn}`)
+  const client = { port, ...keysOf('ours/two') }
+  for (const name of ['root', 'two']) {
+    await post(client, 'auth/user/add', { name, options: { no_password: true } })
+    await post(client, 'auth/user/grant', { user: name, role: 'root' })
+  }
+  await post(client, 'auth/enable')
+  expect(await post(client, 'auth/user/list')).toContain(answer)
+})
+
 test('a client of another authority leaves a line in the log', async () => {
   const [peerPort, port] = await freePorts(2)
   const flags = [`--listen-client-urls=https://${host}:${port}`, ...filesOf('', 'ours/one')]
@@ -232,8 +248,12 @@ test('the address of a peer is compared with its certificate', async ({ skip }) 
   const ca = `--peer-trusted-ca-file=${join(cwd, 'issuer/tls.crt')}`
   const near = [...issue('near', 'issuer', host), ca]
   const far = [...issue('far', 'issuer', '127.0.0.9'), ca]
-  const strict = [...near, '--peer-skip-client-san-verification=false']
-  expect(await dial(far, near)).toMatch(/^accepted/)
-  expect(await dial(near, strict)).toMatch(/^accepted/)
-  expect(await dial(far, strict)).toContain('from 127.0.0.1: it is not for the address')
+  expect(await dial(near, near)).toMatch(/^accepted/)
+  expect(await dial(far, near)).toContain('from 127.0.0.1: it is not for the address')
+  expect(await dial(far, [...near, '--peer-skip-client-san-verification'])).toMatch(/^accepted/)
+  // Other systems have only one address on loopback.
+  if (process.platform !== 'linux') return
+  const bound = [...far, '--feature-gates=SetMemberLocalAddr=true']
+  const advertised = '--initial-advertise-peer-urls=https://127.0.0.9:1'
+  expect(await dial([...bound, advertised], near)).toMatch(/^accepted/)
 })

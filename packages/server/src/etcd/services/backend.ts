@@ -88,6 +88,8 @@ export class EtcdBackend {
   readonly store: RunningStore
   /** How often this member has got to know a new leader. */
   leaderChanges = 0
+  /** Whether the name in a client's certificate is a user. */
+  certifiesUsers = true
   #clientUrls: readonly string[] = []
   #leaderId: string | null
   #term: number
@@ -304,6 +306,7 @@ export class EtcdBackend {
   requesterOf(call: Call): Requester {
     if (!this.machine.access.isEnabled) return this.#anonymous
     const token = tokenOf(call)
+    if (token === '' && !this.certifiesUsers) return this.#anonymous
     const user = token === '' ? certifiedUser(call.certifiedName) : this.guard.tokens.check(token)
     if (user.kind !== 'user') return this.#anonymous
     const key = `${user.passwordRevision} ${user.name}`
