@@ -71,6 +71,7 @@ const codes = {
   batch: 16,
   access: 17,
   page: 18,
+  laxTransaction: 19,
 } as const
 
 type Request = StoreCommand | StoreQuery
@@ -164,7 +165,8 @@ function decodeRequest(bytes: Uint8Array): Request | null {
 }
 
 function writeRequest(writer: ByteWriter, request: Request): void {
-  writer.byte(codes[request.kind])
+  const isLax = request.kind === 'transaction' && request.isLax === true
+  writer.byte(isLax ? codes.laxTransaction : codes[request.kind])
   switch (request.kind) {
     case 'put':
       writer.bytes(request.key)
@@ -246,6 +248,10 @@ function readRequest(reader: ByteReader, depthLeft: number): Request | null {
   switch (code) {
     case codes.batch:
       return { kind: 'batch', puts: readBatch(reader) }
+    case codes.laxTransaction: {
+      const transaction = readOperation(reader, codes.transaction, depthLeft)
+      return transaction && { ...(transaction as TransactionRequest), isLax: true }
+    }
     case codes.compact:
       return { kind: 'compact', revision: reader.number() }
     case codes.grantLease:
@@ -344,21 +350,23 @@ function writeRange(writer: ByteWriter, range: RangeRequest): void {
   const { revision, limit, sortBy, descending, keysOnly, countOnly } = range
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = range
   const bounds = minModRevision + maxModRevision + minCreateRevision + maxCreateRevision
-  const hasFlags = descending || keysOnly || countOnly
-  const hasOptions = hasFlags || sortBy !== 'key' || revision + limit + bounds > 0
+  const ofEtcd = (range.sortsFirstKeys ? 8 : 0) | (range.negativeRevision ? 16 : 0)
+  const flags = (descending ? 1 : 0) | (keysOnly ? 2 : 0) | (countOnly ? 4 : 0) | ofEtcd
+  const hasOptions = flags > 0 || sortBy !== 'key' || revision + limit + bounds > 0
   writeFlag(writer, hasOptions)
   if (!hasOptions) return
-  writer.byte((descending ? 1 : 0) | (keysOnly ? 2 : 0) | (countOnly ? 4 : 0))
+  writer.byte(flags)
   writer.byte(sortTargets.indexOf(sortBy)).number(revision).number(limit)
   writer.number(minModRevision).number(maxModRevision)
   writer.number(minCreateRevision).number(maxCreateRevision)
+  if (range.negativeRevision) writer.number(-range.negativeRevision)
 }
 
 function readRange(reader: ByteReader): RangeRequest {
   const keys = readKeys(reader)
   if (!readFlag(reader)) return { ...wholeRange, keys }
   const flags = reader.byte()
-  if (flags > 7) reader.fail()
+  if (flags > 31) reader.fail()
   return {
     kind: 'range',
     keys,
@@ -372,6 +380,8 @@ function readRange(reader: ByteReader): RangeRequest {
     maxModRevision: reader.number(),
     minCreateRevision: reader.number(),
     maxCreateRevision: reader.number(),
+    ...((flags & 8) !== 0 && { sortsFirstKeys: true }),
+    ...((flags & 16) !== 0 && { negativeRevision: -reader.number() }),
   }
 }
 

@@ -61,6 +61,7 @@ export {
   firstRevision,
   keysWithPrefix,
   leasePageMax,
+  needsEtcdRules,
   problemOf,
   storeErrorCodes,
   ttlSecondsMax,

@@ -55,8 +55,8 @@ export class KeySpace {
   /** Returns a key's record before the pending changes; 0 if it does not exist. */
   published(key: Uint8Array, revision: number): Address {
     const latest = this.latest(key)
-    // A revision changes a key only once.
-    return this.existing(this.#isLater(latest, revision) ? this.records.previous(latest) : latest)
+    const isPending = this.#isLater(latest, revision)
+    return this.existing(isPending ? this.records.beforeRevisionOf(latest) : latest)
   }
 
   /** Records a change. `latest` is the key's latest record; 0 if there is none. */

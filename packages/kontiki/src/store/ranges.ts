@@ -46,7 +46,7 @@ export function* readRange(
     more = entries.length >= wanted
     if (more && !needsAll) return false
     entries.add(records, address)
-    return true
+    return !more || request.sortsFirstKeys !== true
   }
   const count = yield* space.scan(request.keys, asOf, request.countOnly ? null : visit, true, pace)
   if (needsAll) entries = yield* entries.sortedBy(request.sortBy, request.descending, wanted, pace)

@@ -153,13 +153,13 @@ export class Block {
 
   /**
    * Whether the record is unnecessary after a compaction: its key has a later change up to that
-   * revision, or it is a deletion before it. A deletion at the revision itself is still history.
+   * revision, or it is a deletion before it. All changes of the revision itself are still history.
    */
   isCompactedAt(place: number, compactRevision: number): boolean {
+    if ((this.numbers[place + modRevisionAt] as number) >= compactRevision) return false
     const superseded = this.numbers[place + supersededAt] as number
     if (superseded !== 0 && superseded <= compactRevision) return true
-    const isDeletion = this.numbers[place + createRevisionAt] === 0
-    return isDeletion && (this.numbers[place + modRevisionAt] as number) < compactRevision
+    return this.numbers[place + createRevisionAt] === 0
   }
 }
 
@@ -310,6 +310,14 @@ export class Records {
    */
   previous(address: Address): Address {
     return this.blockOf(address).words[2 * (address & placeMask) + previousAt] as number
+  }
+
+  /** Like `previous`, but skips changes of the same revision, which etcd's transactions can make. */
+  beforeRevisionOf(address: Address): Address {
+    const revision = this.modRevision(address)
+    let before = this.previous(address)
+    while (before !== 0 && this.modRevision(before) === revision) before = this.previous(before)
+    return before
   }
 
   /** Returns the number of bytes with which both the key of a record and another key begin. */

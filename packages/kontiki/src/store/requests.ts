@@ -57,6 +57,10 @@ export interface RangeRequest {
   readonly keysOnly: boolean
   /** Returns only the number of keys. */
   readonly countOnly: boolean
+  /** Sorts only the first keys, one more than the limit. It needs {@link etcdRulesFeature}. */
+  readonly sortsFirstKeys?: true
+  /** With `revision` 0: fails if this is below the last compaction. It needs the same feature. */
+  readonly negativeRevision?: number
 }
 
 export const sortTargets = ['key', 'version', 'createRevision', 'modRevision', 'value'] as const
@@ -115,6 +119,21 @@ export interface TransactionRequest {
   readonly conditions: readonly Condition[]
   readonly success: readonly Operation[]
   readonly failure: readonly Operation[]
+  /**
+   * Allows a put and a deletion of the same key where etcd overlooks them. Only for the outermost
+   * transaction. It needs {@link etcdRulesFeature}.
+   */
+  readonly isLax?: true
+}
+
+/** The feature of the commands that only etcd's API makes, to give the same answers as etcd. */
+export const etcdRulesFeature = 'etcdRules'
+
+export function needsEtcdRules(command: StoreCommand): boolean {
+  if (command.kind === 'range') return 'sortsFirstKeys' in command || 'negativeRevision' in command
+  if (command.kind !== 'transaction') return false
+  const { isLax = false, success, failure } = command
+  return isLax || success.some(needsEtcdRules) || failure.some(needsEtcdRules)
 }
 
 /**
@@ -384,7 +403,9 @@ export function problemOf(
       if (hasTooManyParts(request)) return 'tooManyOperations'
       return (
         transactionProblem(request, transactionDepthMax, operationsMax) ??
-        (mayRepeatKeys(request) && writesOf([request]) === null ? 'duplicateKey' : null)
+        (mayRepeatKeys(request) && ownWrites(request, request.isLax) === null
+          ? 'duplicateKey'
+          : null)
       )
     case 'range':
     case 'put':
@@ -479,29 +500,37 @@ interface Writes {
  * Returns the keys that these operations change. Returns null if one of them may put a key that
  * another one changes as well. Two deletions may overlap, and so may the two branches of a
  * transaction, because only one of them is carried out.
+ *
+ * etcd's lax check ignores deletions without an end. It takes the operations in {@link laxOrder},
+ * and compares each put only with the changes before it.
  */
-function writesOf(operations: readonly Operation[]): Writes | null {
+function writesOf(operations: readonly Operation[], isLax: boolean): Writes | null {
   const all: Writes = { puts: new Set(), deletions: [] }
-  for (const operation of operations) {
-    const own = ownWrites(operation)
-    if (own === null || overlap(all, own) || overlap(own, all)) return null
+  const ofKind = (kind: string) => operations.filter((one) => one.kind === kind)
+  for (const operation of isLax ? laxOrder.flatMap(ofKind) : operations) {
+    const own = ownWrites(operation, isLax)
+    if (own === null || (!isLax && overlap(all, own)) || overlap(own, all)) return null
     for (const key of own.puts) all.puts.add(key)
     all.deletions.push(...own.deletions)
   }
   return all
 }
 
-function ownWrites(operation: Operation): Writes | null {
+const laxOrder = ['delete', 'transaction', 'put']
+
+function ownWrites(operation: Operation, isLax = false): Writes | null {
   switch (operation.kind) {
     case 'range':
       return { puts: new Set(), deletions: [] }
     case 'put':
       return { puts: new Set([latin1Decode(operation.key)]), deletions: [] }
-    case 'delete':
-      return { puts: new Set(), deletions: [operation.keys] }
+    case 'delete': {
+      const isIgnored = isLax && operation.keys.kind === 'range' && operation.keys.end === null
+      return { puts: new Set(), deletions: isIgnored ? [] : [operation.keys] }
+    }
     default: {
-      const success = writesOf(operation.success)
-      const failure = writesOf(operation.failure)
+      const success = writesOf(operation.success, isLax)
+      const failure = writesOf(operation.failure, isLax)
       if (success === null || failure === null) return null
       return {
         puts: new Set([...success.puts, ...failure.puts]),

@@ -49,11 +49,13 @@ import { type Address, blockUnitsMax, sizeOfChange } from './records.ts'
 import {
   type ChangesRequest,
   type DeleteRequest,
+  etcdRulesFeature,
   firstQuotaBytes,
   firstRevision,
   type KeyRange,
   type KeyValue,
   type ListedResult,
+  needsEtcdRules,
   type Operation,
   type PutOutcome,
   type PutRequest,
@@ -100,7 +102,7 @@ const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeys
  * Servers of different versions can be in one cluster while it is upgraded. A new command or rule
  * needs a new version here, and has no effect until `features.active` has it.
  */
-const storeFeatures: Features = { version: 1, names: [accessFeature] }
+const storeFeatures: Features = { version: 1, names: [accessFeature, etcdRulesFeature] }
 
 /** The features that are active in an empty store. They never change. */
 export const firstFeatures: Features = { version: 1, names: [] }
@@ -108,7 +110,7 @@ export const firstFeatures: Features = { version: 1, names: [] }
 type Context = Pick<ApplyContext, 'term' | 'index'>
 
 export class StoreMachine implements ByteMachine {
-  readonly features: ActiveFeatures = new ActiveFeatures(storeFeatures, [accessFeature])
+  readonly features: ActiveFeatures = new ActiveFeatures(storeFeatures, storeFeatures.names)
   readonly access: AccessControl = new AccessControl((leaseId) => this.#leases.keysOf(leaseId))
   readonly watches: Watches
   readonly describeCommand: typeof describeCommand = describeCommand
@@ -162,7 +164,7 @@ export class StoreMachine implements ByteMachine {
     const [by, rest] = isNamed ? splitPrincipal(bytes) : [anonymous, bytes]
     const command = decodeStoreCommand(rest)
     let result: ListedResult =
-      command === null
+      command === null || (needsEtcdRules(command) && !this.#uses(etcdRulesFeature))
         ? refusal('malformed')
         : (this.#putAtOnce(command, by) ?? (yield* this.executeInSteps(command, term, by)))
     if (isLarge(result)) {
@@ -418,6 +420,15 @@ export class StoreMachine implements ByteMachine {
     this.watches.restored(records, this.#revision, this.#compactRevision)
   }
 
+  /**
+   * Asks for a feature, and returns whether it is active. Until then its commands are `malformed`,
+   * as on servers with an older program.
+   */
+  #uses(feature: string): boolean {
+    this.features.want(feature)
+    return this.features.has(feature)
+  }
+
   #pace(): Pace {
     return new Pace(this.#sizes.stepWork)
   }
@@ -531,9 +542,7 @@ export class StoreMachine implements ByteMachine {
         return this.#done()
       }
       case 'access': {
-        this.features.want(accessFeature)
-        // That is the result on servers with an older program.
-        if (!this.features.has(accessFeature)) return refusal('malformed')
+        if (!this.#uses(accessFeature)) return refusal('malformed')
         const problem = this.access.change(command.change, by)
         return problem === null ? this.#done() : refusal(problem)
       }
@@ -631,7 +640,8 @@ export class StoreMachine implements ByteMachine {
 
   #problemOf(action: Action, view: View): StoreErrorCode | null {
     if (action.kind === 'put') return this.#putProblem(action)
-    return action.kind === 'range' ? revisionProblem(action.revision, view) : null
+    if (action.kind === 'delete') return null
+    return revisionProblem(action.negativeRevision ?? action.revision, view)
   }
 
   #putProblem({ key, value, leaseId }: PutRequest): StoreErrorCode | null {

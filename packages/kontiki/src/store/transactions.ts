@@ -39,7 +39,10 @@ export function* decided(
   if (hasTooManyParts(transaction)) return 'tooManyOperations'
   if (hasRanges(transaction) && (yield* readsTooMuch(view, transaction))) return 'tooManyKeys'
   const branch = yield* branchOf(view, transaction, actions)
-  return actions.length > 1 && (yield* repeatsKey(actions, view.pace)) ? 'duplicateKey' : branch
+  if (actions.length <= 1) return branch
+  return (yield* repeatsKey(actions, transaction.isLax === true, view.pace))
+    ? 'duplicateKey'
+    : branch
 }
 
 function hasRanges(operation: Operation): boolean {
@@ -96,14 +99,18 @@ function* branchOf(view: View, transaction: TransactionRequest, actions: Action[
 /**
  * Whether a key is put, and also put again or deleted. The checks before the first change, such as
  * that of the quota, would be wrong for it. Unlike `problemOf`, this ignores the branches that are
- * not carried out, and so it needs only the time to sort the keys.
+ * not carried out, and so it needs only the time to sort the keys. A lax transaction may delete
+ * the key of a put that keeps neither its value nor its lease.
  */
-function* repeatsKey(actions: readonly Action[], pace: Pace): Steps<boolean> {
-  const keys = actions.filter((one) => one.kind === 'put').map(({ key }) => key)
-  const puts = yield* sorted(keys, compareBytes, pace)
+function* repeatsKey(actions: readonly Action[], isLax: boolean, pace: Pace): Steps<boolean> {
+  const byKey = (a: PutRequest, b: PutRequest): number => compareBytes(a.key, b.key)
+  const unsorted = actions.filter((one) => one.kind === 'put')
+  const puts = yield* sorted(unsorted, byKey, pace)
+  const needed = puts.filter(({ value, leaseId }) => !isLax || value === null || leaseId === null)
+  const keys = needed.map(({ key }) => key)
   return (
-    puts.some((key, at) => at > 0 && compareBytes(key, puts[at - 1] as Uint8Array) === 0) ||
-    actions.some((one) => one.kind === 'delete' && containsAny(one.keys, puts))
+    puts.some((put, at) => at > 0 && byKey(put, puts[at - 1] as PutRequest) === 0) ||
+    actions.some((one) => one.kind === 'delete' && containsAny(one.keys, keys))
   )
 }
 

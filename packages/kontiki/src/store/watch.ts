@@ -249,7 +249,8 @@ export class Watch {
   #previous(address: Address): Address {
     const { records, compactRevision } = this.#watches
     if (!this.request.withPrevious || records.modRevision(address) <= compactRevision) return 0
-    const before = records.previous(address)
+    if (records.createRevision(address) === records.modRevision(address)) return 0
+    const before = records.beforeRevisionOf(address)
     return before !== 0 && records.createRevision(before) !== 0 ? before : 0
   }
 }

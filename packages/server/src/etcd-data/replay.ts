@@ -118,8 +118,10 @@ function changeOf(field: number, bytes: Uint8Array): StoreCommand | null {
       return operation({ request_put: decode('PutRequest', bytes) })
     case fieldOf.delete:
       return operation({ request_delete_range: decode('DeleteRangeRequest', bytes) })
-    case fieldOf.transaction:
-      return operation({ request_txn: decode('TxnRequest', bytes) })
+    case fieldOf.transaction: {
+      const transaction = operation({ request_txn: decode('TxnRequest', bytes) })
+      return transaction.kind === 'transaction' ? { ...transaction, isLax: true } : null
+    }
     case fieldOf.revoke:
       return { kind: 'revokeLease', leaseId: decode('LeaseRevokeRequest', bytes).ID, term: null }
     default:

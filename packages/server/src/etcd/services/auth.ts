@@ -1,5 +1,4 @@
 /** etcd's service `Auth`: logins, users and roles. `member.ts` has the checks of all methods. */
-import { setTimeout as delay } from 'node:timers/promises'
 import { type Method, Status } from '@kontiki/grpc'
 import { StoreError } from 'kontiki'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
@@ -121,19 +120,9 @@ function changes(member: EtcdBackend): Methods {
   }
 }
 
-/** The pauses while the leader activates users and roles. `etcdctl` waits for five seconds. */
-const activationPausesMs = [10, 40, 150, 300, 500, 1000, 1000, 1000]
-
-/** The first change in a cluster is refused, and makes the leader activate the feature. */
 async function propose(by: Requester, change: AccessChange): Promise<number> {
-  for (const pauseMs of [0, ...activationPausesMs]) {
-    await delay(pauseMs)
-    try {
-      return (await by.propose({ kind: 'access', change }, 'done')).revision
-    } catch (error) {
-      if (!(error instanceof StoreError && error.code === 'malformed')) throw error
-    }
-  }
+  const result = await by.proposeNew({ kind: 'access', change }, 'done')
+  if (result !== null) return result.revision
   const problem = 'for the first user or role, all members must run a version that has them'
   throw etcdError(Status.FAILED_PRECONDITION, `${problem}: start or upgrade them`)
 }

@@ -10,8 +10,10 @@ import {
   type KeyRange,
   type KeyValue,
   type ListedResult,
+  needsEtcdRules,
   type Operation,
   type PutRequest,
+  problemOf,
   type RangeRequest,
   type SortTarget,
   type TransactionRequest,
@@ -115,11 +117,43 @@ async function transact(
   by: Requester,
   request: Message<'TxnRequest'>,
 ): Promise<ResultOf<'transaction'>> {
-  const transaction = transactionOf(request)
+  const transaction = transactionOf(request, by.store.operationsMax)
   const ranges = [...request.success, ...request.failure].map((one) => one.request_range)
-  if (ranges.includes(null)) return by.propose(transaction, 'transaction')
+  if (ranges.includes(null)) return proposeTransaction(by, transaction)
   if (!ranges.every((range) => range?.serializable) || member.isReplaying) await member.confirm()
   return by.read(transaction, 'transaction')
+}
+
+/** Uses etcd's special rules only where they matter, because earlier releases lack them. */
+async function proposeTransaction(
+  by: Requester,
+  transaction: TransactionRequest,
+): Promise<ResultOf<'transaction'>> {
+  try {
+    if (!needsEtcdRules(transaction)) return await by.propose(transaction, 'transaction')
+  } catch (error) {
+    if (!(error instanceof StoreError && error.code === 'duplicateKey')) throw error
+  }
+  const lax = { ...transaction, isLax: true } as const
+  // An invalid number would be taken for a missing feature.
+  const problem = problemOf(lax, by.store.operationsMax)
+  if (problem !== null) throw new StoreError(problem)
+  const result = await by.proposeNew(lax, 'transaction')
+  return result ?? by.propose(withoutEtcdRules(transaction), 'transaction')
+}
+
+function withoutEtcdRules(operation: Operation): Operation {
+  if (operation.kind === 'range') {
+    const { sortsFirstKeys: _, negativeRevision: __, ...range } = operation
+    return range
+  }
+  if (operation.kind !== 'transaction') return operation
+  const { success, failure } = operation
+  return {
+    ...operation,
+    success: success.map(withoutEtcdRules),
+    failure: failure.map(withoutEtcdRules),
+  }
 }
 
 /* Requests, as the store understands them. */
@@ -156,7 +190,7 @@ function rangeOf(request: Message<'RangeRequest'>): RangeRequest {
   }
   // No revision is below a negative maximum. For the store, that is a minimum that none reaches.
   const hasNone = request.max_mod_revision < 0 || request.max_create_revision < 0
-  return {
+  const range: RangeRequest = {
     kind: 'range',
     keys,
     revision: Math.max(0, request.revision),
@@ -170,6 +204,11 @@ function rangeOf(request: Message<'RangeRequest'>): RangeRequest {
     keysOnly: request.keys_only,
     countOnly: request.count_only,
   }
+  // Without an order and without filters, etcd applies the limit before it sorts.
+  if (order !== 0 || sortBy === 'key' || range.limit === 0) return range
+  const modBounds = request.min_mod_revision || request.max_mod_revision
+  const hasFilter = modBounds || request.min_create_revision || request.max_create_revision
+  return hasFilter ? range : { ...range, sortsFirstKeys: true }
 }
 
 function putOf(request: Message<'PutRequest'>): PutRequest {
@@ -205,20 +244,30 @@ function deletionOf(request: Message<'DeleteRangeRequest'>): Operation {
   return { kind: 'delete', keys, withPrevious: request.prev_kv }
 }
 
-function transactionOf(request: Message<'TxnRequest'>): TransactionRequest {
+/** Reports the first fault in the order of etcd's checks. */
+function transactionOf(
+  { compare, success, failure }: Message<'TxnRequest'>,
+  operationsMax: number,
+): TransactionRequest {
+  const left = operationsMax - Math.max(compare.length, success.length, failure.length)
+  if (left < 0) throw new StoreError('tooManyOperations')
   return {
     kind: 'transaction',
-    conditions: request.compare.map(conditionOf),
-    success: request.success.map(operationOf),
-    failure: request.failure.map(operationOf),
+    conditions: compare.map(conditionOf),
+    success: success.map((one) => operationOf(one, left)),
+    failure: failure.map((one) => operationOf(one, left)),
   }
 }
 
-export function operationOf(operation: Message<'RequestOp'>): Operation {
-  if (operation.request_range !== null) return rangeOf(operation.request_range)
+export function operationOf(operation: Message<'RequestOp'>, left: number = Infinity): Operation {
+  if (operation.request_range !== null) {
+    const [range, { revision }] = [rangeOf(operation.request_range), operation.request_range]
+    // Only in a transaction does etcd compare it with the last compaction, which is -1 at first.
+    return revision < 0 ? { ...range, negativeRevision: Math.max(revision, -2) } : range
+  }
   if (operation.request_put !== null) return putOf(operation.request_put)
   if (operation.request_delete_range !== null) return deletionOf(operation.request_delete_range)
-  if (operation.request_txn !== null) return transactionOf(operation.request_txn)
+  if (operation.request_txn !== null) return transactionOf(operation.request_txn, left)
   throw new StoreError('keyNotFound')
 }
 
@@ -284,7 +333,7 @@ function responseOf(result: ListedResult): Given<'ResponseOp'> {
     case 'delete':
       return { response_delete_range: deleteResponse(result, { revision: result.revision }) }
     case 'transaction':
-      return { response_txn: txnResponse(result, { revision: result.revision }) }
+      return { response_txn: txnResponse(result, {}) }
     default:
       // The results of a transaction are those of its operations.
       return {}

@@ -1,5 +1,6 @@
 /** Sends the commands and queries of a call to the store, with the permissions of its sender. */
 
+import { setTimeout as delay } from 'node:timers/promises'
 import { GrpcError, Status } from '@kontiki/grpc'
 import { type AdminSettings, type ProposeSettings, StoreError } from 'kontiki'
 import {
@@ -17,6 +18,9 @@ import { etcdErrorOf, throwEtcdError } from './errors.ts'
 
 /** A command can change every key. Its timeout allows for this speed, that of a busy machine. */
 const keysPerMs = 25
+
+/** The pauses while the leader activates a feature. `etcdctl` waits for five seconds. */
+const activationPausesMs = [10, 40, 150, 300, 500, 1000, 1000, 1000]
 
 type Success = Exclude<ListedResult, { readonly kind: 'error' }>
 
@@ -80,6 +84,22 @@ export class Requester {
     if (!member.hasApplied(result.revision)) await member.catchUp()
     if (command.kind === 'compact') await member.compactedAt(command.revision)
     return result
+  }
+
+  /**
+   * Replicates a command that needs a feature. The first one in a cluster is refused, and makes the
+   * leader activate it. Returns null if that fails, because a member is down or too old.
+   */
+  async proposeNew<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K> | null> {
+    for (const pauseMs of [...activationPausesMs, 0]) {
+      try {
+        return await this.propose(command, kind)
+      } catch (error) {
+        if (!(error instanceof StoreError && error.code === 'malformed')) throw error
+      }
+      await delay(pauseMs)
+    }
+    return null
   }
 
   /**

@@ -61,6 +61,9 @@ interface WatchPlaces {
 /** The id in responses that belong to no watch. */
 const noWatch = -1
 
+/** How many compacted watches a stream remembers. Some clients never cancel them. */
+const compactedMax = 1024
+
 /** How many messages a stream sends in one turn of the event loop. */
 const messagesMax = 100
 
@@ -103,6 +106,8 @@ class WatchStream {
   readonly #progressMs: number
   readonly #places: WatchPlaces
   readonly #watches = new Map<number, OpenWatch>()
+  /** The latest watches that a compaction has ended. As in etcd, they remain until canceled. */
+  readonly #compacted = new Set<number>()
   /** The watches that may have messages, in the order in which they are served. */
   readonly #ready = new Set<OpenWatch>()
   /** The watch whose changes were taken, and are not sent yet. */
@@ -195,14 +200,18 @@ class WatchStream {
   /** Returns why a watch cannot be created, or null. */
   #refusalOf(request: Message<'WatchCreateRequest'>, keys: KeyRange): string | null {
     const { watch_id: id, start_revision: start } = request
+    if (start < 0) return 'etcdserver: mvcc: required revision has been compacted'
     if (keys.kind === 'range' && keys.end !== null && compareBytes(keys.first, keys.end) >= 0) {
       return 'mvcc: watcher range is empty'
     }
-    if (id !== 0 && this.#watches.has(id)) {
+    if (id !== 0 && this.#isTaken(id)) {
       return 'mvcc: duplicate watch ID provided on the WatchStream'
     }
-    if (placesFor(request) > this.#places.free) return 'etcdserver: too many watches'
-    return start < 0 ? 'etcdserver: mvcc: required revision has been compacted' : null
+    return placesFor(request) > this.#places.free ? 'etcdserver: too many watches' : null
+  }
+
+  #isTaken(id: number): boolean {
+    return this.#watches.has(id) || this.#compacted.has(id)
   }
 
   /** Returns why the client is no user or may not read these keys, or null. */
@@ -219,14 +228,14 @@ class WatchStream {
   }
 
   #freeId(): number {
-    while (this.#watches.has(this.#nextId)) this.#nextId += 1
+    while (this.#isTaken(this.#nextId)) this.#nextId += 1
     return this.#nextId++
   }
 
   #cancel(id: number): void {
     const one = this.#watches.get(id)
-    if (one === undefined) return
-    this.#remove(one)
+    if (one !== undefined) this.#remove(one)
+    else if (!this.#compacted.delete(id)) return
     const header = this.#member.header(this.#denialOf() === null ? this.#member.revision : 0)
     this.#send({ header, watch_id: id, canceled: true })
   }
@@ -293,6 +302,8 @@ class WatchStream {
     if (cancel_reason !== null) return this.#end(one, cancel_reason)
     if (message.kind === 'compacted') {
       this.#remove(one)
+      const [oldest = watch_id] = this.#compacted
+      if (this.#compacted.add(watch_id).size > compactedMax) this.#compacted.delete(oldest)
       const { compactRevision: compact_revision } = message
       const header = this.#member.header(0)
       return this.#send({ header, watch_id, canceled: true, compact_revision })
