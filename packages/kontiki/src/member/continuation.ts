@@ -73,6 +73,7 @@ export function* withRevision(
   yield* writeSection(reader.section())
   const { header, entries } = readStoreSnapshot(reader.section())
   const raised = { ...header, revision: withinBounds(revision), compactRevision: revision }
-  yield* writeSection(writeStoreSnapshot(raised, entries))
+  // The leases may have been renewed after their checkpoints.
+  yield* writeSection(writeStoreSnapshot({ ...raised, checkpoints: undefined }, entries))
   while (!reader.isAtEnd) yield* writeSection(reader.section())
 }

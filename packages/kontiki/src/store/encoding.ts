@@ -20,6 +20,7 @@ import {
   permissionTypes,
 } from './access.ts'
 import {
+  type CheckpointCommand,
   type Condition,
   comparisons,
   conditionTargets,
@@ -72,6 +73,7 @@ const codes = {
   access: 17,
   page: 18,
   laxTransaction: 19,
+  checkpoint: 20,
 } as const
 
 type Request = StoreCommand | StoreQuery
@@ -201,6 +203,9 @@ function writeRequest(writer: ByteWriter, request: Request): void {
       writeLeaseId(writer, request.leaseId)
       writeNullable(writer, request.term)
       break
+    case 'checkpoint':
+      writeCheckpoints(writer, request)
+      break
     case 'publish':
       writeUrls(writer, request.serverId, request.urls)
       break
@@ -234,6 +239,17 @@ function writeRequest(writer: ByteWriter, request: Request): void {
   }
 }
 
+function writeCheckpoints(
+  writer: ByteWriter,
+  { term, round, checkpoints }: CheckpointCommand,
+): void {
+  writer.number(term).number(round).number(checkpoints.length)
+  for (const [leaseId, seconds] of checkpoints) {
+    writeLeaseId(writer, leaseId)
+    writer.number(seconds)
+  }
+}
+
 function writeTransaction(writer: ByteWriter, transaction: TransactionRequest): void {
   writer.number(transaction.conditions.length)
   for (const condition of transaction.conditions) writeCondition(writer, condition)
@@ -258,6 +274,11 @@ function readRequest(reader: ByteReader, depthLeft: number): Request | null {
       return { kind: 'grantLease', leaseId: readLeaseId(reader), ttlSeconds: reader.number() }
     case codes.revokeLease:
       return { kind: 'revokeLease', leaseId: readLeaseId(reader), term: readNullable(reader) }
+    case codes.checkpoint: {
+      const [term, round] = [reader.number(), reader.number()]
+      const checkpoints = readList(reader, () => [readLeaseId(reader), reader.number()] as const)
+      return { kind: 'checkpoint', term, round, checkpoints }
+    }
     case codes.publish: {
       const [serverId, urls] = readUrls(reader)
       return { kind: 'publish', serverId, urls }

@@ -27,6 +27,7 @@ export {
   PrincipalPrefix,
   splitPrincipal,
 } from './encoding.ts'
+export { checkpointsFeature } from './lease-checkpoints.ts'
 export { isPlainRange } from './ranges.ts'
 export type {
   ChangesRequest,

@@ -1,6 +1,7 @@
 /**
  * The time of leases, on the leader. The log contains when a lease is granted and when it ends, but
- * not its renewals: only the leader needs them. A new leader gives every lease its full time again.
+ * not its renewals: only the leader needs them. A new leader gives every lease its full time again,
+ * until it finds a checkpoint (lease-checkpoints.ts).
  *
  * A lease can last up to a second longer than its time to live, but never less. If the leader's
  * process was paused, it could not receive renewals. Therefore a long pause counts as half a
@@ -59,6 +60,10 @@ export class LeaseClock {
     return this.#term
   }
 
+  get timeMs(): Milliseconds {
+    return this.#timeMs
+  }
+
   /** Whether the last `tick` has left work for the next one. */
   get isBehind(): boolean {
     return this.#unstarted !== null || this.#examinedSlot < Math.floor(this.#timeMs / slotMs)
@@ -96,6 +101,15 @@ export class LeaseClock {
     if (this.#started(timer).deadlineMs <= this.#timeMs) return false
     timer.deadlineMs = deadlineOf(timer, this.#timeMs)
     return true
+  }
+
+  /** Lets a lease end after this time at the latest. Only for the leader. */
+  shorten(timer: Timer, seconds: number): void {
+    const deadlineMs = this.#timeMs + stepMaxMs + 1000 * seconds
+    if (this.#started(timer).deadlineMs <= deadlineMs) return
+    this.ended(timer)
+    timer.deadlineMs = deadlineMs
+    this.#examineAt(timer, deadlineMs)
   }
 
   /** Returns how long a lease lasts at least; null if this server does not lead. */

@@ -10,6 +10,10 @@ import { everyKey, leasePageMax } from './requests.ts'
 export class Lease extends Timer {
   /** The attached keys, as texts with one character for each byte. Null before the first. */
   keys: Set<string> | null = null
+  /** Its remaining time according to the log; 0 without a checkpoint. */
+  checkpointSeconds = 0
+  /** The round of checkpoints in which it was granted. */
+  grantRound = 0
 }
 
 export class Leases {
@@ -29,8 +33,9 @@ export class Leases {
     return this.#leases.values()
   }
 
-  add(leaseId: bigint, ttlSeconds: number): Lease {
+  add(leaseId: bigint, ttlSeconds: number, grantRound: number = 0): Lease {
     const lease = new Lease(leaseId, ttlSeconds)
+    lease.grantRound = grantRound
     this.#leases.set(leaseId, lease)
     return lease
   }

@@ -182,6 +182,7 @@ export type StoreCommand =
    * have renewed the lease. Otherwise it is null.
    */
   | { readonly kind: 'revokeLease'; readonly leaseId: bigint; readonly term: Term | null }
+  | CheckpointCommand
   /** Stores the URLs at which clients reach a server. It has no revision. */
   | { readonly kind: 'publish'; readonly serverId: string; readonly urls: readonly string[] }
   /** Sets the maximum size of the store. */
@@ -190,6 +191,14 @@ export type StoreCommand =
   | { readonly kind: 'setAlarm'; readonly isFull: boolean }
   /** Changes the users and roles. It has no revision. */
   | { readonly kind: 'access'; readonly change: AccessChange }
+
+/** Stores the remaining seconds of leases; 0 removes a checkpoint. See lease-checkpoints.ts. */
+export interface CheckpointCommand {
+  readonly kind: 'checkpoint'
+  readonly term: Term
+  readonly round: number
+  readonly checkpoints: readonly (readonly [leaseId: bigint, seconds: number])[]
+}
 
 /** So many ids of leases fit into an answer. */
 export const leasePageMax = 200_000

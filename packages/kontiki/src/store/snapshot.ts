@@ -28,6 +28,7 @@ import {
   writeLeaseId,
   writeUrls,
 } from './encoding.ts'
+import { type Checkpoints, checkpointsFeature } from './lease-checkpoints.ts'
 import { firstRevision, type KeyValue } from './requests.ts'
 
 /** Snapshots of version 1 have no features. */
@@ -50,6 +51,8 @@ export interface SnapshotHeader {
   readonly isFull: boolean
   /** The users and roles, exactly if their feature is active. */
   readonly access?: AccessState | undefined
+  /** Only if their feature is active. Without them, all leases have their full time. */
+  readonly checkpoints?: Checkpoints | undefined
 }
 
 /** Writes a snapshot. `entries` must be as of the same moment as the header. */
@@ -63,6 +66,7 @@ export function* writeStoreSnapshot(
     quotaBytes,
     isFull,
     access,
+    checkpoints,
   }: SnapshotHeader,
   entries: Iterable<KeyValue>,
 ): Generator<Uint8Array> {
@@ -82,6 +86,13 @@ export function* writeStoreSnapshot(
   for (const [serverId, urls] of clientUrls) writeUrls(header, serverId, urls)
   writeFlag(header.number(quotaBytes), isFull)
   if (access !== undefined) writeAccessState(header, access)
+  if (features.names.includes(checkpointsFeature)) {
+    header.number(checkpoints?.round ?? 0)
+    for (const at of leases.keys()) {
+      header.number(checkpoints?.seconds[at] ?? 0).number(checkpoints?.grantRounds[at] ?? 0)
+      if (pace.spend(1)) yield snapshotPause
+    }
+  }
   yield header.finish()
   let writer = new ByteWriter(chunkBytes)
   for (const entry of entries) {
@@ -171,7 +182,20 @@ function* readHeader(
     quotaBytes,
     isFull: readFlag(reader),
     access: features.names.includes(accessFeature) ? readAccessState(reader) : undefined,
+    checkpoints: features.names.includes(checkpointsFeature)
+      ? yield* readCheckpoints(reader, leases.length, pace)
+      : undefined,
   }
+}
+
+function* readCheckpoints(reader: ByteReader, count: number, pace: Pace): Steps<Checkpoints> {
+  const read = { round: reader.number(), seconds: [] as number[], grantRounds: [] as number[] }
+  for (let left = count; left > 0; left--) {
+    read.seconds.push(reader.number())
+    read.grantRounds.push(reader.number())
+    if (pace.spend(1)) yield
+  }
+  return read
 }
 
 function damaged(): SnapshotError {

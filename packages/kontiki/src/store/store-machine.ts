@@ -42,6 +42,7 @@ import {
 } from './encoding.ts'
 import { leafKeysMax } from './key-index.ts'
 import { KeySpace } from './key-space.ts'
+import { checkpointsFeature, LeaseCheckpoints } from './lease-checkpoints.ts'
 import { LeaseClock } from './lease-clock.ts'
 import { attachedKeys, type Lease, Leases, visitKeys } from './leases.ts'
 import { isPlainRange, readPage, readRange, type View } from './ranges.ts'
@@ -102,7 +103,10 @@ const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeys
  * Servers of different versions can be in one cluster while it is upgraded. A new command or rule
  * needs a new version here, and has no effect until `features.active` has it.
  */
-const storeFeatures: Features = { version: 1, names: [accessFeature, etcdRulesFeature] }
+const storeFeatures: Features = {
+  version: 1,
+  names: [accessFeature, etcdRulesFeature, checkpointsFeature],
+}
 
 /** The features that are active in an empty store. They never change. */
 export const firstFeatures: Features = { version: 1, names: [] }
@@ -115,6 +119,7 @@ export class StoreMachine implements ByteMachine {
   readonly watches: Watches
   readonly describeCommand: typeof describeCommand = describeCommand
   readonly #leaseClock = new LeaseClock()
+  readonly #checkpoints = new LeaseCheckpoints(this.#leaseClock)
   readonly #largeResults = new LargeResults()
   readonly #sizes: StoreSizes
   #space: KeySpace
@@ -164,7 +169,7 @@ export class StoreMachine implements ByteMachine {
     const [by, rest] = isNamed ? splitPrincipal(bytes) : [anonymous, bytes]
     const command = decodeStoreCommand(rest)
     let result: ListedResult =
-      command === null || (needsEtcdRules(command) && !this.#uses(etcdRulesFeature))
+      command === null || !this.#isActive(command)
         ? refusal('malformed')
         : (this.#putAtOnce(command, by) ?? (yield* this.executeInSteps(command, term, by)))
     if (isLarge(result)) {
@@ -232,7 +237,7 @@ export class StoreMachine implements ByteMachine {
           this.#before = null
         }
       default:
-        return this.#administer(command, by)
+        return this.#administer(command, term, by)
     }
   }
 
@@ -262,6 +267,8 @@ export class StoreMachine implements ByteMachine {
         if (this.#leaseClock.term === null) return refusal('notLeader')
         const lease = this.#leases.get(query.leaseId)
         if (lease === undefined || !this.#leaseClock.renew(lease)) return refusal('leaseNotFound')
+        // Clients repeat the renewal after this error.
+        if (!this.#checkpoints.allowsRenewal(lease)) return refusal('notLeader')
         return this.#lease(query.leaseId)
       }
       case 'leases':
@@ -335,11 +342,12 @@ export class StoreMachine implements ByteMachine {
   /** Call it when this server becomes leader, with its term, and with null when it steps down. */
   lead(term: Term | null): void {
     this.#leaseClock.lead(term, this.#leases.values())
+    this.#checkpoints.reset()
   }
 
   /**
-   * Returns up to `wanted` commands that end leases whose time is over. On the leader, call it four
-   * times a second, and sooner while `hasLeasesDue`. Propose the commands.
+   * Returns up to `wanted` commands that end leases whose time is over, and any checkpoint. On the
+   * leader, call it four times a second, and sooner while `hasLeasesDue`. Propose the commands.
    */
   tick(nowMs: Milliseconds, wanted: number = Infinity): StoreCommand[] {
     this.#largeResults.tick(nowMs)
@@ -349,7 +357,11 @@ export class StoreMachine implements ByteMachine {
     this.#beforeAtTick = this.#before
     const { term } = this.#leaseClock
     const expired = this.#leaseClock.tick(nowMs, wanted)
-    return expired.map((leaseId) => ({ kind: 'revokeLease', leaseId, term }))
+    const commands = expired.map(
+      (leaseId): StoreCommand => ({ kind: 'revokeLease', leaseId, term }),
+    )
+    const checkpoint = this.features.has(checkpointsFeature) && this.#checkpoints.tick(this.#leases)
+    return checkpoint ? [...commands, checkpoint] : commands
   }
 
   /** Whether the last `tick` could not examine all leases that were due. */
@@ -370,15 +382,18 @@ export class StoreMachine implements ByteMachine {
 
   /** Returns a copy of the state, except for the records. */
   snapshotHeader(): SnapshotHeader {
+    const leases = [...this.#leases.values()]
+    const hasCheckpoints = this.features.has(checkpointsFeature)
     return {
       features: this.features.active ?? firstFeatures,
       revision: this.#revision,
       compactRevision: this.#compactRevision,
-      leases: [...this.#leases.values()],
+      leases,
       clientUrls: new Map(this.#clientUrls),
       quotaBytes: this.#quotaBytes,
       isFull: this.describe().isFull,
       access: this.features.has(accessFeature) ? this.access.capture() : undefined,
+      checkpoints: hasCheckpoints ? this.#checkpoints.capture(leases) : undefined,
     }
   }
 
@@ -394,8 +409,9 @@ export class StoreMachine implements ByteMachine {
     // Throws in the first step if this program is too old.
     const check = (some: Features): void => new ActiveFeatures(this.features.known).restore(some)
     const { header, entries } = yield* openStoreSnapshot(chunks, pace, check)
-    for (const { leaseId, ttlSeconds } of header.leases) {
-      next.#leases.add(leaseId, ttlSeconds)
+    const { round = 0, seconds = [], grantRounds = [] } = header.checkpoints ?? {}
+    for (const [at, { leaseId, ttlSeconds }] of header.leases.entries()) {
+      next.#leases.add(leaseId, ttlSeconds, grantRounds[at]).checkpointSeconds = seconds[at] ?? 0
       if (pace.spend(2)) yield
     }
     for (const entry of entries) {
@@ -407,6 +423,7 @@ export class StoreMachine implements ByteMachine {
     this.#space = next.#space
     this.#bookmarks = new Bookmarks()
     this.#leases = next.#leases
+    this.#checkpoints.round = round
     this.lead(this.#leaseClock.term)
     this.#revision = header.revision
     this.#compactRevision = header.compactRevision
@@ -418,6 +435,11 @@ export class StoreMachine implements ByteMachine {
     records.publish()
     this.#releasedSize = records.sizeReleasedAt(this.#compactRevision)
     this.watches.restored(records, this.#revision, this.#compactRevision)
+  }
+
+  #isActive(command: StoreCommand): boolean {
+    if (command.kind === 'checkpoint') return this.features.has(checkpointsFeature)
+    return !needsEtcdRules(command) || this.#uses(etcdRulesFeature)
   }
 
   /**
@@ -521,6 +543,7 @@ export class StoreMachine implements ByteMachine {
   /** Executes a command that changes no key. */
   #administer(
     command: Exclude<StoreCommand, Operation | { kind: 'batch' | 'revokeLease' }>,
+    term: Term,
     by: Principal,
   ): StoreResult {
     switch (command.kind) {
@@ -538,9 +561,12 @@ export class StoreMachine implements ByteMachine {
         if (leaseId === 0n) return refusal('malformed')
         if (this.#leases.get(leaseId) !== undefined) return refusal('leaseExists')
         if (!this.#hasSpaceFor(leaseBytes)) return refusal('noSpace')
-        this.#leaseClock.granted(this.#leases.add(leaseId, ttlSeconds))
+        this.#leaseClock.granted(this.#leases.add(leaseId, ttlSeconds, this.#checkpoints.round))
         return this.#done()
       }
+      case 'checkpoint':
+        this.#checkpoints.apply(command, term, this.#leases)
+        return this.#done()
       case 'access': {
         if (!this.#uses(accessFeature)) return refusal('malformed')
         const problem = this.access.change(command.change, by)

@@ -239,7 +239,8 @@ class Draft {
         return result.kind === 'range' ? { ...result, count: result.entries.length } : result
       }
       case 'access':
-        // The model is a store that has not activated users and roles.
+      case 'checkpoint':
+        // The model is a store that has activated no feature.
         throw new Refusal('malformed')
       case 'renewLease':
         // The model has no clock, and so it never leads.
@@ -638,6 +639,8 @@ export function requestText(input: StoreInput): string {
       return `publish the addresses of ${input.serverId}`
     case 'access':
       return input.change.action
+    case 'checkpoint':
+      return 'store checkpoints of leases'
     case 'history':
       return 'read the history'
     case 'changes':

@@ -1,4 +1,5 @@
 /** etcd's service `Lease`. The leader keeps the time of all leases. */
+import { setTimeout as delay } from 'node:timers/promises'
 import { StoreError } from 'kontiki'
 import type { StoreQuery } from 'kontiki/internal/store'
 import { randomLeaseId } from 'kontiki/internal/store-api'
@@ -26,7 +27,7 @@ export function leaseMethods(member: EtcdBackend): Methods {
         const { ID } = decode('LeaseKeepAliveRequest', bytes)
         await member.replayed()
         const header = member.header(member.revision)
-        const lease = await find(by(), { kind: 'renewLease', leaseId: ID })
+        const lease = await renew(member, by(), ID)
         call.write(encode('LeaseKeepAliveResponse', { header, ID, TTL: lease?.ttlSeconds ?? 0 }))
         await call.drained()
       }
@@ -73,6 +74,24 @@ export async function grantLease(
   const grant = { kind: 'grantLease', leaseId: ID, ttlSeconds: TTL } as const
   const { revision } = await by.propose(grant, 'done')
   return { revision, ID, TTL }
+}
+
+/** The pause while the leader removes the checkpoint of a lease. */
+const retryMs = 50
+
+async function renew(
+  { timeoutMs }: EtcdBackend,
+  by: Requester,
+  leaseId: bigint,
+): Promise<ResultOf<'lease'> | null> {
+  for (const deadline = performance.now() + timeoutMs; ; await delay(retryMs)) {
+    try {
+      return await find(by, { kind: 'renewLease', leaseId })
+    } catch (error) {
+      const isRefused = error instanceof StoreError && error.code === 'notLeader'
+      if (!isRefused || performance.now() > deadline) throw error
+    }
+  }
 }
 
 /** More ids would take too long to encode and decode in one message between servers. */

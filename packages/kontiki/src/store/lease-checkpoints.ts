@@ -1,0 +1,124 @@
+/**
+ * Checkpoints of leases: the leader writes the remaining time of long leases to the log, so that
+ * its successor does not give them their full time again.
+ *
+ * A lease must never end early. So one with a checkpoint is renewed only after the log has removed
+ * that. A lost command can still be applied much later. Therefore commands belong to rounds: the
+ * first one that is applied ends its round, and the others have no effect.
+ */
+import type { Milliseconds, Term } from '../raft/index.ts'
+import type { LeaseClock } from './lease-clock.ts'
+import type { Lease, Leases } from './leases.ts'
+import type { CheckpointCommand } from './requests.ts'
+
+export const checkpointsFeature = 'leaseCheckpoints'
+
+/** The time between two sweeps through all leases. No checkpoint saves less than this. */
+const sweepMs: Milliseconds = 60_000
+
+/**
+ * A checkpoint saves at least this part of the time to live. `store.lease` repeats a refused
+ * renewal after half of that, and must not find the next checkpoint.
+ */
+const savedShare = 0.1
+
+/** The most leases that are examined for one command. */
+const examinedMax = 4096
+
+/** The next command waits so long for the end of the round. */
+const roundMs: Milliseconds = 1000
+
+/** The replicated state. The lists have a number for each lease, in the order of their grants. */
+export interface Checkpoints {
+  readonly round: number
+  readonly seconds: readonly number[]
+  readonly grantRounds: readonly number[]
+}
+
+export class LeaseCheckpoints {
+  /** The number of commands that had an effect. The other fields are only for the leader. */
+  round = 0
+  readonly #clock: LeaseClock
+  #sweep: Iterator<Lease> | null = null
+  #nextSweepMs: Milliseconds = 0
+  #nextCommandMs: Milliseconds = 0
+  /** The leases that may get a checkpoint in this round. */
+  readonly #proposed = new Set<bigint>()
+  /** The leases whose renewal waits for the removal of a checkpoint. */
+  readonly #renewed = new Set<bigint>()
+
+  constructor(clock: LeaseClock) {
+    this.#clock = clock
+  }
+
+  /** Call it for each change of role. */
+  reset(): void {
+    this.#sweep = null
+    this.#nextSweepMs = 0
+    this.#nextCommandMs = 0
+    this.#proposed.clear()
+    this.#renewed.clear()
+  }
+
+  capture(leases: readonly Lease[]): Checkpoints {
+    const seconds = leases.map((lease) => lease.checkpointSeconds)
+    return { round: this.round, seconds, grantRounds: leases.map((lease) => lease.grantRound) }
+  }
+
+  /** Whether a renewal would survive a change of the leader. If not, it soon will. */
+  allowsRenewal({ leaseId, checkpointSeconds }: Lease): boolean {
+    if (checkpointSeconds === 0 && !this.#proposed.has(leaseId)) return true
+    this.#renewed.add(leaseId)
+    return false
+  }
+
+  /** Returns the command that the leader must propose now, if any. */
+  tick(leases: Leases): CheckpointCommand | null {
+    const { term, timeMs } = this.#clock
+    if (term === null || timeMs < this.#nextCommandMs) return null
+    const checkpoints: [bigint, number][] = []
+    for (const leaseId of this.#renewed) {
+      this.#renewed.delete(leaseId)
+      if (checkpoints.push([leaseId, 0]) === examinedMax) break
+    }
+    for (let left = examinedMax; left > 0 && this.#sweep !== null; left--) {
+      const next = this.#sweep.next()
+      if (next.done === true) this.#sweep = null
+      else this.#examine(next.value, checkpoints)
+    }
+    if (checkpoints.length === 0 && !this.#isSweepDue(leases)) return null
+    this.#nextCommandMs = timeMs + roundMs
+    return { kind: 'checkpoint', term, round: this.round, checkpoints }
+  }
+
+  /** Applies a command from an entry of `term`. */
+  apply(command: CheckpointCommand, term: Term, leases: Leases): void {
+    if (command.term !== term || command.round !== this.round) return
+    for (const [leaseId, seconds] of command.checkpoints) {
+      const lease = leases.get(leaseId)
+      // Otherwise the command can be for an earlier lease with the same id.
+      if (lease !== undefined && lease.grantRound < this.round) lease.checkpointSeconds = seconds
+    }
+    this.round += 1
+    this.#proposed.clear()
+    this.#nextCommandMs = 0
+    // A leader knows only now that it has applied all removals of earlier terms.
+    if (term !== this.#clock.term || !this.#isSweepDue(leases)) return
+    this.#sweep = leases.values()
+    this.#nextSweepMs = this.#clock.timeMs + sweepMs
+  }
+
+  #isSweepDue(leases: Leases): boolean {
+    return this.#sweep === null && leases.size > 0 && this.#clock.timeMs >= this.#nextSweepMs
+  }
+
+  #examine(lease: Lease, checkpoints: [bigint, number][]): void {
+    const { leaseId, ttlSeconds, checkpointSeconds } = lease
+    if (checkpointSeconds > 0) this.#clock.shorten(lease, checkpointSeconds)
+    const seconds = Math.max(1, Math.ceil((this.#clock.remainingMs(lease) ?? 0) / 1000))
+    const isWorthIt = ttlSeconds - seconds >= Math.max(sweepMs / 1000, savedShare * ttlSeconds)
+    if (!isWorthIt || seconds === checkpointSeconds) return
+    checkpoints.push([leaseId, seconds])
+    this.#proposed.add(leaseId)
+  }
+}
