@@ -40,6 +40,16 @@ const generalRows = {
     'NUMBER',
     'the largest size of the store (2 GiB, or less with little memory)',
   ],
+  'corrupt-check-time': ['TIME', 'how often the members compare their hashes; 0 never', '0'],
+  'initial-corrupt-check': ['', 'compare them after the start'],
+  'compact-hash-check-enabled': ['', 'compare them at the following interval'],
+  'compact-hash-check-time': ['TIME', 'that interval', '1m'],
+  'enable-lease-checkpoint': ['', 'leases keep their remaining time under a new leader'],
+  'enable-lease-checkpoint-persist': ['', 'the same'],
+  'feature-gates': [
+    'NAME=BOOL,...',
+    'InitialCorruptCheck, CompactHashCheck and LeaseCheckpoint, for the flags above',
+  ],
   'max-request-bytes': ['NUMBER', 'the longest request', '1572864'],
   'max-txn-ops': ['NUMBER', 'the largest number of operations in a transaction', '128'],
   'max-concurrent-streams': [
@@ -125,7 +135,7 @@ const withoutEffect = words(`
   log-package-levels log-rotation-config-json distributed-tracing-address
   distributed-tracing-service-name distributed-tracing-instance-id
   distributed-tracing-sampling-rate proxy-failure-wait proxy-refresh-interval proxy-dial-timeout
-  proxy-write-timeout proxy-read-timeout corrupt-check-time compact-hash-check-time enable-v2v3
+  proxy-write-timeout proxy-read-timeout enable-v2v3
   compaction-batch-limit compaction-sleep-interval downgrade-check-time warning-apply-duration
   warning-unary-request-duration bootstrap-defrag-threshold-megabytes
   snapshot-catchup-entries peer-local-addr wait-cluster-ready-timeout
@@ -134,8 +144,7 @@ const withoutEffect = words(`
 /** Further flags that need no value. Like all programs in Go, etcd takes one only after `=`. */
 const otherSwitches = words(`
   help h initial-election-tick-advance socket-reuse-port socket-reuse-address
-  pre-vote enable-v2 enable-pprof enable-log-rotation debug initial-corrupt-check
-  enable-lease-checkpoint enable-lease-checkpoint-persist compact-hash-check-enabled
+  pre-vote enable-v2 enable-pprof enable-log-rotation debug
   memory-mlock txn-mode-write-with-shared-buffer
   stop-grpc-service-on-defrag enable-distributed-tracing unsafe-no-fsync
   discovery-insecure-transport discovery-insecure-skip-tls-verify next-cluster-version-compatible

@@ -13,6 +13,7 @@ import type { LogLevel } from '../service/log.ts'
 import { bindable, isPublic } from '../service/ports.ts'
 import type { ServeSettings } from '../service/settings.ts'
 import { contentOf, hasData } from './data-directory.ts'
+import { gatesWithoutEffect, hasFeature } from './feature-gates.ts'
 import {
   discoveryFlags,
   flagValue,
@@ -36,6 +37,8 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
   if (ignored.length > 0) {
     lines.push(`without an effect: ${ignored.map((name) => `--${name}`).join(', ')}`)
   }
+  const gates = gatesWithoutEffect(flags)
+  if (gates.length > 0) lines.push(`feature gates without an effect: ${gates.join(', ')}`)
   for (const side of ['client', 'peer'] as const) {
     const forHttp = side === 'client' ? listOf(flags.get('listen-client-http-urls')) : []
     const urls = new Set([...listOf(flagValue(flags, `listen-${side}-urls`)), ...forHttp])
@@ -104,7 +107,12 @@ export function settingsFrom(all: ReadonlyMap<string, string>): ServeSettings {
     insecure: true,
     etcdListen: clients.map(({ host, port }) => formatAddress(host, port)).join(','),
     tls: peerTlsFrom(flags, given),
-    etcd: { ...optionsFrom(given), ...httpFrom(given), ...clientTlsFrom(flags, given) },
+    etcd: {
+      ...optionsFrom(given),
+      ...httpFrom(given),
+      ...clientTlsFrom(flags, given),
+      ...featuresFrom(flags),
+    },
     ...loginsFrom(given),
     ...slotsFrom(given),
     logFormat: given('log-format') === 'json' ? 'json' : 'text',
@@ -164,6 +172,21 @@ function clientTlsFrom(
   if (both !== undefined) throw new Error(`${both} is also listed without TLS; use two ports`)
   const certifiesUsers = isOn(flags, 'client-cert-auth')
   return { clientTls: tlsFrom(flags, 'client', urls), unencrypted, certifiesUsers }
+}
+
+function featuresFrom(flags: ReadonlyMap<string, string>): EtcdOptions {
+  const intervalOf = (name: GeneralFlag) => durationOf(name, flagValue(flags, name)) || Infinity
+  const hashCheckMs = Math.min(
+    intervalOf('corrupt-check-time'),
+    hasFeature(flags, 'CompactHashCheck') ? intervalOf('compact-hash-check-time') : Infinity,
+  )
+  const hasCheckpoints =
+    hasFeature(flags, 'LeaseCheckpoint') || hasFeature(flags, 'LeaseCheckpointPersist')
+  return {
+    ...(hashCheckMs < Infinity && { hashCheckMs }),
+    ...(hasFeature(flags, 'InitialCorruptCheck') && { checksHashAtStart: true }),
+    ...(hasCheckpoints && { hasCheckpoints }),
+  }
 }
 
 function slotsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings> {

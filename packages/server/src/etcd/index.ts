@@ -7,6 +7,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { type GrpcServer, type GrpcServerOptions, openGrpcServer } from '@kontiki/grpc'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { credentialsOf, type TlsSetting } from 'kontiki/internal/library'
+import { checkpointsFeature } from 'kontiki/internal/store'
 import type { RunningStore } from 'kontiki/internal/store-api'
 import * as store from 'kontiki/internal/store-api'
 import { EndlessCalls } from './endless-calls.ts'
@@ -19,6 +20,7 @@ import { authMethods } from './services/auth.ts'
 import { EtcdBackend, type Methods } from './services/backend.ts'
 import { clusterMethods } from './services/cluster.ts'
 import { electionMethods } from './services/elections.ts'
+import { type HashChecks, HashComparison } from './services/hashes.ts'
 import { keyValueMethods } from './services/key-values.ts'
 import { leaseMethods } from './services/leases.ts'
 import { statusMethods } from './services/status.ts'
@@ -34,7 +36,7 @@ export { EtcdSnapshot } from './services/snapshots.ts'
 export { minorVersion, version as etcdVersion } from './services/status.ts'
 
 /** Options with the defaults of etcd. The last two are also those of the member. */
-export interface EtcdOptions {
+export interface EtcdOptions extends HashChecks {
   /** The URLs at which clients reach this member. Default: the addresses for clients. */
   readonly clientUrls?: readonly string[]
   /** The paths of Unix sockets for clients. */
@@ -68,6 +70,8 @@ export interface EtcdOptions {
   readonly callsMax?: number
   /** Maximum number of watches on this server. Default: 250,000. */
   readonly watchesMax?: number
+  /** Activates the checkpoints of leases, for ever. Default: false. */
+  readonly hasCheckpoints?: boolean
   /** Maximum number of learners. Default: 1. */
   readonly learnersMax?: number
   /** The longest request that may change something. Default: 1.5 MiB. */
@@ -176,6 +180,8 @@ export async function serveEtcd(member: RunningStore, settings: EtcdSettings): P
       if (settings.holdsClients && !(await catchUp(etcd, member.closed))) return
       settings.onReady?.(urls)
     }
+    if (settings.hasCheckpoints) member.machine.features.want(checkpointsFeature)
+    void new HashComparison(etcd, settings).run(onError)
     becomeReady().catch(onError).finally(admitClients)
     return listeners[0]?.port ?? 0
   } catch (error) {

@@ -60,6 +60,23 @@ test.each([
   expect(settingsOf(flags).etcd).toMatchObject(expected)
 })
 
+test.each([
+  ['--corrupt-check-time 2h --compact-hash-check-time 1s', { hashCheckMs: 7_200_000 }],
+  ['--corrupt-check-time 2h --feature-gates CompactHashCheck=true', { hashCheckMs: 60_000 }],
+  ['--experimental-initial-corrupt-check', { checksHashAtStart: true }],
+  ['--experimental-enable-lease-checkpoint', { hasCheckpoints: true }],
+  ['--feature-gates InitialCorruptCheck=false,LeaseCheckpoint=true', { hasCheckpoints: true }],
+])('%s selects optional features', (flags, expected) => {
+  const { hashCheckMs, checksHashAtStart, hasCheckpoints } = settingsOf(flags).etcd ?? {}
+  expect({ hashCheckMs, checksHashAtStart, hasCheckpoints }).toEqual(expected)
+})
+
+test('other feature gates cause a warning, and a gate needs a value', () => {
+  const flags = new Map([['feature-gates', 'LeaseCheckpoint=true,StopGRPCServiceOnDefrag=true']])
+  expect(warnings(flags)).toEqual(['feature gates without an effect: StopGRPCServiceOnDefrag'])
+  expect(() => settingsOf('--feature-gates LeaseCheckpoint')).toThrow('NAME=true or NAME=false')
+})
+
 test.each(['false', 'False', 'f', '0'])('the value %s turns a switch off', (value) => {
   const flags = `--strict-reconfig-check=${value} --force-new-cluster=${value}`
   expect(settingsOf(flags).etcd?.checksChanges).toBe(false)

@@ -6,7 +6,7 @@ import {
   Metadata,
   type ServiceError,
 } from '@grpc/grpc-js'
-import type { ByteServer } from 'kontiki/internal/store-api'
+import type { ByteServer, RunningStore } from 'kontiki/internal/store-api'
 import {
   openStoreMember,
   type StoreMemberSettings,
@@ -24,6 +24,7 @@ const same = (bytes: Buffer): Buffer => bytes
 
 export interface EtcdServer {
   readonly server: ByteServer
+  readonly store: RunningStore
   /** The port for clients. */
   readonly port: number
 }
@@ -43,7 +44,7 @@ export async function openMember(
     },
     ...etcd,
   })
-  return { server: member.server, port }
+  return { server: member.server, store: member, port }
 }
 
 export function bytesOf(text: string): Uint8Array {

@@ -1,6 +1,6 @@
 /**
- * etcd's alarms. The store raises and ends the one for its quota itself. Clients can raise others,
- * which refuse writes through etcd's API until they are disarmed.
+ * etcd's alarms. The store raises and ends the one for its quota itself. Clients, and the
+ * comparison of hashes, raise others. These refuse writes through etcd's API until they are disarmed.
  *
  * The store replicates a list of strings for each name, in which members publish their URLs. A
  * raised alarm is such a list under a name that no server can have. So it needs no format of its
@@ -45,7 +45,7 @@ export function kindOf({ alarm }: Alarm): string {
   return enums.AlarmMember?.alarm?.[alarm] ?? String(alarm)
 }
 
-/** Throws if an alarm that a client has raised forbids the command. */
+/** Throws if a raised alarm forbids the command. */
 export function checkAlarms(machine: StoreMachine, command: StoreCommand): void {
   for (const { alarm } of raisedIn(machine)) {
     if (alarm === kinds.noSpace && needsSpace(command)) throwEtcdError(new StoreError('noSpace'))
@@ -81,6 +81,10 @@ export async function handleAlarm(
   if (alarm === kinds.noSpace) await by.propose({ kind: 'setAlarm', isFull: false }, 'done')
   const left = new Set(alarmsOf(member, false).map(nameOf))
   return present.filter((one) => !left.has(nameOf(one)))
+}
+
+export function raiseCorrupt(member: EtcdBackend, memberID: bigint): Promise<void> {
+  return member.publishList(nameOf({ memberID, alarm: kinds.corrupt }), ['raised'])
 }
 
 function nameOf({ alarm, memberID }: Alarm): string {

@@ -10,6 +10,7 @@ import { withFirstOf } from 'kontiki/internal/library'
 import type { KeyRange, KeyValue, Operation } from 'kontiki/internal/store'
 import { exists, LockQueue, type Place } from 'kontiki/internal/store-api'
 import { encode, type Message } from '../protocol/messages.ts'
+import { checkAlarms } from './alarms.ts'
 import type { EtcdBackend, Methods } from './backend.ts'
 import { keyValueOf } from './key-values.ts'
 import { grantLease } from './leases.ts'
@@ -122,6 +123,14 @@ async function win(
   { name, value, lease }: Candidacy,
   signal: AbortSignal,
 ): Promise<Winner> {
+  await member.replayed()
+  checkAlarms(member.machine, {
+    kind: 'put',
+    key: name,
+    value,
+    leaseId: lease,
+    withPrevious: false,
+  })
   if (lease !== 0n) return compete(by, { name, value, lease }, signal)
   const { ID: leaseId } = await grantLease(member, by, 0n, ttlSeconds)
   const { itself } = member

@@ -1,16 +1,14 @@
 /** The state of the cluster: etcd's service `Maintenance`, and that of gRPC. */
 import { once } from 'node:events'
-import { crc32 } from 'node:zlib'
 import { type Call, GrpcError, type ServerStreamingCall, Status } from '@kontiki/grpc'
-import { openAdmin, StoreError } from 'kontiki'
-import { Pace, type Steps, workOfBytes } from 'kontiki/internal/base/steps.js'
+import { openAdmin } from 'kontiki'
 import { decode, encode, type Message } from '../protocol/messages.ts'
 import { alarmsOf, handleAlarm, kindOf } from './alarms.ts'
 import type { EtcdBackend, Methods } from './backend.ts'
 import { votersOf } from './cluster.ts'
 import { etcdError } from './errors.ts'
+import { hashOf } from './hashes.ts'
 import { idOf } from './ids.ts'
-import { keyValueOf } from './key-values.ts'
 import type { Requester } from './requester.ts'
 import { sendSnapshot } from './snapshots.ts'
 
@@ -165,23 +163,4 @@ async function refuseDowngrade(request: Message<'DowngradeRequest'>): Promise<ne
     ? 'invalid downgrade target version'
     : 'wrong downgrade target version format'
   throw etcdError(Status.INVALID_ARGUMENT, problem)
-}
-
-/**
- * Returns a checksum of the history up to a revision. It is equal on all members that have the same
- * last compaction, but it is not that of etcd.
- */
-function* hashOf({ machine }: EtcdBackend, revision: number): Steps<number> {
-  const { records, revision: current, compactRevision } = machine.watches
-  if (revision > current) throw new StoreError('futureRevision')
-  if (revision < compactRevision) throw new StoreError('compacted')
-  // Clients take 0 for a missing checksum.
-  let hash = 1
-  const pace = new Pace()
-  for (const change of records.capture(compactRevision)) {
-    if (change.modRevision > revision) break
-    hash = crc32(encode('KeyValue', keyValueOf(change)), hash)
-    if (pace.spend(4 + workOfBytes(change.key.length + change.value.length))) yield
-  }
-  return hash
 }

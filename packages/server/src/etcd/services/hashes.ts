@@ -1,0 +1,164 @@
+/**
+ * Checksums of the store, and their comparison between the members. It finds damaged keys and
+ * values, which the digests of results (replica/state-digests.ts) do not cover.
+ *
+ * A member begins a round by publishing its checksum, in a list like those of alarms. The others
+ * publish theirs for the same revision, and the first one raises the alarms. Members of earlier
+ * releases do not answer.
+ */
+import { randomUUID } from 'node:crypto'
+import { setTimeout as delay } from 'node:timers/promises'
+import { crc32 } from 'node:zlib'
+import { KontikiError, StoreError } from 'kontiki'
+import { Pace, type Steps, workOfBytes } from 'kontiki/internal/base/steps.js'
+import { encode } from '../protocol/messages.ts'
+import { raiseCorrupt } from './alarms.ts'
+import type { EtcdBackend } from './backend.ts'
+import { idOf } from './ids.ts'
+import { keyValueOf } from './key-values.ts'
+
+/**
+ * Returns a checksum of the history up to a revision. It is equal on all members that have the same
+ * last compaction, but it is not that of etcd.
+ */
+export function* hashOf({ machine }: EtcdBackend, revision: number): Steps<number> {
+  const { records, revision: current, compactRevision } = machine.watches
+  if (revision > current) throw new StoreError('futureRevision')
+  if (revision < compactRevision) throw new StoreError('compacted')
+  // Clients take 0 for a missing checksum.
+  let hash = 1
+  const pace = new Pace()
+  for (const change of records.capture(compactRevision)) {
+    if (change.modRevision > revision) break
+    hash = crc32(encode('KeyValue', keyValueOf(change)), hash)
+    if (pace.spend(4 + workOfBytes(change.key.length + change.value.length))) yield
+  }
+  return hash
+}
+
+/** The list with the id, the revision and the last compaction of the present round. */
+const roundName = 'hash round'
+
+/** The list with the id of a round, and the checksum of a member. */
+const answerName = (serverId: string): string => `hash of ${serverId}`
+
+/** How often a member looks for a new round, and for answers. */
+const pollMs = 500
+
+/** How long members without an answer are awaited, if the others differ and have no majority. */
+const patienceMs = 60_000
+
+export interface HashChecks {
+  /** The leader compares the checksums at this interval. Default: never. */
+  readonly hashCheckMs?: number
+  /** Whether this member compares them after its start. */
+  readonly checksHashAtStart?: boolean
+}
+
+interface Round {
+  readonly id: string
+  readonly revision: number
+  readonly beganMs: number
+  /** The ids of the alarms that it has raised. One that is disarmed stays so until the next round. */
+  readonly blamed: Set<bigint>
+}
+
+export class HashComparison {
+  readonly #member: EtcdBackend
+  readonly #everyMs: number
+  #isFirstDue: boolean
+  #beganMs = performance.now()
+  /** The last round that this member has begun. */
+  #round: Round | null = null
+
+  constructor(member: EtcdBackend, { hashCheckMs, checksHashAtStart = false }: HashChecks) {
+    this.#member = member
+    this.#everyMs = hashCheckMs || Infinity
+    this.#isFirstDue = checksHashAtStart
+  }
+
+  /** Takes part until the member closes. `report` receives each difference, and any bug. */
+  async run(report: (error: unknown) => void): Promise<void> {
+    const { store } = this.#member
+    for (;;) {
+      await delay(Math.min(pollMs, this.#everyMs), null, { ref: false })
+      if (store.closed.aborted) return
+      if (this.#member.leaderId === null || this.#member.isReplaying) continue
+      try {
+        await this.#answer()
+        await this.#judge(report)
+        await this.#begin()
+      } catch (error) {
+        // Without a majority, the next attempt follows.
+        if (!(error instanceof KontikiError)) report(error)
+      }
+    }
+  }
+
+  async #begin(): Promise<void> {
+    const { machine, leaderId, server } = this.#member
+    const elapsedMs = performance.now() - this.#beganMs
+    // A large store can need longer than the interval.
+    const isOver = this.#round === null || this.#isComplete(this.#round)
+    const isDue = leaderId === server.id && elapsedMs >= this.#everyMs && isOver
+    if (!isDue && !this.#isFirstDue) return
+    const { revision, compactRevision } = machine.watches
+    const id = randomUUID()
+    await this.#member.publishList(roundName, [id, `${revision}`, `${compactRevision}`])
+    this.#isFirstDue = false
+    this.#beganMs = performance.now()
+    this.#round = { id, revision, beganMs: this.#beganMs, blamed: new Set() }
+  }
+
+  async #answer(): Promise<void> {
+    const member = this.#member
+    const { clientUrls: lists, watches } = member.machine
+    const [id, revision, compactRevision] = lists.get(roundName) ?? []
+    const name = answerName(member.server.id)
+    if (id === undefined || lists.get(name)?.[0] === id) return
+    // A later compaction has changed the checksum.
+    const isComparable = watches.compactRevision === Number(compactRevision)
+    if (!isComparable || watches.revision < Number(revision)) return member.publishList(name, [id])
+    const hash = await member.store.inTurns(hashOf(member, Number(revision)))
+    await member.publishList(name, [id, `${hash}`])
+  }
+
+  /** Returns the members that have answered, with their checksums if they have one. */
+  #answersIn({ id }: Round): [serverId: string, hash: string | undefined][] {
+    const { server, machine } = this.#member
+    const { voters, learners } = server.status()
+    return [...voters, ...learners].flatMap((serverId) => {
+      const [round, hash] = machine.clientUrls.get(answerName(serverId)) ?? []
+      return round === id ? [[serverId, hash]] : []
+    })
+  }
+
+  #isComplete(round: Round): boolean {
+    const { voters, learners } = this.#member.server.status()
+    const hasAll = this.#answersIn(round).length === voters.length + learners.length
+    return hasAll || performance.now() - round.beganMs > patienceMs
+  }
+
+  /** As in etcd, the alarm is for each member that differs from a majority, or else for id 0. */
+  async #judge(report: (error: unknown) => void): Promise<void> {
+    const round = this.#round
+    if (round === null) return
+    const answers = this.#answersIn(round).filter(([, hash]) => hash !== undefined)
+    const hashes = [...new Set(answers.map(([, hash]) => hash))]
+    if (hashes.length < 2) return
+    const { voters } = this.#member.server.status()
+    const right = hashes.find((one) => {
+      const agreeing = answers.filter(([id, hash]) => hash === one && voters.includes(id))
+      return 2 * agreeing.length > voters.length
+    })
+    if (right === undefined && !this.#isComplete(round)) return
+    const others = answers.filter(([, hash]) => hash !== right)
+    for (const memberId of right === undefined ? [0n] : others.map(([id]) => idOf(id))) {
+      if (round.blamed.has(memberId)) continue
+      await raiseCorrupt(this.#member, memberId)
+      round.blamed.add(memberId)
+      const all = answers.map(([id, hash]) => `${id} has ${hash}`).join(', ')
+      report(new Error(`alarm CORRUPT: the hashes at revision ${round.revision} differ: ${all}`))
+    }
+  }
+}
