@@ -28,7 +28,7 @@ export const suites = {
 /** What Kontiki does not have yet, or will not have. */
 export const leftOut = [
   { tests: /V2|Migrate|ReleaseUpgrade/, why: 'older versions of etcd' },
-  { tests: /SnapshotErrorInflight|Issue6361|CorruptHash/, why: "etcd's data directories" },
+  { tests: /SnapshotErrorInflight|CorruptHash/, why: "writes into a member's file of bbolt" },
   { tests: /Gateway|Grpcproxy|ExampleConfig|UnixPeers/, why: 'other programs and files of etcd' },
   { tests: /Peer(CN|Name)Auth/, why: 'refuses one founder; a new cluster waits for all of them' },
   { tests: /V3LeaseFailover/, why: 'never ends unless a leader without a majority renews a lease' },
@@ -41,7 +41,6 @@ export const differences = {
   TestV3MetricsInsecure: 'compares the version of etcd',
   TestV3MetricsSecure: 'compares the version of etcd',
   TestV3CurlCipherSuitesValid: 'compares the version of etcd',
-  TestKVLargeRequests: 'sends 10 MiB in a request; Kontiki accepts 2 MB',
   TestDropReadUnderNetworkPartition: 'expects that a read fails; Kontiki asks the next leader',
   TestV3StorageQuotaAPI: 'gives one server another quota',
   TestWatchResumeInitRev: 'skips itself, because the history arrives before it can disconnect',
