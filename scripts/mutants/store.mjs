@@ -65,8 +65,8 @@ const revisions = [
   {
     name: 'key-changed-twice',
     file: 'packages/kontiki/src/store/requests.ts',
-    replace: "(mayRepeatKeys(request) && writesOf([request]) === null ? 'duplicateKey' : null)",
-    by: 'null',
+    replace: 'mayRepeatKeys(request) && ownWrites(request, request.isLax) === null',
+    by: 'false',
     bug: 'a transaction may put a key twice, so that one revision has two values of it',
     tests: [`${tests}requests.test.ts`],
   },
@@ -83,9 +83,8 @@ const revisions = [
   {
     name: 'compacted-deletion-forgotten',
     file: records,
-    replace:
-      'return isDeletion && (this.numbers[place + modRevisionAt] as number) < compactRevision',
-    by: 'return isDeletion && (this.numbers[place + modRevisionAt] as number) <= compactRevision',
+    replace: 'modRevisionAt] as number) >= compactRevision) return false',
+    by: 'modRevisionAt] as number) > compactRevision) return false',
     bug: 'a deletion at the compacted revision is lost, and no watch reports it (etcd 18089)',
     tests: [...model, `${tests}watch.test.ts`],
   },

@@ -72,8 +72,9 @@ export function* withRevision(
   const reader = new SectionReader(snapshot)
   yield* writeSection(reader.section())
   const { header, entries } = readStoreSnapshot(reader.section())
-  const raised = { ...header, revision: withinBounds(revision), compactRevision: revision }
   // The leases may have been renewed after their checkpoints.
-  yield* writeSection(writeStoreSnapshot({ ...raised, checkpoints: undefined }, entries))
+  const renewed = { ...header, checkpoints: undefined }
+  const raised = { ...renewed, revision: withinBounds(revision), compactRevision: revision }
+  yield* writeSection(writeStoreSnapshot(raised, entries))
   while (!reader.isAtEnd) yield* writeSection(reader.section())
 }

@@ -171,12 +171,7 @@ function writeRequest(writer: ByteWriter, request: Request): void {
   writer.byte(isLax ? codes.laxTransaction : codes[request.kind])
   switch (request.kind) {
     case 'put':
-      writer.bytes(request.key)
-      if (request.value === null) writer.byte(0)
-      else writer.byte(1).bytes(request.value)
-      if (request.leaseId === null) writer.byte(0)
-      else writeLeaseId(writer.byte(1), request.leaseId)
-      writeFlag(writer, request.withPrevious)
+      writePut(writer, request)
       break
     case 'range':
       writeRange(writer, request)
@@ -237,6 +232,15 @@ function writeRequest(writer: ByteWriter, request: Request): void {
     default:
       unreachable(request)
   }
+}
+
+function writePut(writer: ByteWriter, { key, value, leaseId, withPrevious }: PutRequest): void {
+  writer.bytes(key)
+  if (value === null) writer.byte(0)
+  else writer.byte(1).bytes(value)
+  if (leaseId === null) writer.byte(0)
+  else writeLeaseId(writer.byte(1), leaseId)
+  writeFlag(writer, withPrevious)
 }
 
 function writeCheckpoints(

@@ -312,7 +312,7 @@ export class Records {
     return this.blockOf(address).words[2 * (address & placeMask) + previousAt] as number
   }
 
-  /** Like `previous`, but skips changes of the same revision, which etcd's transactions can make. */
+  /** Like `previous`, but skips changes of the same revision, which a lax transaction can make. */
   beforeRevisionOf(address: Address): Address {
     const revision = this.modRevision(address)
     let before = this.previous(address)

@@ -39,10 +39,9 @@ export function* decided(
   if (hasTooManyParts(transaction)) return 'tooManyOperations'
   if (hasRanges(transaction) && (yield* readsTooMuch(view, transaction))) return 'tooManyKeys'
   const branch = yield* branchOf(view, transaction, actions)
-  if (actions.length <= 1) return branch
-  return (yield* repeatsKey(actions, transaction.isLax === true, view.pace))
-    ? 'duplicateKey'
-    : branch
+  const { isLax = false } = transaction
+  const isRepeated = actions.length > 1 && (yield* repeatsKey(actions, isLax, view.pace))
+  return isRepeated ? 'duplicateKey' : branch
 }
 
 function hasRanges(operation: Operation): boolean {

@@ -180,14 +180,18 @@ export async function serveEtcd(member: RunningStore, settings: EtcdSettings): P
       if (settings.holdsClients && !(await catchUp(etcd, member.closed))) return
       settings.onReady?.(urls)
     }
-    if (settings.hasCheckpoints) member.machine.features.want(checkpointsFeature)
-    void new HashComparison(etcd, settings).run(onError)
+    startUpkeep(etcd, settings)
     becomeReady().catch(onError).finally(admitClients)
     return listeners[0]?.port ?? 0
   } catch (error) {
     if (!settings.isDefault) await server.close()
     throw error
   }
+}
+
+function startUpkeep(etcd: EtcdBackend, settings: EtcdSettings): void {
+  if (settings.hasCheckpoints) etcd.machine.features.want(checkpointsFeature)
+  void new HashComparison(etcd, settings).run(settings.onError)
 }
 
 function methodsOf(etcd: EtcdBackend, settings: EtcdSettings): Methods {

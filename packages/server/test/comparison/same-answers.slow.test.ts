@@ -134,11 +134,11 @@ test('random requests have the same answers', {
     while (comparison.sent < count) await comparison.step()
     await comparison.settle()
   } catch (error) {
-    console.error(`request ${comparison.sent} of REQUESTS=${count} SEED=${seed} has failed`)
-    throw error
+    const place = `request ${comparison.sent} of REQUESTS=${count} SEED=${seed}`
+    throw Object.assign(error as Error, { message: `${place}: ${(error as Error).message}` })
   }
   const { seen } = comparison
-  if (process.env.REQUESTS !== undefined) console.log(seen)
+  await context.annotate(JSON.stringify(seen))
   // The requests must not all fail early.
   expect(seen['KV/Txn']).toBeGreaterThan(count / 10)
   expect(seen.event).toBeGreaterThan(count / 10)

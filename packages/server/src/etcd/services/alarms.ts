@@ -1,6 +1,6 @@
 /**
  * etcd's alarms. The store raises and ends the one for its quota itself. Clients, and the
- * comparison of hashes, raise others. These refuse writes through etcd's API until they are disarmed.
+ * comparison of hashes, raise others. Until they are disarmed, etcd's API refuses writes.
  *
  * The store replicates a list of strings for each name, in which members publish their URLs. A
  * raised alarm is such a list under a name that no server can have. So it needs no format of its

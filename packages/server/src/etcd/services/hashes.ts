@@ -59,7 +59,7 @@ interface Round {
   readonly id: string
   readonly revision: number
   readonly beganMs: number
-  /** The ids of the alarms that it has raised. One that is disarmed stays so until the next round. */
+  /** The ids in the alarms that it has raised. It does not raise a disarmed one again. */
   readonly blamed: Set<bigint>
 }
 
