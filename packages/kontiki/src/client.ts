@@ -26,6 +26,7 @@ export type {
   ProposeSettings,
   QueryContext,
   QuerySettings,
+  SecretSetting,
   ServerList,
   ServerReport,
   Telemetry,

@@ -35,8 +35,10 @@ import {
   makeRandom,
   parseAddress,
   parseServers,
+  type SecretSetting,
   type ServerList,
   type TlsSetting,
+  tlsOf,
 } from './options.ts'
 import { knownOptions } from './warnings.ts'
 
@@ -46,6 +48,8 @@ export interface AdminSettings {
   readonly servers: ServerList
   /** The certificate of this client, if the servers use TLS. */
   readonly tls?: TlsSetting | undefined
+  /** The secret, if the servers have one. */
+  readonly secret?: SecretSetting | undefined
   /** The user, if a store has access control. Default: the name in the certificate. */
   readonly login?: LoginSetting | undefined
   /** Closes the object when the signal is aborted. */
@@ -194,13 +198,13 @@ class TcpAdmin implements Admin {
   #closed: Promise<void> | null = null
 
   constructor(settings: AdminSettings) {
-    checkNames('openAdmin', settings, ['servers', 'tls', 'login', 'signal'])
+    checkNames('openAdmin', settings, ['servers', 'tls', 'secret', 'login', 'signal'])
     const { servers, signal } = settings
     checkSignal(signal)
     const options = clientOptions({ attemptTimeoutMs })
     this.#timeoutMs = options.timeoutMs
     this.#core = new ClientCore({
-      openChannel: channelsOf(settings.tls, settings.login),
+      openChannel: channelsOf(tlsOf(settings), settings.login),
       clock: new NodeClock(),
       random: makeRandom(),
       servers: parseServers('servers', servers),

@@ -63,6 +63,7 @@ export type {
   Login,
   LoginSetting,
   MachineServerSettings,
+  SecretSetting,
   ServerList,
   ServerSettings,
   TlsSetting,
@@ -75,6 +76,7 @@ export {
   replicaOptions,
   serverSettingNames,
   tlsFilesIn,
+  tlsOf,
 } from './options.ts'
 export type { Listener, ServerEvents } from './server-events.ts'
 export { ServerEmitter } from './server-events.ts'

@@ -40,8 +40,10 @@ import {
   type Login,
   makeRandom,
   parseServers,
+  type SecretSetting,
   type ServerList,
   type TlsSetting,
+  tlsOf,
 } from './options.ts'
 import { checkTelemetry, reportOperations, type Telemetry } from './telemetry.ts'
 import { withParsedText } from './text-options.ts'
@@ -73,6 +75,8 @@ interface UncheckedClientSettings<Command, Query, Result, Answer> {
   readonly servers: ServerList
   /** The certificate of this client, if the servers use TLS. */
   readonly tls?: TlsSetting | undefined
+  /** The secret, if the servers have one. */
+  readonly secret?: SecretSetting | undefined
   /** The user, if a store has access control. Default: the name in the certificate. */
   readonly login?: Login | undefined
   /**
@@ -193,7 +197,7 @@ export class TcpClient<Command, Query, Result, Answer>
     const options = clientOptions(timeoutMs === undefined ? limits : { ...limits, timeoutMs })
     this.timeoutMs = options.timeoutMs
     this.#core = new ClientCore({
-      openChannel: channelsOf(settings.tls, settings.login),
+      openChannel: channelsOf(tlsOf(settings), settings.login),
       clock: new NodeClock(),
       random: makeRandom(),
       servers,
@@ -252,6 +256,7 @@ export class TcpClient<Command, Query, Result, Answer>
 export const clientSettingNames: readonly string[] = Object.keys({
   servers: 0,
   tls: 0,
+  secret: 0,
   login: 0,
   codecs: 0,
   timeoutMs: 0,

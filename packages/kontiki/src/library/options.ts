@@ -44,6 +44,7 @@ import {
   type ConnectionLimits,
   Credentials,
   defaultTcpListenerOptions,
+  secretTls,
   TcpDialer,
   type TlsFiles,
 } from '../transport/index.ts'
@@ -154,6 +155,8 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> {
    * authority. The certificate must be for the server `id`.
    */
   readonly tls?: TlsSetting | undefined
+  /** Instead of `tls`: encrypts all connections, and accepts only those with the same secret. */
+  readonly secret?: SecretSetting | undefined
   /**
    * The id of the cluster, identical on all servers. By default it is generated when the cluster is
    * created. Servers of another cluster are rejected, and so is a data directory of another
@@ -265,7 +268,7 @@ export function serverPlan<Command, Query, Result, Answer>(
   checkParts({ client })
   const { raft, service, snapshots } = replicaOptions(settings)
   checkMessages(raftOptions(raft))
-  const tls = credentialsOf(settings.tls, id)
+  const tls = credentialsOf(tlsOf(settings), id)
   return {
     id,
     servers,
@@ -332,6 +335,23 @@ export function ownClientOptions(given: Partial<ClientOptions> = {}): ClientOpti
  * A client of `kontiki serve --auto-tls` uses `'unverified'`, which accepts any server.
  */
 export type TlsSetting = string | TlsFiles
+
+/**
+ * A random text of at least 32 characters, which all servers and clients share. During a change
+ * there are two, in an array or with a comma between them: the first is used, and both are
+ * accepted.
+ */
+export type SecretSetting = string | readonly string[]
+
+/** Returns the setting `tls`, or the one that follows from the setting `secret`. */
+export function tlsOf(settings: {
+  readonly tls?: TlsSetting | undefined
+  readonly secret?: SecretSetting | undefined
+}): TlsSetting | undefined {
+  if (settings.secret === undefined) return settings.tls
+  if (settings.tls === undefined) return secretTls(settings.secret)
+  throw new OptionError('secret', 'must not be set together with tls')
+}
 
 /** Returns the paths of the files for TLS in a directory. */
 export function tlsFilesIn(directory: string): TlsFiles {
@@ -429,6 +449,7 @@ export const serverSettingNames: readonly string[] = Object.keys({
   codecs: 0,
   listen: 0,
   tls: 0,
+  secret: 0,
   clusterId: 0,
   timeoutMs: 0,
   signal: 0,

@@ -7,6 +7,7 @@ export type { ControlFrame } from './handshake.ts'
 export { decodeControlFrame } from './handshake.ts'
 export type { NodeClockOptions } from './node-clock.ts'
 export { defaultNodeClockOptions, NodeClock, suspendedMs } from './node-clock.ts'
+export { secretTls } from './secret.ts'
 export { TcpDialer } from './tcp-dialer.ts'
 export type { SharedPlaces, TakeIn, TcpListenerCounters } from './tcp-listener.ts'
 export { Places, TcpListener } from './tcp-listener.ts'
@@ -17,4 +18,12 @@ export type {
   TcpListenerOptions,
 } from './tcp-options.ts'
 export { defaultTcpDialerOptions, defaultTcpListenerOptions } from './tcp-options.ts'
-export { Credentials, certifiedNameOf, clusterOf, clusterUnit, type TlsFiles } from './tls.ts'
+export {
+  Credentials,
+  certifiedNameOf,
+  clusterOf,
+  clusterUnit,
+  dayMs,
+  type TlsFiles,
+} from './tls.ts'
+export { authorityName, authorityPurposes, certificateOf, purposesOf } from './x509.ts'

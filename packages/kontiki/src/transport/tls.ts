@@ -5,7 +5,8 @@
  * A certificate for servers (`serverAuth`) proves the name of a member, which is its common name.
  * Host names are not checked, because a member keeps its name when it moves. Any other certificate
  * is that of a client, which can neither send the messages of Raft nor answer other clients.
- * {@link TlsRules} replace this for the certificates of etcd, and for those without an authority.
+ * {@link TlsRules} replace this for the certificates of etcd, for those of a secret, and for
+ * those without an authority.
  */
 
 import { X509Certificate } from 'node:crypto'
@@ -49,6 +50,11 @@ export interface TlsRules {
   readonly options: TlsOptions
   /** Whether a server needs a trusted certificate for the host in its address. */
   readonly checksServers: boolean
+  /**
+   * The names of the authorities that are derived from secrets; the first has signed the own
+   * certificate. Such certificates are valid for every host.
+   */
+  readonly ofSecrets?: readonly string[]
   /** Returns why a trusted certificate is refused; null if it is not. An exception refuses too. */
   readonly problemOf?: (certificate: DetailedPeerCertificate) => string | null
   /** Whether `problemOf` needs the issuers of a certificate. They take milliseconds to read. */
@@ -73,11 +79,13 @@ export function clusterOf({ subject }: Partial<PeerCertificate>): string {
   return unit?.slice(clusterUnit.length) ?? ''
 }
 
-const dayMs = 24 * 60 * 60 * 1000
+export const dayMs: number = 24 * 60 * 60 * 1000
 
 /** A server warns so long before a certificate expires, but only in its last quarter. */
 const expiryWarningMs = 30 * dayMs
 const expiryCheckMs = 60_000
+
+const otherSecret = 'it has another secret'
 
 interface LoadedFiles {
   readonly clusterId: string
@@ -146,6 +154,29 @@ export class Credentials {
     return this.#files.rules === undefined
   }
 
+  get #isOfSecret(): boolean {
+    return this.#files.rules?.ofSecrets !== undefined
+  }
+
+  /**
+   * Options with which a server recognizes another secret. A client offers the names of its
+   * authorities as protocols (ALPN), because it would reject the server's certificate in silence.
+   * The certificates are checked whatever it offers.
+   */
+  get secretOptions(): TlsOptions {
+    const own = this.#files.rules?.ofSecrets
+    if (own === undefined) return {}
+    const report = (text: string): void => this.#report('accepted', text)
+    return {
+      ALPNCallback(this: TLSSocket, { protocols }) {
+        const [ours = '', theirs = ''] = [own[0], protocols[0]]
+        if (own.includes(theirs) && protocols.includes(ours)) return ours
+        report(`refused a connection${sourceOf(this)}: ${otherSecret}`)
+        return undefined
+      },
+    }
+  }
+
   /** Returns whether a connection may continue after its handshake. Reports a refusal. */
   admits(socket: TLSSocket): boolean {
     const { problemOf, checksIssuers = false } = this.#files.rules ?? {}
@@ -171,9 +202,8 @@ export class Credentials {
     const reason = systemCode(socket.authorizationError ?? error)
     // Checks of a load balancer only open and close a connection.
     if (reason === 'ECONNRESET') return
-    const needed = this.serverOptions.requestCert
-      ? ', and a certificate of a trusted authority'
-      : ''
+    const proof = this.#isOfSecret ? 'the same secret' : 'a certificate of a trusted authority'
+    const needed = this.serverOptions.requestCert ? `, and ${proof}` : ''
     const text = `refused a connection (${reason})${sourceOf(socket)}: this port needs TLS${needed}`
     this.#report('accepted', text)
   }
@@ -205,7 +235,8 @@ export class Credentials {
   /** Connects to the member with this name; '' is any member. Others receive no data. */
   connect(host: string, port: number, serverId: string): Socket {
     const checkServerIdentity = (_: string, certificate: PeerCertificate): Error | undefined => {
-      const otherHost = this.provesNames ? undefined : checkHost(host, certificate)
+      const otherHost =
+        this.provesNames || this.#isOfSecret ? undefined : checkHost(host, certificate)
       const otherMember = this.provesNames ? memberProblem(certificate, serverId) : null
       const problem = otherMember ?? this.#ruleProblem(certificate)
       return otherHost ?? (problem === null ? undefined : new Error(`its certificate ${problem}`))
@@ -217,9 +248,16 @@ export class Credentials {
     // A proxy can select the server by this name (SNI), which must not be an address.
     const servername = isIP(host) === 0 ? host.replace(/\.$/, '') : ''
     const ends = { host, port, localAddress: this.#files.rules?.localAddress }
-    return connect({ ...ends, servername, lookup, ...checks }).on('error', (error) => {
-      // The other end is not running, or is not reachable.
-      if ('syscall' in error || 'errors' in error || systemCode(error) === 'ECONNRESET') return
+    const ALPNProtocols = [...(this.#files.rules?.ofSecrets ?? [])]
+    const socket = connect({ ...ends, servername, lookup, ALPNProtocols, ...checks })
+    return socket.on('error', (error) => {
+      if (this.#isOfSecret && /no.application.protocol/i.test(error.message)) {
+        // The later listeners report the same error to their callers.
+        Object.assign(error, { code: undefined, message: otherSecret, reason: otherSecret })
+      } else if ('syscall' in error || 'errors' in error || systemCode(error) === 'ECONNRESET') {
+        // The other end is not running, or is not reachable.
+        return
+      }
       const reason = 'reason' in error ? error.reason : error.message
       this.#report('dialled', `cannot connect to ${formatAddress(host, port)} with TLS: ${reason}`)
     })
@@ -263,7 +301,7 @@ export class Credentials {
     try {
       const clusterId = this.provesNames ? clusterOf(chain[0]?.toLegacyObject() ?? {}) : ''
       const context = createSecureContext(options)
-      const usesSystem = ca === undefined && rules?.checksServers === true
+      const usesSystem = options.ca === undefined && rules?.checksServers === true
       this.#loaded = { clusterId, needed, content, options, context: usesSystem ? null : context }
     } catch (error) {
       throw unusable(`${keyFile} must be the key of ${certFile} (${systemCode(error)})`)
@@ -365,7 +403,8 @@ export class TlsAcceptor {
   constructor(credentials: Credentials, secured: (socket: Socket) => void) {
     this.#credentials = credentials
     this.#options = credentials.serverOptions
-    this.#server = createServer({ ...this.#options, handshakeTimeout }, (socket) => {
+    const options = { ...this.#options, ...credentials.secretOptions, handshakeTimeout }
+    this.#server = createServer(options, (socket) => {
       if (!credentials.admits(socket)) return void socket.destroy()
       const admitted = credentials.admitsSource(socket)
       if (admitted === null) return secured(socket)

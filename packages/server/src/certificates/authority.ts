@@ -8,9 +8,15 @@ import type { TlsFiles } from 'kontiki'
 import { readTextFile } from 'kontiki/internal/disk'
 import { tlsFilesIn } from 'kontiki/internal/library'
 import { root } from 'kontiki/internal/store'
-import { clusterOf } from 'kontiki/internal/transport'
+import {
+  authorityName,
+  authorityPurposes,
+  certificateOf,
+  clusterOf,
+  dayMs,
+  purposesOf,
+} from 'kontiki/internal/transport'
 import { systemReason } from '../cli/errors.ts'
-import { authorityName, authorityPurposes, certificateOf, dayMs, purposesOf } from './x509.ts'
 
 /** A server or a client. A client has no host. */
 export interface CertificateHolder {
@@ -46,6 +52,15 @@ export function writeCertificates(
     return `${folder}: for the ${kind} ${holder.name}, until ${until.toISOString().slice(0, 10)}`
   })
   return [...lines, `${join(directory, authorityFolder)}: signs certificates; keep it secret`]
+}
+
+/** Writes the TLS of a secret as a folder, for the clients of etcd and for browsers. */
+export function writeFolderOf({ rules }: TlsFiles, folder: string): void {
+  const { caFile, certFile, keyFile } = tlsFilesIn(folder)
+  if (existsSync(keyFile)) throw new Error(`${keyFile} exists; use a new directory`)
+  replace(caFile, String(rules?.options.ca))
+  replace(certFile, String(rules?.options.cert))
+  replace(keyFile, String(rules?.options.key))
 }
 
 /** Returns TLS with a new key that is only in memory. It encrypts, and proves nothing. */

@@ -3,7 +3,7 @@
 import { randomInt } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { type Argument, type Command, InvalidArgumentError, Option } from 'commander'
-import type { Login } from 'kontiki'
+import type { Login, TlsFiles, TlsSetting } from 'kontiki'
 import {
   parseDuration,
   parseSize,
@@ -22,6 +22,7 @@ import {
   serversMax,
 } from 'kontiki/internal/base/server-address.js'
 import { readTextFile, userPath } from 'kontiki/internal/disk'
+import { secretTls } from 'kontiki/internal/transport'
 import { systemReason } from './errors.ts'
 
 /** Lets a command accept choices in any case, and `~` in each `<dir>`, `<file>` and `<path>`. */
@@ -196,11 +197,41 @@ export function serverList(given: string): string {
   return given
 }
 
-/** Creates the option `--tls`, for the clients of a cluster. */
+/** Creates the option `--tls`, for the clients of a cluster. See also {@link acceptSecret}. */
 export function tlsOption(): Option {
   return new Option('--tls <dir>', 'use TLS, with this folder of kontiki certs')
     .env('KONTIKI_TLS')
     .argParser(tlsFolder)
+}
+
+/** Gives a client with `--tls` the option `--secret-file`, which results in a value of `--tls`. */
+export function acceptSecret(command: Command): void {
+  const has = (flag: string): boolean => command.options.some(({ long }) => long === flag)
+  if (!has('--tls') || has('--secret-file')) return
+  const help = 'use TLS, with the secret in this file, or else in KONTIKI_SECRET'
+  command.addOption(new Option('--secret-file <file>', help).env('KONTIKI_SECRET_FILE'))
+  command.hook('preAction', () => {
+    const tls = givenSecret(command.getOptionValue('secretFile'))
+    if (tls === undefined) return
+    if (command.getOptionValue('tls') === undefined) command.setOptionValue('tls', tls)
+    else command.error('error: use --tls or a secret, not both')
+  })
+}
+
+/**
+ * Returns the TLS of the secret in a file, or else in `KONTIKI_SECRET`. No argument has the secret
+ * itself, because other users of a machine could read it.
+ */
+export function givenSecret(file: string | undefined): TlsFiles | undefined {
+  let text = process.env.KONTIKI_SECRET
+  try {
+    if (file !== undefined) text = readTextFile(file)
+  } catch (error) {
+    // The path is not shown: it may be a secret that was given by mistake.
+    const reason = (error as NodeJS.ErrnoException).code ?? 'it is not text'
+    throw new Error(`cannot read the file with the secret (${reason})`)
+  }
+  return text === undefined ? undefined : secretTls(text)
 }
 
 export function tlsFolder(given: string): string {
@@ -222,7 +253,7 @@ export function userOption(): Option {
 /** How a command reaches its cluster. */
 export interface ClusterFlags {
   readonly servers: string
-  readonly tls?: string
+  readonly tls?: TlsSetting
   readonly user?: Login
 }
 

@@ -1,14 +1,21 @@
 /** `kontiki certs`: creates and renews the certificates of servers and clients. */
-import { Command } from 'commander'
+import { Command, Option } from 'commander'
 import { parseAddress } from 'kontiki/internal/base/server-address.js'
-import { writeCertificates } from '../certificates/authority.ts'
-import { readServers, requireNames, serverName, wholeNumber } from '../cli/arguments.ts'
+import { writeCertificates, writeFolderOf } from '../certificates/authority.ts'
+import {
+  givenSecret,
+  readServers,
+  requireNames,
+  serverName,
+  wholeNumber,
+} from '../cli/arguments.ts'
 
 interface CertsOptions {
   readonly servers?: string
   readonly clients?: readonly string[]
   readonly days: number
   readonly clusterId?: string
+  readonly fromSecret?: string | true
 }
 
 export function certsCommand(): Command {
@@ -24,7 +31,19 @@ export function certsCommand(): Command {
     .option('--clients <names>', 'names of clients, with commas between them', names)
     .option('--cluster-id <name>', 'make them valid only for the cluster with this id', serverName)
     .option('--days <number>', 'how long the certificates are valid', wholeNumber(1, 3650), 365)
+    .addOption(
+      new Option(
+        '--from-secret [file]',
+        'instead write one folder for clients of etcd, from the secret in a file or KONTIKI_SECRET',
+      ).conflicts(['servers', 'clients', 'clusterId', 'days']),
+    )
     .action((directory: string, options: CertsOptions, command: Command) => {
+      const { fromSecret } = options
+      if (fromSecret !== undefined) {
+        const tls = givenSecret(fromSecret === true ? undefined : fromSecret)
+        writeFolderOf(tls ?? command.error('error: give a file, or set KONTIKI_SECRET'), directory)
+        return void process.stdout.write(`${directory}: has the same access as the secret\n`)
+      }
       const servers = options.servers === undefined ? [] : readServers(options.servers)
       requireNames(servers)
       const holders = [

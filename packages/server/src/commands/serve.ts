@@ -15,6 +15,7 @@ import {
   addressText,
   byteSize,
   duration,
+  givenSecret,
   listeningAddress,
   serverList,
   tlsFolder,
@@ -178,7 +179,11 @@ export function settingsFrom(command: Command): ServeSettings {
     const problem = '--heartbeat must be below --election-timeout'
     refuse(command, ['heartbeatMs', 'electionTimeoutMs'], problem)
   }
-  const tls = given.autoTls === true ? automaticTls() : given.tls
+  const ofSecret = givenSecret(given.secretFile)
+  if (ofSecret !== undefined && (given.autoTls === true || given.tls !== undefined)) {
+    refuse(command, ['secretFile', 'autoTls', 'tls'], 'use a secret without --tls and --auto-tls')
+  }
+  const tls = ofSecret ?? (given.autoTls === true ? automaticTls() : given.tls)
   const source = command.getOptionValueSource(attributeOf(serveFlags.electionTimeoutMs.flag))
   const placeOf = (name: SettingName) => placeInConfig(command, name)
   return { ...given, tls, heartbeatMs, adaptsTimeout: source === 'default', placeOf }

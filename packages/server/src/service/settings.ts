@@ -171,6 +171,13 @@ const rows = {
     help: "use TLS, with this server's folder of kontiki certs",
     see: 'docs/operations/tls.md',
   },
+  secretFile: {
+    flag: '--secret-file <file>',
+    group: 'Security',
+    type: 'text',
+    help: 'use TLS, with the secret in this file, or else in KONTIKI_SECRET',
+    see: 'docs/operations/tls.md',
+  },
   autoTls: {
     flag: '--auto-tls',
     group: 'Security',

@@ -1,7 +1,7 @@
-/** `kontiki serve` with `--auto-tls`, and its page with TLS. */
+/** `kontiki serve` with `--auto-tls` or a secret, and its page with TLS. */
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import type { IncomingMessage } from 'node:http'
 import { get } from 'node:https'
 import { tmpdir } from 'node:os'
@@ -20,6 +20,31 @@ test('servers with --auto-tls form a cluster, which answers only with TLS', asyn
   await store.runUntil([...put, '--tls', 'unverified'], ({ status }) => status === 0)
   expect((await store.run([...put, '--timeout', '1s'])).status).not.toBe(0)
   expect((await store.run(store.serveArguments('a', '--auto-tls', '--tls', 'a'))).status).toBe(2)
+})
+
+test('servers with a secret answer only clients with it, or with its folder', async () => {
+  const store = await Store.make(['a', 'b'])
+  const folder = mkdtempSync(join(tmpdir(), 'serve-secret-'))
+  onTestFinished(() => {
+    store.remove()
+    rmSync(folder, { recursive: true })
+  })
+  const fileWith = (secret: string): string[] => {
+    writeFileSync(join(folder, secret.slice(0, 1)), `${secret}\r\n`)
+    return ['--secret-file', join(folder, secret.slice(0, 1))]
+  }
+  const [right, wrong] = [fileWith('r0'.repeat(16)), fileWith('w0'.repeat(16))]
+  const runs = await Promise.all(['a', 'b'].map((name) => store.start(name, ...right)))
+  const put = ['kv', 'put', 'color', 'green']
+  await store.runUntil([...put, ...right], ({ status }) => status === 0)
+  expect((await store.run(['member', 'list', ...right])).status).toBe(0)
+  expect((await store.run([...put, ...wrong, '--timeout', '2s'])).stderr).toMatch(/another secret/)
+  await waitFor('the warning', () => runs.some(({ stderr }) => stderr.includes('another secret')))
+  expect(runs.map(({ stderr }) => stderr).join()).not.toContain('r0r0')
+  expect((await store.run([...put, ...fileWith('short')])).stderr).toMatch(/at least 32 char/)
+  expect((await store.run([...put, ...right, '--tls', 'a'])).status).toBe(2)
+  await store.run(['certs', join(folder, 'etcd'), '--from-secret', right[1] as string])
+  expect((await store.run([...put, '--tls', join(folder, 'etcd')])).status).toBe(0)
 })
 
 test('the page has the certificate of its server, also after a renewal', async () => {

@@ -11,9 +11,7 @@ import {
   X509Certificate,
 } from 'node:crypto'
 import { isIP } from 'node:net'
-import { clusterUnit } from 'kontiki/internal/transport'
-
-export const dayMs: number = 24 * 60 * 60 * 1000
+import { clusterUnit, dayMs } from './tls.ts'
 
 /** The encoded object identifiers. */
 const identifiers = {

@@ -1,0 +1,72 @@
+/**
+ * TLS from a shared secret. The key of an authority is derived from the secret, and certifies a
+ * random key of this process. The rest is TLS 1.3 with a certificate at both ends, so each
+ * connection has keys of its own, which the secret does not reveal later. See SECURITY.md.
+ */
+import {
+  createECDH,
+  createPrivateKey,
+  generateKeyPairSync,
+  type KeyObject,
+  scryptSync,
+} from 'node:crypto'
+import { OptionError } from '../base/options.ts'
+import type { TlsFiles } from './tls.ts'
+import { authorityName, authorityPurposes, certificateOf, purposesOf } from './x509.ts'
+
+/** A stranger who has seen a certificate can test guesses without a limit. */
+const secretLengthMin = 32
+
+/** The date for a certificate that does not expire (RFC 5280, 4.1.2.5). */
+const never = new Date('9999-12-31T23:59:59Z')
+
+/**
+ * Returns TLS that proves the first secret, and accepts both. Throws an {@link OptionError}, which
+ * never contains a secret.
+ */
+export function secretTls(given: unknown): TlsFiles {
+  const authorities = secretsIn(given).map(authorityKeyOf)
+  const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
+  const signer = authorities[0] as KeyObject
+  const options = {
+    ca: authorities
+      .map((key) => certificateOf(authorityName(key), key, never, authorityPurposes(), key))
+      .join(''),
+    // A name would count as a user of the store.
+    cert: certificateOf('', privateKey, never, purposesOf('localhost'), signer),
+    key: privateKey.export({ type: 'pkcs8', format: 'pem' }),
+    requestCert: true,
+  }
+  const rules = { options, checksServers: true, ofSecrets: authorities.map(authorityName) }
+  return { caFile: '', certFile: '', keyFile: '', rules }
+}
+
+function secretsIn(given: unknown): string[] {
+  const texts = [given].flat()
+  if (!texts.every((one) => typeof one === 'string')) {
+    throw new OptionError('secret', 'must be a string, or an array of two')
+  }
+  const secrets = texts.flatMap((text) => text.trim().split(/\s*[,\n]\s*/))
+  if (secrets.length === 0 || secrets.some(({ length }) => length < secretLengthMin)) {
+    const rule = `must have at least ${secretLengthMin} characters, without commas`
+    throw new OptionError('secret', `${rule}; create one with: openssl rand -hex 32`)
+  }
+  if (secrets.length <= 2) return secrets
+  throw new OptionError(
+    'secret',
+    `must be one, or two during a change; there are ${secrets.length}`,
+  )
+}
+
+/** The parameters must never change, or releases could not connect. scrypt takes about 10 ms. */
+function authorityKeyOf(secret: string): KeyObject {
+  const scalar = scryptSync(secret, 'kontiki secret 1', 32, { N: 4096, r: 8, p: 1 })
+  // A private key must be below the order of the curve.
+  scalar[0] = (scalar[0] as number) & 0x7f
+  const curve = createECDH('prime256v1')
+  curve.setPrivateKey(scalar)
+  const point = curve.getPublicKey()
+  const [x, y] = [point.toString('base64url', 1, 33), point.toString('base64url', 33)]
+  const key = { kty: 'EC', crv: 'P-256', d: scalar.toString('base64url'), x, y }
+  return createPrivateKey({ key, format: 'jwk' })
+}
