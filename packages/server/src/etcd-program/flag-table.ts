@@ -46,10 +46,6 @@ const generalRows = {
   'compact-hash-check-time': ['TIME', 'that interval', '1m'],
   'enable-lease-checkpoint': ['', 'leases keep their remaining time under a new leader'],
   'enable-lease-checkpoint-persist': ['', 'the same'],
-  'feature-gates': [
-    'NAME=BOOL,...',
-    'InitialCorruptCheck, CompactHashCheck and LeaseCheckpoint, for the flags above',
-  ],
   'max-request-bytes': ['NUMBER', 'the longest request', '1572864'],
   'max-txn-ops': ['NUMBER', 'the largest number of operations in a transaction', '128'],
   'max-concurrent-streams': [

@@ -13,7 +13,6 @@ import type { LogLevel } from '../service/log.ts'
 import { bindable, isPublic } from '../service/ports.ts'
 import type { ServeSettings } from '../service/settings.ts'
 import { contentOf, hasData } from './data-directory.ts'
-import { gatesWithoutEffect, hasFeature } from './feature-gates.ts'
 import {
   discoveryFlags,
   flagValue,
@@ -37,8 +36,6 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
   if (ignored.length > 0) {
     lines.push(`without an effect: ${ignored.map((name) => `--${name}`).join(', ')}`)
   }
-  const gates = gatesWithoutEffect(flags)
-  if (gates.length > 0) lines.push(`feature gates without an effect: ${gates.join(', ')}`)
   for (const side of ['client', 'peer'] as const) {
     const forHttp = side === 'client' ? listOf(flags.get('listen-client-http-urls')) : []
     const urls = new Set([...listOf(flagValue(flags, `listen-${side}-urls`)), ...forHttp])
@@ -178,13 +175,13 @@ function featuresFrom(flags: ReadonlyMap<string, string>): EtcdOptions {
   const intervalOf = (name: GeneralFlag) => durationOf(name, flagValue(flags, name)) || Infinity
   const hashCheckMs = Math.min(
     intervalOf('corrupt-check-time'),
-    hasFeature(flags, 'CompactHashCheck') ? intervalOf('compact-hash-check-time') : Infinity,
+    isOn(flags, 'compact-hash-check-enabled') ? intervalOf('compact-hash-check-time') : Infinity,
   )
   const hasCheckpoints =
-    hasFeature(flags, 'LeaseCheckpoint') || hasFeature(flags, 'LeaseCheckpointPersist')
+    isOn(flags, 'enable-lease-checkpoint') || isOn(flags, 'enable-lease-checkpoint-persist')
   return {
     ...(hashCheckMs < Infinity && { hashCheckMs }),
-    ...(hasFeature(flags, 'InitialCorruptCheck') && { checksHashAtStart: true }),
+    ...(isOn(flags, 'initial-corrupt-check') && { checksHashAtStart: true }),
     ...(hasCheckpoints && { hasCheckpoints }),
   }
 }

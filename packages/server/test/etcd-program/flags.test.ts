@@ -71,12 +71,6 @@ test.each([
   expect({ hashCheckMs, checksHashAtStart, hasCheckpoints }).toEqual(expected)
 })
 
-test('other feature gates cause a warning, and a gate needs a value', () => {
-  const flags = new Map([['feature-gates', 'LeaseCheckpoint=true,StopGRPCServiceOnDefrag=true']])
-  expect(warnings(flags)).toEqual(['feature gates without an effect: StopGRPCServiceOnDefrag'])
-  expect(() => settingsOf('--feature-gates LeaseCheckpoint')).toThrow('NAME=true or NAME=false')
-})
-
 test.each(['false', 'False', 'f', '0'])('the value %s turns a switch off', (value) => {
   const flags = `--strict-reconfig-check=${value} --force-new-cluster=${value}`
   expect(settingsOf(flags).etcd?.checksChanges).toBe(false)
