@@ -79,7 +79,7 @@ export function flagsFrom(
   return withGates(new Map(given.map(([name, value]) => [name, plainValue(name, value)])))
 }
 
-/** Replaces `--feature-gates` by its switches. Any other gate gets the name that a warning shows. */
+/** Replaces `--feature-gates` by its switches. Any other gate gets a name for its warning. */
 function withGates<Flags extends Map<string, string>>(flags: Flags): Flags {
   for (const gate of listOf(flags.get('feature-gates'))) {
     const [name = '', value = ''] = gate.split('=').map((part) => part.trim())

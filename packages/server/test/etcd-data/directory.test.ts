@@ -148,7 +148,7 @@ test('the members are those of Raft, after the changes that etcd accepts', async
   ])
 })
 
-test('promotions and new addresses count, although the database of etcd 3.5 lacks them', async () => {
+test('promotions and new addresses count, which the database of etcd 3.5 lacks', async () => {
   const folder = (Children: object) => ({ Children })
   const raftAttributes = { Value: '{"peerURLs":["https://moved:2"]}' }
   const members = folder({ 2: folder({ raftAttributes }) })
