@@ -12,6 +12,7 @@ import {
   type ClientMethod,
   type Consistency,
   clientMethods,
+  type LeaderHint,
   type RequestFields,
 } from '../wire/index.ts'
 import type { OpenChannel } from './channel.ts'
@@ -109,6 +110,14 @@ export class ClientCore implements OperationOwner {
   /** The number of the callers' pending operations. */
   get outstanding(): number {
     return this.#outstanding
+  }
+
+  /**
+   * Sends further operations to a new leader. The former one may be about to stop, and a command
+   * that it does not answer has an unknown outcome.
+   */
+  follow(leader: LeaderHint): void {
+    if (this.#ending === null) this.#sending.follow(leader)
   }
 
   /** Proposes a command. `done` is called once, never during this call. */

@@ -86,6 +86,14 @@ export class LeaderSearch {
     else this.#advance()
   }
 
+  /** The client's own server has learned that this one leads. */
+  told(leader: ServerLink): void {
+    if (leader === this.#target && !this.isPaused) return
+    this.#asked.clear()
+    this.#parts.wheel.unset(this.#pause)
+    this.#aim(leader, true)
+  }
+
   /** The server cannot be reached, or does not respond. */
   failed(server: ServerLink): void {
     if (server !== this.#target || this.isPaused) return

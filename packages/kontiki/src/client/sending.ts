@@ -12,6 +12,7 @@ import {
   type ClientRequestMessage,
   clientQueryRequest,
   clientRequest,
+  type LeaderHint,
   requestOf,
 } from '../wire/index.ts'
 import { Answers } from './answers.ts'
@@ -144,6 +145,12 @@ export class Sending {
 
   serverAt(address: string): ServerLink {
     return this.#servers.at(address)
+  }
+
+  follow(hint: LeaderHint): void {
+    const leader = this.#servers.resolve(hint, this.#parts.clock.now())
+    if (leader !== null) this.#search.told(leader)
+    this.#queue.pump()
   }
 
   /** Returns the session and stops maintaining it. The caller closes it. */

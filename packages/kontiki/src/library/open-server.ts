@@ -311,7 +311,7 @@ class TcpServer<Command, Query, Result, Answer>
       measured: () => this.#measurements.status,
       events: {
         roleChanged: (role, term, why) => this.#roleChanged(role, term, why),
-        leaderChanged: (leaderId, term) => this.emit('leader', { leaderId, term }),
+        leaderChanged: (leaderId, term) => this.#leaderChanged(leaderId, term),
         applied: ({ index, term }) => {
           if (this.has('commit')) this.emit('commit', { index, term })
           // After its first entry, a new leader knows which features are active.
@@ -503,6 +503,15 @@ class TcpServer<Command, Query, Result, Answer>
       preferred: this.address,
       options: plan.client,
     })
+  }
+
+  #leaderChanged(leaderId: string | null, term: Term): void {
+    // Not during the step of the core, to which the client may send a command.
+    queueMicrotask(() => {
+      const { leaderId: id, addresses } = this.member.status()
+      if (id !== null) this.#client.follow({ id, address: addresses[id] ?? '' })
+    })
+    this.emit('leader', { leaderId, term })
   }
 
   #roleChanged(role: ServerRole, term: Term, why: string): void {
