@@ -30,6 +30,7 @@ const benchmarks = {
   size: './size.mjs',
   stalls: './dist/index.js',
   thread: './dist/busy-program.js',
+  follower: './dist/follower.js',
   wire: './wire.mjs',
   grpc: './grpc.mjs',
   failover: './failover.mjs',
