@@ -1,0 +1,89 @@
+/** Writes that happen exactly once: after a failure, a read shows whether one has taken effect. */
+import { waitFor } from '@kontiki/testing/internal/process'
+import { type HttpsClient, Refusal } from './https.ts'
+import { patienceMs } from './members.ts'
+import { paths, type Resource } from './objects.ts'
+
+/** Describes a change of a config map, which no other change has in common with it. */
+export function changeOf(type: string, { metadata, data }: Resource): string {
+  return `${type} ${metadata.name} at step ${data?.step}`
+}
+
+export class Writer {
+  /** The completed changes of config maps. */
+  readonly changes: string[] = []
+  /** The errors of all attempts that have failed. */
+  readonly failures: string[] = []
+  writes = 0
+  readonly #api: HttpsClient
+  /** A failed attempt to create one of these may still be on its way. */
+  readonly #repeated = new Set<string>()
+
+  constructor(api: HttpsClient) {
+    this.#api = api
+  }
+
+  async create(collection: string, object: Resource): Promise<Resource> {
+    const path = `${collection}/${object.metadata.name}`
+    const created = await this.#write(
+      path,
+      () => this.#api.json<Resource>('POST', collection, object),
+      (found) => found,
+    )
+    if (collection === paths.configMaps) this.changes.push(changeOf('ADDED', object))
+    return created
+  }
+
+  /** Increases the step of a config map. Its version makes a second attempt fail. */
+  async update(before: Resource): Promise<Resource> {
+    const path = `${paths.configMaps}/${before.metadata.name}`
+    const step = `${Number(before.data?.step) + 1}`
+    const after = await this.#write(
+      path,
+      () => this.#api.json<Resource>('PUT', path, { ...before, data: { step } }),
+      (found) => (found?.data?.step === step ? found : null),
+    )
+    this.changes.push(changeOf('MODIFIED', after))
+    return after
+  }
+
+  /** Deletes a config map, unless a late attempt could create it again. */
+  async delete(object: Resource): Promise<void> {
+    const path = `${paths.configMaps}/${object.metadata.name}`
+    if (this.#repeated.has(path)) return
+    await this.#write(
+      path,
+      () => this.#api.json<Resource>('DELETE', path),
+      (found) => (found === null ? object : null),
+    )
+    this.changes.push(changeOf('DELETED', object))
+  }
+
+  async #write(
+    path: string,
+    attempt: () => Promise<Resource>,
+    resultIn: (found: Resource | null) => Resource | null,
+  ): Promise<Resource> {
+    let hasFailed = false
+    const next = async (): Promise<Resource> => {
+      const done = hasFailed ? resultIn(await this.#read(path)) : null
+      if (done !== null) return done
+      return attempt().catch((error: Error) => {
+        hasFailed = true
+        this.#repeated.add(path)
+        this.failures.push(`${new Date().toISOString()} ${error.message}`)
+        throw error
+      })
+    }
+    const result = await waitFor(`${path} is written`, next, patienceMs, 500)
+    this.writes += 1
+    return result
+  }
+
+  #read(path: string): Promise<Resource | null> {
+    return this.#api.json<Resource>('GET', path).catch((error) => {
+      if (error instanceof Refusal && error.status === 404) return null
+      throw error
+    })
+  }
+}
