@@ -6,6 +6,15 @@ COPY . .
 RUN npm run pack \
  && npm install --prefix /opt/kontiki --ignore-scripts --no-audit --no-fund ./kontiki-[0-9]*.tgz
 
+# With --target etcd: an image in place of etcd's. See docs/guide/kubernetes.md.
+# It runs as root, because only root can read the keys and the data of kubeadm.
+FROM node:22-bookworm-slim AS etcd
+COPY --from=build /opt/kontiki/node_modules /opt/kontiki/node_modules
+RUN ln -s /opt/kontiki/node_modules/.bin/kontiki-etcd /usr/local/bin/etcd \
+ && ln -s /opt/kontiki/node_modules/.bin/kontiki /usr/local/bin/kontiki
+EXPOSE 2379 2380
+CMD ["etcd"]
+
 FROM node:22-bookworm-slim
 COPY --from=build /opt/kontiki/node_modules /opt/kontiki/node_modules
 RUN install -d -o 1000 -g 1000 -m 700 /var/lib/kontiki

@@ -134,6 +134,16 @@ test('the Dockerfile is valid', () => {
   expect(validate(dockerfile)).toEqual([])
 })
 
+test('the image for kubeadm has the command etcd, in the version of the guide', async () => {
+  const [machine] = machines
+  const { bin } = JSON.parse(readText('package.json'))
+  const link = machine.local('/opt/kontiki/node_modules/.bin/kontiki-etcd')
+  symlinkSync(join(root, bin['kontiki-etcd']), link)
+  const links = found(dockerfile, /^RUN (ln (?:.*\\\n)*.*)/m).replaceAll('/usr/local/bin', '.')
+  const version = found(readText('docs/guide/kubernetes.md'), /imageTag: ([\d.]+)/)
+  expect(await machine.run(`${links} && ./etcd --version`)).toContain(`etcd Version: ${version}\n`)
+})
+
 test('the command for Docker creates a cluster, and the health check follows it', async () => {
   const [server] = await startAll((machine, id) => {
     machine.useImage()
@@ -214,7 +224,8 @@ async function startKubernetes(machine: Machine): Promise<void> {
   await machine.start([...store.split(' '), '--etcd-listen', '127.0.0.1:2379']).listens()
   writeFileSync(join(workplace.folder, 'tokens'), 'secret,admin,1,system:masters\n')
   const server = `kube-apiserver --etcd-servers=http://127.0.0.1:2379 --token-auth-file=tokens
-    --bind-address=127.0.0.1 --advertise-address=192.0.2.1 --secure-port=${ports[1]}
+    --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --secure-port=${ports[1]}
+    --endpoint-reconciler-type=none
     --tls-cert-file=certs/a/tls.crt --tls-private-key-file=certs/a/tls.key
     --service-account-issuer=https://test --service-account-key-file=certs/a/tls.crt
     --service-account-signing-key-file=certs/a/tls.key`
