@@ -54,10 +54,12 @@ export type {
   StoreChange,
   StoreCondition,
   StoreEntry,
+  StoreMachines,
   StoreOperation,
   StoreTransaction,
   TransactionOutcome,
   WatchSettings,
+  WithMachines,
 } from './store-api/index.ts'
 export {
   connectStore,

@@ -97,8 +97,11 @@ type AnyDefinition<State> = MachineDefinition<
 /** The name of a command or query, and its input. */
 type Call = readonly [name: string, input?: unknown]
 
-/** `inactive`: not all members have the command or query. `starting`: nothing is active yet. */
-type Reply = { readonly value: unknown } | { readonly refusal: 'inactive' | 'starting' }
+/**
+ * `inactive`: not all members have the command or query. `starting`: nothing is active yet.
+ * `absent`: the same for a machine beside the store, which waits for all members.
+ */
+type Reply = { readonly value: unknown } | { readonly refusal: 'inactive' | 'starting' | 'absent' }
 
 type InputOf<Function> = Function extends (state: never, ...rest: infer Rest) => unknown
   ? Rest extends []
@@ -136,7 +139,8 @@ interface Time {
 }
 
 /**
- * Defines a state machine for `openServer`, `openClient` and `openCluster`.
+ * Defines a state machine for `openServer`, `openClient` and `openCluster`, or for the `machines`
+ * of a store.
  *
  * @example
  * ```ts
@@ -276,6 +280,9 @@ export function realTime(timeoutMs: number = defaultClientOptions.timeoutMs): Ti
 /** Pause before a call is repeated because the cluster is starting. */
 const startingPauseMs = 20
 
+/** A deploy can take long, and each attempt is an entry. So these pauses grow up to this length. */
+const absentPauseMaxMs = 500
+
 /** Sends a call, again if necessary, and returns its value. */
 async function resultOf(
   path: string,
@@ -285,8 +292,9 @@ async function resultOf(
 ): Promise<unknown> {
   const deadline = now() + (settings?.timeoutMs ?? defaultTimeoutMs)
   let reply = (await send(settings)) as Reply
-  while ('refusal' in reply) {
-    if (reply.refusal === 'inactive') {
+  for (let pauseMs = startingPauseMs; 'refusal' in reply; ) {
+    const isAbsent = reply.refusal === 'absent'
+    if (reply.refusal === 'inactive' || (isAbsent && now() + 2 * pauseMs >= deadline)) {
       const problem = `${path} is not active yet: all members must run a program that has it`
       throw new KontikiError('NOT_ACTIVE', 'notApplied', problem)
     }
@@ -294,7 +302,8 @@ async function resultOf(
       const problem = `${path} was not executed in time: the cluster is still starting`
       throw new KontikiError('TIMEOUT', 'notApplied', problem)
     }
-    await pause(startingPauseMs)
+    await pause(pauseMs)
+    if (isAbsent) pauseMs = Math.min(2 * pauseMs, absentPauseMaxMs)
     reply = (await send({ ...settings, timeoutMs: Math.max(1, deadline - now()) })) as Reply
   }
   return reply.value

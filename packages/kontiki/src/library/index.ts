@@ -20,7 +20,8 @@ export type {
   MachineDefinition,
   QueryContext,
 } from './define-machine.ts'
-export { defineMachine, hasMachine, Machine, machineOf } from './define-machine.ts'
+export { defineMachine, hasMachine, Machine, machineOf, realTime } from './define-machine.ts'
+export { hasGuests } from './machine-kind.ts'
 export { hasMigratedStore, hasStore, isMigratedDirectory, markStore } from './machine-record.ts'
 export { ObservingClient } from './observing-client.ts'
 export type {
@@ -54,6 +55,7 @@ export {
   checkFunction,
   checkSignal,
   codecsOf,
+  encodeValue,
   Operations,
   operationOptions,
   proposeOptions,

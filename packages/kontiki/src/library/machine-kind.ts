@@ -6,6 +6,7 @@ import { crc32 } from 'node:zlib'
 import { bytesEqual, noBytes } from '../base/bytes.ts'
 import { decodeKvCommand, migrationCommand, readKvSnapshot } from '../key-value/index.ts'
 import type { ReadableDisk } from '../ports/index.ts'
+import type { Entry } from '../raft/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import {
   type ByteMachine,
@@ -104,6 +105,18 @@ export function storedMachine(disk: ReadableDisk, mayBeStore: boolean): StoredMa
   if (areMost(decodeKvCommand)) return { kind: 'keyValueMachine' }
   const isStore = mayBeStore && areMost((command) => decodeStoreCommand(splitPrincipal(command)[1]))
   return { kind: isStore ? 'store' : 'stateMachine' }
+}
+
+/** Whether the data of a store has machines beside it, which only their program can apply. */
+export function hasGuests(snapshot: Iterable<Uint8Array> | null, log: readonly Entry[]): boolean {
+  const stored = snapshot && readMachineSection(snapshot, readStoreSnapshot)
+  const activated = log.map(({ kind, command }) => {
+    const session = kind === 'session' ? decodeSessionCommand(command) : null
+    return session?.kind === 'activate' ? session.features : undefined
+  })
+  return [stored?.header.features, ...activated].some((features) => {
+    return features?.names.some((name) => name.startsWith('machines.'))
+  })
 }
 
 /** Passes the machine's part of a snapshot to `use`. Returns null if that throws. */

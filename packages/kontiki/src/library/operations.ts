@@ -151,7 +151,7 @@ export class Operations<Command, Query, Result, Answer> {
 
   propose(command: Command, settings: ProposeSettings = noSettings): Promise<Result> {
     return new Promise((resolve, reject) => {
-      const bytes = encode(this.#codecs.command, command, 'the command')
+      const bytes = encodeValue(this.#codecs.command, command, 'the command')
       const codec = this.#codecs.result
       if (settings === noSettings) {
         this.#core.request(bytes, this.#plain, (result) => {
@@ -173,7 +173,7 @@ export class Operations<Command, Query, Result, Answer> {
 
   query(query: Query, settings: QuerySettings = noSettings): Promise<Answer> {
     return new Promise((resolve, reject) => {
-      const bytes = encode(this.#codecs.query, query, 'the query')
+      const bytes = encodeValue(this.#codecs.query, query, 'the query')
       const codec = this.#codecs.answer
       if (settings === noSettings) {
         this.#core.query(bytes, noSettings, (result) => {
@@ -197,7 +197,8 @@ export class Operations<Command, Query, Result, Answer> {
   }
 }
 
-function encode<T>(codec: Codec<T>, value: T, what: string): Uint8Array {
+/** Encodes a command or a query. Throws a {@link KontikiError} if that is impossible. */
+export function encodeValue<T>(codec: Codec<T>, value: T, what: string): Uint8Array {
   try {
     return codec.encode(value)
   } catch (error) {

@@ -113,8 +113,12 @@ export class Skip {
     const reader = data.snapshots.latest === null ? null : data.snapshots.open()
     try {
       const content = snapshotAfter(machine, reader?.readAll() ?? null, entries, checksum)
-      const lastIndex = continuationOf(index, clock.now())
-      this.#save({ lastIndex, lastTerm: term, configuration: command }, content, done)
+      // A store comes here if it has machines beside it.
+      const isStore = machine.restoreGuest !== undefined
+      const revision = isStore ? Number(machine.describe?.().revision) : 0
+      const lastIndex = continuationOf(Math.max(index, revision), clock.now())
+      const raised = isStore ? withRevision(content, lastIndex) : content
+      this.#save({ lastIndex, lastTerm: term, configuration: command }, raised, done)
     } finally {
       reader?.close()
     }

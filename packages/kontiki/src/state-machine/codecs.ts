@@ -96,7 +96,14 @@ interface Preparing {
 
 /** Returns the optional methods of a {@link ByteMachine} that need no codecs. */
 function methodsOfBytes(machine: object): Partial<ByteMachine> {
-  const names = ['openWatch', 'applyInSteps', 'queryInSteps', 'restoreInSteps']
+  const names = [
+    'openWatch',
+    'applyInSteps',
+    'queryInSteps',
+    'restoreInSteps',
+    'snapshotGuests',
+    'restoreGuest',
+  ]
   const methods = names.flatMap((name) => {
     const method: unknown = Reflect.get(machine, name)
     return typeof method === 'function' ? [[name, method.bind(machine)]] : []

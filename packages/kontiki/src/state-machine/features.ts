@@ -32,7 +32,7 @@ export class ProgramOutdated extends LocalFailure {
 
 /** The features of a state machine, and which of them are active. */
 export class ActiveFeatures implements FeatureStatus {
-  readonly known: Features
+  known: Features
   #active: Features | null = null
   #names: ReadonlySet<string> = new Set()
   readonly #unwanted: Set<string>
@@ -52,6 +52,11 @@ export class ActiveFeatures implements FeatureStatus {
   get offered(): FeatureStatus {
     const names = this.known.names.filter((name) => !this.#unwanted.has(name))
     return { known: { ...this.known, names }, active: this.#active }
+  }
+
+  /** Adds features of the program. Call it before the first entry. */
+  add(names: readonly string[]): void {
+    this.known = unionOf(this.known, { version: 1, names })
   }
 
   want(name: string): void {
@@ -80,7 +85,7 @@ export class ActiveFeatures implements FeatureStatus {
 }
 
 function outdated(known: Features, active: Features): ProgramOutdated {
-  const missing = active.names.filter((name) => !known.names.includes(name))
+  const missing = active.names.filter((name) => !hasName(known, name))
   if (known.version < active.version) missing.unshift(`version ${active.version}`)
   return new ProgramOutdated(
     `this program does not have ${missing.join(', ')}, which the cluster uses: start this server ` +
@@ -107,16 +112,49 @@ export function featuresToActivate(
 }
 
 function includes(features: Features, others: Features): boolean {
-  const { version, names } = features
-  return version >= others.version && others.names.every((name) => names.includes(name))
+  return features.version >= others.version && others.names.every((name) => hasName(features, name))
 }
 
 function commonOf(one: Features, other: Features): Features {
-  const names = one.names.filter((name) => other.names.includes(name))
+  const all = [...new Set([...one.names, ...other.names])]
+  const names = all.filter((name) => hasName(one, name) && hasName(other, name))
   return { version: Math.min(one.version, other.version), names }
 }
 
 function unionOf(one: Features, other: Features): Features {
-  const names = [...new Set([...one.names, ...other.names])].sort()
+  const all = [...new Set([...one.names, ...other.names])].sort()
+  const names = all.filter((name) => !all.some((later) => supersedes(later, name)))
   return { version: Math.max(one.version, other.version), names }
+}
+
+/*
+ * The features of a machine that runs beside another, as names of that one: `machines.seats@2` for
+ * its version, and `machines.seats.commands.take` for each of its own names.
+ */
+
+const versionPattern = /^(machines\.[\w-]+)@(\d+)$/
+
+function hasName({ names }: Features, name: string): boolean {
+  return names.includes(name) || names.some((later) => supersedes(later, name))
+}
+
+/** Whether both name a version of the same guest, and the first is higher. */
+function supersedes(later: string, name: string): boolean {
+  const [one, other] = [versionPattern.exec(later), versionPattern.exec(name)]
+  return one !== null && one[1] === other?.[1] && Number(one[2]) > Number(other?.[2])
+}
+
+/** Returns the names by which its host has the features of a guest. */
+export function guestFeatures(guest: string, { version, names }: Features): string[] {
+  return [`machines.${guest}@${version}`, ...names.map((name) => `machines.${guest}.${name}`)]
+}
+
+/** Returns the features of a guest among those of its host; null if it has none. */
+export function featuresOfGuest(guest: string, host: Features): Features | null {
+  const after = (prefix: string): string[] => {
+    return host.names.filter((one) => one.startsWith(prefix)).map((one) => one.slice(prefix.length))
+  }
+  const [version] = after(`machines.${guest}@`)
+  if (version === undefined) return null
+  return { version: Number(version), names: after(`machines.${guest}.`) }
 }

@@ -14,7 +14,13 @@ export {
 export type { LineSink } from './command-log.ts'
 export { CommandLog, entryLine } from './command-log.ts'
 export type { FeatureStatus, Features } from './features.ts'
-export { ActiveFeatures, featuresToActivate, ProgramOutdated } from './features.ts'
+export {
+  ActiveFeatures,
+  featuresOfGuest,
+  featuresToActivate,
+  guestFeatures,
+  ProgramOutdated,
+} from './features.ts'
 export type { ClientId, SessionCommand } from './session-encoding.ts'
 export {
   decodeSessionCommand,

@@ -145,7 +145,10 @@ export class SessionMachine {
     assert(!this.isApplying, 'a snapshot is taken between two entries')
     const header = { timeMs: this.#timeMs, digest: this.#digest, rules: this.#rules }
     const parts = [sessionChunks(header, this.#sessions), begun(this.#machine.snapshot())]
-    return sections(origin === null ? parts : [...parts, [utf8Encode(origin)]])
+    const guests = this.#machine.snapshotGuests?.() ?? []
+    if (origin !== null || guests.length > 0)
+      parts.push(origin === null ? [] : [utf8Encode(origin)])
+    return sections([...parts, ...guests])
   }
 
   /**
@@ -174,6 +177,11 @@ export class SessionMachine {
     // Read the chunks that the machine has not read, to detect a truncated snapshot.
     for (const _ of machineChunks);
     const origin = reader.isAtEnd ? null : originIn([...reader.section()])
+    while (this.#machine.restoreGuest !== undefined && !reader.isAtEnd) {
+      const section = reader.section()
+      yield* this.#machine.restoreGuest(section)
+      for (const _ of section);
+    }
     reader.end()
     this.#sessions = sessions
     this.#rules = header.rules
@@ -337,7 +345,8 @@ function* sections(parts: readonly Iterable<Uint8Array>[]): Generator<Uint8Array
   for (const part of parts) yield* writeSection(part)
 }
 
-function originIn(frames: readonly Uint8Array[]): ServerId {
+function originIn(frames: readonly Uint8Array[]): ServerId | null {
+  if (frames.length === 0) return null
   const [frame = noBytes] = frames
   const origin = utf8Decode(frame)
   if (!origin || frames.length !== 1) throw new SnapshotError("the snapshot's origin is damaged")

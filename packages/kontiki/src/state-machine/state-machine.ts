@@ -113,6 +113,12 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
   /** Estimates the size that a snapshot would have now. It is called often, so it must be fast. */
   nextSnapshotBytes?(): number
 
+  /** Returns the snapshots of the machines that run beside this one, as of this call. */
+  snapshotGuests?(): Iterable<Uint8Array>[]
+
+  /** Restores one of these, after the machine itself. `section` can be read only once. */
+  restoreGuest?(section: Iterable<Uint8Array>): Steps<void>
+
   /** Describes a command in a few words, for a page that shows the log. Null if it is invalid. */
   readonly describeCommand?: (command: Uint8Array) => string | null
 }

@@ -9,10 +9,12 @@ import {
   checkTelemetry,
   clientSettingNames,
   TcpClient,
+  withParsedText,
 } from '../library/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
 import type { HistoryPosition, KeyRange, KeyValue } from '../store/index.ts'
 import { encoded, requestBytesMax, resultOf, StoreConnection, unexpected } from './connection.ts'
+import { checkMachines, type StoreMachines, type WithMachines, withMachines } from './machines.ts'
 import { checkValues, Store } from './store.ts'
 import { reportStore } from './telemetry.ts'
 
@@ -25,6 +27,8 @@ export type ConnectedStoreSettings<Value = unknown> = Omit<
 > & {
   /** Converts values to bytes and back. Default: JSON. */
   readonly values?: Codec<Value>
+  /** Machines that the members run beside the store. `store.machines` has their calls. */
+  readonly machines?: StoreMachines
 }
 
 /**
@@ -39,16 +43,23 @@ export type ConnectedStoreSettings<Value = unknown> = Omit<
  * await store.close()
  * ```
  */
+export function connectStore<Value = unknown, Machines extends StoreMachines = StoreMachines>(
+  settings: ConnectedStoreSettings<Value> & { readonly machines: Machines },
+): Store<Value> & WithMachines<Machines>
+/** Connects to a store, without calls of machines beside it. */
+export function connectStore<Value = unknown>(settings: ConnectedStoreSettings<Value>): Store<Value>
 export function connectStore<Value = unknown>(
   settings: ConnectedStoreSettings<Value>,
 ): Store<Value> {
-  checkNames('connectStore', settings, ['values', ...clientSettingNames])
-  const { values = jsonCodec<Value>(), telemetry, ...others } = settings
+  checkNames('connectStore', settings, ['values', 'machines', ...clientSettingNames])
+  const { values = jsonCodec<Value>(), telemetry, machines, ...others } = settings
   checkValues(values)
+  checkMachines(machines)
   checkTelemetry(telemetry)
   const client = new StoreClient(others)
   reportStore(client, telemetry)
-  return new Store(client, values)
+  const { timeoutMs } = withParsedText(others)
+  return withMachines(new Store(client, values), client.bytes, machines, timeoutMs)
 }
 
 /** A client of a cluster that can also wait for changes. */

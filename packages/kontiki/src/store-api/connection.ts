@@ -182,6 +182,15 @@ export abstract class StoreConnection {
     return this.#propose(command, settings, (result) => result)
   }
 
+  /** Sends bytes to the machines beside the store, in their order with other commands. */
+  readonly bytes: ByteClient = {
+    propose: (command, settings) => {
+      this.#batches.send()
+      return this.#client.propose(command, settings)
+    },
+    query: (query, settings) => this.#client.query(query, settings),
+  }
+
   /** Runs the first step now, and the others in later turns. */
   inTurns<Result>(steps: Steps<Result>): Result | Promise<Result> {
     const first = steps.next()

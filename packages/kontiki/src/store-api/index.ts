@@ -31,6 +31,7 @@ export type {
 export { Election } from './locks.ts'
 export type { OtherHashes } from './logins.ts'
 export { newSecret } from './logins.ts'
+export type { StoreMachines, WithMachines } from './machines.ts'
 export type { StoreLimits, StoreSettings } from './open-store.ts'
 export {
   defaultHistoryMs,

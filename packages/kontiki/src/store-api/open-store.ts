@@ -4,7 +4,6 @@
  */
 import { checkCount, checkNames, checkSwitch } from '../base/options.ts'
 import { checkTime } from '../client/index.ts'
-import { MigratingStore } from '../key-value/index.ts'
 import type { GuardedServer, ServerSettings } from '../library/index.ts'
 import {
   bytesCodecs,
@@ -22,6 +21,13 @@ import type { StoreMachine } from '../store/index.ts'
 import { requestBytesMax as defaultRequestBytesMax, type StoreConnection } from './connection.ts'
 import { type GuardSettings, StoreGuard } from './guard.ts'
 import { type ByteServer, LocalConnection, type UpkeepLimits } from './local-connection.ts'
+import {
+  checkMachines,
+  type StoreMachines,
+  storeWith,
+  type WithMachines,
+  withMachines,
+} from './machines.ts'
 import { containerBytes, defaultQuotaBytes, memoryProblem, quarterOf } from './memory.ts'
 import { checkValues, Store } from './store.ts'
 import { reportStore } from './telemetry.ts'
@@ -32,7 +38,11 @@ export { hasStore, markStore } from '../library/index.ts'
 type ByteServerSettings = ServerSettings<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 
 /** The settings of a member: those of `openServer`, and how long the history is kept. */
-export type StoreMemberSettings = Omit<ByteServerSettings, 'stateMachine' | 'codecs'> & StoreLimits
+export type StoreMemberSettings = Omit<ByteServerSettings, 'stateMachine' | 'codecs'> &
+  StoreLimits & {
+    /** Machines that run beside the store, in its log. `store.machines` has their calls. */
+    readonly machines?: StoreMachines
+  }
 
 /** Limits for what a store needs. Use the same on all servers. */
 export interface StoreLimits {
@@ -56,6 +66,7 @@ export interface StoreLimits {
 const storeSettingNames = [
   'values',
   'thread',
+  'machines',
   'historyMs',
   'historyRevisions',
   'quotaBytes',
@@ -84,6 +95,13 @@ export type StoreSettings<Value = unknown> = StoreMemberSettings & {
  * for await (const change of store.watch({ prefix: 'config/' })) console.log(change)
  * ```
  */
+export function openStore<Value = unknown, Machines extends StoreMachines = StoreMachines>(
+  settings: StoreSettings<Value> & { readonly machines: Machines },
+): Promise<MemberStore<Value> & WithMachines<Machines>>
+/** Starts a member of a store without machines beside it. */
+export function openStore<Value = unknown>(
+  settings: StoreSettings<Value>,
+): Promise<MemberStore<Value>>
 export async function openStore<Value = unknown>(
   settings: StoreSettings<Value>,
 ): Promise<MemberStore<Value>> {
@@ -91,6 +109,7 @@ export async function openStore<Value = unknown>(
   const { values = jsonCodec<Value>(), thread, telemetry, signal, ...others } = settings
   checkValues(values)
   checkSwitch('thread', thread)
+  checkMachines(settings.machines, thread)
   checkTelemetry(telemetry)
   checkSignal(signal)
   // Once the member runs, the signal closes the store, which revokes its leases first.
@@ -101,7 +120,8 @@ export async function openStore<Value = unknown>(
   member.closeWith(signal)
   reportServer(member.server, telemetry)
   reportStore(member, telemetry)
-  return new MemberStore(member, values)
+  const { machines, timeoutMs } = withParsedText(others)
+  return withMachines(new MemberStore(member, values), member.bytes, machines, timeoutMs)
 }
 
 type Member = StoreConnection & Pick<RunningStore, 'server'> & Partial<Pick<RunningStore, 'extend'>>
@@ -145,6 +165,7 @@ export async function openStoreMember(
     historyRevisions = 0,
     quotaBytes = defaultQuotaBytes(),
     requestBytesMax,
+    machines,
     ...others
   } = settings
   // Commands of the members themselves must fit as well.
@@ -153,7 +174,7 @@ export async function openStoreMember(
   if (historyRevisions !== 0) checkCount('historyRevisions', historyRevisions)
   checkCount('quotaBytes', quotaBytes)
   warnOfOverridden('the store', settings, ['stateMachine', 'codecs'])
-  const machine = new MigratingStore()
+  const machine = storeWith(machines)
   const serverSettings = {
     ...others,
     ...storeServerSettings(settings, requestMax),

@@ -9,7 +9,7 @@ import { noBytes } from 'kontiki/internal/base/bytes.js'
 import { hostAndPort, quoted } from 'kontiki/internal/base/server-address.js'
 import { ReadOnlyDisk } from 'kontiki/internal/disk'
 import { MigratingStore, migrationCommand } from 'kontiki/internal/key-value'
-import { hasMigratedStore, hasStore, markStore } from 'kontiki/internal/library'
+import { hasGuests, hasMigratedStore, hasStore, markStore } from 'kontiki/internal/library'
 import { continuationOf, snapshotAfter, withRevision } from 'kontiki/internal/member'
 import {
   type Configuration,
@@ -327,6 +327,7 @@ export interface OldData {
   readonly snapshot: (SnapshotPoint & { readonly content: Iterable<Uint8Array> }) | null
   /** The entries after the snapshot. */
   readonly entries: readonly Entry[]
+  /** Whether it is that of a store without other machines beside it. */
   readonly isStore: boolean
   /** Whether the log of the store begins with the key-value machine. */
   readonly isMigrated?: boolean
@@ -348,8 +349,11 @@ export async function writeDirectory(
   const point = best.inspection.snapshot.value
   const snapshot = point && { ...point, content: snapshotContent(disk, point, crc32) }
   const isMigrated = hasMigratedStore(best.path)
-  const isStore = isMigrated || hasStore(best.path)
-  const old = { snapshot, entries: best.log.entries, isStore, isMigrated, term }
+  const { entries } = best.log
+  const isStore =
+    (isMigrated || hasStore(best.path)) &&
+    !hasGuests(point && snapshotContent(disk, point, crc32), entries)
+  const old = { snapshot, entries, isStore, isMigrated, term }
   await createDirectory({ flag: '--into', path: into, serverId: cluster.serverId }, async (log) => {
     await writeRecoveredState(log, old, cluster, Date.now())
     return { clusterId, founders: null }

@@ -50,6 +50,17 @@ async function own(id: string, servers: Servers, folder: string): Promise<Member
   return { take: () => server.commands.take(null), close: () => server.close() }
 }
 
+/** The token is the store's, and the count that of a machine beside it. */
+async function both(id: string, servers: Servers, folder: string): Promise<Member> {
+  const member = await openStore({ ...settingsOf(id, servers, folder), machines: { tokens } })
+  const take = (): Promise<[number, number]> => {
+    return member.lock('ledger', async ({ fencingToken }) => {
+      return [fencingToken, (await member.machines.tokens.commands.take(null))[1]]
+    })
+  }
+  return { take, close: () => member.close() }
+}
+
 async function cluster<One extends Member>(
   open: (id: string, servers: Servers, folder: string) => Promise<One>,
   servers: Servers,
@@ -81,6 +92,7 @@ async function recover(folder: string, address: string, ...flags: string[]): Pro
 test.each([
   ['the store', store],
   ['another machine', own],
+  ['the store with a machine', both],
 ])('%s is restored twice, and recovered twice', async (_, open) => {
   const servers = await addresses()
   const old = await cluster<Member>(open, servers, 'old')

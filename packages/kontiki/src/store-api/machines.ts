@@ -1,0 +1,111 @@
+/** The setting `machines` of `openStore` and `connectStore`, and the calls of these machines. */
+import { concatBytes } from '../base/bytes.ts'
+import { OptionError } from '../base/options.ts'
+import { MigratingStore } from '../key-value/index.ts'
+import {
+  type ByteClient,
+  checkMachine,
+  codecsOf,
+  encodeValue,
+  Machine,
+  type MachineCalls,
+  realTime,
+} from '../library/index.ts'
+import { splitPrincipal } from '../store/index.ts'
+import { resultOf, unexpected } from './connection.ts'
+import { StoreError } from './errors.ts'
+import { guestMark, guestPrefix, HostingStore } from './hosting-store.ts'
+
+/** Machines beside a store, by their names. */
+export type StoreMachines = Readonly<Record<string, Machine<unknown, unknown>>>
+
+/** What the setting `machines` adds to a store. */
+export interface WithMachines<Machines> {
+  /** The commands and queries of each machine. */
+  readonly machines: {
+    readonly [Name in keyof Machines]: Machines[Name] extends Machine<infer Commands, infer Queries>
+      ? MachineCalls<Commands, Queries>
+      : never
+  }
+}
+
+/** Throws if the setting is invalid. */
+export function checkMachines(machines: StoreMachines | undefined, thread?: boolean): void {
+  if (machines === undefined) return
+  if (
+    typeof machines !== 'object' ||
+    machines === null ||
+    Symbol.iterator in machines ||
+    machines instanceof Machine
+  ) {
+    throw new OptionError('machines', 'must be an object of names and machines, such as { seats }')
+  }
+  for (const [name, machine] of Object.entries(machines)) {
+    if (!/^[a-z][\w-]{0,63}$/i.test(name)) {
+      const rule = 'must have names of up to 64 letters, digits, _ and -, that begin with a letter'
+      throw new OptionError('machines', `${rule}; one is ${JSON.stringify(name)}`)
+    }
+    if (!(machine instanceof Machine)) {
+      throw new OptionError(`machines.${name}`, 'must be the result of defineMachine')
+    }
+    if (thread === true) {
+      const reason = 'their functions cannot be sent to another thread'
+      throw new OptionError('thread', `must not be true with machines: ${reason}`)
+    }
+  }
+}
+
+/** Returns the state machine of a member. */
+export function storeWith(machines: StoreMachines = {}): MigratingStore {
+  const guests = Object.entries(machines).map(([name, machine]) => {
+    return [name, checkMachine(machine.create(), undefined)] as const
+  })
+  return guests.length === 0 ? new MigratingStore() : new HostingStore(new Map(guests))
+}
+
+/** Adds the calls of the machines to a store. `timeoutMs` is that of its settings. */
+export function withMachines<Target extends object>(
+  store: Target,
+  client: ByteClient,
+  machines: StoreMachines | undefined,
+  timeoutMs: number | undefined,
+): Target {
+  if (machines === undefined) return store
+  const calls = Object.entries(machines).map(([name, machine]) => {
+    return [name, machine.callsOf(targetOf(name, client), realTime(timeoutMs))]
+  })
+  return Object.assign(store, { machines: Object.fromEntries(calls) })
+}
+
+const codecs = codecsOf()
+
+function targetOf(name: string, client: ByteClient): Parameters<AnyMachine['callsOf']>[0] {
+  const prefix = guestPrefix(name)
+  const absent = { refusal: 'absent' }
+  return {
+    propose: async (command, settings) => {
+      const bytes = concatBytes([prefix, encodeValue(codecs.command, command, 'the command')])
+      const result = guestResultOf(await client.propose(bytes, settings), 'unknown')
+      return result === null ? absent : codecs.result.decode(result)
+    },
+    query: async (query, settings) => {
+      const bytes = concatBytes([prefix, encodeValue(codecs.query, query, 'the query')])
+      const answer = guestResultOf(await client.query(bytes, settings), 'notApplied')
+      return answer === null ? absent : codecs.answer.decode(answer)
+    },
+  }
+}
+
+type AnyMachine = StoreMachines[string]
+
+/** Returns null if the machine is not active. Throws the errors of the store. */
+function guestResultOf(response: Uint8Array, outcome: 'unknown' | 'notApplied'): Uint8Array | null {
+  const [, rest] = splitPrincipal(response)
+  if (rest[0] === guestMark) return rest.subarray(1)
+  try {
+    return unexpected(resultOf(response, outcome))
+  } catch (error) {
+    if (error instanceof StoreError && error.code === 'malformed') return null
+    throw error
+  }
+}

@@ -1,0 +1,112 @@
+/** Machines beside the store: one log, rolling deploys, snapshots, clients and access control. */
+import { expect, expectTypeOf, onTestFinished, test } from 'vitest'
+import { waitFor } from '../../../../test/harness/waiting.ts'
+import { CommandRefused, connectStore, defineMachine, openStore } from '../../src/index.ts'
+import { bytesCodecs, checkMachine } from '../../src/library/index.ts'
+import { SessionMachine } from '../../src/state-machine/index.ts'
+import { type AccessChange, StoreMachine } from '../../src/store/index.ts'
+import { openStoreMember } from '../../src/store-api/index.ts'
+import { storeWith } from '../../src/store-api/machines.ts'
+
+function seatsOf(version: number) {
+  return defineMachine({
+    version,
+    state: () => new Map<string, string>(),
+    commands: {
+      take(taken, { seat, name }: { seat: string; name: string }) {
+        if (seat === '') throw new CommandRefused('no seat')
+        if (!taken.has(seat)) taken.set(seat, name)
+        return taken.get(seat)
+      },
+    },
+    queries: {
+      owner: (taken, seat: string) => taken.get(seat) ?? null,
+      version: (_, __: undefined, context) => context.version,
+    },
+  })
+}
+
+const seats = seatsOf(1)
+
+const counter = defineMachine({
+  version: 1,
+  state: () => ({ count: 0 }),
+  commands: { add: (state) => ++state.count },
+  queries: {},
+})
+
+const alone = { id: 'a', servers: { a: '127.0.0.1:0' }, storage: 'memory' } as const
+
+test('members and clients call machines beside the keys, with their types', async () => {
+  const machines = { seats, counter }
+  const store = await openStore({ ...alone, machines })
+  const client = connectStore({ servers: store.server.address, machines })
+  onTestFinished(() => client.close().then(() => store.close()))
+  const owner = await store.machines.seats.commands.take({ seat: '12A', name: 'Ada' })
+  expectTypeOf(owner).toEqualTypeOf<string | undefined>()
+  await store.put('theme', 'dark')
+  expect(await client.machines.seats.commands.take({ seat: '12A', name: 'Bo' })).toBe('Ada')
+  expect(await client.machines.counter.commands.add()).toBe(1)
+  expect(await client.get('theme')).toMatchObject({ value: 'dark' })
+  const refused = client.machines.seats.commands.take({ seat: '', name: 'Bo' })
+  await expect(refused).rejects.toMatchObject({
+    code: 'REFUSED',
+    message: expect.stringContaining('no seat'),
+  })
+})
+
+test('a client of a store without the machine gets NOT_ACTIVE', async () => {
+  const store = await openStore(alone)
+  const client = connectStore({ servers: store.server.address, machines: { seats } })
+  onTestFinished(() => client.close().then(() => store.close()))
+  await client.ready()
+  const owner = client.machines.seats.queries.owner('12A', { timeoutMs: 600 })
+  await expect(owner).rejects.toMatchObject({ code: 'NOT_ACTIVE' })
+})
+
+test('until a machine is active, a snapshot is that of a store without machines', () => {
+  const hosting = checkMachine(storeWith({ seats }), bytesCodecs)
+  const [one, other] = [hosting, new StoreMachine()].map((machine) => {
+    return Buffer.concat([...new SessionMachine(machine).snapshot('a')])
+  })
+  expect(one).toEqual(other)
+})
+
+test('users need the permissions of the key machines/NAME', async () => {
+  const machines = { seats, counter }
+  const member = await openStoreMember({ ...alone, machines })
+  onTestFinished(() => member.close())
+  const passwordHash = await member.guard.passwords.hash('secret')
+  const keys = (name: string) => ({ kind: 'key', key: Buffer.from(`machines/${name}`) }) as const
+  const changes: AccessChange[] = [
+    { action: 'addUser', user: 'root', passwordHash },
+    { action: 'grantRole', user: 'root', role: 'root' },
+    { action: 'addUser', user: 'ada', passwordHash },
+    { action: 'addRole', role: 'app' },
+    { action: 'grantRole', user: 'ada', role: 'app' },
+    { action: 'grantPermission', role: 'app', type: 'read', keys: keys('seats') },
+    { action: 'grantPermission', role: 'app', type: 'readWrite', keys: keys('counter') },
+    { action: 'enable', secret: 's'.repeat(32) },
+  ]
+  member.machine.features.want('access')
+  await waitFor('access control', () => member.machine.features.has('access'))
+  for (const change of changes) await member.propose({ kind: 'access', change })
+  const servers = member.server.address
+  const ada = connectStore({ servers, machines, login: { user: 'ada', password: 'secret' } })
+  const stranger = connectStore({ servers, machines })
+  onTestFinished(() => ada.close().then(() => stranger.close()))
+  expect(await ada.machines.counter.commands.add()).toBe(1)
+  const taken = ada.machines.seats.commands.take({ seat: '12A', name: 'Ada' })
+  await expect(taken).rejects.toMatchObject({ code: 'permissionDenied' })
+  expect(await ada.machines.seats.queries.owner('12A')).toBeNull()
+  await expect(stranger.machines.seats.queries.owner('12A')).rejects.toThrow(/user/)
+})
+
+test.each([
+  [{ machines: { seats }, thread: true }, /thread must not be true with machines/],
+  [{ machines: { 'a/b': seats } }, /one is "a\/b"/],
+  [{ machines: { seats: {} } }, /machines.seats must be the result of/],
+  [{ machines: seats }, /must be an object of names and machines/],
+])('invalid settings are refused: %#', async (settings, message) => {
+  await expect(openStore({ ...alone, ...(settings as object) })).rejects.toThrow(message)
+})
