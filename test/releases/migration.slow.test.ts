@@ -1,5 +1,5 @@
 /** The migration from the key-value machine, with `kontiki serve` and the operator's commands. */
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { bytesCodec, connectStore, openClient, openStore } from 'kontiki'
@@ -44,7 +44,8 @@ test.each(rounds)('$name is killed at random moments (seed $seed)', async ({ nam
   const [workplace, places] = [newWorkplace(), await unpack(recording)]
   const random = new Random(`migration ${seed}`)
   const start = () => places.map((place) => serve(workplace, place))
-  const starts = () => readFileSync(join(places[0].dataDir, 'starts.json'), 'utf8')
+  const count = join(places[0].dataDir, 'starts')
+  const starts = () => (existsSync(count) ? readFileSync(count, 'utf8') : '')
   for (let kill = 0; kill < 2; kill++) {
     // Node needs most of the time before the first write, so the delay begins at a later step.
     const [before, servers] = [starts(), start()]

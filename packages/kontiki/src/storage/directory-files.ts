@@ -1,7 +1,7 @@
 /**
  * The small files of a data directory beside the log: `identity.json`, `cluster.json`,
- * `starts.json` and `terms.json`. Each has a checksum, and only one valid text for each content, so
- * any other text is damage.
+ * `starts`, `starts.json` and `terms.json`. Each has a checksum, and only one valid text for each
+ * content, so any other text is damage.
  */
 import { assert } from '../base/assert.ts'
 import { bytesEqual, utf8Decode, utf8Encode } from '../base/bytes.ts'
@@ -21,8 +21,8 @@ interface Stored {
 function encodeFile(name: string, content: Stored, checksum: Checksum): Uint8Array {
   const sum = hex32(checksum(utf8Encode(JSON.stringify(content)), 0))
   const text = JSON.stringify({ ...content, checksum: sum }, null, 2)
-  // `starts.json` fills one sector, which can be overwritten on a full disk.
-  return utf8Encode(`${name === startRecordName ? text.padEnd(sectorBytes - 1) : text}\n`)
+  // The count of starts fills one sector, which can be overwritten on a full disk.
+  return utf8Encode(`${name.startsWith(startCountName) ? text.padEnd(sectorBytes - 1) : text}\n`)
 }
 
 /**
@@ -225,10 +225,14 @@ export function incarnationOfLog(logId: string): number {
 }
 
 /*
- * `starts.json`: how often the directory was opened. Each opening increases the count and draws a
+ * `starts`: how often the directory was opened. Each opening increases the count and draws a
  * random number, before the server sends any message. Other servers remember the highest count that
  * they have seen. A directory that was restored from an older copy has a lower count. Two copies
  * that run at once have different random numbers.
+ *
+ * The name has no extension, because nodemon restarts a program when a `.json` file changes.
+ * Earlier releases count in `starts.json`. It gets a bound above the count, with the random number
+ * 0, so that they continue with a higher count after a downgrade.
  */
 
 export interface StartRecord {
@@ -238,11 +242,15 @@ export interface StartRecord {
   readonly startId: number
 }
 
+export const startCountName = 'starts'
 export const startRecordName = 'starts.json'
+
+/** How far ahead the bound is written. */
+const startMargin = 2 ** 20
 
 /**
  * Counts this opening, durably. The first count is 1, also in a directory from an earlier version,
- * which has no `starts.json`. Throws {@link StorageError}.
+ * which has no count. Throws {@link StorageError}.
  */
 export function countStart(
   disk: Disk,
@@ -250,19 +258,31 @@ export function countStart(
   drawn: number,
   checksum: Checksum,
 ): StartRecord {
-  const before = readStartRecord(disk, logId, checksum)
-  const record = { start: (before?.start ?? 0) + 1, startId: drawn || 1 }
-  const content = { format: formatVersion, logId, ...record }
-  const bytes = encodeFile(startRecordName, content, checksum)
-  assert(bytes.length === sectorBytes, 'a count of starts fits into one sector')
+  const start = (readStartRecord(disk, logId, checksum)?.start ?? 0) + 1
+  const record = { start, startId: drawn || 1 }
+  const write = (name: string, fields: StartRecord): void => {
+    const bytes = encodeFile(name, { format: formatVersion, logId, ...fields }, checksum)
+    assert(bytes.length === sectorBytes, 'a count of starts fits into one sector')
+    try {
+      disk.create(name, bytes, bytes.length)
+    } catch (cause) {
+      const error = diskFailed(disk.path, 'write', name, null, cause)
+      // The server must be able to start on a full disk. Overwriting the one sector of this file
+      // needs no room. If the power fails during the write, the file is damaged.
+      if (error.code !== 'FULL' || !disk.list().includes(name)) throw error
+      disk.overwrite(name, bytes, 0)
+    }
+  }
   try {
-    disk.create(startRecordName, bytes, bytes.length)
-  } catch (cause) {
-    const error = diskFailed(disk.path, 'write', startRecordName, null, cause)
-    // The server must be able to start on a full disk. Overwriting the one sector of this file
-    // needs no room. If the power fails during the write, the file is damaged.
-    if (error.code !== 'FULL' || before === null) throw error
-    disk.overwrite(startRecordName, bytes, 0)
+    write(startCountName, record)
+  } catch (error) {
+    if ((error as StorageError).code !== 'FULL') throw error
+    write(startRecordName, record)
+    return record
+  }
+  const bound = readStarts(disk, startRecordName, logId, checksum)
+  if (bound?.startId !== 0 || bound.start <= start) {
+    write(startRecordName, { start: start + startMargin, startId: 0 })
   }
   return record
 }
@@ -273,10 +293,22 @@ export function readStartRecord(
   logId: LogId,
   checksum: Checksum,
 ): StartRecord | null {
+  const own = readStarts(disk, startCountName, logId, checksum)
+  const other = readStarts(disk, startRecordName, logId, checksum)
+  if (own === null || other === null) return own ?? other
+  return other.startId !== 0 && other.start > own.start ? other : own
+}
+
+function readStarts(
+  disk: ReadableDisk,
+  name: string,
+  logId: LogId,
+  checksum: Checksum,
+): StartRecord | null {
   const example = { format: 0, logId: '', start: 0, startId: 0 }
-  const content = readFile<StartRecord & Stored>(disk, startRecordName, checksum, example)
+  const content = readFile<StartRecord & Stored>(disk, name, checksum, example)
   if (content === null) return null
-  requireLog(disk, startRecordName, content, logId)
+  requireLog(disk, name, content, logId)
   return { start: content.start, startId: content.startId }
 }
 

@@ -14,6 +14,7 @@ import {
   identityName,
   readTermBound,
   requireIdentity,
+  startCountName,
   startRecordName,
   type TermBound,
   TermLimit,
@@ -112,6 +113,7 @@ export function openSegmentedLog(disk: Disk, options: SegmentedLogOptions): Segm
 const spokenFor: readonly string[] = [
   identityName,
   clusterRecordName,
+  startCountName,
   startRecordName,
   termBoundName,
 ]

@@ -118,28 +118,33 @@ describe('a flipped bit', () => {
     expect(stopped).toBeGreaterThan(flips / 4)
   })
 
-  test.each(['.snap', '.log', 'identity.json', 'cluster.json', 'starts.json', 'terms.json'])(
-    'in %s prevents a server from opening',
-    async (end) => {
-      const directory = join(cluster.directory, 'c')
-      const kept = join(cluster.directory, 'kept')
-      cpSync(directory, kept, { recursive: true })
-      const name = readdirSync(directory).find((one) => one.endsWith(end)) as string
-      flip(directory, { name, at: 40, bit: 3 })
-      await expect(cluster.open('c', settings)).rejects.toMatchObject({
-        message: expect.stringContaining(`${join(basename(directory), name)} at offset`),
-      })
-      // The others continue without it.
-      const [other] = [...cluster.running.values()]
-      const before = await other?.query(value)
-      expect(await other?.propose({ add: 1 })).toBe((before as number) + 1)
-      // With its former data it is a member again.
-      rmSync(directory, { recursive: true })
-      cpSync(kept, directory, { recursive: true })
-      rmSync(kept, { recursive: true })
-      const back = await cluster.open('c', settings)
-      expect(await back.query(value)).toBe((before as number) + 1)
-      await cluster.close('c')
-    },
-  )
+  test.each([
+    '.snap',
+    '.log',
+    'identity.json',
+    'cluster.json',
+    'starts',
+    'starts.json',
+    'terms.json',
+  ])('in %s prevents a server from opening', async (end) => {
+    const directory = join(cluster.directory, 'c')
+    const kept = join(cluster.directory, 'kept')
+    cpSync(directory, kept, { recursive: true })
+    const name = readdirSync(directory).find((one) => one.endsWith(end)) as string
+    flip(directory, { name, at: 40, bit: 3 })
+    await expect(cluster.open('c', settings)).rejects.toMatchObject({
+      message: expect.stringContaining(`${join(basename(directory), name)} at offset`),
+    })
+    // The others continue without it.
+    const [other] = [...cluster.running.values()]
+    const before = await other?.query(value)
+    expect(await other?.propose({ add: 1 })).toBe((before as number) + 1)
+    // With its former data it is a member again.
+    rmSync(directory, { recursive: true })
+    cpSync(kept, directory, { recursive: true })
+    rmSync(kept, { recursive: true })
+    const back = await cluster.open('c', settings)
+    expect(await back.query(value)).toBe((before as number) + 1)
+    await cluster.close('c')
+  })
 })

@@ -1,4 +1,4 @@
-/** `starts.json` is increased at each opening, durably, and refused if it is damaged. */
+/** The count of starts is increased at each opening, durably, and refused if it is damaged. */
 import { crc32 } from 'node:zlib'
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
@@ -6,7 +6,7 @@ import { countStart, isUnused, readStartRecord, StorageError } from '../../src/s
 import { endsIn, FakeDisk, WorldEnd } from './fake-disk.ts'
 
 const logId = '0123456789abcdef'
-const name = 'starts.json'
+const name = 'starts'
 
 describe('the starts of a directory', () => {
   test('are counted, each with its random number', () => {
@@ -35,6 +35,41 @@ describe('the starts of a directory', () => {
         return
       }
       expect([7, 8]).toContain(after?.startId)
+    }
+  })
+
+  test('change no file that nodemon watches, after the first', () => {
+    const disk = new FakeDisk()
+    countStart(disk, logId, 7, crc32)
+    const before = disk.read('starts.json').slice()
+    countStart(disk, logId, 8, crc32)
+    expect(disk.read('starts.json')).toEqual(before)
+  })
+
+  test('rise through upgrades and downgrades, also if the disk is full at the upgrade', () => {
+    const disk = new FakeDisk()
+    const startEarlierRelease = (): number => {
+      const text = disk.list().includes('starts.json') ? disk.read('starts.json') : null
+      const start = text === null ? 1 : JSON.parse(Buffer.from(text).toString()).start + 1
+      const content = { format: 1, logId, start, startId: 5 }
+      const checksum = crc32(JSON.stringify(content)).toString(16).padStart(8, '0')
+      const file = `${JSON.stringify({ ...content, checksum }, null, 2).padEnd(511)}\n`
+      disk.create('starts.json', Buffer.from(file), file.length)
+      return start
+    }
+    const start = (): number => countStart(disk, logId, 7, crc32).start
+    expect([startEarlierRelease(), startEarlierRelease()]).toEqual([1, 2])
+    disk.fate = ({ what }) => {
+      if (what === 'create') throw Object.assign(new Error('no space'), { code: 'ENOSPC' })
+    }
+    expect(start()).toBe(3)
+    disk.fate = () => {}
+    expect([start(), start()]).toEqual([4, 5])
+    for (let last = 5, round = 0; round < 2; round++) {
+      const earlier = startEarlierRelease()
+      expect(earlier).toBeGreaterThan(last)
+      last = earlier + 2
+      expect([start(), start()]).toEqual([earlier + 1, last])
     }
   })
 
