@@ -16,6 +16,7 @@ import { randomBytes } from 'node:crypto'
 import * as fs from 'node:fs'
 import { readdirSync, statSync } from 'node:fs'
 import * as net from 'node:net'
+import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileMode } from './node-file.ts'
@@ -99,7 +100,10 @@ export async function lockDirectory(
   if (options.socket === 'abstract') return lockByName(path)
   for (let attempt = 1; ; attempt++) {
     const result = await lockBySocket(path)
-    if (result === 'unsupported') return lockByName(path)
+    if (result === 'unsupported' && process.platform === 'linux') return lockByName(path)
+    if (result === 'unsupported') {
+      throw directoryProblem(path, new Error('its file system cannot hold the socket of the lock'))
+    }
     if (result instanceof DirectoryLock) return result
     if (attempt === attemptsMax) throw lockedBy(path, result.holder)
     await delay(Math.random() * retryAfterMsMax)
@@ -138,7 +142,11 @@ async function lockBySocket(
       throw error
     })
     if (server === null) return 'unsupported'
-    fs.chmodSync(join(path, `${own}.new`), fileMode)
+    try {
+      fs.chmodSync(join(path, `${own}.new`), fileMode)
+    } catch {
+      // The shared folders of a Mac can hold a socket, but cannot change its mode.
+    }
     fs.renameSync(join(path, `${own}.new`), join(path, own))
     const lock = new DirectoryLock(server, join(resolve(path), own))
     const holder = await findOther(path, directory, own)
@@ -170,12 +178,14 @@ async function findOther(
 }
 
 /**
- * Returns the addresses of sockets. Their length is limited, so on Linux a long path goes through
- * the open directory.
+ * Returns the addresses of sockets. Their length is limited, so a long path goes through the open
+ * directory on Linux, and through a temporary link elsewhere.
  */
 class SocketDirectory {
   readonly #path: string
   #descriptor: number | null = null
+  /** A private folder with the link. */
+  #folder: string | null = null
 
   constructor(path: string) {
     this.#path = resolve(path)
@@ -183,15 +193,27 @@ class SocketDirectory {
 
   address(name: string): string {
     const direct = join(this.#path, name)
-    if (Buffer.byteLength(direct) <= socketPathBytesMax || process.platform !== 'linux') {
-      return direct
-    }
+    if (Buffer.byteLength(direct) <= socketPathBytesMax) return direct
+    if (process.platform !== 'linux') return join(this.#link(), name)
     this.#descriptor ??= fs.openSync(this.#path, 'r')
     return `/proc/self/fd/${this.#descriptor}/${name}`
   }
 
   close(): void {
     if (this.#descriptor !== null) fs.closeSync(this.#descriptor)
+    if (this.#folder === null) return
+    fs.unlinkSync(join(this.#folder, 'd'))
+    fs.rmdirSync(this.#folder)
+  }
+
+  #link(): string {
+    if (this.#folder === null) {
+      const isShort = Buffer.byteLength(tmpdir()) <= socketPathBytesMax / 2
+      const folder = fs.mkdtempSync(join(isShort ? tmpdir() : '/tmp', 'kontiki-'))
+      fs.symlinkSync(this.#path, join(folder, 'd'))
+      this.#folder = folder
+    }
+    return join(this.#folder, 'd')
   }
 }
 

@@ -157,6 +157,36 @@ test('a path that is too long for a socket can be locked as well', async () => {
   lock.release()
 })
 
+test('off Linux, a long path is reached through a link that is removed again', async () => {
+  const deep = join(directory, 'x'.repeat(120))
+  mkdirSync(deep)
+  const script = compiled.script(
+    'mac.js',
+    `import { readdirSync } from 'node:fs'
+    import { lockDirectory } from './disk/index.js'
+    Object.defineProperty(process, 'platform', { value: 'darwin' })
+    process.env.TMPDIR = process.argv[3]
+    await lockDirectory(process.argv[2])
+    const second = await lockDirectory(process.argv[2]).catch(({ code }) => code)
+    console.log(second, readdirSync(process.argv[3]).length)`,
+  )
+  expect((await start(script, deep, directory).ended).stdout).toBe('LOCKED 1\n')
+})
+
+test('a file system that cannot change the mode of a socket can be locked', async () => {
+  const script = compiled.script(
+    'shared-folder.js',
+    `import fs from 'node:fs'
+    import { syncBuiltinESMExports } from 'node:module'
+    import { lockDirectory } from './disk/index.js'
+    fs.chmodSync = () => { throw Object.assign(new Error('invalid'), { code: 'EINVAL' }) }
+    syncBuiltinESMExports()
+    await lockDirectory(process.argv[2])
+    console.log(await lockDirectory(process.argv[2]).catch(({ code }) => code))`,
+  )
+  expect((await start(script, directory).ended).stdout).toBe('LOCKED\n')
+})
+
 test('a file that only looks like a socket does not count as a holder', async () => {
   writeFileSync(join(directory, 'lock.1.00000000'), '')
   writeFileSync(join(directory, 'lock.txt'), '')
