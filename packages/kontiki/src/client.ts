@@ -66,6 +66,7 @@ export {
   Election,
   Keyspace,
   Lease,
+  LockBusyError,
   MissedRunsError,
   Store,
   StoreError,

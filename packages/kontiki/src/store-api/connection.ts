@@ -475,15 +475,19 @@ export function textOf({ buffer, byteOffset, length }: Uint8Array): string {
 }
 
 /** Timers of Node.js cannot be longer. */
-const secondsMax = 2_147_483
+export const timerMsMax: number = 2 ** 31 - 1
+
+/** The limit of times that no timer of this process measures. */
+export const longDaysMax = 36_500
 
 /** Returns the seconds of an option such as `10s`. */
-export function secondsOf(option: string, given: number | string): number {
+export function secondsOf(option: string, given: number | string, daysMax?: number): number {
+  const secondsMax = daysMax === undefined ? timerMsMax / 1000 : daysMax * 86_400
   const ms = typeof given === 'number' ? given * 1000 : parseDuration(String(given), 1000)
   const seconds = (ms ?? Number.NaN) / 1000
   if (Number.isSafeInteger(seconds) && seconds > 0 && seconds <= secondsMax) return seconds
-  const problem = "must be whole seconds, or a text such as '10s', '5m' or '1h', up to 24 days"
-  throw new OptionError(option, `${problem}; it is ${String(given)}`)
+  const problem = "must be whole seconds, or a text such as '10s', '5m' or '1h'"
+  throw new OptionError(option, `${problem}, up to ${daysMax ?? 24} days; it is ${String(given)}`)
 }
 
 /** Returns a positive number of 63 bits, as other clients of etcd do. */

@@ -11,15 +11,18 @@ import { StoreError } from './errors.ts'
 import { exists } from './lock-queue.ts'
 import { type HeldLock, type Holding, holdLock } from './locks.ts'
 import { patiently } from './retry.ts'
+import type { Schedule } from './schedule.ts'
 
 /** One run of a periodic task, which no other client of the store gets. */
 export interface Slot extends HeldLock {
-  /** When the slot began: a multiple of the interval since 1970, in UTC. */
+  /** When the slot began: a multiple of the interval since 1970, or a time of the expression. */
   readonly time: Date
 }
 
 /** Settings of `every`. */
 export interface EverySettings {
+  /** The time zone of a cron expression, such as `Europe/Berlin`. Default: `UTC`. */
+  readonly timeZone?: string | undefined
   /** Ends the repetition, and aborts the signal of a running task. */
   readonly signal?: AbortSignal
   /**
@@ -37,7 +40,7 @@ export class MissedRunsError extends Error {
   readonly task: string
   /** The beginning of the first of these intervals. */
   readonly first: Date
-  /** The number of intervals. */
+  /** The number of intervals. With a cron expression, at most 100 are counted. */
   readonly count: number
 
   constructor(task: string, first: Date, count: number, why: string, options?: ErrorOptions) {
@@ -58,17 +61,22 @@ export class MissedRunsError extends Error {
  */
 const clockErrorMaxMs = 60_000
 
+/** The clock is read again after this time: it can be set, and the machine can be suspended. */
+const sleepMaxMs = 60_000
+
 const times = jsonCodec<string>()
 
 /** One client's part in a periodic task. */
 export class PeriodicTask {
   readonly #connection: StoreConnection
   readonly #name: string
-  readonly #intervalMs: number
+  readonly #schedule: Schedule
   readonly #task: (slot: Slot) => unknown
   readonly #onError: (error: unknown) => void
   /** The name of the lock, and the key of the record. */
   readonly #key: string
+  /** A task without a record runs no earlier slot. */
+  readonly #firstMs: number
   /** Earlier slots are from before this client began, or it has seen them recorded. */
   #dueMs: number
   /** The last slot that this client has tried to get. */
@@ -77,18 +85,19 @@ export class PeriodicTask {
   constructor(
     connection: StoreConnection,
     name: string,
-    intervalMs: number,
+    schedule: Schedule,
     task: (slot: Slot) => unknown,
     onError: (error: unknown) => void = warn,
   ) {
     this.#connection = connection
     this.#name = name
-    this.#intervalMs = intervalMs
+    this.#schedule = schedule
     this.#task = task
     this.#onError = onError
     // The locks of `a` would include the keys of `a/b`.
     this.#key = `every/${encodeURIComponent(name)}`
-    this.#dueMs = this.#slotAt(connection.runtime.date())
+    this.#firstMs = schedule.firstAt(connection.runtime.date())
+    this.#dueMs = this.#firstMs
   }
 
   /** Tries to get each slot, until the signal aborts. */
@@ -98,7 +107,7 @@ export class PeriodicTask {
       return this.#runOnce(lock, held, ended)
     }
     while (!ended.aborted) {
-      this.#triedMs = this.#slotAt(connection.runtime.date())
+      this.#triedMs = this.#schedule.slotAt(connection.runtime.date())
       try {
         await patiently(connection, ended, () => {
           return holdLock(connection, this.#key, runOnce, { signal: ended })
@@ -110,9 +119,17 @@ export class PeriodicTask {
         if (!ended.aborted) this.#onError(error)
       }
       // If another slot has begun in the meantime, it is not left out.
-      const now = connection.runtime.date()
-      if (this.#slotAt(now) !== this.#triedMs) continue
-      await connection.sleep(this.#triedMs + this.#intervalMs - now, ended).catch(() => {})
+      await this.#leaveSlot(this.#triedMs, ended)
+    }
+  }
+
+  async #leaveSlot(slotMs: number, ended: AbortSignal): Promise<void> {
+    let now = this.#connection.runtime.date()
+    if (this.#schedule.slotAt(now) !== slotMs) return
+    const endMs = this.#schedule.after(now)
+    while (slotMs <= now && now < endMs && !ended.aborted) {
+      await this.#connection.sleep(Math.min(endMs - now, sleepMaxMs), ended).catch(() => {})
+      now = this.#connection.runtime.date()
     }
   }
 
@@ -121,24 +138,26 @@ export class PeriodicTask {
     const [last] = (await this.#connection.range({ ...wholeRange, keys })).entries
     // Only a time from after the read shows whether the record is ahead of it.
     const now = this.#connection.runtime.date()
-    const slotMs = this.#slotAt(now)
+    const slotMs = this.#schedule.slotAt(now)
     this.#triedMs = slotMs
     const lastMs = last === undefined ? Number.NaN : Date.parse(times.decode(last.value))
-    if (lastMs >= slotMs && lastMs <= now + clockErrorMaxMs) {
-      this.#dueMs = slotMs + this.#intervalMs
+    const nextMs = this.#schedule.after(now)
+    const isBeforeFirst = last === undefined && slotMs < this.#firstMs
+    if (isBeforeFirst || (lastMs >= slotMs && lastMs <= now + clockErrorMaxMs)) {
+      this.#dueMs = nextMs
       return
     }
     const operand = last?.modRevision ?? 0
     const isUnchanged = { keys, comparison: 'equal', target: 'modRevision', operand } as const
-    const afterLastMs = lastMs < slotMs ? this.#slotAt(lastMs) + this.#intervalMs : 0
+    const afterLastMs = lastMs < slotMs ? this.#schedule.after(lastMs) : 0
     const dueMs = Math.min(slotMs, Math.max(afterLastMs, this.#dueMs))
     const fencingToken = await this.#claim(dueMs, slotMs, [exists(held), isUnchanged], ended)
-    this.#dueMs = slotMs + this.#intervalMs
+    this.#dueMs = nextMs
     this.#reportMissed(dueMs, slotMs, 'the store was not available, or a run took longer')
     await withFirstOf([lock.signal, ended], async (signal) => {
       if (!held.lease.isValid || signal.aborted) {
         const why = 'the lock was lost or the task was stopped before the run began'
-        this.#reportMissed(slotMs, slotMs + this.#intervalMs, why, signal.reason)
+        this.#reportMissed(slotMs, nextMs, why, signal.reason)
         return
       }
       try {
@@ -166,7 +185,7 @@ export class PeriodicTask {
     const result = await this.#connection.propose(claim, patient).catch((error) => {
       if (error instanceof KontikiError && error.outcome !== 'notApplied') {
         const why = 'the store did not confirm the run, which another program may still get'
-        this.#reportMissed(dueMs, slotMs + this.#intervalMs, why, error)
+        this.#reportMissed(dueMs, this.#schedule.after(slotMs), why, error)
       }
       throw error
     })
@@ -177,14 +196,10 @@ export class PeriodicTask {
   }
 
   #reportMissed(fromMs: number, toMs: number, why: string, cause?: unknown): void {
-    const count = (toMs - fromMs) / this.#intervalMs
+    const count = this.#schedule.count(fromMs, toMs)
     if (count === 0) return
     const options = cause === undefined ? {} : { cause }
     this.#onError(new MissedRunsError(this.#name, new Date(fromMs), count, why, options))
-  }
-
-  #slotAt(ms: number): number {
-    return ms - (ms % this.#intervalMs)
   }
 }
 

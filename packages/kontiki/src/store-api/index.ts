@@ -28,7 +28,7 @@ export type {
   Leadership,
   LockSettings,
 } from './locks.ts'
-export { Election } from './locks.ts'
+export { Election, LockBusyError } from './locks.ts'
 export type { OtherHashes } from './logins.ts'
 export { newSecret } from './logins.ts'
 export type { StoreMachines, WithMachines } from './machines.ts'

@@ -3,7 +3,7 @@
  * the oldest key holds the lock. The others wait until all keys before theirs are deleted. The keys
  * are those of etcd's Go package `concurrency`, so programs in both languages can share them.
  */
-import { bytesEqual, concatBytes, utf8Encode } from '../base/bytes.ts'
+import { bytesEqual, concatBytes, noBytes, utf8Encode } from '../base/bytes.ts'
 import type { ProposeSettings, QuerySettings } from '../library/index.ts'
 import { quoted, warnOnce } from '../library/index.ts'
 import {
@@ -74,6 +74,18 @@ export class LockQueue {
     this.#warnIfForeign(holder)
     const revision = mine.createRevision
     return { key, revision, isNew, isFirst: holder.createRevision === revision, enteredAt }
+  }
+
+  /** Puts the key of a candidate if there is no other. Otherwise it resolves with null. */
+  async enterIfFree(leaseId: bigint, settings: ProposeSettings): Promise<EnteredPlace | null> {
+    const key = this.#keyOf(leaseId)
+    const isFree = { ...exists({ key, revision: 0 }), keys: this.keys }
+    const holder = { ...this.oldest, keysOnly: true }
+    const entry = transaction(isFree, [putOf(key, noBytes, leaseId)], [holder])
+    const { succeeded, revision, found } = readsOf(await this.#connection.propose(entry, settings))
+    if (succeeded) return { key, revision, isNew: true, isFirst: true, enteredAt: revision }
+    this.#warnIfForeign(found[0] as KeyValue)
+    return null
   }
 
   /**

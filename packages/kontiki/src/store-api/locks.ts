@@ -3,17 +3,20 @@
  * an election, the value of the key is the name of the candidate.
  */
 import { noBytes, utf8Encode } from '../base/bytes.ts'
+import { OptionError } from '../base/options.ts'
+import { parseDuration } from '../base/quantities.ts'
 import {
   checkSignal,
   knownOptions,
   type QuerySettings,
   queryOptions,
+  quoted,
   withFirstOf,
 } from '../library/index.ts'
-import { bytesOf, type StoreConnection, textOf } from './connection.ts'
+import { bytesOf, type StoreConnection, textOf, timerMsMax } from './connection.ts'
 import { StoreError } from './errors.ts'
 import type { Lease } from './lease.ts'
-import { LockQueue, type Place } from './lock-queue.ts'
+import { type EnteredPlace, LockQueue, type Place } from './lock-queue.ts'
 import { changedOrFailed, isTemporary, patiently, retryMs } from './retry.ts'
 
 /** What the holder of a lock needs to know. */
@@ -36,6 +39,32 @@ export interface LockSettings {
   readonly ttl?: number | string
   /** Stops waiting for the lock. */
   readonly signal?: AbortSignal
+  /**
+   * How long to wait while others have the lock: seconds, a text such as `500ms`, or false for not
+   * at all. Then `lock` rejects with a {@link LockBusyError}. Default: true, without a limit.
+   */
+  readonly wait?: boolean | number | string | undefined
+}
+
+/** Another client had the lock for longer than `wait` allows. The action did not run. */
+export class LockBusyError extends Error {
+  override readonly name = 'LockBusyError'
+  readonly code = 'LOCK_BUSY'
+  /** The name of the lock. */
+  readonly lock: string
+
+  constructor(lock: string) {
+    super(`another client holds the lock ${quoted(lock)}`)
+    this.lock = lock
+  }
+}
+
+function waitMsOf(wait: LockSettings['wait'] = true): number {
+  if (typeof wait === 'boolean') return wait ? Infinity : 0
+  const ms = typeof wait === 'number' ? wait * 1000 : parseDuration(String(wait), 1000)
+  if (ms !== null && ms >= 0 && (ms <= timerMsMax || ms === Infinity)) return ms
+  const forms = "must be true, false, seconds, or a text such as '500ms', up to 24 days"
+  throw new OptionError('wait', `${forms}; it is ${quoted(wait)}`)
 }
 
 /** The oldest key of a queue. It is deleted with the lease, and the lease is lost with it. */
@@ -60,10 +89,21 @@ async function acquire(
   connection: StoreConnection,
   name: string,
   value: Uint8Array,
-  { ttl = '10s', signal }: LockSettings,
+  { ttl = '10s', signal, wait }: LockSettings,
 ): Promise<Holding> {
   checkSignal(signal)
   const queue = new LockQueue(connection, bytesOf(String(name)))
+  const { runtime } = connection
+  const waitMs = waitMsOf(wait)
+  const deadline = runtime.now() + waitMs
+  const turnOf = (entered: EnteredPlace, ended: AbortSignal): Promise<number | null> => {
+    if (waitMs === Infinity) return queue.waitForTurn(entered, ended)
+    const late = new AbortController()
+    const cancel = runtime.after(Math.max(0, deadline - runtime.now()), () => late.abort())
+    return withFirstOf([ended, late.signal], (first) => queue.waitForTurn(entered, first))
+      .catch((error) => Promise.reject(late.signal.aborted ? new LockBusyError(name) : error))
+      .finally(cancel)
+  }
   for (;;) {
     signal?.throwIfAborted()
     let place: Place | null = null
@@ -75,10 +115,13 @@ async function acquire(
     const lease = await connection.lease(ttl, signal === undefined ? {} : { signal }, confirm)
     try {
       return await withFirstOf([lease.signal, signal], async (ended) => {
-        const entered = await queue.enter(lease.id, value, { signal: ended })
+        const entered = await (waitMs === 0
+          ? queue.enterIfFree(lease.id, { signal: ended })
+          : queue.enter(lease.id, value, { signal: ended }))
+        if (entered === null) throw new LockBusyError(name)
         place = entered
         void guard(connection, queue, entered, lease)
-        const hasTurn = entered.isFirst || (await queue.waitForTurn(entered, ended)) !== null
+        const hasTurn = entered.isFirst || (await turnOf(entered, ended)) !== null
         if (!hasTurn || !lease.isValid) throw new StoreError('leaseNotFound')
         return { ...entered, lease }
       })
@@ -113,7 +156,7 @@ async function guard(
 }
 
 /** Settings of `campaign` and `run`. */
-export interface CampaignSettings extends LockSettings {
+export interface CampaignSettings extends Omit<LockSettings, 'wait'> {
   /**
    * The name that other clients see if this one is elected. Default: the id of its server or, after
    * `connectStore`, the name of the machine and the number of the process.

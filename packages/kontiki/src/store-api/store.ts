@@ -25,11 +25,13 @@ import {
   type KeyValue,
   keysWithPrefix,
   type Operation,
+  type PutRequest,
   type StoreResult,
   wholeRange,
 } from '../store/index.ts'
 import {
   bytesOf,
+  longDaysMax,
   putOf,
   type StoreConnection,
   secondsOf,
@@ -40,6 +42,7 @@ import { type EverySettings, PeriodicTask, type Slot } from './every.ts'
 import type { Lease } from './lease.ts'
 import { Election, type HeldLock, holdLock, type LockSettings } from './locks.ts'
 import { changedOrFailed, patiently } from './retry.ts'
+import { scheduleOf } from './schedule.ts'
 
 /** One key, or all keys that begin with a prefix. */
 export type Keys = string | { readonly prefix: string }
@@ -67,6 +70,8 @@ export type StoreChange<Value> =
 export interface PutSettings extends ProposeSettings {
   /** Deletes the key when this lease ends. */
   readonly lease?: Lease
+  /** Deletes the key after this time, unless it is put again: seconds, or a text such as `1h`. */
+  readonly ttl?: number | string | undefined
 }
 
 /** Settings of `entries`. */
@@ -119,7 +124,7 @@ export interface TransactionOutcome<Value> {
 
 const defaultPageSize = 100
 
-const putOptions = ['lease', ...proposeOptions] as const
+const putOptions = ['lease', 'ttl', ...proposeOptions] as const
 
 /** Like `knownOptions`, for settings that may be left out. */
 function optional<Settings extends object>(
@@ -224,12 +229,27 @@ export class Keyspace<Value = unknown> {
    * ```ts
    * await store.put('config/theme', 'dark')
    * await store.put('workers/7', address, { lease }) // deleted when the lease ends
+   * await store.put('sessions/9f2', user, { ttl: '30m' })
    * ```
    */
   async put(key: string, value: Value, settings: PutSettings = {}): Promise<{ revision: number }> {
     const known = knownOptions('put', settings, putOptions)
     const put = putOf(this.#bytesOf(key), this.#values.encode(value), leaseIdOf(known.lease))
-    return await this.#connection.put(put, known)
+    if (known.ttl === undefined) return await this.#connection.put(put, known)
+    return await this.#putExpiring(put, known.ttl, pick(known, proposeOptions))
+  }
+
+  /** The key gets a lease of its own, which is not renewed. */
+  async #putExpiring(put: PutRequest, ttl: number | string, settings: ProposeSettings) {
+    const connection = this.#connection
+    if (put.leaseId !== 0n) {
+      warnOfIgnored('put ignores ttl if it has a lease')
+      return connection.put(put, settings)
+    }
+    const ttlSeconds = secondsOf('ttl', ttl, longDaysMax)
+    const leaseId = connection.runtime.leaseId()
+    await connection.propose({ kind: 'grantLease', leaseId, ttlSeconds }, settings)
+    return connection.put({ ...put, leaseId }, settings)
   }
 
   /**
@@ -515,7 +535,7 @@ export class Store<Value = unknown> extends Keyspace<Value> {
     action: (lock: HeldLock) => Promise<Result> | Result,
     settings: LockSettings = {},
   ): Promise<Result> {
-    const known = knownOptions('lock', settings, ['ttl', 'signal'])
+    const known = knownOptions('lock', settings, ['ttl', 'signal', 'wait'])
     return holdLock(this.#connection, name, (lock) => action(lock), known)
   }
 
@@ -539,15 +559,16 @@ export class Store<Value = unknown> extends Keyspace<Value> {
 
   /**
    * Runs a task once in each interval, in one program at a time. Call this in all of them. An
-   * interval is in seconds, or a text such as `5m`. If a run takes longer than that, the next one
-   * begins after it. If it fails, the next one begins as usual. Resolves when the store is closed,
-   * or after the signal in the settings has aborted.
+   * interval is in seconds, a text such as `5m`, or a cron expression. If a run takes longer than
+   * that, the next one begins after it. If it fails, the next one begins as usual. Resolves when
+   * the store is closed, or after the signal in the settings has aborted.
    *
    * @example
    * ```ts
    * store.every('cleanup', '5m', async ({ time, signal }) => {
    *   await deleteSessionsBefore(time, { signal })
    * })
+   * store.every('report', '30 2 * * MON', sendReport, { timeZone: 'Europe/Berlin' })
    * ```
    */
   every(
@@ -556,11 +577,12 @@ export class Store<Value = unknown> extends Keyspace<Value> {
     task: (slot: Slot) => unknown,
     settings: EverySettings = {},
   ): Promise<void> {
-    const intervalMs = secondsOf('interval', interval) * 1000
-    const { signal, onError } = knownOptions('every', settings, ['signal', 'onError'])
+    const known = knownOptions('every', settings, ['signal', 'onError', 'timeZone'])
+    const { signal, onError } = known
+    const schedule = scheduleOf(interval, known.timeZone)
     checkSignal(signal)
     checkFunction('onError', onError)
-    const periodic = new PeriodicTask(this.#connection, name, intervalMs, task, onError)
+    const periodic = new PeriodicTask(this.#connection, name, schedule, task, onError)
     return withFirstOf([this.#connection.closed, signal], (ended) => periodic.repeat(ended))
   }
 

@@ -84,7 +84,7 @@ test('an option without a similar name, and settings of `election`, cause a warn
   await store.lock('k', () => {}, { timeout: 5 } as never)
   Reflect.apply(store.election, store, ['k', { ttl: 5 }])
   expect(warnings).toEqual([
-    "lock ignores the unknown option 'timeout'; its options are ttl, signal",
+    "lock ignores the unknown option 'timeout'; its options are ttl, signal, wait",
     'election ignores its settings: pass them to run or campaign',
   ])
 })
