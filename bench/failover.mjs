@@ -6,9 +6,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { waitFor } from '@kontiki/testing/internal/process'
 import { connectStore } from 'kontiki'
+import { EtcdServers, kontikiOn } from './dist/etcd-servers.js'
 import { Group } from './load/group.mjs'
 import { summaryOf } from './load/histogram.mjs'
-import { kontiki, startServers } from './peers/etcd.mjs'
 import { MissingPeer } from './peers/line-process.mjs'
 
 const program = fileURLToPath(new URL('./kv/process.mjs', import.meta.url))
@@ -40,7 +40,7 @@ export async function run() {
   add('store, SIGKILL', await measure(await startStore(), 'SIGKILL', trials))
   add('store, SIGSTOP', await measure(await startStore(), 'SIGSTOP', fewerTrials))
   try {
-    for (const [name, command] of Object.entries({ 'kontiki-etcd': kontiki, etcd: ['etcd'] })) {
+    for (const [name, command] of Object.entries({ 'kontiki-etcd': kontikiOn(), etcd: ['etcd'] })) {
       add(`${name}, SIGKILL`, await measure(await startEtcd(name, command), 'SIGKILL', fewerTrials))
     }
   } catch (error) {
@@ -92,14 +92,17 @@ async function startStore() {
 }
 
 async function startEtcd(name, command) {
-  const { endpoints, ...cluster } = await startServers(name, command, 3)
+  const cluster = await EtcdServers.start(command)
+  const { endpoints, servers } = cluster
   const look = async () => {
     const all = await Promise.all(endpoints.map((url) => post(`${url}/v3/maintenance/status`, {})))
     const number = all.findIndex(({ header, leader }) => header.member_id === leader)
     return number >= 0 && all.every(({ leader }) => leader === all[number].leader) && number
   }
   return {
-    ...cluster,
+    servers,
+    restart: (number) => cluster.restart(number),
+    stop: () => cluster.stop(),
     findLeader: () => waitFor(`all servers of ${name} know their leader`, look),
     write: (leader) => putUntilAnswered(endpoints.toSpliced(leader, 1)),
   }

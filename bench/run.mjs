@@ -20,7 +20,7 @@ const benchmarks = {
   hashicorp: './peers/hashicorp.mjs',
   kv: './kv.mjs',
   tls: './tls.mjs',
-  etcd: './peers/etcd.mjs',
+  etcd: './dist/etcd.js',
   course: './course.mjs',
   open: './open.mjs',
   growth: './growth.mjs',
@@ -47,8 +47,12 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --payload BYTES      size of a command (256)
   --rounds N           runs of each benchmark, in turn, whose medians are printed (3);
                        failover, growth, stalls, sim and check run once
-  --seconds S          duration of each measurement, after a second of warm-up (3)
-  --kinds LIST         kinds of requests in stalls (all)
+  --seconds S          duration of each measurement, after a second of warm-up (3; etcd: 2)
+  --kinds LIST         kinds of requests in stalls, or workloads of etcd (all)
+  --systems LIST       etcd: the systems to measure (kontiki,etcd)
+  --tls                etcd: TLS with certificates on all connections
+  --warm               etcd: run all workloads once before they are measured
+  --node FILE          etcd: the binary of Node for Kontiki (this one)
   --json FILE          write all results to this file
   --compare FILE       compare the results with those of a file that --json has written`
 
@@ -69,8 +73,12 @@ function readArguments() {
     rates: { type: 'string', default: '1000,5000,20000' },
     payload: { type: 'string', default: '256' },
     rounds: { type: 'string', default: '3' },
-    seconds: { type: 'string', default: '3' },
+    seconds: { type: 'string' },
     kinds: { type: 'string' },
+    systems: { type: 'string', default: 'kontiki,etcd' },
+    tls: { type: 'boolean', default: false },
+    warm: { type: 'boolean', default: false },
+    node: { type: 'string' },
     json: { type: 'string' },
     compare: { type: 'string' },
     help: { type: 'boolean', short: 'h' },
@@ -107,12 +115,20 @@ const settings = {
   rates: values.rates.split(',').map((text) => numberOf('rates', text, 1_000_000)),
   payloadBytes: numberOf('payload', values.payload, 1024 * 1024),
   kinds: values.kinds?.split(','),
+  systems: values.systems.split(','),
+  hasTls: values.tls,
+  isWarm: values.warm,
+  node: values.node,
   warmUpMs: 1000,
-  measureMs: numberOf('seconds', values.seconds, 3600) * 1000,
+  measureMs: values.seconds && numberOf('seconds', values.seconds, 3600) * 1000,
 }
-for (const kind of settings.kinds ?? []) {
-  const { kindNames } = await import(benchmarks.stalls)
-  if (!kindNames.includes(kind)) fail(`stalls has no kind ${kind}; use ${kindNames.join(', ')}`)
+for (const name of settings.kinds === undefined ? [] : names) {
+  const { kindNames = settings.kinds } = await import(benchmarks[name])
+  const kind = settings.kinds.find((one) => !kindNames.includes(one))
+  if (kind !== undefined) fail(`${name} has no kind ${kind}; use ${kindNames.join(', ')}`)
+}
+for (const system of settings.systems) {
+  if (system !== 'kontiki' && system !== 'etcd') fail(`there is no system ${system}`)
 }
 const rounds = numberOf('rounds', values.rounds, 1000)
 const base = readyFiles()
@@ -130,7 +146,8 @@ for (let round = 1; round <= rounds; round++) {
     if (round === 1) process.stdout.write(`\n${name}: ${benchmark.about}\n`)
     process.stderr.write(`round ${round} of ${rounds}: ${name}\n`)
     try {
-      for (const row of await benchmark.run(settings)) {
+      const measureMs = settings.measureMs || (benchmark.measureMs ?? 3000)
+      for (const row of await benchmark.run({ ...settings, measureMs })) {
         const key = [row.what, row.inFlight ?? '', row.payloadBytes ?? ''].join(' ').trim()
         const rows = measured.get(key) ?? []
         rows.push(row)
@@ -159,6 +176,10 @@ const figures = [...measured].map(([key, rows]) => ({
 const unprinted = figures.filter(({ key }) => !measured.get(key)[0].isPrinted)
 if (unprinted.length > 0) process.stdout.write(`\n${table(unprinted)}`)
 process.stdout.write(ratios(figures))
+for (const name of names) {
+  const { report } = await import(benchmarks[name])
+  process.stdout.write(report?.(figures) ?? '')
+}
 if (base !== null) process.stdout.write(compare(base.figures, figures))
 if (values.json !== undefined) {
   const runs = Object.fromEntries(measured)

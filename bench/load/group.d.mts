@@ -7,3 +7,5 @@ export class Group {
 }
 
 export function answerParent(answers: Readonly<Record<string, (message: never) => unknown>>): void
+
+export function makeDirectory(name: string): string

@@ -8,16 +8,8 @@ import { columns, figure } from './table.mjs'
 const pairs = [
   ['propose', 'hashicorp'],
   ['propose', 'floor'],
-  ['kv put', 'etcd put'],
-  ['kv get', 'etcd get'],
   ['failover etcd, SIGKILL', 'failover store, SIGKILL'],
   ['failover etcd, SIGKILL', 'failover kontiki-etcd, SIGKILL'],
-  ...['put', 'get', 'mixed'].flatMap((kind) => {
-    return [kind, `${kind}, one server`].flatMap((what) => [
-      [`kontiki ${what}`, `etcd ${what}`],
-      [`etcd ${what}: CPU`, `kontiki ${what}: CPU`],
-    ])
-  }),
 ]
 
 /** Returns the table of ratios, or '' if the results contain no such pair. */

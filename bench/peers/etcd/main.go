@@ -1,5 +1,5 @@
-// Creates load on an etcd cluster from one client process over gRPC: puts, linearizable gets, or
-// nine gets for each put.
+// Creates load on a cluster with etcd's API, through one client on all endpoints. The arguments are
+// the endpoints and, for TLS, the client's certificate, its key and the authority.
 // The program reads one JSON object per line, answers each with another one, and ends when its
 // standard input ends.
 package main
@@ -10,12 +10,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"sort"
 	"strings"
 	"sync"
 	"time"
 
 	"go.etcd.io/etcd/clientv3"
 	"go.etcd.io/etcd/pkg/logutil"
+	"go.etcd.io/etcd/pkg/transport"
 	"go.uber.org/zap"
 )
 
@@ -24,8 +26,25 @@ type question struct {
 	Ask          string `json:"ask"`
 	InFlight     int    `json:"inFlight"`
 	PayloadBytes int    `json:"payloadBytes"`
-	WarmUpMs     int    `json:"warmUpMs"`
+	PerSecond    int    `json:"perSecond"`
 	MeasureMs    int    `json:"measureMs"`
+}
+
+// What the operations of one measurement have taken.
+type tally struct {
+	sync.Mutex
+	latenciesMs []float64
+	failed      int
+}
+
+func (t *tally) add(began time.Time, err error) {
+	t.Lock()
+	defer t.Unlock()
+	if err != nil {
+		t.failed++
+	} else {
+		t.latenciesMs = append(t.latenciesMs, time.Since(began).Seconds()*1000)
+	}
 }
 
 func check(err error) {
@@ -35,68 +54,77 @@ func check(err error) {
 	}
 }
 
-func status(client *clientv3.Client, endpoints []string) interface{} {
-	for _, endpoint := range endpoints {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		answer, err := client.Status(ctx, endpoint)
-		cancel()
-		if err == nil && answer.Leader != 0 && answer.Leader == answer.Header.MemberId {
-			return endpoint
-		}
-	}
-	return nil
-}
-
-func load(client *clientv3.Client, q question) map[string]interface{} {
-	value := strings.Repeat("x", q.PayloadBytes)
-	from := time.Now().Add(time.Duration(q.WarmUpMs) * time.Millisecond)
-	until := from.Add(time.Duration(q.MeasureMs) * time.Millisecond)
+// Runs `action` once for each number below `count`, all at the same time.
+func together(count int, action func(number int)) {
 	var group sync.WaitGroup
-	var mutex sync.Mutex
-	latencies := []float64{}
-	ran, failed := 0, 0
-	for worker := 0; worker < q.InFlight; worker++ {
-		group.Add(1)
-		go func(worker int) {
+	group.Add(count)
+	for number := 0; number < count; number++ {
+		go func(number int) {
 			defer group.Done()
-			mine := []float64{}
-			number, bad := 0, 0
-			for ; ; number++ {
-				began := time.Now()
-				if !began.Before(until) {
-					break
-				}
-				key := fmt.Sprintf("key-%d", (worker*7919+number)%1000)
-				var err error
-				if q.Ask == "get" || (q.Ask == "mixed" && (worker+number)%10 != 0) {
-					_, err = client.Get(context.Background(), key)
-				} else {
-					_, err = client.Put(context.Background(), key, value)
-				}
-				ended := time.Now()
-				if err != nil {
-					bad++
-				} else if !ended.Before(from) && ended.Before(until) {
-					mine = append(mine, float64(ended.Sub(began).Microseconds())/1000)
-				}
-			}
-			mutex.Lock()
-			latencies = append(latencies, mine...)
-			failed += bad
-			ran += number
-			mutex.Unlock()
-		}(worker)
+			action(number)
+		}(number)
 	}
 	group.Wait()
-	return map[string]interface{}{"latenciesMs": latencies, "ran": ran, "failed": failed}
+}
+
+// In a closed loop, each worker begins an operation when its last one has ended. With a rate, each
+// operation begins at its own time, from which its latency counts.
+func measure(client *clientv3.Client, q question) map[string]interface{} {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	run := workloads[q.Ask](ctx, client, q)
+	var results tally
+	start := time.Now()
+	duration := time.Duration(q.MeasureMs) * time.Millisecond
+	together(q.InFlight, func(worker int) {
+		for number := 0; time.Since(start) < duration; number++ {
+			began := time.Now()
+			results.add(began, run(worker, number))
+		}
+	})
+	together(q.PerSecond*q.MeasureMs/1000, func(number int) {
+		began := start.Add(time.Duration(number) * time.Second / time.Duration(q.PerSecond))
+		time.Sleep(time.Until(began))
+		results.add(began, run(0, number))
+	})
+	seconds, ran := time.Since(start).Seconds(), len(results.latenciesMs)
+	answer := map[string]interface{}{"ran": ran, "failed": results.failed, "seconds": seconds}
+	if ran > 0 {
+		sort.Float64s(results.latenciesMs)
+		answer["p99Ms"] = results.latenciesMs[ran*99/100]
+	}
+	return answer
+}
+
+// Returns when each member has answered a linearizable read.
+func waitForAll(endpoints []string) {
+	together(len(endpoints), func(number int) {
+		// New connections, because the client waits for a second after one has failed.
+		for start := time.Now(); ; time.Sleep(10 * time.Millisecond) {
+			client := connect(endpoints[number : number+1])
+			ctx, cancel := context.WithTimeout(context.Background(), 250*time.Millisecond)
+			_, err := client.Get(ctx, "ready")
+			cancel()
+			client.Close()
+			if err == nil || time.Since(start) > 2*time.Minute {
+				check(err)
+				return
+			}
+		}
+	})
 }
 
 func connect(endpoints []string) *clientv3.Client {
-	config := clientv3.Config{Endpoints: endpoints, DialTimeout: 5 * time.Second}
 	// The client tries to connect before the servers are ready. That needs no warnings.
 	quiet := logutil.DefaultZapLoggerConfig
 	quiet.Level = zap.NewAtomicLevelAt(zap.FatalLevel)
-	config.LogConfig = &quiet
+	config := clientv3.Config{Endpoints: endpoints, LogConfig: &quiet}
+	var err error
+	if files := os.Args[2:]; len(files) > 0 {
+		info := transport.TLSInfo{CertFile: files[0], KeyFile: files[1], TrustedCAFile: files[2]}
+		config.TLS, err = info.ClientConfig()
+		check(err)
+	}
 	client, err := clientv3.New(config)
 	check(err)
 	return client
@@ -104,23 +132,19 @@ func connect(endpoints []string) *clientv3.Client {
 
 func main() {
 	endpoints := strings.Split(os.Args[1], ",")
-	client := connect(endpoints)
-	lines := bufio.NewScanner(os.Stdin)
-	for lines.Scan() {
+	var client *clientv3.Client
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		var q question
 		check(json.Unmarshal(lines.Bytes(), &q))
 		var answer interface{}
 		switch q.Ask {
-		case "leader":
-			leader := status(client, endpoints)
-			if leader != nil {
-				// The requests go directly to the leader, which is the fastest way for etcd.
-				client.Close()
-				client = connect([]string{leader.(string)})
-			}
-			answer = leader
-		case "put", "get", "mixed":
-			answer = load(client, q)
+		case "ready":
+			waitForAll(endpoints)
+		case "fill":
+			client = connect(endpoints)
+			fill(client)
+		default:
+			answer = measure(client, q)
 		}
 		text, err := json.Marshal(map[string]interface{}{"id": q.ID, "answer": answer})
 		check(err)

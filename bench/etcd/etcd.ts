@@ -1,0 +1,188 @@
+/**
+ * The benchmark `etcd`: the same workloads through the same client, against Kontiki and etcd. Each
+ * round starts new clusters, one at a time. ../peers/etcd has the client.
+ */
+import { execFileSync } from 'node:child_process'
+import { once } from 'node:events'
+import { rmSync } from 'node:fs'
+import { connect } from 'node:net'
+import { setTimeout as delay } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { waitFor } from '@kontiki/testing/internal/process'
+import { makeDirectory } from '../load/group.mjs'
+import { columns, figure } from '../load/table.mjs'
+import { buildDriver, LineProcess } from '../peers/line-process.mjs'
+import { EtcdServers, kontikiOn, packages, tlsFilesOf } from './etcd-servers.ts'
+
+export const about =
+  "Kontiki and etcd through etcd's client for Go, on all endpoints of three members; one host, " +
+  'real disk, synced before each acknowledgement; the CPU time is that of all members together'
+
+export const measureMs = 2000
+
+interface Workload {
+  readonly ask: string
+  readonly inFlight?: number
+  readonly payloadBytes?: number
+  readonly perSecond?: number
+}
+
+const workloads: Readonly<Record<string, Workload>> = {
+  'put-1': { ask: 'put', inFlight: 1, payloadBytes: 256 },
+  'put-64': { ask: 'put', inFlight: 64, payloadBytes: 256 },
+  'put-512': { ask: 'put', inFlight: 512, payloadBytes: 256 },
+  'update-64': { ask: 'update', inFlight: 64, payloadBytes: 4096 },
+  'large-put-8': { ask: 'put', inFlight: 8, payloadBytes: 100 * 1024 },
+  'get-1': { ask: 'get', inFlight: 1 },
+  'get-64': { ask: 'get', inFlight: 64 },
+  'serializable-64': { ask: 'stale', inFlight: 64 },
+  'page-4': { ask: 'page', inFlight: 4 },
+  'lease-32': { ask: 'lease', inFlight: 32, payloadBytes: 256 },
+  'lock-8': { ask: 'lock', inFlight: 8 },
+  'watch-8': { ask: 'watch', inFlight: 8, payloadBytes: 256 },
+  rate: { ask: 'put', perSecond: 1000, payloadBytes: 256 },
+}
+
+export const kindNames = ['idle', ...Object.keys(workloads), 'restart']
+
+interface Settings {
+  readonly kinds?: readonly string[]
+  readonly systems: readonly string[]
+  readonly hasTls: boolean
+  readonly isWarm: boolean
+  readonly node?: string
+  readonly measureMs: number
+}
+
+interface Row {
+  /** The system, a space, and the figure. */
+  readonly what: string
+  readonly unit: string
+  readonly value: number
+  readonly failed?: number
+}
+
+interface Measured {
+  readonly ran: number
+  readonly failed: number
+  readonly seconds: number
+  readonly p99Ms: number
+}
+
+export async function run(settings: Settings): Promise<Row[]> {
+  const driver = buildDriver('etcd', { source: 'go.etcd.io/etcd/clientv3', packages })
+  const certificates = settings.hasTls ? makeCertificates() : undefined
+  const clientFiles = certificates ? tlsFilesOf(certificates, 'client') : []
+  const rows: Row[] = []
+  try {
+    for (const system of settings.systems) {
+      const command = system === 'kontiki' ? kontikiOn(settings.node) : [system]
+      const cluster = await EtcdServers.start(command, certificates)
+      const client = new LineProcess(driver, [cluster.endpoints.join(), ...clientFiles])
+      try {
+        for await (const row of measureAll(cluster, client, settings)) {
+          rows.push(Object.assign(row, { what: `${system} ${row.what}`, isPrinted: true }))
+        }
+      } finally {
+        await client.kill()
+        await cluster.stop()
+      }
+    }
+  } finally {
+    if (certificates) rmSync(certificates, { recursive: true })
+  }
+  return rows
+}
+
+function makeCertificates(): string {
+  const directory = makeDirectory('certs')
+  const kontiki = fileURLToPath(new URL('../../bin/kontiki.js', import.meta.url))
+  const holders = ['--servers=e0=127.0.0.1:1,e1=127.0.0.1:2,e2=127.0.0.1:3', '--clients=client']
+  execFileSync(process.execPath, [kontiki, 'certs', directory, ...holders])
+  return directory
+}
+
+async function* measureAll(
+  cluster: EtcdServers,
+  client: LineProcess,
+  { kinds = kindNames, isWarm, measureMs }: Settings,
+): AsyncGenerator<Row> {
+  const ready = async (): Promise<void> => {
+    for (const endpoint of cluster.endpoints) await waitFor(endpoint, () => isOpen(endpoint))
+    await client.ask('ready')
+  }
+  await ready()
+  const emptyMiB = cluster.residentMiB / cluster.servers.length
+  await client.ask('fill')
+  const selected = Object.entries(workloads).filter(([name]) => kinds.includes(name))
+  for (const [, { ask, ...load }] of isWarm ? selected : []) {
+    await client.ask(ask, { ...load, measureMs })
+  }
+  for (const [name, { ask, ...load }] of selected) {
+    const before = cluster.cpuUs
+    const { ran, failed, seconds, p99Ms } = await client.ask<Measured>(ask, { ...load, measureMs })
+    const cpuUs = (cluster.cpuUs - before) / ran
+    if (load.perSecond) yield { what: `${name}: 99th percentile`, unit: 'ms', value: p99Ms, failed }
+    else {
+      yield { what: name, unit: '/s', value: ran / seconds, failed }
+      yield { what: `${name}: CPU`, unit: 'us', value: cpuUs }
+    }
+  }
+  if (kinds.includes('idle')) {
+    yield { what: 'idle: CPU of a member', unit: '%', value: await idlePercent(cluster, measureMs) }
+    yield { what: 'idle: memory of an empty member', unit: 'MiB', value: emptyMiB }
+  }
+  if (!kinds.includes('restart')) return
+  await cluster.end()
+  const start = performance.now()
+  await Promise.all(cluster.servers.map((_, number) => cluster.restart(number)))
+  await ready()
+  yield { what: 'restart of all', unit: 'ms', value: performance.now() - start }
+}
+
+async function isOpen(endpoint: string): Promise<boolean> {
+  const { hostname: host, port } = new URL(endpoint)
+  const socket = connect({ host, port: Number(port) })
+  return once(socket, 'connect')
+    .then(Boolean, () => false)
+    .finally(() => socket.destroy())
+}
+
+async function idlePercent(cluster: EtcdServers, ms: number): Promise<number> {
+  // The work of the last workload ends first.
+  await delay(ms / 2)
+  const before = cluster.cpuUs
+  await delay(ms)
+  return (cluster.cpuUs - before) / cluster.servers.length / ms / 10
+}
+
+/** Returns the table of the medians of all rounds. A ratio is Kontiki's figure divided by etcd's. */
+export function report(figures: readonly Row[]): string {
+  const rows = figures.filter(({ what }) => /^(kontiki|etcd) /.test(what))
+  const names = [...new Set(rows.map(({ what }) => what.replace(/^\S+ /, '')))]
+  const find = (what: string): Row | undefined => rows.find((row) => row.what === what)
+  const pairOf = (name: string): [number, number, number] => {
+    const [ours = NaN, theirs = NaN] = [find(`kontiki ${name}`)?.value, find(`etcd ${name}`)?.value]
+    return [ours, theirs, ours / theirs]
+  }
+  const cells = (values: number[]): string[] => values.map((value) => figure(value || null))
+  const loops = names.filter((name) => name in workloads)
+  const meanOf = (suffix: string): number => {
+    return loops.reduce((mean, name) => mean * pairOf(name + suffix)[2] ** (1 / loops.length), 1)
+  }
+  const head = ['workload', 'Kontiki /s', 'etcd /s', 'ratio', 'Kontiki CPU us', 'etcd us', 'ratio']
+  const speeds = columns(head, [
+    ...loops.map((name) => [name, ...cells([...pairOf(name), ...pairOf(`${name}: CPU`)])]),
+    ['geometric mean', '', '', ...cells([meanOf('')]), '', '', ...cells([meanOf(': CPU')])],
+  ])
+  const others = rows.filter(({ unit }) => unit !== '/s' && unit !== 'us')
+  const lines = names.flatMap((name) => {
+    const unit = others.find(({ what }) => what.endsWith(` ${name}`))?.unit
+    return unit === undefined ? [] : [[`${name}, ${unit}`, ...cells(pairOf(name))]]
+  })
+  return [
+    loops.length === 0 ? '' : `\n${speeds}`,
+    lines.length === 0 ? '' : `\n${columns(['less is better', 'Kontiki', 'etcd', 'ratio'], lines)}`,
+    ...rows.map(({ what, failed }) => (failed ? `${what}: ${failed} operations failed\n` : '')),
+  ].join('')
+}
