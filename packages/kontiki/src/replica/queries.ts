@@ -55,6 +55,12 @@ const replaying: Failure = failure(
   'this server has not applied its log since its start',
 )
 
+/**
+ * A query of this process that followers always take, and that does not reach the state machine.
+ * After its empty answer, the caller can read the state machine itself.
+ */
+export const readBarrier: Uint8Array = new Uint8Array(0)
+
 export class Reading {
   readonly #parts: ReadingParts
   /** Queries that wait for the core's answer. */
@@ -96,10 +102,11 @@ export class Reading {
     const { consistency, query } = request
     const caller = callerOf(request, reply)
     const reader: Reader = { caller, query }
+    const needsLeader = !options.followerReads && query !== readBarrier
     if (consistency === 'stale') {
       if (this.#isReplaying) fail([caller], replaying)
       else this.#read(reader)
-    } else if (!options.followerReads && server.state.role.kind !== 'leader') {
+    } else if (needsLeader && server.state.role.kind !== 'leader') {
       fail([caller], refusals.notLeader())
     } else if (
       this.count >= options.queriesMax ||
@@ -199,6 +206,10 @@ export class Reading {
 
   #read({ caller, query }: Reader): void {
     const { machine, options } = this.#parts
+    if (query === readBarrier) {
+      caller.reply(queryResponse(caller, noBytes, this.#lastApplied, options.responseBytesMax))
+      return
+    }
     let answer: Uint8Array
     try {
       const steps = machine.queryInSteps?.(query, options.responseBytesMax) ?? null

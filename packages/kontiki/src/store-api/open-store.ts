@@ -16,8 +16,10 @@ import {
   withFirstOf,
   withParsedText,
 } from '../library/index.ts'
+import { readBarrier } from '../replica/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
 import type { StoreMachine } from '../store/index.ts'
+import { clientQueryRequest } from '../wire/index.ts'
 import { requestBytesMax as defaultRequestBytesMax, type StoreConnection } from './connection.ts'
 import { type GuardSettings, StoreGuard } from './guard.ts'
 import { type ByteServer, LocalConnection, type UpkeepLimits } from './local-connection.ts'
@@ -212,6 +214,8 @@ export function storeServerSettings(
   }
 }
 
+const barrierRequest = clientQueryRequest(1, 'linearizable', readBarrier)
+
 interface ServerParts {
   readonly guarded: GuardedServer
   readonly guard: StoreGuard
@@ -227,6 +231,7 @@ export class RunningStore extends LocalConnection {
   readonly connectionPlaces: GuardedServer['places']
   /** The setting with which further clients of this member reach the others. */
   readonly tls: StoreMemberSettings['tls']
+  readonly #member: GuardedServer['member']
 
   constructor(server: ByteServer, machine: StoreMachine, limits: UpkeepLimits, parts: ServerParts) {
     super(server, machine, limits)
@@ -234,6 +239,15 @@ export class RunningStore extends LocalConnection {
     this.peers = parts.guarded.member.transport
     this.connectionPlaces = parts.guarded.places
     this.tls = parts.tls
+    this.#member = parts.guarded.member
+  }
+
+  /**
+   * Calls `done` when this server has applied all that was committed before the call (§6.4), or
+   * with false if that is refused. It does not look for a leader, and has no timeout.
+   */
+  whenCurrent(done: (isCurrent: boolean) => void): void {
+    this.#member.handleClient(barrierRequest, ({ status }) => done(status === 'ok'))
   }
 
   /**

@@ -4,7 +4,8 @@
  */
 import { describe, expect, test } from 'vitest'
 import { utf8Encode } from '../../src/base/bytes.ts'
-import { requestOf } from '../../src/wire/index.ts'
+import { readBarrier } from '../../src/replica/index.ts'
+import { clientQueryRequest, requestOf } from '../../src/wire/index.ts'
 import { ReplicaWorld, resultOf } from './replicas.ts'
 
 describe('a leader', () => {
@@ -227,6 +228,20 @@ describe('a follower', () => {
       `notLeader -> ${leader.id} ${leader.id}.example:4001`,
     )
     expect(resultOf(world.query(follower, '', 'stale'))).toBe('ok')
+  })
+
+  test('passes a barrier only when it has applied all that was committed before', () => {
+    const world = new ReplicaWorld({ service: { followerReads: false } })
+    const [leader, follower] = world.electAmong()
+    if (follower === undefined) throw new Error('there are others')
+    world.cutOff.add(follower.id)
+    world.request(leader, 'x')
+    world.settle()
+    const barrier = world.askNow(follower, clientQueryRequest(1, 'linearizable', readBarrier))
+    expect(barrier.response).toBeNull()
+    world.cutOff.clear()
+    world.runUntil(() => barrier.response !== null, 'an answer')
+    expect(barrier.response).toMatchObject({ status: 'ok', index: leader.replica.lastApplied })
   })
 })
 

@@ -23,7 +23,7 @@ import { certifiedUser, type StoreGuard } from 'kontiki/internal/store-api'
 import { putVarint, varintLength } from 'kontiki/internal/wire'
 import { decode, encode, type Given, type Message, type MessageName } from '../protocol/messages.ts'
 import { responseOf } from '../protocol/responses.ts'
-import { etcdError, noLeader, notApplied, throwEtcdError, tooLarge } from './errors.ts'
+import { etcdError, noLeader, notApplied, throwEtcdError, timedOut, tooLarge } from './errors.ts'
 import { clusterIdOf, idOf, nameOf, wantsVote } from './ids.ts'
 import { Requester } from './requester.ts'
 
@@ -364,17 +364,30 @@ export class EtcdBackend {
    * `read` is linearizable.
    */
   confirm(): Promise<void> {
-    // All reads that arrive in the same turn wait for one query.
-    this.#confirmation ??= Promise.resolve().then(async () => {
-      this.#confirmation = null
-      const stats = await this.itself.ask({ kind: 'stats' }, 'stats')
-      const { compactRevision, accessRevision = 0 } = stats
-      await this.catchUp()
-      await this.compactedAt(compactRevision)
-      if (this.machine.access.revision >= accessRevision) return
-      if (!(await this.guard.hasUsersOf(accessRevision, this.timeoutMs))) throw notApplied()
+    // All reads that arrive together wait for one read index.
+    this.#confirmation ??= new Promise((resolve, reject) => {
+      const deadline = performance.now() + this.timeoutMs
+      const timer = setTimeout(() => reject(etcdError(...timedOut)), this.timeoutMs)
+      queueMicrotask(() => {
+        this.#confirmation = null
+        this.store.whenCurrent((isCurrent) => {
+          clearTimeout(timer)
+          if (isCurrent) resolve()
+          else this.#askLeader(deadline - performance.now()).then(resolve, reject)
+        })
+      })
     })
     return this.#confirmation
+  }
+
+  /** Like `confirm`, through the member's client, which looks for a leader. */
+  async #askLeader(timeoutMs: number): Promise<void> {
+    const stats = await this.itself.ask({ kind: 'stats' }, 'stats', Math.max(1, timeoutMs))
+    const { compactRevision, accessRevision = 0 } = stats
+    await this.catchUp()
+    await this.compactedAt(compactRevision)
+    if (this.machine.access.revision >= accessRevision) return
+    if (!(await this.guard.hasUsersOf(accessRevision, this.timeoutMs))) throw notApplied()
   }
 
   /** Resolves when this member has applied every change that its clients know. */

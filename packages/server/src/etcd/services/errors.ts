@@ -46,7 +46,7 @@ const storeErrors: Readonly<Record<StoreErrorCode, readonly [Status, string]>> =
 }
 
 /** Clients of etcd read this as an unknown outcome. */
-const timedOut = [Status.UNAVAILABLE, 'request timed out'] as const
+export const timedOut: readonly [Status, string] = [Status.UNAVAILABLE, 'request timed out']
 
 export const tooLarge: readonly [Status, string] = [Status.INVALID_ARGUMENT, 'request is too large']
 

@@ -120,8 +120,12 @@ export class Requester {
   }
 
   /** Asks the leader. */
-  async ask<K extends Kind>(query: StoreQuery, kind: K): Promise<ResultOf<K>> {
-    return checked(await this.store.ask(query, { timeoutMs: this.#member.timeoutMs }), kind)
+  async ask<K extends Kind>(
+    query: StoreQuery,
+    kind: K,
+    timeoutMs: number = this.#member.timeoutMs,
+  ): Promise<ResultOf<K>> {
+    return checked(await this.store.ask(query, { timeoutMs }), kind)
   }
 
   /** Reads this member's store as it is. The result contains views of the store's memory. */
