@@ -242,6 +242,12 @@ export class RunningStore extends LocalConnection {
     this.#member = parts.guarded.member
   }
 
+  /** The shortest election timeout at present, without the cost of the whole status. */
+  get electionTimeoutMs(): number {
+    const { replica } = this.#member
+    return replica?.state.options.electionTimeoutMinMs ?? this.server.status().electionTimeoutMs[0]
+  }
+
   /**
    * Calls `done` when this server has applied all that was committed before the call (§6.4), or
    * with false if that is refused. It does not look for a leader, and has no timeout.

@@ -69,7 +69,7 @@ export async function grantLease(
   ttlSeconds: number,
 ): Promise<{ readonly revision: number; readonly ID: bigint; readonly TTL: number }> {
   const ID = id === 0n ? randomLeaseId() : id
-  const [electionTimeoutMs] = member.server.status().electionTimeoutMs
+  const { electionTimeoutMs } = member.store
   const TTL = Math.max(ttlSeconds, Math.ceil((electionTimeouts * electionTimeoutMs) / 1000))
   const grant = { kind: 'grantLease', leaseId: ID, ttlSeconds: TTL } as const
   const { revision } = await by.propose(grant, 'done')
