@@ -14,6 +14,8 @@ const idle: Uint8Array[] = []
 const idleMax = 16
 const idleBytes = 4096
 
+const afterValueBytes = 256
+
 /** Up to this length a loop copies faster than `set`, which needs a view. */
 const loopBytesMax = 64
 
@@ -71,6 +73,22 @@ export class ByteWriter {
   /** Writes bytes with a length prefix. */
   bytes(value: Uint8Array): this {
     return this.number(value.length).raw(value)
+  }
+
+  /** Begins bytes whose length is not known yet. Pass the result to {@link endBytes}. */
+  beginBytes(): number {
+    return this.byte(0).#length
+  }
+
+  /** Puts the length prefix before all that was written since {@link beginBytes}. */
+  endBytes(start: number): this {
+    const end = this.#length
+    let more = 0
+    for (let rest = end - start; rest >= 0x80; rest = Math.floor(rest / 0x80)) more++
+    if (more > 0) this.#reserve(more).copyWithin(start + more, start, end)
+    this.#length = start - 1
+    this.number(end - start).#length = end + more
+    return this
   }
 
   /** Writes a string in UTF-8, with its length in bytes as a prefix. */
@@ -140,8 +158,10 @@ export class ByteWriter {
     const bytes = this.#bytes ?? broken('nothing is written after finish')
     const needed = this.#length + count
     if (needed <= bytes.length) return bytes
-    const grown = new Uint8Array(Math.max(needed, 2 * bytes.length))
-    grown.set(bytes.subarray(0, this.#length))
+    // A few more bytes usually follow a long value, and must not cause another copy of it.
+    const grown = new Uint8Array(Math.max(needed + afterValueBytes, 2 * bytes.length))
+    grown.set(bytes)
+    giveBack(bytes)
     this.#bytes = grown
     return grown
   }

@@ -142,3 +142,18 @@ test('only whole numbers can be written', () => {
     expect(() => new ByteWriter().number(value)).toThrow('whole number')
   }
 })
+
+test('bytes written in place get the same prefix as others, also inside each other', () => {
+  const lengths = fc.oneof(fc.nat(300), fc.integer({ min: 4080, max: 4100 }), fc.nat(20_000))
+  fc.assert(
+    fc.property(lengths, lengths, (before, length) => {
+      const first = new Uint8Array(before)
+      const content = Uint8Array.from({ length }, (_, at) => at % 251)
+      const writer = new ByteWriter().raw(first)
+      const [outer, inner] = [writer.beginBytes(), writer.beginBytes()]
+      const written = writer.raw(content).endBytes(inner).endBytes(outer).finish()
+      const expected = new ByteWriter().raw(first).bytes(new ByteWriter().bytes(content).finish())
+      expect(bytesEqual(written, expected.finish())).toBe(true)
+    }),
+  )
+})

@@ -9,7 +9,6 @@ import { GrpcError, Status } from '@kontiki/grpc'
 import { ByteReader } from 'kontiki/internal/base/byte-reader.js'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
-import { Slab } from 'kontiki/internal/base/slab.js'
 
 /** The types of fields that are not messages. */
 interface Scalars {
@@ -513,14 +512,10 @@ function planOf(table: Readonly<Record<string, readonly [number, string, 'repeat
 }
 
 export function encode<Name extends MessageName>(name: Name, message: Given<Name>): Uint8Array {
-  return writeFields(name, message).finish()
+  return writeFields(new ByteWriter(), name, message).finish()
 }
 
-/** Memory for inner messages, which are copied into the outer one at once. */
-const inner = new Slab()
-
-function writeFields(name: string, message: Fields): ByteWriter {
-  const writer = new ByteWriter()
+function writeFields(writer: ByteWriter, name: string, message: Fields): ByteWriter {
   for (const field of (plans.get(name) as Plan).fields) {
     const value = message[field.name]
     if (isNothing(field, value)) continue
@@ -549,13 +544,13 @@ export function isNothing({ type, isRepeated }: Field, value: unknown): boolean 
 
 export function writeField(writer: ByteWriter, { tag, type }: Field, value: unknown): void {
   writer.number(tag)
-  if (type === 'bytes') writer.bytes(value as Uint8Array)
+  if (value instanceof Uint8Array) writer.bytes(value)
   else if (type === 'text') writer.text(value as string)
   else if (type === 'flag') writer.byte(value === true ? 1 : 0)
   else if (type === 'id') writeInteger(writer, value as bigint)
   else if (type !== 'number') {
-    const isEncoded = value instanceof Uint8Array
-    writer.bytes(isEncoded ? value : writeFields(type, value as Fields).finishIn(inner))
+    const start = writer.beginBytes()
+    writeFields(writer, type, value as Fields).endBytes(start)
   } else if ((value as number) >= 0) writer.number(value as number)
   else writeInteger(writer, BigInt(value as number))
 }

@@ -40,8 +40,9 @@ export function* responseOf<Name extends MessageName>(
   name: Name,
   message: Given<Name>,
 ): Steps<Uint8Array | LargeResponse> {
+  const small = smallResponseOf(name, message)
+  if (small !== null) return small
   const measure = new Measure()
-  if (measure.small(name, message) <= partBytes) return encode(name, message)
   const lengths: number[] = []
   const length = yield* measure.large(name, message, lengths, new Pace())
   if (length > responseBytesMax) {
@@ -50,6 +51,14 @@ export function* responseOf<Name extends MessageName>(
   }
   const parts = partsOf(name, message, lengths.slice(1).values())
   return { message, length, parts, heldBytes: partBytes + itemBytes * measure.items }
+}
+
+/** Returns the bytes of a response; null if it is too large to be encoded at once. */
+export function smallResponseOf<Name extends MessageName>(
+  name: Name,
+  message: Given<Name>,
+): Uint8Array | null {
+  return new Measure().small(name, message) <= partBytes ? encode(name, message) : null
 }
 
 export function isLarge(answer: Answer): answer is LargeResponse {
@@ -161,7 +170,7 @@ function* partsOf(
     yield writer.finish()
     if (length === Infinity) yield* partsOf(field.type as MessageName, value as Fields, lengths)
     else if (isApart) yield value as Uint8Array
-    writer = new ByteWriter()
+    writer = new ByteWriter(isApart ? 0 : writer.length + partBytes / 8)
   }
   yield writer.finish()
 }
