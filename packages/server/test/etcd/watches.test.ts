@@ -64,6 +64,30 @@ test('reports changes from now on, those of a transaction together and in order'
   expect(changesIn(await watch.next())).toEqual(['live/c=2', 'live/a=3', '-live/b'])
 })
 
+test('a crowd of watches gets revisions together, and each only its own events', async () => {
+  const keys = Array.from({ length: 40 }, (_, number) => `crowd/${number % 2}/${number}`)
+  await Promise.all(keys.map((key) => client.put(key, 'old')))
+  const wanted = Array.from({ length: 24 }, (_, id) => {
+    return { prefix: `crowd/${['', '0', '1'][id % 3]}`, prev_kv: id % 2 === 0 }
+  })
+  for (const { prefix, prev_kv } of wanted) create(prefix, { prev_kv })
+  for (const _ of wanted) await watch.next()
+  await Promise.all(keys.map((key) => client.put(key, 'new')))
+  const expected = wanted.map(({ prefix, prev_kv }) => {
+    return keys.filter((key) => key.startsWith(prefix)).map((key) => key + (prev_kv ? 'old' : ''))
+  })
+  const received = wanted.map((): string[] => [])
+  let messages = 0
+  for (; received.flat().length < expected.flat().length; messages++) {
+    const { watch_id = -1, events = [] } = (await watch.next()) ?? {}
+    received[watch_id]?.push(
+      ...events.map((one) => textOf(one.kv?.key) + textOf(one.prev_kv?.value)),
+    )
+  }
+  expect(received.map((some) => some.sort())).toEqual(expected.map((some) => some.sort()))
+  expect(messages).toBeLessThan(expected.flat().length)
+})
+
 test('reports the history from a revision on in one message, and then continues', async () => {
   const revision = await revisionAfter(client.put('past/a', '1'))
   await client.put('past/a', '2')

@@ -5,7 +5,7 @@
 import { once } from 'node:events'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { type Answer, type BidirectionalCall, GrpcError, Status } from '@kontiki/grpc'
-import { compareBytes } from 'kontiki/internal/base/bytes.js'
+import { compareBytes, concatBytes, latin1Decode } from 'kontiki/internal/base/bytes.js'
 import { defaultStepWork, type Steps } from 'kontiki/internal/base/steps.js'
 import {
   bytesOfChange,
@@ -17,7 +17,7 @@ import {
   wholeRange,
 } from 'kontiki/internal/store'
 import { decode, encode, type Given, type Message } from '../protocol/messages.ts'
-import { endOfMessage, listed, responseOf } from '../protocol/responses.ts'
+import { endOfMessage, listed, responseOf, smallResponseOf } from '../protocol/responses.ts'
 import type { EtcdBackend, Methods } from './backend.ts'
 import { etcdErrorOf } from './errors.ts'
 import { keysOf, keyValueOf } from './key-values.ts'
@@ -29,7 +29,12 @@ export function watchMethods(
   progressMs: number,
   watchesMax: number = defaultWatchesMax,
 ): Methods {
-  const places: WatchPlaces = { free: watchesMax, largeSender: null, turnWork: 0 }
+  const places: WatchPlaces = {
+    free: watchesMax,
+    largeSender: null,
+    turnWork: 0,
+    encoded: new Map(),
+  }
   return {
     '/etcdserverpb.Watch/Watch': member.bidirectional(async (call, by) => {
       const stream = new WatchStream(member, call, by, progressMs, places)
@@ -56,6 +61,16 @@ interface WatchPlaces {
   largeSender: WatchStream | null
   /** The work of all streams in this turn of the event loop, in changes. */
   turnWork: number
+  /** The events that were last encoded in this turn, by the `subject` of their watch. */
+  readonly encoded: Map<string, EncodedEvents>
+}
+
+/** So many changes up to a revision. They are the same for all watches with one subject. */
+interface EncodedEvents {
+  readonly revision: number
+  readonly count: number
+  /** A response without other fields; null if it is large. */
+  readonly bytes: Uint8Array | null
 }
 
 /** The id in responses that belong to no watch. */
@@ -80,6 +95,13 @@ const partBytesMax = 1.5 * 1024 * 1024
  */
 const historyBytes = { small: 256 * 1024, large: 8 * partBytesMax }
 
+/**
+ * A client with more watches than this needs more time for its messages than for their events. New
+ * revisions that wait together then share a message, up to about this size. etcd does that too once
+ * a stream is behind.
+ */
+const crowd = { watches: 16, bytes: 16 * 1024 }
+
 /** Clients for Go compare the reason of a cancellation with their own text for an error. */
 const statusNames: Readonly<Partial<Record<Status, string>>> = {
   [Status.INVALID_ARGUMENT]: 'InvalidArgument',
@@ -90,6 +112,8 @@ const statusNames: Readonly<Partial<Record<Status, string>>> = {
 interface OpenWatch {
   readonly id: number
   readonly watch: Watch
+  /** Its keys and the options that select its events, as a text. */
+  readonly subject: string
   readonly places: number
   readonly isSplit: boolean
   /** The revision at which the watch was created. Changes up to it are history. */
@@ -182,6 +206,7 @@ class WatchStream {
     const one: OpenWatch = {
       id: request.watch_id === 0 ? this.#freeId() : request.watch_id,
       watch: machine.watches.open(wanted, () => this.#wake(one)),
+      subject: subjectOf(request),
       places: placesFor(request),
       isSplit: request.fragment,
       createdAt: revision,
@@ -262,7 +287,8 @@ class WatchStream {
       while (this.#places.turnWork > turnWorkMax) await nextTurn()
       this.#ready.delete(one)
       const isHistory = one.watch.nextRevision < one.createdAt
-      const message = one.watch.takeListed(isHistory ? this.#historyBytesFor(one) : 0)
+      const newBytes = this.#watches.size > crowd.watches ? crowd.bytes : 0
+      const message = one.watch.takeListed(isHistory ? this.#historyBytesFor(one) : newBytes)
       if (message === null) continue
       this.#ready.add(one)
       this.#spend(message)
@@ -281,7 +307,7 @@ class WatchStream {
 
   #spend(message: WatchMessage<List<Change>>): void {
     const places = this.#places
-    if (places.turnWork === 0) setImmediate(() => Object.assign(places, { turnWork: 0 }))
+    if (places.turnWork === 0) setImmediate(endTurn, places)
     places.turnWork +=
       message.kind === 'changes' ? messageWork + message.changes.length : defaultStepWork
   }
@@ -310,6 +336,10 @@ class WatchStream {
     }
     one.hasSent = true
     const header = this.#member.header(message.revision)
+    const events = this.#sharedEvents(one, message.revision, message.changes)
+    if (events !== null) {
+      return this.#call.write(concatBytes([encode('WatchResponse', { header, watch_id }), events]))
+    }
     this.#reporting = one
     const answers = this.#member.inTurns(this.#call, responsesOf(one, header, message.changes))
     if (!(answers instanceof Promise)) return this.#write(one, answers)
@@ -317,6 +347,19 @@ class WatchStream {
       (late) => this.#write(one, late),
       (error: Error) => this.#write(one, []) && this.#end(one, error.message),
     )
+  }
+
+  /** Encodes a few events once for all watches that report them. Returns null for many. */
+  #sharedEvents(
+    { subject }: OpenWatch,
+    revision: number,
+    changes: List<Change>,
+  ): Uint8Array | null {
+    const last = this.#places.encoded.get(subject)
+    if (last?.revision === revision && last.count === changes.length) return last.bytes
+    const bytes = smallResponseOf('WatchResponse', { events: listed(changes, eventOf) })
+    this.#places.encoded.set(subject, { revision, count: changes.length, bytes })
+    return bytes
   }
 
   /** Writes all fragments at once, because clients lose them if another message is between. */
@@ -362,6 +405,16 @@ class WatchStream {
   #send(response: Given<'WatchResponse'>): boolean {
     return this.#call.write(encode('WatchResponse', response))
   }
+}
+
+function endTurn(places: WatchPlaces): void {
+  places.turnWork = 0
+  places.encoded.clear()
+}
+
+function subjectOf({ key, range_end, prev_kv, filters }: Message<'WatchCreateRequest'>): string {
+  const options = [prev_kv, filters.includes(0), filters.includes(1)].map(Number).join('')
+  return [options, key.length, latin1Decode(key) + latin1Decode(range_end)].join()
 }
 
 function placesFor({ key, range_end: end }: Message<'WatchCreateRequest'>): number {
