@@ -95,15 +95,15 @@ export class EventLoopWatch {
 }
 
 /**
- * Creates a watch whose interval is a quarter of the heartbeat interval. It warns at most once a
+ * Creates a watch whose interval is a tenth of the election timeout. It warns at most once a
  * minute, unless a pause is much longer than the last reported one.
  */
 export function watchEventLoop(
   raft: Partial<RaftOptions>,
   warn: (text: string) => void,
 ): EventLoopWatch {
-  const { heartbeatIntervalMs, electionTimeoutMinMs } = raftOptions(raft)
-  const everyMs = Math.max(1, heartbeatIntervalMs / 4)
+  const { electionTimeoutMinMs } = raftOptions(raft)
+  const everyMs = Math.max(1, electionTimeoutMinMs / 10)
   const options = { pauseMs: electionTimeoutMinMs, everyMs, quietMs: 60_000, windowMs: 60_000 }
   return new EventLoopWatch(options, warn)
 }
