@@ -54,6 +54,14 @@ const readsOfCore = [
     overrides: rivals,
   },
   {
+    name: 'read-proven-by-its-asker',
+    file: reads,
+    replace: '(id === raft.id || id === from ? 1 : 0)',
+    by: '(id === from ? 1 : 1)',
+    bug: "a follower's own request confirms its read, although the two servers are no majority",
+    tests: ['packages/kontiki/test/dissertation/6-4-reads.test.ts'],
+  },
+  {
     name: 'follower-reads-at-its-own-index',
     file: 'packages/kontiki/src/raft/reads.ts',
     replace: '  if (success) role.reads.answered(requestId, index, outbox)\n',

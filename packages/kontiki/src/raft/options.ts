@@ -66,6 +66,8 @@ export interface RaftOptions {
   readonly leaseClockDriftMax: number | null
   /** Tell followers of a commit at once, and not with the next entries or heartbeat. */
   readonly announceCommits: boolean
+  /** How long the news of several commits waits for entries that would carry it. */
+  readonly announceDelayMs: Milliseconds
   /**
    * Keep the leader, and complete elections, while saves take longer than an election timeout.
    * Turn it on together with `preVote`.
@@ -102,6 +104,7 @@ export const defaultOptions: RaftOptions = {
   sizeOfEntry: (entry: Entry) => entry.command.length + 32,
   preVote: false,
   announceCommits: false,
+  announceDelayMs: 2,
   tolerateSlowDisks: false,
   leaseClockDriftMax: null,
   diskStallTimeoutMs: null,
@@ -143,6 +146,7 @@ export function raftOptions(given: Partial<RaftOptions> = {}): RaftOptions {
   ] as const) {
     checkNumber(limit, options[limit], 1)
   }
+  checkNumber('announceDelayMs', options.announceDelayMs, 0)
   checkNumber('trailingEntriesMax', options.trailingEntriesMax, 0)
   checkNumber('trailingBytesMax', options.trailingBytesMax, 0)
   checkNumber('heldBytesMax', options.heldBytesMax, 0)

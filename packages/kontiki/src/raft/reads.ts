@@ -244,18 +244,33 @@ function freshRequestId(raft: RaftState): RequestId {
   return raft.lastReadRequestId
 }
 
-/** Handles a follower's request on the leader, where it waits like a client's read. */
+/** Handles a follower's request on the leader, where it may wait like a client's read. */
 export function handleReadIndexRequest(raft: RaftState, request: ReadIndexRequest): void {
   const { role, id, currentTerm, options } = raft
   const { from, term, requestId } = request
   if (role.kind === 'leader' && term === currentTerm) {
     if (role.reads.isAwaited(from, requestId)) return
+    if (isOwnProof(raft, role, from)) {
+      grant(raft, { from, id: requestId }, raft.commitIndex)
+      return
+    }
     if (role.reads.count < options.readsMax) {
       role.reads.add({ from, id: requestId })
       return
     }
   }
   sendAfterSave(raft, readIndexResponse(id, from, currentTerm, requestId, null))
+}
+
+/**
+ * Whether a follower's request needs no round. It was sent in this term after its reads began, so
+ * it proves as much as an answer to a heartbeat. Of three voters, that one and the leader are a
+ * quorum. A follower that has not been told the commit index learns it from the round.
+ */
+function isOwnProof(raft: RaftState, leader: Leader, from: ServerId): boolean {
+  const isTold = (leader.peers.get(from)?.sentCommit ?? 0) >= raft.commitIndex
+  if (!isTold || !knowsCommitted(raft, leader)) return false
+  return reachedByQuorum(raft.configuration, (id) => (id === raft.id || id === from ? 1 : 0)) === 1
 }
 
 /** Handles the leader's answer on the follower. `receive` has dropped those of earlier terms. */

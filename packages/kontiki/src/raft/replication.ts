@@ -22,7 +22,7 @@ import { reachedByQuorum } from './quorum.ts'
 import { type Leader, leaderIdOf } from './role.ts'
 import type { RaftState } from './state.ts'
 import { isTransferring } from './transfer.ts'
-import { type Entry, entry, type LogIndex, type Milliseconds } from './types.ts'
+import { type Entry, entry, type LogIndex } from './types.ts'
 
 /**
  * Sends each peer the entries, or chunks of a snapshot, that it can take now. Called once per
@@ -285,9 +285,6 @@ export function advanceCommitIndex(raft: RaftState): void {
   raft.commitIndex = index
 }
 
-/** How long the news of several commits waits for entries that would carry it. */
-const announceDelayMs: Milliseconds = 2
-
 /**
  * Tells followers of new commits, with `announceCommits`. Called once per batch, after all other
  * requests. Under load the next entries carry the news. So a follower is told only once it has
@@ -295,7 +292,7 @@ const announceDelayMs: Milliseconds = 2
  */
 export function announceCommit(raft: RaftState, leader: Leader): void {
   if (!raft.options.announceCommits) return
-  const dueAt = Math.min(leader.announceAt, raft.now + announceDelayMs)
+  const dueAt = Math.min(leader.announceAt, raft.now + raft.options.announceDelayMs)
   leader.announceAt = Number.POSITIVE_INFINITY
   for (const peer of leader.peers.values()) {
     if (!peer.streaming || peer.inflightLoads > 0 || needsSnapshot(raft, peer)) continue

@@ -207,8 +207,8 @@ export function storeServerSettings(
 ): Required<Pick<ByteServerSettings, 'raft' | 'service'>> {
   if (service?.followerReads === true) warnOfOverridden('the store', service, ['followerReads'])
   return {
-    // The log also stores some bytes about each request.
-    raft: { commandBytesMax: requestBytesMax + 1024, ...raft },
+    // The log also stores some bytes about each request. Clients of followers wait for commits.
+    raft: { commandBytesMax: requestBytesMax + 1024, announceDelayMs: 0, ...raft },
     // Only the leader can renew leases, so queries must reach it.
     service: { ...service, followerReads: false },
   }

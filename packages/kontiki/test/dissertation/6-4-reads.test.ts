@@ -122,6 +122,21 @@ describe('the proof for a read', () => {
     expect(bench.answers).toMatchObject([{ kind: 'readGranted' }])
   })
 
+  test.each([
+    [3, 1],
+    [5, 0],
+  ])('the request of a follower counts: of %i voters, %i is answered at once', (voters, count) => {
+    const bench = leading({ voters }).elapse(50)
+    bench.receive(readIndexRequest('s2', 's1', bench.state.currentTerm, 7))
+    expect(bench.takeSent('readIndexResponse')).toHaveLength(count)
+  })
+
+  test('the request of a follower does not count before the no-op is committed', () => {
+    const bench = new Bench({ log: [1, 1] }).lead()
+    bench.receive(readIndexRequest('s2', 's1', bench.state.currentTerm, 7))
+    expect(bench.takeSent('readIndexResponse')).toEqual([])
+  })
+
   test('one server of five is not enough, however often it answers', () => {
     const bench = leading({ voters: 5 }).read(1)
     const answers = acceptedBy('s2', bench.takeSent('appendEntriesRequest'))

@@ -4,10 +4,11 @@ import { ledCluster } from './timed-cluster.ts'
 
 describe('followers learn of a commit', () => {
   it.each([
-    [['x'], 1],
-    [['x', 'y'], 3],
-  ])('of %j within %i ms', (commands, ms) => {
-    const cluster = ledCluster(3, 1, { heartbeatIntervalMs: 190 })
+    [['x'], 1, {}],
+    [['x', 'y'], 3, {}],
+    [['x', 'y'], 1, { announceDelayMs: 0 }],
+  ])('of %j within %i ms with %j', (commands, ms, options) => {
+    const cluster = ledCluster(3, 1, { heartbeatIntervalMs: 190, ...options })
     const { leader, followers } = cluster
     const index = 1 + commands.length
     leader.batch(() => leader.propose(...commands))
