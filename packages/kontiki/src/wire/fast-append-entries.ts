@@ -178,15 +178,9 @@ const tags = {
   command: [0x8a, 0x01],
 } as const
 
-/** The initial size of the buffer, which grows as needed. */
-const roomBytes = 4096
-/** A larger buffer is an exception, and is not kept. */
-const keptBytesMax = 1024 * 1024
-
 export class AppendEntriesWriter {
-  /** The entries that were encoded last. */
-  #room: Uint8Array = new Uint8Array(roomBytes)
-  #length = 0
+  /** The entries that were encoded last: a view of their message. */
+  #encoded: Uint8Array = noBytes
   #first: Entry | null = null
   #last: Entry | null = null
   /** The leader's name that was encoded last, and its bytes. */
@@ -196,7 +190,10 @@ export class AppendEntriesWriter {
   /** Encodes a message into memory of its own. The message must not contain a contradiction. */
   write(message: AppendEntriesRequest): Uint8Array {
     const { term, prevLogIndex, prevLogTerm, leaderCommit, from, requestId, entries } = message
-    this.#writeEntries(entries)
+    // Entries never change, and each has only one predecessor in a log. So the ends identify all.
+    const isKnown = entries[0] === this.#first && entries.at(-1) === this.#last
+    let entriesLength = isKnown ? this.#encoded.length : 0
+    if (!isKnown) for (const one of entries) entriesLength += bytesFieldLength(6, lengthOf(one))
     this.#nameLeader(from)
     const body =
       numberFieldLength(1, term) +
@@ -204,7 +201,7 @@ export class AppendEntriesWriter {
       numberFieldLength(3, prevLogTerm) +
       numberFieldLength(4, leaderCommit) +
       bytesFieldLength(5, this.#leaderIdBytes.length) +
-      this.#length +
+      entriesLength +
       numberFieldLength(16, requestId)
     const bytes = new Uint8Array(tags.envelope.length + varintLength(body) + body)
     let at = putVarint(bytes, putTag(bytes, 0, tags.envelope), body)
@@ -213,46 +210,18 @@ export class AppendEntriesWriter {
     at = putNumber(bytes, at, tags.prevLogTerm, prevLogTerm)
     at = putNumber(bytes, at, tags.leaderCommit, leaderCommit)
     at = putBytes(bytes, at, tags.leaderId, this.#leaderIdBytes)
-    if (this.#length > 0) bytes.set(this.#room.subarray(0, this.#length), at)
-    putNumber(bytes, at + this.#length, tags.requestId, requestId)
+    if (isKnown) bytes.set(this.#encoded, at)
+    else if (entries.length > 0) this.#putEntries(bytes, at, entries)
+    putNumber(bytes, at + entriesLength, tags.requestId, requestId)
     return bytes
   }
 
-  /**
-   * Encodes the entries, unless they are the same as the last time. Comparing the first and the
-   * last entry is enough: entries never change, and each entry has only one predecessor in a log.
-   */
-  #writeEntries(entries: readonly Entry[]): void {
-    const first = entries[0] ?? null
-    const last = entries[entries.length - 1] ?? null
-    if (first !== null && first === this.#first && last === this.#last) return
-    this.#first = first
-    this.#last = last
-    this.#length = 0
-    if (this.#room.length > keptBytesMax) this.#room = new Uint8Array(roomBytes)
-    for (const entry of entries) this.#writeEntry(entry)
-  }
-
-  #writeEntry({ index, term, kind, command }: Entry): void {
-    const isName = kind === 'command' && isText(command)
-    const code = isName || kind === 'noop' ? 0 : kindCode(kind)
-    const commandLength =
-      command.length === 0 ? 0 : bytesFieldLength(isName ? 3 : 17, command.length)
-    const length =
-      numberFieldLength(1, index) +
-      numberFieldLength(2, term) +
-      numberFieldLength(16, code) +
-      commandLength
-    this.#reserve(bytesFieldLength(6, length))
-    const room = this.#room
-    let at = putVarint(room, putTag(room, this.#length, tags.entry), length)
-    at = putNumber(room, at, tags.index, index)
-    at = putNumber(room, at, tags.entryTerm, term)
-    at = putNumber(room, at, tags.kind, code)
-    if (commandLength > 0) {
-      at = putBytes(room, at, isName ? tags.commandName : tags.command, command)
-    }
-    this.#length = at
+  #putEntries(bytes: Uint8Array, start: number, entries: readonly Entry[]): void {
+    let at = start
+    for (const one of entries) at = putEntry(bytes, at, one)
+    this.#encoded = bytes.subarray(start, at)
+    this.#first = entries[0] ?? null
+    this.#last = entries.at(-1) ?? null
   }
 
   #nameLeader(leaderId: string): void {
@@ -260,14 +229,35 @@ export class AppendEntriesWriter {
     this.#leaderId = leaderId
     this.#leaderIdBytes = utf8Encode(leaderId)
   }
+}
 
-  #reserve(more: number): void {
-    const needed = this.#length + more
-    if (needed <= this.#room.length) return
-    const grown = new Uint8Array(Math.max(needed, 2 * this.#room.length))
-    grown.set(this.#room.subarray(0, this.#length))
-    this.#room = grown
-  }
+/** Returns the number of the entry's kind; 0 for a no-op, and for a command sent as text. */
+function codeOf({ kind, command }: Entry): number {
+  return kind === 'noop' || (kind === 'command' && isText(command)) ? 0 : kindCode(kind)
+}
+
+function lengthOf(one: Entry, code: number = codeOf(one)): number {
+  const { index, term, kind, command } = one
+  const field = code === 0 && kind === 'command' ? 3 : 17
+  const numbers =
+    numberFieldLength(1, index) + numberFieldLength(2, term) + numberFieldLength(16, code)
+  return numbers + (command.length === 0 ? 0 : bytesFieldLength(field, command.length))
+}
+
+function putEntry(bytes: Uint8Array, start: number, one: Entry): number {
+  const { index, term, kind, command } = one
+  const code = codeOf(one)
+  let at = putVarint(bytes, putTag(bytes, start, tags.entry), lengthOf(one, code))
+  at = putNumber(bytes, at, tags.index, index)
+  at = putNumber(bytes, at, tags.entryTerm, term)
+  at = putNumber(bytes, at, tags.kind, code)
+  if (command.length === 0) return at
+  return putBytes(
+    bytes,
+    at,
+    code === 0 && kind === 'command' ? tags.commandName : tags.command,
+    command,
+  )
 }
 
 function putTag(bytes: Uint8Array, at: number, tag: readonly number[]): number {
