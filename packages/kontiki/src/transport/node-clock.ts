@@ -41,6 +41,9 @@ export const defaultNodeClockOptions: NodeClockOptions = {
  */
 const timeoutMaxMs = 2 ** 31 - 1
 
+/** Read once, because it is a getter, and each request reads the clock several times. */
+const { timeOrigin } = performance
+
 /** How far the wall clock was ahead of the monotonic one at the last reading, at most. */
 let leadMaxMs = Number.POSITIVE_INFINITY
 let missedMs = 0
@@ -73,7 +76,7 @@ export class NodeClock implements Clock {
   }
 
   now(): number {
-    return performance.timeOrigin + performance.now()
+    return timeOrigin + performance.now()
   }
 
   suspendedMs(): number {
