@@ -436,11 +436,19 @@ export class Keyspace<Value = unknown> {
     return putOf(this.#bytesOf(put), this.#values.encode(value), leaseIdOf(lease))
   }
 
-  #entryOf({ key, value, ...revisions }: KeyValue): StoreEntry<Value> {
+  #entryOf(entry: KeyValue): StoreEntry<Value> {
+    const { key, value, createRevision, modRevision, version, leaseId } = entry
     try {
       // The bytes are part of a larger block, which a decoded value must not keep in memory.
       const decoded = this.#values.decode(new Uint8Array(value))
-      return { key: this.#nameOf(key), value: decoded, ...revisions }
+      return {
+        key: this.#nameOf(key),
+        value: decoded,
+        createRevision,
+        modRevision,
+        version,
+        leaseId,
+      }
     } catch (error) {
       if (!(error instanceof JsonError)) throw error
       const remedy = 'write JSON, or read it with values: textCodec'
