@@ -14,6 +14,12 @@ export type {
   Client,
   ClientSettings,
   CommandContext,
+  DiskCalls,
+  DiskClientSettings,
+  DiskMachine,
+  DiskMachineDefinition,
+  DiskSnapshot,
+  DiskState,
   GivenCodecs,
   Login,
   LoginSetting,
@@ -22,6 +28,7 @@ export type {
   MachineClient,
   MachineClientSettings,
   MachineDefinition,
+  MaybePromise,
   OperationSettings,
   ProposeSettings,
   QueryContext,
@@ -32,11 +39,14 @@ export type {
   Telemetry,
   TlsSetting,
 } from './library/index.ts'
-export { bytesCodecs, defineMachine, openClient } from './library/index.ts'
+export { bytesCodecs, defineDiskMachine, defineMachine, openClient } from './library/index.ts'
 export type { ServerStatus } from './replica/index.ts'
 export type {
   Codec,
+  DiskBatch,
+  DiskCommand,
   MachineCodecs,
+  StoredCommands,
 } from './state-machine/index.ts'
 export { bytesCodec, jsonCodec, textCodec } from './state-machine/index.ts'
 export type {

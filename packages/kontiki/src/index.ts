@@ -14,6 +14,7 @@ export type {
   AdminSettings,
   BackupSettings,
   ChangeSettings,
+  DiskServerSettings,
   GuideSettings,
   KontikiServer,
   MachineServer,

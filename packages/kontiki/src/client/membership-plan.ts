@@ -184,6 +184,14 @@ class Plan {
    */
   #awaitCaughtUp({ id, address, matchIndex, silentMs, catchUp }: Member): MembershipStep | null {
     if (catchUp?.isCaughtUp === true) return null
+    const { preparedBytes } = this.#view
+    if (preparedBytes !== undefined && silentMs !== null) {
+      return {
+        kind: 'wait',
+        why: `the leader has copied ${preparedBytes} bytes of its files for ${id}`,
+        hint: 'the disk of the leader may hang',
+      }
+    }
     const { lastLogIndex } = this.#view
     const snapshot = catchUp?.snapshot ?? null
     const what =

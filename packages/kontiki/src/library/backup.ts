@@ -65,12 +65,11 @@ export async function* takeBackup(
   const address = await snapshotOfNow(core, admin, settings)
   const { json } = await call(core, 'status', {}, { ...settings, address })
   const { id, cluster, machine, voters, addresses } = JSON.parse(json) as ServerStatus
-  const first = await call(
-    core,
-    'readSnapshot',
-    { lastIndex: 0, offset: 0 },
-    { ...settings, address },
-  )
+  const begin = () =>
+    call(core, 'readSnapshot', { lastIndex: 0, offset: 0 }, { ...settings, address })
+  const first = await (machine.onDisk === true
+    ? withFiles(core, address, settings, begin)
+    : begin())
   const { lastIndex, lastTerm, size } = first
   const header: BackupHeader = {
     format: backupFormat,
@@ -119,9 +118,7 @@ async function snapshotOfNow(
   admin: BackupAdmin,
   settings: OperationSettings,
 ): Promise<string> {
-  // The entry of a new session comes after all of these changes.
-  const { clientId: index } = await call(core, 'register', {}, settings)
-  await call(core, 'closeSession', { clientId: index }, settings)
+  const index = await newEntry(core, settings)
   const { address, movedTo } = sourceOf(await admin.members(settings))
   const reached = movedTo ?? address
   for (;;) {
@@ -130,6 +127,39 @@ async function snapshotOfNow(
     // This follower is a little behind.
     settings.signal?.throwIfAborted()
     await sleep(lookIntervalMs)
+  }
+}
+
+/** Returns the index of a new entry, which comes after all completed changes. */
+async function newEntry(core: ClientCore, settings: OperationSettings): Promise<LogIndex> {
+  const { clientId } = await call(core, 'register', {}, settings)
+  await call(core, 'closeSession', { clientId }, settings)
+  return clientId
+}
+
+/**
+ * Waits while a server copies its machines on disk into a snapshot, which `begin` asks it to do.
+ * That snapshot needs a new entry, and so does the small one that replaces it.
+ */
+async function withFiles<Part>(
+  core: ClientCore,
+  address: string,
+  settings: OperationSettings,
+  begin: () => Promise<Part>,
+): Promise<Part> {
+  for (let mayRepeat = true; ; ) {
+    await newEntry(core, settings)
+    try {
+      const part = await begin()
+      await newEntry(core, settings)
+      return part
+    } catch (error) {
+      const { json } = await call(core, 'status', {}, { ...settings, address })
+      const isCopying = (JSON.parse(json) as ServerStatus).machine.copying === 'preparing'
+      // The copy may have ended just now.
+      if (!isCopying && !mayRepeat) throw error
+      mayRepeat = isCopying
+    }
   }
 }
 

@@ -101,7 +101,9 @@ type Call = readonly [name: string, input?: unknown]
  * `inactive`: not all members have the command or query. `starting`: nothing is active yet.
  * `absent`: the same for a machine beside the store, which waits for all members.
  */
-type Reply = { readonly value: unknown } | { readonly refusal: 'inactive' | 'starting' | 'absent' }
+export type Reply =
+  | { readonly value: unknown }
+  | { readonly refusal: 'inactive' | 'starting' | 'absent' }
 
 type InputOf<Function> = Function extends (state: never, ...rest: infer Rest) => unknown
   ? Rest extends []
@@ -126,12 +128,12 @@ export interface MachineCalls<Commands, Queries> {
 }
 
 /** The functions that a machine's calls need: those of a server, a client or a test cluster. */
-interface Target {
+export interface Target {
   propose(command: unknown, settings?: ProposeSettings): Promise<unknown>
   query(query: unknown, settings?: QuerySettings): Promise<unknown>
 }
 
-interface Time {
+export interface Time {
   /** Timeout of calls that set none. */
   readonly timeoutMs: number
   readonly now: () => number
@@ -181,9 +183,7 @@ function checkDefinition(definition: object): void {
   checkNames('defineMachine', definition, names)
   const { version, state, commands, queries, snapshot, restore } =
     definition as AnyDefinition<unknown>
-  if (!Number.isSafeInteger(version) || version < 1) {
-    throw new OptionError('version', `must be a whole number from 1; it is ${String(version)}`)
-  }
+  checkVersion(version)
   if (typeof state !== 'function') throw new OptionError('state', 'must be a function')
   if ((snapshot === undefined) !== (restore === undefined)) {
     throw new OptionError('snapshot', 'and restore must be set together')
@@ -203,6 +203,11 @@ function checkDefinition(definition: object): void {
       )
     }
   }
+}
+
+export function checkVersion(version: number): void {
+  if (Number.isSafeInteger(version) && version >= 1) return
+  throw new OptionError('version', `must be a whole number from 1; it is ${String(version)}`)
 }
 
 /** Warns of functions that `Object.keys` does not list, such as the methods of a class. */
@@ -284,7 +289,7 @@ const startingPauseMs = 20
 const absentPauseMaxMs = 500
 
 /** Sends a call, again if necessary, and returns its value. */
-async function resultOf(
+export async function resultOf(
   path: string,
   send: (settings?: OperationSettings) => Promise<unknown>,
   settings: OperationSettings | undefined,

@@ -21,12 +21,22 @@ export type {
   QueryContext,
 } from './define-machine.ts'
 export { defineMachine, hasMachine, Machine, machineOf, realTime } from './define-machine.ts'
+export type {
+  DiskCalls,
+  DiskMachineDefinition,
+  DiskSnapshot,
+  DiskState,
+  MaybePromise,
+} from './disk-machine.ts'
+export { DiskMachine, defineDiskMachine, diskCodecs } from './disk-machine.ts'
+export { machinesFolder, syncPath } from './disk-states.ts'
 export { hasGuests } from './machine-kind.ts'
 export { hasMigratedStore, hasStore, isMigratedDirectory, markStore } from './machine-record.ts'
 export { ObservingClient } from './observing-client.ts'
 export type {
   Client,
   ClientSettings,
+  DiskClientSettings,
   MachineClient,
   MachineClientSettings,
   ServerReport,
@@ -62,6 +72,7 @@ export {
   queryOptions,
 } from './operations.ts'
 export type {
+  DiskServerSettings,
   Login,
   LoginSetting,
   MachineServerSettings,

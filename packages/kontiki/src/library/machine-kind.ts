@@ -11,6 +11,7 @@ import type { ServerStatus } from '../replica/index.ts'
 import {
   type ByteMachine,
   decodeSessionCommand,
+  diskFeature,
   type Features,
   jsonCodec,
   SectionReader,
@@ -22,6 +23,7 @@ import { decodeStoreCommand, readStoreSnapshot, splitPrincipal } from '../store/
 export const machineKinds = {
   store: 'the store',
   defineMachine: 'a machine of defineMachine',
+  defineDiskMachine: 'a machine of defineDiskMachine',
   stateMachine: "a StateMachine of the program's own",
   keyValueMachine: 'the key-value machine',
 } as const
@@ -34,7 +36,11 @@ function kindOfServer({
   features,
 }: Pick<ServerStatus, 'machine' | 'features'>): MachineKind {
   if (!features) return 'stateMachine'
-  return 'compactRevision' in machine ? 'store' : 'defineMachine'
+  return 'compactRevision' in machine ? 'store' : kindOfDefinition(features.known)
+}
+
+function kindOfDefinition({ names }: Features): MachineKind {
+  return names.includes(diskFeature) ? 'defineDiskMachine' : 'defineMachine'
 }
 
 /** Returns the kind of a machine. `given` is the program's object, before its codecs were added. */
@@ -92,7 +98,7 @@ export function storedMachine(disk: ReadableDisk, mayBeStore: boolean): StoredMa
     return point && readMachineSection(snapshotContent(disk, point, crc32), use)
   }
   const features = read(featuresIn) ?? activated.find(isOfDefinition)
-  if (features !== undefined) return { kind: 'defineMachine', features }
+  if (features !== undefined) return { kind: kindOfDefinition(features), features }
   if (point !== null) {
     if (read(countKeyValues) !== null) return { kind: 'keyValueMachine' }
     return { kind: read(readStoreSnapshot) === null ? 'stateMachine' : 'store' }
@@ -150,6 +156,7 @@ function featuresIn([first = noBytes, second = noBytes]: Iterable<Uint8Array>): 
 }
 
 function isOfDefinition({ names }: Features): boolean {
+  if (names.includes(diskFeature)) return true
   return names.length > 0 && names.every((name) => /^(commands|queries)\./.test(name))
 }
 

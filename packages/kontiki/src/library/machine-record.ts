@@ -124,7 +124,7 @@ export class MachineRecord implements Migration {
     if (this.#kind === 'store' && isMigration(recorded)) return recorded
     if (this.#kind === 'store' && recorded === null && isMarked) return 'store'
     const { kind, isMigrated, features } = storedMachine(disk, isMarked || this.#kind === 'store')
-    if (this.#known !== undefined && features !== undefined) {
+    if (this.#known !== undefined && features !== undefined && kind === 'defineMachine') {
       if (isOtherDefinition(features, this.#known)) {
         throw this.#refusal(disk, `another machine, with ${features.names.join(', ')}`, null)
       }

@@ -21,6 +21,7 @@ import {
   machineOf,
   realTime,
 } from './define-machine.ts'
+import { DiskMachine, diskCodecs } from './disk-machine.ts'
 import {
   type CodecsForBytes,
   call,
@@ -60,6 +61,11 @@ export type ClientSettings<
   Answer = Result,
 > = UncheckedClientSettings<Command, Query, Result, Answer> &
   CodecsForBytes<Command, Query, Result, Answer>
+
+/** The settings of `openClient` for servers whose machine was defined with `defineDiskMachine`. */
+export type DiskClientSettings = Omit<ClientSettings, 'codecs'> & {
+  readonly machine: DiskMachine<unknown>
+}
 
 /** The settings of `openClient` for servers whose machine was defined with `defineMachine`. */
 export type MachineClientSettings<Commands, Queries> = Omit<
@@ -157,20 +163,27 @@ export type MachineClient<Commands, Queries> = Omit<Client, 'propose' | 'query'>
 export function openClient<Commands, Queries>(
   settings: MachineClientSettings<Commands, Queries>,
 ): MachineClient<Commands, Queries>
+/** Creates a client of servers with a machine of `defineDiskMachine`. */
+export function openClient(settings: DiskClientSettings): Client<Uint8Array, Uint8Array, Uint8Array>
 /** Creates a client of servers with a `StateMachine`, an interface without versions. */
 export function openClient<Command = unknown, Query = unknown, Result = unknown, Answer = Result>(
   settings: ClientSettings<Command, Query, Result, Answer>,
 ): Client<Command, Query, Result, Answer>
 export function openClient(
-  settings: ClientSettings | MachineClientSettings<unknown, unknown>,
+  settings: ClientSettings | MachineClientSettings<unknown, unknown> | DiskClientSettings,
 ): unknown {
   if (!hasMachine(settings)) return new TcpClient(settings)
   const { machine, ...others } = settings
+  const time = realTime(withParsedText(settings).timeoutMs)
+  if (machine instanceof DiskMachine) {
+    const client = new TcpClient<unknown, unknown, unknown, unknown>({
+      ...others,
+      codecs: diskCodecs,
+    })
+    return Object.assign(client, machine.rawCallsOf(client, time))
+  }
   const client = new TcpClient(others)
-  return Object.assign(
-    client,
-    machineOf(machine).callsOf(client, realTime(withParsedText(settings).timeoutMs)),
-  )
+  return Object.assign(client, machineOf(machine).callsOf(client, time))
 }
 
 /** The client of `openClient`. The store also uses its `watch`. */

@@ -31,6 +31,8 @@ import { NodeClock, type SharedPlaces, TcpDialer, TcpListener } from '../transpo
 import { clientRequest } from '../wire/index.ts'
 import { type Data, takePlace } from './data-directory.ts'
 import { hasMachine, type MachineCalls, machineOf, realTime } from './define-machine.ts'
+import { DiskMachine, diskCodecs } from './disk-machine.ts'
+import { withDiskStates } from './disk-states.ts'
 import { type EventLoopWatch, watchEventLoop } from './event-loop.ts'
 import { LocalChannel } from './local-channel.ts'
 import { machineDifference } from './machine-kind.ts'
@@ -45,6 +47,7 @@ import {
   type QuerySettings,
 } from './operations.ts'
 import {
+  type DiskServerSettings,
   forwardingLimits,
   type MachineServerSettings,
   makeRandom,
@@ -125,21 +128,28 @@ export type MachineServer<Commands, Queries> = Omit<KontikiServer, 'propose' | '
 export function openServer<Commands, Queries>(
   settings: MachineServerSettings<Commands, Queries>,
 ): Promise<MachineServer<Commands, Queries>>
+/** Starts a server with a machine of `defineDiskMachine`. */
+export function openServer(
+  settings: DiskServerSettings,
+): Promise<KontikiServer<Uint8Array, Uint8Array, Uint8Array>>
 /** Starts a server with a `StateMachine`, an interface without versions. */
 export function openServer<Command = unknown, Query = unknown, Result = unknown, Answer = Result>(
   settings: ServerSettings<Command, Query, Result, Answer>,
 ): Promise<KontikiServer<Command, Query, Result, Answer>>
 export async function openServer(
-  settings: ServerSettings | MachineServerSettings<unknown, unknown>,
+  settings: ServerSettings | MachineServerSettings<unknown, unknown> | DiskServerSettings,
 ): Promise<unknown> {
   if (!hasMachine(settings)) return openGuardedServer(settings)
   const { machine, ...others } = settings
   warnOfOverridden('machine', others, ['stateMachine'])
+  const time = realTime(withParsedText(settings).timeoutMs)
+  if (machine instanceof DiskMachine) {
+    const onDisk = { ...others, stateMachine: machine.create(), codecs: diskCodecs }
+    const server = await openGuardedServer<unknown, unknown, unknown, unknown>(onDisk)
+    return Object.assign(server, machine.rawCallsOf(server, time))
+  }
   const server = await openGuardedServer({ ...others, stateMachine: machineOf(machine).create() })
-  return Object.assign(
-    server,
-    machine.callsOf(server, realTime(withParsedText(settings).timeoutMs)),
-  )
+  return Object.assign(server, machine.callsOf(server, time))
 }
 
 /** Warns if one of these settings is set. An error would stop programs that have worked. */
@@ -203,12 +213,16 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
           text: `server ${plan.id} is starting`,
         },
     })
-    // No `await` from here until the signal has its listener. Otherwise an abort could be missed.
+    // Checked after each `await` until the signal has its listener, so that no abort is missed.
     settings.signal?.throwIfAborted()
     const servers = withPort(plan, listener.port)
     const clock = new NodeClock({ inputCount: () => server?.member.transport.inputCount ?? 0 })
     data = place.open(clock, (error) => server?.fail(error))
     data.machine.save()
+    if (plan.machine.diskRunners?.().size) {
+      data = await withDiskStates(data, plan)
+      settings.signal?.throwIfAborted()
+    }
     server = new TcpServer(plan, settings, { servers, listener, clock, data, guardOf })
     server.start()
     if (server.failure !== null) throw server.failure
@@ -270,6 +284,7 @@ class TcpServer<Command, Query, Result, Answer>
   #featureTimer: NodeJS.Timeout | undefined
   /** Exceptions of the state machine are not reported before this time. */
   #exceptionsFrom = 0
+  #fullWarningFrom = 0
   /**
    * True after a successful start: `openServer` returns the object, and the caller can add
    * listeners.
@@ -320,6 +335,7 @@ class TcpServer<Command, Query, Result, Answer>
           this.#snapshotIfMigrated()
         },
         commandFailed: (error, index) => this.#commandFailed(error, index),
+        machineLacksSpace: () => this.#lacksSpace(),
         statesDiffer: (text) => this.warn('DIVERGED', text),
         snapshotFailed: (error) => {
           const problem = 'the state machine threw at snapshot(), and the log cannot be trimmed'
@@ -421,6 +437,13 @@ class TcpServer<Command, Query, Result, Answer>
     this.#exceptionsFrom = now + exceptionsEveryMs
     const text = `the state machine threw at entry ${index}, and the command failed`
     this.warn('COMMAND_FAILED', `${text}: ${placeOf(error)}`)
+  }
+
+  #lacksSpace(): void {
+    if (performance.now() < this.#fullWarningFrom) return
+    this.#fullWarningFrom = performance.now() + exceptionsEveryMs
+    const problem = `the disk of ${this.id} has no space for its state machine, so commands wait`
+    this.warn('DISK_FULL', `${problem}; free some space, and it continues by itself`)
   }
 
   /** Runs in each new term, and regularly. */

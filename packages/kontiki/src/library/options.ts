@@ -50,6 +50,7 @@ import {
 } from '../transport/index.ts'
 import { clientMessageBytesMax, clientPayloadBytesMax, forwardedBytesMax } from '../wire/index.ts'
 import type { Machine } from './define-machine.ts'
+import type { DiskMachine } from './disk-machine.ts'
 import {
   type CodecsForBytes,
   checkSignal,
@@ -72,6 +73,11 @@ export type ServerSettings<
 > = UncheckedServerSettings<Command, Query, Result, Answer> &
   CodecsForBytes<Command, Query, Result, Answer> &
   Synchronous<Result, Answer>
+
+/** The settings of `openServer` for a machine that was defined with `defineDiskMachine`. */
+export type DiskServerSettings = Omit<ServerSettings, 'stateMachine' | 'codecs'> & {
+  readonly machine: DiskMachine<unknown>
+}
 
 /** The settings of `openServer` for a machine that was defined with `defineMachine`. */
 export type MachineServerSettings<Commands, Queries> = Omit<

@@ -57,6 +57,8 @@ export interface AdministrationParts {
   readonly addressOf: (id: ServerId) => string
   /** The address in the list of the members, at which the server may not answer yet. */
   readonly listedAddressOf: (id: ServerId) => string
+  /** See {@link MembersAnswer.preparedBytes}. */
+  readonly preparedBytes?: () => number | undefined
 }
 
 interface TransferAsked {
@@ -172,7 +174,10 @@ export class Administration {
     }
     switch (question.kind) {
       case 'members':
-        say(caller, membersView(server.state, this.#parts.listedAddressOf))
+        say(caller, {
+          ...membersView(server.state, this.#parts.listedAddressOf),
+          preparedBytes: this.#parts.preparedBytes?.(),
+        })
         break
       case 'change':
         this.#change(question, caller)

@@ -45,6 +45,8 @@ export class RaftDriver {
   #isDraining = false
   /** True if a later turn will continue with committed entries. */
   #moreIsDue = false
+  /** True if the next entry waits for a machine on disk. */
+  #isWaiting = false
   /** The time for which the timer was last set. */
   #alarmAt = Number.POSITIVE_INFINITY
   /** The time that the clock had missed at the last drain. */
@@ -275,16 +277,21 @@ export class RaftDriver {
     if (this.isStopped) return // An applied entry or an answer closed the server.
     for (const what of effects.answers) if (what.kind === 'readGranted') answer(what)
     this.#snapshots?.perform(effects)
-    if (raft.hasMore && !this.#moreIsDue) {
-      this.#moreIsDue = true
-      this.soon(() => this.#drainMore())
-    }
+    if (raft.hasMore && !this.#isWaiting) this.continueSoon()
+  }
+
+  /** Continues with entries and snapshots in a later turn, even if there is no input. */
+  continueSoon(): void {
+    if (this.#moreIsDue) return
+    this.#moreIsDue = true
+    this.soon(() => this.#drainMore())
   }
 
   /** Applies entries while there is time in this turn. The core returns the rest again later. */
   #apply(entries: readonly Entry[]): void {
     const { raft, clock, apply } = this.#parts
     const end = clock.now() + applyingMs
+    this.#isWaiting = false
     for (const [i, entry] of entries.entries()) {
       if (this.isStopped) return
       if (i % lookEveryEntries === lookEveryEntries - 1 && clock.now() >= end) {
@@ -292,7 +299,8 @@ export class RaftDriver {
         return
       }
       const progress = apply(entry)
-      if (progress === 'unfinished') {
+      if (progress === 'unfinished' || progress === 'waiting') {
+        this.#isWaiting = progress === 'waiting'
         raft.takeBack(entry.index)
         return
       }
@@ -372,7 +380,8 @@ export interface RaftDriverParts {
   /**
    * Applies a committed entry, in order. An exception stops the server. A long entry is applied in
    * steps: after the result `'unfinished'` the call is repeated in a later turn, and its last step
-   * returns `'finished'`. Other results mean nothing.
+   * returns `'finished'`. After `'waiting'` it is repeated after the next input, or `continueSoon`.
+   * Other results mean nothing.
    */
   readonly apply: (entry: Entry) => unknown
   /**

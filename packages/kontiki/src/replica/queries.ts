@@ -9,7 +9,7 @@ import { Fifo } from '../base/fifo.ts'
 import { StepQueue, type Steps } from '../base/steps.ts'
 import type { Clock } from '../ports/index.ts'
 import type { LogIndex, Milliseconds, ProposalId, ReadAnswer } from '../raft/index.ts'
-import type { SessionMachine } from '../state-machine/index.ts'
+import type { Ended, SessionMachine } from '../state-machine/index.ts'
 import {
   type ClientResponseMessage,
   type Failure,
@@ -36,7 +36,8 @@ interface Reader {
 
 interface ReadingParts {
   readonly server: Pick<RaftDriver, 'read' | 'soon' | 'state'>
-  readonly machine: Pick<SessionMachine, 'query'> & Partial<Pick<SessionMachine, 'queryInSteps'>>
+  readonly machine: Pick<SessionMachine, 'query'> &
+    Partial<Pick<SessionMachine, 'queryInSteps' | 'queryLater'>>
   readonly clock: Pick<Clock, 'now'>
   /** Returns a new number for a read. No number is used twice. */
   readonly nextId: () => ProposalId
@@ -94,7 +95,7 @@ export class Reading {
 
   /** Number of queries without an answer. */
   get count(): number {
-    return this.#asked.size + this.#readable.length + this.#ready.length + this.#long.length
+    return this.#asked.size + this.#readable.length + this.#ready.length + this.#longCallers.size
   }
 
   ask(request: RequestOf<'query'>, reply: Reply): void {
@@ -210,6 +211,7 @@ export class Reading {
       caller.reply(queryResponse(caller, noBytes, this.#lastApplied, options.responseBytesMax))
       return
     }
+    if (machine.queryLater !== undefined && this.#readLater(caller, query)) return
     let answer: Uint8Array
     try {
       const steps = machine.queryInSteps?.(query, options.responseBytesMax) ?? null
@@ -226,12 +228,39 @@ export class Reading {
     caller.reply(queryResponse(caller, answer, this.#lastApplied, options.responseBytesMax))
   }
 
+  /** Passes a query to a machine on disk. Returns false if it is for another machine. */
+  #readLater(caller: Caller, query: Uint8Array): boolean {
+    const { machine, options } = this.#parts
+    const index = this.#lastApplied
+    const done = (ended: Ended<Uint8Array>): void => {
+      if (!this.#longCallers.delete(caller)) return
+      this.#longBytes -= query.length
+      if ('error' in ended) fail([caller], queryFailure(ended.error))
+      else caller.reply(queryResponse(caller, ended.value, index, options.responseBytesMax))
+    }
+    if (!this.#admitLong(caller, query.length) || machine.queryLater?.(query, done)) return true
+    this.#longCallers.delete(caller)
+    this.#longBytes -= query.length
+    return false
+  }
+
+  /** Counts a query that is answered later, or refuses it. */
+  #admitLong(caller: Caller, bytes: number): boolean {
+    const { queriesBytesMax } = this.#parts.options
+    if (this.#longCallers.size >= longQueriesMax || this.#longBytes + bytes > queriesBytesMax) {
+      fail([caller], failure('overloaded', 'too many long queries are in progress'))
+      return false
+    }
+    this.#longCallers.add(caller)
+    this.#longBytes += bytes
+    return true
+  }
+
   /** Runs the other steps of a query in later turns. */
   #continue(caller: Caller, steps: Steps<Uint8Array>, bytes: number): void {
-    const { responseBytesMax, queriesBytesMax } = this.#parts.options
-    if (this.#long.length >= longQueriesMax || this.#longBytes + bytes > queriesBytesMax) {
+    const { responseBytesMax } = this.#parts.options
+    if (!this.#admitLong(caller, bytes)) {
       steps.return(noBytes)
-      fail([caller], failure('overloaded', 'too many long queries are in progress'))
       return
     }
     const index = this.#lastApplied
@@ -240,8 +269,6 @@ export class Reading {
       this.#longBytes -= bytes
       caller.reply(response)
     }
-    this.#longCallers.add(caller)
-    this.#longBytes += bytes
     this.#long.add(
       steps,
       (answer) => reply(queryResponse(caller, answer, index, responseBytesMax)),

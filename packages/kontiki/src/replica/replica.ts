@@ -29,6 +29,7 @@ import {
   encodeSessionCommand,
   type FeatureStatus,
   featuresToActivate,
+  lostFiles,
   type Outcome,
   SessionMachine,
 } from '../state-machine/index.ts'
@@ -42,6 +43,7 @@ import {
 } from '../wire/index.ts'
 import { Administration } from './admin-service.ts'
 import { ClientService, type GivenServiceOptions, serviceOptions } from './client-service.ts'
+import { DiskMachines } from './disk-machines.ts'
 import { RaftDriver } from './driver.ts'
 import { Observations } from './observer.ts'
 import type { Reply } from './responses.ts'
@@ -65,6 +67,8 @@ export class Replica {
   readonly #events: Partial<ReplicaEvents>
   readonly #machine: SessionMachine
   readonly #applier: Applier
+  /** Null if all machines are in memory. */
+  readonly #disks: DiskMachines | null
   readonly #server: RaftDriver
   readonly #service: ClientService
   readonly #digests: Digests | null
@@ -95,6 +99,7 @@ export class Replica {
       isSuspended: () => this.isSuspended,
       describeCommand: parts.machine.describeCommand,
     })
+    this.#disks = this.#makeDisks()
     this.#server = this.#makeServer()
     this.#digests = this.#makeDigests()
     this.#comparison = this.#makeComparison()
@@ -106,6 +111,7 @@ export class Replica {
     this.#administration = new Administration({
       ...common,
       listedAddressOf: (id) => this.#addressOf(id),
+      preparedBytes: () => this.#disks?.preparedBytes,
       observations: this.#observations,
     })
     this.#service = new ClientService({
@@ -121,6 +127,10 @@ export class Replica {
   /** Starts the timers. */
   start(): void {
     this.#server.start()
+    const stored = this.#disks?.storedIndex ?? 0
+    if (stored > this.state.log.lastIndex) {
+      this.#server.fail(lostFiles(`have entry ${stored}, which the log lacks`))
+    }
     if (!this.isStopped) this.#comparison?.started()
   }
 
@@ -149,7 +159,11 @@ export class Replica {
    * its process ends.
    */
   handleClient(request: ClientRequestMessage, reply: Reply): void {
-    if (!this.#server.isSuspended) this.#service.handle(request, reply)
+    if (this.#server.isSuspended) return
+    if (this.#disks !== null && request.kind === 'clientRequest') {
+      const command = this.#parts.machine.stamped?.(request.command) ?? request.command
+      this.#service.handle({ ...request, command }, reply)
+    } else this.#service.handle(request, reply)
   }
 
   /** Must be called when the connection that uses `reply` has ended. */
@@ -207,7 +221,10 @@ export class Replica {
       queriesWaiting: this.#service.queriesWaiting,
       savesPending: this.#server.pendingSaves,
       digest: digestText(this.#machine.digest),
-      machine: this.#parts.machine.describe?.() ?? {},
+      machine: {
+        ...this.#parts.machine.describe?.(),
+        ...(isStopped ? {} : this.#disks?.describe()),
+      },
       features: this.#features,
       cluster: this.#parts.cluster?.() ?? null,
       recent: this.#recent.list(this.#parts.clock.now()),
@@ -342,6 +359,23 @@ export class Replica {
     })
   }
 
+  #makeDisks(): DiskMachines | null {
+    const { machine, snapshots } = this.#parts
+    const runners = machine.diskRunners?.()
+    if (runners === undefined || runners.size === 0) return null
+    return new DiskMachines({
+      runners,
+      machine,
+      sessions: this.#machine,
+      store: snapshots?.store ?? null,
+      state: () => this.state,
+      wake: () => this.#server.continueSoon(),
+      propose: (command) => this.#server.propose(this.#nextId(), command, 'session'),
+      lacksSpace: () => this.#events.machineLacksSpace?.(),
+      fail: (error) => this.#server.soon(() => this.#server.fail(error)),
+    })
+  }
+
   #makeDigests(): Digests | null {
     const { digestEveryEntries: everyEntries = defaultDigestEveryEntries, transport } = this.#parts
     if (everyEntries === null) return null
@@ -357,7 +391,8 @@ export class Replica {
     const { digestEveryEntries: everyEntries = defaultDigestEveryEntries } = this.#parts
     const { machine, transport } = this.#parts
     // Only the store has watches. Its snapshots are too large to be read for a comparison.
-    if (everyEntries === null || machine.openWatch !== undefined) return null
+    if (everyEntries === null || machine.openWatch !== undefined || this.#disks !== null)
+      return null
     return new StateComparison({
       state: this.state,
       machine,
@@ -386,6 +421,7 @@ export class Replica {
       ...(threw === undefined ? {} : { threw }),
       store: snapshots.store,
       options: snapshotOptions(snapshots.options),
+      disks: this.#disks,
       source: {
         take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id),
         isApplying: () => this.#machine.isApplying || this.#isRestoring,
@@ -402,8 +438,10 @@ export class Replica {
     const read = this.#comparison?.restoring()
     const sender = leaderIdOf(this.state) ?? this.id
     this.#isRestoring = true
+    this.#disks?.restoring(snapshot)
     const origin = (yield* this.#machine.restoreInSteps(chunks, read)) ?? sender
     this.#isRestoring = false
+    this.#disks?.restoring(null)
     this.#digests?.restored(origin)
     this.#comparison?.restored(origin, snapshot.size)
     this.#applier.restored(snapshot.lastIndex, snapshot.lastTerm)
@@ -411,12 +449,14 @@ export class Replica {
     this.#service.restored(snapshot.lastIndex)
   }
 
-  #apply(entry: Entry): 'unfinished' | 'finished' | undefined {
-    if (this.#isRestoring) return 'unfinished'
-    const progress = this.#machine.isApplying ? 'finished' : undefined
+  #apply(entry: Entry): 'unfinished' | 'waiting' | 'finished' | undefined {
+    const disks = this.#disks
+    if (this.#isRestoring) return disks === null ? 'unfinished' : 'waiting'
+    const wasApplying = this.#machine.isApplying
     this.#comparison?.changing()
     const outcome = this.#applier.applyStep(entry)
-    if (outcome === null) return 'unfinished'
+    if (outcome === null) return disks?.takeWaiting() === true ? 'waiting' : 'unfinished'
+    const progress = wasApplying || disks?.endsBatch(entry.index) ? 'finished' : undefined
     this.#digests?.applied(entry.index, this.#machine.digest)
     if (!this.isStopped) this.#comparison?.applied(entry.index)
     if (this.isStopped) return progress
@@ -511,6 +551,8 @@ export interface ReplicaEvents {
   commandFailed(error: unknown, index: LogIndex): void
   /** The state machine threw `error` when asked for a snapshot. No snapshot was taken. */
   snapshotFailed(error: unknown): void
+  /** A machine on disk has no space for a batch, which it will repeat. */
+  machineLacksSpace(): void
   /** The state of another server differs from that of this one, as `text` describes. */
   statesDiffer(text: string): void
   /** A snapshot replaced the state machine's state, and the log entries that it covers. */

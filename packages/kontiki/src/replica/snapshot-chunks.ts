@@ -31,10 +31,18 @@ export class SnapshotChunks {
    * follower has installed it, because the last chunk may have to be sent again.
    */
   readonly #readers = new Map<ServerId, SnapshotReader>()
+  readonly #offer: (peer: ServerId) => boolean
   #receiving: Receiving | null = null
   #isClosed = false
 
-  constructor(store: SnapshotStore, step: (input: Input) => void, failed: (error: Error) => void) {
+  /** `offer` returns whether the latest snapshot can be sent to a follower. */
+  constructor(
+    store: SnapshotStore,
+    step: (input: Input) => void,
+    failed: (error: Error) => void,
+    offer: (peer: ServerId) => boolean = () => true,
+  ) {
+    this.#offer = offer
     this.#store = store
     this.#step = step
     this.#failed = failed
@@ -102,7 +110,7 @@ export class SnapshotChunks {
     if (open !== undefined && isSameSnapshot(open.snapshot, snapshot)) return open
     this.#forget(peer)
     const { latest } = this.#store
-    if (latest === null || !isSameSnapshot(latest, snapshot)) return null
+    if (latest === null || !isSameSnapshot(latest, snapshot) || !this.#offer(peer)) return null
     const reader = this.#openLatest()
     if (reader !== null) this.#readers.set(peer, reader)
     return reader

@@ -6,7 +6,7 @@
 import { assert } from '../base/assert.ts'
 import { noBytes } from '../base/bytes.ts'
 import { checkNames, checkNumber } from '../base/options.ts'
-import { finish, StepQueue, type Steps } from '../base/steps.ts'
+import { StepQueue, type Steps } from '../base/steps.ts'
 import type {
   SnapshotChunk,
   SnapshotReader,
@@ -24,6 +24,7 @@ import type {
   SnapshotPoint,
 } from '../raft/index.ts'
 import { snapshotPause, textOf } from '../state-machine/index.ts'
+import type { DiskMachines } from './disk-machines.ts'
 import { SnapshotChunks } from './snapshot-chunks.ts'
 
 /** The state machine's functions for snapshots. */
@@ -53,6 +54,8 @@ export interface SnapshotParts {
   readonly options: SnapshotOptions
   /** Called if the state machine throws while a snapshot is taken. If absent, the server fails. */
   readonly threw?: (error: unknown) => void
+  /** The machines on disk, if there are any. */
+  readonly disks?: DiskMachines | null
 }
 
 /** The functions of the driver that snapshots need. */
@@ -73,27 +76,41 @@ export class Snapshots {
   #postponed: LogIndex = 0
   /** The remaining steps of a received snapshot. */
   readonly #restoring: StepQueue
+  /** Steps that wait for a machine on disk. They continue in the driver's next turn. */
+  readonly #waiting: (() => void)[] = []
 
   constructor(parts: SnapshotParts, driver: SnapshotDriver) {
-    const { soon, step, failed } = driver
+    const { step, failed } = driver
+    const soon = (callback: () => void): void => {
+      if (parts.disks?.takeWaiting() === true) this.#waiting.push(callback)
+      else driver.soon(callback)
+    }
     this.#parts = parts
     this.#driver = driver
     this.#restoring = new StepQueue(soon)
     this.#taker = new SnapshotTaker(parts, soon, (snapshot) => {
       step({ kind: 'snapshotTaken', snapshot })
     })
-    this.#chunks = new SnapshotChunks(parts.store, step, failed)
+    this.#chunks = new SnapshotChunks(
+      parts.store,
+      step,
+      failed,
+      (peer) => parts.disks?.offer(peer) ?? true,
+    )
     this.#downloads = new SnapshotDownloads(parts.store, () => driver.raft.state.now)
   }
 
-  /** Restores the latest snapshot at the start, before any entry is applied. */
+  /** Restores the latest snapshot at the start: at once, unless a machine on disk needs time. */
   restoreLatest(): void {
-    const { store, source } = this.#parts
+    const { store, disks } = this.#parts
     if (store.latest === null) return
     const reader = store.open()
-    const steps = source.restore(reader.readAll(), reader.snapshot)
-    if (steps) finish(steps)
-    reader.close()
+    const steps = this.#installing(contentOf(reader), reader.snapshot)
+    while (steps.next().done !== true) {
+      if (disks?.takeWaiting() !== true) continue
+      this.#continue(steps)
+      return
+    }
   }
 
   /**
@@ -106,7 +123,10 @@ export class Snapshots {
     this.#restoring.clear()
     const steps = this.#installing(this.#chunks.takeReceived()[Symbol.iterator](), restore)
     // A snapshot of a newer program is refused in the first step, before it replaces the log.
-    if (steps.next().done === true) return
+    if (steps.next().done !== true) this.#continue(steps)
+  }
+
+  #continue(steps: Steps<void>): void {
     const failed = (error: unknown): never => {
       throw error
     }
@@ -131,7 +151,8 @@ export class Snapshots {
     this.#chunks.closeUnneeded(this.#driver.raft.state)
     this.#downloads.closeUnneeded()
     if (discardPrefix !== null) this.#parts.store.discardPrefix(discardPrefix)
-    if (this.#taker.isDue) this.take()
+    if (this.#waiting.length > 0) for (const step of this.#waiting.splice(0)) step()
+    if (this.#taker.isDue || this.#parts.disks?.takeDue() === true) this.take()
     else if (this.#postponed > 0) this.take(this.#postponed)
   }
 
@@ -145,7 +166,8 @@ export class Snapshots {
    * entries.
    */
   take(to: LogIndex = Number.POSITIVE_INFINITY): void {
-    if (this.#parts.source.isApplying?.() === true) {
+    const { source, disks } = this.#parts
+    if (source.isApplying?.() === true || (!this.#taker.isTaking && disks?.postponesSnapshot)) {
       this.#postponed = Math.max(this.#postponed, to)
       return
     }
@@ -160,6 +182,7 @@ export class Snapshots {
 
   /** Reads a part of a snapshot for a backup; see {@link SnapshotDownloads.read}. */
   read(lastIndex: LogIndex, offset: number, done: PartRead): boolean {
+    if (lastIndex === 0 && this.#parts.disks?.offer(null) === false) return false
     return this.#downloads.read(lastIndex, offset, done)
   }
 
@@ -168,6 +191,14 @@ export class Snapshots {
     this.#taker.abandon()
     this.#chunks.close()
     this.#downloads.close()
+  }
+}
+
+function* contentOf(reader: SnapshotReader): Generator<Uint8Array> {
+  try {
+    yield* reader.readAll()
+  } finally {
+    reader.close()
   }
 }
 
@@ -357,6 +388,7 @@ class SnapshotTaker {
       this.#failure = textOf(error)
       return
     }
+    this.#parts.disks?.beginSnapshot(point.lastIndex)
     this.#pulling(writer, () => {
       const taking: Taking = { writer, pieces: source.take()[Symbol.iterator](), rest: noBytes }
       this.#taking = taking
@@ -397,6 +429,7 @@ class SnapshotTaker {
   #end(): void {
     this.#taking = null
     this.#parts.source.taking?.(false)
+    this.#parts.disks?.endSnapshot()
   }
 
   #fail(error: Error | null): void {
@@ -419,6 +452,12 @@ class SnapshotTaker {
       taking.writer.finish((error) => this.#finished(taking, error))
       return
     }
+    // Appending nothing would take a turn, in which the machine's wake-up could be missed.
+    if (this.#parts.disks != null && (bytes as Uint8Array).length === 0) {
+      this.#soon(() => this.#next(taking))
+      return
+    }
+    this.#parts.disks?.takeWaiting()
     taking.writer.append(bytes, (error) => {
       if (this.#taking !== taking) return
       if (error !== null) this.#fail(error)

@@ -103,6 +103,10 @@ function methodsOfBytes(machine: object): Partial<ByteMachine> {
     'restoreInSteps',
     'snapshotGuests',
     'restoreGuest',
+    'diskRunners',
+    'diskCallOf',
+    'stamped',
+    'queryLater',
   ]
   const methods = names.flatMap((name) => {
     const method: unknown = Reflect.get(machine, name)

@@ -13,6 +13,17 @@ export {
 } from './codecs.ts'
 export type { LineSink } from './command-log.ts'
 export { CommandLog, entryLine } from './command-log.ts'
+export type {
+  DiskBatch,
+  DiskCommand,
+  DiskHost,
+  DiskPort,
+  Done,
+  Ended,
+  StateStream,
+  StoredCommands,
+} from './disk-port.ts'
+export { DiskRunner, diskFeature, lostFiles } from './disk-runner.ts'
 export type { FeatureStatus, Features } from './features.ts'
 export {
   ActiveFeatures,
@@ -49,6 +60,7 @@ export {
 export type {
   ApplyContext,
   ByteMachine,
+  DiskCall,
   MachineStats,
   Outcome,
   Response,

@@ -11,6 +11,7 @@ import { NumberRing } from '../base/number-ring.ts'
 import { checkNames, OptionError } from '../base/options.ts'
 import { finish, type Steps } from '../base/steps.ts'
 import type { Entry, LogIndex, Milliseconds, ServerId } from '../raft/index.ts'
+import { certainCommands } from './look-ahead.ts'
 import {
   type ClientId,
   decodeSessionCommand,
@@ -44,6 +45,8 @@ const fewBytes = 64
 export type ExceptionListener = (error: unknown, index: LogIndex) => void
 
 export class SessionMachine {
+  /** That of the machine; undefined if all its parts are in memory. */
+  readonly queryLater: ByteMachine['queryLater']
   readonly #machine: ByteMachine
   readonly #threw: ExceptionListener
   /** Buffer for the input of the digest. */
@@ -65,6 +68,7 @@ export class SessionMachine {
     threw: ExceptionListener = () => {},
   ) {
     this.#machine = machine
+    this.queryLater = machine.diskRunners?.().size ? machine.queryLater?.bind(machine) : undefined
     this.#threw = threw
     this.#digestOf = (memory, length) => {
       return length <= fewBytes
@@ -129,6 +133,11 @@ export class SessionMachine {
   /** Starts a query in steps. Returns null if the machine answers all queries at once. */
   queryInSteps(query: Uint8Array, bytesMax: number): Steps<Uint8Array> | null {
     return this.#machine.queryInSteps?.(query, bytesMax) ?? null
+  }
+
+  /** Returns the command in progress, which is the first entry, and those that certainly follow. */
+  certainCommands(entries: readonly Entry[]): Iterable<readonly [LogIndex, Uint8Array]> {
+    return certainCommands(entries, this.#sessions, this.#rules, this.#timeMs)
   }
 
   /** Starts a query that waits. Returns null if the machine has no such queries. */
@@ -274,7 +283,7 @@ export class SessionMachine {
     // The lowest request is always accepted. Until it is answered, no stored response can be
     // discarded. If later requests had used up the limit, the client would otherwise be overloaded
     // forever.
-    const overload = sequenceNum === lowest ? null : this.#overloadOf(session)
+    const overload = sequenceNum === lowest ? null : this.#overloadOf(session, request.command)
     if (overload !== null) return overload
     const response = this.#execute(entry, request.command)
     if (response === null) this.#pending = { session, sequenceNum }
@@ -282,12 +291,13 @@ export class SessionMachine {
     return response
   }
 
-  #overloadOf(session: Session): Outcome | null {
+  #overloadOf(session: Session, command: Uint8Array): Outcome | null {
     const { responsesMax, responsesBytesMax } = this.#rules
     if (session.responseCount >= responsesMax) {
       return { kind: 'overloaded', message: `${session.responseCount} requests are unanswered` }
     }
-    if (session.responsesBytes >= responsesBytesMax) {
+    // A machine on disk has executed its batch before the sizes of the results are known.
+    if (session.responsesBytes >= responsesBytesMax && !this.#machine.diskCallOf?.(command)) {
       return {
         kind: 'overloaded',
         message: `unanswered requests have ${session.responsesBytes} bytes of responses`,

@@ -7,6 +7,8 @@ import { AssertionError, unreachable } from '../base/assert.ts'
 import type { ByteWriter } from '../base/byte-writer.ts'
 import type { Steps } from '../base/steps.ts'
 import type { LogIndex, Milliseconds, Term } from '../raft/index.ts'
+import type { Done } from './disk-port.ts'
+import type { DiskRunner } from './disk-runner.ts'
 import type { ActiveFeatures } from './features.ts'
 import type { ClientId } from './session-encoding.ts'
 
@@ -121,6 +123,24 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
 
   /** Describes a command in a few words, for a page that shows the log. Null if it is invalid. */
   readonly describeCommand?: (command: Uint8Array) => string | null
+
+  /** Returns the machines on disk by their names: this one as '', or its guests. */
+  diskRunners?(): ReadonlyMap<string, DiskRunner>
+
+  /** Returns the machine on disk that would execute a command now; null if none would. */
+  diskCallOf?(command: Uint8Array): DiskCall | null
+
+  /** Returns a client's command as it shall be in the log. */
+  stamped?(command: Uint8Array): Uint8Array
+
+  /** Begins a query that may be answered later. Returns false if it is left to `query`. */
+  queryLater?(query: Uint8Array, done: Done<Uint8Array>): boolean
+}
+
+/** A command as a machine on disk gets it. */
+export interface DiskCall {
+  readonly runner: DiskRunner
+  readonly command: Uint8Array
 }
 
 /** A query that waits until the state has changed. */

@@ -12,6 +12,9 @@ import {
   type ApplyContext,
   type ByteMachine,
   begun,
+  type DiskCall,
+  DiskRunner,
+  type Done,
   type Features,
   featuresOfGuest,
   firstChunkOf,
@@ -82,6 +85,33 @@ export class HostingStore extends MigratingStore {
     if (guest === undefined) throw new SnapshotError('the snapshot has an unknown machine')
     if (guest.restoreInSteps === undefined) guest.restore(section)
     else yield* guest.restoreInSteps(section)
+  }
+
+  diskRunners(): ReadonlyMap<string, DiskRunner> {
+    const runners = new Map<string, DiskRunner>()
+    for (const [name, guest] of this.#guests)
+      if (guest instanceof DiskRunner) runners.set(name, guest)
+    return runners
+  }
+
+  diskCallOf(bytes: Uint8Array): DiskCall | null {
+    const routed = this.#route(bytes, 'command')
+    if (routed === null || routed.isDenied) return null
+    return routed.guest.diskCallOf?.(routed.request) ?? null
+  }
+
+  /** The guest need not be active yet. */
+  stamped(bytes: Uint8Array): Uint8Array {
+    const [name] = addressOf(splitPrincipal(bytes)[1])
+    return this.#guests.get(name)?.stamped?.(bytes) ?? bytes
+  }
+
+  queryLater(bytes: Uint8Array, done: Done<Uint8Array>): boolean {
+    const routed = this.#route(bytes, 'query')
+    if (routed?.guest.queryLater === undefined || routed.isDenied) return false
+    return routed.guest.queryLater(routed.request, (ended) => {
+      done('value' in ended ? { value: concatBytes([routed.head, ended.value]) } : ended)
+    })
   }
 
   #active(name: string): ByteMachine | null {

@@ -6,18 +6,23 @@ import {
   type ByteClient,
   checkMachine,
   codecsOf,
+  DiskMachine,
+  diskCodecs,
   encodeValue,
   Machine,
   type MachineCalls,
   realTime,
 } from '../library/index.ts'
+import type { ByteMachine, MachineCodecs } from '../state-machine/index.ts'
 import { splitPrincipal } from '../store/index.ts'
 import { resultOf, unexpected } from './connection.ts'
 import { StoreError } from './errors.ts'
 import { guestMark, guestPrefix, HostingStore } from './hosting-store.ts'
 
 /** Machines beside a store, by their names. */
-export type StoreMachines = Readonly<Record<string, Machine<unknown, unknown>>>
+export type StoreMachines = Readonly<
+  Record<string, Machine<unknown, unknown> | DiskMachine<unknown>>
+>
 
 /** What the setting `machines` adds to a store. */
 export interface WithMachines<Machines> {
@@ -25,7 +30,9 @@ export interface WithMachines<Machines> {
   readonly machines: {
     readonly [Name in keyof Machines]: Machines[Name] extends Machine<infer Commands, infer Queries>
       ? MachineCalls<Commands, Queries>
-      : never
+      : Machines[Name] extends DiskMachine<infer Calls>
+        ? Calls
+        : never
   }
 }
 
@@ -45,8 +52,11 @@ export function checkMachines(machines: StoreMachines | undefined, thread?: bool
       const rule = 'must have names of up to 64 letters, digits, _ and -, that begin with a letter'
       throw new OptionError('machines', `${rule}; one is ${JSON.stringify(name)}`)
     }
-    if (!(machine instanceof Machine)) {
-      throw new OptionError(`machines.${name}`, 'must be the result of defineMachine')
+    if (!(machine instanceof Machine || machine instanceof DiskMachine)) {
+      throw new OptionError(
+        `machines.${name}`,
+        'must be the result of defineMachine or defineDiskMachine',
+      )
     }
     if (thread === true) {
       const reason = 'their functions cannot be sent to another thread'
@@ -58,6 +68,7 @@ export function checkMachines(machines: StoreMachines | undefined, thread?: bool
 /** Returns the state machine of a member. */
 export function storeWith(machines: StoreMachines = {}): MigratingStore {
   const guests = Object.entries(machines).map(([name, machine]) => {
+    if (machine instanceof DiskMachine) return [name, machine.create() as ByteMachine] as const
     return [name, checkMachine(machine.create(), undefined)] as const
   })
   return guests.length === 0 ? new MigratingStore() : new HostingStore(new Map(guests))
@@ -72,14 +83,17 @@ export function withMachines<Target extends object>(
 ): Target {
   if (machines === undefined) return store
   const calls = Object.entries(machines).map(([name, machine]) => {
-    return [name, machine.callsOf(targetOf(name, client), realTime(timeoutMs))]
+    const codecs = machine instanceof DiskMachine ? diskCodecs : codecsOf()
+    return [name, machine.callsOf(targetOf(name, client, codecs), realTime(timeoutMs))]
   })
   return Object.assign(store, { machines: Object.fromEntries(calls) })
 }
 
-const codecs = codecsOf()
-
-function targetOf(name: string, client: ByteClient): Parameters<AnyMachine['callsOf']>[0] {
+function targetOf(
+  name: string,
+  client: ByteClient,
+  codecs: MachineCodecs<unknown, unknown, unknown, unknown>,
+): Parameters<AnyMachine['callsOf']>[0] {
   const prefix = guestPrefix(name)
   const absent = { refusal: 'absent' }
   return {

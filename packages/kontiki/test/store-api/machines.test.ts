@@ -7,6 +7,7 @@ import { SessionMachine } from '../../src/state-machine/index.ts'
 import { type AccessChange, StoreMachine } from '../../src/store/index.ts'
 import { openStoreMember } from '../../src/store-api/index.ts'
 import { storeWith } from '../../src/store-api/machines.ts'
+import { Places } from '../library/places.ts'
 
 function seatsOf(version: number) {
   return defineMachine({
@@ -55,6 +56,34 @@ test('members and clients call machines beside the keys, with their types', asyn
   })
 })
 
+test('a machine is active when all members have it, and then none can lack it', async () => {
+  const places = await Places.of('a', 'b')
+  const first = await Promise.all([places.store('a', {}), places.store('b', {})])
+  await first[0].put('theme', 'dark')
+  await first[0].close()
+  const a = await places.store('a', { seats: seatsOf(2) })
+  const { take } = a.machines.seats.commands
+  await a.ready()
+  const early = take({ seat: '12A', name: 'Bo' }, { timeoutMs: 1000 })
+  await expect(early).rejects.toMatchObject({ outcome: 'notApplied' })
+  await first[1].close()
+  let b = await places.store('b', { seats })
+  expect(await take({ seat: '12A', name: 'Ada' })).toBe('Ada')
+  expect(await a.machines.seats.queries.version()).toBe(1)
+  await b.close()
+  b = await places.store('b', { seats: seatsOf(3) })
+  await waitFor('version 2', () =>
+    b.server.status().features?.active?.names.includes('machines.seats@2'),
+  )
+  expect(await b.machines.seats.queries.version()).toBe(2)
+  await places.admin().takeSnapshot(b.server.address)
+  await b.close()
+  await expect(places.store('b', {})).rejects.toMatchObject({ code: 'PROGRAM_OUTDATED' })
+  b = await places.store('b', { seats: seatsOf(2) })
+  expect(await b.machines.seats.queries.owner('12A', { consistency: 'stale' })).toBe('Ada')
+  expect(await b.get('theme')).toMatchObject({ value: 'dark' })
+})
+
 test('a client of a store without the machine gets NOT_ACTIVE', async () => {
   const store = await openStore(alone)
   const client = connectStore({ servers: store.server.address, machines: { seats } })
@@ -62,6 +91,20 @@ test('a client of a store without the machine gets NOT_ACTIVE', async () => {
   await client.ready()
   const owner = client.machines.seats.queries.owner('12A', { timeoutMs: 600 })
   await expect(owner).rejects.toMatchObject({ code: 'NOT_ACTIVE' })
+})
+
+test('a new member gets the machines with the snapshot', async () => {
+  const places = await Places.of('a', 'b')
+  const settings = { servers: places.only('a'), raft: { trailingEntriesMax: 0 } }
+  const a = await places.store('a', { seats, counter }, settings)
+  await a.machines.seats.commands.take({ seat: '12A', name: 'Ada' })
+  await a.machines.counter.commands.add()
+  await places.admin().takeSnapshot(a.server.address)
+  const joining = { servers: places.only('b'), bootstrap: false, join: true }
+  const b = await places.store('b', { counter, seats }, joining)
+  await places.admin().addServer('b', b.server.address)
+  expect(await b.machines.counter.commands.add()).toBe(2)
+  expect(await b.machines.seats.queries.owner('12A', { consistency: 'stale' })).toBe('Ada')
 })
 
 test('until a machine is active, a snapshot is that of a store without machines', () => {

@@ -3,13 +3,23 @@
  * its majority.
  */
 import { randomBytes } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { cp, readdir } from 'node:fs/promises'
+import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { Command, Option } from 'commander'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
 import { hostAndPort, quoted } from 'kontiki/internal/base/server-address.js'
 import { ReadOnlyDisk } from 'kontiki/internal/disk'
 import { MigratingStore, migrationCommand } from 'kontiki/internal/key-value'
-import { hasGuests, hasMigratedStore, hasStore, markStore } from 'kontiki/internal/library'
+import {
+  hasGuests,
+  hasMigratedStore,
+  hasStore,
+  machinesFolder,
+  markStore,
+  syncPath,
+} from 'kontiki/internal/library'
 import { continuationOf, snapshotAfter, withRevision } from 'kontiki/internal/member'
 import {
   type Configuration,
@@ -344,6 +354,11 @@ export async function writeDirectory(
   { best, term }: RecoveryPlan,
   cluster: NewCluster,
 ): Promise<string> {
+  const files = join(best.path, machinesFolder)
+  const hasFiles = existsSync(files)
+  if (hasFiles && cluster.bumpRevision !== 0) {
+    throw new RecoveryError('a machine on disk cannot skip log indexes: add --bump-revision 0')
+  }
   const clusterId = randomBytes(8).toString('hex')
   const disk = new ReadOnlyDisk(best.path)
   const point = best.inspection.snapshot.value
@@ -356,9 +371,16 @@ export async function writeDirectory(
   const old = { snapshot, entries, isStore, isMigrated, term }
   await createDirectory({ flag: '--into', path: into, serverId: cluster.serverId }, async (log) => {
     await writeRecoveredState(log, old, cluster, Date.now())
+    if (hasFiles) await copyDurably(files, join(into, machinesFolder))
     return { clusterId, founders: null }
   })
   return clusterId
+}
+
+async function copyDurably(from: string, to: string): Promise<void> {
+  await cp(from, to, { recursive: true })
+  for (const name of [...(await readdir(to, { recursive: true })), ''])
+    await syncPath(join(to, name))
 }
 
 /**

@@ -1,7 +1,8 @@
 /** Fencing tokens rise across all clusters that are made from the same old data. */
 import { join } from 'node:path'
-import { defineMachine, type MemberStore, openServer, openStore } from 'kontiki'
+import { defineDiskMachine, defineMachine, type MemberStore, openServer, openStore } from 'kontiki'
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
+import { bytesOf, Notebook, textOf } from '../../../../test/harness/notebook.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
 
@@ -141,4 +142,28 @@ test('after a recovery, a held lock stays held, and a watch of the old cluster f
   expect(await first.election('job').leader()).toEqual({ candidate: 'Ada', fencingToken })
   const resumed = first.watch('count', { fromRevision: fencingToken + 100 })
   await expect(resumed.next()).rejects.toMatchObject({ code: 'compacted' })
+})
+
+test('a machine on disk is restored, and recovered with its files', async () => {
+  const onDisk = async (id: string, servers: Servers, folder: string): Promise<Member> => {
+    const machine = defineDiskMachine({ version: 1, open: (path) => new Notebook(path) })
+    const server = await openServer({ ...settingsOf(id, servers, folder), machine })
+    const take = async (): Promise<[number, number]> => {
+      return [0, Number(textOf(await server.propose(bytesOf('note'))))]
+    }
+    return { take, close: () => server.close() }
+  }
+  const servers = await addresses()
+  const old = await cluster(onDisk, servers, 'old')
+  await old.first.take()
+  await run('backup', 'backup', '--servers', servers.a)
+  await old.first.take()
+  await old.close()
+  for (const id of ['a', 'b']) await run('restore', 'backup', '--id', id, '--data-dir', `new-${id}`)
+  const restored = await cluster(onDisk, servers, 'new')
+  expect(await restored.first.take()).toEqual([0, 2])
+  await restored.close()
+  await recover('recovered', servers.a, '--bump-revision', '0')
+  const recovered = await cluster(onDisk, { a: servers.a }, 'recovered')
+  expect(await recovered.first.take()).toEqual([0, 3])
 })

@@ -17,6 +17,7 @@ import { faultNamed, faultNames } from './faults/faults.ts'
 import { RaftNemesis } from './faults/nemesis.ts'
 import { runLiveness } from './liveness.ts'
 import { MembersWorld } from './members/members-world.ts'
+import { LedgerWorld } from './on-disk/ledger-world.ts'
 import { drawOptions, type Overrides } from './swarm.ts'
 import { type Mark, Marks, markNames } from './trace/coverage.ts'
 import type { TraceEvent } from './trace/trace.ts'
@@ -82,6 +83,10 @@ export function runSeed(
       ? new MembersWorld(seed, world.marks)
       : null
   members?.play()
+  // The seeds after those with the members' world.
+  const hasLedger = overrides.members == null && playsMembers(seed - 1, overrides)
+  const ledger = world.failure === null && hasLedger ? new LedgerWorld(seed) : null
+  ledger?.play()
 
   const { network, connections, shortRequests, observer, marks } = world
   for (let count = connections.broken; count > 0; count--) marks.hit('connection broke')
@@ -96,7 +101,7 @@ export function runSeed(
     seed,
     overrides,
     options: world.options,
-    failure: world.failure ?? members?.failure ?? null,
+    failure: world.failure ?? members?.failure ?? ledger?.failure ?? null,
     clusterMs: world.now + (members?.now ?? 0),
     events: world.events + (members?.events ?? 0),
     messages: observer.messages,

@@ -52,7 +52,9 @@ export function tellStory(result: RunResult, commit: string | null): string {
   const added = addedRuns.find((name) => result[name]?.failure != null)
   const replayed = added === undefined ? overrides : { ...overrides, [added]: true }
   const part = added === undefined ? 'simulated time' : `the test of ${added}`
-  const told = added === undefined ? undefined : result[added]?.told
+  // The run with a machine on disk has no trace.
+  const untold = result.world.failure === null ? [] : undefined
+  const told = added === undefined ? untold : result[added]?.told
   const lines = [
     `seed ${seed} failed after ${(failure.atMs / 1000).toFixed(3)} s of ${part}`,
     '',

@@ -1,0 +1,160 @@
+/** `defineDiskMachine`: a state machine that keeps its state in files of its own (§5.2). */
+import { checkNames, OptionError } from '../base/options.ts'
+import {
+  bytesCodec,
+  type Codec,
+  type DiskBatch,
+  DiskRunner,
+  type MachineCodecs,
+  type MachineStats,
+  type StoredCommands,
+} from '../state-machine/index.ts'
+import { checkVersion, type Reply, resultOf, type Target, type Time } from './define-machine.ts'
+import type { ByteClient } from './operations.ts'
+
+/** A value, or a promise of it. */
+export type MaybePromise<Value> = Value | Promise<Value>
+
+/** The calls of a machine on disk: `propose` and `query`, with bytes. */
+export type DiskCalls = ByteClient
+
+/** The definition of a machine on disk; see {@link defineDiskMachine}. */
+export interface DiskMachineDefinition<Calls = DiskCalls> {
+  /** A whole number from 1. Increase it with each change of the rules, and use `batch.version`. */
+  readonly version: number
+  /** Names that become active when all members have them: `batch.features`. Never remove one. */
+  readonly features?: readonly string[]
+  /** Opens or creates the state in a directory of its own. Called once by each server. */
+  open(directory: string): MaybePromise<DiskState>
+  /** Returns what `store.machines` has for this machine. The default is the argument. */
+  calls?(raw: DiskCalls): Calls
+}
+
+/** The whole state of a machine on disk, at one moment. */
+export interface DiskSnapshot {
+  /** Chunks of up to about a MiB, whose memory is not used again. */
+  readonly chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>
+  /** Their approximate size, for the display of progress. */
+  readonly bytes?: number
+}
+
+/**
+ * The open files of a machine on disk. A method that takes longer than a few milliseconds must
+ * return a promise, and do its work outside of the event loop.
+ */
+export interface DiskState {
+  /** Returns how far the files have come. Called after `open` and `restore`. */
+  stored(): MaybePromise<StoredCommands>
+  /**
+   * Executes commands in order, and returns their results; or only the first ones, at least one.
+   * One atomic change must store their effects, each result with its index, and the last index. It
+   * need not be durable. Servers have different batches, which must not affect results or state.
+   *
+   * A command that fails has a result too. An exception must leave the state unchanged. With the
+   * code `ENOSPC` the batch is repeated each second, and any other stops this server.
+   */
+  apply(batch: DiskBatch): MaybePromise<readonly Uint8Array[]>
+  /**
+   * Answers a query. It must see all finished batches, and no part of one. It can overlap with
+   * every other call. An exception is reported only to this client.
+   */
+  query(query: Uint8Array): MaybePromise<Uint8Array>
+  /**
+   * Makes all finished batches durable, so that the log can be trimmed. Further ones can begin
+   * meanwhile. The results up to the index `forgetThrough` can be deleted. An exception stops this
+   * server, unless its code is `ENOSPC`.
+   */
+  sync(forgetThrough: number): MaybePromise<void>
+  /**
+   * Returns the state with its index, exactly as of this call, for another server or a backup. No
+   * batch begins until this has resolved. Later ones must not change the chunks. If they are not
+   * read to their end, their iterator gets a call of `return`.
+   */
+  snapshot(): MaybePromise<DiskSnapshot>
+  /**
+   * Replaces the state by that of such chunks, atomically and durably. If their iterator throws,
+   * keep the old state and pass the exception on. Any other exception stops this server.
+   */
+  restore(chunks: AsyncIterable<Uint8Array>): Promise<void>
+  /** Returns values for the status of the server. */
+  describe?(): MachineStats
+  /** Closes the files, even if a call is in progress. The directory is locked until this ends. */
+  close(): MaybePromise<void>
+}
+
+/**
+ * Defines a state machine whose state is on disk, and can be larger than memory: for `openServer`
+ * and `openClient`, or for the `machines` of a store. After a restart it gets only the commands
+ * that its files lack.
+ */
+export function defineDiskMachine<Calls = DiskCalls>(
+  definition: DiskMachineDefinition<Calls>,
+): DiskMachine<Calls> {
+  checkNames('defineDiskMachine', definition, ['version', 'features', 'open', 'calls'])
+  const { version, features = [], open } = definition
+  checkVersion(version)
+  if (!Array.isArray(features) || !features.every((name) => typeof name === 'string')) {
+    throw new OptionError('features', 'must be an array of names')
+  }
+  if (typeof open !== 'function') throw new OptionError('open', 'must be a function')
+  return new DiskMachine(definition)
+}
+
+/** The machine of one server, whose files are not open yet. */
+export class DefinedRunner extends DiskRunner {
+  readonly definition: DiskMachineDefinition<unknown>
+
+  constructor(definition: DiskMachineDefinition<unknown>) {
+    super(definition.version, definition.features ?? [])
+    this.definition = definition
+  }
+}
+
+const replyCodec: Codec<unknown> = {
+  encode: (reply) => bytesCodec.encode(reply as Uint8Array),
+  decode: (bytes): Reply =>
+    bytes.length > 0 ? { value: bytes.subarray(1) } : { refusal: 'starting' },
+}
+
+/** The codecs of the targets of a machine on disk. */
+export const diskCodecs: MachineCodecs<unknown, unknown, unknown, unknown> = {
+  command: bytesCodec,
+  query: bytesCodec,
+  result: replyCodec,
+  answer: replyCodec,
+}
+
+/** A state machine that was defined with {@link defineDiskMachine}. */
+export class DiskMachine<Calls = DiskCalls> {
+  readonly #definition: DiskMachineDefinition<Calls>
+
+  /** Use {@link defineDiskMachine}. */
+  constructor(definition: DiskMachineDefinition<Calls>) {
+    this.#definition = definition
+  }
+
+  /** Creates the state machine of one server. */
+  create(): DiskRunner {
+    return new DefinedRunner(this.#definition)
+  }
+
+  /** Returns `propose` and `query` with bytes. They may replace those of the target. */
+  rawCallsOf(target: Target, time: Time): DiskCalls {
+    const callOf = (what: string, send: Target['propose']): DiskCalls['propose'] => {
+      return (bytes, settings) => {
+        const sent = resultOf(what, (rest) => send.call(target, bytes, rest), settings, time)
+        return sent as Promise<Uint8Array>
+      }
+    }
+    return {
+      propose: callOf('the command', target.propose),
+      query: callOf('the query', target.query),
+    }
+  }
+
+  /** Returns the calls of the definition. */
+  callsOf(target: Target, time: Time): Calls {
+    const raw = this.rawCallsOf(target, time)
+    return this.#definition.calls?.(raw) ?? (raw as Calls)
+  }
+}

@@ -1,0 +1,143 @@
+/** Opens the machines on disk of a server, and connects their promises to its callbacks. */
+import { randomBytes } from 'node:crypto'
+import { mkdir, mkdtemp, open, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { bytesCodec, type DiskPort, type Done, type StateStream } from '../state-machine/index.ts'
+import type { Data } from './data-directory.ts'
+import {
+  DefinedRunner,
+  type DiskSnapshot,
+  type DiskState,
+  type MaybePromise,
+} from './disk-machine.ts'
+import type { ServerPlan } from './options.ts'
+
+/** The folder of a data directory in which each machine on disk has its own. */
+export const machinesFolder = 'machines'
+
+/** Returns the same data, whose `close` also closes the machines. */
+export async function withDiskStates(data: Data, { machine, dataDir }: ServerPlan): Promise<Data> {
+  const root = dataDir === null ? await mkdtemp(join(tmpdir(), 'kontiki-')) : dataDir
+  const folder = join(root, machinesFolder)
+  const states: DiskState[] = []
+  const closeStates = async (): Promise<void> => {
+    await Promise.allSettled(states.map(async (state) => state.close()))
+    if (dataDir === null) await rm(root, { recursive: true, force: true })
+  }
+  try {
+    // The files of a log that was discarded may be ahead of the new one.
+    if (data.damage !== null) await rm(folder, { recursive: true, force: true })
+    for (const [name, runner] of machine.diskRunners?.() ?? []) {
+      if (!(runner instanceof DefinedRunner)) continue
+      const directory = join(folder, name || 'main')
+      await makeDurably(folder)
+      await makeDurably(directory)
+      const state = await runner.definition.open(directory)
+      states.push(state)
+      runner.open(portOf(state), await state.stored())
+    }
+  } catch (error) {
+    await closeStates()
+    throw error
+  }
+  return { ...data, close: () => closeStates().finally(data.close) }
+}
+
+async function makeDurably(directory: string): Promise<void> {
+  await mkdir(directory, { recursive: true, mode: 0o700 })
+  await syncPath(dirname(directory))
+}
+
+/** Makes a file durable, or the names in a directory. */
+export async function syncPath(path: string): Promise<void> {
+  // Windows cannot sync what is opened for reading.
+  if (process.platform === 'win32') return
+  const handle = await open(path)
+  await handle.sync().finally(() => handle.close())
+}
+
+function portOf(state: DiskState): DiskPort {
+  return {
+    apply: (batch, done) => {
+      const checked = (results: readonly Uint8Array[]): readonly Uint8Array[] => {
+        if (results?.length > 0 && results.length <= batch.commands.length) {
+          return results.map(bytesCodec.encode)
+        }
+        throw new TypeError('apply must return the results of the first commands, at least one')
+      }
+      settle(() => state.apply(batch), done, checked)
+    },
+    query: (query, done) => settle(() => state.query(query), done, bytesCodec.encode),
+    sync: (forgetThrough, done) => settle(() => state.sync(forgetThrough), done),
+    snapshot: (done) => settle(async () => streamOf(await state.snapshot()), done),
+    restore: (chunks, done) => {
+      settle(() => state.restore(inTurns(chunks)).then(() => state.stored()), done)
+    },
+    describe: () => state.describe?.() ?? {},
+    stamp: () => ({ dateMs: Date.now(), seed: nextSeed() }),
+  }
+}
+
+/** Calls `done` with the end of an action: at once, unless that returns a promise. */
+function settle<Value>(
+  action: () => MaybePromise<Value>,
+  done: Done<Value>,
+  checked = (value: Value): Value => value,
+): void {
+  let value: Value
+  try {
+    const result = action()
+    if (typeof (result as Partial<Promise<Value>> | undefined)?.then === 'function') {
+      const promise = Promise.resolve(result).then(checked)
+      promise.then(
+        (value) => done({ value }),
+        (error) => done({ error }),
+      )
+      return
+    }
+    value = checked(result as Value)
+  } catch (error) {
+    done({ error })
+    return
+  }
+  done({ value })
+}
+
+function streamOf({ chunks, bytes = 0 }: DiskSnapshot): StateStream {
+  async function* all(): AsyncGenerator<Uint8Array, null> {
+    for await (const chunk of chunks) yield bytesCodec.encode(chunk)
+    return null
+  }
+  const iterator = all()
+  // A generator that has not begun would not run its `finally`. So one chunk is read ahead.
+  let first: ReturnType<typeof iterator.next> | null = iterator.next()
+  first.catch(() => {})
+  return {
+    bytes,
+    next: (done) => {
+      const next = first ?? iterator.next()
+      first = null
+      settle(async () => (await next).value, done)
+    },
+    close: (done) => settle(async () => void (await iterator.return(null)), done),
+  }
+}
+
+async function* inTurns(chunks: Iterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  for (const chunk of chunks) {
+    yield chunk
+    await nextTurn()
+  }
+}
+
+let seeds: Uint8Array = new Uint8Array(0)
+
+/** One call for many seeds is much faster. */
+function nextSeed(): Uint8Array {
+  if (seeds.length === 0) seeds = randomBytes(4096)
+  const seed = seeds.subarray(0, 16)
+  seeds = seeds.subarray(16)
+  return seed
+}

@@ -1,0 +1,225 @@
+/**
+ * What a server does for its machines on disk (§5.2): it gives them batches of commands, lets steps
+ * wait for their files, and decides which snapshots contain those files.
+ *
+ * Only such a full snapshot can be sent to a follower or become a backup, so one is taken on
+ * demand. It is soon replaced by a small one, because a server reads its snapshot at each start.
+ */
+import type { SnapshotStore } from '../ports/index.ts'
+import type { LogIndex, Milliseconds, RaftState, ServerId, Snapshot } from '../raft/index.ts'
+import {
+  type ByteMachine,
+  type DiskHost,
+  type DiskRunner,
+  encodeSessionCommand,
+  type MachineStats,
+  type SessionMachine,
+} from '../state-machine/index.ts'
+
+interface DiskParts {
+  readonly runners: ReadonlyMap<string, DiskRunner>
+  readonly machine: ByteMachine
+  readonly sessions: SessionMachine
+  /** Null if the server takes no snapshots. */
+  readonly store: SnapshotStore | null
+  readonly state: () => RaftState
+  readonly wake: () => void
+  readonly propose: (sessionCommand: Uint8Array) => void
+  readonly lacksSpace: () => void
+  readonly fail: (error: Error) => void
+}
+
+const batchCommandsMax = 256
+
+/** A batch ends with the command that exceeds this size. */
+const batchBytesMax = 1024 * 1024
+
+/** A start reads the results since the last snapshots, so this size of them causes the next. */
+const resultBytesMax = 16 * 1024 * 1024
+
+export class DiskMachines implements DiskHost {
+  readonly wake: () => void
+  readonly lacksSpace: () => void
+  readonly fail: (error: Error) => void
+  wantsFiles = false
+  readonly #parts: DiskParts
+  readonly #runners: readonly DiskRunner[]
+  #isWaiting = false
+  /** The last index of the latest snapshot that was begun or restored, if it is full; or 0. */
+  #fullIndex: LogIndex = 0
+  /** The snapshot that is being restored. */
+  #restoring: Snapshot | null = null
+  /** Until this time, somebody waits for a full snapshot. */
+  #wantedUntil: Milliseconds = 0
+  /** Until this time, a new full snapshot stays the latest, so that they can open it. */
+  #keptUntil: Milliseconds = 0
+  /** After a failed copy, snapshots are small until this time, so that the log is still trimmed. */
+  #fullFrom: Milliseconds = 0
+  /** No snapshot becomes due here before this time. */
+  #dueFrom: Milliseconds = 0
+  #isTaking = false
+
+  constructor(parts: DiskParts) {
+    this.#parts = parts
+    this.#runners = [...parts.runners.values()]
+    this.wake = parts.wake
+    this.lacksSpace = parts.lacksSpace
+    this.fail = parts.fail
+    for (const runner of this.#runners) runner.host = this
+  }
+
+  now(): Milliseconds {
+    return this.#parts.state().now
+  }
+
+  wait(): void {
+    this.#isWaiting = true
+  }
+
+  /** Whether the step that has just ended has nothing to do until the driver's next turn. */
+  takeWaiting(): boolean {
+    const isWaiting = this.#isWaiting
+    this.#isWaiting = false
+    return isWaiting
+  }
+
+  batchFrom(index: LogIndex, runner: object): (readonly [LogIndex, Uint8Array])[] {
+    const { machine, sessions, state } = this.#parts
+    const { log, commitIndex, durableIndex } = state()
+    // The files are never ahead of this server's own log, so they fit it after any crash.
+    const last = Math.min(commitIndex, durableIndex, index + batchCommandsMax - 1)
+    const batch: (readonly [LogIndex, Uint8Array])[] = []
+    if (last < index) return batch
+    let bytes = 0
+    for (const [at, command] of sessions.certainCommands(log.slice(index, last + 1))) {
+      const call = machine.diskCallOf?.(command) ?? null
+      if (call?.runner !== runner || bytes > batchBytesMax) break
+      batch.push([at, call.command])
+      bytes += command.length
+    }
+    return batch
+  }
+
+  /** Whether a batch has ended with this entry. A snapshot may have waited for that. */
+  endsBatch(index: LogIndex): boolean {
+    return this.#runners.some((runner) => runner.storedIndex === index)
+  }
+
+  /** The last command that any files contain. */
+  get storedIndex(): LogIndex {
+    return Math.max(...this.#runners.map((runner) => runner.storedIndex))
+  }
+
+  /* Snapshots. */
+
+  get snapshotIndex(): LogIndex {
+    return this.#parts.store?.latest?.lastIndex ?? 0
+  }
+
+  get isRestoredDurable(): boolean {
+    return this.snapshotIndex >= (this.#restoring?.lastIndex ?? 0)
+  }
+
+  /** Must be called with a snapshot before it is restored, and with null afterwards. */
+  restoring(snapshot: Snapshot | null): void {
+    this.#restoring = snapshot
+    if (snapshot === null) this.wake()
+  }
+
+  foundFiles(): void {
+    this.#fullIndex = this.#restoring?.lastIndex ?? 0
+  }
+
+  /** Whether the latest snapshot can be sent to `peer`, or a backup. If not, one is taken. */
+  offer(peer: ServerId | null): boolean {
+    if (this.#isFull) return true
+    const { role, now, options } = this.#parts.state()
+    const known = peer !== null && role.kind === 'leader' ? role.peers.get(peer) : undefined
+    const isAway = known !== undefined && now > known.provenContactAt + options.electionTimeoutMaxMs
+    if (!isAway && known?.diskIsFull !== true) this.#wantedUntil = now + this.#patienceMs
+    return false
+  }
+
+  /** Whether no snapshot may begin now. */
+  get postponesSnapshot(): boolean {
+    if (this.#isFull && this.now() < this.#keptUntil) return true
+    return !this.#runners.every((runner) => runner.isSettled)
+  }
+
+  /** Returns true once if a snapshot is due, and again after a while if none was taken. */
+  takeDue(): boolean {
+    const { role, log, now, options } = this.#parts.state()
+    if (this.#isTaking || now < this.#dueFrom) return false
+    const isDue = this.#isFull ? now >= this.#keptUntil : this.#isWanted
+    if (!isDue && this.#runners.every(({ resultBytes }) => resultBytes < resultBytesMax))
+      return false
+    this.#dueFrom = now + options.electionTimeoutMaxMs
+    if (role.kind === 'leader' && log.lastIndex === this.snapshotIndex) {
+      // Each snapshot needs a new entry. This one has no effect.
+      const { timeMs } = this.#parts.sessions
+      this.#parts.propose(encodeSessionCommand({ kind: 'close', timeMs, clientId: 0 }))
+    }
+    return true
+  }
+
+  /** Must be called before the machines are asked for the snapshot through `index`. */
+  beginSnapshot(index: LogIndex): void {
+    this.wantsFiles = this.#isWanted
+    this.#fullIndex = this.wantsFiles ? index : 0
+    this.#isTaking = true
+  }
+
+  /** Must be called when that snapshot is durable, or was given up. */
+  endSnapshot(): void {
+    for (const runner of this.#runners) runner.endSnapshot()
+    if (this.#isTaking && this.wantsFiles) {
+      this.#wantedUntil = 0
+      this.#keptUntil = this.now() + this.#patienceMs
+      if (!this.#isFull) this.#fullFrom = this.now() + 4 * this.#patienceMs
+    }
+    this.#isTaking = false
+  }
+
+  /** Returns the values for the status, with the progress of a copy of the files. */
+  describe(): MachineStats {
+    const stats = [...this.#parts.runners].flatMap(([name, runner]) => {
+      const values = Object.entries(runner.describeFiles())
+      return values.map(([key, value]) => [name === '' ? key : `${name}.${key}`, value])
+    })
+    return { ...Object.fromEntries(stats), onDisk: true, ...this.#progress() }
+  }
+
+  /** How much of the files a full snapshot has so far; undefined if none is being taken. */
+  get preparedBytes(): number | undefined {
+    const { copying, copiedBytes } = this.#progress()
+    return copying === 'preparing' ? Number(copiedBytes) : undefined
+  }
+
+  #progress(): MachineStats {
+    const { receiving } = this.#parts.state()
+    if (receiving !== null) {
+      const { bytesStored, snapshot } = receiving
+      return { copying: 'receiving', copiedBytes: bytesStored, copyBytes: snapshot.size }
+    }
+    const copies = this.#runners.flatMap(({ copy }) => copy ?? [])
+    if (copies.length === 0) return {}
+    return {
+      copying: this.#restoring === null ? 'preparing' : 'restoring',
+      copiedBytes: copies.reduce((sum, { bytes }) => sum + bytes, 0),
+      copyBytes: this.#restoring?.size ?? copies.reduce((sum, { total }) => sum + total, 0),
+    }
+  }
+
+  get #isWanted(): boolean {
+    return this.now() >= this.#fullFrom && this.now() < this.#wantedUntil
+  }
+
+  get #isFull(): boolean {
+    return this.#fullIndex > 0 && this.#fullIndex === this.snapshotIndex
+  }
+
+  /** Longer than the pauses after which the core and a backup ask for a snapshot again. */
+  get #patienceMs(): Milliseconds {
+    return Math.max(20 * this.#parts.state().options.electionTimeoutMinMs, 3000)
+  }
+}

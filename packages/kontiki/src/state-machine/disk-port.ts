@@ -1,0 +1,81 @@
+/** What a machine on disk (§5.2) needs from its files, and from its server. */
+import type { LogIndex, Milliseconds } from '../raft/index.ts'
+import type { MachineStats } from './state-machine.ts'
+
+/** A command for a machine on disk. All its fields are the same on every server. */
+export interface DiskCommand {
+  readonly command: Uint8Array
+  /** The command's index in the log. */
+  readonly index: LogIndex
+  /** `Date.now()` of the leader that accepted it. It can go back when the leader changes. */
+  readonly dateMs: number
+  /** 16 random bytes of that leader. */
+  readonly seed: Uint8Array
+}
+
+/** Commands that a machine on disk stores in one atomic change. */
+export interface DiskBatch {
+  readonly commands: readonly DiskCommand[]
+  /** The version that all members have. */
+  readonly version: number
+  /** The features that all members have. */
+  readonly features: readonly string[]
+}
+
+/** How far the files of a machine have come. */
+export interface StoredCommands {
+  /** The index of the last command that they contain; 0 at first. */
+  readonly index: LogIndex
+  /** The stored results with the indexes of their commands, in any order. */
+  readonly results: Iterable<readonly [index: LogIndex, result: Uint8Array]>
+}
+
+export type Ended<Value> = { readonly value: Value } | { readonly error: unknown }
+
+/** Called once, during the call or later. */
+export type Done<Value> = (ended: Ended<Value>) => void
+
+/** A state that is being read. */
+export interface StateStream {
+  /** The expected size; 0 if it is unknown. */
+  readonly bytes: number
+  /** Reads a chunk; null at the end. */
+  next(done: Done<Uint8Array | null>): void
+  close(done: Done<void>): void
+}
+
+/** The files of a machine: `DiskState` with callbacks. No method throws. */
+export interface DiskPort {
+  apply(batch: DiskBatch, done: Done<readonly Uint8Array[]>): void
+  query(query: Uint8Array, done: Done<Uint8Array>): void
+  sync(forgetThrough: LogIndex, done: Done<void>): void
+  snapshot(done: Done<StateStream>): void
+  /** Reads one chunk in each turn at most. */
+  restore(chunks: Iterable<Uint8Array>, done: Done<StoredCommands>): void
+  describe(): MachineStats
+  /** Returns the time of day and a seed for a new command. */
+  stamp(): Pick<DiskCommand, 'dateMs' | 'seed'>
+}
+
+/** The server of a machine on disk. */
+export interface DiskHost {
+  now(): Milliseconds
+  /** Returns the commands from `index` on that the machine may execute now; perhaps none. */
+  batchFrom(index: LogIndex, runner: object): (readonly [LogIndex, Uint8Array])[]
+  /** Called before a step ends that has nothing to do until a later event. */
+  wait(): void
+  /** Lets the waiting steps continue. */
+  wake(): void
+  /** Whether the snapshot that begins now must contain the files. */
+  readonly wantsFiles: boolean
+  /** The last index of the latest durable snapshot. */
+  readonly snapshotIndex: LogIndex
+  /** Whether the snapshot that is being restored is durable. */
+  readonly isRestoredDurable: boolean
+  /** Reports that this snapshot contains the files. */
+  foundFiles(): void
+  /** Reports a batch that has found no space. */
+  lacksSpace(): void
+  /** Stops the server in its next turn. */
+  fail(error: Error): void
+}

@@ -1,0 +1,355 @@
+/**
+ * Lets a machine on disk (§5.2) look like one in memory. Its files store the results of commands
+ * together with their effects, and `applyInSteps` only returns stored results. If the files lack
+ * one, they first execute a batch of the next commands. After a restart they have the results since
+ * the snapshot, so the sessions are rebuilt, and no command is executed again.
+ *
+ * A snapshot is only a mark that the files are durable, unless another server or a backup needs it.
+ * docs/decisions/0034-machines-on-disk.md has the reasons.
+ */
+import { assert, broken } from '../base/assert.ts'
+import { concatBytes, noBytes } from '../base/bytes.ts'
+import type { Steps } from '../base/steps.ts'
+import type { LogIndex } from '../raft/index.ts'
+import { jsonCodec } from './codecs.ts'
+import type {
+  DiskCommand,
+  DiskHost,
+  DiskPort,
+  Done,
+  Ended,
+  StateStream,
+  StoredCommands,
+} from './disk-port.ts'
+import { ActiveFeatures, type Features } from './features.ts'
+import { SnapshotError, snapshotPause } from './session-encoding.ts'
+import { textOf } from './session-machine.ts'
+import {
+  type ApplyContext,
+  type ByteMachine,
+  CommandRefused,
+  type DiskCall,
+  LocalFailure,
+  type MachineStats,
+} from './state-machine.ts'
+
+/** The feature of every machine on disk. Its own features follow this name and a dot. */
+export const diskFeature = 'disk'
+
+/** A leader appends the time of day, a double, and the seed to each command. */
+const stampBytes = 8 + 16
+
+/** Begins each result and answer. An empty one means that nothing is active yet. */
+const resultMark = Uint8Array.of(1)
+
+/** Pause before a batch is repeated that has found no space. */
+const fullPauseMs = 1000
+
+/** The second chunk of a snapshot. The first has the features, and the files may follow. */
+interface Mark {
+  readonly format: 1
+  /** The last command that the files must contain. */
+  readonly index: LogIndex
+  readonly hasFiles: boolean
+}
+
+/** A snapshot that is being taken. */
+interface Taking {
+  stream: StateStream | null
+  /** The next chunk, or null as its value for the end; null while it is awaited. */
+  next: Ended<Uint8Array | null> | null
+}
+
+const json = jsonCodec()
+
+export class DiskRunner implements ByteMachine {
+  readonly features: ActiveFeatures
+  /** Set before the first entry is applied. */
+  host!: DiskHost
+  /** The bytes of the files that were copied so far, and all; null if they are not being copied. */
+  copy: { bytes: number; readonly total: number } | null = null
+  /** The size of the results since the last snapshot. */
+  resultBytes = 0
+  #port!: DiskPort
+  /** The last command that the files contain. */
+  #storedIndex: LogIndex = 0
+  /** The last command that was applied or restored. */
+  #appliedIndex: LogIndex = 0
+  /** The results of the commands between these two. */
+  #results = new Map<LogIndex, Uint8Array>()
+  /** The number of calls in progress, except queries. */
+  #calls = 0
+  /** Whether one of them excludes a batch. */
+  #isBlocked = false
+  #repeatAt = 0
+  /** The failure of a batch or a restore, which the step that waits for it throws. */
+  #failure: LocalFailure | null = null
+  #taking: Taking | null = null
+
+  constructor(version: number, features: readonly string[]) {
+    const names = [diskFeature, ...features.map((name) => `${diskFeature}.${name}`)]
+    this.features = new ActiveFeatures({ version, names: names.sort() })
+  }
+
+  /** Must be called before the server starts. */
+  open(port: DiskPort, stored: StoredCommands): void {
+    this.#port = port
+    this.#found(stored)
+  }
+
+  /** Whether the files are exactly as of the last applied entry. A snapshot waits for that. */
+  get isSettled(): boolean {
+    return this.#calls === 0 && this.#storedIndex === this.#appliedIndex
+  }
+
+  /** The last command that the files contain. */
+  get storedIndex(): LogIndex {
+    return this.#storedIndex
+  }
+
+  diskRunners(): ReadonlyMap<string, DiskRunner> {
+    return new Map([['', this]])
+  }
+
+  diskCallOf(command: Uint8Array): DiskCall | null {
+    const isValid = this.features.active !== null && command.length >= stampBytes
+    return isValid ? { runner: this, command } : null
+  }
+
+  stamped(command: Uint8Array): Uint8Array {
+    const { dateMs, seed } = this.#port.stamp()
+    const bytes = new Uint8Array(command.length + stampBytes)
+    bytes.set(command)
+    new DataView(bytes.buffer).setFloat64(command.length, dateMs)
+    bytes.set(seed, command.length + 8)
+    return bytes
+  }
+
+  *applyInSteps(command: Uint8Array, { index }: ApplyContext): Steps<Uint8Array> {
+    if (this.features.active === null) return noBytes
+    if (command.length < stampBytes) throw new CommandRefused('the command has no time')
+    for (this.#execute(index); this.#storedIndex < index; this.#execute(index)) {
+      if (this.#failure !== null) throw this.#failure
+      yield this.host.wait()
+    }
+    const result = this.#results.get(index)
+    if (result === undefined) throw lostFiles(`lack the result of entry ${index}`)
+    this.#results.delete(index)
+    this.#appliedIndex = index
+    this.resultBytes += result.length
+    return concatBytes([resultMark, result])
+  }
+
+  queryLater(query: Uint8Array, done: Done<Uint8Array>): boolean {
+    if (this.features.active === null) done({ value: noBytes })
+    else {
+      this.#port.query(query, (ended) => {
+        done('value' in ended ? { value: concatBytes([resultMark, ended.value]) } : ended)
+      })
+    }
+    return true
+  }
+
+  snapshot(): Iterable<Uint8Array> {
+    assert(this.isSettled, 'a snapshot is taken between two batches')
+    const mark: Mark = { format: 1, index: this.#appliedIndex, hasFiles: this.host.wantsFiles }
+    const taking: Taking = { stream: null, next: null }
+    this.#taking = taking
+    this.resultBytes = 0
+    if (mark.hasFiles) this.#pin(taking)
+    else this.#sync(taking)
+    return this.#chunksOf(taking, [json.encode(this.features.active), json.encode(mark)])
+  }
+
+  /** Must be called when the chunks of a snapshot are no longer read. */
+  endSnapshot(): void {
+    if (this.#taking === null) return
+    this.#taking.stream?.close(this.#counted(() => {}))
+    this.#taking = null
+    this.copy = null
+  }
+
+  *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
+    const rest = chunks[Symbol.iterator]()
+    const active = json.decode(rest.next().value ?? noBytes) as Features | null
+    const mark = json.decode(rest.next().value ?? noBytes) as Mark | undefined
+    if (mark?.format !== 1)
+      throw new SnapshotError('the snapshot of a machine on disk is not known')
+    // Throws in the first step if this program is too old.
+    new ActiveFeatures(this.features.known).restore(active)
+    if (mark.hasFiles) this.host.foundFiles()
+    // After a crash, new files would not fit the old log.
+    while (this.#calls > 0 || !this.host.isRestoredDurable) yield this.host.wait()
+    if (mark.hasFiles && this.#storedIndex < mark.index) yield* this.#replaceFiles(rest)
+    if (this.#failure !== null) throw this.#failure
+    if (this.#storedIndex < mark.index) {
+      throw lostFiles(
+        `end at entry ${this.#storedIndex}, but they were durable through ${mark.index}`,
+      )
+    }
+    while (rest.next().done !== true) yield
+    for (const index of this.#results.keys()) if (index <= mark.index) this.#results.delete(index)
+    this.#appliedIndex = mark.index
+    this.features.restore(active)
+  }
+
+  describe(): MachineStats {
+    return { onDisk: true }
+  }
+
+  /** The values of the program's machine for the status. */
+  describeFiles(): MachineStats {
+    return this.#port.describe()
+  }
+
+  apply(): never {
+    return broken('a machine on disk is applied in steps')
+  }
+
+  query(): never {
+    return broken('a machine on disk answers later')
+  }
+
+  restore(): never {
+    return broken('a machine on disk is restored in steps')
+  }
+
+  #found({ index, results }: StoredCommands): void {
+    this.#storedIndex = index
+    this.#results = new Map(results)
+  }
+
+  /** Begins the batch with the command at `index`, if that is necessary and possible. */
+  #execute(index: LogIndex): void {
+    if (index <= this.#storedIndex || this.#isBlocked || this.#failure !== null) return
+    if (this.host.now() < this.#repeatAt) return
+    const commands = this.host.batchFrom(index, this).map(unstamped)
+    if (commands.length === 0) return
+    const { version, names } = this.features.active as Features
+    const own = names.filter((name) => name !== diskFeature)
+    const features = own.map((name) => name.slice(diskFeature.length + 1))
+    const done = this.#blocking<readonly Uint8Array[]>((ended) => {
+      if ('value' in ended) {
+        for (const [at, result] of ended.value.entries()) {
+          this.#storedIndex = (commands[at] as DiskCommand).index
+          this.#results.set(this.#storedIndex, result)
+        }
+      } else if (lacksSpace(ended.error)) {
+        this.#repeatAt = this.host.now() + fullPauseMs
+        this.host.lacksSpace()
+      } else this.#failure = failure('in a batch', ended.error)
+    })
+    this.#port.apply({ commands, version, features }, done)
+  }
+
+  #sync(taking: Taking): void {
+    const done = this.#counted<void>((ended) => {
+      taking.next = 'value' in ended ? { value: null } : ended
+      // After a failed sync, a second one can report success for data that is lost.
+      if ('error' in ended && !lacksSpace(ended.error))
+        this.host.fail(failure('to sync', ended.error))
+    })
+    // A restart begins with the present snapshot until the new one is durable.
+    this.#port.sync(this.host.snapshotIndex, done)
+  }
+
+  #pin(taking: Taking): void {
+    const done = this.#blocking<StateStream>((ended) => {
+      if ('error' in ended) taking.next = ended
+      else if (this.#taking !== taking) ended.value.close(this.#counted(() => {}))
+      else {
+        taking.stream = ended.value
+        this.copy = { bytes: 0, total: ended.value.bytes }
+        this.#read(taking)
+      }
+    })
+    this.#port.snapshot(done)
+  }
+
+  #read(taking: Taking): void {
+    taking.next = null
+    taking.stream?.next(
+      this.#counted((ended) => {
+        taking.next = ended
+      }),
+    )
+  }
+
+  *#chunksOf(taking: Taking, first: readonly Uint8Array[]): Generator<Uint8Array> {
+    yield* first
+    for (;;) {
+      const { next } = taking
+      if (next === null) {
+        this.host.wait()
+        yield snapshotPause
+      } else if ('error' in next) throw next.error
+      else if (next.value === null) return
+      else {
+        if (this.copy !== null) this.copy.bytes += next.value.length
+        this.#read(taking)
+        yield next.value
+      }
+    }
+  }
+
+  *#replaceFiles(chunks: Iterator<Uint8Array>): Steps<void> {
+    const copy = { bytes: 0, total: 0 }
+    const next = (): IteratorResult<Uint8Array> => {
+      if (this.copy !== copy) throw new Error('the restore was given up')
+      const chunk = chunks.next()
+      copy.bytes += chunk.value?.length ?? 0
+      return chunk
+    }
+    const done = this.#blocking<StoredCommands>((ended) => {
+      if ('value' in ended) this.#found(ended.value)
+      else if (this.copy === copy) this.#failure = failure('to restore a snapshot', ended.error)
+    })
+    this.copy = copy
+    try {
+      this.#port.restore({ [Symbol.iterator]: () => ({ next }) }, done)
+      while (this.#calls > 0) yield this.host.wait()
+    } finally {
+      this.copy = null
+    }
+  }
+
+  /** Counts a call until it ends. */
+  #counted<Value>(done: Done<Value>): Done<Value> {
+    this.#calls += 1
+    return (ended) => {
+      this.#calls -= 1
+      done(ended)
+      this.host.wake()
+    }
+  }
+
+  /** Counts a call during which no batch may begin. */
+  #blocking<Value>(done: Done<Value>): Done<Value> {
+    this.#isBlocked = true
+    return this.#counted((ended) => {
+      this.#isBlocked = false
+      done(ended)
+    })
+  }
+}
+
+function unstamped([index, bytes]: readonly [LogIndex, Uint8Array]): DiskCommand {
+  const end = bytes.length - stampBytes
+  const dateMs = new DataView(bytes.buffer, bytes.byteOffset).getFloat64(end)
+  return { command: bytes.subarray(0, end), index, dateMs, seed: bytes.subarray(end + 8) }
+}
+
+function lacksSpace(error: unknown): boolean {
+  const { code } = (error ?? {}) as { readonly code?: unknown }
+  return code === 'ENOSPC' || code === 'EDQUOT'
+}
+
+function failure(when: string, cause: unknown): LocalFailure {
+  return new LocalFailure(`the machine on disk failed ${when}: ${textOf(cause)}`, { cause })
+}
+
+/** Returns the error for files that do not fit the log. */
+export function lostFiles(problem: string): LocalFailure {
+  const remedy = 'let this server join again with an empty data directory'
+  return new LocalFailure(`the files of the machine on disk ${problem}; ${remedy}`)
+}

@@ -1,0 +1,160 @@
+/** Machines on disk in real servers. The simulator tests them under crashes and failing disks. */
+import { readdirSync, rmSync, statSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { bytesOf, Notebook, textOf } from '../../../../test/harness/notebook.ts'
+import { waitFor } from '../../../../test/harness/waiting.ts'
+import {
+  connectStore,
+  type DiskServerSettings,
+  defineDiskMachine,
+  defineMachine,
+  openClient,
+  openServer,
+} from '../../src/index.ts'
+import { Places } from './places.ts'
+
+/** Returns the machine, and the function that returns the files that it has opened last. */
+function notebookMachine(version = 1, features: readonly string[] = []) {
+  let opened: Notebook
+  const open = (directory: string): Notebook => {
+    opened = new Notebook(directory)
+    return opened
+  }
+  return { machine: defineDiskMachine({ version, features, open }), files: () => opened }
+}
+
+async function open(places: Places, id: string, more: Partial<DiskServerSettings> = {}) {
+  const { machine, files } = notebookMachine()
+  const server = places.kept(await openServer({ ...places.settings(id), machine, ...more }))
+  const add = async (text: string) => Number(textOf(await server.propose(bytesOf(text))))
+  const all = async () => textOf(await server.query(bytesOf('')))
+  return { server, files: files(), add, all }
+}
+
+function failure(code: string): () => never {
+  return () => {
+    throw Object.assign(new Error(code), { code })
+  }
+}
+
+test('commands come in batches, with the time and a seed of the leader', async () => {
+  const places = await Places.of('a', 'b')
+  const [a, b] = await Promise.all([open(places, 'a'), open(places, 'b')])
+  b.files.before = () => Promise.resolve()
+  const start = Date.now()
+  await a.add('first')
+  const counts = await Promise.all(Array.from({ length: 50 }, (_, i) => a.add(`note ${i}`)))
+  expect(new Set(counts).size).toBe(50)
+  expect(await b.all()).toBe(await a.all())
+  expect(b.files.notes).toEqual(a.files.notes)
+  expect(a.files.batches.length).toBeLessThan(25)
+  expect(new Set(a.files.notes.map(({ seed }) => seed)).size).toBe(51)
+  expect(a.files.notes.every(({ dateMs }) => dateMs >= start && dateMs <= Date.now())).toBe(true)
+  const { machine } = notebookMachine()
+  const client = places.kept(openClient({ servers: places.servers, machine }))
+  expect(textOf(await client.propose(bytesOf('last')))).toBe('52')
+})
+
+test('a snapshot only syncs, and a restart executes nothing again', async () => {
+  const places = await Places.of('a')
+  const first = await open(places, 'a')
+  await first.add('x'.repeat(10_000))
+  const { snapshotBytes } = await places.admin().takeSnapshot(first.server.address)
+  await first.add('after')
+  await first.server.close()
+  expect([snapshotBytes < 1000, first.files.calls]).toEqual([true, ['sync', 'close']])
+  const second = await open(places, 'a')
+  expect(await second.add('again')).toBe(3)
+  expect(second.files.batches.map(({ commands }) => commands.length)).toEqual([1])
+  expect(second.server.status().machine).toEqual({ onDisk: true, notes: 3 })
+})
+
+test('a server whose files are gone does not start, nor one with another machine', async () => {
+  const places = await Places.of('a')
+  const { server, files, add } = await open(places, 'a')
+  await add('one')
+  await places.admin().takeSnapshot(server.address)
+  await server.close()
+  const machine = defineMachine({ version: 1, state: () => 0, commands: {}, queries: {} })
+  const other = openServer({ ...places.settings('a'), machine })
+  await expect(other).rejects.toMatchObject({ code: 'OTHER_MACHINE' })
+  rmSync(files.path)
+  await expect(open(places, 'a')).rejects.toThrow(/end at entry 0, but they were durable/)
+})
+
+test('a new member of an idle cluster gets the files, and keeps no second copy', async () => {
+  const places = await Places.of('a', 'b')
+  const a = await open(places, 'a', { servers: places.only('a'), raft: { trailingEntriesMax: 0 } })
+  for (const letter of 'xyz') await a.add(letter.repeat(100_000))
+  const admin = places.admin()
+  await admin.takeSnapshot(a.server.address)
+  const b = await open(places, 'b', { servers: places.only('b'), bootstrap: false, join: true })
+  await admin.addServer('b', b.server.address)
+  expect(await b.add('new')).toBe(4)
+  expect(await b.all()).toBe(await a.all())
+  expect(b.files.batches).toHaveLength(1)
+  const folder = join(places.folder, 'b')
+  await waitFor('a small snapshot', () => {
+    const names = readdirSync(folder).filter((name) => name.endsWith('.snap'))
+    return names.length === 1 && statSync(join(folder, names[0] as string)).size < 10_000
+  })
+})
+
+test('a slow batch or query holds nothing else', async () => {
+  const places = await Places.of('a')
+  const { server, files, add, all } = await open(places, 'a')
+  await add('one')
+  const waiting: (() => void)[] = []
+  files.before = () => new Promise<void>((resolve) => waiting.push(resolve))
+  const [slow, read] = [add('two'), all()]
+  await waitFor('both calls', () => waiting.length >= 1)
+  files.before = () => {}
+  expect(textOf(await server.query(bytesOf(''), { consistency: 'stale' }))).toBe('one')
+  for (const resolve of waiting) resolve()
+  expect([await slow, await read]).toEqual([2, expect.stringMatching(/^one/)])
+})
+
+test('a batch waits for space, and any other failure stops the server', async () => {
+  const places = await Places.of('a')
+  const { server, files, add, all } = await open(places, 'a')
+  await add('one')
+  files.before = failure('EIO')
+  await expect(all()).rejects.toMatchObject({ code: 'REFUSED' })
+  files.before = failure('ENOSPC')
+  const warned = new Promise((resolve) =>
+    server.on('warning', ({ code }) => code === 'DISK_FULL' && resolve(code)),
+  )
+  const added = add('two')
+  await warned
+  files.before = () => {}
+  expect(await added).toBe(2)
+  files.before = failure('EIO')
+  server.on('error', () => {})
+  await expect(add('three')).rejects.toMatchObject({ code: 'SERVER_FAILED' })
+})
+
+test('beside the store it is added by a deploy, restarted, and sent to a new member', async () => {
+  const places = await Places.of('a', 'b')
+  const settings = { servers: places.only('a'), raft: { trailingEntriesMax: 0 } }
+  const before = await places.store('a', {}, settings)
+  await before.put('theme', 'dark')
+  await before.close()
+  const { machine, files } = notebookMachine(2, ['tags'])
+  const machines = { notes: machine }
+  const first = await places.store('a', machines, settings)
+  await first.machines.notes.propose(bytesOf('one'))
+  expect(files().batches).toMatchObject([{ version: 2, features: ['tags'] }])
+  await places.admin().takeSnapshot(first.server.address)
+  await first.machines.notes.propose(bytesOf('two'))
+  await first.close()
+  await places.store('a', machines, settings)
+  const joining = { servers: places.only('b'), bootstrap: false, join: true }
+  const b = await places.store('b', machines, joining)
+  await places.admin().addServer('b', b.server.address)
+  const client = places.kept(connectStore({ servers: places.servers, machines }))
+  expect(textOf(await client.machines.notes.propose(bytesOf('three')))).toBe('3')
+  await waitFor('the notes', () => b.server.status().machine['notes.notes'] === 3)
+  expect(files().calls).toContain('restore')
+  expect(await b.get('theme', { consistency: 'stale' })).toMatchObject({ value: 'dark' })
+})

@@ -1,0 +1,114 @@
+/**
+ * A machine on a simulated disk: a list of serial numbers. It does no more than `DiskState`
+ * demands. A power failure removes any number of the batches since the last sync, and results are
+ * deleted as early as allowed. Its calls are slow, hang and fail with the disk.
+ */
+import { noBytes, utf8Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
+import type { LogIndex } from 'kontiki/internal/raft'
+import type { DiskPort, Done, StoredCommands } from 'kontiki/internal/state-machine'
+import type { Schedule, SimDisk } from '../disk/disk.ts'
+
+type Line = readonly [index: LogIndex, serial: number]
+
+export const bytesOfNumber = (number: number): Uint8Array => utf8Encode(String(number))
+
+export const numberIn = (bytes: Uint8Array): number => Number(utf8Decode(bytes))
+
+/** The files. They outlive the processes. The result of a command is the length of the list. */
+export class Ledger {
+  lines: Line[] = []
+  /** The number of lines after each batch that is not durable, and first of those that are. */
+  #ends = [0]
+  #forgottenIndex: LogIndex = 0
+  readonly #disk: SimDisk
+
+  constructor(disk: SimDisk) {
+    this.#disk = disk
+  }
+
+  get stored(): StoredCommands {
+    const results = this.lines.map(([index], at) => [index, bytesOfNumber(at + 1)] as const)
+    const kept = results.filter(([index]) => index > this.#forgottenIndex)
+    return { index: this.lines.at(-1)?.[0] ?? 0, results: kept }
+  }
+
+  /** Returns the number of lost lines. */
+  losePower(): number {
+    const length = this.#disk.random.pick(this.#ends)
+    this.#ends = [length]
+    return this.lines.splice(length).length
+  }
+
+  /** Opens the files for a process. `added` is called after each new line. */
+  port(schedule: Schedule, added: () => void): DiskPort {
+    const disk = this.#disk
+    const { random } = disk
+    const call = <Value>(delayMs: number, done: Done<Value>, bytes: number, work: () => Value) => {
+      const finish = (): void => {
+        if (bytes > 0 && disk.lacks(bytes)) done({ error: disk.error('ENOSPC', 'in the ledger') })
+        else if (bytes > 0 && disk.takeFailure())
+          done({ error: disk.error('EIO', 'in the ledger') })
+        else attempt(work, done)
+      }
+      const abandon = (): void => void (random.chance(0.5) && attempt(work, () => {}))
+      if (delayMs === 0) finish()
+      else disk.begin({ schedule, finish, abandon }, delayMs)
+    }
+    const briefMs = (): number => (random.chance(0.5) ? 0 : disk.syncMs())
+    return {
+      apply: ({ commands }, done) => {
+        const first = commands.slice(0, random.pick([1, 2, 256, 256]))
+        call(briefMs(), done, 512, () => {
+          const results = first.map(({ index, command }) => {
+            this.lines.push([index, numberIn(command)])
+            added()
+            return bytesOfNumber(this.lines.length)
+          })
+          this.#ends.push(this.lines.length)
+          return results
+        })
+      },
+      query: (_, done) => call(briefMs(), done, 0, () => bytesOfNumber(this.lines.length)),
+      sync: (forgetThrough, done) => {
+        const { length } = this.lines
+        this.#forgottenIndex = forgetThrough
+        call(disk.syncMs(), done, 512, () => {
+          this.#ends = this.#ends.filter((end) => end >= length)
+        })
+      },
+      snapshot: (done) => {
+        call(briefMs(), done, 0, () => {
+          const rest = [...this.lines]
+          const chunk = () =>
+            rest.length > 0 ? utf8Encode(JSON.stringify(rest.splice(0, 100))) : null
+          return {
+            bytes: 0,
+            next: (read) => call(briefMs(), read, 0, chunk),
+            close: (closed) => call(briefMs(), closed, 0, () => {}),
+          }
+        })
+      },
+      restore: (chunks, done) => call(20 * disk.syncMs(), done, 512, () => this.#restore(chunks)),
+      describe: () => ({}),
+      stamp: () => ({ dateMs: 0, seed: noBytes }),
+    }
+  }
+
+  #restore(chunks: Iterable<Uint8Array>): StoredCommands {
+    this.lines = [...chunks].flatMap((chunk): Line[] => JSON.parse(utf8Decode(chunk) ?? ''))
+    this.#ends = [this.lines.length]
+    this.#forgottenIndex = this.stored.index
+    return this.stored
+  }
+}
+
+function attempt<Value>(work: () => Value, done: Done<Value>): void {
+  let value: Value
+  try {
+    value = work()
+  } catch (error) {
+    done({ error })
+    return
+  }
+  done({ value })
+}
