@@ -38,8 +38,8 @@ export const leftOut = [
 export const differences = {
   TestCtlV3GetFormat: 'compares ids that etcd derives from URLs',
   TestCtlV3Alarm: 'expects the state without a reason, as before version 3.5',
-  TestV3MetricsInsecure: 'compares the version of etcd',
-  TestV3MetricsSecure: 'compares the version of etcd',
+  TestV3MetricsInsecure: "needs etcd's counters of puts and deletions, and its version",
+  TestV3MetricsSecure: "needs etcd's counters of puts and deletions, and its version",
   TestV3CurlCipherSuitesValid: 'compares the version of etcd',
   TestDropReadUnderNetworkPartition: 'expects that a read fails; Kontiki asks the next leader',
   TestV3StorageQuotaAPI: 'gives one server another quota',
