@@ -32,8 +32,11 @@ function textOf(command: StoreCommand): string {
     }
     case 'batch':
       return listOf(command.puts)
-    case 'transaction':
-      return `transaction: ${listOf(command.success)}`
+    case 'transaction': {
+      const changes = command.success.filter(({ kind }) => kind !== 'range')
+      const list = listOf(changes.length > 0 ? changes : command.success)
+      return command.conditions.length > 0 || list === '' ? `transaction ${list}`.trimEnd() : list
+    }
     case 'grantLease':
       return `grant a lease of ${command.ttlSeconds} s`
     case 'revokeLease':
