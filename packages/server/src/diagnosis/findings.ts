@@ -17,6 +17,7 @@ import {
   type ReportedServer,
   refusedLoginLine,
 } from './cluster-view.ts'
+import { expiryLine, quotaLine } from './resources.ts'
 import { timeoutLines } from './timeouts.ts'
 
 /**
@@ -38,6 +39,7 @@ export function findings(view: ClusterView): Finding[] {
   return [
     ...leaderFindings(view),
     ...view.servers.flatMap((server) => serverFindings(server, view)),
+    ...resources(view),
     ...divergence(view),
     ...timeoutLines(view).map((line) => note(null, line)),
     ...refusals(view),
@@ -157,6 +159,15 @@ function unheard(status: ServerStatus, { leader }: ClusterView): Finding[] {
 
 function lastHeard(ms: number): string {
   return `last heard from a leader ${seconds(ms)} ago`
+}
+
+function resources(view: ClusterView): Finding[] {
+  const quota = quotaLine(view)
+  const expiries = view.servers.flatMap(({ id, status }) => {
+    const line = expiryLine(status?.certificateExpiresAt)
+    return line === null ? [] : [note(id, line)]
+  })
+  return quota === null ? expiries : [(quota.isFull ? fault : note)(null, quota.text), ...expiries]
 }
 
 /** Reports servers that have applied the same entries and have different digests. */

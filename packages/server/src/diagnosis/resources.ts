@@ -1,0 +1,36 @@
+/** What a cluster can run out of: the quota of its store, and the validity of its certificates. */
+import type { StoreStats } from 'kontiki/internal/store'
+import { sizeText } from '../cli/output.ts'
+import type { ClusterView } from './cluster-view.ts'
+
+/** From this share of the quota on, a store is nearly full. */
+const nearlyFull = 0.9
+
+const expiryWarningMs = 7 * 24 * 60 * 60_000
+
+/** Returns the newest figures of the store; null for another state machine. */
+export function storeStatsOf({ servers }: ClusterView): StoreStats | null {
+  const statuses = servers.flatMap(({ status }) => status ?? [])
+  const [newest] = statuses.sort((one, other) => other.lastApplied - one.lastApplied)
+  const stats = newest?.machine as Partial<StoreStats> | undefined
+  return typeof stats?.quotaBytes === 'number' ? (stats as StoreStats) : null
+}
+
+/** Describes a store that is full, or nearly so. */
+export function quotaLine(view: ClusterView): { isFull: boolean; text: string } | null {
+  const stats = storeStatsOf(view)
+  if (stats === null) return null
+  const { isFull, bytes, historyBytes, quotaBytes } = stats
+  if (!isFull && bytes < nearlyFull * quotaBytes) return null
+  const state = isFull ? 'is full, and rejects writes' : 'is nearly full'
+  const size = `${sizeText(bytes)} of ${sizeText(quotaBytes)} are used`
+  const remedy = 'delete keys and compact the history, or raise --quota-bytes on all servers'
+  const text = `the store ${state}: ${size}, ${sizeText(historyBytes)} by history; ${remedy}`
+  return { isFull, text }
+}
+
+/** Describes a certificate that expires within a week. */
+export function expiryLine(expiresAt: number | undefined): string | null {
+  if (expiresAt === undefined || expiresAt > Date.now() + expiryWarningMs) return null
+  return `has a certificate that is valid only until ${new Date(expiresAt).toISOString()}; renew it`
+}
