@@ -1,9 +1,11 @@
-/** Starts the page. */
-import { render } from 'preact'
-import { followAddress } from './ui/address.ts'
-import { App } from './ui/app.tsx'
-import './ui/style.css'
+/** Starts the page: the console of a store, or the animation. Each loads only its own code. */
+import { hasConsole } from './ui/shared/server.ts'
+import './ui/shared/style.css'
 
-const page = document.getElementById('page')
-if (page !== null) render(<App />, page)
-followAddress()
+const page = document.getElementById('page') as HTMLElement
+const isConsole =
+  hasConsole && location.search !== '?animation' && /^(#cluster|$)/.test(location.hash)
+const loaded = isConsole
+  ? () => import('./ui/console/app.tsx')
+  : () => import('./ui/lesson/app.tsx')
+void loaded().then(({ start }) => start(page))

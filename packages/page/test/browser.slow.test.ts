@@ -1,13 +1,8 @@
-/**
- * The page in a real browser: steps, links, situations, mistakes, keys, and a narrow screen. The
- * browser comes from npm (browser/package.json), and is installed when it is missing.
- */
-import { spawnSync } from 'node:child_process'
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+/** The page in a real browser: steps, links, situations, mistakes, keys, and a narrow screen. */
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { pathToFileURL } from 'node:url'
 import { gzipSync } from 'node:zlib'
 import { build, preview } from 'vite'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
@@ -15,50 +10,7 @@ import { Workplace } from '../../../test/harness/running.ts'
 import { freePorts } from '../../../test/harness/waiting.ts'
 import { mistakes } from '../src/lessons/mistakes.ts'
 import { situations } from '../src/lessons/situations.ts'
-
-/** The part of Playwright that is used here. Its types are installed only with the browser. */
-interface Page {
-  readonly keyboard: { press(key: string): Promise<void> }
-  readonly mouse: {
-    down(): Promise<void>
-    move(x: number, y: number, options?: object): Promise<void>
-    up(): Promise<void>
-  }
-  on(event: 'pageerror', listener: (error: Error) => void): void
-  on(event: 'console', listener: (message: { type(): string; text(): string }) => void): void
-  on(event: 'request', listener: (request: { url(): string }) => void): void
-  goto(url: string): Promise<unknown>
-  url(): string
-  click(selector: string): Promise<void>
-  fill(selector: string, text: string): Promise<void>
-  inputValue(selector: string): Promise<string>
-  innerHTML(selector: string): Promise<string>
-  textContent(selector: string): Promise<string | null>
-  reload(): Promise<unknown>
-  selectOption(selector: string, value: string): Promise<unknown>
-  waitForSelector(selector: string, options?: { timeout: number }): Promise<unknown>
-  evaluate<T>(code: string): Promise<T>
-  close(): Promise<void>
-}
-
-interface Browser {
-  newPage(options: object): Promise<Page>
-  close(): Promise<void>
-}
-
-const folder = join(import.meta.dirname, 'browser')
-
-async function startBrowser(): Promise<Browser> {
-  const modules = join(folder, 'node_modules')
-  if (!existsSync(join(modules, '.package-lock.json'))) {
-    const { status } = spawnSync('npm', ['ci', '--no-fund', '--no-audit'], { cwd: folder })
-    expect(status, 'npm installs the browser').toBe(0)
-  }
-  const load = (name: string) => import(pathToFileURL(join(modules, name)).href)
-  const { default: binary } = await load('@sparticuz/chromium/build/esm/index.js')
-  const { chromium } = await load('playwright-core/index.mjs')
-  return chromium.launch({ executablePath: await binary.executablePath() })
-}
+import { type Browser, type Page, startBrowser } from './browser/browser.ts'
 
 const output = mkdtempSync(join(tmpdir(), 'kontiki-page-'))
 const configFile = join(import.meta.dirname, '../vite.config.ts')
@@ -346,7 +298,7 @@ test('the page of a store with users shows the cluster after a login as root', a
   await change('enable')
   expect((await fetch(url.replace('#cluster', 'events?token'))).status).toBe(401)
   const httpCredentials = { username: 'root', password: 'pässword' }
-  const page = await open(url, { httpCredentials })
+  const page = await open(url.replace('#', '?animation#'), { httpCredentials })
   expect(await page.textContent('.server.filled .name')).toBe('a')
   await page.close()
 })
@@ -408,6 +360,11 @@ test('a phone shows one part at a time, without scrolling sideways', async () =>
     await page.waitForSelector(`${selector}:visible`)
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390)
   }
+  const [buttonsEnd, footer] = await page.evaluate<[number, number]>(`[
+    document.querySelector('.actions').getBoundingClientRect().bottom,
+    document.querySelector('footer').getBoundingClientRect().top,
+  ]`)
+  expect(buttonsEnd).toBeLessThanOrEqual(footer)
   // The newest entries are visible.
   await page.click('.parts >> text=Logs')
   const scrolled = await page.evaluate(`new Promise((done) => {

@@ -12,6 +12,7 @@ import {
   openGuardedServer,
   reportServer,
   serverSettingNames,
+  tlsOf,
   warnOfOverridden,
   withFirstOf,
   withParsedText,
@@ -188,7 +189,7 @@ export async function openStoreMember(
   let parts!: ServerParts
   const server = await openGuardedServer(serverSettings, (guarded) => {
     const guard = new StoreGuard(guarded, machine.access, guardSettings)
-    parts = { guarded, guard, tls: settings.tls }
+    parts = { guarded, guard, tls: tlsOf(settings) }
     return guard
   })
   const keptQuotaBytes = settings.quotaBytes ?? quarterOf()

@@ -27,7 +27,7 @@ export interface Moment {
 export interface ServerView {
   readonly id: string
   /** A real server that belongs to no cluster yet is `waiting` for one. */
-  readonly status: 'running' | 'waiting' | 'paused' | 'stopped'
+  readonly status: 'running' | 'waiting' | 'paused' | 'stopped' | 'unreachable'
   readonly role: 'follower' | 'preCandidate' | 'candidate' | 'leader'
   readonly currentTerm: number
   readonly votedFor: string | null

@@ -40,7 +40,11 @@ export class Reports {
   #early: readonly Flight[] = []
   #changedFlights: Flight[] = []
 
-  constructor(ids: readonly string[]) {
+  readonly #isRemote: boolean
+
+  /** `isRemote`: a server that is reported as stopped may only be paused, or cut off. */
+  constructor(ids: readonly string[], isRemote = false) {
+    this.#isRemote = isRemote
     this.#servers = ids.map(unknownServer)
   }
 
@@ -65,12 +69,13 @@ export class Reports {
     const cause = causeOf(old, view, report)
     const sentMessages = sent.map(({ message }) => message)
     const event = { cause, before, after: this.#servers, sent: sentMessages }
-    const told = isKnown ? (this.#tellFirstStart(old, view) ?? tell(event)) : []
+    const own = this.#isRemote ? tellContact(old, view) : this.#tellFirstStart(old, view)
+    const told = isKnown ? (own ?? tell(event)) : []
     if (view.status !== 'stopped') this.#seenRunning.add(id)
     return {
       time: this.#time,
       what: cause.kind === 'commands' ? (told[0]?.text ?? '') : describe(cause, report),
-      servers: this.#servers,
+      servers: this.#shownServers,
       arrived: arrived.at(-1) ?? null,
       inFlight: this.#inFlight.map((flight) => flight.id),
       cut: [],
@@ -84,6 +89,13 @@ export class Reports {
     const changed = this.#changedFlights
     this.#changedFlights = []
     return changed
+  }
+
+  get #shownServers(): readonly ServerView[] {
+    if (!this.#isRemote) return this.#servers
+    return this.#servers.map((one) => {
+      return one.status === 'stopped' ? { ...one, status: 'unreachable' } : one
+    })
   }
 
   /** Tells of a server that starts without a known past; null for all other events. */
@@ -108,7 +120,7 @@ export class Reports {
     return {
       time: this.#time,
       what,
-      servers: this.#servers,
+      servers: this.#shownServers,
       arrived: null,
       inFlight: this.#inFlight.map((flight) => flight.id),
       cut: [],
@@ -164,6 +176,14 @@ export class Reports {
       isLost: false,
     }
   }
+}
+
+/** Tells of a server that stops answering, or answers after that; null for all other events. */
+function tellContact(old: ServerView, { id, status }: ServerView): News[] | null {
+  if ((old.status === 'stopped') === (status === 'stopped')) return null
+  if (status !== 'stopped') return [news(`${nameOf(id)} answers.`, { servers: [id] })]
+  const label = `${nameOf(id)} unreachable`
+  return [news(`${nameOf(id)} does not answer.`, { servers: [id], weight: 'headline', label })]
 }
 
 function isSame(flight: Flight, { message, text }: ObservedMessage): boolean {

@@ -5,11 +5,8 @@
  * The page needs the token in the address that is printed. Requests that come from other web pages
  * are rejected. The servers report only while a page is open.
  */
-import { type ChildProcess, execFile } from 'node:child_process'
 import { randomBytes, timingSafeEqual } from 'node:crypto'
 import { once } from 'node:events'
-import { existsSync, renameSync, rmSync, statSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
 import {
   createServer,
   type IncomingMessage,
@@ -19,10 +16,6 @@ import {
 } from 'node:http'
 import { createServer as createTlsServer } from 'node:https'
 import { type AddressInfo, isIP } from 'node:net'
-import { setPriority } from 'node:os'
-import { extname, join } from 'node:path'
-import { fileURLToPath } from 'node:url'
-import { promisify } from 'node:util'
 import { crc32 } from 'node:zlib'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { ReadOnlyDisk } from 'kontiki/internal/disk'
@@ -33,6 +26,7 @@ import {
   certifiedNameOf,
   defaultTcpListenerOptions,
 } from 'kontiki/internal/transport'
+import { end, Site } from './site.ts'
 
 /** Strangers must not use up the files that the server may open. */
 const connectionsMax = 128
@@ -80,11 +74,13 @@ export interface PageParts {
   /** The first words of the lines that `perform` accepts, such as `kill`. */
   readonly words: readonly string[]
   /** Carries out a line that the page has sent. Rejects with the reason if that is impossible. */
-  readonly perform: (line: string) => Promise<void>
+  readonly perform: (line: string, request: IncomingMessage) => Promise<void>
+  /** Answers a POST to `console/NAME`. With this part, the page opens with the console. */
+  readonly console?: (name: string, request: IncomingMessage, response: ServerResponse) => unknown
   /** Reports of several servers arrive in any order. They are sorted, and sent after this time. */
   readonly sortingMs: number
   /** Access control, in addition to the token. Resolves with whether a request is still allowed. */
-  readonly admit?: (request: IncomingMessage) => Promise<() => boolean>
+  readonly admit?: (request: IncomingMessage, path: string) => Promise<() => boolean>
   /** Encrypts the page with this certificate. */
   readonly tls?: Credentials | null
   readonly site?: Pick<Site, 'answer' | 'close'>
@@ -116,7 +112,7 @@ export class ClusterPage {
     const filesMax = defaultTcpListenerOptions.openFilesMax()
     this.#http.maxConnections = Math.min(connectionsMax, Math.ceil(filesMax / 32))
     this.#scheme = parts.tls ? 'https' : 'http'
-    this.#site = parts.site ?? new Site(parts.words)
+    this.#site = parts.site ?? new Site(parts.words, parts.console !== undefined)
   }
 
   /** Starts the HTTP server. Resolves to the address of the page. */
@@ -148,13 +144,16 @@ export class ClusterPage {
     response.setHeader('referrer-policy', 'no-referrer')
     response.setHeader('x-content-type-options', 'nosniff')
     if (!this.#isOwn(request, path)) return end(response, 403, 'Open the address that was printed.')
-    const isAdmitted = (await this.#parts.admit?.(request)) ?? (() => true)
+    const isAdmitted = (await this.#parts.admit?.(request, path)) ?? (() => true)
     if (request.socket.destroyed) return
     this.#admitted.set(response, isAdmitted)
     response.on('close', () => this.#admitted.delete(response))
     if (!isAdmitted()) {
       response.setHeader('www-authenticate', 'Basic realm="Kontiki", charset="UTF-8"')
-      end(response, 401, 'Log in as a user with the role root.')
+      end(response, 401, 'Log in as a user with a role. The animation needs the role root.')
+    } else if (request.method === 'POST' && path.startsWith('/console/') && this.#parts.console) {
+      const name = path.slice('/console/'.length)
+      if (this.#isAllowed(tokenOf(request), response)) this.#parts.console(name, request, response)
     } else if (request.method === 'POST' && path === '/act') void this.#act(request, response)
     else if (request.method !== 'GET') end(response, 405, 'This can only be read.')
     else if (path === '/events') this.#show(request, response)
@@ -193,7 +192,7 @@ export class ClusterPage {
       for await (const text of request.setEncoding('utf8')) {
         line = (line + text).slice(0, lineLengthMax)
       }
-      await this.#parts.perform(line)
+      await this.#parts.perform(line, request)
       end(response, 200, '')
     } catch (error) {
       end(response, 400, error instanceof Error ? error.message : String(error))
@@ -339,10 +338,6 @@ export function diskView(dataDir: string): DiskView | null {
   }
 }
 
-function end(response: ServerResponse, status: number, text: string, type = 'text/plain'): void {
-  response.writeHead(status, { 'content-type': `${type}; charset=utf-8` }).end(text)
-}
-
 /*
  * Server-Sent Events. Recent events are kept, so that a viewer can continue after an interruption.
  */
@@ -401,94 +396,5 @@ class EventStream {
       viewer.write(text)
       if (viewer.writableLength > unreadBytesMax) viewer.destroy()
     }
-  }
-}
-
-/*
- * The files of the page. The installed package contains them. In a clone, Vite builds them in the
- * background if they are missing or older than the code, which takes some seconds.
- */
-
-const repository = fileURLToPath(new URL('../../../../', import.meta.url))
-const isClone = existsSync(join(repository, 'packages/page', 'vite.config.ts'))
-const sitePath = join(repository, 'packages/page', 'dist/site')
-
-const types: Readonly<Record<string, string>> = {
-  '.html': 'text/html',
-  '.js': 'text/javascript',
-  '.css': 'text/css',
-}
-
-const waitingPage = `<!doctype html>
-<title>Kontiki</title>
-<style>:root { color-scheme: light dark; font: 16px system-ui; padding: 15vh 10vw }</style>
-<p>The page is being built. This takes a few seconds, once.</p>
-<script>setTimeout(() => location.reload(), 500)</script>`
-
-/** Returns when a file was written, or 0 if it does not exist. */
-function timeOf(path: string): number {
-  return statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0
-}
-
-export class Site {
-  #build: ChildProcess | null = null
-  #problem: string | null = null
-  readonly #words: string
-
-  /** `words`: what the page can do to the servers. */
-  constructor(words: readonly string[]) {
-    this.#words = words.join(' ')
-    if (!isClone) return
-    const codeBuiltAt = timeOf(join(repository, 'course/dist/.built'))
-    if (timeOf(join(sitePath, 'index.html')) <= codeBuiltAt) void this.#buildFiles()
-  }
-
-  async #buildFiles(): Promise<void> {
-    const vite = join(repository, 'node_modules/vite/bin/vite.js')
-    // Another demo may be building too, so the finished folder is moved to its place.
-    const output = `${sitePath}-${process.pid}`
-    const options = ['--outDir', output, '--emptyOutDir', '--logLevel', 'error']
-    try {
-      const build = promisify(execFile)(
-        process.execPath,
-        [vite, 'build', 'packages/page', ...options],
-        {
-          cwd: repository,
-          env: { ...process.env, NODE_ENV: 'production' },
-        },
-      )
-      this.#build = build.child
-      // The raftservers need the processor more.
-      if (build.child.pid !== undefined) setPriority(build.child.pid, 19)
-      await build
-      rmSync(sitePath, { recursive: true, force: true })
-      renameSync(output, sitePath)
-    } catch (error) {
-      this.#problem = `The page could not be built. Try npm run page:build. ${error}`
-      rmSync(output, { recursive: true, force: true })
-    }
-    this.#build = null
-  }
-
-  async answer(path: string, response: ServerResponse): Promise<void> {
-    if (this.#problem !== null) return end(response, 500, this.#problem)
-    if (this.#build !== null) return end(response, 200, waitingPage, 'text/html')
-    const name = path === '/' ? '/index.html' : path
-    const type = types[extname(name)]
-    if (type === undefined || !/^(\/assets)?\/[\w-][\w.-]*$/.test(name)) {
-      return end(response, 404, 'There is no such file.')
-    }
-    try {
-      const text = await readFile(join(sitePath, name), 'utf8')
-      // The page then shows the cluster.
-      const shown = text.replace('id="page"', `id="page" data-cluster="${this.#words}"`)
-      end(response, 200, name === '/index.html' ? shown : text, type)
-    } catch {
-      end(response, 404, 'There is no such file.')
-    }
-  }
-
-  close(): void {
-    this.#build?.kill('SIGKILL')
   }
 }

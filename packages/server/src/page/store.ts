@@ -1,18 +1,22 @@
 /**
- * `kontiki serve --page`: shows the whole cluster on a page of one of its servers. That server asks
- * all of them several times a second what they do, but only while the page is open.
+ * The page of a store, on one of its servers: the console, and the animation of the whole cluster.
+ * For the animation, that server asks all of them several times a second what they do, but only
+ * while it is open.
  */
 import type { IncomingMessage } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { openAdmin, type TlsSetting } from 'kontiki'
+import { BroadcastChannel } from 'node:worker_threads'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { credentialsOf, ObservingClient } from 'kontiki/internal/library'
 import type { Observation } from 'kontiki/internal/replica'
-import { anonymous } from 'kontiki/internal/store'
-import type { RunningStore } from 'kontiki/internal/store-api'
-import { certifiedUser, type StoreGuard } from 'kontiki/internal/store-api'
+import { anonymous, type Principal } from 'kontiki/internal/store'
+import { certifiedUser, type RunningStore } from 'kontiki/internal/store-api'
 import { certifiedNameOf } from 'kontiki/internal/transport'
 import type { StoreServer } from '../cli/arguments.ts'
+import { senderName } from '../cli/sender.ts'
+import { Monitor } from '../console/monitor.ts'
+import { answerConsole } from '../console/routes.ts'
+import { type Audit, ConsoleSession } from '../console/session.ts'
 import { ClusterPage, type ShownServer } from './server.ts'
 
 /** Time between two questions to a server. */
@@ -21,23 +25,32 @@ const askEveryMs = 100
 /** The answers of all servers arrive within this time. */
 const sortingMs = 300
 
+interface PageSettings {
+  readonly audit?: Audit
+  /** Serves HTTP even if the members use TLS. */
+  readonly isPlain?: boolean
+}
+
 /** Opens the page, and closes it with the server. Resolves to its address. */
 export async function openStorePage(
   address: string,
-  { server, guard }: RunningStore,
+  member: RunningStore,
   listed: readonly StoreServer[],
-  tls?: TlsSetting,
+  { audit = () => {}, isPlain = false }: PageSettings = {},
 ): Promise<string> {
-  const client = new ObservingClient(
-    listed.map(({ address }) => address),
-    tls,
-    guard.memberProof,
-  )
+  const { server, guard, tls } = member
+  const client = new ObservingClient([server.address], tls, guard.memberProof)
   const addresses = (): Readonly<Record<string, string>> => {
     const members = Object.entries(server.status().addresses).filter(([, one]) => one !== '')
     // A listed server may have been removed.
     const known = members.length > 0 ? members : listed.map(({ id, address }) => [id, address])
     return Object.fromEntries(known)
+  }
+  const monitor = new Monitor({ member, client, addresses })
+  const users = new WeakMap<IncomingMessage, Principal>()
+  const sessionOf = (request: IncomingMessage): ConsoleSession => {
+    const [user, from] = [users.get(request) ?? anonymous, request.socket.remoteAddress ?? '']
+    return new ConsoleSession({ member, monitor, addresses, audit }, user, from)
   }
   const page = new ClusterPage({
     servers: () => {
@@ -46,43 +59,63 @@ export async function openStorePage(
       })
     },
     words: ['transfer'],
-    perform: async (line) => {
+    perform: async (line, request) => {
       const [word, id = ''] = line.split(' ')
       if (word !== 'transfer') throw new Error(`there is no command ${word}`)
-      const admin = openAdmin({
-        servers: Object.values(addresses()),
-        tls,
-        login: guard.memberProof,
-      })
-      await admin.transferLeadership(id, { timeoutMs: 5000 }).finally(() => admin.close())
+      await sessionOf(request).transfer(id)
     },
+    console: (name, request, response) =>
+      answerConsole(sessionOf(request), name, request, response),
     sortingMs,
-    admit: (request) => admitRoot(guard, server, request),
-    tls: credentialsOf(tls),
+    admit: async (request, path) => {
+      // A server that waits to join has no proof of a member, and thus sees only what is public.
+      if (guard.hasOldUsers && server.status().part !== 'joining') return () => false
+      const user = await userOf(member, request)
+      users.set(request, user)
+      return () => isAdmitted(member, user, path)
+    },
+    tls: isPlain ? null : credentialsOf(tls),
   })
   server.on('closed', () => {
     page.close()
     void client.close()
   })
-  return await page.open(hostAndPort(address, 0) as HostAndPort)
+  const url = await page.open(hostAndPort(address, 0) as HostAndPort)
+  monitor.start()
+  return url
 }
 
-/** With access control, the page needs the role root, because it shows the entries of the log. */
-async function admitRoot(
-  { access, passwords, hasOldUsers }: StoreGuard,
-  server: RunningStore['server'],
+/** The part of `serveConsole` that runs in the member's thread. Audit events go to a channel. */
+export function extend(
+  member: RunningStore,
+  { port, channel }: { readonly port: number; readonly channel: string },
+): Promise<string> {
+  const { id, address } = member.server
+  const audit: Audit = (action, user, fields) => {
+    const events = new BroadcastChannel(channel)
+    events.postMessage({ action, by: senderName(user), ...fields })
+    events.close()
+  }
+  return openStorePage(`127.0.0.1:${port}`, member, [{ id, address }], { audit, isPlain: true })
+}
+
+async function userOf(
+  { guard }: RunningStore,
   { headers, socket }: IncomingMessage,
-): Promise<() => boolean> {
-  // A server that waits to join has no proof of a member, and thus sees only what is public.
-  if (hasOldUsers && server.status().part !== 'joining') return () => false
+): Promise<Principal> {
   const [, basic = ''] = /^Basic (\S+)$/i.exec(headers.authorization ?? '') ?? []
   const [name = '', ...rest] = Buffer.from(basic, 'base64').toString().split(':')
+  if (name === '') return certifiedUser(certifiedNameOf(socket))
   const address = socket.remoteAddress ?? ''
-  const user =
-    name === ''
-      ? certifiedUser(certifiedNameOf(socket))
-      : await passwords.check(name, rest.join(':'), address).catch(() => anonymous)
-  return () => access.refusalOf(user, 'root') === null
+  return guard.passwords.check(name, rest.join(':'), address).catch(() => anonymous)
+}
+
+/** The console needs some role. The animation needs root, since it shows the entries of the log. */
+function isAdmitted({ guard: { access } }: RunningStore, user: Principal, path: string): boolean {
+  if (access.refusalOf(user, 'root') === null) return true
+  const roles = user.kind === 'user' ? (access.users.get(user.name)?.roles ?? []) : []
+  const needsRoot = path === '/events' || path === '/act'
+  return !needsRoot && roles.length > 0 && access.refusalOf(user, 'user') === null
 }
 
 /** A server that is asked over the network what it does. */

@@ -1,7 +1,9 @@
-/** The audit log: the lines of a server's log about users, roles, members and failed logins. */
+/** The audit log: the lines of a server's log about users, members, logins and the console. */
 
 import type { AccessChange, KeyRange, Principal } from 'kontiki/internal/store'
 import type { GuardSettings, StoreGuard } from 'kontiki/internal/store-api'
+import { senderName } from '../cli/sender.ts'
+import type { Audit } from '../console/session.ts'
 import type { EventFields, LogEvent, ServerLog } from './log.ts'
 
 type Log = Pick<ServerLog, 'write'>
@@ -29,6 +31,11 @@ export function auditAccess({ access }: StoreGuard, log: Log): void {
   }
 }
 
+/** Returns the function that logs the actions in the console. */
+export function auditConsole(log: Log): Audit {
+  return (action, by, fields) => write(log, 'auditConsole', by, action, fields)
+}
+
 function write(
   log: Log,
   event: LogEvent,
@@ -36,7 +43,7 @@ function write(
   action: string,
   fields: EventFields,
 ): void {
-  const by = sender.kind === 'user' ? `user:${sender.name}` : sender.kind
+  const by = senderName(sender)
   const details = Object.entries({ by, ...fields }).map(([name, value]) => {
     return `${name}=${JSON.stringify(value)}`
   })

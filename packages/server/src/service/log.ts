@@ -25,6 +25,7 @@ export type LogLevel = keyof typeof logLevels
 export const logEvents = [
   'added',
   'auditAccess',
+  'auditConsole',
   'auditLogin',
   'auditMembers',
   'etcd',

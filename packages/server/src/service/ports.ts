@@ -8,6 +8,7 @@ import type { RunningStore } from 'kontiki/internal/store-api'
 import { readServers } from '../cli/arguments.ts'
 import { reasonFor } from '../cli/errors.ts'
 import { type CountedCalls, minorVersion, serveEtcd, serveMonitoring } from '../etcd/index.ts'
+import { auditConsole } from './audit.ts'
 import type { ServerLog } from './log.ts'
 import type { ServeSettings } from './settings.ts'
 import type { Shutdown } from './shutdown.ts'
@@ -98,13 +99,14 @@ async function acceptsConnections(address: HostAndPort): Promise<boolean> {
 /** Without its page, the server still works. */
 export async function openPage(
   address: string,
-  { servers, tls }: ServeSettings,
+  { servers }: ServeSettings,
   member: RunningStore,
   log: ServerLog,
 ): Promise<void> {
   try {
     const { openStorePage } = await import('../page/store.ts')
-    const url = await openStorePage(address, member, readServers(servers), tls)
+    const audit = auditConsole(log)
+    const url = await openStorePage(address, member, readServers(servers), { audit })
     log.write('info', 'page', `showing the cluster at ${url}`, { url })
   } catch (error) {
     log.write('warn', 'page', `there is no page: ${reasonFor(error)}`)

@@ -296,8 +296,9 @@ const rows = {
     group: 'Monitoring',
     type: 'listeningAddress',
     preset: '127.0.0.1:0',
-    help: `show the cluster on a web page, whose address is logged; without a value, on a free port
+    help: `serve the console, a web page whose address is logged; without a value, on a free port
       of 127.0.0.1`,
+    see: 'docs/guide/console.md',
     details: 'The value true does the same, and false turns it off.',
   },
   logFormat: {

@@ -260,7 +260,7 @@ test('a new member accepts the tokens of others, and the audit log has the chang
   ])
 })
 
-test('the page needs the role root, for as long as it is open', async () => {
+test('the animation needs the role root, for as long as it is open', async () => {
   const { member, servers, root } = await guarded()
   const url = await openStorePage(`${host}:0`, member, [{ id: 'a', address: servers }])
   const events = url.replace('#cluster', 'events?token')

@@ -91,7 +91,7 @@ function nameOf({ alarm, memberID }: Alarm): string {
   return `${prefix}${alarm} ${BigInt.asUintN(64, memberID)}`
 }
 
-function raisedIn({ clientUrls }: StoreMachine): Alarm[] {
+export function raisedIn({ clientUrls }: StoreMachine): Alarm[] {
   const raised: Alarm[] = []
   for (const [name, list] of clientUrls) {
     if (list.length === 0 || !name.startsWith(prefix)) continue

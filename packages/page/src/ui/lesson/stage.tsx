@@ -19,7 +19,7 @@ import {
   ownId,
   protocolOf,
   type ServerView,
-} from '../engine/recording.ts'
+} from '../../engine/recording.ts'
 import * as player from './player.ts'
 import { act, flights, isPlaying, isReal, moment, selected, time } from './player.ts'
 import { highlighted } from './story.tsx'

@@ -1,10 +1,12 @@
 /** The page: its header, the cluster, the logs, the story, and time below them. */
-import { effect, type Signal, signal } from '@preact/signals'
-import type { JSX } from 'preact'
+import { type Signal, signal } from '@preact/signals'
+import { type JSX, render } from 'preact'
 import { useEffect } from 'preact/hooks'
-import { clustersOf } from '../engine/recording.ts'
-import { link } from './address.ts'
-import { canDo, clusterHash, hasCluster, isConnected, openCluster, refusal } from './cluster.ts'
+import { clustersOf } from '../../engine/recording.ts'
+import { clusterHash, hasCluster, hasConsole } from '../shared/server.ts'
+import { ThemeButton } from '../shared/theme.tsx'
+import { followAddress, link } from './address.ts'
+import { isConnected, openCluster, refusal } from './cluster.ts'
 import { Dialogs, openDialog } from './dialogs.tsx'
 import { Branch, Introduction, Outcome } from './lesson.tsx'
 import { Logs } from './logs.tsx'
@@ -14,12 +16,18 @@ import { mistake, open, problem, run, situation } from './simulation.ts'
 import { Stage } from './stage.tsx'
 import { Code, Story } from './story.tsx'
 import { Timeline } from './timeline.tsx'
+import './style.css'
 
 /** The part that a narrow screen shows. */
 const parts = ['Cluster', 'Logs', 'Story'] as const
 const part: Signal<(typeof parts)[number]> = signal('Cluster')
 
-export function App(): JSX.Element {
+export function start(page: HTMLElement): void {
+  render(<App />, page)
+  followAddress()
+}
+
+function App(): JSX.Element {
   useEffect(() => {
     addEventListener('keydown', onKey)
     addEventListener('click', leaveButton)
@@ -95,9 +103,7 @@ function Header(): JSX.Element {
             <CopyLink />
           </>
         )}
-        <button type="button" aria-label="Light or dark" onClick={switchTheme}>
-          ◐
-        </button>
+        <ThemeButton />
         <button type="button" aria-label="Keys and marks" onClick={() => show('keys')}>
           ?
         </button>
@@ -111,8 +117,9 @@ function Sources(): JSX.Element {
   const isReal = player.isReal.value
   return (
     <nav class="sources" aria-label="Servers">
+      {hasConsole && <a href={`?console${clusterHash()}`}>Console</a>}
       <button type="button" aria-pressed={isReal} onClick={showCluster}>
-        This cluster
+        {hasConsole ? 'Animation' : 'This cluster'}
       </button>
       <button type="button" aria-pressed={!isReal} onClick={() => isReal && open(run.value)}>
         Simulation
@@ -122,17 +129,17 @@ function Sources(): JSX.Element {
 }
 
 function showCluster(): void {
-  history.replaceState(null, '', clusterHash)
+  history.replaceState(null, '', clusterHash())
   openCluster()
 }
 
 function RealServers(): JSX.Element {
   return (
     <section class="card">
-      <h3>{canDo('crash') ? 'The servers of this demo' : 'The servers of this cluster'}</h3>
+      <h3>{hasConsole ? 'The messages of this cluster' : 'The servers of this demo'}</h3>
       <p>
-        They run now. {canDo('crash') ? 'Stop' : 'Replace'} the leader to see an election. Then
-        pause and go back: messages take less than a millisecond, and slow motion shows each one.
+        {hasConsole ? 'The console shows its health.' : 'Stop the leader to see an election.'} Pause
+        and go back: messages take less than a millisecond, and slow motion shows each one.
       </p>
     </section>
   )
@@ -150,7 +157,10 @@ function Complaint(): JSX.Element | null {
 }
 
 function problemOfServers(): string | null {
-  if (isConnected.value) return refusal.value
+  const { servers } = player.moment.value
+  const silent = servers.filter(({ status }) => status === 'unreachable').length
+  const alert = `No answer from ${silent} of ${servers.length} servers. See the console.`
+  if (isConnected.value) return silent > 0 && silent < servers.length ? alert : refusal.value
   return (
     'The servers do not answer. If they run, open the whole address that they have printed. ' +
     'It ends with a token, which is new after each start.'
@@ -212,18 +222,6 @@ function CopyLink(): JSX.Element {
     </button>
   )
 }
-
-/** Follows the system until the viewer chooses. The choice is kept for the next visit. */
-function switchTheme(): void {
-  const system = matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light'
-  theme.value = (theme.value ?? system) === 'dark' ? 'light' : 'dark'
-  localStorage.setItem('theme', theme.value)
-}
-
-const theme: Signal<string | null> = signal(localStorage.getItem('theme'))
-effect(() => {
-  if (theme.value !== null) document.documentElement.dataset.theme = theme.value
-})
 
 /** The latest event in words, while time stands still, and what to do with the network. */
 function Network(): JSX.Element {

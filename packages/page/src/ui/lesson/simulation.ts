@@ -1,9 +1,9 @@
 /** The simulated cluster, which produces the recording, and what the user does to it. */
 import { batch, computed, type ReadonlySignal, type Signal, signal } from '@preact/signals'
-import type { Action, Plan } from '../engine/session.ts'
-import type { Problem, Progress, Request } from '../engine/worker.ts'
-import { type Mistake, mistakes } from '../lessons/mistakes.ts'
-import { firstSituation, type Situation, situations } from '../lessons/situations.ts'
+import type { Action, Plan } from '../../engine/session.ts'
+import type { Problem, Progress, Request } from '../../engine/worker.ts'
+import { type Mistake, mistakes } from '../../lessons/mistakes.ts'
+import { firstSituation, type Situation, situations } from '../../lessons/situations.ts'
 import * as player from './player.ts'
 
 /** What the page shows: a situation or a mistake, and the actions of the user. */
@@ -59,7 +59,7 @@ export const mistake: ReadonlySignal<Mistake | null> = computed(
   () => mistakes.find(({ id }) => id === run.value.situation) ?? null,
 )
 
-const worker = new Worker(new URL('../engine/worker.ts', import.meta.url), { type: 'module' })
+const worker = new Worker(new URL('../../engine/worker.ts', import.meta.url), { type: 'module' })
 /** Where to go when the run that was asked for has arrived. */
 let beginAt: number | null = null
 /** The number of runs that were asked for and have not arrived. */

@@ -2,8 +2,9 @@
 import { computed, type ReadonlySignal, type Signal, signal } from '@preact/signals'
 import type { ComponentChildren, JSX, TargetedPointerEvent } from 'preact'
 import { useEffect, useRef } from 'preact/hooks'
-import { clustersOf, type Moment, ownId, protocolOf } from '../engine/recording.ts'
-import { canDo, hasCluster } from './cluster.ts'
+import { clustersOf, type Moment, ownId, protocolOf } from '../../engine/recording.ts'
+import { hasCluster } from '../shared/server.ts'
+import { canDo } from './cluster.ts'
 import * as player from './player.ts'
 import { clock, termColor } from './terms.ts'
 

@@ -3,7 +3,7 @@
  * the recording comes from; a source adds to it while it plays.
  */
 import { batch, computed, type ReadonlySignal, type Signal, signal } from '@preact/signals'
-import type { Flight, Moment } from '../engine/recording.ts'
+import type { Flight, Moment } from '../../engine/recording.ts'
 
 /** Where a recording comes from: a simulation, or a real cluster. It calls `record`. */
 export interface Source {

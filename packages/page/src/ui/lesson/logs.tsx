@@ -10,7 +10,7 @@ import {
   nameOf,
   protocolOf,
   type ServerView,
-} from '../engine/recording.ts'
+} from '../../engine/recording.ts'
 import { moment, selected } from './player.ts'
 import { highlighted } from './story.tsx'
 import { protocolNames, termColor } from './terms.ts'

@@ -1,6 +1,6 @@
 /** The state of the selected server in the names of Figure 3.1, and what can be done to it. */
 import type { ComponentChildren, JSX } from 'preact'
-import { nameOf, ownId, protocolOf, type ServerView } from '../engine/recording.ts'
+import { nameOf, ownId, protocolOf, type ServerView } from '../../engine/recording.ts'
 import { canDo } from './cluster.ts'
 import { act, isReal, moment, selected } from './player.ts'
 import { protocolNames } from './terms.ts'
@@ -141,7 +141,7 @@ function plainLink(link: string): string {
 
 /** What can be done to a real server. */
 function RealActions({ server }: { readonly server: ServerView }): JSX.Element {
-  const { id, status, role } = server
+  const { id, status } = server
   const isPaused = status === 'paused'
   if (status === 'stopped') {
     if (!canDo('restart')) return <div />
@@ -162,9 +162,6 @@ function RealActions({ server }: { readonly server: ServerView }): JSX.Element {
         <Act text={`${isPaused ? 'resume' : 'suspend'} ${id}`}>
           {isPaused ? 'Continue' : 'Pause'}
         </Act>
-      )}
-      {canDo('transfer') && status === 'running' && role !== 'leader' && (
-        <Act text={`transfer ${id}`}>Make it the leader</Act>
       )}
     </div>
   )

@@ -1,9 +1,9 @@
 /** The lists to choose from: situations, mistakes, and the keys. */
 import { type Signal, signal } from '@preact/signals'
-import type { ComponentChildren, JSX } from 'preact'
-import { useEffect, useRef } from 'preact/hooks'
-import { mistakes } from '../lessons/mistakes.ts'
-import { groups } from '../lessons/situations.ts'
+import type { JSX } from 'preact'
+import { mistakes } from '../../lessons/mistakes.ts'
+import { groups } from '../../lessons/situations.ts'
+import { Dialog } from '../shared/dialog.tsx'
 import { loadScenarios, openSituation, run, scenarios } from './simulation.ts'
 
 export const openDialog: Signal<'situations' | 'mistakes' | 'keys' | null> = signal(null)
@@ -23,35 +23,6 @@ export function Dialogs(): JSX.Element | null {
 
 function close(): void {
   openDialog.value = null
-}
-
-interface DialogProps {
-  readonly title: string
-  readonly children: ComponentChildren
-}
-
-function Dialog({ title, children }: DialogProps): JSX.Element {
-  const dialog = useRef<HTMLDialogElement>(null)
-  useEffect(() => {
-    dialog.current?.showModal()
-  }, [])
-  return (
-    <dialog
-      ref={dialog}
-      aria-label={title}
-      onClose={close}
-      // A click beside the dialog closes it.
-      {...{ closedby: 'any' }}
-    >
-      <header>
-        <h2>{title}</h2>
-        <button type="button" aria-label="Close" onClick={close}>
-          ✕
-        </button>
-      </header>
-      {children}
-    </dialog>
-  )
 }
 
 interface ChoiceProps {
@@ -81,7 +52,7 @@ function Choice({ id, title, about }: ChoiceProps): JSX.Element {
 
 function Situations(): JSX.Element {
   return (
-    <Dialog title="Situations">
+    <Dialog title="Situations" onClose={close}>
       {groups.map(({ title, situations }) => (
         <section key={title}>
           <h3>{title}</h3>
@@ -106,7 +77,7 @@ function Situations(): JSX.Element {
 
 function Mistakes(): JSX.Element {
   return (
-    <Dialog title="Break a rule">
+    <Dialog title="Break a rule" onClose={close}>
       <p>
         Each of these runs the real code with one rule changed, until a guarantee of Raft breaks.
       </p>
@@ -139,7 +110,7 @@ const marks: readonly (readonly [mark: string, what: string])[] = [
 
 function Keys(): JSX.Element {
   return (
-    <Dialog title="Keys and marks">
+    <Dialog title="Keys and marks" onClose={close}>
       {[keys, marks].map((list) => (
         <dl key={list[0]?.[0]}>
           {list.map(([name, what]) => (

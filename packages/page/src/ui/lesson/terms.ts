@@ -1,5 +1,5 @@
 /** Names and formats that several parts of the page use. */
-import type { Protocol } from '../engine/recording.ts'
+import type { Protocol } from '../../engine/recording.ts'
 
 export const protocolNames: Readonly<Record<Protocol, string>> = { alpo: 'ALPO', raft: 'Raft' }
 

@@ -2,8 +2,8 @@
 import { functions } from 'virtual:code'
 import { computed, effect, type ReadonlySignal, type Signal, signal } from '@preact/signals'
 import type { ComponentChildren, JSX } from 'preact'
-import { type News, namesOf } from '../engine/recording.ts'
-import { rules } from '../lessons/rules.ts'
+import { type News, namesOf } from '../../engine/recording.ts'
+import { rules } from '../../lessons/rules.ts'
 import { goTo, index, isPlaying, moment, moments, pause } from './player.ts'
 import { clock, protocolNames, termColor } from './terms.ts'
 

@@ -3,27 +3,9 @@
  * what all servers do. The page records it.
  */
 import { batch, type Signal, signal } from '@preact/signals'
-import { type Report, Reports } from '../engine/reports.ts'
+import { type Report, Reports } from '../../engine/reports.ts'
+import { hasConsole, possible, token } from '../shared/server.ts'
 import * as player from './player.ts'
-
-const served = document.getElementById('page')?.dataset.cluster
-
-/** Whether real servers stand behind this page. */
-export const hasCluster: boolean = served !== undefined
-
-/** What can be done to them: see `words` in packages/server/src/page/server.ts. */
-const possible: readonly string[] = served?.split(' ') ?? []
-
-/** The part of the address that shows the cluster. It has the token that changes need. */
-export const clusterHash: string = hasCluster ? readHash() : ''
-
-function readHash(): string {
-  // The address of a simulation does not have the token.
-  const known = sessionStorage.getItem('cluster')
-  const hash = location.hash.startsWith('#cluster=') ? location.hash : (known ?? '#cluster')
-  sessionStorage.setItem('cluster', hash)
-  return hash
-}
 
 /** Why the last action was rejected; null if it was not. */
 export const refusal: Signal<string | null> = signal(null)
@@ -69,7 +51,7 @@ export function openCluster(): void {
     })
   }
   stream.addEventListener('start', ({ data }: MessageEvent<string>) => {
-    reports = new Reports(JSON.parse(data))
+    reports = new Reports(JSON.parse(data), hasConsole)
     waiting = []
     begin()
   })
@@ -83,10 +65,6 @@ export function openCluster(): void {
   stream.onerror = () => {
     isConnected.value = false
   }
-}
-
-function token(): string {
-  return clusterHash.replace(/^#cluster=?/, '')
 }
 
 /** The servers' words for the commands of scenarios. */

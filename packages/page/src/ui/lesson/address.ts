@@ -3,7 +3,8 @@
  * another machine: `#cut-off&seed=42&at=487.1&do=300.5:crash 1`.
  */
 import { effect } from '@preact/signals'
-import { hasCluster, openCluster } from './cluster.ts'
+import { hasCluster } from '../shared/server.ts'
+import { openCluster } from './cluster.ts'
 import * as player from './player.ts'
 import { firstSeed, isKnown, loadScenarios, open, problem, type Run, run } from './simulation.ts'
 

@@ -1,8 +1,8 @@
 /** What belongs to a simulated run alone: question, outcome, and the history that was left. */
 import { changes } from 'virtual:code'
 import type { JSX } from 'preact'
-import { mistakes } from '../lessons/mistakes.ts'
-import { situations } from '../lessons/situations.ts'
+import { mistakes } from '../../lessons/mistakes.ts'
+import { situations } from '../../lessons/situations.ts'
 import { index, isOver, isReal, moment, moments, stopAt, time } from './player.ts'
 import {
   branch,

@@ -1,0 +1,191 @@
+/** The actions of the console. Each runs after a confirmation that names its effect. */
+import type { LockRow, ShownEntry } from '@kontiki/server/internal/console/messages.js'
+import { type Signal, signal } from '@preact/signals'
+import { counted } from 'kontiki/internal/base/counted.js'
+import type { ComponentChildren, JSX } from 'preact'
+import { useRef, useState } from 'preact/hooks'
+import { Dialog } from '../shared/dialog.tsx'
+import { base64Of } from './bytes.ts'
+import { actions, call, isCurrent, post } from './connection.ts'
+import { sentence, size } from './format.ts'
+import { Name } from './parts.tsx'
+
+interface Action {
+  /** The title of the dialog, and the text of its button. */
+  readonly title: string
+  readonly effect: ComponentChildren
+  readonly isDestructive: boolean
+  /** Resolves with the report of its success. */
+  readonly run: () => Promise<string>
+}
+
+const asked: Signal<Action | null> = signal(null)
+const report: Signal<string> = signal('')
+const reportMs = 6000
+let reportTimer: ReturnType<typeof setTimeout> | undefined
+
+interface ButtonProps {
+  /** Called at the click. The action keeps the revision that the page shows at that time. */
+  readonly action: () => Action
+  readonly label?: string
+  readonly isPossible?: boolean
+  readonly children: ComponentChildren
+}
+
+export function ActionButton({ action, label, isPossible, children }: ButtonProps): JSX.Element {
+  const ask = (): void => {
+    asked.value = action()
+  }
+  const isDisabled = !(isPossible ?? isCurrent.value)
+  return (
+    <button type="button" class="quiet" aria-label={label} disabled={isDisabled} onClick={ask}>
+      {children}
+    </button>
+  )
+}
+
+export function Confirmations(): JSX.Element {
+  return (
+    <>
+      {asked.value !== null && <Confirmation action={asked.value} />}
+      <p class="report" role="status">
+        {report.value}
+      </p>
+    </>
+  )
+}
+
+function Confirmation({ action }: { readonly action: Action }): JSX.Element {
+  const [state, setState] = useState<'asking' | 'running' | Error>('asking')
+  const buttons = useRef<HTMLDivElement>(null)
+  const close = (): void => buttons.current?.closest('dialog')?.close()
+  const confirm = async (): Promise<void> => {
+    if (state === 'running') return
+    setState('running')
+    try {
+      show(await action.run())
+      close()
+    } catch (error) {
+      // The dialog may have been closed meanwhile.
+      if (asked.value === action) setState(error as Error)
+      else show(`${action.title} has failed: ${(error as Error).message}.`)
+    }
+    actions.value += 1
+  }
+  const onClose = (): void => {
+    asked.value = null
+  }
+  return (
+    <Dialog title={action.title} onClose={onClose}>
+      <p>{action.effect}</p>
+      {state instanceof Error && <p role="alert">{sentence(state.message)}</p>}
+      <div class="buttons" ref={buttons}>
+        <button type="button" class="quiet" onClick={close}>
+          {state === 'asking' ? 'Cancel' : 'Close'}
+        </button>
+        <button
+          type="button"
+          class={action.isDestructive ? 'main destructive' : 'main'}
+          aria-disabled={state === 'running'}
+          onClick={confirm}
+        >
+          {state === 'running' ? 'Waiting…' : action.title}
+        </button>
+      </div>
+    </Dialog>
+  )
+}
+
+function show(text: string): void {
+  report.value = text
+  clearTimeout(reportTimer)
+  reportTimer = setTimeout(() => {
+    report.value = ''
+  }, reportMs)
+}
+
+export function changing(
+  key: string,
+  old: ShownEntry,
+  value: Uint8Array,
+  done: () => void,
+): Action {
+  const { modRevision } = old
+  return {
+    title: 'Change the key',
+    effect: (
+      <>
+        <Name of={key} /> gets a new value of {size(value.length)}, unless it has changed since
+        revision {modRevision}. All clients see it at once.
+        {old.lease !== null && ' The key keeps its lease.'}
+      </>
+    ),
+    isDestructive: false,
+    run: async () => {
+      await call('put', { key, modRevision, value: base64Of(value) })
+      done()
+      return 'The key was changed.'
+    },
+  }
+}
+
+export function deleting(key: string, { modRevision }: ShownEntry): Action {
+  return {
+    title: 'Delete the key',
+    effect: (
+      <>
+        <Name of={key} /> is deleted for all clients, unless it has changed since revision{' '}
+        {modRevision}. The console cannot undo this.
+      </>
+    ),
+    isDestructive: true,
+    run: () => call('delete', { key, modRevision }).then(() => 'The key was deleted.'),
+  }
+}
+
+export function releasing({ name, kind, holder, waiterCount }: LockRow): Action {
+  const { key, createRevision } = holder
+  const next = `It passes to the first of ${counted(waiterCount, 'waiting client')}.`
+  return {
+    title: kind === 'election' ? 'End the leadership' : 'Release the lock',
+    effect: (
+      <>
+        The key <Name of={key} /> is deleted, so its client loses <Name of={name} />.{' '}
+        {waiterCount > 1 ? next : waiterCount === 1 && 'It passes to the waiting client.'} The
+        former holder continues its work until it notices: only a check of the fencing token keeps
+        the two apart.
+      </>
+    ),
+    isDestructive: true,
+    run: () => call('release', { key, createRevision }).then(() => 'The lock was released.'),
+  }
+}
+
+export function transferring(to: string): Action {
+  return {
+    title: 'Transfer the leadership',
+    effect:
+      `${to} becomes the leader of the cluster. Writes wait until it is elected, ` +
+      'which normally takes less than a second.',
+    isDestructive: false,
+    run: () => call('transfer', { to }).then(() => `${to} is the leader.`),
+  }
+}
+
+export function backingUp(bytes: number): Action {
+  return {
+    title: 'Download a backup',
+    effect:
+      'A server takes a snapshot, and this browser saves it as a file. It is not encrypted, and ' +
+      `contains all keys and values (about ${size(bytes)}), the users and their password hashes.`,
+    isDestructive: false,
+    run: async () => {
+      const file = await (await post('backup', {})).blob()
+      const download = `kontiki-${new Date().toISOString().replace(/[-:]|\.\d+/g, '')}.backup`
+      const href = URL.createObjectURL(file)
+      Object.assign(document.createElement('a'), { href, download }).click()
+      setTimeout(() => URL.revokeObjectURL(href), 60_000)
+      return `The backup has ${size(file.size)}. Use it with kontiki restore.`
+    },
+  }
+}

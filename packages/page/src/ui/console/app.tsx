@@ -1,0 +1,91 @@
+/** The operator's console: its header, the health line, and one of its views. */
+import type { Health } from '@kontiki/server/internal/console/messages.js'
+import { effect } from '@preact/signals'
+import { type JSX, render } from 'preact'
+import { clusterHash } from '../shared/server.ts'
+import { ThemeButton } from '../shared/theme.tsx'
+import { ActionButton, backingUp, Confirmations } from './actions.tsx'
+import { followHealth, health, isCurrent, lostSince, refusal } from './connection.ts'
+import { Leases, Locks, Tasks } from './coordination.tsx'
+import { time } from './format.ts'
+import { HealthLine, verdict } from './health.tsx'
+import { Keys } from './keys.tsx'
+import { Overview } from './overview.tsx'
+import { linkTo, place } from './place.ts'
+import './style.css'
+
+const views = { Overview, Keys, Locks, Leases, Tasks }
+
+export function start(page: HTMLElement): void {
+  render(<App />, page)
+  void followHealth()
+  // A tab in the background has no new figures, so its title states none.
+  const setTitle = (): void => {
+    const { line } = verdict()
+    document.title = document.hidden ? 'Kontiki console' : `${line} – Kontiki console`
+  }
+  effect(setTitle)
+  document.addEventListener('visibilitychange', setTitle)
+  // A new token, after a restart of the server, changes only the hash.
+  addEventListener('hashchange', () => refusal.value !== null && location.reload())
+}
+
+function App(): JSX.Element {
+  const known = refusal.value === null ? health.value : null
+  return (
+    <>
+      <header>
+        <h1 class="mark">
+          Kon<i>tiki</i>
+        </h1>
+        <nav class="sources" aria-label="Parts of the page">
+          <a href={linkTo({ view: 'overview' })} aria-current="page">
+            Console
+          </a>
+          {known?.isRoot !== false && <a href={`?animation${clusterHash()}`}>Animation</a>}
+          <a href="?animation#first-election">Simulation</a>
+        </nav>
+        <div class="right">
+          {known?.user != null && <span class="soft user">{known.user}</span>}
+          <ThemeButton />
+        </div>
+      </header>
+      <main>
+        <HealthLine />
+        {known !== null && <Views health={known} />}
+      </main>
+      <Confirmations />
+    </>
+  )
+}
+
+function Views({ health }: { readonly health: Health }): JSX.Element {
+  const all = Object.entries(views).filter(([name]) => name !== 'Leases' || health.isRoot)
+  const chosen = all.find(([name]) => name.toLowerCase() === place.value.view)
+  const [title, View] = chosen ?? ['Overview', Overview]
+  const { server, currentAt, store, isRoot } = health
+  const isOld = lostSince.value !== null || (title !== 'Overview' && !isCurrent.value)
+  return (
+    <>
+      <div class="bar">
+        <nav aria-label="Views">
+          {all.map(([name]) => (
+            <a key={name} href={linkTo({ view: name.toLowerCase() })} aria-current={name === title}>
+              {name}
+            </a>
+          ))}
+        </nav>
+        {isRoot && <ActionButton action={() => backingUp(store.bytes)}>Backup…</ActionButton>}
+      </div>
+      {isOld && lostSince.value === null && (
+        <p class="outdated">
+          Old data: this is the copy on {server}, which{' '}
+          {currentAt === null ? 'has not caught up' : `was last current at ${time(currentAt)}`}.
+        </p>
+      )}
+      <div class={isOld ? 'view old' : 'view'}>
+        <View health={health} />
+      </div>
+    </>
+  )
+}

@@ -1,0 +1,128 @@
+/** The console's requests to its server, and the answers that it keeps up to date. */
+import type {
+  AnswerOfCall,
+  CallName,
+  Health,
+  RequestOfCall,
+} from '@kontiki/server/internal/console/messages.js'
+import { batch, computed, type ReadonlySignal, type Signal, signal } from '@preact/signals'
+import { useEffect, useState } from 'preact/hooks'
+import { token } from '../shared/server.ts'
+
+export const health: Signal<Health | null> = signal(null)
+
+/** Since when the server does not answer; null while it does. */
+export const lostSince: Signal<number | null> = signal(null)
+
+/** Why the server refuses this page. No request follows, since wrong passwords block a user. */
+export const refusal: Signal<string | null> = signal(null)
+
+/** Whether the keys on the page are those of the cluster now. */
+export const isCurrent: ReadonlySignal<boolean> = computed(() => {
+  return lostSince.value === null && health.value?.currentAt === health.value?.at
+})
+
+/** Counts the actions. After each, the page reads its data again. */
+export const actions: Signal<number> = signal(0)
+
+/** The server measures twice a second, and waits a second for a member. */
+const healthTimeoutMs = 2500
+
+const noAnswer = 'the server of this console does not answer'
+
+const refreshMs = 1000
+
+/** The pause after a slow request is this many times as long as that request. */
+const pauseFactor = 5
+
+/** Rejects with the server's reason. */
+export async function post(name: string, request: object, signal?: AbortSignal): Promise<Response> {
+  const settings = { method: 'POST', body: JSON.stringify(request), signal: signal ?? null }
+  const response = await fetch(`console/${name}?token=${token()}`, settings).catch(() => {
+    throw new Error(noAnswer)
+  })
+  if (response.ok) return response
+  const reason = await response.text()
+  if (response.status === 401) refusal.value = reason
+  throw new Error(reason)
+}
+
+export async function call<Name extends CallName>(
+  name: Name,
+  request: RequestOfCall<Name>,
+  signal?: AbortSignal,
+): Promise<AnswerOfCall<Name>> {
+  return (await post(name, request, signal)).json()
+}
+
+function sleep(ms: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, ms))
+}
+
+/** A page in the background asks nothing. */
+async function visible(): Promise<void> {
+  while (document.hidden) {
+    await new Promise((resolve) => {
+      document.addEventListener('visibilitychange', resolve, { once: true })
+    })
+  }
+}
+
+/** Keeps `health` up to date. */
+export async function followHealth(): Promise<void> {
+  while (refusal.value === null) {
+    const askedAt = Date.now()
+    try {
+      const after = health.value?.number ?? 0
+      const answer = await call('health', { after }, AbortSignal.timeout(healthTimeoutMs))
+      batch(() => {
+        health.value = answer
+        lostSince.value = null
+      })
+    } catch {
+      lostSince.value ??= askedAt
+      await sleep(refreshMs)
+    }
+    await visible()
+  }
+}
+
+export interface Live<Answer> {
+  /** Null until the first answer. */
+  readonly answer: Answer | null
+  readonly problem: string | null
+}
+
+/** Repeats a request while a component is shown. */
+export function useLive<Name extends CallName>(
+  name: Name,
+  request: RequestOfCall<Name>,
+): Live<AnswerOfCall<Name>> {
+  const asked = JSON.stringify(request)
+  const [last, setLast] = useState<(Live<AnswerOfCall<Name>> & { asked: string }) | null>(null)
+  useEffect(() => {
+    const ended = new AbortController()
+    const repeat = async (): Promise<void> => {
+      while (!ended.signal.aborted && refusal.value === null) {
+        const began = performance.now()
+        const live = await call(name, request, ended.signal).then(
+          (answer) => ({ answer, problem: null }),
+          ({ message }: Error) => ({ answer: null, problem: message }),
+        )
+        if (ended.signal.aborted) return
+        setLast((before) => {
+          // Without its server, the page keeps what it has, and marks it as old.
+          const isKept = live.problem === noAnswer && before?.asked === asked
+          return isKept ? before : { ...live, asked }
+        })
+        await sleep(
+          Math.max(refreshMs, Math.min(pauseFactor * (performance.now() - began), 10_000)),
+        )
+        await visible()
+      }
+    }
+    void repeat()
+    return () => ended.abort()
+  }, [name, asked, actions.value])
+  return last?.asked === asked ? last : { answer: null, problem: null }
+}

@@ -1,0 +1,137 @@
+/** The views of locks and elections, of leases, and of scheduled tasks. */
+import type { LockCandidate, LockRow } from '@kontiki/server/internal/console/messages.js'
+import type { JSX } from 'preact'
+import { useState } from 'preact/hooks'
+import { ActionButton, releasing } from './actions.tsx'
+import { health, useLive } from './connection.ts'
+import { count, duration, time } from './format.ts'
+import { Missing, Name, Table, Text, ValueStart } from './parts.tsx'
+import { linkToKey } from './place.ts'
+
+export function Locks(): JSX.Element {
+  const live = useLive('locks', {})
+  if (live.answer === null) return <Missing live={live} />
+  const rows = live.answer.rows.map((lock) => ({
+    id: lock.name,
+    cells: {
+      Name: (
+        <b>
+          <Name of={lock.name} />
+        </b>
+      ),
+      Kind: lock.kind,
+      Holder: <Candidate of={lock.holder} />,
+      'Fencing token': lock.holder.createRevision,
+      'Held for': heldFor(lock),
+      Waiting: (
+        <Some
+          total={lock.waiterCount}
+          items={lock.waiters.map((one) => <Candidate key={one.key} of={one} />)}
+        />
+      ),
+      '': <ActionButton action={() => releasing(lock)}>Release…</ActionButton>,
+    },
+  }))
+  return (
+    <>
+      {rows.length > 0 && <Table name="Locks and elections" rows={rows} />}
+      {rows.length === 0 && <p class="box empty">No lock is held, and no election has a leader.</p>}
+      {!live.answer.isComplete && (
+        <p class="soft">This list is incomplete: it has up to 100 locks, of 100,000 leases.</p>
+      )}
+    </>
+  )
+}
+
+function heldFor({ heldSince }: LockRow): string {
+  return `at least ${duration((health.value?.at ?? 0) - heldSince)}`
+}
+
+function Candidate({ of: { key, value, lease } }: { readonly of: LockCandidate }): JSX.Element {
+  return (
+    <a href={linkToKey(key)}>
+      {lease === null ? (
+        <Name of={key} />
+      ) : value.size > 0 ? (
+        <ValueStart of={value} />
+      ) : (
+        <code>{lease}</code>
+      )}
+    </a>
+  )
+}
+
+/** The first of many items. */
+function Some({ total, items }: { readonly total: number; readonly items: JSX.Element[] }) {
+  return (
+    <div class="some">
+      {items}
+      {total === 0 && <span class="soft">none</span>}
+      {total > items.length && <span class="soft">and {count(total - items.length)} more</span>}
+    </div>
+  )
+}
+
+export function Leases(): JSX.Element {
+  const [skip, setSkip] = useState(0)
+  const live = useLive('leases', { skip })
+  const next = live.answer?.next ?? null
+  const rows = live.answer?.rows.map(({ id, ttlSeconds, remainingMs, keys, keyCount }) => {
+    const links = keys.map((key) => (
+      <a key={key} href={linkToKey(key)}>
+        <Name of={key} />
+      </a>
+    ))
+    const cells = {
+      Lease: <code>{id}</code>,
+      'Time to live': duration(ttlSeconds * 1000),
+      'Ends in': remainingMs === null ? 'unknown' : duration(remainingMs),
+      Keys: <Some total={keyCount} items={links} />,
+    }
+    return { id, cells }
+  })
+  return (
+    <>
+      {rows === undefined && <Missing live={live} />}
+      {rows?.length === 0 && <p class="box empty">There are no {skip > 0 && 'more '}leases.</p>}
+      {rows !== undefined && rows.length > 0 && <Table name="Leases" rows={rows} />}
+      <nav class="pages" aria-label="Pages">
+        {skip > 0 && (
+          <button type="button" onClick={() => setSkip(0)}>
+            ← First page
+          </button>
+        )}
+        {next !== null && (
+          <button type="button" onClick={() => setSkip(next)}>
+            Next page →
+          </button>
+        )}
+      </nav>
+    </>
+  )
+}
+
+export function Tasks(): JSX.Element {
+  const live = useLive('tasks', {})
+  if (live.answer === null) return <Missing live={live} />
+  const rows = live.answer.rows.map(({ name, lastRunAt, runs, lock }) => ({
+    id: name,
+    cells: {
+      Task: (
+        <b>
+          <Text of={name} />
+        </b>
+      ),
+      'Last run': `${time(lastRunAt)} (${duration((health.value?.at ?? 0) - lastRunAt)} ago)`,
+      Runs: count(runs),
+      State: lock === null ? 'idle' : `running for ${heldFor(lock)}`,
+    },
+  }))
+  return (
+    <>
+      {rows.length > 0 && <Table name="Scheduled tasks" rows={rows} />}
+      {rows.length === 0 && <p class="box empty">No task of store.every has run.</p>}
+      {!live.answer.isComplete && <p class="soft">Only the first 500 keys of tasks are read.</p>}
+    </>
+  )
+}

@@ -1,0 +1,97 @@
+/** The first view: the members, the plots of the last minutes, and the events. */
+import type { Health, MemberRow } from '@kontiki/server/internal/console/messages.js'
+import type { ComponentChildren, JSX } from 'preact'
+import { ActionButton, transferring } from './actions.tsx'
+import { count, date, duration, milliseconds, size, time } from './format.ts'
+import { Table } from './parts.tsx'
+import { minutesOf, Plot } from './plot.tsx'
+
+export function Overview({ health }: { readonly health: Health }): JSX.Element {
+  const { members, store, events } = health
+  const rows = members.map((member) => ({
+    id: member.id,
+    class: member.unreachableSince === null ? '' : 'unreachable',
+    cells: cellsOf(member, health),
+  }))
+  const minutes = minutesOf(health)
+  const share = Math.round((100 * store.bytes) / store.quotaBytes)
+  return (
+    <>
+      <h2>Members</h2>
+      <Table name="Members" rows={rows} />
+      <h2>The last {minutes === 1 ? 'minute' : `${minutes} minutes`}</h2>
+      <div class="plots">
+        <Plot of={health} field="writesPerSecond" title="Writes" format={(n) => `${count(n)} / s`}>
+          revision {count(store.revision)}
+        </Plot>
+        <Plot of={health} field="latencyMs" title="Latency" format={milliseconds} none="no answer">
+          of a linearizable read
+        </Plot>
+        <Plot of={health} field="syncMs" title="Syncs" format={milliseconds} none="none">
+          mean of the slowest member
+        </Plot>
+        <Plot of={health} field="bytes" title="Size" format={size} limit={store.quotaBytes}>
+          {share} % of the quota · {count(store.keys)} keys
+        </Plot>
+      </div>
+      <h2>Events</h2>
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must scroll the list. */}
+      <ol class="box events" aria-label="Events" tabIndex={0}>
+        {events.map(({ at, server, text }) => (
+          <li key={`${at} ${server} ${text}`}>
+            <time>{time(at)}</time>
+            <span>
+              <b>{server}</b> {text}
+            </span>
+          </li>
+        ))}
+      </ol>
+    </>
+  )
+}
+
+const diskTexts = { well: 'ok', full: 'full', silent: 'hangs' } as const
+
+/** A certificate from a shared secret has the last date that X.509 allows. */
+function validity(expiresAt: number): string {
+  return new Date(expiresAt).getUTCFullYear() === 9999 ? 'no expiry' : `until ${date(expiresAt)}`
+}
+
+function cellsOf(member: MemberRow, health: Health): Record<string, ComponentChildren> {
+  const { id, address, unreachableSince, isLagging, figures } = member
+  const isReachable = unreachableSince === null
+  const marked = (isBad: boolean, text: string) => <span class={isBad ? 'flag' : ''}>{text}</span>
+  const expiresAt = figures?.certificateExpiresAt ?? null
+  const isSoon = (expiresAt ?? Infinity) < health.at + 7 * 86_400_000
+  const roundTripMs = figures?.roundTripMs ?? null
+  const canLead = health.isRoot && isReachable && figures?.role === 'follower'
+  const known = (cell: ComponentChildren) => (figures === null ? '–' : cell)
+  return {
+    Member: <b>{id}</b>,
+    Address: <code>{address}</code>,
+    Role: isReachable ? (
+      <span class={`role ${figures?.role}`}>{figures?.role}</span>
+    ) : (
+      <>
+        <span class="role lost">unreachable since {time(unreachableSince)}</span>
+        {figures !== null && <small>old figures, from {time(figures.at)}</small>}
+      </>
+    ),
+    Lag: known(
+      marked(isLagging, `${count(figures?.lag ?? 0)} entries`.replace(/^1 .*/, '1 entry')),
+    ),
+    'Round trip':
+      id === health.server ? 'local' : roundTripMs === null ? '–' : milliseconds(roundTripMs),
+    Disk: known(marked(figures?.disk !== 'well', diskTexts[figures?.disk ?? 'well'])),
+    Uptime: known(duration(figures?.uptimeMs ?? 0)),
+    Version: known(figures?.version),
+    Certificate: known(
+      expiresAt === null ? <span class="absent">no TLS</span> : marked(isSoon, validity(expiresAt)),
+    ),
+    '': canLead && (
+      <ActionButton action={() => transferring(id)} label={`Make leader: ${id}`}>
+        Make leader…
+      </ActionButton>
+    ),
+  }
+}

@@ -1,0 +1,100 @@
+/** Small parts that several views use. Keys and values are always text nodes. */
+import type { Preview } from '@kontiki/server/internal/console/messages.js'
+import type { ComponentChildren, JSX } from 'preact'
+import { bytesOf, partsOf } from './bytes.ts'
+import type { Live } from './connection.ts'
+import { sentence } from './format.ts'
+
+/** A longer key is cut where it is only named. */
+const nameBytesMax = 1024
+
+interface TextProps {
+  readonly of: Uint8Array | string
+  readonly hasLines?: boolean
+}
+
+/** Escapes have a colour, so they differ from a backslash in the text. */
+export function Text({ of, hasLines = false }: TextProps): JSX.Element {
+  return (
+    <bdi class="text" dir="ltr">
+      {partsOf(of, hasLines).map((part, at) => (at % 2 === 0 ? part : <i key={at}>{part}</i>))}
+    </bdi>
+  )
+}
+
+/** A key in base64. */
+export function Name({ of }: { readonly of: string }): JSX.Element {
+  const bytes = bytesOf(of)
+  const start = startOf(bytes, nameBytesMax)
+  return (
+    <>
+      <Text of={start} />
+      {start.length < bytes.length && '…'}
+    </>
+  )
+}
+
+/** Cuts bytes, but not within a character. */
+export function startOf(bytes: Uint8Array, length: number): Uint8Array {
+  let end = length
+  while (end > length - 3 && (bytes[end] ?? 0) >> 6 === 2) end -= 1
+  return bytes.subarray(0, end)
+}
+
+export function ValueStart({ of }: { readonly of: Preview }): JSX.Element {
+  if (of.size === 0) return <small>(empty)</small>
+  return (
+    <>
+      <Name of={of.start} />
+      {atob(of.start).length < of.size && '…'}
+    </>
+  )
+}
+
+interface TableProps {
+  readonly name: string
+  /** The cells of each row by the titles of their columns. A title '' is for buttons. */
+  readonly rows: readonly {
+    readonly id: string
+    readonly class?: string
+    readonly cells: Readonly<Record<string, ComponentChildren>>
+  }[]
+}
+
+/** On a narrow screen, each row becomes a card with the titles beside its cells. */
+export function Table({ name, rows }: TableProps): JSX.Element {
+  return (
+    <table class="box" aria-label={name}>
+      <thead>
+        <tr>
+          {Object.keys(rows[0]?.cells ?? {}).map((title) => (
+            <th key={title} scope="col">
+              {title || <span class="unseen">Actions</span>}
+            </th>
+          ))}
+        </tr>
+      </thead>
+      <tbody>
+        {rows.map((row) => (
+          <tr key={row.id} class={row.class}>
+            {Object.entries(row.cells).map(([title, cell]) => (
+              <td key={title} data-title={title}>
+                {cell}
+              </td>
+            ))}
+          </tr>
+        ))}
+      </tbody>
+    </table>
+  )
+}
+
+/** Stands for an answer that is missing. */
+export function Missing({ live }: { readonly live: Live<unknown> }): JSX.Element {
+  if (live.problem === null) return <p class="box empty">Loading…</p>
+  return (
+    <p class="box empty" role="alert">
+      {sentence(live.problem)}
+    </p>
+  )
+}

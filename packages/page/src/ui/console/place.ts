@@ -1,0 +1,38 @@
+/** What the console shows is in its address, so that links and the browser's history work. */
+import { type Signal, signal } from '@preact/signals'
+import { clusterHash } from '../shared/server.ts'
+
+export interface Place {
+  readonly view: string
+  /** In base64: the prefix of the listed keys, the first of them, and the selected one. */
+  readonly prefix: string
+  readonly from: string
+  readonly key: string
+}
+
+function read(): Place {
+  const fields = new URLSearchParams(location.hash.slice(1))
+  const bytes = (name: string): string => {
+    const text = fields.get(name) ?? ''
+    return text.length % 4 === 0 && /^[A-Za-z0-9+/]*={0,2}$/.test(text) ? text : ''
+  }
+  const view = fields.get('view') ?? 'overview'
+  return { view, prefix: bytes('prefix'), from: bytes('from'), key: bytes('key') }
+}
+
+export const place: Signal<Place> = signal(read())
+
+addEventListener('hashchange', () => {
+  place.value = read()
+})
+
+export function linkTo(target: Partial<Place>): string {
+  const fields = Object.entries(target).filter(([, value]) => value !== '')
+  return `${clusterHash()}&${new URLSearchParams(fields)}`
+}
+
+/** Returns the link to a key, beside the other keys up to its last `/`. */
+export function linkToKey(key: string): string {
+  const text = atob(key)
+  return linkTo({ view: 'keys', prefix: btoa(text.slice(0, text.lastIndexOf('/') + 1)), key })
+}

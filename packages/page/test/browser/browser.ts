@@ -1,0 +1,63 @@
+/** The browser of the tests. It comes from npm, and is installed if it is missing. */
+import { spawnSync } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { expect } from 'vitest'
+
+/** The part of Playwright that is used here. Its types are installed only with the browser. */
+export interface Page {
+  readonly keyboard: { press(key: string): Promise<void>; type(text: string): Promise<void> }
+  readonly mouse: {
+    down(): Promise<void>
+    move(x: number, y: number, options?: object): Promise<void>
+    up(): Promise<void>
+  }
+  on(event: 'pageerror', listener: (error: Error) => void): void
+  on(event: 'console', listener: (message: { type(): string; text(): string }) => void): void
+  on(event: 'request', listener: (request: { url(): string }) => void): void
+  waitForEvent(event: 'download'): Promise<{ path(): Promise<string> }>
+  goto(url: string): Promise<unknown>
+  url(): string
+  click(selector: string): Promise<void>
+  fill(selector: string, text: string): Promise<void>
+  inputValue(selector: string): Promise<string>
+  innerHTML(selector: string): Promise<string>
+  textContent(selector: string): Promise<string | null>
+  reload(): Promise<unknown>
+  selectOption(selector: string, value: string): Promise<unknown>
+  waitForSelector(
+    selector: string,
+    options?: { timeout?: number; state?: 'detached' },
+  ): Promise<unknown>
+  evaluate<T>(code: string): Promise<T>
+  close(): Promise<void>
+}
+
+export interface Browser {
+  newPage(options: object): Promise<Page>
+  close(): Promise<void>
+}
+
+/** The browser makes no requests of its own, and resolves no names. */
+const offline = [
+  '--disable-background-networking',
+  '--disable-component-update',
+  '--disable-sync',
+  '--no-pings',
+  '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
+]
+
+const folder = import.meta.dirname
+
+export async function startBrowser(): Promise<Browser> {
+  const modules = join(folder, 'node_modules')
+  if (!existsSync(join(modules, '.package-lock.json'))) {
+    const { status } = spawnSync('npm', ['ci', '--no-fund', '--no-audit'], { cwd: folder })
+    expect(status, 'npm installs the browser').toBe(0)
+  }
+  const load = (name: string) => import(pathToFileURL(join(modules, name)).href)
+  const { default: binary } = await load('@sparticuz/chromium/build/esm/index.js')
+  const { chromium } = await load('playwright-core/index.mjs')
+  return chromium.launch({ executablePath: await binary.executablePath(), args: offline })
+}

@@ -1,0 +1,153 @@
+/**
+ * Reads keys, their history and scheduled tasks from this server's own store. That works without a
+ * majority, and costs the leader nothing. No answer grows with the size of the store.
+ */
+import { StoreError } from 'kontiki'
+import { compareBytes, concatBytes } from 'kontiki/internal/base/bytes.js'
+import {
+  type KeyRange,
+  type KeyValue,
+  keysWithPrefix,
+  type PageRequest,
+  type Principal,
+  type RangeRequest,
+} from 'kontiki/internal/store'
+import { bytesOf, type RunningStore, textOf } from 'kontiki/internal/store-api'
+import type { Base64, KeyDetails, KeyPage, LockRow, Preview, TaskList } from './messages.ts'
+
+const rowsMax = 50
+
+/** A page of long keys ends early. */
+const keyBytesMax = 256 * 1024
+
+const previewBytes = 160
+const historyMax = 20
+const tasksMax = 500
+const slash = '/'.charCodeAt(0)
+
+/** `store.every` keeps the record and the lock of each task below this prefix. */
+export const tasksPrefix = 'every/'
+
+/** The store of this server, with the permissions of a user. */
+export interface StoreReader {
+  readonly member: RunningStore
+  readonly user: Principal
+}
+
+export async function readRange(
+  { member, user }: StoreReader,
+  query: PageRequest | RangeRequest,
+): Promise<{ readonly entries: KeyValue[]; readonly count: number; readonly more: boolean }> {
+  const result = await member.read(query, user)
+  if (result.kind === 'range') return { ...result, entries: [...result.entries] }
+  throw new StoreError(result.kind === 'error' ? result.code : 'malformed')
+}
+
+async function firstOf(
+  reader: StoreReader,
+  keys: KeyRange,
+  revision = 0,
+): Promise<KeyValue | undefined> {
+  const page = await readRange(reader, { kind: 'page', keys, revision, limit: 1, keysOnly: false })
+  return page.entries[0]
+}
+
+/** Lists the keys with a prefix like a directory: all below the next `/` share one row. */
+export async function listKeys(
+  reader: StoreReader,
+  prefix: Uint8Array,
+  from: Uint8Array,
+): Promise<KeyPage> {
+  const end = endOf(prefix)
+  const rows: KeyPage['rows'][number][] = []
+  let first: Uint8Array | null = compareBytes(from, prefix) > 0 ? from : prefix
+  for (let bytes = 0; first !== null; ) {
+    const entry: KeyValue | undefined = await firstOf(reader, { kind: 'range', first, end })
+    if (entry === undefined) break
+    if (rows.length === rowsMax || bytes > keyBytesMax) return { rows, next: base64(first) }
+    const folder: Uint8Array = entry.key.subarray(0, entry.key.indexOf(slash, prefix.length) + 1)
+    const isFolder: boolean = folder.length > 0
+    const key = isFolder ? folder : entry.key
+    rows.push({ key: base64(key), value: isFolder ? null : previewOf(entry.value) })
+    bytes += key.length
+    first = isFolder ? endOf(folder) : concatBytes([key, Uint8Array.of(0)])
+  }
+  return { rows, next: null }
+}
+
+/** Returns the first key after all with a prefix; null if there is none. */
+function endOf(prefix: Uint8Array): Uint8Array | null {
+  // The `slice` of a Buffer is no copy.
+  const keys = keysWithPrefix(new Uint8Array(prefix))
+  return keys.kind === 'range' ? keys.end : null
+}
+
+/** Reads a key as of a revision, and its values back to its creation. */
+export async function readKey(
+  reader: StoreReader,
+  key: Uint8Array,
+  revision: number,
+): Promise<KeyDetails> {
+  const keys = { kind: 'key', key } as const
+  const found = await firstOf(reader, keys, revision)
+  const entry = found && {
+    value: base64(found.value),
+    version: found.version,
+    createRevision: found.createRevision,
+    modRevision: found.modRevision,
+    lease: leaseName(found.leaseId),
+  }
+  const history: KeyDetails['history'][number][] = []
+  const ended = (historyEnd: KeyDetails['historyEnd']) => ({
+    entry: entry ?? null,
+    history,
+    historyEnd,
+  })
+  try {
+    for (let one = await firstOf(reader, keys); one !== undefined; ) {
+      if (history.length === historyMax) return ended('limit')
+      history.push({ ...previewOf(one.value), revision: one.modRevision, version: one.version })
+      one = one.version === 1 ? undefined : await firstOf(reader, keys, one.modRevision - 1)
+    }
+    return ended('created')
+  } catch (error) {
+    if (error instanceof StoreError && error.code === 'compacted') return ended('compacted')
+    throw error
+  }
+}
+
+/** Lists the tasks of `store.every`, each with its lock if that is held. */
+export async function listTasks(reader: StoreReader, locks: readonly LockRow[]): Promise<TaskList> {
+  const keys = keysWithPrefix(bytesOf(tasksPrefix))
+  const query = { kind: 'page', keys, revision: 0, limit: tasksMax, keysOnly: false } as const
+  const { entries, more } = await readRange(reader, query)
+  const rows = entries.flatMap(({ key, value, version: runs }) => {
+    try {
+      const name = decodeURIComponent(textOf(key).slice(tasksPrefix.length))
+      const time: unknown = JSON.parse(textOf(value))
+      const lastRunAt = typeof time === 'string' ? Date.parse(time) : Number.NaN
+      const lock = locks.find((one) => one.name === base64(key)) ?? null
+      return Number.isNaN(lastRunAt) ? [] : [{ name, lastRunAt, runs, lock }]
+    } catch {
+      // The key of a lock, or of another program.
+      return []
+    }
+  })
+  return { rows, isComplete: !more }
+}
+
+export function base64({ buffer, byteOffset, length }: Uint8Array): Base64 {
+  return Buffer.from(buffer, byteOffset, length).toString('base64')
+}
+
+/** The preview of a text does not end within a character. */
+export function previewOf(value: Uint8Array): Preview {
+  let end = previewBytes
+  while (end > previewBytes - 3 && ((value[end] ?? 0) & 0xc0) === 0x80) end -= 1
+  return { start: base64(value.subarray(0, end)), size: value.length }
+}
+
+/** Returns the id of a lease as `kontiki kv lease` prints it; null for no lease. */
+export function leaseName(leaseId: bigint): string | null {
+  return leaseId === 0n ? null : BigInt.asUintN(64, leaseId).toString(16)
+}

@@ -1,0 +1,202 @@
+/**
+ * The requests of the console's page and their answers, as JSON. Times are milliseconds since 1970
+ * on the server's clock. The page imports these types, so this file imports nothing.
+ */
+
+/** Bytes in base64. Keys and values need not be text. */
+export type Base64 = string
+
+/** Each request is a POST to `console/NAME`. */
+export interface ConsoleCalls {
+  /** Waits for a newer measurement than the one with this number. */
+  health(request: { readonly after: number }): Health
+  keys(request: { readonly prefix: Base64; readonly from: Base64 }): KeyPage
+  /** `revision` is 0 for the present value. */
+  key(request: { readonly key: Base64; readonly revision: number }): KeyDetails
+  leases(request: { readonly skip: number }): LeasePage
+  locks(request: object): LockList
+  tasks(request: object): TaskList
+  put(request: Unchanged & { readonly value: Base64 }): null
+  delete(request: Unchanged): null
+  release(request: { readonly key: Base64; readonly createRevision: number }): null
+  transfer(request: { readonly to: string }): null
+}
+
+export type CallName = keyof ConsoleCalls
+export type RequestOfCall<Name extends CallName> = Parameters<ConsoleCalls[Name]>[0]
+export type AnswerOfCall<Name extends CallName> = ReturnType<ConsoleCalls[Name]>
+
+/** A key that may be changed only if this is still its revision. */
+export interface Unchanged {
+  readonly key: Base64
+  readonly modRevision: number
+}
+
+/** One measurement of the cluster, as the server of the page sees it. */
+export interface Measurement {
+  readonly number: number
+  readonly at: number
+  readonly server: string
+  /** The last time at which the keys on that server were current; null if they never were. */
+  readonly currentAt: number | null
+  readonly problems: readonly HealthProblem[]
+  readonly findings: readonly ShownFinding[]
+  readonly members: readonly MemberRow[]
+  readonly store: StoreFigures
+  readonly points: readonly PlotPoint[]
+  readonly events: readonly ClusterEvent[]
+}
+
+export interface Health extends Measurement {
+  /** Null without access control. */
+  readonly user: string | null
+  readonly isRoot: boolean
+}
+
+/** A few words for the health line. `isOutage`: the cluster does not accept writes. */
+export interface HealthProblem {
+  readonly text: string
+  readonly isOutage: boolean
+}
+
+export interface ShownFinding {
+  readonly server: string | null
+  readonly weight: 'fault' | 'note'
+  readonly text: string
+  /** The lock that the finding is about. */
+  readonly lock?: LockRow
+}
+
+export interface MemberRow {
+  readonly id: string
+  readonly address: string
+  readonly unreachableSince: number | null
+  readonly isLagging: boolean
+  /** From its last answer; null if it has never answered. */
+  readonly figures: MemberFigures | null
+}
+
+export interface MemberFigures {
+  readonly at: number
+  readonly role: string
+  readonly lag: number
+  readonly roundTripMs: number | null
+  readonly version: string
+  readonly disk: 'well' | 'full' | 'silent'
+  readonly uptimeMs: number
+  readonly certificateExpiresAt: number | null
+}
+
+export interface StoreFigures {
+  readonly revision: number
+  readonly keys: number
+  readonly leases: number
+  readonly bytes: number
+  readonly historyBytes: number
+  readonly quotaBytes: number
+}
+
+/** A figure is null if it could not be measured. */
+export interface PlotPoint {
+  readonly at: number
+  readonly writesPerSecond: number | null
+  /** The time of a linearizable read. */
+  readonly latencyMs: number | null
+  /** The mean time of a sync, on the slowest member. */
+  readonly syncMs: number | null
+  readonly bytes: number | null
+}
+
+export interface ClusterEvent {
+  readonly at: number
+  readonly server: string
+  readonly text: string
+}
+
+/** The beginning of a value, and the size of all of it. */
+export interface Preview {
+  readonly start: Base64
+  readonly size: number
+}
+
+export interface KeyPage {
+  /** A row without a value stands for all keys that begin with its key, which ends with `/`. */
+  readonly rows: readonly { readonly key: Base64; readonly value: Preview | null }[]
+  /** Where the next page begins; null on the last one. */
+  readonly next: Base64 | null
+}
+
+export interface KeyDetails {
+  /** Null if the key does not exist. */
+  readonly entry: ShownEntry | null
+  /** The present value and the earlier ones, the newest first. */
+  readonly history: readonly (Preview & { readonly revision: number; readonly version: number })[]
+  /** Why the history has no earlier values. */
+  readonly historyEnd: 'created' | 'compacted' | 'limit'
+}
+
+export interface ShownEntry {
+  readonly value: Base64
+  readonly version: number
+  readonly createRevision: number
+  readonly modRevision: number
+  readonly lease: string | null
+}
+
+export interface LeaseTimes {
+  readonly ttlSeconds: number
+  /** Null unless the leader has answered. */
+  readonly remainingMs: number | null
+}
+
+export interface LeaseRow extends LeaseTimes {
+  readonly id: string
+  readonly keyCount: number
+  /** The first few. */
+  readonly keys: readonly Base64[]
+}
+
+export interface LeasePage {
+  readonly rows: readonly LeaseRow[]
+  readonly next: number | null
+}
+
+export interface LockCandidate {
+  readonly key: Base64
+  /** The name of a candidate in an election. */
+  readonly value: Preview
+  readonly createRevision: number
+  readonly lease: string | null
+}
+
+export interface LockRow {
+  readonly name: Base64
+  readonly kind: 'lock' | 'election' | 'task'
+  readonly holder: LockCandidate
+  /** The holder's lease. It is read only for locks with waiters. */
+  readonly times: LeaseTimes | null
+  readonly waiterCount: number
+  /** The first few, in their order. */
+  readonly waiters: readonly LockCandidate[]
+  /** When the console first saw this holder, and this holder with its first waiter. */
+  readonly heldSince: number
+  readonly contendedSince: number | null
+}
+
+export interface LockList {
+  readonly rows: readonly LockRow[]
+  readonly isComplete: boolean
+}
+
+export interface TaskRow {
+  readonly name: string
+  /** The time for which the last run was scheduled. */
+  readonly lastRunAt: number
+  readonly runs: number
+  readonly lock: LockRow | null
+}
+
+export interface TaskList {
+  readonly rows: readonly TaskRow[]
+  readonly isComplete: boolean
+}

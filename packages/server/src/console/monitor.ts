@@ -1,0 +1,161 @@
+/**
+ * Measures the cluster for all open consoles: it asks each member for its status, and passes the
+ * answers to the diagnosis of `kontiki explain`. It continues slowly while no console is open, so
+ * that a new one has the last minutes.
+ */
+import { KontikiError, type ServerReport, type ServerStatus } from 'kontiki'
+import type { ObservingClient } from 'kontiki/internal/library'
+import type { RunningStore } from 'kontiki/internal/store-api'
+import {
+  type ClusterView,
+  clustersIn,
+  highest,
+  type ReportedServer,
+  viewOf,
+} from '../diagnosis/cluster-view.ts'
+import { findingsOf } from '../diagnosis/findings.ts'
+import { kindOf, raisedIn } from '../etcd/index.ts'
+import { LockSearch } from './locks.ts'
+import type { Measurement, MemberRow } from './messages.ts'
+import { Events, Plots } from './past.ts'
+import { alarmFinding, outageOf, problemsOf } from './problems.ts'
+
+/** Time between two measurements while a console is open, and otherwise. */
+const watchedEveryMs = 500
+const unwatchedEveryMs = 5000
+
+const readTimeoutMs = 1000
+
+export interface MonitorParts {
+  readonly member: RunningStore
+  readonly client: Pick<ObservingClient, 'status'>
+  /** Returns the addresses of the members by their names. */
+  readonly addresses: () => Readonly<Record<string, string>>
+}
+
+export class Monitor {
+  readonly locks: LockSearch
+  readonly #parts: MonitorParts
+  readonly #plots = new Plots()
+  readonly #events = new Events()
+  readonly #roundTrips = new Map<string, { readonly at: number; readonly ms: number }>()
+  #latest: Measurement | null = null
+  #next: Promise<Measurement> | null = null
+  #latencyMs: number | null = null
+  /** Those of the last two measurements. A member that has not applied the first one lags. */
+  #commitIndexes: readonly number[] = []
+
+  constructor(parts: MonitorParts) {
+    this.#parts = parts
+    this.locks = new LockSearch(parts.member)
+  }
+
+  /** Measures until the server is closed. */
+  start(): void {
+    // A failure is reported to the next console that asks.
+    const measure = (): void => void this.after(-1).catch(() => {})
+    const timer = setInterval(measure, unwatchedEveryMs).unref()
+    this.#parts.member.server.on('closed', () => clearInterval(timer))
+    measure()
+  }
+
+  /** Resolves with a recent measurement that does not have this number. */
+  after(number: number): Promise<Measurement> {
+    const latest = this.#latest
+    const ageMs = latest === null ? Infinity : Math.abs(Date.now() - latest.at)
+    const waitMs = Math.max(0, watchedEveryMs - ageMs)
+    if (latest !== null && latest.number !== number && waitMs > 0) return Promise.resolve(latest)
+    const { member } = this.#parts
+    this.#next ??= member
+      .sleep(waitMs, member.closed)
+      .then(() => this.#measure())
+      .finally(() => {
+        this.#next = null
+      })
+    return this.#next
+  }
+
+  async #measure(): Promise<Measurement> {
+    const { member, addresses } = this.#parts
+    const at = Date.now()
+    const own = member.server.status()
+    const all = Object.entries({ ...addresses(), [own.id]: member.server.address })
+    member.peers.measureRoundTrips((id, ms) => this.#roundTrips.set(id, { at: Date.now(), ms }))
+    void this.#measureLatency()
+    // The locks of the last search stay, and a hanging search delays nothing.
+    this.locks.refresh().catch(() => {})
+    const reports = await Promise.all(all.map(([id, address]) => this.#ask(id, address, own)))
+    const view = viewOf(reports)
+    const members = view.servers.map((server) => this.#rowOf(server, at))
+    const alarms = [...new Set(raisedIn(member.machine).map(kindOf))]
+    const findings = [...findingsOf(clustersIn(reports), view), ...alarms.map(alarmFinding)]
+    const commitIndex = highest(reports.map(({ status }) => status?.commitIndex ?? 0)) ?? 0
+    this.#commitIndexes = [...this.#commitIndexes, commitIndex].slice(-2)
+    this.#plots.add(at, view, this.#latencyMs)
+    const { revision, keys, leases, bytes, historyBytes, quotaBytes } = member.machine.describe()
+    this.#latest = {
+      number: (this.#latest?.number ?? 0) + 1,
+      at,
+      server: own.id,
+      currentAt: this.#isCurrent(own, view, members) ? at : (this.#latest?.currentAt ?? null),
+      problems: problemsOf(view, members, findings, alarms),
+      findings,
+      members,
+      store: { revision, keys, leases, bytes, historyBytes, quotaBytes },
+      points: this.#plots.points,
+      events: this.#events.list,
+    }
+    return this.#latest
+  }
+
+  async #ask(id: string, address: string, own: ServerStatus): Promise<ServerReport> {
+    try {
+      const status = id === own.id ? own : await this.#parts.client.status(address)
+      if (status.id === id) return { id, address, status, error: null }
+      throw new KontikiError('BAD_ANSWER', 'notApplied', `${status.id} answers at ${address}`)
+    } catch (error) {
+      if (!(error instanceof KontikiError)) throw error
+      return { id, address, status: null, error }
+    }
+  }
+
+  async #measureLatency(): Promise<void> {
+    const began = performance.now()
+    this.#latencyMs = await this.#parts.member.ready({ timeoutMs: readTimeoutMs }).then(
+      () => performance.now() - began,
+      () => null,
+    )
+  }
+
+  #isCurrent(own: ServerStatus, view: ClusterView, members: readonly MemberRow[]): boolean {
+    const isLagging = members.some(({ id, isLagging }) => id === own.id && isLagging)
+    return outageOf(view) === null && own.leaderId === view.leader?.id && !isLagging
+  }
+
+  /** Also records the events of the member. */
+  #rowOf({ id, address, status, lag }: ReportedServer, at: number): MemberRow {
+    const before = this.#latest?.members.find((one) => one.id === id)
+    const since = before?.unreachableSince ?? null
+    if (status === null) {
+      if (since === null) this.#events.add(at, id, 'does not answer')
+      const figures = before?.figures ?? null
+      return { id, address, unreachableSince: since ?? at, isLagging: false, figures }
+    }
+    if (since !== null) this.#events.add(at, id, 'answers again')
+    this.#events.addReported(status, at)
+    const { role, part, versions, disk, uptimeMs, lastApplied } = status
+    const ping = this.#roundTrips.get(id)
+    const figures = {
+      at,
+      role: part === 'voter' ? role.replace('preC', 'pre-c') : part,
+      lag: lag ?? 0,
+      roundTripMs: ping !== undefined && ping.at >= (this.#latest?.at ?? 0) ? ping.ms : null,
+      version: versions.release,
+      disk,
+      uptimeMs,
+      certificateExpiresAt: status.certificateExpiresAt ?? null,
+    }
+    const isLagging = this.#commitIndexes.length > 1 && lastApplied < (this.#commitIndexes[0] ?? 0)
+    return { id, address, unreachableSince: null, isLagging, figures }
+  }
+}

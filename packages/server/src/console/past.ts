@@ -1,0 +1,76 @@
+/** What the console keeps of earlier measurements: the points of its plots, and events. */
+import type { ServerStatus } from 'kontiki'
+import { type ClusterView, highest } from '../diagnosis/cluster-view.ts'
+import { storeStatsOf } from '../diagnosis/resources.ts'
+import type { ClusterEvent, PlotPoint } from './messages.ts'
+
+const plottedMs = 5 * 60_000
+const pointEveryMs = 1900
+
+/** More than all servers report at once, so that no event is dropped and added again. */
+const eventsKept = 500
+const eventsShown = 50
+
+/** The time of an event is computed from its age, and varies between reports by less than this. */
+const jitterMs = 2000
+
+export class Plots {
+  points: readonly PlotPoint[] = []
+  #before: { readonly at: number; readonly view: ClusterView } | null = null
+
+  add(at: number, view: ClusterView, latencyMs: number | null): void {
+    const before = this.#before
+    if (before !== null && at - before.at < pointEveryMs) return
+    this.#before = { at, view }
+    if (before === null) return
+    const [stats, old] = [storeStatsOf(view), storeStatsOf(before.view)]
+    const writes = stats === null || old === null ? -1 : stats.revision - old.revision
+    const syncs = view.servers.flatMap(({ id, status }) => {
+      return meanSyncMs(status, before.view.servers.find((one) => one.id === id)?.status ?? null)
+    })
+    const point = {
+      at,
+      writesPerSecond: writes < 0 ? null : (writes * 1000) / (at - before.at),
+      latencyMs,
+      syncMs: highest(syncs),
+      bytes: stats?.bytes ?? null,
+    }
+    this.points = [...this.points.filter((one) => one.at > at - plottedMs), point]
+  }
+}
+
+/** Returns nothing if the server has not synced between two reports, or has restarted. */
+function meanSyncMs(status: ServerStatus | null, old: ServerStatus | null): number[] {
+  if (status?.syncs === undefined || old?.syncs === undefined) return []
+  const count = status.syncs.count - old.syncs.count
+  const isSameProcess = status.uptimeMs > old.uptimeMs
+  return count > 0 && isSameProcess ? [(status.syncs.totalMs - old.syncs.totalMs) / count] : []
+}
+
+export class Events {
+  readonly #events = new Map<string, ClusterEvent>()
+
+  /** Adds the recent events of a server that has answered at this time. */
+  addReported({ id, recent }: ServerStatus, at: number): void {
+    for (const { agoMs, text, count } of recent) {
+      this.add(at - agoMs, id, count === 1 ? text : `${text} (${count} times)`, text)
+    }
+  }
+
+  /** An event replaces an earlier one of the same server with the same name. */
+  add(at: number, server: string, text: string, name = `${at} ${text}`): void {
+    const key = `${server} ${name}`
+    const known = this.#events.get(key)
+    if (known?.text === text && Math.abs(known.at - at) < jitterMs) return
+    this.#events.delete(key)
+    this.#events.set(key, { at, server, text })
+    const [oldest = ''] = this.#events.keys()
+    if (this.#events.size > eventsKept) this.#events.delete(oldest)
+  }
+
+  /** The newest first. */
+  get list(): ClusterEvent[] {
+    const events = [...this.#events.values()].reverse()
+    return events.sort((one, other) => other.at - one.at).slice(0, eventsShown)
+  }
+}

@@ -1,0 +1,60 @@
+/** The words of the health line: the problems of a cluster, the worst first. */
+import { majorityOf } from 'kontiki/internal/raft'
+import { answering, type ClusterView } from '../diagnosis/cluster-view.ts'
+import { type Finding, fault, leaderFindings } from '../diagnosis/findings.ts'
+import { storeStatsOf } from '../diagnosis/resources.ts'
+import type { HealthProblem, MemberRow } from './messages.ts'
+
+/** A leader's contact with a member counts for this time, if the console has none. */
+const contactMaxMs = 1000
+
+/** Returns why the cluster cannot commit anything; null if it can. */
+export function outageOf(view: ClusterView): string | null {
+  const { leader, voters, votersOld } = view
+  if (voters.length === 0) return 'No cluster yet'
+  const heard = (leader?.peers ?? []).filter(({ contactMs }) => {
+    return contactMs !== null && contactMs <= contactMaxMs
+  })
+  const hasMajority = [voters, votersOld ?? voters].every((group) => {
+    const ids = [...answering(view, group), ...heard.map(({ id }) => id)]
+    return group.filter((id) => ids.includes(id)).length >= majorityOf(group.length)
+  })
+  if (!hasMajority) return 'No majority'
+  if (leader === null) return 'No leader'
+  return leaderFindings(view).some(({ weight }) => weight === 'fault') ? 'No majority' : null
+}
+
+/** The status of a server lacks the alarms of etcd's API, so the diagnosis cannot report them. */
+export function alarmFinding(kind: string): Finding {
+  const remedy = 'remove the cause, then run etcdctl alarm disarm'
+  return fault(null, `etcd's API rejects writes, because the alarm ${kind} is raised; ${remedy}`)
+}
+
+export function problemsOf(
+  view: ClusterView,
+  members: readonly MemberRow[],
+  findings: readonly Finding[],
+  alarms: readonly string[],
+): HealthProblem[] {
+  const outages = [outageOf(view), storeStatsOf(view)?.isFull ? 'The store is full' : null]
+  outages.push(...alarms.map((kind) => `Alarm ${kind}`))
+  const named = (state: string, has: (member: MemberRow) => boolean): string | null => {
+    const ids = members.filter(has).map(({ id }) => id)
+    return ids.length === 0 ? null : `${ids.join(', ')} ${ids.length > 1 ? 'are' : 'is'} ${state}`
+  }
+  const hasDisk = (state: string) => (member: MemberRow) => {
+    return member.unreachableSince === null && member.figures?.disk === state
+  }
+  const warnings = [
+    named('unreachable', ({ unreachableSince }) => unreachableSince !== null),
+    named('out of disk space', hasDisk('full')),
+    named('stalled on disk writes', hasDisk('silent')),
+    named('lagging', ({ isLagging }) => isLagging),
+  ]
+  const problems = [
+    ...outages.flatMap((text) => (text === null ? [] : [{ text, isOutage: true }])),
+    ...warnings.flatMap((text) => (text === null ? [] : [{ text, isOutage: false }])),
+  ]
+  const isOther = problems.length === 0 && findings.some(({ weight }) => weight === 'fault')
+  return isOther ? [{ text: 'Needs attention', isOutage: false }] : problems
+}

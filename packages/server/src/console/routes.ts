@@ -1,0 +1,106 @@
+/** The HTTP requests of the console: reads their JSON, checks it, and writes the answers. */
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { pipeline } from 'node:stream/promises'
+import { KontikiError, StoreError } from 'kontiki'
+import type { AnswerOfCall, CallName } from './messages.ts'
+import type { ConsoleSession } from './session.ts'
+
+/** Enough for the longest key with its value, in base64. */
+const requestLengthMax = 4 * 1024 * 1024
+
+type Fields = Readonly<Record<string, unknown>>
+
+type Calls = {
+  readonly [Name in CallName]: (
+    session: ConsoleSession,
+    given: Fields,
+  ) => AnswerOfCall<Name> | Promise<AnswerOfCall<Name>>
+}
+
+const calls: Calls = {
+  health: (session, given) => session.health(whole(given, 'after')),
+  keys: (session, given) => session.keys(bytes(given, 'prefix'), bytes(given, 'from')),
+  key: (session, given) => session.key(bytes(given, 'key'), whole(given, 'revision')),
+  leases: (session, given) => session.leases(whole(given, 'skip')),
+  locks: (session) => session.locks(),
+  tasks: (session) => session.tasks(),
+  put: (session, given) => {
+    return session.put(bytes(given, 'key'), whole(given, 'modRevision'), bytes(given, 'value'))
+  },
+  delete: (session, given) => session.delete(bytes(given, 'key'), whole(given, 'modRevision')),
+  release: (session, given) => session.release(bytes(given, 'key'), whole(given, 'createRevision')),
+  transfer: (session, given) => session.transfer(text(given, 'to')),
+}
+
+/** Answers a POST to `console/NAME`. A failure is answered with its reason, as text. */
+export async function answerConsole(
+  session: ConsoleSession,
+  name: string,
+  request: IncomingMessage,
+  response: ServerResponse,
+): Promise<void> {
+  const send = (status: number, type: string, body: string): void => {
+    response.writeHead(status, { 'content-type': `${type}; charset=utf-8` }).end(body)
+  }
+  try {
+    const given = await fieldsOf(request)
+    if (name === 'backup') await sendBackup(session, response)
+    else if (Object.hasOwn(calls, name)) {
+      send(200, 'application/json', JSON.stringify(await calls[name as CallName](session, given)))
+    } else send(404, 'text/plain', 'there is no such request')
+  } catch (error) {
+    // The browser must not take a part of a backup for all of it.
+    if (response.headersSent) response.destroy()
+    else send(statusOf(error), 'text/plain', reasonOf(error))
+  }
+}
+
+async function sendBackup(session: ConsoleSession, response: ServerResponse): Promise<void> {
+  const parts = session.backup()
+  try {
+    const { value } = await parts.next()
+    response.writeHead(200, { 'content-type': 'application/octet-stream' }).write(value ?? '')
+    await pipeline(parts, response)
+  } finally {
+    await parts.return()
+  }
+}
+
+function statusOf(error: unknown): number {
+  if (error instanceof StoreError) return error.code === 'permissionDenied' ? 403 : 400
+  if (error instanceof KontikiError) return error.code === 'REFUSED' ? 409 : 503
+  return 400
+}
+
+function reasonOf(error: unknown): string {
+  const reason = error instanceof Error ? error.message : String(error)
+  const isOpen = error instanceof KontikiError && error.outcome !== 'notApplied'
+  return isOpen ? `${reason}; it may still take effect` : reason
+}
+
+async function fieldsOf(request: IncomingMessage): Promise<Fields> {
+  let json = ''
+  for await (const part of request.setEncoding('utf8')) {
+    if (json.length <= requestLengthMax) json += part
+  }
+  if (json.length > requestLengthMax) throw new Error('the request is longer than 4 MiB')
+  return Object(JSON.parse(json))
+}
+
+function text(given: Fields, name: string): string {
+  const value = given[name]
+  if (typeof value === 'string') return value
+  throw new Error(`${name} must be a string`)
+}
+
+function bytes(given: Fields, name: string): Uint8Array {
+  const decoded = Buffer.from(text(given, name), 'base64')
+  if (decoded.toString('base64') === given[name]) return new Uint8Array(decoded)
+  throw new Error(`${name} must be base64`)
+}
+
+function whole(given: Fields, name: string): number {
+  const value = given[name]
+  if (Number.isSafeInteger(value) && Number(value) >= 0) return Number(value)
+  throw new Error(`${name} must be a whole number`)
+}

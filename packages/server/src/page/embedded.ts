@@ -1,0 +1,68 @@
+/** `kontiki/console`: the operator's console for a store that runs inside a program. */
+import { randomUUID } from 'node:crypto'
+import { BroadcastChannel } from 'node:worker_threads'
+import { type MemberStore, OptionError } from 'kontiki'
+import { checkNames } from 'kontiki/internal/base/options.js'
+import { checkFunction } from 'kontiki/internal/library'
+import { memberOf } from 'kontiki/internal/store-api'
+
+/** The settings of `serveConsole`. */
+export interface ConsoleSettings {
+  /** The port on 127.0.0.1. Default: a free one. */
+  readonly port?: number
+  /** Called for each action of an operator, for the program's audit log. */
+  readonly onAudit?: (event: ConsoleAuditEvent) => void
+}
+
+/** An action in the console that has had an effect, or may have. */
+export interface ConsoleAuditEvent {
+  readonly action: 'put' | 'delete' | 'release' | 'transfer' | 'backup'
+  /** `user:NAME`, or `anonymous` without access control. */
+  readonly by: string
+  /** The IP address of the browser. */
+  readonly address: string
+  readonly outcome: 'ok' | 'unknown'
+  /** The key that was changed or deleted. */
+  readonly key?: string
+  /** The new leader. */
+  readonly member?: string
+}
+
+/**
+ * Serves the console of a store on 127.0.0.1, until the store is closed. Resolves with its address,
+ * which ends with a secret token.
+ *
+ * @example
+ * ```ts
+ * const store = await openStore({ id: 'a', servers, dataDir: 'data/a', bootstrap: true })
+ * console.log(await serveConsole(store, { port: 8080 }))
+ * ```
+ */
+export async function serveConsole<Value>(
+  store: MemberStore<Value>,
+  settings: ConsoleSettings = {},
+): Promise<string> {
+  checkNames('serveConsole', settings, ['port', 'onAudit'])
+  const { port = 0, onAudit } = settings
+  checkFunction('onAudit', onAudit)
+  if (!Number.isInteger(port) || port < 0 || port > 65_535) {
+    throw new OptionError('port', `must be from 0 to 65535; it is ${String(port)}`)
+  }
+  const member = memberOf(store)
+  if (member?.extend === undefined) {
+    throw new OptionError('store', 'must be the result of openStore, with a member in this process')
+  }
+  member.closed.throwIfAborted()
+  // The member can be in another thread.
+  const channel = randomUUID()
+  const events = new BroadcastChannel(channel)
+  events.onmessage = (message) => onAudit?.((message as { data: ConsoleAuditEvent }).data)
+  try {
+    const url = await member.extend(new URL('./store.js', import.meta.url).href, { port, channel })
+    store.server.on('closed', () => events.close())
+    return url as string
+  } catch (error) {
+    events.close()
+    throw error
+  }
+}

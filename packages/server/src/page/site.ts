@@ -1,0 +1,106 @@
+/**
+ * The files of the page. The installed package contains them. In a clone, Vite builds them in the
+ * background if they are missing or older than the code, which takes some seconds.
+ */
+import { type ChildProcess, execFile } from 'node:child_process'
+import { existsSync, renameSync, rmSync, statSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import type { ServerResponse } from 'node:http'
+import { setPriority } from 'node:os'
+import { extname, join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
+
+const repository = fileURLToPath(new URL('../../../../', import.meta.url))
+const isClone = existsSync(join(repository, 'packages/page', 'vite.config.ts'))
+const sitePath = join(repository, 'packages/page', 'dist/site')
+
+const types: Readonly<Record<string, string>> = {
+  '.html': 'text/html',
+  '.js': 'text/javascript',
+  '.css': 'text/css',
+}
+
+const waitingPage = `<!doctype html>
+<title>Kontiki</title>
+<style>:root { color-scheme: light dark; font: 16px system-ui; padding: 15vh 10vw }</style>
+<p>The page is being built. This takes a few seconds, once.</p>
+<script>setTimeout(() => location.reload(), 500)</script>`
+
+/** Returns when a file was written, or 0 if it does not exist. */
+function timeOf(path: string): number {
+  return statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0
+}
+
+export class Site {
+  #build: ChildProcess | null = null
+  #problem: string | null = null
+  /** Attributes of the page's root element, from which it learns what its server offers. */
+  readonly #attributes: string
+
+  /** `words`: what the page can do to the servers. */
+  constructor(words: readonly string[], hasConsole: boolean) {
+    this.#attributes = `data-cluster="${words.join(' ')}"${hasConsole ? ' data-console' : ''}`
+    if (!isClone) return
+    const codeBuiltAt = timeOf(join(repository, 'course/dist/.built'))
+    if (timeOf(join(sitePath, 'index.html')) <= codeBuiltAt) void this.#buildFiles()
+  }
+
+  async #buildFiles(): Promise<void> {
+    const vite = join(repository, 'node_modules/vite/bin/vite.js')
+    // Another demo may be building too, so the finished folder is moved to its place.
+    const output = `${sitePath}-${process.pid}`
+    const options = ['--outDir', output, '--emptyOutDir', '--logLevel', 'error']
+    try {
+      const build = promisify(execFile)(
+        process.execPath,
+        [vite, 'build', 'packages/page', ...options],
+        {
+          cwd: repository,
+          env: { ...process.env, NODE_ENV: 'production' },
+        },
+      )
+      this.#build = build.child
+      // The raftservers need the processor more.
+      if (build.child.pid !== undefined) setPriority(build.child.pid, 19)
+      await build
+      rmSync(sitePath, { recursive: true, force: true })
+      renameSync(output, sitePath)
+    } catch (error) {
+      this.#problem = `The page could not be built. Try npm run page:build. ${error}`
+      rmSync(output, { recursive: true, force: true })
+    }
+    this.#build = null
+  }
+
+  async answer(path: string, response: ServerResponse): Promise<void> {
+    if (this.#problem !== null) return end(response, 500, this.#problem)
+    if (this.#build !== null) return end(response, 200, waitingPage, 'text/html')
+    const name = path === '/' ? '/index.html' : path
+    const type = types[extname(name)]
+    if (type === undefined || !/^(\/assets)?\/[\w-][\w.-]*$/.test(name)) {
+      return end(response, 404, 'There is no such file.')
+    }
+    try {
+      const text = await readFile(join(sitePath, name), 'utf8')
+      const shown = text.replace('id="page"', `id="page" ${this.#attributes}`)
+      end(response, 200, name === '/index.html' ? shown : text, type)
+    } catch {
+      end(response, 404, 'There is no such file.')
+    }
+  }
+
+  close(): void {
+    this.#build?.kill('SIGKILL')
+  }
+}
+
+/** Ends a response with a text. */
+export function end(
+  response: ServerResponse,
+  status: number,
+  text: string,
+  type = 'text/plain',
+): void {
+  response.writeHead(status, { 'content-type': `${type}; charset=utf-8` }).end(text)
+}

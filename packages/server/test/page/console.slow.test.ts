@@ -1,0 +1,199 @@
+/** The requests of the console, without a browser: limits, permissions, locks, and bad input. */
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { type AccessChange, keysWithPrefix } from 'kontiki/internal/store'
+import { bytesOf, newSecret, openStoreMember, putOf } from 'kontiki/internal/store-api'
+import { expect, onTestFinished, test } from 'vitest'
+import { runNode } from '../../../../test/harness/running.ts'
+import { waitFor } from '../../../../test/harness/waiting.ts'
+import type { AnswerOfCall, CallName, RequestOfCall } from '../../src/console/messages.ts'
+import { serveEtcd } from '../../src/etcd/index.ts'
+import { openStorePage } from '../../src/page/store.ts'
+import { JsonClient } from '../etcd/json.ts'
+
+const clients = [{ host: '127.0.0.1', port: 0 }]
+
+async function open() {
+  const place = { id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory', timeoutMs: 60_000 } as const
+  const member = await openStoreMember(place)
+  onTestFinished(() => member.close())
+  const audited: object[] = []
+  const url = await openStorePage('127.0.0.1:0', member, [], {
+    audit: (action, by, fields) => audited.push({ action, by, ...fields }),
+  })
+  const post = (name: string, body: unknown, user = ''): Promise<Response> => {
+    const headers = user === '' ? {} : { authorization: `Basic ${btoa(`${user}:${user}`)}` }
+    const settings = { method: 'POST', body: JSON.stringify(body), headers }
+    return fetch(url.replace('#cluster', `console/${name}?token`), settings)
+  }
+  const call = async <Name extends CallName>(name: Name, body: RequestOfCall<Name>, user = '') => {
+    return (await (await post(name, body, user)).json()) as AnswerOfCall<Name>
+  }
+  /** The key has one character for each byte. */
+  const put = async (key: string, value = '', leaseId = 0n): Promise<number> => {
+    const request = putOf(new Uint8Array(Buffer.from(key, 'latin1')), bytesOf(value), leaseId)
+    return (await member.put(request)).revision
+  }
+  const grant = (leaseId: bigint, ttlSeconds: number) => {
+    return member.propose({ kind: 'grantLease', leaseId, ttlSeconds })
+  }
+  const finds = (pattern: RegExp, user = '') => {
+    return waitFor(`a finding matches ${pattern}`, async () => {
+      const health = await call('health', { after: 0 }, user)
+      return health.findings.some(({ text }) => pattern.test(text)) ? health : null
+    })
+  }
+  return { member, url, audited, post, call, put, grant, finds }
+}
+
+test('lists keys like a directory, also those that are not text', async () => {
+  const { call, put } = await open()
+  for (const key of ['a', 'a/', 'a/b/c', 'a/b/d', 'a0', '\xff', '\xff/\xff']) await put(key)
+  const list = async (prefix: string): Promise<string[]> => {
+    const { rows } = await call('keys', { prefix: btoa(prefix), from: '' })
+    return rows.map(({ key, value }) => atob(key) + (value === null ? '*' : ''))
+  }
+  expect(await list('')).toEqual(['a', 'a/*', 'a0', '\xff', '\xff/*'])
+  expect(await list('a/')).toEqual(['a/', 'a/b/*'])
+  expect(await list('\xff/')).toEqual(['\xff/\xff'])
+})
+
+test('a page of large values is small, and the history ends where it must', async () => {
+  const { member, call, post, put } = await open()
+  for (let i = 0; i < 8; i++) await put(`large${i}`, `x${'ü'.repeat(500_000)}`)
+  const page = await (await post('keys', { prefix: '', from: '' })).text()
+  expect(page.length).toBeLessThan(4000)
+  expect(Buffer.from(JSON.parse(page).rows[0].value.start, 'base64').toString()).toMatch(/ü$/)
+  const history = async () => {
+    const found = await call('key', { key: btoa('k'), revision: 0 })
+    return [found.history.length, found.historyEnd]
+  }
+  let revision = await put('k')
+  expect(await history()).toEqual([1, 'created'])
+  for (let i = 0; i < 20; i++) revision = await put('k')
+  expect(await history()).toEqual([20, 'limit'])
+  await member.propose({ kind: 'compact', revision: revision - 1 })
+  expect(await history()).toEqual([2, 'compacted'])
+})
+
+test('a changed key keeps its lease, and only changes are audited', async () => {
+  const { call, post, put, grant, audited } = await open()
+  await grant(0xabn, 3600)
+  const change = { key: btoa('k'), modRevision: await put('k', '', 0xabn), value: btoa('new') }
+  expect((await post('put', change)).status).toBe(200)
+  expect((await post('put', change)).status).toBe(409)
+  expect((await post('delete', change)).status).toBe(409)
+  const { entry } = await call('key', { key: change.key, revision: 0 })
+  expect(entry).toMatchObject({ value: change.value, lease: 'ab', version: 2 })
+  expect(audited).toMatchObject([{ action: 'put', key: 'k', outcome: 'ok' }])
+})
+
+test('a lock is stuck behind a key without a lease, or a lease that is not renewed', async () => {
+  const { post, put, grant, finds } = await open()
+  await grant(1n, 3600)
+  const createRevision = await put('jobs/config')
+  await put('jobs/1', '', 1n)
+  const { problems } = await finds(/"jobs" is stuck: 1 client waits, .* never expires/)
+  expect(problems).toEqual([{ text: 'The lock "jobs" is stuck', isOutage: false }])
+  const key = btoa('jobs/config')
+  expect((await post('release', { key, createRevision: createRevision + 1 })).status).toBe(409)
+  expect((await post('release', { key, createRevision })).status).toBe(200)
+  await grant(2n, 10)
+  await put('boss/2', 'web-2', 2n)
+  await put('boss/1', 'web-1', 1n)
+  await finds(/election "boss" is stuck: .* does not renew its lease/)
+})
+
+test('an alarm of etcd is an outage', async () => {
+  const { member, finds } = await open()
+  const etcd = new JsonClient(await serveEtcd(member, { clients, onError: () => {} }))
+  await etcd.call('maintenance/alarm', { action: 'ACTIVATE', memberID: '1', alarm: 'CORRUPT' })
+  const { problems } = await finds(/the alarm CORRUPT is raised/)
+  expect(problems).toEqual([{ text: 'Alarm CORRUPT', isOutage: true }])
+})
+
+test('each request needs the token and its permission', async () => {
+  const { member, url, call, post, put, grant, finds, audited } = await open()
+  await grant(1n, 3600)
+  const [secret, own] = [await put('secret/key'), await put('app/key')]
+  await put('secret/1', '', 1n)
+  const changes: AccessChange[] = [{ action: 'addRole', role: 'app' }]
+  for (const user of ['root', 'app', 'guest']) {
+    changes.push({ action: 'addUser', user, passwordHash: await member.guard.passwords.hash(user) })
+    if (user !== 'guest') changes.push({ action: 'grantRole', user, role: user })
+  }
+  const keys = keysWithPrefix(bytesOf('app/'))
+  changes.push({ action: 'grantPermission', role: 'app', type: 'readWrite', keys })
+  for (const change of [...changes, { action: 'enable', secret: newSecret() } as const]) {
+    await waitFor('the change', () => member.propose({ kind: 'access', change }))
+  }
+  const ofKey = { key: btoa('secret/key'), modRevision: secret, createRevision: secret, value: '' }
+  const all = { ...ofKey, prefix: '', from: '', revision: 0, skip: 0, to: 'a', after: 0 }
+  const refused = [
+    'keys',
+    'key',
+    'leases',
+    'tasks',
+    'put',
+    'delete',
+    'release',
+    'transfer',
+    'backup',
+  ]
+  for (const name of [...refused, 'health', 'locks']) {
+    const statuses = await Promise.all(['', 'guest', 'app'].map((user) => post(name, all, user)))
+    const expected = [401, 401, refused.includes(name) ? 403 : 200]
+    expect([name, ...statuses.map(({ status }) => status)]).toEqual([name, ...expected])
+  }
+  await finds(/"secret" is stuck/, 'root')
+  expect(JSON.stringify(await call('health', { after: 0 }, 'app'))).not.toContain('secret')
+  expect((await call('locks', {}, 'app')).rows).toEqual([])
+  expect((await post('delete', { key: btoa('app/key'), modRevision: own }, 'app')).status).toBe(200)
+  expect(audited).toMatchObject([{ action: 'delete', by: { name: 'app' } }])
+  const asRoot = {
+    method: 'POST',
+    body: '{}',
+    headers: { authorization: `Basic ${btoa('root:root')}` },
+  }
+  expect((await fetch(url.replace(/#.*/, 'console/locks'), asRoot)).status).toBe(401)
+})
+
+test('bad requests get their reason', async () => {
+  const { post } = await open()
+  const reason = async (name: string, body: unknown): Promise<string> => {
+    const response = await post(name, body)
+    return `${response.status} ${await response.text()}`
+  }
+  expect(await reason('constructor', {})).toBe('404 there is no such request')
+  expect(await reason('keys', null)).toBe('400 prefix must be a string')
+  expect(await reason('key', { key: '?', revision: 0 })).toBe('400 key must be base64')
+  expect(await reason('key', { key: 'YQ==', revision: -1 })).toMatch(/^400 revision must/)
+  expect(await reason('key', { key: 'YQ==', revision: 99 })).toMatch(/^400 .*does not exist yet/)
+  expect(await reason('transfer', { to: 'x' })).toBe('409 x is not a voter, and cannot lead')
+  expect(await reason('put', 'x'.repeat(5_000_000))).toBe('400 the request is longer than 4 MiB')
+})
+
+test.each([false, true])('a program serves the console, with thread: %s', async (thread) => {
+  const compiled = (path: string) => pathToFileURL(join(import.meta.dirname, '../../..', path))
+  const program = `
+    import { openStore } from '${compiled('kontiki/dist/index.js')}'
+    import { serveConsole } from '${compiled('server/dist/page/embedded.js')}'
+    const place = { id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory', timeoutMs: 60000 }
+    const store = await openStore({ ...place, thread: ${thread} })
+    const onAudit = async (event) => {
+      console.log(JSON.stringify([url, event, await store.get('k'), (await deleted).status]))
+      await store.close()
+    }
+    const url = await serveConsole(store, { onAudit })
+    const body = JSON.stringify({ key: btoa('k'), modRevision: (await store.put('k', 1)).revision })
+    const address = url.replace('#cluster', 'console/delete?token')
+    const deleted = fetch(address, { method: 'POST', body })`
+  const { status, stdout, stderr } = await runNode(['--input-type=module', '--eval', program])
+  expect([status, stderr]).toEqual([0, ''])
+  expect(JSON.parse(stdout)).toEqual([
+    expect.stringMatching(/^http:\/\/127\.0\.0\.1:\d+\/#cluster=\w{32}$/),
+    { action: 'delete', by: 'anonymous', address: '127.0.0.1', key: 'k', outcome: 'ok' },
+    null,
+    200,
+  ])
+})
