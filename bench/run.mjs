@@ -31,6 +31,7 @@ const benchmarks = {
   stalls: './dist/index.js',
   thread: './dist/busy-program.js',
   follower: './dist/follower.js',
+  console: './dist/console.js',
   wire: './wire.mjs',
   grpc: './grpc.mjs',
   failover: './failover.mjs',

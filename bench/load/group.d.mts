@@ -3,6 +3,7 @@
 export class Group {
   static start(program: string, settings: object, count?: number): Promise<Group>
   ask<Answer>(number: number, ask: string, more?: object): Promise<Answer>
+  find(ask: string): Promise<number>
   stop(): Promise<void>
 }
 
