@@ -49,6 +49,8 @@ function lockedBy(path: string, pid: number | null): DirectoryError {
 interface DirectoryLockOptions {
   /** Where the socket is. Default: in the directory, if its file system can hold sockets. */
   readonly socket?: 'directory' | 'abstract'
+  /** Keeps the connections to the socket for `answerWith`, if other users cannot connect. */
+  readonly isShared?: boolean
 }
 
 /**
@@ -70,6 +72,9 @@ const noSocketsHere: readonly string[] = ['EPERM', 'EOPNOTSUPP', 'ENOTSUP', 'ENO
 /** The name of a listening socket, with the process id of its holder. */
 const lockName = /^lock\.(\d+)\.[0-9a-f]{8}$/
 
+/** The rights of the group and of all users, without which they cannot connect to a socket. */
+const [othersWrite, othersEnter] = [0o022, 0o011]
+
 /** The error codes of a connection to a socket whose holder is gone. */
 const holderIsGone: readonly string[] = ['ECONNREFUSED', 'ENOENT']
 
@@ -80,15 +85,29 @@ const holderIsGone: readonly string[] = ['ECONNREFUSED', 'ENOENT']
 export class DirectoryLock {
   readonly #server: net.Server
   readonly #socketPath: string | null
+  readonly #connections = new Set<net.Socket>()
+  #answer: (socket: net.Socket) => void = () => {}
 
-  constructor(server: net.Server, socketPath: string | null) {
+  constructor(server: net.Server, socketPath: string | null, isShared = false) {
     this.#server = server.unref()
     this.#socketPath = socketPath
+    if (!isShared) return
+    server.off('connection', sendPid).on('connection', (socket) => {
+      this.#connections.add(socket.on('error', () => socket.destroy()))
+      this.#answer(socket.on('close', () => this.#connections.delete(socket)))
+    })
+  }
+
+  /** Passes on the connections of a shared lock, also those that wait. Call it once. */
+  answerWith(answer: (socket: net.Socket) => void): void {
+    this.#answer = answer
+    for (const socket of this.#connections) answer(socket)
   }
 
   release(): void {
     if (this.#socketPath !== null) fs.rmSync(this.#socketPath, { force: true })
     this.#server.close()
+    for (const socket of this.#connections) socket.destroy()
   }
 }
 
@@ -99,7 +118,7 @@ export async function lockDirectory(
 ): Promise<DirectoryLock> {
   if (options.socket === 'abstract') return lockByName(path)
   for (let attempt = 1; ; attempt++) {
-    const result = await lockBySocket(path)
+    const result = await lockBySocket(path, options.isShared === true)
     if (result === 'unsupported' && process.platform === 'linux') return lockByName(path)
     if (result === 'unsupported') {
       throw directoryProblem(path, new Error('its file system cannot hold the socket of the lock'))
@@ -117,11 +136,9 @@ export async function lockDirectory(
 export async function directoryHolder(path: string): Promise<number | null> {
   const directory = new SocketDirectory(path)
   try {
-    for (const name of fs.readdirSync(path)) {
-      const match = lockName.exec(name)
-      if (match === null) continue
+    for (const { name, pid } of lockSockets(path)) {
       const code = await connect(directory.address(name))
-      if (!holderIsGone.includes(code)) return Number(match[1])
+      if (!holderIsGone.includes(code)) return pid
     }
     return null
   } finally {
@@ -129,8 +146,30 @@ export async function directoryHolder(path: string): Promise<number | null> {
   }
 }
 
+/** Returns the sockets of locks in a directory. Their holders may be gone. */
+export function lockSockets(path: string): { readonly name: string; readonly pid: number }[] {
+  return fs.readdirSync(path).flatMap((name) => {
+    const match = lockName.exec(name)
+    return match === null ? [] : [{ name, pid: Number(match[1]) }]
+  })
+}
+
+/** Connects to one of the {@link lockSockets}. All failures are events of the socket. */
+export function connectToLock(path: string, name: string): net.Socket {
+  const directory = new SocketDirectory(path)
+  try {
+    // The system has resolved the address when this returns.
+    return net.connect(directory.address(name))
+  } catch (error) {
+    return new net.Socket().destroy(error as Error)
+  } finally {
+    directory.close()
+  }
+}
+
 async function lockBySocket(
   path: string,
+  isShared: boolean,
 ): Promise<DirectoryLock | { holder: number } | 'unsupported'> {
   const directory = new SocketDirectory(path)
   try {
@@ -148,7 +187,9 @@ async function lockBySocket(
       // The shared folders of a Mac can hold a socket, but cannot change its mode.
     }
     fs.renameSync(join(path, `${own}.new`), join(path, own))
-    const lock = new DirectoryLock(server, join(resolve(path), own))
+    const allows = (at: string, rights: number): boolean => (statSync(at).mode & rights) !== 0
+    const isPrivate = !allows(join(path, own), othersWrite) || !allows(path, othersEnter)
+    const lock = new DirectoryLock(server, join(resolve(path), own), isShared && isPrivate)
     const holder = await findOther(path, directory, own)
     if (holder === null) return lock
     lock.release()
@@ -166,13 +207,12 @@ async function findOther(
   directory: SocketDirectory,
   own: string,
 ): Promise<number | null> {
-  for (const name of fs.readdirSync(path)) {
-    const match = lockName.exec(name)
-    if (match === null || name === own) continue
+  for (const { name, pid } of lockSockets(path)) {
+    if (name === own) continue
     const code = await connect(directory.address(name))
     if (code === 'ECONNREFUSED') fs.rmSync(join(path, name), { force: true })
     // Any other error counts as a living holder: refusing the directory is safer than sharing it.
-    else if (code !== 'ENOENT') return Number(match[1])
+    else if (code !== 'ENOENT') return pid
   }
   return null
 }
@@ -231,14 +271,16 @@ async function lockByName(path: string): Promise<DirectoryLock> {
 /** Starts a server that sends its process id on each connection, and nothing else. */
 function listen(address: string): Promise<net.Server> {
   return new Promise((listening, failed) => {
-    const server = net.createServer((socket) => {
-      socket.on('error', () => socket.destroy())
-      socket.end(String(process.pid))
-      socket.unref()
-    })
+    const server = net.createServer(sendPid)
     server.on('error', failed)
     server.listen({ path: address, exclusive: true }, () => listening(server))
   })
+}
+
+function sendPid(socket: net.Socket): void {
+  socket.on('error', () => socket.destroy())
+  socket.end(String(process.pid)).resume()
+  socket.unref()
 }
 
 /** Returns '' if a process listens at the address, otherwise the code of the error. */

@@ -1,11 +1,13 @@
 /** The machine's disk and the lock on a data directory, for the programs that run servers. */
 export {
+  connectToLock,
   DirectoryError,
   DirectoryLock,
   directoryHolder,
   directoryProblem,
   exposureOf,
   lockDirectory,
+  lockSockets,
 } from './directory-lock.ts'
 export type { NodeDiskOptions } from './node-disk.ts'
 export { later, NodeDisk, ReadOnlyDisk } from './node-disk.ts'

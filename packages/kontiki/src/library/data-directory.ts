@@ -35,15 +35,21 @@ interface Place {
   open(clock: Clock, failed: (error: Error) => void): Data
   /** Releases the directory without opening it, and restores its former state. */
   release(): void
+  /** Null for memory. */
+  readonly lock: DirectoryLock | null
 }
 
 /** Locks the data directory. Rejects with a one-line error if that is impossible. */
-export async function takePlace(plan: ServerPlan, machine: MachineRecord): Promise<Place> {
+export async function takePlace(
+  plan: ServerPlan,
+  machine: MachineRecord,
+  isShared: boolean,
+): Promise<Place> {
   const { dataDir } = plan
   if (dataDir === null) {
-    return { open: (clock) => openMemory(clock, machine), release: () => {} }
+    return { open: (clock) => openMemory(clock, machine), release: () => {}, lock: null }
   }
-  const { disk, lock } = await takeDirectory(dataDir)
+  const { disk, lock } = await takeDirectory(dataDir, isShared)
   const open: Place['open'] = (clock, failed) => {
     const exposure = exposureOf(dataDir)
     machine.check(disk)
@@ -61,10 +67,13 @@ export async function takePlace(plan: ServerPlan, machine: MachineRecord): Promi
     lock.release()
     disk.unmake()
   }
-  return { open, release }
+  return { open, release, lock }
 }
 
-async function takeDirectory(path: string): Promise<{ disk: NodeDisk; lock: DirectoryLock }> {
+async function takeDirectory(
+  path: string,
+  isShared: boolean,
+): Promise<{ disk: NodeDisk; lock: DirectoryLock }> {
   let disk: NodeDisk
   try {
     disk = new NodeDisk(path)
@@ -72,9 +81,10 @@ async function takeDirectory(path: string): Promise<{ disk: NodeDisk; lock: Dire
     throw directoryProblem(path, error)
   }
   try {
-    return { disk, lock: await lockDirectory(path) }
+    return { disk, lock: await lockDirectory(path, { isShared }) }
   } catch (error) {
-    disk.unmake()
+    // Another process may be about to lock the new directory.
+    if ((error as DirectoryError).code !== 'LOCKED') disk.unmake()
     throw error instanceof DirectoryError ? error : directoryProblem(path, error)
   }
 }

@@ -10,6 +10,7 @@ export type {
   RemoveSettings,
 } from './admin.ts'
 export { openAdmin, takeSteps } from './admin.ts'
+export { AttachedServer, openOrAttach } from './attached-server.ts'
 export type { BackupHeader, BackupSettings } from './backup.ts'
 export { backupFormat, backupHashBytes, backupUnit, paddingAfter } from './backup.ts'
 export type { ReadableFile } from './backup-file.ts'
@@ -98,3 +99,4 @@ export type { Telemetry } from './telemetry.ts'
 export { checkTelemetry, OperationReporter, reportServer } from './telemetry.ts'
 export { withParsedText } from './text-options.ts'
 export { knownOptions, pick, quoted, warnOfIgnored, warnOnce } from './warnings.ts'
+export type { SharedIdentity } from './workers.ts'

@@ -8,7 +8,13 @@ import { createHash } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import { crc32 } from 'node:zlib'
-import { ClientCore, channelsOver, withinCluster, withMemberProof } from '../client/index.ts'
+import {
+  ClientCore,
+  channelsOver,
+  type OpenChannel,
+  withinCluster,
+  withMemberProof,
+} from '../client/index.ts'
 import { migrationCommand } from '../key-value/index.ts'
 import { ClusterMember } from '../member/index.ts'
 import type { Connection, Listener as ConnectionListener, Storage } from '../ports/index.ts'
@@ -29,6 +35,7 @@ import {
 import { StorageError } from '../storage/index.ts'
 import { NodeClock, type SharedPlaces, TcpDialer, TcpListener } from '../transport/index.ts'
 import { clientRequest } from '../wire/index.ts'
+import { AttachedServer, openOrAttach } from './attached-server.ts'
 import { type Data, takePlace } from './data-directory.ts'
 import { hasMachine, type MachineCalls, machineOf, realTime } from './define-machine.ts'
 import { DiskMachine, diskCodecs } from './disk-machine.ts'
@@ -56,10 +63,12 @@ import {
   serverPlan,
 } from './options.ts'
 import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
+import { onAbort } from './signals.ts'
 import { reportOperations, reportServer } from './telemetry.ts'
 import { withParsedText } from './text-options.ts'
 import { ThreadPoolWatch } from './thread-pool.ts'
 import { warnOfIgnored } from './warnings.ts'
+import { type SharedIdentity, Workers } from './workers.ts'
 
 /** A running server, returned by `openServer`. */
 export interface KontikiServer<
@@ -144,12 +153,27 @@ export async function openServer(
   warnOfOverridden('machine', others, ['stateMachine'])
   const time = realTime(withParsedText(settings).timeoutMs)
   if (machine instanceof DiskMachine) {
-    const onDisk = { ...others, stateMachine: machine.create(), codecs: diskCodecs }
-    const server = await openGuardedServer<unknown, unknown, unknown, unknown>(onDisk)
+    const server = await openShared({ ...others, codecs: diskCodecs }, () => machine.create())
     return Object.assign(server, machine.rawCallsOf(server, time))
   }
-  const server = await openGuardedServer({ ...others, stateMachine: machineOf(machine).create() })
+  const server = await openShared(others, () => machineOf(machine).create())
   return Object.assign(server, machine.callsOf(server, time))
+}
+
+/** Starts a server, or uses that of another process with the same settings. */
+async function openShared(
+  settings: Omit<ServerSettings, 'stateMachine'>,
+  create: () => ServerSettings['stateMachine'],
+): Promise<KontikiServer> {
+  const opened = await openOrAttach('machine', settings, async (attempt, identity) => {
+    const all = { ...settings, ...attempt, stateMachine: create() }
+    return { server: await openGuardedServer(all, undefined, identity) }
+  })
+  if (!(opened instanceof AttachedServer)) return opened.server
+  reportOperations(opened, settings.telemetry)
+  const forget = onAbort(settings.signal, () => void opened.close())
+  opened.on('closed', forget)
+  return opened
 }
 
 /** Warns if one of these settings is set. An error would stop programs that have worked. */
@@ -189,14 +213,18 @@ function clientsOf(server: () => Pick<AnyServer, 'guard' | 'member'> | null): Co
 
 type AnyServer = TcpServer<unknown, unknown, unknown, unknown>
 
-/** Starts a server like `openServer`. Without a guard, every client may make every request. */
+/**
+ * Starts a server like `openServer`. Without a guard, every client may make every request. With an
+ * identity, other processes that have the same one can use the server.
+ */
 export async function openGuardedServer<Command, Query, Result, Answer>(
   settings: ServerSettings<Command, Query, Result, Answer>,
   guardOf?: (server: GuardedServer) => ServerGuard,
+  identity?: SharedIdentity,
 ): Promise<KontikiServer<Command, Query, Result, Answer>> {
   const plan = serverPlan(settings)
   settings.signal?.throwIfAborted()
-  const place = await takePlace(plan, new MachineRecord(plan.machine, settings))
+  const place = await takePlace(plan, new MachineRecord(plan.machine, settings), !!identity)
   const listener = new TcpListener({
     ...plan.connections,
     clientLimits: forwardingLimits(plan),
@@ -228,6 +256,7 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
     if (server.failure !== null) throw server.failure
     reportOperations(server, settings.telemetry)
     reportServer(server, settings.telemetry)
+    if (identity !== undefined) place.lock?.answerWith(server.share(identity).accept)
   } catch (error) {
     await listener.stop()
     if (server !== null) await server.close()
@@ -273,6 +302,8 @@ class TcpServer<Command, Query, Result, Answer>
   readonly #threadPool = new ThreadPoolWatch((text) => this.warn('THREAD_POOL', text))
   /** How long a closing server still answers after it has transferred its leadership. */
   readonly #redirectingMs: number
+  /** Connects to the other members. */
+  readonly #elsewhere: OpenChannel
   readonly #client: ClientCore
   readonly #operations: Operations<Command, Query, Result, Answer>
   #term: Term = 0
@@ -355,7 +386,8 @@ class TcpServer<Command, Query, Result, Answer>
     const { features } = plan.machine
     if (features !== undefined) features.onWanted = () => void this.#activateFeatures()
     this.guard = guardOf?.(this)
-    this.#client = this.#makeClient(plan, servers, this.guard)
+    this.#elsewhere = this.#channelsOf(plan, this.guard)
+    this.#client = this.#makeClient(plan, servers)
     this.#operations = new Operations(this.#client, codecsOf(settings.codecs), true)
   }
 
@@ -375,6 +407,10 @@ class TcpServer<Command, Query, Result, Answer>
     if (lowLimit !== null) setImmediate(() => this.warn('OPEN_FILES', lowLimit))
     this.#isOpen = this.failure === null
     this.#featureTimer = setInterval(() => this.#checkMachine(), featuresEveryMs).unref()
+  }
+
+  share(identity: SharedIdentity): Workers {
+    return new Workers(this, this.#elsewhere, identity)
   }
 
   propose(command: Command, settings?: ProposeSettings): Promise<Result> {
@@ -506,19 +542,18 @@ class TcpServer<Command, Query, Result, Answer>
     }
   }
 
-  #makeClient(
-    plan: ServerPlan,
-    servers: ReadonlyMap<string, string>,
-    guard?: ServerGuard,
-  ): ClientCore {
+  #channelsOf(plan: ServerPlan, guard?: ServerGuard): OpenChannel {
     const plain = channelsOver(new TcpDialer({ limits: forwardingLimits(plan), tls: plan.tls }))
     const proven = guard === undefined ? plain : withMemberProof(plain, guard.memberProof)
-    const elsewhere = withinCluster(proven, this.member)
+    return withinCluster(proven, this.member)
+  }
+
+  #makeClient(plan: ServerPlan, servers: ReadonlyMap<string, string>): ClientCore {
     return new ClientCore({
       openChannel: (address, events) => {
         return address === this.address
           ? new LocalChannel(this.member, events)
-          : elsewhere(address, events)
+          : this.#elsewhere(address, events)
       },
       clock: new NodeClock(),
       random: makeRandom(),

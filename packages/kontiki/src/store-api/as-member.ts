@@ -18,7 +18,7 @@ const needsSender = encodeStoreResult({ kind: 'error', code: 'userEmpty' })
  * Names the member as the sender if there is access control. A server that is behind learns that
  * from a refusal, and repeats the request.
  */
-export function asMember(server: ByteClient, access: AccessControl): ByteClient {
+export function asMember(server: ByteClient, access: Pick<AccessControl, 'isEnabled'>): ByteClient {
   type Send = (request: Uint8Array) => Promise<Uint8Array>
   const named = (request: Uint8Array, send: Send): Promise<Uint8Array> => {
     return send(memberPrefix.before(request)).then((result) => {

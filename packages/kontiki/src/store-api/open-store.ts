@@ -4,12 +4,14 @@
  */
 import { checkCount, checkNames, checkSwitch } from '../base/options.ts'
 import { checkTime } from '../client/index.ts'
-import type { GuardedServer, ServerSettings } from '../library/index.ts'
+import type { GuardedServer, ServerSettings, SharedIdentity } from '../library/index.ts'
 import {
+  AttachedServer,
   bytesCodecs,
   checkSignal,
   checkTelemetry,
   openGuardedServer,
+  openOrAttach,
   reportServer,
   serverSettingNames,
   tlsOf,
@@ -21,6 +23,7 @@ import { readBarrier } from '../replica/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
 import type { StoreMachine } from '../store/index.ts'
 import { clientQueryRequest } from '../wire/index.ts'
+import { AttachedConnection } from './attached-connection.ts'
 import { requestBytesMax as defaultRequestBytesMax, type StoreConnection } from './connection.ts'
 import { type GuardSettings, StoreGuard } from './guard.ts'
 import { type ByteServer, LocalConnection, type UpkeepLimits } from './local-connection.ts'
@@ -116,10 +119,7 @@ export async function openStore<Value = unknown>(
   checkTelemetry(telemetry)
   checkSignal(signal)
   // Once the member runs, the signal closes the store, which revokes its leases first.
-  const member = await withFirstOf([signal], (opening): Promise<Member> => {
-    if (thread === true) return openThreadMember(others, opening)
-    return openStoreMember({ ...others, signal: opening })
-  })
+  const member = await withFirstOf([signal], (opening) => openOrShare(others, thread, opening))
   member.closeWith(signal)
   reportServer(member.server, telemetry)
   reportStore(member, telemetry)
@@ -128,6 +128,23 @@ export async function openStore<Value = unknown>(
 }
 
 type Member = StoreConnection & Pick<RunningStore, 'server'> & Partial<Pick<RunningStore, 'extend'>>
+
+/** Starts the member, or uses that of another process with the same settings. */
+async function openOrShare(
+  settings: StoreMemberSettings,
+  thread: boolean | undefined,
+  opening: AbortSignal,
+): Promise<Member> {
+  const { requestBytesMax = 0, client } = withParsedText(settings)
+  const limits = { requestBytesMax: Math.max(requestBytesMax, defaultRequestBytesMax), ...client }
+  const forClient = { ...settings, client: limits, codecs: bytesCodecs, signal: opening }
+  const opened = await openOrAttach<Member, Uint8Array>('store', forClient, (attempt, identity) => {
+    const { signal = opening, ...place } = attempt
+    if (thread === true) return openThreadMember({ ...settings, ...place }, signal, identity)
+    return openStoreMember({ ...settings, ...place, signal }, {}, identity)
+  })
+  return opened instanceof AttachedServer ? new AttachedConnection(opened) : opened
+}
 
 const members = new WeakMap<object, Member>()
 
@@ -161,6 +178,7 @@ const logEntriesMax = 500_000
 export async function openStoreMember(
   given: StoreMemberSettings,
   guardSettings: GuardSettings = {},
+  identity?: SharedIdentity,
 ): Promise<RunningStore> {
   const settings = withParsedText(given)
   const {
@@ -178,8 +196,11 @@ export async function openStoreMember(
   checkCount('quotaBytes', quotaBytes)
   warnOfOverridden('the store', settings, ['stateMachine', 'codecs'])
   const machine = storeWith(machines)
+  const tls = tlsOf(settings)
   const serverSettings = {
     ...others,
+    tls,
+    secret: undefined,
     ...storeServerSettings(settings, requestMax),
     client: { requestBytesMax: requestMax, ...settings.client },
     snapshots: { logEntriesMax, ...settings.snapshots },
@@ -187,11 +208,12 @@ export async function openStoreMember(
     codecs: bytesCodecs,
   } as ByteServerSettings
   let parts!: ServerParts
-  const server = await openGuardedServer(serverSettings, (guarded) => {
+  const guardOf = (guarded: GuardedServer): StoreGuard => {
     const guard = new StoreGuard(guarded, machine.access, guardSettings)
-    parts = { guarded, guard, tls: tlsOf(settings) }
+    parts = { guarded, guard, tls }
     return guard
-  })
+  }
+  const server = await openGuardedServer(serverSettings, guardOf, identity)
   const keptQuotaBytes = settings.quotaBytes ?? quarterOf()
   const isKept = machine.describe().quotaBytes === keptQuotaBytes
   const problem = memoryProblem(isKept ? keptQuotaBytes : quotaBytes, containerBytes())

@@ -8,6 +8,7 @@ import type {
   ProposeSettings,
   QuerySettings,
   ServerEvents,
+  SharedIdentity,
 } from '../library/index.ts'
 import { ServerEmitter } from '../library/index.ts'
 import type { LogIndex } from '../raft/index.ts'
@@ -24,11 +25,12 @@ import { frequentEvents } from './thread-messages.ts'
 export async function openThreadMember(
   settings: StoreMemberSettings,
   signal: AbortSignal,
+  identity: SharedIdentity,
 ): Promise<ThreadConnection> {
   signal.throwIfAborted()
   checkCopyable(settings)
   const server = new ThreadServer(settings.id)
-  await server.open(settings, signal)
+  await server.open(settings, signal, identity)
   if (signal.aborted) await server.close()
   signal.throwIfAborted()
   return new ThreadConnection(server)
@@ -115,9 +117,13 @@ class ThreadServer extends ServerEmitter implements ByteServer {
     })
   }
 
-  async open(settings: StoreMemberSettings, signal: AbortSignal): Promise<void> {
+  async open(
+    settings: StoreMemberSettings,
+    signal: AbortSignal,
+    identity: SharedIdentity,
+  ): Promise<void> {
     try {
-      const { address, status } = await this.thread.call('open', signal, settings)
+      const { address, status } = await this.thread.call('open', signal, settings, identity)
       this.address = address
       this.#status = status
     } catch (error) {

@@ -7,6 +7,7 @@ import type {
   ProposeSettings,
   QuerySettings,
   ServerEvents,
+  SharedIdentity,
 } from '../library/index.ts'
 import { onAbort } from '../library/index.ts'
 import type { LogIndex } from '../raft/index.ts'
@@ -41,8 +42,12 @@ export class ThreadCalls {
   #asMember!: ByteClient
   readonly #forwarders = new Map<keyof ServerEvents, (event: unknown) => void>()
 
-  async open(signal: Signal, settings: StoreMemberSettings): Promise<Opened> {
-    this.#member = await openStoreMember(withSignal(settings, signal))
+  async open(
+    signal: Signal,
+    settings: StoreMemberSettings,
+    identity: SharedIdentity,
+  ): Promise<Opened> {
+    this.#member = await openStoreMember(withSignal(settings, signal), {}, identity)
     const { server, machine } = this.#member
     this.#asMember = asMember(server, machine.access)
     for (const name of ['role', 'term', 'leader', 'removed', 'added', 'warning'] as const) {

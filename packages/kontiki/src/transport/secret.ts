@@ -41,7 +41,8 @@ export function secretTls(given: unknown): TlsFiles {
   return { caFile: '', certFile: '', keyFile: '', rules }
 }
 
-function secretsIn(given: unknown): string[] {
+/** Returns the one or two secrets of a setting. */
+export function secretsIn(given: unknown): string[] {
   const texts = [given].flat()
   if (!texts.every((one) => typeof one === 'string')) {
     throw new OptionError('secret', 'must be a string, or an array of two')

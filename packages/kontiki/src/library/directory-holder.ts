@@ -1,0 +1,103 @@
+/** The process that runs the server of a data directory, as another process reaches it. */
+import { connectToLock, DirectoryError, lockSockets } from '../disk/index.ts'
+import type { Connection, ConnectionEvents } from '../ports/index.ts'
+import { framedLocally } from '../transport/index.ts'
+import { onAbort } from './signals.ts'
+import {
+  differenceOf,
+  frameOf,
+  parseFrame,
+  type SharedIdentity,
+  type WorkerReport,
+  type WorkerRequest,
+} from './workers.ts'
+
+/** A process that wants to run the server of a directory, or else to use it. */
+export interface Claim {
+  /** An absolute path, because the working directory can change. */
+  readonly dataDir: string
+  readonly identity: SharedIdentity
+  readonly startedAt: number
+}
+
+/** The time in which a holder must answer. It does so only when its server has started. */
+const answerMs = 30_000
+
+export class Holder {
+  /** The latest one. */
+  report!: WorkerReport
+  /** Resolves when the holder has released the directory, or after `leave`. */
+  ended!: Promise<void>
+  leave!: () => void
+  readonly #dataDir: string
+  readonly #socket: { readonly name: string; readonly pid: number }
+
+  private constructor(dataDir: string, socket: { readonly name: string; readonly pid: number }) {
+    this.#dataDir = dataDir
+    this.#socket = socket
+  }
+
+  /**
+   * Resolves with null if there is no holder, and with `exclusive` if it serves no other processes.
+   * Rejects with the code `LOCKED` if its settings differ.
+   */
+  static async find(claim: Claim, signal?: AbortSignal): Promise<Holder | 'exclusive' | null> {
+    for (const socket of lockSockets(claim.dataDir)) {
+      const holder = new Holder(claim.dataDir, socket)
+      const answer = await holder.#attach(claim.startedAt, signal)
+      if (answer === null) continue
+      if (answer === 'exclusive') return answer
+      const difference = differenceOf(claim.identity, answer.identity)
+      if (difference === null) return holder
+      holder.leave()
+      const problem = `the data directory ${claim.dataDir} is in use by process ${socket.pid}`
+      const remedy = 'stop it first, or give this server a directory of its own'
+      const text = `${problem}, whose setting ${difference} differs; ${remedy}`
+      throw new DirectoryError('LOCKED', text, socket.pid)
+    }
+    return null
+  }
+
+  /** Opens a connection for a request. It counts as opened when the holder has answered. */
+  connect(request: WorkerRequest, events: ConnectionEvents): Connection {
+    let isOpen = false
+    const socket = connectToLock(this.#dataDir, this.#socket.name)
+    const connection = framedLocally(socket, `process ${this.#socket.pid}`, {
+      opened: () => {},
+      frame: (bytes) => {
+        if (isOpen) return events.frame(bytes)
+        isOpen = true
+        events.opened()
+      },
+      closed: (error) => events.closed(error),
+    })
+    connection.send(frameOf(request))
+    return connection
+  }
+
+  #attach(startedAt: number, signal?: AbortSignal): Promise<WorkerReport | 'exclusive' | null> {
+    const socket = connectToLock(this.#dataDir, this.#socket.name)
+    this.leave = () => socket.destroy()
+    this.ended = new Promise((resolve) => socket.once('close', () => resolve()))
+    let timer: NodeJS.Timeout
+    const forget = onAbort(signal, this.leave)
+    return new Promise<WorkerReport | 'exclusive' | null>((resolve) => {
+      timer = setTimeout(() => {
+        resolve('exclusive')
+        this.leave()
+      }, answerMs)
+      const connection = framedLocally(socket, `process ${this.#socket.pid}`, {
+        opened: () => connection.send(frameOf({ kind: 'attach', startedAt })),
+        frame: (bytes) => {
+          this.report = parseFrame(bytes)
+          resolve(this.report)
+        },
+        // Any other holder sends its process id.
+        closed: () => resolve(socket.bytesRead > 0 ? 'exclusive' : null),
+      })
+    }).finally(() => {
+      clearTimeout(timer)
+      forget()
+    })
+  }
+}

@@ -1,0 +1,35 @@
+/** Frames over a Unix socket, between processes of one machine that trust each other. */
+import type { Socket } from 'node:net'
+import type { Connection, ConnectionEvents } from '../ports/index.ts'
+import { ByteBudget, FramedSocket, Sweeper } from './framed-socket.ts'
+import { defaultServerLimits, defaultTcpDialerOptions } from './tcp-options.ts'
+import { Turns } from './turns.ts'
+
+/** The system closes the socket when a process ends, so a silent one is only busy. */
+const limits = {
+  ...defaultServerLimits,
+  connectTimeoutMs: Infinity,
+  firstFrameTimeoutMs: Infinity,
+  frameTimeoutMs: Infinity,
+  stallTimeoutMs: Infinity,
+  silenceMaxMs: Infinity,
+  pingAfterMs: 0,
+}
+
+const shared = {
+  sweeper: new Sweeper(defaultTcpDialerOptions.sweepMs),
+  budget: new ByteBudget(defaultTcpDialerOptions.buffersBytesMax),
+  turns: new Turns(),
+}
+
+/** `remote` names the other end in messages. An accepted socket has no event `opened`. */
+export function framedLocally(
+  socket: Socket,
+  remote: string,
+  events: ConnectionEvents,
+): Connection {
+  return new FramedSocket(socket, remote, limits, shared, {
+    ...events,
+    control: () => socket.destroy(),
+  })
+}
