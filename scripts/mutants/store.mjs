@@ -378,7 +378,7 @@ export const mutantsOfPrograms = [
   {
     name: 'interval-dropped-in-silence',
     edits: [
-      { file: storeApi('every'), replace: '{ timeoutMs: Infinity, signal }', by: '{ signal }' },
+      { file: storeApi('every'), replace: 'timeoutMs: Infinity, ', by: '' },
       { file: storeApi('every'), replace: "error.outcome !== 'notApplied'", by: 'false' },
     ],
     bug: 'an interval is recorded, the answer is lost, and there is neither a run nor an error',

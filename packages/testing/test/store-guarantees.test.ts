@@ -305,6 +305,19 @@ describe('a periodic task', () => {
     }
   })
 
+  test('loses no interval to a program that closes while it claims one', async () => {
+    for (let offsetMs = 10; offsetMs < 60; offsetMs += 4) {
+      const { cluster, ada, bob } = open()
+      const first = repeat(ada)
+      await cluster.run(10_000 + offsetMs - cluster.nowMs)
+      const second = repeat(bob)
+      await ada.close()
+      await cluster.until(() => second.runs.includes(2))
+      const all = [...first.runs, ...second.runs, ...first.missed, ...second.missed]
+      expect(all).toEqual([0, 1, 2])
+    }
+  })
+
   test('aborts the signal of a run when the run has ended', async () => {
     const { cluster, ada } = open()
     const signals: AbortSignal[] = []

@@ -3,9 +3,15 @@
  * has the time of the last slot. A client runs a slot only after it has written that record.
  */
 import { KontikiError } from '../client/index.ts'
-import { quoted, withFirstOf } from '../library/index.ts'
+import { onAbort, quoted, withFirstOf } from '../library/index.ts'
 import { jsonCodec } from '../state-machine/index.ts'
-import { type Condition, wholeRange } from '../store/index.ts'
+import {
+  type Condition,
+  type KeyValue,
+  type StoreCommand,
+  type StoreResult,
+  wholeRange,
+} from '../store/index.ts'
 import { bytesOf, putOf, type StoreConnection, unexpected } from './connection.ts'
 import { StoreError } from './errors.ts'
 import { exists } from './lock-queue.ts'
@@ -63,6 +69,9 @@ const clockErrorMaxMs = 60_000
 
 /** The clock is read again after this time: it can be set, and the machine can be suspended. */
 const sleepMaxMs = 60_000
+
+/** A task that is stopped waits this long for its claim, and again for giving the slot back. */
+const stopMs = 2000
 
 const times = jsonCodec<string>()
 
@@ -152,6 +161,7 @@ export class PeriodicTask {
     const afterLastMs = lastMs < slotMs ? this.#schedule.after(lastMs) : 0
     const dueMs = Math.min(slotMs, Math.max(afterLastMs, this.#dueMs))
     const fencingToken = await this.#claim(dueMs, slotMs, [exists(held), isUnchanged], ended)
+    if (ended.aborted && (await this.#giveBack(fencingToken, last))) return
     this.#dueMs = nextMs
     this.#reportMissed(dueMs, slotMs, 'the store was not available, or a run took longer')
     await withFirstOf([lock.signal, ended], async (signal) => {
@@ -176,13 +186,12 @@ export class PeriodicTask {
     dueMs: number,
     slotMs: number,
     conditions: readonly Condition[],
-    signal: AbortSignal,
+    ended: AbortSignal,
   ): Promise<number> {
     const put = putOf(bytesOf(this.#key), times.encode(new Date(slotMs).toISOString()), 0n)
     const claim = { kind: 'transaction', conditions, success: [put], failure: [] } as const
-    // Without a time limit, the session brings the answer after an outage.
-    const patient = { timeoutMs: Infinity, signal }
-    const result = await this.#connection.propose(claim, patient).catch((error) => {
+    ended.throwIfAborted()
+    const result = await this.#propose(claim, ended).catch((error) => {
       if (error instanceof KontikiError && error.outcome !== 'notApplied') {
         const why = 'the store did not confirm the run, which another program may still get'
         this.#reportMissed(dueMs, this.#schedule.after(slotMs), why, error)
@@ -193,6 +202,32 @@ export class PeriodicTask {
     // This client has lost the lock. It tries again.
     if (!result.succeeded) throw new StoreError('leaseNotFound')
     return result.revision
+  }
+
+  /** Restores the record, so that another client gets the slot. Resolves with whether it has. */
+  async #giveBack(claimedAt: number, last: KeyValue | undefined): Promise<boolean> {
+    const keys = { kind: 'key', key: bytesOf(this.#key) } as const
+    const isOwn = { keys, comparison: 'equal', target: 'modRevision', operand: claimedAt } as const
+    const deletion = { kind: 'delete', keys, withPrevious: false } as const
+    const success = [last === undefined ? deletion : putOf(keys.key, last.value, 0n)]
+    const undo = { kind: 'transaction', conditions: [isOwn], success, failure: [] } as const
+    const result = await this.#connection.propose(undo, { timeoutMs: stopMs }).catch(() => null)
+    return result?.kind === 'transaction' && result.succeeded
+  }
+
+  /** Without a time limit, the session brings the answer after an outage. */
+  async #propose(claim: StoreCommand, ended: AbortSignal): Promise<StoreResult> {
+    const late = new AbortController()
+    let cancel = (): void => {}
+    const forget = onAbort(ended, () => {
+      cancel = this.#connection.runtime.after(stopMs, () => late.abort(ended.reason))
+    })
+    try {
+      return await this.#connection.propose(claim, { timeoutMs: Infinity, signal: late.signal })
+    } finally {
+      forget()
+      cancel()
+    }
   }
 
   #reportMissed(fromMs: number, toMs: number, why: string, cause?: unknown): void {

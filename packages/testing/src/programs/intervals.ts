@@ -61,7 +61,9 @@ export class Intervals {
     const [put] = command.success
     if (put?.kind !== 'put' || put.value === null || textOf(put.key) !== recordKey) return false
     const held = command.conditions.find(({ target }) => target === 'createRevision')
-    const lockToken = Number(held?.operand)
+    // A program that closes gives its interval back.
+    if (held === undefined) return false
+    const lockToken = Number(held.operand)
     this.#claims.set(program, { timeMs: timeOf(textOf(put.value)), lockToken })
     return true
   }
