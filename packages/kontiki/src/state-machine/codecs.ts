@@ -97,6 +97,7 @@ interface Preparing {
 /** Returns the optional methods of a {@link ByteMachine} that need no codecs. */
 function methodsOfBytes(machine: object): Partial<ByteMachine> {
   const names = [
+    'describeCommand',
     'openWatch',
     'applyInSteps',
     'queryInSteps',
