@@ -52,7 +52,9 @@ export class Events {
 
   /** Adds the recent events of a server that has answered at this time. */
   addReported({ id, recent }: ServerStatus, at: number): void {
-    for (const { agoMs, text, count } of recent) {
+    for (const { kind, agoMs, text, count } of recent) {
+      // These come in crowds, and the findings have them.
+      if (kind === 'voteRefused') continue
       this.add(at - agoMs, id, count === 1 ? text : `${text} (${count} times)`, text)
     }
   }

@@ -24,7 +24,7 @@ export function quotaLine(view: ClusterView): { isFull: boolean; text: string } 
   if (!isFull && bytes < nearlyFull * quotaBytes) return null
   const state = isFull ? 'is full, and rejects writes' : 'is nearly full'
   const size = `${sizeText(bytes)} of ${sizeText(quotaBytes)} are used`
-  const remedy = 'delete keys and compact the history, or raise --quota-bytes on all servers'
+  const remedy = 'delete keys, or raise --quota-bytes on all servers'
   const text = `the store ${state}: ${size}, ${sizeText(historyBytes)} by history; ${remedy}`
   return { isFull, text }
 }
