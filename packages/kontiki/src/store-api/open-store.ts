@@ -34,7 +34,7 @@ import {
   type WithMachines,
   withMachines,
 } from './machines.ts'
-import { containerBytes, defaultQuotaBytes, memoryProblem, quarterOf } from './memory.ts'
+import { containerBytes, defaultLogGrowth, defaultQuotaBytes, memoryProblem, quarterOf } from './memory.ts'
 import { checkValues, Store } from './store.ts'
 import { reportStore } from './telemetry.ts'
 import { openThreadMember } from './thread-connection.ts'
@@ -203,7 +203,7 @@ export async function openStoreMember(
     secret: undefined,
     ...storeServerSettings(settings, requestMax),
     client: { requestBytesMax: requestMax, ...settings.client },
-    snapshots: { logEntriesMax, ...settings.snapshots },
+    snapshots: { logEntriesMax, logGrowth: defaultLogGrowth(), ...settings.snapshots },
     stateMachine: machine,
     codecs: bytesCodecs,
   } as ByteServerSettings
