@@ -4,7 +4,7 @@ import { SessionMachine } from 'kontiki/internal/state-machine'
 import { everyKey, StoreMachine } from 'kontiki/internal/store'
 import { expect, test } from 'vitest'
 import { type BoltNode, type Buckets, layOut, writeBolt } from '../../src/etcd/protocol/bbolt.ts'
-import { decode } from '../../src/etcd/protocol/messages.ts'
+import { decode, encode } from '../../src/etcd/protocol/messages.ts'
 import { EtcdSnapshot, sendSnapshot } from '../../src/etcd/services/snapshots.ts'
 
 function put(machine: StoreMachine, name: string, bytes: number, leaseId = 0n): void {
@@ -85,6 +85,27 @@ test('a revision that the tools of etcd have raised is restored', () => {
   const pages = writeBolt(buckets, [...layOut(buckets)].at(-1) as BoltNode)
   const stats = restore(withHash(Buffer.concat([...pages]))).describe()
   expect(stats).toMatchObject({ revision: 4096, compactRevision: 4096, keys: 0 })
+})
+
+test('a database of etcd 3.6 has further fields, and keeps a compacted deletion', () => {
+  const revision = Buffer.from('00000000000000095f0000000000000000', 'hex')
+  const deletion = Buffer.concat([revision, Buffer.from('t')])
+  const meta = {
+    confState: '{"voters":[1]}',
+    finishedCompactRev: revision,
+    storageVersion: '3.6.0',
+  }
+  const buckets: Buckets = {
+    key: [{ key: deletion, value: encode('KeyValue', { key: Buffer.from('a') }) }],
+    // The id 7, 60 seconds, and a checkpoint of 20 seconds.
+    lease: [{ key: Buffer.of(0, 0, 0, 0, 0, 0, 0, 7), value: Buffer.of(8, 7, 16, 60, 24, 20) }],
+    meta: Object.entries(meta).map(([key, value]) => {
+      return { key: Buffer.from(key), value: Buffer.from(value) }
+    }),
+  }
+  const pages = writeBolt(buckets, [...layOut(buckets)].at(-1) as BoltNode)
+  const stats = restore(Buffer.concat([...pages])).describe()
+  expect(stats).toMatchObject({ revision: 9, compactRevision: 9, keys: 0, leases: 1 })
 })
 
 test('no node below a root has a single item', () => {
