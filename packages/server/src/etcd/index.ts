@@ -119,7 +119,7 @@ const messageBytesMore = 512 * 1024
  * first of the addresses for clients. If a port is not available, the member is closed.
  */
 export async function serveEtcd(member: RunningStore, settings: EtcdSettings): Promise<number> {
-  const { callsMax, silentMs, httpOnly = [], allowed = {}, onError } = settings
+  const { callsMax, silentMs, httpOnly = [], allowed = {}, hasGateway = true, onError } = settings
   const { server } = member
   const Backend = settings.isDefault ? UnpublishedBackend : EtcdBackend
   const etcd = new Backend(member, settings.tls, settings.operationsMax)
@@ -131,9 +131,8 @@ export async function serveEtcd(member: RunningStore, settings: EtcdSettings): P
   const measured = new Metrics(etcd, credentialsOf(settings.tls, server.id), counts)
   const messageBytesMax = (settings.requestBytesMax ?? store.requestBytesMax) + messageBytesMore
   const limits = { messageBytesMax, ...(callsMax && { callsMax }), ...(silentMs && { silentMs }) }
-  const gateway = new Gateway(methods, { ...limits, onError })
-  const served = settings.hasGateway === false ? undefined : gateway
-  const http = onlyAllowed(allowed, httpListener(etcd, measured, served))
+  const gateway = hasGateway ? new Gateway(methods, { ...limits, onError }) : undefined
+  const http = onlyAllowed(allowed, httpListener(etcd, measured, gateway))
   let admitClients = (): void => {}
   const ready = new Promise<void>((resolve) => {
     admitClients = resolve
