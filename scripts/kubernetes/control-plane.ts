@@ -37,6 +37,8 @@ export class ControlPlane {
       '--endpoint-reconciler-type=none',
       // The cache begins anew with each start. Without it, a watch continues in Kontiki's history.
       '--watch-cache-sizes=configmaps#0',
+      // The usual five minutes are longer than an API server lives here.
+      '--etcd-compaction-interval=30s',
     )
     const controllers = [
       await podOf('controller-manager', '--secure-port=0', `--flex-volume-plugin-dir=${folder}/v`),

@@ -12,13 +12,18 @@ export interface Identity {
 /** The API server gives up after a minute. */
 const silenceMs = 70_000
 
+/** The status with which the API server reports that the history is compacted. */
+export const gone = 410
+
 export class Refusal extends Error {
   override readonly name = 'Refusal'
   readonly status: number
+  readonly body: string
 
-  constructor(status: number, message: string) {
-    super(message)
+  constructor(request: string, status: number, body: string) {
+    super(`${request}: ${status} ${body}`)
     this.status = status
+    this.body = body
   }
 }
 
@@ -42,7 +47,7 @@ export class HttpsClient {
     })
     const status = response.statusCode ?? 0
     if (status < 300) return response
-    throw new Refusal(status, `${method} ${path}: ${status} ${await text(response)}`)
+    throw new Refusal(`${method} ${path}`, status, await text(response))
   }
 
   async text(method: string, path: string, body?: object): Promise<string> {

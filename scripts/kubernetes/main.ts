@@ -8,6 +8,7 @@ import { waitFor } from '@kontiki/testing/internal/process'
 import { ControlPlane } from './control-plane.ts'
 import { faults } from './faults.ts'
 import { kubernetesVersion } from './kubeadm.ts'
+import { patienceMs } from './members.ts'
 import { type Size, Workload } from './workload.ts'
 
 const usage = `usage: npm run kubernetes -- [options]
@@ -74,11 +75,14 @@ async function check(plane: ControlPlane, load: Workload): Promise<void> {
   const { writer, watch } = load
   report(`the watch saw ${writer.changes.length} writes once, in ${watch.connections} connections`)
   report(`the deployments have ${await load.scheduledPods()} scheduled pods`)
+  const [member] = await plane.byRole()
+  const isCompacted = async () => (await member.metric('etcd_debugging_mvcc_compact_revision')) > 0
+  await waitFor('the API server has compacted the history', isCompacted, patienceMs, 1000)
   requireNone(await load.problemsOfLists())
   await plane.apiServer.stop('SIGKILL')
   await plane.runApiServer()
   requireNone(await load.problemsOfLists())
-  report('all secrets and custom resources are listed, also by a new API server')
+  report('after a compaction, two API servers have listed all secrets and custom resources')
   const [leader] = await plane.byRole()
   const haveOneHash = async (): Promise<boolean> => {
     const revision = await leader.metric('etcd_debugging_mvcc_current_revision')

@@ -1,15 +1,12 @@
 /** One watch of the config maps. After an interruption, it continues behind its last event. */
 import { createInterface } from 'node:readline'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { HttpsClient } from './https.ts'
+import { gone, type HttpsClient } from './https.ts'
 import { paths, type Resource } from './objects.ts'
 import { changeOf } from './writer.ts'
 
 /** Kubernetes adds this config map to each namespace. */
 const selector = 'fieldSelector=metadata.name!%3Dkube-root-ca.crt'
-
-/** The status with which the API server reports that the history is compacted. */
-const gone = 410
 
 export class Watch {
   readonly #changes: string[] = []

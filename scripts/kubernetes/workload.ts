@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { waitFor } from '@kontiki/testing/internal/process'
-import type { HttpsClient } from './https.ts'
+import { gone, type HttpsClient, Refusal } from './https.ts'
 import { patienceMs } from './members.ts'
 import * as objects from './objects.ts'
 import { paths, type Resource } from './objects.ts'
@@ -131,7 +131,12 @@ export class Workload {
     let next = ''
     do {
       const path = `${collection}?limit=50&fieldSelector=${fields}&continue=${next}`
-      const read = () => this.#api.json<Page>('GET', path)
+      const read = (): Promise<Page> =>
+        this.#api.json<Page>('GET', path).catch((error) => {
+          if (!(error instanceof Refusal && error.status === gone)) throw error
+          // After a compaction, the error tells how the list continues at the newest revision.
+          return { ...JSON.parse(error.body), items: [] }
+        })
       const page = await waitFor(`a page of ${collection}`, read, patienceMs, 1000)
       yield* page.items
       next = page.metadata.continue ?? ''
