@@ -9,6 +9,7 @@ import { mutantsOfDigests } from './digests.mjs'
 import { mutantsOfDisks } from './disks.mjs'
 import { mutantsOfLeadership } from './leadership.mjs'
 import { mutantsOfMembership } from './members.mjs'
+import { mutantsOfMachinesOnDisk } from './on-disk.mjs'
 import { mutantsOfOperation } from './operation.mjs'
 import { mutantsOfReads } from './reads.mjs'
 import { mutantsOfRebuild } from './rebuild.mjs'
@@ -36,6 +37,7 @@ export const chapters = [
   { title: 'Who leads, and how long:', mutants: mutantsOfLeadership },
   { title: 'Certificates:', mutants: mutantsOfTls },
   { title: 'Snapshots:', mutants: mutantsOfSnapshots },
+  { title: 'Machines on disk:', mutants: mutantsOfMachinesOnDisk },
   { title: 'Disks that are full or silent:', mutants: mutantsOfDisks },
   { title: 'Logs that are damaged, and filled again:', mutants: mutantsOfRebuild },
   { title: 'Sessions and the service:', mutants: mutantsOfSessions },

@@ -1,5 +1,5 @@
 /** Machines on disk in real servers. The simulator tests them under crashes and failing disks. */
-import { readdirSync, rmSync, statSync } from 'node:fs'
+import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { bytesOf, Notebook, textOf } from '../../../../test/harness/notebook.ts'
@@ -101,18 +101,78 @@ test('a new member of an idle cluster gets the files, and keeps no second copy',
   })
 })
 
-test('a slow batch or query holds nothing else', async () => {
+test('a slow batch holds no stale query, and a slow query holds no batch', async () => {
   const places = await Places.of('a')
   const { server, files, add, all } = await open(places, 'a')
   await add('one')
-  const waiting: (() => void)[] = []
-  files.before = () => new Promise<void>((resolve) => waiting.push(resolve))
-  const [slow, read] = [add('two'), all()]
-  await waitFor('both calls', () => waiting.length >= 1)
-  files.before = () => {}
+  const holding = (held: string): Promise<() => void> => {
+    return new Promise((begun) => {
+      files.before = (call) => call === held && new Promise<void>((resolve) => begun(resolve))
+    })
+  }
+  const [batch, added] = [holding('apply'), add('two')]
+  const endBatch = await batch
   expect(textOf(await server.query(bytesOf(''), { consistency: 'stale' }))).toBe('one')
-  for (const resolve of waiting) resolve()
-  expect([await slow, await read]).toEqual([2, expect.stringMatching(/^one/)])
+  endBatch()
+  expect(await added).toBe(2)
+  const [query, read] = [holding('query'), all()]
+  const endQuery = await query
+  expect(await add('three')).toBe(3)
+  endQuery()
+  expect(await read).toBe('one,two,three')
+})
+
+test('a failed sync stops the server, and trims nothing', async () => {
+  const places = await Places.of('a')
+  const { server, files, add } = await open(places, 'a', { snapshots: { logEntriesMax: 10 } })
+  await add('one')
+  const stopped = new Promise<Error>((resolve) => server.on('error', resolve))
+  files.before = (call) => call === 'sync' && failure('EIO')()
+  await Promise.allSettled(Array.from({ length: 20 }, () => add('more')))
+  expect((await stopped).message).toBe('the machine on disk failed to sync: EIO')
+  expect(server.status().snapshotIndex).toBe(0)
+})
+
+test('the log is trimmed although the copy for a new member fails', async () => {
+  const places = await Places.of('a', 'b')
+  const settings = { raft: { trailingEntriesMax: 0 }, snapshots: { logEntriesMax: 10 } }
+  const a = await open(places, 'a', { servers: places.only('a'), ...settings })
+  await a.add('one')
+  await places.admin().takeSnapshot(a.server.address)
+  a.files.snapshot = failure('ENOSPC')
+  const warnings: string[] = []
+  a.server.on('warning', ({ code }) => warnings.push(code))
+  const b = await open(places, 'b', { servers: places.only('b'), bootstrap: false, join: true })
+  const added = places.admin().addServer('b', b.server.address, { stallTimeoutMs: 120_000 })
+  await waitFor('the warning', () => warnings.includes('SNAPSHOT_FAILED'))
+  const before = a.server.status().snapshotIndex
+  for (let count = 0; count < 20; count++) await a.add('more')
+  await waitFor('a snapshot', () => a.server.status().snapshotIndex > before)
+  a.files.snapshot = Notebook.prototype.snapshot
+  await added
+  expect(await b.all()).toBe(await a.all())
+}, 120_000)
+
+test('a server with a damaged log is rebuilt with new files', async () => {
+  const places = await Places.of('a', 'b', 'c')
+  const [a, , c] = await Promise.all([open(places, 'a'), open(places, 'b'), open(places, 'c')])
+  await c.add('one')
+  await c.all()
+  await places.admin().takeSnapshot(c.server.address)
+  await c.server.close()
+  const folder = join(places.folder, 'c')
+  const snapshot = readdirSync(folder).find((name) => name.endsWith('.snap')) as string
+  writeFileSync(join(folder, snapshot), 'damaged')
+  await a.add('two')
+  expect(await (await open(places, 'c', { rebuild: true })).all()).toBe('one,two')
+})
+
+test('without a data directory, the files are temporary', async () => {
+  const { machine, files } = notebookMachine()
+  const servers = { a: '127.0.0.1:0' }
+  const server = await openServer({ id: 'a', servers, storage: 'memory', machine })
+  await server.propose(bytesOf('one')).finally(() => server.close())
+  expect([files().notes.length, existsSync(files().path)]).toEqual([1, false])
 })
 
 test('a batch waits for space, and any other failure stops the server', async () => {

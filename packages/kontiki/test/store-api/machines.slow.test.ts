@@ -1,7 +1,14 @@
 /** Machines beside the store: one log, rolling deploys, snapshots, clients and access control. */
 import { expect, expectTypeOf, onTestFinished, test } from 'vitest'
+import { bytesOf, Notebook, textOf } from '../../../../test/harness/notebook.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { CommandRefused, connectStore, defineMachine, openStore } from '../../src/index.ts'
+import {
+  CommandRefused,
+  connectStore,
+  defineDiskMachine,
+  defineMachine,
+  openStore,
+} from '../../src/index.ts'
 import { bytesCodecs, checkMachine } from '../../src/library/index.ts'
 import { SessionMachine } from '../../src/state-machine/index.ts'
 import { type AccessChange, StoreMachine } from '../../src/store/index.ts'
@@ -116,7 +123,8 @@ test('until a machine is active, a snapshot is that of a store without machines'
 })
 
 test('users need the permissions of the key machines/NAME', async () => {
-  const machines = { seats, counter }
+  const notes = defineDiskMachine({ version: 1, open: (path) => new Notebook(path) })
+  const machines = { seats, counter, notes, secrets: notes }
   const member = await openStoreMember({ ...alone, machines })
   onTestFinished(() => member.close())
   const passwordHash = await member.guard.passwords.hash('secret')
@@ -129,6 +137,7 @@ test('users need the permissions of the key machines/NAME', async () => {
     { action: 'grantRole', user: 'ada', role: 'app' },
     { action: 'grantPermission', role: 'app', type: 'read', keys: keys('seats') },
     { action: 'grantPermission', role: 'app', type: 'readWrite', keys: keys('counter') },
+    { action: 'grantPermission', role: 'app', type: 'readWrite', keys: keys('notes') },
     { action: 'enable', secret: 's'.repeat(32) },
   ]
   member.machine.features.want('access')
@@ -142,6 +151,11 @@ test('users need the permissions of the key machines/NAME', async () => {
   const taken = ada.machines.seats.commands.take({ seat: '12A', name: 'Ada' })
   await expect(taken).rejects.toMatchObject({ code: 'permissionDenied' })
   expect(await ada.machines.seats.queries.owner('12A')).toBeNull()
+  const { notes: own, secrets } = ada.machines
+  const calls = [own, secrets, own].map((one) => one.propose(bytesOf('text')))
+  const ends = await Promise.allSettled([...calls, secrets.query(bytesOf(''))])
+  const results = ends.map((end) => ('value' in end ? textOf(end.value) : end.reason.code))
+  expect(results).toEqual(['1', 'permissionDenied', '2', 'permissionDenied'])
   await expect(stranger.machines.seats.queries.owner('12A')).rejects.toThrow(/user/)
 })
 

@@ -1,0 +1,40 @@
+// Mutants of machines on disk. list.mjs describes the fields.
+
+const runner = 'packages/kontiki/src/state-machine/disk-runner.ts'
+const tests = ['packages/testing/test/sim/on-disk.slow.test.ts']
+
+/** @type {import('./list.mjs').Mutant[]} */
+export const mutantsOfMachinesOnDisk = [
+  {
+    name: 'log-trimmed-before-the-files-are-durable',
+    file: runner,
+    replace: '    else this.#sync(taking)\n',
+    by: '    else taking.next = { value: null }\n',
+    bug: 'a snapshot does not sync the machine on disk: a power failure leaves a gap',
+    tests,
+  },
+  {
+    name: 'results-forgotten-too-early',
+    file: runner,
+    replace: 'this.#port.sync(this.host.snapshotIndex, done)',
+    by: 'this.#port.sync(this.#storedIndex, done)',
+    bug: 'results are deleted before the snapshot with their sessions is durable',
+    tests,
+  },
+  {
+    name: 'files-ahead-of-the-log',
+    file: 'packages/kontiki/src/replica/disk-machines.ts',
+    replace: 'Math.min(commitIndex, durableIndex, index',
+    by: 'Math.min(commitIndex, index',
+    bug: 'a machine on disk executes entries that a crash removes from its own log',
+    tests,
+  },
+  {
+    name: 'repeat-in-a-batch',
+    file: 'packages/kontiki/src/state-machine/look-ahead.ts',
+    replace: '      session.response(sequenceNum) === null &&\n',
+    by: '',
+    bug: 'a batch contains the repeat of a command that was executed before',
+    tests,
+  },
+]
