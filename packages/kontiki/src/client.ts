@@ -14,6 +14,7 @@ export type {
   Client,
   ClientSettings,
   CommandContext,
+  DiscoverSetting,
   DiskCalls,
   DiskClientSettings,
   DiskMachine,

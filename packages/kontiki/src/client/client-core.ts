@@ -120,6 +120,11 @@ export class ClientCore implements OperationOwner {
     if (this.#ending === null) this.#sending.follow(leader)
   }
 
+  /** Sets the present addresses of the servers, beside the configured ones. */
+  useServers(addresses: readonly string[]): void {
+    this.#sending.useServers(addresses)
+  }
+
   /** Proposes a command. `done` is called once, never during this call. */
   request(command: Uint8Array, options: RequestOptions, done: Done): Cancel {
     const { timeoutMs = this.#options.timeoutMs, session = true } = options

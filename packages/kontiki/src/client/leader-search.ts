@@ -111,7 +111,8 @@ export class LeaderSearch {
   }
 
   #aim(server: ServerLink, isHinted: boolean): void {
-    this.#target = server
+    // A hint can be from before its server was forgotten.
+    this.#target = this.#parts.servers.at(server.address)
     this.#isHinted = isHinted
     this.#isConfirmed = false
     const reason = isHinted ? 'hint' : 'turn'
@@ -213,6 +214,14 @@ export class Servers {
     const named = this.#given.find(({ id }) => id === hint.id) ?? null
     if (named !== null && (named.retryAt <= now || hint.address === '')) return named
     return hint.address === '' ? null : this.at(hint.address)
+  }
+
+  /** Learns these servers, and forgets other learned ones that are not in use. */
+  use(addresses: readonly string[], target: ServerLink): void {
+    this.#learned = this.#learned.filter((link) => {
+      return link === target || !link.isUnused || addresses.includes(link.address)
+    })
+    for (const address of addresses) if (this.#learned.length < learnedServersMax) this.at(address)
   }
 
   #learn(address: string): ServerLink {

@@ -153,6 +153,10 @@ export class Sending {
     this.#queue.pump()
   }
 
+  useServers(addresses: readonly string[]): void {
+    this.#servers.use(addresses, this.#search.target)
+  }
+
   /** Returns the session and stops maintaining it. The caller closes it. */
   takeSession(): ClientSession | null {
     const session = this.#sessions.current

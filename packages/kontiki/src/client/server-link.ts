@@ -70,6 +70,11 @@ export class ServerLink {
     return this.#isOpen
   }
 
+  /** True without a connection, or an attempt to make one. */
+  get isUnused(): boolean {
+    return this.#channel === null && this.waiting.size === 0
+  }
+
   /** True while the buffers of the connection are full. */
   get isFull(): boolean {
     return this.#fullAlarm.isSet

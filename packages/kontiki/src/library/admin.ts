@@ -9,7 +9,7 @@ import { invitationFor, joinTokenBytes } from '../base/invitation.ts'
 import { checkNames, OptionError } from '../base/options.ts'
 import { plainAddress } from '../base/server-address.ts'
 import {
-  ClientCore,
+  type ClientCore,
   checkTime,
   clientOptions,
   KontikiError,
@@ -18,9 +18,9 @@ import {
   nextMembershipStep,
 } from '../client/index.ts'
 import type { LogIndex, ServerId } from '../raft/index.ts'
-import { NodeClock } from '../transport/index.ts'
 import type { AdminAnswer, AdminQuestion, MembersAnswer, SnapshotAnswer } from '../wire/index.ts'
 import { type BackupSettings, takeBackup } from './backup.ts'
+import { type ClusterLocation, LocatedCluster } from './discovering-client.ts'
 import {
   type CallSettings,
   call,
@@ -32,20 +32,15 @@ import {
   channelsOf,
   checkName,
   type LoginSetting,
-  makeRandom,
   parseAddress,
-  parseServers,
   type SecretSetting,
-  type ServerList,
   type TlsSetting,
   tlsOf,
 } from './options.ts'
 import { knownOptions } from './warnings.ts'
 
 /** The settings of `openAdmin`. */
-export interface AdminSettings {
-  /** The addresses of some or all servers. The others are learned from them. */
-  readonly servers: ServerList
+export interface AdminSettings extends ClusterLocation {
   /** The certificate of this client, if the servers use TLS. */
   readonly tls?: TlsSetting | undefined
   /** The secret, if the servers have one. */
@@ -198,16 +193,13 @@ class TcpAdmin implements Admin {
   #closed: Promise<void> | null = null
 
   constructor(settings: AdminSettings) {
-    checkNames('openAdmin', settings, ['servers', 'tls', 'secret', 'login', 'signal'])
-    const { servers, signal } = settings
+    checkNames('openAdmin', settings, ['servers', 'discover', 'tls', 'secret', 'login', 'signal'])
+    const { signal } = settings
     checkSignal(signal)
     const options = clientOptions({ attemptTimeoutMs })
     this.#timeoutMs = options.timeoutMs
-    this.#core = new ClientCore({
+    this.#core = new LocatedCluster(settings).core({
       openChannel: channelsOf(tlsOf(settings), settings.login),
-      clock: new NodeClock(),
-      random: makeRandom(),
-      servers: parseServers('servers', servers),
       options,
     })
     if (signal?.aborted === true) void this.close()

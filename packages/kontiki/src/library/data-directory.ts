@@ -102,6 +102,8 @@ function openMemory(clock: Clock, machine: MachineRecord): Data {
     record: null,
     backup: null,
     settle: () => {},
+    hasMetCluster: false,
+    noteCluster: () => {},
     close: () => closeStorage(storage),
   }
 }

@@ -22,6 +22,9 @@ export type {
   QueryContext,
 } from './define-machine.ts'
 export { defineMachine, hasMachine, Machine, machineOf, realTime } from './define-machine.ts'
+export type { ClusterLocation } from './discovering-client.ts'
+export type { DiscoverySettings } from './discovery-options.ts'
+export { ownName } from './discovery-options.ts'
 export type {
   DiskCalls,
   DiskMachineDefinition,
@@ -31,6 +34,8 @@ export type {
 } from './disk-machine.ts'
 export { DiskMachine, defineDiskMachine, diskCodecs } from './disk-machine.ts'
 export { machinesFolder, syncPath } from './disk-states.ts'
+export type { DiscoverSetting } from './look-up.ts'
+export { addressSource } from './look-up.ts'
 export { hasGuests } from './machine-kind.ts'
 export { hasMigratedStore, hasStore, isMigratedDirectory, markStore } from './machine-record.ts'
 export { ObservingClient } from './observing-client.ts'

@@ -5,7 +5,7 @@
 
 import { checkNames, checkSwitch, OptionError } from '../base/options.ts'
 import {
-  ClientCore,
+  type ClientCore,
   type ClientEvent,
   type ClientOptions,
   clientOptions,
@@ -13,7 +13,6 @@ import {
   KontikiError,
 } from '../client/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
-import { NodeClock } from '../transport/index.ts'
 import {
   hasMachine,
   type Machine,
@@ -21,6 +20,7 @@ import {
   machineOf,
   realTime,
 } from './define-machine.ts'
+import { type ClusterLocation, LocatedCluster } from './discovering-client.ts'
 import { DiskMachine, diskCodecs } from './disk-machine.ts'
 import {
   type CodecsForBytes,
@@ -39,10 +39,7 @@ import {
   channelsOf,
   checkName,
   type Login,
-  makeRandom,
-  parseServers,
   type SecretSetting,
-  type ServerList,
   type TlsSetting,
   tlsOf,
 } from './options.ts'
@@ -76,9 +73,7 @@ export type MachineClientSettings<Commands, Queries> = Omit<
   readonly machine: Machine<Commands, Queries>
 }
 
-interface UncheckedClientSettings<Command, Query, Result, Answer> {
-  /** The addresses of some or all servers. The client learns the others from them. */
-  readonly servers: ServerList
+interface UncheckedClientSettings<Command, Query, Result, Answer> extends ClusterLocation {
   /** The certificate of this client, if the servers use TLS. */
   readonly tls?: TlsSetting | undefined
   /** The secret, if the servers have one. */
@@ -135,6 +130,7 @@ export interface Client<Command = unknown, Query = unknown, Result = unknown, An
   /**
    * Asks each server of the `servers` setting for its status, and returns the reports in that
    * order. A server that does not answer has an `error` in its report; the promise does not reject.
+   * With `discover`, it asks the servers that are looked up, and rejects if that fails.
    */
   status(settings?: OperationSettings): Promise<ServerReport[]>
   /** Closes the client. Operations in progress fail with the code `CLOSED`. */
@@ -194,7 +190,7 @@ export class TcpClient<Command, Query, Result, Answer>
   readonly timeoutMs: number
   readonly #core: ClientCore
   readonly #operations: Operations<Command, Query, Result, Answer>
-  readonly #servers: readonly GivenServer[]
+  readonly #cluster: LocatedCluster
   #closed: Promise<void> | null = null
 
   constructor(given: ClientSettings<Command, Query, Result, Answer>) {
@@ -203,18 +199,14 @@ export class TcpClient<Command, Query, Result, Answer>
     checkSwitch('session', settings.session)
     checkTelemetry(settings.telemetry)
     checkFunction('trace', settings.trace)
-    const servers = parseServers('servers', settings.servers)
+    this.#cluster = new LocatedCluster(settings)
     const { timeoutMs, limits, signal, session = true, trace = null } = settings
     checkSignal(signal)
-    this.#servers = servers
     const options = clientOptions(timeoutMs === undefined ? limits : { ...limits, timeoutMs })
     this.timeoutMs = options.timeoutMs
-    this.#core = new ClientCore({
+    this.#core = this.#cluster.core({
       openChannel: channelsOf(tlsOf(settings), settings.login),
-      clock: new NodeClock(),
-      random: makeRandom(),
-      servers,
-      preferred: preferredAddress(servers, settings.preferred),
+      preferred: preferredAddress(this.#cluster.listed, settings.preferred),
       options,
       trace,
     })
@@ -240,10 +232,11 @@ export class TcpClient<Command, Query, Result, Answer>
     return (await call(this.#core, 'watch', { query }, endless)).changes
   }
 
-  status(given: OperationSettings = {}): Promise<ServerReport[]> {
+  async status(given: OperationSettings = {}): Promise<ServerReport[]> {
     const { timeoutMs, signal } = knownOptions('status', given, operationOptions)
     const settings = timeoutMs === undefined ? { signal } : { signal, timeoutMs }
-    const reports = this.#servers.map(async ({ id = null, address }): Promise<ServerReport> => {
+    const servers = await this.#cluster.servers()
+    const reports = servers.map(async ({ id = null, address }): Promise<ServerReport> => {
       try {
         const { json } = await call(this.#core, 'status', {}, { ...settings, address })
         return { id, address, status: parseStatus(address, json), error: null }
@@ -268,6 +261,7 @@ export class TcpClient<Command, Query, Result, Answer>
 /** The names of all settings of `openClient`. */
 export const clientSettingNames: readonly string[] = Object.keys({
   servers: 0,
+  discover: 0,
   tls: 0,
   secret: 0,
   login: 0,

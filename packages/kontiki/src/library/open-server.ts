@@ -15,6 +15,7 @@ import {
   withinCluster,
   withMemberProof,
 } from '../client/index.ts'
+import type { Discovery } from '../discovery/index.ts'
 import { migrationCommand } from '../key-value/index.ts'
 import { ClusterMember } from '../member/index.ts'
 import type { Connection, Listener as ConnectionListener, Storage } from '../ports/index.ts'
@@ -29,6 +30,7 @@ import {
 import {
   type ClientReplica,
   clientListener,
+  type ReplicaEvents,
   type ServerRole,
   type ServerStatus,
 } from '../replica/index.ts'
@@ -38,6 +40,7 @@ import { clientRequest } from '../wire/index.ts'
 import { AttachedServer, openOrAttach } from './attached-server.ts'
 import { type Data, takePlace } from './data-directory.ts'
 import { hasMachine, type MachineCalls, machineOf, realTime } from './define-machine.ts'
+import { ownAddress } from './discovery-options.ts'
 import { DiskMachine, diskCodecs } from './disk-machine.ts'
 import { withDiskStates } from './disk-states.ts'
 import { type EventLoopWatch, watchEventLoop } from './event-loop.ts'
@@ -62,6 +65,7 @@ import {
   type ServerSettings,
   serverPlan,
 } from './options.ts'
+import { discoveryOf, untilSafe } from './server-discovery.ts'
 import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
 import { onAbort } from './signals.ts'
 import { reportOperations, reportServer } from './telemetry.ts'
@@ -91,6 +95,9 @@ export interface KontikiServer<
   /**
    * Resolves when the cluster executes commands, which needs a majority of its servers. Waits
    * without limit by default. Operations also wait by themselves, up to their timeout.
+   *
+   * With `discover`, it also waits until it is safe to stop the next instance: this one has caught
+   * up, and the cluster would survive the loss of any member.
    */
   ready(settings?: OperationSettings): Promise<void>
   /** Returns the state of this server: role, term, log positions, and more. */
@@ -101,7 +108,8 @@ export interface KontikiServer<
   off<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void
   /**
    * Stops the server, and releases its port and its data directory. Operations in progress fail. A
-   * leader transfers its leadership first, which takes at most one election timeout.
+   * leader transfers its leadership first, which takes at most one election timeout. With
+   * `discover`, a voter waits up to four seconds for a learner to take its seat.
    */
   close(): Promise<void>
   /** Calls `close`, for `await using`. */
@@ -203,10 +211,14 @@ export interface GuardedServer extends Pick<KontikiServer, 'propose' | 'query' |
   warn(code: string, text: string): void
 }
 
-function clientsOf(server: () => Pick<AnyServer, 'guard' | 'member'> | null): ConnectionListener {
+function clientsOf(
+  server: () => Pick<AnyServer, 'guard' | 'member' | 'discovery'> | null,
+): ConnectionListener {
   return (connection) => {
     const opened = server()
-    const receiver = opened && (opened.guard?.protect(connection) ?? opened.member)
+    const guarded = opened && (opened.guard?.protect(connection) ?? opened.member)
+    // An instance that wants to join has no user yet.
+    const receiver = guarded && (opened.discovery?.before(guarded) ?? guarded)
     return clientListener(() => receiver)(connection)
   }
 }
@@ -233,17 +245,20 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
   let server: TcpServer<Command, Query, Result, Answer> | null = null
   let data: Data | null = null
   try {
-    await listener.start(plan.listen.host, plan.listen.port, {
-      client: clientsOf(() => server),
-      server: (connection, hello) =>
-        server?.member.transport.accept(connection, hello) ?? {
-          code: 'STOPPING',
-          text: `server ${plan.id} is starting`,
-        },
-    })
+    const address = plan.discovery && (await ownAddress(plan.discovery))
+    if (plan.listen !== null) {
+      await listener.start(plan.listen.host, plan.listen.port, {
+        client: clientsOf(() => server),
+        server: (connection, hello) =>
+          server?.member.transport.accept(connection, hello) ?? {
+            code: 'STOPPING',
+            text: `server ${plan.id} is starting`,
+          },
+      })
+    }
     // Checked after each `await` until the signal has its listener, so that no abort is missed.
     settings.signal?.throwIfAborted()
-    const servers = withPort(plan, listener.port)
+    const servers = withPort(plan, address, listener.port)
     const clock = new NodeClock({ inputCount: () => server?.member.transport.inputCount ?? 0 })
     data = place.open(clock, (error) => server?.fail(error))
     data.machine.save()
@@ -290,6 +305,7 @@ class TcpServer<Command, Query, Result, Answer>
   readonly address: string
   readonly guard: ServerGuard | undefined
   readonly member: ClusterMember
+  readonly discovery: Discovery | null
   readonly places: SharedPlaces
   /** The timeout of operations that set none themselves. */
   readonly timeoutMs: number
@@ -337,7 +353,7 @@ class TcpServer<Command, Query, Result, Answer>
     this.places = listener.sharedPlaces
     this.timeoutMs = plan.client.timeoutMs
     this.#data = data
-    this.#isJoining = plan.start === 'join' && data.record === null
+    this.#isJoining = (plan.start === 'join' || plan.start === 'discover') && data.record === null
     this.#redirectingMs = Math.min(2 * raftOptions(plan.raft).heartbeatIntervalMs, 500)
     this.#eventLoop = watchEventLoop(plan.raft, (text) => this.warn('EVENT_LOOP', text))
     if (plan.tls !== null) plan.tls.warn = (text) => this.warn('CERTIFICATE', text)
@@ -355,36 +371,17 @@ class TcpServer<Command, Query, Result, Answer>
       migration: data.machine,
       eventLoop: () => this.#eventLoop.status,
       measured: () => this.#measurements.status,
-      events: {
-        roleChanged: (role, term, why) => this.#roleChanged(role, term, why),
-        leaderChanged: (leaderId, term) => this.#leaderChanged(leaderId, term),
-        applied: ({ index, term }) => {
-          if (this.has('commit')) this.emit('commit', { index, term })
-          // After its first entry, a new leader knows which features are active.
-          if (term > this.#appliedTerm) queueMicrotask(() => this.#checkMachine())
-          this.#appliedTerm = term
-          this.#snapshotIfMigrated()
-        },
-        commandFailed: (error, index) => this.#commandFailed(error, index),
-        machineLacksSpace: () => this.#lacksSpace(),
-        statesDiffer: (text) => this.warn('DIVERGED', text),
-        snapshotFailed: (error) => {
-          const problem = 'the state machine threw at snapshot(), and the log cannot be trimmed'
-          this.warn('SNAPSHOT_FAILED', `${problem}: ${placeOf(error)}`)
-        },
-        noticed: (notice) => {
-          const { kind } = notice
-          if (kind === 'removed' || kind === 'added') this.emit(kind, notice)
-          const warning = diskWarning(this.id, notice)
-          if (warning !== null) this.emit('warning', warning)
-        },
-        stopped: (error) => this.fail(error),
-      },
+      described: (status) => this.discovery?.described(status) ?? status,
+      events: this.#replicaEvents(),
       warn: (code, text) => this.warn(code, text),
       failed: (error) => this.fail(error),
     })
     const { features } = plan.machine
     if (features !== undefined) features.onWanted = () => void this.#activateFeatures()
+    this.discovery = discoveryOf(plan, this.member, {
+      warn: (code, text) => this.warn(code, text),
+      decided: (text) => this.emit('decision', { text }),
+    })
     this.guard = guardOf?.(this)
     this.#elsewhere = this.#channelsOf(plan, this.guard)
     this.#client = this.#makeClient(plan, servers)
@@ -400,6 +397,7 @@ class TcpServer<Command, Query, Result, Answer>
     this.#eventLoop.start()
     this.#threadPool.start()
     this.member.start()
+    this.discovery?.start()
     const { exposure } = this.#data
     // The caller can add listeners only after `openServer` has returned the server.
     if (exposure !== null) setImmediate(() => this.warn('DATA_READABLE', exposure))
@@ -423,8 +421,11 @@ class TcpServer<Command, Query, Result, Answer>
 
   async ready(settings: OperationSettings = {}): Promise<void> {
     const limits = { timeoutMs: Infinity, ...settings }
+    const deadline = performance.now() + limits.timeoutMs
     const { clientId } = await call(this.#client, 'register', {}, limits)
     await call(this.#client, 'closeSession', { clientId }, limits)
+    // The id of a session is the index of its entry. Members that have it were running just now.
+    if (this.discovery !== null) await untilSafe(this.discovery, clientId, deadline, limits.signal)
   }
 
   status(): ServerStatus {
@@ -438,6 +439,34 @@ class TcpServer<Command, Query, Result, Answer>
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close()
+  }
+
+  #replicaEvents(): Partial<ReplicaEvents> {
+    return {
+      roleChanged: (role, term, why) => this.#roleChanged(role, term, why),
+      leaderChanged: (leaderId, term) => this.#leaderChanged(leaderId, term),
+      applied: ({ index, term }) => {
+        if (this.has('commit')) this.emit('commit', { index, term })
+        // After its first entry, a new leader knows which features are active.
+        if (term > this.#appliedTerm) queueMicrotask(() => this.#checkMachine())
+        this.#appliedTerm = term
+        this.#snapshotIfMigrated()
+      },
+      commandFailed: (error, index) => this.#commandFailed(error, index),
+      machineLacksSpace: () => this.#lacksSpace(),
+      statesDiffer: (text) => this.warn('DIVERGED', text),
+      snapshotFailed: (error) => {
+        const problem = 'the state machine threw at snapshot(), and the log cannot be trimmed'
+        this.warn('SNAPSHOT_FAILED', `${problem}: ${placeOf(error)}`)
+      },
+      noticed: (notice) => {
+        const { kind } = notice
+        if (kind === 'removed' || kind === 'added') this.emit(kind, notice)
+        const warning = diskWarning(this.id, notice)
+        if (warning !== null) this.emit('warning', warning)
+      },
+      stopped: (error) => this.fail(error),
+    }
   }
 
   /** Returns the same storage, which measures its saves. */
@@ -568,6 +597,8 @@ class TcpServer<Command, Query, Result, Answer>
     queueMicrotask(() => {
       const { leaderId: id, addresses } = this.member.status()
       if (id !== null) this.#client.follow({ id, address: addresses[id] ?? '' })
+      // Otherwise the client would search for each new leader among all former ones.
+      if (this.discovery !== null) this.#client.useServers(Object.values(addresses))
     })
     this.emit('leader', { leaderId, term })
   }
@@ -586,6 +617,8 @@ class TcpServer<Command, Query, Result, Answer>
       this.#client.close(resolve, `server ${this.id} was closed`)
     })
     const hasLed = this.member.status().role === 'leader'
+    const { discovery } = this
+    if (discovery !== null) await new Promise<void>((resolve) => discovery.leave(resolve))
     await new Promise<void>((resolve) => this.member.handOver(resolve))
     // Without an answer, a command that is on its way here would have an unknown outcome.
     if (hasLed && this.member.status().role !== 'leader') await delay(this.#redirectingMs)
@@ -606,6 +639,7 @@ class TcpServer<Command, Query, Result, Answer>
     this.#eventLoop.stop()
     this.#threadPool.stop()
     clearInterval(this.#featureTimer)
+    this.discovery?.close()
     this.member.close()
     await this.#listener.stop()
     // An error of the disk no longer matters: no client waits for a write.
@@ -615,13 +649,12 @@ class TcpServer<Command, Query, Result, Answer>
 }
 
 /**
- * Replaces port 0 by the port that the system chose. Only a server that is alone may use port 0.
+ * Replaces port 0 by the port that the system chose. Only a server that lists no others may use
+ * port 0. `own` is the address that discovery has determined.
  */
-function withPort(plan: ServerPlan, port: number): ReadonlyMap<string, string> {
-  const servers = new Map(plan.servers)
-  const address = servers.get(plan.id) as string
-  if (address.endsWith(':0')) servers.set(plan.id, `${address.slice(0, -1)}${port}`)
-  return servers
+function withPort(plan: ServerPlan, own: string | null, port: number): ReadonlyMap<string, string> {
+  const address = own ?? (plan.servers.get(plan.id) as string)
+  return new Map(plan.servers).set(plan.id, address.replace(/:0$/, `:${port}`))
 }
 
 /** The message of an exception and where it was thrown, in one line. */

@@ -50,6 +50,14 @@ import {
 } from '../transport/index.ts'
 import { clientMessageBytesMax, clientPayloadBytesMax, forwardedBytesMax } from '../wire/index.ts'
 import type { Machine } from './define-machine.ts'
+import {
+  type DiscoverySettings,
+  type DiscoverySetup,
+  discoverySetup,
+  isAlone,
+  noAddress,
+  ownName,
+} from './discovery-options.ts'
 import type { DiskMachine } from './disk-machine.ts'
 import {
   type CodecsForBytes,
@@ -88,9 +96,12 @@ export type MachineServerSettings<Commands, Queries> = Omit<
   readonly machine: Machine<Commands, Queries>
 }
 
-interface UncheckedServerSettings<Command, Query, Result, Answer> {
-  /** The name of this server. It must never change, even if the server moves to another address. */
-  readonly id: string
+interface UncheckedServerSettings<Command, Query, Result, Answer> extends DiscoverySettings {
+  /**
+   * The name of this server. It must never change, even if the server moves to another address.
+   * Without `servers`, it is made at the first start, and kept in the data directory.
+   */
+  readonly id?: string
   /**
    * Names and addresses of the cluster's servers, including this one. Each address must be
    * reachable by the other servers and by the clients.
@@ -98,8 +109,10 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> {
    * For a new cluster, list all its first servers, identically on each. Later the replicated log
    * determines the members, and this list only helps to find them. An address in this list takes
    * precedence over an older one in the log. With `join`, listing this server is enough.
+   *
+   * Without `servers`, `discover`, `id` and `listen`, the server is alone, and opens no port.
    */
-  readonly servers: Exclude<ServerList, readonly string[]>
+  readonly servers?: Exclude<ServerList, readonly string[]>
   /**
    * Directory for this server's log. No other server may use it. It is created if it does not
    * exist.
@@ -214,8 +227,10 @@ interface ClientPlaces {
 export interface ServerPlan extends MemberPlan {
   readonly servers: ReadonlyMap<string, string>
   readonly dataDir: string | null
-  /** An empty host means all addresses of the machine. */
-  readonly listen: HostAndPort
+  /** An empty host means all addresses of the machine. Null if the server has no port. */
+  readonly listen: HostAndPort | null
+  /** Null without `discover`. With it, the address in `servers` is not determined yet. */
+  readonly discovery: DiscoverySetup | null
   readonly tls: Credentials | null
   readonly client: ClientOptions
   readonly connections: Partial<ClientPlaces>
@@ -252,6 +267,55 @@ export function serverPlan<Command, Query, Result, Answer>(
 ): ServerPlan {
   const settings = withParsedText(given)
   checkNames('openServer', settings, serverSettingNames)
+  const isListed = settings.discover === undefined && !isAlone(settings)
+  const listed = isListed ? listedPlace(settings) : null
+  const dataDir = checkStorage(settings.dataDir, settings.storage)
+  const id = checkName('id', settings.id ?? ownName(dataDir))
+  const { timeoutMs, client, segmentBytes = null, reserveBytes = null } = settings
+  checkSignal(settings.signal)
+  checkTelemetry(settings.telemetry)
+  checkSwitch('bootstrap', settings.bootstrap)
+  checkSwitch('join', settings.join)
+  checkParts({ client })
+  const { raft, service, snapshots } = replicaOptions(settings)
+  checkMessages(raftOptions(raft))
+  const tls = credentialsOf(tlsOf(settings), id)
+  const discovery = discoverySetup(settings, tls?.serverOptions.requestCert === true)
+  const place: Place = listed ?? {
+    servers: new Map([[id, noAddress]]),
+    start: discovery === null ? 'alone' : 'discover',
+    listen: discovery?.listen ?? null,
+  }
+  return {
+    id,
+    ...place,
+    discovery,
+    dataDir,
+    joinToken: checkJoinToken(settings.joinToken),
+    rebuild: (settings.rebuild ?? settings.refill) === true,
+    machine: checkMachine(settings.stateMachine, settings.codecs),
+    tls,
+    // Discovery adds each server that has the cluster's id, so no second cluster may get that id.
+    clusterId: discovery === null ? checkClusterId(settings.clusterId, tls?.clusterId ?? '') : '',
+    raft,
+    service,
+    client: ownClientOptions(timeoutMs === undefined ? client : { ...client, timeoutMs }),
+    segmentBytes,
+    reserveBytes,
+    connections: checkPlaces(settings.connections),
+    snapshots,
+  }
+}
+
+type Place = Pick<ServerPlan, 'servers' | 'start' | 'listen'>
+
+/** Checks the settings of a server that has a list of servers. */
+function listedPlace(
+  settings: Omit<UncheckedServerSettings<never, never, never, never>, 'stateMachine' | 'codecs'>,
+): Place {
+  if (settings.id === undefined && settings.servers === undefined) {
+    throw new OptionError('servers', 'or discover must be given, unless the server is alone')
+  }
   const id = checkName('id', settings.id)
   const servers = parseNamedServers('servers', settings.servers)
   const address = servers.get(id)
@@ -266,36 +330,13 @@ export function serverPlan<Command, Query, Result, Answer>(
       `must give each a port: ${name} has 0, which clients cannot connect to`,
     )
   }
-  const { timeoutMs, client, segmentBytes = null, reserveBytes = null } = settings
-  checkSignal(settings.signal)
-  checkTelemetry(settings.telemetry)
-  checkSwitch('bootstrap', settings.bootstrap)
-  checkSwitch('join', settings.join)
-  checkParts({ client })
-  const { raft, service, snapshots } = replicaOptions(settings)
-  checkMessages(raftOptions(raft))
-  const tls = credentialsOf(tlsOf(settings), id)
   return {
-    id,
     servers,
-    dataDir: checkStorage(settings.dataDir, settings.storage),
     start: checkStart(settings.bootstrap, settings.join, settings.storage),
-    joinToken: checkJoinToken(settings.joinToken),
-    rebuild: (settings.rebuild ?? settings.refill) === true,
-    machine: checkMachine(settings.stateMachine, settings.codecs),
     listen:
       settings.listen === undefined
         ? listenAddress(parseAddress('servers', address))
         : parseAddress('listen', settings.listen),
-    tls,
-    clusterId: checkClusterId(settings.clusterId, tls?.clusterId ?? ''),
-    raft,
-    service,
-    client: ownClientOptions(timeoutMs === undefined ? client : { ...client, timeoutMs }),
-    segmentBytes,
-    reserveBytes,
-    connections: checkPlaces(settings.connections),
-    snapshots,
   }
 }
 
@@ -444,6 +485,11 @@ function checkMessages(raft: RaftOptions): void {
 export const serverSettingNames: readonly string[] = Object.keys({
   id: 0,
   servers: 0,
+  discover: 0,
+  size: 0,
+  advertise: 0,
+  replaceAfterMs: 0,
+  insecure: 0,
   dataDir: 0,
   bootstrap: 0,
   join: 0,

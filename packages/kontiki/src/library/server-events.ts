@@ -22,11 +22,13 @@ export interface ServerEvents {
   readonly saved: { readonly durationMs: number }
   /**
    * The entry at `index` has removed this server from the cluster. The server is passive now, and
-   * can be closed.
+   * can be closed. With `discover`, it joins again unless it is closing.
    */
   readonly removed: { readonly index: LogIndex }
   /** The entry at `index` has added this server to the cluster, as learner or voter. */
   readonly added: { readonly index: LogIndex }
+  /** With `discover`: this server has decided something about the members, for this reason. */
+  readonly decision: { readonly text: string }
   /**
    * A condition that an operator should look at, as one line of text: rejected servers, a full
    * disk, or what the server waits for before it takes part.

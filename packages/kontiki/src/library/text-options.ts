@@ -14,6 +14,7 @@ import { userPath } from '../disk/index.ts'
 const switches = [
   'bootstrap',
   'join',
+  'insecure',
   'rebuild',
   'refill',
   'preVote',
@@ -55,7 +56,7 @@ function parsedText(name: string, text: string): unknown {
   if (/bytes/i.test(name)) {
     return parseSize(text) ?? refuse("a number of bytes, or a size such as '64MiB' or '1.5GB'")
   }
-  if (!/(Max|Min|Revisions|Growth)$/.test(name)) return text
+  if (!/(Max|Min|Revisions|Growth|^size)$/.test(name)) return text
   // 2.000 can mean two or two thousand.
   const isFraction = /^(0\.\d+|\d+\.\d{1,2})$/.test(unquoted(text))
   return parseWholeNumber(text) ?? (isFraction ? Number(unquoted(text)) : refuse('a number'))

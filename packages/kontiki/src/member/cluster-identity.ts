@@ -38,6 +38,8 @@ interface ClusterStart {
    * server joins a cluster.
    */
   readonly founders: ReadonlyMap<ServerId, string> | null
+  /** See {@link ClusterIdentity.hasMetCluster}. */
+  readonly hasMetCluster?: boolean
   /** The restored backup, the same on all founders; null if there is none. */
   readonly backup: string | null
   /** Returns the SHA-256 of a text, in hexadecimal. */
@@ -68,6 +70,8 @@ export class ClusterIdentity {
   readonly isLoneFounder: boolean
   /** The other founders that were contacted, with their latest identity. */
   readonly #heard = new Map<ServerId, ServerIdentity>()
+  /** A cluster exists that this server should belong to, so it must not found one. */
+  hasMetCluster: boolean
   #isDisputed = false
   #clusterId: string
   #standing: Standing
@@ -84,6 +88,7 @@ export class ClusterIdentity {
     this.#incarnation = incarnation
     this.#founders = founders ?? new Map()
     this.#backup = backup
+    this.hasMetCluster = start.hasMetCluster === true
     const names =
       record === null ? [...this.#founders.keys()] : record.founders?.map(({ id }) => id)
     this.isLoneFounder = names?.length === 1 && names[0] === serverId
@@ -224,8 +229,9 @@ export class ClusterIdentity {
    */
   founded(): ClusterRecord | null {
     if (this.#standing !== 'founding' || this.waitsFor.length > 0) return null
+    if (this.hasMetCluster) return null
     const founders = this.#allFounders()
-    const clusterId = this.#clusterId || this.#idOf(founders)
+    const clusterId = this.#clusterId || clusterIdOf(founders, this.#hash)
     return this.#contradicting(clusterId) === null ? { clusterId, founders } : null
   }
 
@@ -250,19 +256,30 @@ export class ClusterIdentity {
   }
 
   #waitingToFound(): string {
+    if (this.hasMetCluster) return this.#metText
     const { waitsFor } = this
     const names = [...this.#founders.keys()].join(', ')
     const what = `bootstrapping a new cluster: ${names}`
     if (this.isLoneFounder) return `${what}; checking first whether it belongs to another cluster`
     if (waitsFor.length > 0) return `${what}; waiting for ${waitsFor.join(', ')}`
-    const other = this.#contradicting(this.#clusterId || this.#idOf(this.#allFounders()))
+    const clusterId = this.#clusterId || clusterIdOf(this.#allFounders(), this.#hash)
+    const other = this.#contradicting(clusterId)
     return `${what}; ${other?.serverId} already belongs to cluster ${other?.clusterId}`
+  }
+
+  get #metText(): string {
+    return (
+      `${this.#serverId} has met an existing cluster, and creates no second one; add it to that ` +
+      'with --join, or stop all servers and empty their directories'
+    )
   }
 
   #objectionOfFounder(peer: ServerIdentity, wanted: number | null): Objection | null {
     const { serverId: id, standing, founders = '' } = peer
     const us = `${this.#serverId} is bootstrapping a cluster of ${this.#foundersText}`
     if (standing === 'joining') return ['NOT_FOUNDED', `${us}, but ${id} was started to join one`]
+    // The other founder learns of the cluster in this way, even if no member is left.
+    if (this.hasMetCluster && standing === 'founding') return ['OTHER_CLUSTER', this.#metText]
     if (founders !== '' && founders !== this.#foundersText) {
       this.#isDisputed = true
       return [
@@ -300,13 +317,11 @@ export class ClusterIdentity {
     const heard = [...this.#heard.values()]
     return heard.find((peer) => peer.clusterId !== '' && peer.clusterId !== clusterId) ?? null
   }
+}
 
-  /**
-   * Returns the same id on all founders, and another id if any founder has another data directory.
-   */
-  #idOf(founders: readonly Founder[]): string {
-    const named = founders.map(({ id, incarnation }) => [id, incarnation] as const)
-    const sorted = [...named].sort(([a], [b]) => (a < b ? -1 : 1))
-    return this.#hash(JSON.stringify(sorted)).slice(0, clusterIdLength)
-  }
+/** Returns the same id on all founders, and another id if any has another data directory. */
+export function clusterIdOf(founders: readonly Founder[], hash: (text: string) => string): string {
+  const named = founders.map(({ id, incarnation }) => [id, incarnation] as const)
+  const sorted = [...named].sort(([a], [b]) => (a < b ? -1 : 1))
+  return hash(JSON.stringify(sorted)).slice(0, clusterIdLength)
 }

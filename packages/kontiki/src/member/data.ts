@@ -3,6 +3,7 @@
  * of starts. A server with data continues with it. A server without data must be started either to
  * found a cluster or to join one.
  */
+import { noBytes } from '../base/bytes.ts'
 import type { Checksum } from '../base/crc32.ts'
 import { OptionError } from '../base/options.ts'
 import type { Random } from '../base/random.ts'
@@ -22,8 +23,14 @@ import {
   writeClusterRecord,
 } from '../storage/index.ts'
 
-/** What a server with an empty data directory does. */
-export type Start = 'bootstrap' | 'join'
+/**
+ * What a server with an empty data directory does. With `discover`, the caller decides later.
+ * `alone` is `bootstrap` for a server without a port.
+ */
+export type Start = 'bootstrap' | 'join' | 'discover' | 'alone'
+
+/** An empty file: the server has met a cluster that it should belong to, and never founds one. */
+export const metClusterName = 'met-cluster'
 
 /** The stored data of a server, and the functions to store more. */
 export interface MemberData {
@@ -44,6 +51,10 @@ export interface MemberData {
   readonly backup: string | null
   /** Stores the record of the cluster. It is durable when this returns. */
   settle(record: ClusterRecord): void
+  /** Whether `noteCluster` was called before this start. */
+  readonly hasMetCluster: boolean
+  /** Stores that a cluster exists which this server does not belong to yet. */
+  noteCluster(): void
 }
 
 /** The options that determine how the data is opened. */
@@ -127,6 +138,8 @@ function openUsed(disk: Disk, plan: DataPlan, parts: DataParts): MemberData {
     record: backup === null ? record : null,
     backup,
     settle: (settled) => writeClusterRecord(disk, log.logId, settled, checksum),
+    hasMetCluster: disk.list().includes(metClusterName),
+    noteCluster: () => void disk.create(metClusterName, noBytes, 0),
   }
 }
 
@@ -143,6 +156,10 @@ function recordOf(
     return null
   }
   if (record.backup !== undefined) {
+    if (plan.start === 'discover') {
+      const remedy = 'start once without it, to create a new cluster with the backup'
+      throw new OptionError('discover', `must not be set: ${disk.path} was restored; ${remedy}`)
+    }
     if (plan.start !== 'join') return record
     const remedy = `${disk.path} was restored from a backup, to create a new cluster with it`
     throw new OptionError('join', `must not be set: ${remedy}`)

@@ -2,9 +2,10 @@
  * A server as a member of its cluster: its data directory, its identity and its connections to
  * peers.
  */
+export { clusterIdOf } from './cluster-identity.ts'
 export { continuationOf, revisionIn, snapshotAfter, withRevision } from './continuation.ts'
 export type { DataParts, DataPlan, MemberData, Start } from './data.ts'
-export { openData } from './data.ts'
+export { metClusterName, openData } from './data.ts'
 export type { MemberParts, MemberPlan, Migration } from './member.ts'
 export { ClusterMember } from './member.ts'
 export type {

@@ -5,6 +5,7 @@
  */
 import type { Checksum } from '../base/crc32.ts'
 import { isInvitation } from '../base/invitation.ts'
+import { OptionError } from '../base/options.ts'
 import type { Random } from '../base/random.ts'
 import { hostAndPort, isName, nameBytesMax, quoted } from '../base/server-address.ts'
 import type { Clock, Objection, ServerDialer, ServerIdentity } from '../ports/index.ts'
@@ -76,6 +77,8 @@ export interface MemberParts {
   readonly migration?: Migration
   readonly eventLoop?: () => EventLoopStatus
   readonly measured?: () => Pick<ServerStatus, 'syncs' | 'certificateExpiresAt'>
+  /** Adds to the status of the cluster. */
+  readonly described?: (status: ClusterStatus) => ClusterStatus
   readonly events: Partial<ReplicaEvents>
   /** Reports a problem to the operator. */
   readonly warn: (code: string, text: string) => void
@@ -95,6 +98,17 @@ const listeningMs = 1.5 * defaultBackoff.backoffMaxMs
 /** Time in which a server that runs is reached at a correct address, with several attempts. */
 const reachingMs = 3 * defaultBackoff.backoffMaxMs
 
+/** Refusals that discovery ends by itself: a server has moved, was removed, or is a new one. */
+const passingWithDiscovery = ['NOT_MEMBER', 'OTHER_SERVER', 'OTHER_INCARNATION', 'DATA_LOST']
+
+/** A server and its cluster, as discovery shows them to others. */
+interface Presence extends Founder, ClusterRecord {
+  readonly hasMetCluster: boolean
+  readonly isMigrated: boolean
+  /** Its data directory is an older copy, so it takes no part. */
+  readonly isOld: boolean
+}
+
 export class ClusterMember {
   readonly id: string
   readonly transport: PeerTransport
@@ -109,6 +123,7 @@ export class ClusterMember {
   /** A placeholder that is never started. It describes this server until the replica exists. */
   #before: Replica | null = null
   #replica: Replica | null = null
+  #founders: ClusterRecord['founders'] = null
   #isClosed = false
   #isSecondClusterReported = false
   #isFoundingLater = false
@@ -132,7 +147,8 @@ export class ClusterMember {
       incarnation: data.incarnation,
       clusterId: plan.clusterId,
       record: data.record,
-      founders: plan.start === 'join' ? null : servers,
+      founders: plan.start === 'join' || plan.start === 'discover' ? null : servers,
+      hasMetCluster: data.hasMetCluster,
       backup: this.#skip.backup,
       hash: parts.hash,
       isMigrated: () => parts.migration?.isMigrated === true,
@@ -155,7 +171,9 @@ export class ClusterMember {
     // The configuration must be loaded before the first connection, to check the identity of the
     // peers.
     if (record !== null && !this.#skip.isDue) this.#takePart(record)
-    else if (this.#identity.standing === 'joining') this.#takePart({ founders: null })
+    else if (record === null && this.#parts.plan.start === 'join')
+      this.#takePart({ founders: null })
+    this.#requireAlone()
     // Peers remember the data with which this server started. If the first hello did not contain
     // it, a later hello would look like an older copy.
     this.transport.become(this.#identity.own)
@@ -171,7 +189,7 @@ export class ClusterMember {
       if (this.#isClosed) return
       const { waiting } = this.#identity
       const { damage } = this.#parts.data
-      if (waiting !== null) this.#parts.warn('WAITING', waiting)
+      if (waiting !== null && !this.#discovers) this.#parts.warn('WAITING', waiting)
       if (damage !== null) {
         this.#parts.warn(
           'REBUILD',
@@ -187,7 +205,7 @@ export class ClusterMember {
       this.#shown.handleClient(request, reply)
       return
     }
-    const why = this.#identity.waiting ?? `server ${this.id} has not migrated its keys yet`
+    const why = this.#clusterStatus().waiting ?? `server ${this.id} has not migrated its keys yet`
     reply(responseTo(request, failure('unavailable', why)))
   }
 
@@ -197,6 +215,47 @@ export class ClusterMember {
 
   status(): ServerStatus {
     return this.#shown.status()
+  }
+
+  get presence(): Presence {
+    const { incarnation, isMigrated = false } = this.#identity.own
+    const clusterId = this.clusterId ?? ''
+    return {
+      id: this.id,
+      incarnation,
+      address: this.addressOf(this.id),
+      clusterId,
+      founders: this.#founders,
+      hasMetCluster: clusterId !== '' || this.#identity.hasMetCluster,
+      isMigrated,
+      isOld: this.#isOld,
+    }
+  }
+
+  /** Returns the address in use for a server; '' if there is none. */
+  addressOf(id: string): string {
+    return this.#addresses.addressOf(id)
+  }
+
+  /** Uses the address at which discovery has found a member. */
+  foundAt(id: string, address: string): void {
+    this.#addresses.found(id, address)
+  }
+
+  /** Founds or joins the cluster that discovery has selected. */
+  enter(record: ClusterRecord, isMigrated: boolean): void {
+    this.#settle(record, isMigrated)
+  }
+
+  /** Stores that a cluster exists, if this server has none yet. It then never founds one. */
+  noteCluster(): void {
+    if (this.presence.hasMetCluster) return
+    this.#identity.hasMetCluster = true
+    try {
+      this.#parts.data.noteCluster()
+    } catch (error) {
+      this.#parts.failed(error as Error)
+    }
   }
 
   /** See {@link Replica.handOver}. */
@@ -213,6 +272,19 @@ export class ClusterMember {
     this.#replica?.close()
     this.#before?.close()
     this.transport.stop()
+  }
+
+  /** A server without a port must not report its address to others. */
+  #requireAlone(): void {
+    const members = serversOf(this.#replica?.state.configuration ?? emptyConfiguration)
+    const hasCluster = this.#replica !== null || this.#identity.hasMetCluster
+    if (this.#parts.plan.start !== 'alone' || !hasCluster || members.join() === this.id) return
+    const problem = `the data directory of ${this.id} belongs to a cluster with other members`
+    throw new OptionError('servers', `or discover must be given: ${problem}`)
+  }
+
+  get #discovers(): boolean {
+    return this.#parts.plan.start === 'discover'
   }
 
   get #shown(): Replica {
@@ -257,6 +329,8 @@ export class ClusterMember {
     const { plan, hash, clock } = this.#parts
     const { own } = this.#identity
     const replica = this.#replica
+    // A hello does not show whether this server is one of the founders.
+    if (replica === null && this.#discovers) return ['NOT_ADDED', `${this.id} has no cluster yet`]
     if (replica === null || !waitsForLog(replica.state, own, peer, clock.now())) {
       return missingToken(own, peer, wanted ?? 0, plan.joinToken, hash)
     }
@@ -354,7 +428,7 @@ export class ClusterMember {
    * one in use. The difference alone is no problem: the address in use may be that of a proxy.
    */
   #checkMoveLater(id: string): void {
-    if (this.#isClosed || this.#moveChecks.has(id)) return
+    if (this.#isClosed || this.#discovers || this.#moveChecks.has(id)) return
     if (this.#addresses.unusedAddressOf(id) === null) return
     const cancel = this.#parts.dialer.later(reachingMs, () => {
       this.#moveChecks.delete(id)
@@ -374,13 +448,26 @@ export class ClusterMember {
   #refused(refusal: RefusedServer): void {
     const { by, peer, code } = refusal
     // An operator still has to add the server. The server that waits logs this itself.
-    if (code === 'NOT_ADDED') return
+    if (code === 'NOT_ADDED' || (this.#discovers && passingWithDiscovery.includes(code))) return
     const members = serversOf(this.#replica?.state.configuration ?? emptyConfiguration)
     const isStranger = by === 'us' && !this.#parts.servers.has(peer) && !members.includes(peer)
     const text = this.#refusals.refused(refusal, isStranger, this.#parts.clock.now())
     if (by === 'peer' && code === 'DATA_OLD') this.#isOld = true
     if (text !== null) this.#parts.warn(isLossOfOurs(refusal) ? 'DATA_LOST' : code, text)
-    if (!this.#isClosed) this.#noteFormerCluster(refusal)
+    if (this.#isClosed) return
+    if (this.#showsCluster(refusal)) this.noteCluster()
+    this.#noteFormerCluster(refusal)
+  }
+
+  /**
+   * Whether a refusal shows that a listed server has a cluster. Only answers count, because any
+   * program can send a hello. A restored backup is meant to replace that cluster.
+   */
+  #showsCluster({ by, code }: RefusedServer): boolean {
+    if (by !== 'peer' || !this.isFounding || this.#skip.backup !== null) return false
+    // Two founders with different ids in their settings have no cluster yet.
+    if (code === 'OTHER_CLUSTER') return this.#parts.plan.clusterId === ''
+    return code === 'DATA_LOST' || code === 'NAME_TAKEN'
   }
 
   /**
@@ -397,6 +484,7 @@ export class ClusterMember {
     const error = secondClusterError(refusal, { id: this.id, address, founded, configuration })
     if (!isLoneFounder || error === null) return
     if (founded === null) {
+      if (this.#skip.backup === null) this.noteCluster()
       this.#parts.failed(error)
     } else if (!this.#isSecondClusterReported) {
       this.#isSecondClusterReported = true
@@ -406,10 +494,10 @@ export class ClusterMember {
 
   /**
    * Founds a cluster with this server only. It first waits for members of a former cluster, unless
-   * it stores nothing on disk and so has no data to lose.
+   * it has no port, or stores nothing on disk and so has no data to lose.
    */
   #foundAlone(record: ClusterRecord): void {
-    if (this.#parts.data.start === null) this.#settle(record)
+    if (this.#parts.data.start === null || this.#parts.plan.start === 'alone') this.#settle(record)
     else this.#foundLater()
   }
 
@@ -452,6 +540,7 @@ export class ClusterMember {
   #takePart({ founders }: Pick<ClusterRecord, 'founders'>): void {
     const replica = this.#makeReplica(firstConfiguration(founders), this.#parts.data)
     this.#replica = replica
+    this.#founders = founders
     const { start } = this.#parts.data
     const { currentTerm: term, log, rebuildTerm } = replica.state
     if (start !== null)
@@ -525,13 +614,14 @@ export class ClusterMember {
 
   #clusterStatus(): ClusterStatus {
     const { clusterId, standing, waiting } = this.#identity
-    return {
+    const status = {
       clusterId: clusterId || null,
       incarnation: this.#parts.data.incarnation.toString(16),
       standing,
       waiting: waiting ?? this.#rebuilding,
       refusals: [...this.#unusable.values(), ...this.#refusals.lines(this.#parts.clock.now())],
     }
+    return this.#parts.described?.(status) ?? status
   }
 }
 

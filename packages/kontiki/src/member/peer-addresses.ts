@@ -73,6 +73,11 @@ export class PeerAddresses {
     if (isMember && isNews) this.#set(id, address)
   }
 
+  /** Takes the address at which a member has just answered. */
+  found(id: ServerId, address: string): void {
+    this.#set(id, address)
+  }
+
   #set(id: ServerId, address: string): void {
     if (id === this.#own || address === '' || this.#addresses.get(id) === address) return
     this.#addresses.set(id, address)

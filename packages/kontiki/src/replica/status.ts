@@ -133,6 +133,12 @@ export interface ClusterStatus {
   readonly waiting: string | null
   /** Why this server and others reject each other's connections, one line each. */
   readonly refusals: readonly string[]
+  /** With `discover`: the number of voters that this server aims at when it leads. */
+  readonly size?: number
+  /** With `discover`: whether `ready` has resolved since the start. */
+  readonly wasReady?: boolean
+  /** With `discover`: what this server has recently decided about the members, oldest first. */
+  readonly decisions?: readonly { readonly agoMs: Milliseconds; readonly text: string }[]
 }
 
 /** `voter`, `learner`: a member. `joining`: not a member yet. `removed`: no longer a member. */

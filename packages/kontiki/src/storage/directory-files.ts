@@ -120,6 +120,12 @@ export function decodeIdentity(
   return decodeFile<Identity & Stored>(path, identityName, bytes, checksum, example)
 }
 
+/** Returns the name of the server that a directory belongs to; null if it has none yet. */
+export function storedName(disk: ReadableDisk, checksum: Checksum): ServerId | null {
+  if (!disk.list().includes(identityName)) return null
+  return decodeIdentity(disk.path, disk.read(identityName), checksum).serverId
+}
+
 /**
  * Returns the log's id. Throws if the directory belongs to another server, or to a cluster of other
  * servers, since this server would take the votes and entries in it for its own.

@@ -3,9 +3,11 @@ export type { ClusterRecord, Founder, Identity, StartRecord } from './directory-
 export {
   clusterRecordName,
   countStart,
+  identityName,
   incarnationOfLog,
   readClusterRecord,
   readStartRecord,
+  storedName,
   writeClusterRecord,
   writeIdentity,
 } from './directory-files.ts'

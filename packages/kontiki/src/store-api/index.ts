@@ -32,7 +32,7 @@ export { Election, LockBusyError } from './locks.ts'
 export type { OtherHashes } from './logins.ts'
 export { newSecret } from './logins.ts'
 export type { StoreMachines, WithMachines } from './machines.ts'
-export type { StoreLimits, StoreSettings } from './open-store.ts'
+export type { StoreLimits, StoreMemberSettings, StoreSettings } from './open-store.ts'
 export {
   defaultHistoryMs,
   MemberStore,

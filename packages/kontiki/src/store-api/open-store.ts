@@ -4,7 +4,12 @@
  */
 import { checkCount, checkNames, checkSwitch } from '../base/options.ts'
 import { checkTime } from '../client/index.ts'
-import type { GuardedServer, ServerSettings, SharedIdentity } from '../library/index.ts'
+import type {
+  GuardedServer,
+  QuerySettings,
+  ServerSettings,
+  SharedIdentity,
+} from '../library/index.ts'
 import {
   AttachedServer,
   bytesCodecs,
@@ -34,7 +39,13 @@ import {
   type WithMachines,
   withMachines,
 } from './machines.ts'
-import { containerBytes, defaultLogGrowth, defaultQuotaBytes, memoryProblem, quarterOf } from './memory.ts'
+import {
+  containerBytes,
+  defaultLogGrowth,
+  defaultQuotaBytes,
+  memoryProblem,
+  quarterOf,
+} from './memory.ts'
 import { checkValues, Store } from './store.ts'
 import { reportStore } from './telemetry.ts'
 import { openThreadMember } from './thread-connection.ts'
@@ -163,6 +174,19 @@ export class MemberStore<Value = unknown> extends Store<Value> {
     super(member, values)
     this.server = member.server
     members.set(this, member)
+  }
+
+  /**
+   * Resolves when the cluster has a leader that answers. With `discover`, it also waits until it is
+   * safe to stop the next instance. Waits without limit by default.
+   */
+  override async ready(settings: QuerySettings = {}): Promise<void> {
+    const startedAt = performance.now()
+    await super.ready(settings)
+    if (this.server.status().cluster?.size === undefined) return
+    const { signal, timeoutMs = Infinity } = settings
+    const leftMs = Math.max(1, startedAt + timeoutMs - performance.now())
+    await this.server.ready({ timeoutMs: leftMs, ...(signal && { signal }) })
   }
 }
 

@@ -29,7 +29,7 @@ export async function openThreadMember(
 ): Promise<ThreadConnection> {
   signal.throwIfAborted()
   checkCopyable(settings)
-  const server = new ThreadServer(settings.id)
+  const server = new ThreadServer(settings.id ?? 'of this thread')
   await server.open(settings, signal, identity)
   if (signal.aborted) await server.close()
   signal.throwIfAborted()
@@ -92,8 +92,8 @@ async function send(
 
 /** Stands for the server in the thread. */
 class ThreadServer extends ServerEmitter implements ByteServer {
-  readonly id: string
   readonly thread: MemberThread
+  id: string
   address = ''
   /** The last status that was received; null before the server runs. */
   #status: ServerStatus | null = null
@@ -124,6 +124,7 @@ class ThreadServer extends ServerEmitter implements ByteServer {
   ): Promise<void> {
     try {
       const { address, status } = await this.thread.call('open', signal, settings, identity)
+      this.id = status.id
       this.address = address
       this.#status = status
     } catch (error) {

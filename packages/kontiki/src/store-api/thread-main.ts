@@ -50,9 +50,8 @@ export class ThreadCalls {
     this.#member = await openStoreMember(withSignal(settings, signal), {}, identity)
     const { server, machine } = this.#member
     this.#asMember = asMember(server, machine.access)
-    for (const name of ['role', 'term', 'leader', 'removed', 'added', 'warning'] as const) {
-      this.forward(signal, name, true)
-    }
+    const rare = ['role', 'term', 'leader', 'removed', 'added', 'decision', 'warning'] as const
+    for (const name of rare) this.forward(signal, name, true)
     server.on('error', (error) => post({ kind: 'failed', error: dataOf(error) }))
     // The failures of waiting operations are sent first.
     server.on('closed', () => {

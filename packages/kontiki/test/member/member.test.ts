@@ -54,6 +54,8 @@ function open(id: string, start: 'bootstrap' | 'join') {
       record: null,
       backup: null,
       settle: (record) => void settled.push(record),
+      hasMetCluster: false,
+      noteCluster: () => {},
     },
     random: new Random(1),
     checksum: crc32,

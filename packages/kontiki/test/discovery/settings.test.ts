@@ -1,0 +1,76 @@
+/** The settings of a server without a list: its name, its address, and the forms of `discover`. */
+import { expect, test } from 'vitest'
+import { startNameServer } from '../../../../test/harness/name-server.ts'
+import { openClient, openStore, type StoreSettings } from '../../src/index.ts'
+import { nearestHost } from '../../src/library/discovery-options.ts'
+import { addressSource } from '../../src/library/look-up.ts'
+import { Instances } from './instances.ts'
+
+test('a store with only a directory is alone, has no port, and keeps its name', async () => {
+  const settings = { dataDir: new Instances().path('a'), segmentBytes: 64 * 1024 }
+  const ports = () => process.getActiveResourcesInfo().filter((kind) => kind === 'TCPServerWrap')
+  const before = ports().length
+  const first = await openStore(settings)
+  await first.put('k', 'v')
+  expect(ports().length).toBeLessThanOrEqual(before)
+  await first.close()
+  await using second = await openStore(settings)
+  expect(second.server.id).toBe(first.server.id)
+  expect((await second.get('k'))?.value).toBe('v')
+})
+
+const local = { discover: ['127.0.0.1:1'], listen: '127.0.0.1:0' }
+
+test.each<[Partial<StoreSettings>, string]>([
+  [{ size: 3 }, 'size needs discover'],
+  [{ listen: '127.0.0.1:0' }, 'servers or discover must be given'],
+  [{ ...local, listen: '0.0.0.0:7101' }, 'discover needs secret, tls or insecure, because every'],
+  [{ discover: 'dns://127.0.0.1:1/app.test:7101' }, 'discover needs secret, tls or insecure'],
+  [{ discover: ['127.0.0.1:1'] }, 'listen must be given, because discover names no port'],
+  [{ ...local, size: 0 }, 'size must be a whole number from 1 to 9; it is 0'],
+  [{ ...local, bootstrap: true }, 'bootstrap must not be set together with discover'],
+  [{ ...local, clusterId: 'x' }, 'clusterId must not be set together with discover'],
+  [{ ...local, advertise: '0.0.0.0:1' }, 'advertise must be the address of one machine'],
+  [{ ...local, replaceAfterMs: 10 }, 'replaceAfterMs must be a number from 3000 up'],
+  [{ ...local, discover: '' }, 'or a function that returns one; it is empty'],
+  [{ ...local, discover: 'app.test' }, 'app.test: an address has the form host:port'],
+  [{ ...local, discover: 'dns://app.test:70000' }, "it is 'dns://app.test:70000'"],
+  [{ ...local, discover: 'dns://ns.test/app.test:1' }, "name server 'ns.test' is no IP address"],
+])('%o is refused', async (settings, message) => {
+  await expect(openStore({ storage: 'memory', ...settings })).rejects.toThrow(message)
+})
+
+test('a client has servers or discover', () => {
+  expect(() => openClient({ servers: '127.0.0.1:1', discover: '127.0.0.1:1' })).toThrow('together')
+})
+
+test('A, AAAA and SRV records are looked up, and a failure is not an empty answer', async () => {
+  const names = await startNameServer()
+  names.records.set('app.test', ['127.0.0.2', '::1']).set('one.test', ['127.0.0.3'])
+  names.records.set('_app._tcp.test', ['one.test:5', 'gone.test:6'])
+  const lookUp = (name: string) => addressSource(`dns://${names.address}/${name}`).lookUp()
+  expect(await lookUp('app.test:7')).toEqual(['127.0.0.2:7', '[::1]:7'])
+  expect(await lookUp('_app._tcp.test')).toEqual(['127.0.0.3:5'])
+  expect(await lookUp('gone.test:7')).toEqual([])
+  names.isFailing = true
+  await expect(lookUp('app.test:7')).rejects.toThrow(/app.test:7 has failed: .*ESERVFAIL/)
+})
+
+test('a function that returns no addresses is reported', async () => {
+  await expect(addressSource(() => ['app']).lookUp()).rejects.toThrow('has the form host:port')
+  await expect(addressSource(() => null as never).lookUp()).rejects.toThrow('null is no list')
+})
+
+test('the own address is the one in the network of the others', () => {
+  const interfaces = [
+    { address: '127.0.0.1', cidr: '127.0.0.1/8', internal: true },
+    { address: '172.17.0.2', cidr: '172.17.0.2/16', internal: false },
+    { address: '10.0.1.5', cidr: '10.0.1.5/24', internal: false },
+    { address: 'fd00::5', cidr: 'fd00::5/112', internal: false },
+  ]
+  expect(nearestHost(interfaces, ['172.17.0.9', '10.0.1.5'])).toBe('10.0.1.5')
+  expect(nearestHost(interfaces, ['10.0.1.9'])).toBe('10.0.1.5')
+  expect(nearestHost(interfaces, ['fd00:1::9'])).toBe('fd00::5')
+  expect(nearestHost(interfaces, ['localhost'])).toBe('127.0.0.1')
+  expect(nearestHost(interfaces, [])).toBe('172.17.0.2')
+})
