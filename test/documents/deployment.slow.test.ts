@@ -250,4 +250,10 @@ test('Kubernetes accepts the manifest, under its strictest rules for pods', asyn
   const output = await machine.run(found(guide, /^(for pod [^`]*)/m))
   expect(output.match(/ created$/gm)).toHaveLength(8)
   expect(output).not.toContain('PodSecurity')
+  const file = 'deploy/kubernetes-discovery.yaml'
+  const apply = `kubectl create --dry-run=server -n kube-public -f ${file}`
+  const strict = 'kubectl label namespace kube-public pod-security.kubernetes.io/warn=restricted'
+  const withDiscovery = await machine.run(`${strict}; ${apply}`)
+  expect(withDiscovery.match(/ created /g)).toHaveLength(3)
+  expect(withDiscovery).not.toContain('PodSecurity')
 })

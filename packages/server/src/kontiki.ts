@@ -6,7 +6,7 @@
 import { fileURLToPath } from 'node:url'
 import { Command, CommanderError, type Option } from 'commander'
 import { releaseVersion } from 'kontiki/internal/base/versions.js'
-import { acceptSecret, acceptTypedForms } from './cli/arguments.ts'
+import { acceptDiscover, acceptSecret, acceptTypedForms } from './cli/arguments.ts'
 import { reasonFor } from './cli/errors.ts'
 import { Interrupted } from './cli/signals.ts'
 
@@ -161,6 +161,7 @@ async function programFor(
 /** Gives a command and its subcommands the program's settings for output and errors. */
 function sharing(parent: Command, command: Command): Command {
   command.copyInheritedSettings(parent)
+  acceptDiscover(command)
   acceptSecret(command)
   acceptTypedForms(command)
   requireOptionsLast(command)

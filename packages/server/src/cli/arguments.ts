@@ -204,6 +204,22 @@ export function tlsOption(): Option {
     .argParser(tlsFolder)
 }
 
+/** Gives a client the option `--discover`, which is looked up once, for a value of `--servers`. */
+export function acceptDiscover(command: Command): void {
+  const has = (flag: string): boolean => command.options.some(({ long }) => long === flag)
+  if (!has('--servers') || !has('--tls') || has('--discover')) return
+  const help = 'without --servers: find the servers at dns://name:port'
+  command.addOption(new Option('--discover <source>', help).env('KONTIKI_DISCOVER'))
+  command.hook('preAction', async () => {
+    const { discover, servers } = command.opts<{ discover?: string; servers?: string }>()
+    if (discover === undefined || servers !== undefined) return
+    const { addressSource } = await import('kontiki/internal/library')
+    const addresses = await addressSource(discover).lookUp()
+    if (addresses.length === 0) throw new Error('--discover gives no address')
+    command.setOptionValue('servers', addresses.join(','))
+  })
+}
+
 /** Gives a client with `--tls` the option `--secret-file`, which results in a value of `--tls`. */
 export function acceptSecret(command: Command): void {
   const has = (flag: string): boolean => command.options.some(({ long }) => long === flag)

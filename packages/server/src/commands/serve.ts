@@ -50,9 +50,15 @@ export function serveCommand(): Command {
   }
   command.hook('preAction', async () => {
     const { config } = command.opts<{ config?: string }>()
-    if (config === undefined) return
-    const { applyConfigFile } = await import('../cli/config-file.ts')
-    applyConfigFile(command, config)
+    if (config !== undefined) {
+      const { applyConfigFile } = await import('../cli/config-file.ts')
+      applyConfigFile(command, config)
+    }
+    if (command.getOptionValue('discover') === undefined) return
+    // These two are required only without discovery.
+    for (const name of ['id', 'servers']) {
+      if (command.getOptionValue(name) === undefined) command.setOptionValue(name, '')
+    }
   })
   return command.action(async () => void (await serve(settingsFrom(command))))
 }

@@ -1,7 +1,7 @@
 /**
  * The findings about a cluster, in this order: the leader or what prevents an election, each server
- * with a problem, the election timeouts, and recently refused votes. There are no guesses about the
- * state of a server that does not answer.
+ * with a problem, the election timeouts, recently refused votes, and decisions about the members.
+ * There are no guesses about the state of a server that does not answer.
  */
 
 import type { ServerStatus } from 'kontiki'
@@ -43,6 +43,7 @@ export function findings(view: ClusterView): Finding[] {
     ...divergence(view),
     ...timeoutLines(view).map((line) => note(null, line)),
     ...refusals(view),
+    ...decisions(view),
   ]
 }
 
@@ -79,6 +80,9 @@ function standing({ id, cluster }: ServerStatus): Finding[] {
 
 function membership({ id, part, cluster, voters }: ServerStatus): Finding[] {
   if (cluster !== null && cluster.waiting !== null) return []
+  if (cluster?.size !== undefined && (part === 'joining' || part === 'removed')) {
+    return [note(id, 'is not a member: the leader adds it, unless it is closing')]
+  }
   switch (part) {
     case 'voter':
       return []
@@ -195,6 +199,16 @@ function refusals({ servers }: ClusterView): Finding[] {
         return note(id, `${text} (${seconds(agoMs)} ago${often})`)
       }),
   )
+}
+
+/** The decisions of servers with discovery, oldest first. */
+function decisions({ servers }: ClusterView): Finding[] {
+  const all = servers.flatMap(({ id, status }) => {
+    return (status?.cluster?.decisions ?? []).map((decision) => ({ id, ...decision }))
+  })
+  return all
+    .sort((one, other) => other.agoMs - one.agoMs)
+    .map(({ id, text, agoMs }) => note(id, `${text} (${seconds(agoMs)} ago)`))
 }
 
 /*

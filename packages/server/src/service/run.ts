@@ -2,13 +2,14 @@
  * Runs one server of the store in this process, for `kontiki serve` and `kontiki-etcd`. The library
  * provides the server; this folder handles the process around it.
  */
+import { setTimeout as delay } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
 import { OptionError, type ServerStatus } from 'kontiki'
 import { counted } from 'kontiki/internal/base/counted.js'
-import { isMigratedDirectory } from 'kontiki/internal/library'
+import { isMigratedDirectory, ownName } from 'kontiki/internal/library'
 import { defaultOptions } from 'kontiki/internal/raft'
 import { defaultSnapshotOptions, type GivenSnapshotOptions } from 'kontiki/internal/replica'
-import type { ByteServer, RunningStore } from 'kontiki/internal/store-api'
+import type { ByteServer, RunningStore, StoreMemberSettings } from 'kontiki/internal/store-api'
 import { openStoreMember } from 'kontiki/internal/store-api'
 import { findStoreServer, readServers, requireNames } from '../cli/arguments.ts'
 import { bcryptHashes, type CountedCalls } from '../etcd/index.ts'
@@ -40,17 +41,20 @@ const engineFlags = [
 ]
 
 /** Starts the server, and resolves when it runs. The process ends on a signal or a failure. */
-export async function serve(settings: ServeSettings): Promise<RunningStore> {
+export async function serve(flags: ServeSettings): Promise<RunningStore> {
+  let settings = { ...flags, id: flags.id || (flags.discover ? ownName(flags.dataDir) : '') }
   const log = new ServerLog(settings.logFormat, settings.id, settings.logLevel)
   const shutdown = new Shutdown(log, settings)
   for (const flag of engineFlags) setFlagsFromString(flag)
   try {
     const calls: CountedCalls = new Map()
     const member = await open(settings, log)
+    const { server } = member
+    settings = { ...settings, servers: settings.servers || `${server.id}=${server.address}` }
     auditAccess(member.guard, log)
     await openPorts(member, settings, calls, log, shutdown)
-    const { server } = member
     logEventsOf(server, log)
+    if (settings.discover !== undefined) void logReady(server, log)
     shutdown.runs(server)
     log.write('info', 'listening', listeningLine(settings, server), {
       address: settings.listen ?? server.address,
@@ -68,12 +72,19 @@ export async function serve(settings: ServeSettings): Promise<RunningStore> {
   }
 }
 
-async function open(settings: ServeSettings, log: ServerLog): Promise<RunningStore> {
-  const { id, dataDir, electionTimeoutMs, heartbeatMs, leaseClockDrift } = settings
+/** Returns the options that say where this server and the others are. */
+function locationOf(settings: ServeSettings, log: ServerLog): Partial<StoreMemberSettings> {
+  const { id, dataDir, discover, size, advertise, replaceAfterMs, insecure, listen } = settings
+  const discovery = { discover, size, advertise, replaceAfterMs, insecure }
+  if (discover !== undefined) {
+    const refusal = encryptionProblem(settings, listen ?? 'its port')
+    if (refusal !== null) throw new Error(refusal)
+    return { ...discovery, ...given('servers', settings.servers || undefined) }
+  }
   const servers = readServers(settings.servers)
   requireNames(servers)
   const { address } = findStoreServer(servers, id)
-  const problem = encryptionProblem(settings, settings.listen ?? address)
+  const problem = encryptionProblem(settings, listen ?? address)
   if (problem !== null) {
     // The release that wrote such a directory had no TLS, and its command line must still work.
     // It had no other port than the server's own.
@@ -81,10 +92,15 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<RunningSto
     if (refusal !== null) throw new Error(refusal)
     log.write('warn', 'flags', problem)
   }
+  return { ...discovery, servers: Object.fromEntries(servers.map((one) => [one.id, one.address])) }
+}
+
+async function open(settings: ServeSettings, log: ServerLog): Promise<RunningStore> {
+  const { id, dataDir, electionTimeoutMs, heartbeatMs, leaseClockDrift } = settings
   return openStoreMember(
     {
       id,
-      servers: Object.fromEntries(servers.map((server) => [server.id, server.address])),
+      ...locationOf(settings, log),
       dataDir,
       raft: {
         preVote: true,
@@ -125,9 +141,9 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<RunningSto
 }
 
 /** Returns an error about an option of the library as one about the flag of this program. */
-function inFlags(error: unknown, { id, dataDir, placeOf }: ServeSettings): unknown {
+function inFlags(error: unknown, { id, dataDir, discover, placeOf }: ServeSettings): unknown {
   if (!(error instanceof OptionError)) return error
-  if (error.option === 'bootstrap') {
+  if (error.option === 'bootstrap' && discover === undefined) {
     return new Error(
       `--bootstrap or --join must be given, since the data directory ${dataDir} of server ${id} ` +
         'is empty: --bootstrap creates a new cluster of the listed servers, --join waits to be ' +
@@ -173,11 +189,13 @@ function logEventsOf(server: ByteServer, log: ServerLog): void {
   server.on('warning', ({ code, text }) => {
     log.write(goodNews.includes(code) ? 'info' : 'warn', 'warning', text, { code })
   })
+  server.on('decision', ({ text }) => log.write('info', 'decision', text))
   server.on('leader', ({ leaderId }) => {
     if (leaderId !== null) elections.leaderIsKnown()
   })
   server.on('removed', ({ index }) => {
-    const line = `this server was removed from the cluster by entry ${index}, and can be stopped`
+    const next = server.status().cluster?.size === undefined ? ', and can be stopped' : ''
+    const line = `this server was removed from the cluster by entry ${index}${next}`
     log.write('info', 'removed', line, { index })
   })
   server.on('added', ({ index }) => {
@@ -185,11 +203,24 @@ function logEventsOf(server: ByteServer, log: ServerLog): void {
   })
 }
 
-function listeningLine({ listen, dataDir }: ServeSettings, server: ByteServer): string {
+/** From then on, `/readyz` succeeds. */
+async function logReady(server: ByteServer, log: ServerLog): Promise<void> {
+  while (server.status().role !== 'stopped') {
+    try {
+      await server.ready()
+      return log.write('info', 'ready', 'ready: it is safe to stop the next instance')
+    } catch {
+      await delay(1000)
+    }
+  }
+}
+
+function listeningLine({ listen, dataDir, discover }: ServeSettings, server: ByteServer): string {
   const { voters, part, cluster } = server.status()
   const known = listen === undefined ? '' : `, reachable at ${server.address}`
   const isFounding = cluster?.standing === 'founding'
-  const size = isFounding ? 'bootstrapping a new cluster' : sizeText(voters.length, part)
+  const listed = isFounding ? 'bootstrapping a new cluster' : sizeText(voters.length, part)
+  const size = discover !== undefined && part === 'joining' ? 'looking for its cluster' : listed
   const where = `${listen ?? server.address}${known}`
   return `listening on ${where}: ${server.id}, ${size}, data in ${dataDir}`
 }

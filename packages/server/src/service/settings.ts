@@ -69,7 +69,7 @@ const rows = {
     type: 'word',
     isRequired: true,
     help: 'name of this server in --servers',
-    details: 'It never changes, even if the server moves.',
+    details: 'It never changes, even if the server moves. With `--discover` it is optional.',
   },
   servers: {
     flag: '--servers <list>',
@@ -100,6 +100,38 @@ const rows = {
     otherwise: 'generated',
     help: 'id of the cluster, the same on all servers; rejects servers with another one',
     details: 'Quotes are part of the id, because existing directories may have stored them.',
+  },
+
+  discover: {
+    flag: '--discover <source>',
+    group: 'Discovery',
+    type: 'word',
+    help: `find the other servers at dns://name:port, or in a list of host:port, in place of
+      --servers; the leader then adds and replaces members`,
+    see: 'docs/guide/deploying.md',
+  },
+  size: {
+    flag: '--size <number>',
+    group: 'Discovery',
+    type: 'count',
+    range: ['1', '9'],
+    otherwise: '3',
+    help: 'number of voters; further servers are learners',
+  },
+  advertise: {
+    flag: '--advertise <host:port>',
+    group: 'Discovery',
+    type: 'address',
+    otherwise: "--listen, or this machine's address in the network of the others",
+    help: 'address at which the others reach this server',
+  },
+  replaceAfterMs: {
+    flag: '--replace-after <time>',
+    group: 'Discovery',
+    type: 'time',
+    range: ['3s', '720h'],
+    otherwise: '10s',
+    help: 'a member that is silent for this time is replaced by a learner',
   },
 
   bootstrap: {

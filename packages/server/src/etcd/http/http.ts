@@ -111,6 +111,9 @@ async function problemOf(member: EtcdBackend, check: string): Promise<string> {
   if (check === 'linearizable_read') return illness(member)
   const isCorrupt = alarmsOf(member).map(kindOf).includes('CORRUPT')
   if (check === 'data_corruption' && isCorrupt) return 'alarm activated: CORRUPT'
-  const isLearner = check === 'non_learner' && member.server.status().part !== 'voter'
-  return isLearner ? 'this server has no vote' : ''
+  if (check !== 'non_learner') return ''
+  const { part, cluster } = member.server.status()
+  // With discovery, a new instance gets its vote only when a deploy stops an old one.
+  if (cluster?.wasReady === undefined) return part === 'voter' ? '' : 'this server has no vote'
+  return cluster.wasReady ? '' : 'it is not safe yet to stop another instance'
 }

@@ -144,8 +144,9 @@ export class EtcdBackend {
 
   get isLearner(): boolean {
     if (this.#isVoter) return false
-    const { id, part } = this.server.status()
-    this.#isVoter = part === 'voter' || wantsVote(id)
+    const { id, part, cluster } = this.server.status()
+    // With discovery, any instance can be a learner, and clients cannot choose.
+    this.#isVoter = part === 'voter' || wantsVote(id) || cluster?.size !== undefined
     // A server with a tag was added, even if its log does not contain that yet.
     return !this.#isVoter && (part === 'learner' || (part === 'joining' && nameOf(id) !== id))
   }
