@@ -38,6 +38,7 @@ interface SimOptions {
   readonly workload?: WorkloadKind
   readonly faults?: readonly FaultKind[]
   readonly members?: true
+  readonly discovery?: true
   readonly programs?: true
   readonly expectKnown?: true
   readonly jobs: number
@@ -100,11 +101,12 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
       '--members',
       'test only membership and admission (default: in addition, for every fifth seed)',
     )
+    .option('--discovery', 'test only discovery (default: in addition, for every 20th seed)')
     .addOption(
       new Option(
         '--programs',
         'test only programs that use the store (default: in addition, for every third seed)',
-      ).conflicts(['members', 'foreign', 'workload', 'faults']),
+      ).conflicts(['members', 'discovery', 'foreign', 'workload', 'faults']),
     )
     .addOption(
       new Option('--jobs <count>', 'number of threads that run seeds in parallel')
@@ -186,6 +188,7 @@ async function simulate(options: SimOptions, alpo: AlpoSimulation | null): Promi
     faults: options.faults ?? null,
     workload: options.workload ?? null,
     members: options.members ?? null,
+    discovery: options.discovery ?? null,
     programs: options.programs ?? null,
   }
   const summary = new Summary()
@@ -286,6 +289,7 @@ async function run(
     console.log(traceLine(event))
   })
   for (const line of result.members?.told ?? []) console.log(line)
+  for (const line of result.discovery?.told ?? []) console.log(line)
   for (const line of result.programs?.told ?? []) console.log(line)
   return result
 }

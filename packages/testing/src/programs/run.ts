@@ -37,10 +37,10 @@ export async function runWithPrograms(...given: Parameters<typeof runSeed>): Pro
 }
 
 function hasPrograms(seed: number, overrides: Overrides): boolean {
-  const { programs, members, foreign, faults, workload } = overrides
+  const { programs, members, discovery, foreign, faults, workload } = overrides
   if (programs != null) return programs
   const isPlain = [foreign, faults, workload].every((wish) => wish == null)
-  return isPlain && members !== true && seed % programsEverySeeds === 0
+  return isPlain && members !== true && discovery !== true && seed % programsEverySeeds === 0
 }
 
 async function play(stage: Stage): Promise<void> {

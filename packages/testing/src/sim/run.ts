@@ -1,6 +1,6 @@
 /**
  * Runs one seed: a safety phase in which everything may fail, then the liveness phase of
- * liveness.ts. One seed in five also runs the members' world (members/members-world.ts). A run
+ * liveness.ts. Some seeds also run the members' world or the discovery world. A run
  * depends only on the seed and the overrides. Also here: what counts as a failure, the summary of
  * many runs, and the check of the clients' history.
  */
@@ -13,6 +13,7 @@ import {
   historyFromIntervals,
   type Interval,
 } from '../linearizability/index.ts'
+import { DiscoveryWorld } from './discovery/discovery-world.ts'
 import { faultNamed, faultNames } from './faults/faults.ts'
 import { RaftNemesis } from './faults/nemesis.ts'
 import { runLiveness } from './liveness.ts'
@@ -54,11 +55,17 @@ export interface RunResult extends Counts {
   readonly world: World
   /** Null if this seed does not run the members' world. */
   readonly members: MembersWorld | null
+  /** Null or absent if this seed does not run the discovery world. */
+  readonly discovery?: DiscoveryWorld | null
   /** The run of programs that use the store, if `kontiki sim` has added one. */
   readonly programs?: { readonly failure: Failure | null; readonly told: readonly string[] }
 }
 
-const membersEverySeeds = 5
+/** If the overrides leave everything open, these seeds run the further worlds. */
+const usualSeeds = {
+  members: (seed: number): boolean => seed % 5 === 0,
+  discovery: (seed: number): boolean => seed % 20 === 7,
+}
 
 /**
  * Runs one seed from beginning to end.
@@ -76,17 +83,20 @@ export function runSeed(
 ): RunResult {
   const world = new World(seed, (random) => drawOptions(random, overrides), sink)
   const nemesis = new RaftNemesis(world)
-  const isLeftOut = overrides.members === true || overrides.programs === true
+  const isLeftOut = [overrides.members, overrides.discovery, overrides.programs].includes(true)
   const healedMs = isLeftOut ? null : play(world, nemesis)
   const members =
-    world.failure === null && playsMembers(seed, overrides)
+    world.failure === null && plays('members', seed, overrides)
       ? new MembersWorld(seed, world.marks)
       : null
   members?.play()
   // The seeds after those with the members' world.
-  const hasLedger = overrides.members == null && playsMembers(seed - 1, overrides)
+  const hasLedger = overrides.members == null && plays('members', seed - 1, overrides)
   const ledger = world.failure === null && hasLedger ? new LedgerWorld(seed) : null
   ledger?.play()
+  const hasDiscovery = world.failure === null && plays('discovery', seed, overrides)
+  const discovery = hasDiscovery ? new DiscoveryWorld(seed, world.marks) : null
+  discovery?.play()
 
   const { network, connections, shortRequests, observer, marks } = world
   for (let count = connections.broken; count > 0; count--) marks.hit('connection broke')
@@ -101,9 +111,9 @@ export function runSeed(
     seed,
     overrides,
     options: world.options,
-    failure: world.failure ?? members?.failure ?? ledger?.failure ?? null,
-    clusterMs: world.now + (members?.now ?? 0),
-    events: world.events + (members?.events ?? 0),
+    failure: world.failure ?? members?.failure ?? ledger?.failure ?? discovery?.failure ?? null,
+    clusterMs: world.now + (members?.now ?? 0) + (discovery?.now ?? 0),
+    events: world.events + (members?.events ?? 0) + (discovery?.events ?? 0),
     messages: observer.messages,
     elections: observer.elections,
     committed: world.checkers.ledger.lastIndex,
@@ -114,6 +124,7 @@ export function runSeed(
     fingerprint: world.trace.fingerprint,
     world,
     members,
+    discovery,
   }
 }
 
@@ -133,16 +144,12 @@ function play(world: World, nemesis: RaftNemesis): Milliseconds | null {
   return healedMs
 }
 
-/**
- * Whether to run the members' world. If the overrides leave everything open, one seed in five does.
- */
-function playsMembers(
-  seed: number,
-  { members, servers, foreign, faults, workload, programs }: Overrides,
-): boolean {
-  if (members != null) return members
+/** Whether to run one of the further worlds. */
+function plays(name: keyof typeof usualSeeds, seed: number, overrides: Overrides): boolean {
+  const { servers, foreign, faults, workload, members, discovery, programs } = overrides
   const isPlain = [servers, foreign, faults, workload ?? null].every((wish) => wish === null)
-  return isPlain && programs !== true && seed % membersEverySeeds === 0
+  const isUsual = isPlain && ![members, discovery, programs].includes(true)
+  return overrides[name] ?? (isUsual && usualSeeds[name](seed))
 }
 
 /** Sends the clients' proposals until the safety phase ends. */

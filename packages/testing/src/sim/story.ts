@@ -15,7 +15,7 @@ const toldMax = 80
 const lookedAtMax = 2000
 
 /** The runs that follow that of the cluster for some seeds. */
-const addedRuns = ['members', 'programs'] as const
+const addedRuns = ['members', 'discovery', 'programs'] as const
 
 /**
  * Returns the command that repeats the run.
@@ -31,8 +31,7 @@ export function replayCommand({ seed, overrides }: Pick<RunResult, 'seed' | 'ove
   if (overrides.foreign !== null) words.push(`--foreign ${overrides.foreign}`)
   words.push(`--minutes ${overrides.safetyMs / 60_000}`)
   if (overrides.workload != null) words.push(`--workload ${overrides.workload}`)
-  if (overrides.members === true) words.push('--members')
-  if (overrides.programs === true) words.push('--programs')
+  for (const name of addedRuns) if (overrides[name] === true) words.push(`--${name}`)
   if (overrides.faults !== null) words.push(`--faults ${overrides.faults.join(',') || 'none'}`)
   return words.join(' ')
 }

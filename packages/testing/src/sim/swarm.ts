@@ -33,6 +33,8 @@ export interface Overrides {
    * seeds.
    */
   readonly members?: boolean | null
+  /** The same for the discovery world. */
+  readonly discovery?: boolean | null
   /** The same for the run of programs that use the store. Only `kontiki sim` adds that run. */
   readonly programs?: boolean | null
 }

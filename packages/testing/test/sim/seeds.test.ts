@@ -37,6 +37,13 @@ describe('seeds pass', () => {
     for (let seed = 1; seed <= 3; seed++) passes(seed, { ...overrides, members: true })
   })
 
+  test('two with instances that find each other, and are all replaced', () => {
+    for (let seed = 1; seed <= 2; seed++) {
+      const { marks } = passes(seed, { ...overrides, discovery: true })
+      expect(marks.count('all instances replaced in a deploy')).toBe(1)
+    }
+  })
+
   test('three with one server that speaks only Listing 1', () => {
     for (let seed = 1; seed <= 3; seed++) passes(seed, { ...overrides, servers: 3, foreign: 1 })
   })

@@ -14,17 +14,17 @@ import {
 } from 'kontiki/internal/member'
 import type { SnapshotStore } from 'kontiki/internal/ports'
 import type { LogIndex, RaftState, ServerId } from 'kontiki/internal/raft'
-import { clientListener } from 'kontiki/internal/replica'
+import { clientListener, type ReplicaEvents } from 'kontiki/internal/replica'
 import { StorageError } from 'kontiki/internal/storage'
 import type { CheckedServer, Checkers } from '../checkers/index.ts'
-import { type CrashKind, SimDisk } from '../disk/disk.ts'
+import { type CrashKind, type DiskOptions, SimDisk } from '../disk/disk.ts'
 import { DiskSession } from '../disk/session.ts'
 import { WitnessedStorage } from '../disk/witnessed-storage.ts'
 import { ClusterProcess } from '../time/process.ts'
 import { NumberedMachine } from '../world/client-checks.ts'
 import type { MembersWorld } from './members-world.ts'
 
-const diskOptions = {
+export const diskOptions: DiskOptions = {
   syncMinMs: 0.2,
   syncMeanMs: 1,
   writeMs: 0.02,
@@ -259,16 +259,9 @@ export class MembersServer implements CheckedServer {
       random: random.fork('member'),
       checksum: crc32,
       hash: digestOf,
-      events: {
-        applied: (entry) => {
-          this.#checkers?.applied(this.id, entry, this.#member?.replica?.digest ?? null)
-        },
-        restored: (snapshot) => {
-          this.#checkers?.restored(this.id, snapshot, this.#member?.replica?.digest ?? 0)
-        },
-        roleChanged: (role, term) => world.tell(`${this.id} is ${role} in term ${term}`),
-        stopped: (error) => world.stopped(this.id, error),
-      },
+      events: checkedEvents(world, this.id, () => {
+        return { member: this.#member, checkers: this.#checkers }
+      }),
       warn: (code, text) => {
         world.tell(`${this.host} warns: ${code} ${text}`)
         if (this.isOutdated && lossCodes.includes(code)) this.mustRejoin = true
@@ -278,8 +271,23 @@ export class MembersServer implements CheckedServer {
   }
 }
 
+/** Returns the events of a replica that the checkers and the story need. */
+export function checkedEvents(
+  world: Pick<MembersWorld, 'tell' | 'stopped'>,
+  id: ServerId,
+  present: () => { member: ClusterMember | null; checkers: Checkers | null },
+): Partial<ReplicaEvents> {
+  const digest = (): number | undefined => present().member?.replica?.digest
+  return {
+    applied: (entry) => present().checkers?.applied(id, entry, digest() ?? null),
+    restored: (snapshot) => present().checkers?.restored(id, snapshot, digest() ?? 0),
+    roleChanged: (role, term) => world.tell(`${id} is ${role} in term ${term}`),
+    stopped: (error) => world.stopped(id, error),
+  }
+}
+
 /** Replaces SHA-256: equal for equal texts, different for different ones. */
-function digestOf(text: string): string {
+export function digestOf(text: string): string {
   const random = new Random(text)
   return Array.from({ length: 8 }, () => random.uint32().toString(16).padStart(8, '0')).join('')
 }

@@ -8,6 +8,7 @@
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import { ClientCore, channelsOver, clientOptions } from 'kontiki/internal/client'
+import { metClusterName } from 'kontiki/internal/member'
 import {
   type InstallSnapshotRequest,
   installSnapshotResponse,
@@ -170,8 +171,8 @@ export class MembersWorld extends CheckedSimulation {
 
   /**
    * Handles a server that has stopped by itself, which is a failure with one exception. A founder
-   * that creates a cluster alone may learn from a stranger that it belongs to another one. It is
-   * restarted.
+   * that creates a cluster alone may learn from a stranger that it belongs to another one. The
+   * operator removes the note of that, and restarts it.
    */
   stopped(id: ServerId, error: Error): void {
     const server = this.#server(id)
@@ -181,6 +182,7 @@ export class MembersWorld extends CheckedSimulation {
     }
     this.later(0, () => {
       server.crash('kill')
+      server.disk.files.delete(metClusterName)
       server.start()
     })
   }
@@ -434,7 +436,7 @@ export class MembersWorld extends CheckedSimulation {
 }
 
 /** The options of `openServer`, with a short log after each snapshot. */
-function drawRaft(random: Random): Partial<RaftOptions> {
+export function drawRaft(random: Random): Partial<RaftOptions> {
   return {
     electionTimeoutMinMs: 200,
     electionTimeoutMaxMs: 400,

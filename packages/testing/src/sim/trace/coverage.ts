@@ -105,6 +105,11 @@ export const markNames = [
   'impossible member refused',
   'stranger refused',
   'stranger accepted while the cluster was created',
+  // Discovery.
+  'instance restarted at another address',
+  'instance replaced by one with an empty disk',
+  'voter replaced by its leader',
+  'all instances replaced in a deploy',
   // Programs that use the store.
   'lock acquired',
   'key of a holder deleted by the operator',
