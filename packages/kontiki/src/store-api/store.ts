@@ -229,7 +229,7 @@ export class Keyspace<Value = unknown> {
    * ```ts
    * await store.put('config/theme', 'dark')
    * await store.put('workers/7', address, { lease }) // deleted when the lease ends
-   * await store.put('sessions/9f2', user, { ttl: '30m' })
+   * await store.put('sessions/9f2', 'ada', { ttl: '30m' })
    * ```
    */
   async put(key: string, value: Value, settings: PutSettings = {}): Promise<{ revision: number }> {
@@ -576,7 +576,7 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    * store.every('cleanup', '5m', async ({ time, signal }) => {
    *   await deleteSessionsBefore(time, { signal })
    * })
-   * store.every('report', '30 2 * * MON', sendReport, { timeZone: 'Europe/Berlin' })
+   * store.every('weekly', '30 2 * * MON', () => {}, { timeZone: 'Europe/Berlin' })
    * ```
    */
   every(
