@@ -59,7 +59,7 @@ export async function openOrAttach<Opened extends Member, Value>(
   machine: 'store' | 'machine',
   given: SharedSettings<Value>,
   open: Open<Opened>,
-): Promise<Opened | AttachedServer<Value>> {
+): Promise<Opened | AttachedServer<Value, Opened>> {
   const identity = identityOf(machine, given)
   // This attempt checks the settings, so that a later one does not fail because of them.
   const first = await open({}, identity).catch(ifLocked)
@@ -99,11 +99,16 @@ function ifLocked(error: unknown): DirectoryError {
   throw error
 }
 
-export class AttachedServer<Value>
+export class AttachedServer<Value, Opened extends Member = Member>
   extends ServerEmitter
   implements KontikiServer<Value, Value, Value, Value>
 {
   readonly id: string
+  #tookOver: (opened: Opened) => void = () => {}
+  /** Resolves if this process takes over. */
+  readonly takeover: Promise<Opened> = new Promise((resolve) => {
+    this.#tookOver = resolve
+  })
   readonly #client: ClientCore
   readonly #operations: Operations<Value, Value, Value, Value>
   /** After a takeover, this is the own process. */
@@ -117,7 +122,7 @@ export class AttachedServer<Value>
   #isAttached = true
   #closed: Promise<void> | null = null
 
-  constructor(settings: SharedSettings<Value>, claim: Claim, holder: Holder, open: Open<Member>) {
+  constructor(settings: SharedSettings<Value>, claim: Claim, holder: Holder, open: Open<Opened>) {
     super()
     const { client, timeoutMs } = settings
     this.id = holder.report.status.id
@@ -196,7 +201,7 @@ export class AttachedServer<Value>
   }
 
   /** Attaches to each new holder, which can be this process. */
-  async #follow(claim: Claim, open: Open<Member>): Promise<void> {
+  async #follow(claim: Claim, open: Open<Opened>): Promise<void> {
     const { signal } = this.#ending
     for (;;) {
       const forget = onAbort(signal, this.#holder.leave)
@@ -210,6 +215,7 @@ export class AttachedServer<Value>
         this.#adopt(found.server)
         const own = await Holder.find({ ...claim, startedAt: 0 }, signal)
         if (!(own instanceof Holder)) throw new Error(`cannot reach the socket in ${claim.dataDir}`)
+        this.#tookOver(found)
         found = own
       }
       this.#holder = found

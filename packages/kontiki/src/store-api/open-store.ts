@@ -138,7 +138,9 @@ export async function openStore<Value = unknown>(
   return withMachines(new MemberStore(member, values), member.bytes, machines, timeoutMs)
 }
 
-type Member = StoreConnection & Pick<RunningStore, 'server'> & Partial<Pick<RunningStore, 'extend'>>
+export type Member = StoreConnection &
+  Pick<RunningStore, 'server'> &
+  Partial<Pick<RunningStore, 'extend'>>
 
 /** Starts the member, or uses that of another process with the same settings. */
 async function openOrShare(

@@ -6,9 +6,10 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { Program } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { collectWarnings } from '../../../../test/harness/warnings.ts'
 import { directoryHolder } from '../../src/disk/index.ts'
 import { connectStore, openStore } from '../../src/index.ts'
-import { openStoreMember } from '../../src/store-api/index.ts'
+import { memberOf, openStoreMember } from '../../src/store-api/index.ts'
 
 const library = new URL('../../dist/index.js', import.meta.url).href
 
@@ -217,4 +218,17 @@ test('a machine that a reload adds works in all workers, after the old member', 
   for (const worker of workers) {
     expect(await worker.run('store.machines.counter.queries.value()')).toBe(2)
   }
+})
+
+test('a module beside the member, such as the console, starts with the takeover', async () => {
+  const settings = await place()
+  const first = await new Worker().open(settings)
+  const store = await openStore(settings)
+  onTestFinished(() => store.close())
+  const warnings = collectWarnings()
+  const module = 'data:text/javascript,export const extend = (member) => member.server.id'
+  const extended = memberOf(store)?.extend?.(module, null)
+  await waitFor('the warning', () => warnings.some((text) => text.includes('serveConsole')))
+  await first.program.kill()
+  expect(await extended).toBe('a')
 })
