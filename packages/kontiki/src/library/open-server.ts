@@ -322,6 +322,7 @@ class TcpServer<Command, Query, Result, Answer>
   readonly #elsewhere: OpenChannel
   readonly #client: ClientCore
   readonly #operations: Operations<Command, Query, Result, Answer>
+  #workers: Workers | null = null
   #term: Term = 0
   /** Term of the last applied entry. */
   #appliedTerm: Term = 0
@@ -408,7 +409,8 @@ class TcpServer<Command, Query, Result, Answer>
   }
 
   share(identity: SharedIdentity): Workers {
-    return new Workers(this, this.#elsewhere, identity)
+    this.#workers = new Workers(this, this.#elsewhere, identity)
+    return this.#workers
   }
 
   propose(command: Command, settings?: ProposeSettings): Promise<Result> {
@@ -617,7 +619,8 @@ class TcpServer<Command, Query, Result, Answer>
       this.#client.close(resolve, `server ${this.id} was closed`)
     })
     const hasLed = this.member.status().role === 'leader'
-    const { discovery } = this
+    // If another process of this machine takes over, the member keeps its seat.
+    const discovery = this.#workers?.hasSuccessor === true ? null : this.discovery
     if (discovery !== null) await new Promise<void>((resolve) => discovery.leave(resolve))
     await new Promise<void>((resolve) => this.member.handOver(resolve))
     // Without an answer, a command that is on its way here would have an unknown outcome.

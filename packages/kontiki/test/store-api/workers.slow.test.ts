@@ -232,3 +232,27 @@ test('a module beside the member, such as the console, starts with the takeover'
   await first.program.kill()
   expect(await extended).toBe('a')
 })
+
+test('workers with only a directory share one member, and its name', async () => {
+  const { dataDir, timeoutMs } = await place()
+  const workers = await Promise.all([1, 2, 3].map(() => new Worker().open({ dataDir, timeoutMs })))
+  const ids = await Promise.all(workers.map((worker) => worker.run('store.server.id')))
+  await workers[0]?.run(`store.put('k', 1)`)
+  await endHolder(workers, dataDir, 'kill')
+  for (const worker of workers) expect(await worker.run(`(await store.get('k')).value`)).toBe(1)
+  expect(new Set(ids).size).toBe(1)
+})
+
+test('with discovery, a member that another worker takes over keeps its seat', async () => {
+  const { dataDir, timeoutMs, servers } = await place()
+  const common = { discover: [servers.a], size: 1, timeoutMs, replaceAfterMs: 120_000 }
+  const open = () => new Worker().open({ ...common, dataDir, listen: servers.a })
+  const workers = await Promise.all([open(), open()])
+  for (const worker of workers) await worker.run('store.ready()')
+  const learner = await openStore({ ...common, storage: 'memory', listen: '127.0.0.1:0' })
+  onTestFinished(() => learner.close())
+  await learner.ready()
+  await endHolder(workers, dataDir, 'close')
+  await learner.put('k', 1)
+  expect(learner.server.status().leaderId).toBe(await workers[0]?.run('store.server.id'))
+})
