@@ -6,6 +6,7 @@
 import { mutantsOfAccess } from './access.mjs'
 import { mutantsOfTheCore } from './core.mjs'
 import { mutantsOfDigests } from './digests.mjs'
+import { mutantsOfDiscovery } from './discovery.mjs'
 import { mutantsOfDisks } from './disks.mjs'
 import { mutantsOfLeadership } from './leadership.mjs'
 import { mutantsOfMembership } from './members.mjs'
@@ -34,6 +35,7 @@ import { mutantsOfTls } from './tls.mjs'
 export const chapters = [
   { title: 'Elections, the log, and the disk under it:', mutants: mutantsOfTheCore },
   { title: 'Who takes part:', mutants: mutantsOfMembership },
+  { title: 'Instances that find each other:', mutants: mutantsOfDiscovery },
   { title: 'Who leads, and how long:', mutants: mutantsOfLeadership },
   { title: 'Certificates:', mutants: mutantsOfTls },
   { title: 'Snapshots:', mutants: mutantsOfSnapshots },

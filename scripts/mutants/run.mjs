@@ -194,13 +194,12 @@ function tell(folder, seed, overrides) {
   const servers = overrides.servers == null ? [] : ['--servers', String(overrides.servers)]
   const foreign = overrides.foreign == null ? [] : ['--foreign', String(overrides.foreign)]
   const minutes = ['--minutes', String(overrides.safetyMs / 60_000)]
-  const members = overrides.members === true ? ['--members'] : []
-  const programs = overrides.programs === true ? ['--programs'] : []
-  const options = [...servers, ...foreign, ...minutes, ...members, ...programs]
+  const only = ['members', 'discovery', 'programs'].filter((name) => overrides[name] === true)
+  const options = [...servers, ...foreign, ...minutes, ...only.map((name) => `--${name}`)]
   const args = ['bin/kontiki.js', 'sim', '--seed', String(seed), ...options]
   spawnSync(process.execPath, args, { cwd: folder, stdio: ['ignore', 'inherit', 'inherit'] })
-  // Scenarios have no programs.
-  if (overrides.programs === true) return
+  // Scenarios have no programs, and no discovery.
+  if (overrides.programs === true || overrides.discovery === true) return
   const job = JSON.stringify({
     seed,
     servers: overrides.servers ?? 3,
