@@ -150,6 +150,8 @@ test.each(['SIGTERM', 'SIGKILL'] as const)(
         const [oldest] = deployment.running.keys()
         // Some platforms start the new instance first, and others stop the old one first.
         const stopsFirst = count % 2 === 0
+        // One `ready` allows one stop, so the last one must have been made up for.
+        if (stopsFirst) expect(await deployment.voters()).toHaveLength(3)
         if (stopsFirst) await deployment.stop(signal, oldest as Program)
         expect(await deployment.add(1)).toEqual(cluster)
         if (!stopsFirst) await deployment.stop(signal, oldest as Program)
