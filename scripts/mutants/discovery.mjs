@@ -28,7 +28,7 @@ export const mutantsOfDiscovery = [
     replace: 'some(({ hasMetCluster }) => hasMetCluster)',
     by: 'some(({ isLeader }) => isLeader)',
     bug: 'new instances found a cluster while the first has no leader (hashicorp/raft 122)',
-    overrides,
+    tests: ['packages/kontiki/test/discovery/founding.test.ts'],
   },
   {
     name: 'moved-members-not-found',
