@@ -207,3 +207,28 @@ describe.each([0, 200_000])('a defined machine with a text of %i characters', (l
     await expect(run(() => calls++)).rejects.toThrow(/not deterministic: .* the snapshot/)
   })
 })
+
+test('the counters in the header of a SQLite file may differ, and its pages may not', async () => {
+  const run = async (differsAt: number): Promise<void> => {
+    let snapshots = 0
+    const machine = defineMachine({
+      version: 1,
+      state: () => ({}),
+      commands: { nothing: () => null },
+      queries: {},
+      snapshot() {
+        const file = Buffer.alloc(512)
+        file.write('SQLite format 3')
+        file[differsAt] = ++snapshots
+        return [file]
+      },
+      restore: () => ({}),
+    })
+    const cluster = openCluster(3, { machine })
+    opened.push(cluster)
+    await cluster.commands.nothing()
+    await cluster.settle()
+  }
+  await run(27)
+  await failureOf(run(200), ClusterError)
+})

@@ -7,6 +7,7 @@
 import {
   bytesEqual,
   concatBytes,
+  latin1Decode,
   noBytes,
   utf8Decode,
   utf8Encode,
@@ -62,7 +63,7 @@ export class Examiner {
     this.#readOn()
     const { id, machine, agreement } = this.#parts
     const chunks = [...machine.snapshot()].map((chunk) => chunk.slice())
-    const whole = concatBytes(chunks)
+    const whole = comparable(chunks)
     agreement.snapshot(id, index, whole, machine.digestState?.(true)?.digest)
     this.#restore(index, chunks, whole)
     const rest = machine.snapshot()[Symbol.iterator]()
@@ -79,7 +80,7 @@ export class Examiner {
     try {
       const machine = another()
       machine.restore(chunks)
-      again = concatBytes([...machine.snapshot()])
+      again = comparable([...machine.snapshot()])
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error)
       problem(`the snapshot of ${id} after index ${index} cannot be restored: ${reason}`)
@@ -99,7 +100,7 @@ export class Examiner {
     const { index, expected, taken, rest } = this.#unread
     this.#unread = null
     while (takeNext(rest, taken));
-    const read = concatBytes(taken)
+    const read = comparable(taken)
     if (bytesEqual(expected, read)) return
     const [one, other] = differenceOf(expected, read)
     this.#parts.problem(
@@ -107,6 +108,19 @@ export class Examiner {
         `${one}, but ${other} after later commands were applied`,
     )
   }
+}
+
+/**
+ * Joins the chunks of a snapshot. If it has a SQLite file, it clears the counters in the file's
+ * header (https://sqlite.org/fileformat.html), which differ between equal databases.
+ */
+function comparable(chunks: readonly Uint8Array[]): Uint8Array {
+  const whole = concatBytes(chunks)
+  const start = latin1Decode(whole.subarray(0, 4096)).indexOf('SQLite format 3\0')
+  if (start === -1) return whole
+  const copy = Uint8Array.from(whole)
+  for (const at of [24, 40, 92, 96]) copy.fill(0, start + at, start + at + 4)
+  return copy
 }
 
 function takeNext(from: Iterator<Uint8Array>, taken: Uint8Array[]): boolean {
