@@ -9,6 +9,7 @@ test('the packages, the changelog and the servers have the same version', () => 
   for (const folder of [
     '.',
     'packages/server/alias',
+    'packages/sqlite/alias',
     'packages/testing/alias',
     ...JSON.parse(read('package.json')).workspaces,
   ]) {

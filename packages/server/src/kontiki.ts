@@ -36,6 +36,11 @@ export const serverCommands: CommandGroup = {
       load: async () => (await import('./commands/kv/command.ts')).kvCommand(),
     },
     {
+      name: 'sql',
+      summary: 'run SQL in a replicated SQLite database',
+      load: async () => (await import('./commands/sql.ts')).sqlCommand(),
+    },
+    {
       name: 'status',
       summary: 'show all servers of a cluster, and its leader',
       load: async () => (await import('./commands/status.ts')).statusCommand(),

@@ -6,6 +6,8 @@
 export { OptionError } from 'kontiki/internal/base/options.js'
 export type {
   ClusterSettings,
+  DatabaseCluster,
+  DatabaseClusterSettings,
   MachineCluster,
   MachineClusterSettings,
   SimulatedCluster,

@@ -4,9 +4,12 @@
  * simulated, and all randomness comes from a seed.
  */
 
+import type { Database, DatabaseDefinition } from '@kontiki/sqlite'
+import { SimulatedDatabase, simulatedCalls } from '@kontiki/sqlite/internal'
 import { checkNames, checkSwitch, OptionError } from 'kontiki/internal/base/options.js'
 import { checkTime, KontikiError } from 'kontiki/internal/client'
 import {
+  bytesCodecs,
   type CodecsForBytes,
   checkMachine,
   codecsOf,
@@ -70,6 +73,18 @@ export function openCluster<Commands, Queries>(
  * ```
  */
 export function openCluster(servers: number, settings: StoreClusterSettings): StoreCluster
+/**
+ * Creates a simulated cluster with a SQLite database in memory.
+ *
+ * @example
+ * ```ts
+ * const cluster = openCluster(3, { database: { migrations, procedures }, faults: true })
+ * await cluster.db.run('INSERT INTO seats VALUES (?, ?)', ['12A', 'Ada'])
+ * await cluster.settle() // compares the contents of all servers
+ * await cluster.close()
+ * ```
+ */
+export function openCluster(servers: number, settings: DatabaseClusterSettings): DatabaseCluster
 /** Creates a simulated cluster with a `StateMachine`, an interface without versions. */
 export function openCluster<Command = unknown, Query = unknown, Result = unknown, Answer = Result>(
   servers: number,
@@ -77,8 +92,13 @@ export function openCluster<Command = unknown, Query = unknown, Result = unknown
 ): SimulatedCluster<Command, Query, Result, Answer>
 export function openCluster(
   servers: number,
-  settings: ClusterSettings | MachineClusterSettings<unknown, unknown> | StoreClusterSettings,
+  settings:
+    | ClusterSettings
+    | MachineClusterSettings<unknown, unknown>
+    | StoreClusterSettings
+    | DatabaseClusterSettings,
 ): unknown {
+  if (hasDatabase(settings)) return openDatabaseCluster(servers, settings)
   if (hasStore(settings)) return openStoreCluster(servers, settings)
   if (!hasMachine(settings)) return new Cluster(servers, settings)
   const { machine, machineOn = () => machine, ...others } = settings
@@ -88,6 +108,17 @@ export function openCluster(
   const { timeoutMs = clusterTimeoutMs } = settings
   const time = { timeoutMs, now: () => cluster.nowMs, pause: (ms: number) => cluster.run(ms) }
   return Object.assign(cluster, machineOf(machine).callsOf(cluster, time))
+}
+
+function hasDatabase(settings: unknown): settings is DatabaseClusterSettings {
+  return (settings as Partial<DatabaseClusterSettings> | null)?.database !== undefined
+}
+
+function openDatabaseCluster(servers: number, settings: DatabaseClusterSettings): DatabaseCluster {
+  const { database, ...others } = settings
+  const stateMachine = () => new SimulatedDatabase(database, settings.seed ?? 1)
+  const cluster = new Cluster(servers, { ...others, stateMachine, codecs: bytesCodecs })
+  return Object.assign(cluster, { db: simulatedCalls(cluster, database) })
 }
 
 function hasStore(settings: unknown): settings is StoreClusterSettings {
@@ -390,6 +421,15 @@ export type MachineClusterSettings<Commands, Queries> = Omit<
   readonly machineOn?: (id: ServerId) => Machine<unknown, unknown>
 }
 
+/** The settings of `openCluster` for a SQLite database. */
+export type DatabaseClusterSettings = Omit<
+  UncheckedClusterSettings<unknown, unknown, unknown, unknown>,
+  'stateMachine' | 'codecs'
+> & {
+  /** The migrations and the procedures, as for `openDatabase`. */
+  readonly database: DatabaseDefinition
+}
+
 export interface UncheckedClusterSettings<Command, Query, Result, Answer> {
   /**
    * Creates a new, empty state machine. It is called for each start of a server, and for some
@@ -598,6 +638,11 @@ export interface SimulatedCluster<
 /** A simulated cluster whose machine was defined with `defineMachine`. */
 export type MachineCluster<Commands, Queries> = Omit<SimulatedCluster, 'propose' | 'query'> &
   MachineCalls<Commands, Queries>
+
+/** A simulated cluster with a SQLite database. */
+export type DatabaseCluster = Omit<SimulatedCluster, 'propose' | 'query' | 'machine'> & {
+  readonly db: Database
+}
 
 /** Returns the end of an error message: the seed and the simulated time. */
 function whereabouts(seed: number | string, atMs: number): string {

@@ -68,4 +68,4 @@ export type {
   StateMachine,
   WaitingQuery,
 } from './state-machine.ts'
-export { AnswerTooLarge, CommandRefused, LocalFailure } from './state-machine.ts'
+export { AnswerTooLarge, CommandRefused, isLocalFailure, LocalFailure } from './state-machine.ts'

@@ -49,7 +49,7 @@ export function tableLines(
 ): string[] {
   const titles = columns.map((column) => column.title)
   const widths = columns.map((_, i) =>
-    Math.max(...[titles, ...rows].map((cells) => printedLength(cells[i] ?? ''))),
+    [titles, ...rows].reduce((most, cells) => Math.max(most, printedLength(cells[i] ?? '')), 0),
   )
   const line = (cells: readonly string[]): string =>
     columns

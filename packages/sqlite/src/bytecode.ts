@@ -1,0 +1,115 @@
+/**
+ * What a statement will do, read from its bytecode (https://sqlite.org/opcode.html). Unlike the
+ * text, the bytecode includes triggers, views and foreign keys.
+ */
+import type { Driver } from './driver.ts'
+
+/** Loops inside each other. */
+export interface Nest {
+  /** The tables that are read from their first row to their last. */
+  readonly tables: readonly string[]
+  /** The number of loops over intermediate results, whose size is unknown. */
+  readonly others: number
+}
+
+export interface Effects {
+  /** It has no loop over a table, so its time does not grow with the data. */
+  readonly isQuick: boolean
+  /** COMMIT can fail or write because of it: a deferred foreign key, or a virtual table. */
+  readonly actsAtCommit: boolean
+  readonly recursions: number
+  /** The number of recursions that call `kontiki_step`. */
+  readonly countedRecursions: number
+  readonly nests: readonly Nest[]
+  readonly writtenTables: readonly string[]
+  /** The functions that it calls for an index, a CHECK or a generated column. */
+  readonly storedFunctions: readonly string[]
+}
+
+interface Step {
+  readonly at: number
+  readonly opcode: string
+  readonly p1: number
+  readonly p2: number
+  readonly p4: string
+  /** The table of the page `p2`, for a step that opens a cursor. */
+  readonly table: string | undefined
+}
+
+const long = /^(VNext|VUpdate|Count|Clear|Destroy|ParseSchema|IntegrityCk|SqlExec)$/
+const repeats = /^(Next|Prev|SorterNext)$/
+
+/** `tables` has the name of the table for each root page. */
+export function effectsOf(
+  driver: Driver,
+  sql: string,
+  parameters: number,
+  tables: Map<number, string>,
+): Effects {
+  const nulls = new Array<null>(parameters).fill(null)
+  const programs: Step[][] = []
+  for (const [at, opcode, p1, p2, , p4] of driver.prepare(`EXPLAIN ${sql}`).all(...nulls)) {
+    if (at === 0n) programs.push([])
+    const table = /^(OpenRead|OpenWrite|ReopenIdx)$/.test(String(opcode))
+      ? (tables.get(Number(p2)) ?? 'sqlite_schema')
+      : undefined
+    const numbers = { at: Number(at), p1: Number(p1), p2: Number(p2) }
+    programs.at(-1)?.push({ ...numbers, opcode: String(opcode), p4: String(p4), table })
+  }
+  const steps = programs.flat()
+  const only = (opcode: string): Step[] => steps.filter((step) => step.opcode === opcode)
+  const recursions = steps.filter(({ opcode }, i) => {
+    return opcode === 'Rewind' && steps[i + 1]?.opcode === 'NullRow' && takesRow(steps, i + 2)
+  }).length
+  const written = only('OpenWrite').map(({ table }) => table as string)
+  return {
+    isQuick: recursions === 0 && steps.length < 20_000 && programs.every(isQuick),
+    actsAtCommit: only('VUpdate').length > 0 || only('FkCounter').some(({ p1 }) => p1 !== 0),
+    recursions,
+    countedRecursions: only('Function').filter(({ p4 }) => p4.startsWith('kontiki_step(')).length,
+    nests: programs.flatMap(nestsOf),
+    writtenTables: only('Insert').length === 0 ? [] : [...new Set(written)],
+    storedFunctions: only('PureFunc').map(({ p4 }) => p4.replace(/\(.*/, '')),
+  }
+}
+
+/** A recursion takes the next row out of its queue. */
+function takesRow(steps: readonly Step[], at: number): boolean {
+  return /^(RowData|Column)$/.test(steps[at]?.opcode ?? '') && steps[at + 1]?.opcode === 'Delete'
+}
+
+/** Returns the table that the cursor of a step reads; undefined for an intermediate result. */
+function tableOf(program: readonly Step[], { at, p1 }: Step): string | undefined {
+  return program.findLast((one) => one.at < at && one.p1 === p1 && /^(Re)?open/i.test(one.opcode))
+    ?.table
+}
+
+function isQuick(program: readonly Step[]): boolean {
+  const loops = program.filter(({ opcode }) => repeats.test(opcode))
+  // RETURNING and IN loop over a few values, and AUTOINCREMENT over one row for each table.
+  const isShort = (loop: Step): boolean =>
+    (tableOf(program, loop) ?? 'sqlite_sequence') === 'sqlite_sequence'
+  return loops.length <= 3 && loops.every(isShort) && !program.some((one) => long.test(one.opcode))
+}
+
+function nestsOf(program: readonly Step[]): Nest[] {
+  // Both steps jump to the end of their loop. Loops that begin with a search are not counted.
+  const loops = program.filter(({ opcode, at, p2 }) => {
+    return /^(Rewind|Last|Yield)$/.test(opcode) && p2 > at && repeatsAt(program, at, p2)
+  })
+  const once = program.filter(({ opcode }) => opcode === 'Once')
+  const contains = (outer: Step, { at }: Step): boolean => outer.at <= at && at < outer.p2
+  return loops.flatMap((inner) => {
+    const from = once.findLast((one) => contains(one, inner))?.at ?? 0
+    const nest = loops.filter((loop) => loop.at >= from && contains(loop, inner))
+    const tables = nest.flatMap((loop) => (loop.opcode !== 'Yield' && tableOf(program, loop)) || [])
+    return nest.length < 2 ? [] : [{ tables, others: nest.length - tables.length }]
+  })
+}
+
+/** Whether a step between `from` and `to` jumps back to the beginning. */
+function repeatsAt(program: readonly Step[], from: number, to: number): boolean {
+  return program.slice(from + 1, to).some(({ opcode, p2 }) => {
+    return (repeats.test(opcode) || opcode === 'Goto') && (p2 === from || p2 === from + 1)
+  })
+}

@@ -1,0 +1,246 @@
+/** A connection to the database. It runs the statements of users, one at a time, within limits. */
+import { statfsSync } from 'node:fs'
+import { dirname } from 'node:path'
+import { type Effects, effectsOf } from './bytecode.ts'
+import { type Driver, openDriver, type Prepared, quotedName } from './driver.ts'
+import { codeOf, refusal, SqlError } from './errors.ts'
+import { Functions } from './functions.ts'
+import { type Parsed, parse, remembered, withCountedRecursion } from './sql-text.ts'
+import { badValue, isPlain, type PackedTable, type SqlValue, tooLarge } from './values.ts'
+
+export interface Statement extends Parsed, Effects {
+  readonly prepared: Prepared
+  /** The number of values that it takes from an array. */
+  readonly positions: number
+  /** Queries that find the largest possible rowid in a table that it writes. */
+  readonly rowidChecks: readonly Prepared[]
+}
+
+/** The limits of one statement of a write. They count work, so all servers reach them alike. */
+const recursionRowsMax = 1_000_000
+const nestedRowsMax = 100_000_000
+
+const changingVerbs = ['insert', 'replace', 'update', 'delete']
+const largestRowid = 2n ** 63n - 1n
+
+/** For a statement that has no bytecode of its own, or that changes the connection. */
+const unknownEffects: Effects = {
+  isQuick: false,
+  actsAtCommit: true,
+  recursions: 0,
+  countedRecursions: 0,
+  nests: [],
+  writtenTables: [],
+  storedFunctions: [],
+}
+
+export class Connection {
+  readonly driver: Driver
+  readonly functions: Functions
+  readonly #path: string
+  readonly #own = new Map<string, Prepared>()
+  readonly #queries = new Map<string, Statement>()
+  readonly #writes = new Map<string, Statement>()
+  /** The tables by the root pages of themselves and their indexes; null until it is needed. */
+  #tables: Map<number, string> | null = null
+  #schemaVersion: SqlValue = null
+
+  constructor(path: string) {
+    this.#path = path
+    this.driver = openDriver(path)
+    this.functions = new Functions(this.driver, openDriver(':memory:'))
+    this.driver.exec('PRAGMA foreign_keys = ON; PRAGMA cache_size = -16000')
+  }
+
+  /** Prepares a statement of this package. */
+  own(sql: string): Prepared {
+    return remembered(this.#own, sql, () => this.driver.prepare(sql))
+  }
+
+  /** Forgets the prepared statements if the schema has changed. */
+  refresh(): void {
+    const version = this.own('PRAGMA schema_version').get()?.[0] ?? null
+    if (version === this.#schemaVersion) return
+    this.#schemaVersion = version
+    this.#tables = null
+    this.#queries.clear()
+    this.#writes.clear()
+    // EXPLAIN does not notice the change of another connection, but a query does.
+    this.own('SELECT 1 FROM sqlite_schema LIMIT 1').get()
+  }
+
+  /** Prepares a query, which may use what only this server has. */
+  query(sql: string, isBounded = false): Statement {
+    const key = isBounded ? `/**/${sql}` : sql
+    return this.#queries.get(key) ?? this.#prepareQuery(key, isBounded)
+  }
+
+  /** Prepares a statement of a log entry. */
+  write(sql: string): Statement {
+    return remembered(this.#writes, sql, () => {
+      const parsed = parse(sql)
+      if (parsed.unequal !== null) throw parsed.unequal
+      const statement = this.#prepare(parsed, true)
+      if (statement.countedRecursions >= statement.recursions) return statement
+      const reason = 'it could be endless; write the WITH in the statement itself'
+      throw refusal('a recursive view or trigger in a write', reason)
+    })
+  }
+
+  /** Runs a statement, and returns at most `rowsMax` rows. */
+  run(
+    statement: Statement,
+    params: unknown,
+    bytesMax: number,
+    rowsMax: number = Infinity,
+  ): PackedTable {
+    const { prepared, verb } = statement
+    const values = valuesOf(statement, params)
+    this.functions.stored = statement.storedFunctions
+    if (statement.isRead) {
+      return [prepared.columns, rowsOf(prepared, values, bytesMax, rowsMax), 0, 0]
+    }
+    try {
+      if (!changingVerbs.includes(verb)) {
+        prepared.run(...values)
+        this.refresh()
+        return [[], [], 0, 0]
+      }
+      const table = this.#change(prepared, values, bytesMax)
+      if (statement.rowidChecks.every((check) => check.get() === undefined)) return table
+    } catch (error) {
+      if (!this.#isOutOfRowids(statement, error)) throw error
+    }
+    throw refusal(`the rowid ${largestRowid}`, 'SQLite would choose the next one at random')
+  }
+
+  /** Throws if a statement of a write needs too much work, and limits its recursions. */
+  limit({ nests }: Statement): void {
+    let steps = recursionRowsMax
+    for (const { tables, others } of nests) {
+      const count = (table: string): number =>
+        Number(this.own(`SELECT count(*) FROM ${quotedName(table)}`).get()?.[0])
+      const rows = tables.reduce((product, table) => product * count(table), 1)
+      if (tables.length > 1 && rows > nestedRowsMax) {
+        const problem = `the statement joins ${tables.join(', ')} without an index`
+        throw new SqlError('TOO_MUCH_WORK', `${problem}, in more than ${nestedRowsMax} steps`)
+      }
+      // In whole numbers, because Math.pow can differ between platforms.
+      const work = (): bigint => BigInt(rows) * BigInt(steps) ** BigInt(others)
+      while (others > 0 && steps > 1 && work() > nestedRowsMax) steps = Math.ceil(steps / 2)
+    }
+    this.functions.stepsLeft = steps
+  }
+
+  close(): void {
+    this.driver.close()
+    this.functions.close()
+  }
+
+  #prepareQuery(sql: string, isBounded: boolean): Statement {
+    const parsed = parse(sql)
+    if (!parsed.isRead) throw refusal('a write', 'this request is a query')
+    return remembered(this.#queries, sql, () => this.#prepare(parsed, isBounded))
+  }
+
+  #prepare(parsed: Parsed, isBounded: boolean): Statement {
+    const { slots, verb } = parsed
+    const positions = slots.reduce<number>((most, slot) => {
+      return typeof slot === 'number' ? Math.max(most, slot + 1) : most
+    }, 0)
+    const statement = { ...parsed, ...unknownEffects, positions, rowidChecks: [] }
+    if (verb === 'explain' || verb === 'pragma') {
+      // A PRAGMA acts when it is prepared, and the statement does so again when it is run.
+      return { ...statement, prepared: this.driver.prepare(parsed.sql) }
+    }
+    const rootPages = 'SELECT rootpage, tbl_name FROM sqlite_schema'
+    this.#tables ??= new Map(
+      this.own(rootPages)
+        .all()
+        .map(([a, b]) => [Number(a), String(b)]),
+    )
+    let { sql } = parsed
+    let effects = effectsOf(this.driver, sql, slots.length, this.#tables)
+    if (isBounded && effects.recursions > 0) {
+      sql = withCountedRecursion(sql)
+      effects = effectsOf(this.driver, sql, slots.length, this.#tables)
+    }
+    const changes = changingVerbs.includes(verb)
+    return {
+      ...statement,
+      ...effects,
+      isQuick: effects.isQuick && (changes || parsed.isRead),
+      prepared: this.driver.prepare(sql),
+      rowidChecks: changes ? effects.writtenTables.flatMap((one) => this.#rowidCheck(one)) : [],
+    }
+  }
+
+  #rowidCheck(table: string): Prepared[] {
+    const isWithout = this.own('SELECT wr FROM pragma_table_list(?)').get(table)?.[0] !== 0n
+    if (isWithout || table === 'sqlite_sequence') return []
+    return [this.own(`SELECT 1 FROM ${quotedName(table)} WHERE _rowid_ = ${largestRowid}`)]
+  }
+
+  #change(prepared: Prepared, values: SqlValue[], bytesMax: number): PackedTable {
+    if (prepared.columns.length === 0) {
+      const { changes, lastInsertRowid } = prepared.run(...values)
+      return [[], [], Number(changes), narrowed(lastInsertRowid) as number]
+    }
+    const rows = rowsOf(prepared, values, bytesMax, Infinity)
+    const [changes, rowid = 0] = this.own('SELECT changes(), last_insert_rowid()').get() ?? []
+    return [prepared.columns, rows, Number(changes), narrowed(rowid) as number]
+  }
+
+  /** After its largest rowid, AUTOINCREMENT fails with the code of a full disk. */
+  #isOutOfRowids({ writtenTables }: Statement, error: unknown): boolean {
+    if (codeOf(error) !== 'SQLITE_FULL' || !writtenTables.includes('sqlite_sequence')) return false
+    const { bavail, bsize } = statfsSync(dirname(this.#path))
+    return bavail * bsize > 64 * 1024 * 1024
+  }
+}
+
+function valuesOf({ slots, positions }: Statement, params: unknown): SqlValue[] {
+  const isArray = Array.isArray(params)
+  if (isArray ? params.length !== positions : !isPlain(params)) {
+    const problem = `the statement takes an array of ${positions} values, or an object for names`
+    throw new SqlError('BAD_INPUT', problem)
+  }
+  return slots.map((slot) => {
+    if (isArray === (typeof slot === 'number') && Object.hasOwn(params as object, slot)) {
+      return bound((params as Record<string, unknown>)[slot])
+    }
+    const name = typeof slot === 'number' ? slot + 1 : slot
+    throw new SqlError('BAD_INPUT', `the parameter ${name} has no value`)
+  })
+}
+
+/** The drivers would bind every number as REAL, and a TEXT column would store 1 as '1.0'. */
+function bound(value: unknown): SqlValue {
+  if (typeof value === 'string' || value === null || value instanceof Uint8Array) return value
+  if (typeof value === 'boolean' || Number.isSafeInteger(value)) return BigInt(value as number)
+  if (typeof value === 'number' && !Number.isNaN(value)) return value
+  if (typeof value === 'bigint' && BigInt.asIntN(64, value) === value) return value
+  throw badValue(value)
+}
+
+function narrowed(value: SqlValue): SqlValue {
+  if (typeof value === 'bigint') return Number.isSafeInteger(Number(value)) ? Number(value) : value
+  if (!(value instanceof Uint8Array)) return value
+  return Buffer.from(value.buffer, value.byteOffset, value.length)
+}
+
+function rowsOf(from: Prepared, values: SqlValue[], bytesMax: number, most: number): SqlValue[][] {
+  const rows: SqlValue[][] = []
+  let bytes = 0
+  for (const row of most === 1 ? [from.get(...values)] : from.iterate(...values)) {
+    if (row === undefined) break
+    for (let i = 0; i < row.length; i++) {
+      const value = narrowed(row[i] as SqlValue)
+      row[i] = value
+      bytes += typeof value === 'string' || value instanceof Uint8Array ? value.length + 2 : 2
+    }
+    if (bytes > bytesMax) throw tooLarge(bytesMax)
+    rows.push(row)
+  }
+  return rows
+}

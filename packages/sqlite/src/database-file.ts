@@ -1,0 +1,343 @@
+/**
+ * One server's copy of the database, as a machine on disk. Short statements run on the event loop,
+ * and all other work in helper processes.
+ *
+ * The file is `N.sqlite`. A restore or an import renames a complete file to the next number, so an
+ * old write-ahead log can never be applied to a new file.
+ */
+import { readdirSync, rmSync, statSync } from 'node:fs'
+import { type FileHandle, open, rename, rm } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { type DiskBatch, type DiskState, KontikiError } from 'kontiki'
+import { onAbort, warnOnce } from 'kontiki/internal/library'
+import { decodeCommand, decodeQuery, type Query } from './commands.ts'
+import { Engine, type EngineSettings, ownTables } from './engine.ts'
+import { codeOf, SqlError } from './errors.ts'
+import { HelperPool } from './helper-pool.ts'
+import { fileSettings, walBytesMax } from './jobs.ts'
+import { encode, encodeError, encodeTable, type PackedTable, resultBytesMax } from './values.ts'
+
+/** A running query keeps the write-ahead log from being emptied. */
+export const queryTimeoutMsMax = 300_000
+
+const longWriteMs = 30_000
+const chunkBytes = 256 * 1024
+
+type FileSettings = Pick<EngineSettings, 'procedures' | 'skipEntry'>
+
+interface Generation {
+  readonly number: number
+  readonly path: string
+  readonly engine: Engine
+  readonly helpers: HelperPool
+  /** Stays open: closing any descriptor of a file drops all locks that the process has on it. */
+  handle?: Promise<FileHandle>
+}
+
+export class DatabaseFile implements DiskState {
+  readonly #directory: string
+  readonly #settings: FileSettings
+  #current: Generation
+  /** The jobs that need SQLite's lock for writing. Commands wait for them. */
+  readonly #writes = new JobQueue()
+  readonly #syncs = new JobQueue()
+  /** A snapshot reads the file, so no checkpoint may change it. */
+  #isPinned = false
+  #checkpointAtBytes = walBytesMax
+  #batches = 0
+  #isClosed = false
+  /** The last command that this copy has. */
+  #index = 0
+  /** Called when the index has changed. */
+  readonly #waiting: (() => void)[] = []
+
+  constructor(directory: string, settings: FileSettings) {
+    this.#directory = directory
+    this.#settings = settings
+    const names = readdirSync(directory)
+    const number = Math.max(
+      1,
+      ...names.map((name) => Number(/^(\d+)\.sqlite$/.exec(name)?.[1] ?? 0)),
+    )
+    const isOld = (name: string): boolean => /^(\d+|next)\.sqlite/.test(name)
+    for (const name of names.filter((one) => isOld(one) && !one.startsWith(`${number}.`))) {
+      rmSync(join(directory, name))
+    }
+    this.#current = this.#open(number)
+  }
+
+  get version(): string {
+    return this.#current.engine.connection.functions.version
+  }
+
+  /** The hashes of the migrations that this copy has run. */
+  migrations(): unknown[] {
+    const sql = 'SELECT hash FROM _kontiki_migrations ORDER BY number'
+    return this.#current.engine.connection.own(sql).all().flat()
+  }
+
+  stored(): ReturnType<Engine['stored']> {
+    const stored = this.#current.engine.stored()
+    this.#advance(stored.index)
+    return stored
+  }
+
+  /** Returns a promise that waits until this copy has a command; null if it has. */
+  reaching(index: number): Promise<void> | null {
+    this.#checkOpen()
+    if (index <= this.#index) return null
+    const changed = new Promise<void>((resolve) => this.#waiting.push(resolve))
+    return changed.then(() => this.reaching(index) ?? undefined)
+  }
+
+  apply(batch: DiskBatch): Uint8Array[] | Promise<Uint8Array[]> {
+    if (this.#writes.end !== null) return this.#writes.end.then(() => this.apply(batch))
+    try {
+      this.#checkOpen()
+      const results = this.#current.engine.apply(batch)
+      const applied = (all: Uint8Array[]): Uint8Array[] => {
+        this.#advance(batch.commands[all.length - 1]?.index ?? this.#index)
+        return all
+      }
+      if (results.length === 0)
+        return this.#writes.add(() => this.#applyInHelper(batch)).then(applied)
+      if (++this.#batches % 16 === 0) this.#limitWal()
+      return applied(results)
+    } catch (error) {
+      throw withSystemCode(error)
+    }
+  }
+
+  query(bytes: Uint8Array): Uint8Array | Promise<Uint8Array> {
+    // The caller is a member, perhaps another one. It reads its own copy when that is as new.
+    if (bytes.length === 0) return encode(this.#index)
+    const failed = (error: unknown): Uint8Array => {
+      if (error instanceof SqlError) return encodeError(error)
+      throw error
+    }
+    try {
+      const table = this.read(decodeQuery(bytes), resultBytesMax)
+      return table instanceof Promise ? table.then(encodeTable).catch(failed) : encodeTable(table)
+    } catch (error) {
+      return failed(error)
+    }
+  }
+
+  read(query: Query, bytesMax: number, signal?: AbortSignal): PackedTable | Promise<PackedTable> {
+    this.#checkOpen()
+    const { engine } = this.#current
+    if (this.#writes.end !== null) engine.connection.refresh()
+    const table = engine.read(query[0], query[1], query[2], bytesMax)
+    // The copy has only values that can be sent, and the caller cannot change them.
+    return table ?? this.#readInHelper(decodeQuery(encode(query)), bytesMax, signal)
+  }
+
+  sync(forgetThrough: number): Promise<void> {
+    return this.#syncs.add(async () => {
+      const { helpers, path } = this.#current
+      // Most is copied while writes go on. An import can replace the file meanwhile.
+      await helpers.run(['checkpoint', 'PASSIVE']).catch((error) => {
+        if (helpers === this.#current.helpers) throw error
+      })
+      await this.#writes.add(() => this.#current.helpers.run(['sync', forgetThrough]))
+      const left = sizeOf(`${path}-wal`)
+      this.#checkpointAtBytes = walBytesMax + (left > walBytesMax ? left : 0)
+    })
+  }
+
+  async snapshot(): Promise<{ chunks: AsyncIterable<Uint8Array>; bytes: number }> {
+    await this.#syncs.end
+    const current = this.#current
+    if (!(await this.#writes.add(() => current.helpers.run(['checkpoint', 'FULL'])))) {
+      throw new Error('a long query still reads an earlier state of the database')
+    }
+    current.handle ??= open(current.path)
+    const handle = await current.handle
+    const bytes = sizeOf(current.path)
+    this.#isPinned = true
+    return { chunks: this.#chunks(current, handle, bytes), bytes }
+  }
+
+  async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    await this.#syncs.end
+    const file = await open(this.#nextPath, 'w', 0o600)
+    try {
+      for await (const chunk of chunks) await file.writeFile(chunk)
+      await file.sync()
+    } catch (error) {
+      await rm(this.#nextPath)
+      throw error
+    } finally {
+      await file.close()
+    }
+    await this.#replace()
+  }
+
+  /** Writes a plain SQLite file, which gets its name when it is complete. */
+  async backup(path: string, signal?: AbortSignal): Promise<void> {
+    const partial = `${path}.${crypto.randomUUID()}.part`
+    try {
+      await this.#current.helpers.run(['backup', partial], signal)
+      await renameDurably(partial, path)
+    } finally {
+      for (const ending of ['', '-journal']) await rm(partial + ending, { force: true })
+    }
+  }
+
+  describe(): Record<string, string | number> {
+    const { path } = this.#current
+    return { sqlite: this.version, fileBytes: sizeOf(path), walBytes: sizeOf(`${path}-wal`) }
+  }
+
+  async close(): Promise<void> {
+    if (this.#isClosed) return
+    this.#isClosed = true
+    this.#advance(this.#index)
+    await closeGeneration(this.#current)
+  }
+
+  get #nextPath(): string {
+    return join(this.#directory, 'next.sqlite')
+  }
+
+  #advance(index: number): void {
+    this.#index = index
+    for (const wake of this.#waiting.splice(0)) wake()
+  }
+
+  #checkOpen(): void {
+    if (this.#isClosed) throw new KontikiError('CLOSED', 'notApplied', 'the database is closed')
+  }
+
+  #open(number: number): Generation {
+    const path = join(this.#directory, `${number}.sqlite`)
+    const warn = (code: string, text: string): void => warnOnce(`KONTIKI_${code}`, text)
+    const engine = new Engine(path, { ...this.#settings, role: 'server', warn })
+    engine.connection.driver.exec(`PRAGMA journal_mode = WAL; ${fileSettings}; ${ownTables}`)
+    engine.connection.refresh()
+    return { number, path, engine, helpers: new HelperPool(path) }
+  }
+
+  async #replace(): Promise<void> {
+    const old = this.#current
+    this.#checkOpen()
+    await renameDurably(this.#nextPath, join(this.#directory, `${old.number + 1}.sqlite`))
+    this.#checkOpen()
+    this.#current = this.#open(old.number + 1)
+    this.#checkpointAtBytes = walBytesMax
+    // This fails a snapshot that is being read, and the server takes another.
+    await closeGeneration(old)
+    for (const ending of ['', '-wal', '-shm']) await rm(old.path + ending, { force: true })
+  }
+
+  async #applyInHelper({ commands, features }: DiskBatch): Promise<Uint8Array[]> {
+    const { helpers } = this.#current
+    const [first] = commands as [DiskBatch['commands'][number]]
+    const timer = setTimeout(() => {
+      const advice = 'if it is endless, see skipEntry in docs/guide/sqlite.md'
+      const text = `the write at entry ${first.index} has run for ${longWriteMs} ms; ${advice}`
+      warnOnce('KONTIKI_LONG_WRITE', text)
+    }, longWriteMs)
+    try {
+      if (decodeCommand(first.command)[0] !== 'import') {
+        // One at a time, so that the warning names the right entry.
+        return await helpers.run(['apply', { commands: [first], features }])
+      }
+      const [result, succeeded] = await helpers.run(['import', first, this.#nextPath])
+      if (succeeded) await this.#replace()
+      return [result]
+    } finally {
+      clearTimeout(timer)
+      if (!this.#isClosed) this.#current.engine.connection.refresh()
+      this.#limitWal()
+    }
+  }
+
+  async #readInHelper(query: Query, bytesMax: number, signal?: AbortSignal): Promise<PackedTable> {
+    const current = this.#current
+    const timeoutMs = Math.min(query[3], queryTimeoutMsMax)
+    const stop = new AbortController()
+    const late = `the query was stopped after ${timeoutMs} ms`
+    const timer = setTimeout(
+      () => stop.abort(new KontikiError('TIMEOUT', 'notApplied', late)),
+      timeoutMs,
+    )
+    const aborted = (): void =>
+      stop.abort(new KontikiError('ABORTED', 'notApplied', 'the query was aborted', signal?.reason))
+    const stopListening = onAbort(signal, aborted)
+    try {
+      return await current.helpers.read([query, bytesMax], stop.signal)
+    } catch (error) {
+      this.#checkOpen()
+      if (current === this.#current || stop.signal.aborted) throw error
+      return this.read(query, bytesMax, signal)
+    } finally {
+      clearTimeout(timer)
+      stopListening()
+    }
+  }
+
+  #limitWal(): void {
+    if (this.#isPinned || this.#isClosed || this.#syncs.end !== null) return
+    // After a failure, the server's own call of `sync` fails too, and is handled.
+    if (sizeOf(`${this.#current.path}-wal`) > this.#checkpointAtBytes) this.sync(0).catch(() => {})
+  }
+
+  async *#chunks(
+    current: Generation,
+    handle: FileHandle,
+    bytes: number,
+  ): AsyncGenerator<Uint8Array> {
+    try {
+      for (let offset = 0; offset < bytes; offset += chunkBytes) {
+        const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, bytes - offset))
+        const { bytesRead } = await handle.read(chunk, 0, chunk.length, offset)
+        this.#checkOpen()
+        if (current !== this.#current) throw new Error('an import has replaced the database')
+        if (bytesRead < chunk.length) throw new Error('the file of the database has shrunk')
+        yield chunk
+      }
+    } finally {
+      this.#isPinned = false
+    }
+  }
+}
+
+/** Runs jobs one after the other. */
+class JobQueue {
+  /** Resolves when the last job has ended; null after that. */
+  end: Promise<void> | null = null
+
+  add<Result>(job: () => Promise<Result>): Promise<Result> {
+    const result = (this.end ?? Promise.resolve()).then(job)
+    const ended = (): void => {
+      if (this.end === end) this.end = null
+    }
+    const end: Promise<void> = result.then(ended, ended)
+    this.end = end
+    return result.catch((error) => Promise.reject(withSystemCode(error)))
+  }
+}
+
+async function closeGeneration({ helpers, engine, handle }: Generation): Promise<void> {
+  await helpers.close()
+  engine.connection.close()
+  await (await handle)?.close()
+}
+
+/** The server waits for space after an error with the code of the system. */
+function withSystemCode(error: unknown): unknown {
+  if (codeOf(error) !== 'SQLITE_FULL') return error
+  return Object.assign(new Error('the disk of the database is full'), { code: 'ENOSPC' })
+}
+
+function sizeOf(path: string): number {
+  return statSync(path, { throwIfNoEntry: false })?.size ?? 0
+}
+
+async function renameDurably(from: string, to: string): Promise<void> {
+  await rename(from, to)
+  if (process.platform === 'win32') return
+  const directory = await open(dirname(to))
+  await directory.sync().finally(() => directory.close())
+}

@@ -1,0 +1,35 @@
+/** What a program defines of its database: the migrations and the procedures. */
+import { checkCount, OptionError } from 'kontiki/internal/base/options.js'
+import type { Procedures } from './procedures.ts'
+import { isPlain } from './values.ts'
+
+/** The schema and the procedures of a database. */
+export interface DatabaseDefinition {
+  /**
+   * Scripts of SQL. Each runs once for the cluster, in one transaction and in this order, before
+   * the first statement of this program. Add new ones at the end, and never change one.
+   */
+  readonly migrations?: readonly string[] | undefined
+  /** Procedures by name and version. Never remove or change a version: the log may contain it. */
+  readonly procedures?: Procedures | undefined
+  /** The log entry of an endless write, which then fails. Set it on all servers. */
+  readonly skipEntry?: number | undefined
+}
+
+export const definitionNames = ['migrations', 'procedures', 'skipEntry'] as const
+
+export function checkDefinition({ migrations, procedures, skipEntry }: DatabaseDefinition): void {
+  if (skipEntry !== undefined) checkCount('skipEntry', skipEntry)
+  const isScripts = Array.isArray(migrations) && migrations.every((one) => typeof one === 'string')
+  if (migrations !== undefined && !isScripts) {
+    throw new OptionError('migrations', 'must be an array of strings')
+  }
+  const isVersion = ([version, run]: [string, unknown]): boolean =>
+    /^[1-9]\d{0,8}$/.test(version) && typeof run === 'function'
+  const hasVersions = (one: unknown): boolean =>
+    isPlain(one) && Object.entries(one).every(isVersion)
+  if (procedures === undefined) return
+  if (!isPlain(procedures) || !Object.values(procedures).every(hasVersions)) {
+    throw new OptionError('procedures', 'must be like { transfer: { 1: (tx, …) => … } }')
+  }
+}

@@ -1,0 +1,114 @@
+/** The two bindings of SQLite behind one interface: node:sqlite, and otherwise better-sqlite3. */
+import { createRequire } from 'node:module'
+import type { SqlValue } from './values.ts'
+
+/** A prepared statement. Rows are arrays, and all integers are bigints. */
+export interface Prepared {
+  readonly columns: readonly string[]
+  run(...values: SqlValue[]): { changes: number | bigint; lastInsertRowid: number | bigint }
+  get(...values: SqlValue[]): SqlValue[] | undefined
+  all(...values: SqlValue[]): SqlValue[][]
+  iterate(...values: SqlValue[]): Iterable<SqlValue[]>
+}
+
+export interface Driver {
+  prepare(sql: string): Prepared
+  exec(sql: string): void
+  /** Defines or replaces a function, with any number of arguments. */
+  define(name: string, deterministic: boolean, call: (...values: SqlValue[]) => SqlValue): void
+  inTransaction(): boolean
+  close(): void
+}
+
+interface NativeStatement extends Omit<Prepared, 'columns'> {
+  columns(): { name: string }[]
+  // Of node:sqlite:
+  setReadBigInts(on: true): void
+  setReturnArrays(on: true): void
+  // Of better-sqlite3:
+  readonly reader?: boolean
+  safeIntegers(): void
+  raw(): void
+}
+
+interface NativeDatabase {
+  prepare(sql: string): NativeStatement
+  exec(sql: string): void
+  function(name: string, options: object, call: (...values: SqlValue[]) => SqlValue): void
+  close(): void
+  readonly isTransaction?: boolean
+  readonly inTransaction?: boolean
+}
+
+type Binding = new (path: string, options: object) => NativeDatabase
+
+const require = createRequire(import.meta.url)
+
+/** Returns the class of node:sqlite if it has the defensive mode, which is from Node 24.12. */
+function builtIn(): Binding | null {
+  if (Number.parseInt(process.versions.node, 10) < 24) return null
+  const { DatabaseSync } = require('node:sqlite')
+  return 'enableDefensive' in DatabaseSync.prototype ? DatabaseSync : null
+}
+
+function installed(): Binding {
+  try {
+    return require('better-sqlite3')
+  } catch (cause) {
+    const advice = 'use Node.js 24.12 or later, or run: npm install better-sqlite3@12'
+    throw Object.assign(new Error(`no driver for SQLite: ${advice}`, { cause }), {
+      code: 'NO_DRIVER',
+    })
+  }
+}
+
+export function openDriver(path: string): Driver {
+  const own = builtIn()
+  const db = new (own ?? installed())(path, { defensive: true, timeout: 5000 })
+  return {
+    prepare(sql) {
+      const statement = db.prepare(sql)
+      const names = statement.reader === false ? [] : statement.columns()
+      if (own === null) {
+        statement.safeIntegers()
+        if (statement.reader) statement.raw()
+      } else {
+        statement.setReadBigInts(true)
+        statement.setReturnArrays(true)
+      }
+      return {
+        columns: names.map(({ name }) => name),
+        run: statement.run.bind(statement),
+        get: statement.get.bind(statement),
+        all: statement.all.bind(statement),
+        *iterate(...values) {
+          const rows = statement.iterate(...values) as IterableIterator<SqlValue[]>
+          try {
+            yield* rows
+          } finally {
+            // After an error, node:sqlite would throw it again at the statement's next use.
+            rows.return?.()
+          }
+        },
+      }
+    },
+    exec: (sql) => void db.exec(sql),
+    define(name, deterministic, call) {
+      const options = { deterministic, varargs: true, safeIntegers: true, useBigIntArguments: true }
+      db.function(name, options, call)
+    },
+    inTransaction: () => db.isTransaction ?? db.inTransaction === true,
+    close: () => void db.close(),
+  }
+}
+
+/** Names the build of SQLite. ICU changes the results of `upper`, `lower` and LIKE. */
+export function versionOf(driver: Driver): string {
+  const icu = `iif(sqlite_compileoption_used('ENABLE_ICU'), ' with ICU', '')`
+  return String(driver.prepare(`SELECT sqlite_version() || ${icu}`).get()?.[0])
+}
+
+/** Returns a name as an identifier of SQL. */
+export function quotedName(name: unknown): string {
+  return `"${String(name).replaceAll('"', '""')}"`
+}

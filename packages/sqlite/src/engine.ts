@@ -1,0 +1,275 @@
+/**
+ * Applies commands to one connection. Several commands share a transaction, with their results and
+ * the index of the last one. What a command does never depends on the others in its transaction,
+ * because each server groups them differently.
+ */
+import { LocalFailure } from 'kontiki/internal/state-machine'
+import { checksumPart } from './checksum.ts'
+import { type Command, decodeCommand, hashOfMigration, type Step } from './commands.ts'
+import { Connection } from './connection.ts'
+import { quotedName } from './driver.ts'
+import { SqlError, sharedError } from './errors.ts'
+import type { Entry } from './functions.ts'
+import { activeProcedure, callProcedure, type Procedures } from './procedures.ts'
+import { statementsOf, tokensOf } from './sql-text.ts'
+import {
+  decode,
+  encode,
+  encodeError,
+  type PackedTable,
+  resultBytesMax,
+  tooLarge,
+} from './values.ts'
+
+export interface Work {
+  readonly commands: readonly (Entry & { readonly command: Uint8Array })[]
+  readonly features: readonly string[]
+}
+
+export interface EngineSettings {
+  /** `server` leaves long statements and imports to a helper, and `helper` leaves it the code. */
+  readonly role: 'server' | 'helper' | 'alone'
+  readonly procedures?: Procedures | undefined
+  /** The index of a command that fails without being run. */
+  readonly skipEntry?: number | undefined
+  readonly warn?: (code: string, text: string) => void
+}
+
+export const ownTables = `
+  CREATE TABLE IF NOT EXISTS _kontiki_start (id INTEGER PRIMARY KEY, entry);
+  CREATE TABLE IF NOT EXISTS _kontiki_results (entry INTEGER PRIMARY KEY, results);
+  CREATE TABLE IF NOT EXISTS _kontiki_import (offset INTEGER PRIMARY KEY, id, bytes);
+  CREATE TABLE IF NOT EXISTS _kontiki_migrations (number INTEGER PRIMARY KEY, hash TEXT)`
+
+/** After this time, the remaining commands wait for the next transaction. */
+const transactionMs = 10
+
+/** Thrown by a command that cannot run in this transaction, or not in this role. */
+const notHere = Symbol('not here')
+
+export class Engine {
+  readonly connection: Connection
+  readonly #settings: EngineSettings
+  /** Whether the running command is the first of its transaction, and must be the last. */
+  #isFirst = false
+  #isLast = false
+  #endsAt = 0
+
+  constructor(path: string, settings: EngineSettings) {
+    this.connection = new Connection(path)
+    this.#settings = settings
+  }
+
+  /** Returns the last stored index, and the stored results. */
+  stored(): { index: number; results: [number, Uint8Array][] } {
+    const rows = this.connection.own('SELECT results FROM _kontiki_results ORDER BY entry').all()
+    const results = rows.flatMap(([bytes]) => decode(bytes as Uint8Array) as [number, Uint8Array][])
+    return { index: results.at(-1)?.[0] ?? 0, results }
+  }
+
+  /** Applies the first few commands, and returns their results; none if it is not for this role. */
+  apply({ commands, features }: Work): Uint8Array[] {
+    const results: Uint8Array[] = []
+    this.#isLast = false
+    this.#endsAt = performance.now() + transactionMs
+    try {
+      this.connection.own('BEGIN IMMEDIATE').run()
+      const last = this.connection.own('SELECT max(entry) FROM _kontiki_results').get()?.[0]
+      // The helper of a killed server lives a moment longer than the server.
+      if (Number(last) >= (commands[0]?.index ?? 0)) {
+        throw new LocalFailure('another process has written to the database')
+      }
+      for (const entry of commands) {
+        this.#isFirst = results.length === 0
+        const result = encode([this.#execute(entry, decodeCommand(entry.command), features)])
+        if (result.length > resultBytesMax) throw tooLarge(resultBytesMax)
+        results.push(result)
+        if (this.#isLast || performance.now() > this.#endsAt) break
+      }
+      return this.commit(commands, results)
+    } catch (error) {
+      this.#rollBack()
+      const failure = error === notHere ? null : sharedError(error)
+      if (error !== notHere && failure === null) throw error
+      // A savepoint would not do: OR ROLLBACK ends the whole transaction.
+      if (!this.#isFirst) {
+        const count = Math.min(results.length, commands.length - 1)
+        return this.apply({ commands: commands.slice(0, count), features })
+      }
+      return failure === null ? [] : this.commit(commands, [encodeError(failure)])
+    } finally {
+      if (this.#isLast) this.connection.driver.exec('PRAGMA foreign_keys = ON')
+    }
+  }
+
+  /** Stores the results of the first entries, and commits the transaction if there is one. */
+  commit(entries: readonly { index: number }[], results: Uint8Array[]): Uint8Array[] {
+    const stored = results.map((result, i) => [entries[i]?.index, result] as const)
+    const insert = this.connection.own('INSERT INTO _kontiki_results VALUES (?, ?)')
+    insert.run(BigInt(stored.at(-1)?.[0] ?? 0), encode(stored))
+    if (this.connection.driver.inTransaction()) this.connection.own('COMMIT').run()
+    return results
+  }
+
+  /** Runs a query. Returns null if it is not for this role. */
+  read(
+    sql: string,
+    params: unknown,
+    isFirstOnly: boolean,
+    bytesMax: number,
+    dateMs: number | null = null,
+  ): PackedTable | null {
+    const { connection } = this
+    const { role } = this.#settings
+    try {
+      const statement = connection.query(sql, role === 'alone')
+      if (role === 'server' && !statement.isQuick) return null
+      connection.functions.begin(null, dateMs)
+      if (role === 'alone') connection.limit(statement)
+      return connection.run(statement, params, bytesMax, isFirstOnly ? 1 : Infinity)
+    } catch (error) {
+      throw sharedError(error) ?? error
+    }
+  }
+
+  #rollBack(): void {
+    if (this.connection.driver.inTransaction()) this.connection.own('ROLLBACK').run()
+    this.connection.refresh()
+  }
+
+  #runAlone(): void {
+    if (!this.#isFirst) throw notHere
+    this.#isLast = true
+  }
+
+  #leaveIf(role: EngineSettings['role']): void {
+    if (this.#settings.role === role) throw notHere
+  }
+
+  #execute(entry: Entry, command: Command, features: readonly string[]): unknown {
+    const { connection } = this
+    if (entry.index === this.#settings.skipEntry) {
+      throw new SqlError('TOO_MUCH_WORK', 'the setting skipEntry has ended this write')
+    }
+    connection.functions.begin(entry)
+    // This resets last_insert_rowid() and changes().
+    connection.own('REPLACE INTO _kontiki_start VALUES (0, 0)').run()
+    switch (command[0]) {
+      case 'batch':
+        return this.#batch(command.slice(1) as Step[])
+      case 'call': {
+        this.#leaveIf('helper')
+        const [, name, version, args] = command
+        const procedure = activeProcedure(this.#settings.procedures ?? {}, features, name, version)
+        const warn = (text: string): void => this.#settings.warn?.('PROCEDURE_FAILED', text)
+        return callProcedure(procedure, args, (sql, params) => this.#run(sql, params, true), warn)
+      }
+      case 'migrate':
+        return this.#migrate(entry, command[1], command[2])
+      case 'checksum':
+        this.#leaveIf('server')
+        return checksumPart(connection, command[1])
+      case 'version':
+        return this.#compareVersion(command[1])
+      case 'part':
+        this.#leaveIf('server')
+        return this.#storePart(command[1], BigInt(command[2]), command[3])
+      case 'import':
+        if (this.#settings.role !== 'alone') throw notHere
+        throw new SqlError('REFUSED', 'a simulated database imports no file')
+    }
+  }
+
+  #run(sql: string, params: unknown, mayBeLong: boolean): PackedTable {
+    const statement = this.connection.write(sql)
+    if (!mayBeLong && (!statement.isQuick || performance.now() > this.#endsAt + transactionMs)) {
+      this.#leaveIf('server')
+    }
+    if (statement.actsAtCommit) this.#runAlone()
+    this.connection.limit(statement)
+    return this.connection.run(statement, params, resultBytesMax)
+  }
+
+  #batch(steps: readonly Step[]): PackedTable[] {
+    let bytes = 0
+    return steps.map(([sql, params, expectRows], i) => {
+      try {
+        const table = this.#run(sql, params, false)
+        if (table[1].length > 0) bytes += encode(table).length
+        if (bytes > resultBytesMax) throw tooLarge(resultBytesMax)
+        const rows = table[0].length > 0 ? table[1].length : table[2]
+        if (rows === (expectRows ?? rows)) return table
+        const problem = `statement ${i} has ${rows} rows, and expects ${expectRows}`
+        throw new SqlError('CONDITION_FAILED', problem)
+      } catch (error) {
+        const failure = sharedError(error)
+        throw failure === null ? error : new SqlError(failure.code, failure.message, i)
+      }
+    })
+  }
+
+  #migrate(entry: Entry, number: number, script: string): null {
+    const { connection } = this
+    this.#leaveIf('server')
+    this.#runAlone()
+    const hashes = connection.own('SELECT hash FROM _kontiki_migrations ORDER BY number').all()
+    const hash = hashOfMigration(script)
+    if (hashes[number - 1]?.[0] === hash) return null
+    if (number !== hashes.length + 1) throw changedMigration(number)
+    const statements = statementsOf(script)
+    const switches = statements.map(foreignKeysIn)
+    // SQLite's way to rebuild a table. Inside a transaction, the PRAGMA would have no effect.
+    if (switches.includes(false)) {
+      connection.driver.exec('ROLLBACK; PRAGMA foreign_keys = OFF; BEGIN IMMEDIATE')
+    }
+    connection.functions.begin(entry)
+    this.#batch(statements.map((sql, i) => [switches[i] === null ? sql : 'SELECT 1', [], null]))
+    const broken = switches.includes(false) && connection.own('PRAGMA foreign_key_check').get()
+    if (broken) {
+      const problem = `migration ${number} breaks a foreign key of ${broken[0]}`
+      throw new SqlError('SQLITE_CONSTRAINT_FOREIGNKEY', problem)
+    }
+    connection.own('INSERT INTO _kontiki_migrations VALUES (?, ?)').run(BigInt(number), hash)
+    return null
+  }
+
+  #compareVersion(other: string): null {
+    this.#leaveIf('helper')
+    const { version } = this.connection.functions
+    if (other !== version) {
+      const versions = `a member has started with SQLite ${other}, and this one has ${version}`
+      this.#settings.warn?.('SQLITE_VERSIONS', `${versions}: their results can differ`)
+    }
+    return null
+  }
+
+  #storePart(id: string, offset: bigint, bytes: Uint8Array): null {
+    const { connection } = this
+    checkEmpty(connection)
+    if (offset === 0n) connection.own('DELETE FROM _kontiki_import').run()
+    connection.own('INSERT INTO _kontiki_import VALUES (?, ?, ?)').run(offset, id, bytes)
+    return null
+  }
+}
+
+export function changedMigration(number: number): SqlError {
+  const problem = `migration ${number} is not the one that the database has run`
+  return new SqlError('MIGRATION_CHANGED', `${problem}: restore its text, and add a new one`)
+}
+
+/** Throws if an import would destroy rows. */
+export function checkEmpty(connection: Connection): void {
+  const tables = `SELECT name FROM pragma_table_list WHERE type IN ('table', 'virtual')
+    AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_kontiki_*' ORDER BY name`
+  for (const [name] of connection.own(tables).all()) {
+    if (connection.own(`SELECT 1 FROM ${quotedName(name)}`).get() === undefined) continue
+    throw new SqlError('REFUSED', `an import needs an empty database, and ${name} has rows`)
+  }
+}
+
+/** Returns the value of a statement `PRAGMA foreign_keys = …`; null for other statements. */
+function foreignKeysIn(sql: string): boolean | null {
+  const [verb, name, , value] = tokensOf(sql).map((token) => token.name)
+  if (verb !== 'pragma' || name !== 'foreign_keys' || value === undefined) return null
+  return !['off', '0', 'false', 'no'].includes(value)
+}

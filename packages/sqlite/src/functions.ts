@@ -1,0 +1,120 @@
+/**
+ * Replaces SQLite's functions for random numbers and the current time, so that a write has the
+ * values of its log entry. The replacements also apply in defaults, triggers and views.
+ */
+import { createHash, randomBytes } from 'node:crypto'
+import { type Driver, type Prepared, versionOf } from './driver.ts'
+import { refusal, SqlError } from './errors.ts'
+import { remembered } from './sql-text.ts'
+import type { SqlValue } from './values.ts'
+
+/** What a write takes from its log entry. */
+export interface Entry {
+  readonly index: number
+  readonly dateMs: number
+  readonly seed: Uint8Array
+}
+
+const randomBytesMax = 16 * 1024 * 1024
+
+/** The positions of the arguments that are times. The arguments after them are modifiers. */
+const timePositions: Readonly<Record<string, readonly number[]>> = {
+  date: [0],
+  time: [0],
+  datetime: [0],
+  julianday: [0],
+  unixepoch: [0],
+  strftime: [1],
+  timediff: [0, 1],
+}
+
+export class Functions {
+  readonly version: string
+  /** The rows that the recursions of the running statement may still produce. */
+  stepsLeft = 0
+  /** The functions whose results the running statement stores or checks. */
+  stored: readonly string[] = []
+  /** A connection that still has the built-in functions. */
+  readonly #plain: Driver
+  readonly #calls = new Map<string, Prepared>()
+  /** Null in a query. */
+  #entry: Entry | null = null
+  #dateMs: number | null = null
+  #draws = 0
+
+  constructor(driver: Driver, plain: Driver) {
+    this.#plain = plain
+    this.version = versionOf(plain)
+    driver.define('random', false, () => this.#random(8).readBigInt64BE())
+    driver.define('randomblob', false, (count = 1) => {
+      const length = Math.max(1, Math.trunc(Number(count)) || 0)
+      if (length <= randomBytesMax) return this.#random(length)
+      throw new SqlError('TOO_LARGE', `randomblob returns at most ${randomBytesMax} bytes`)
+    })
+    driver.define('current_timestamp', false, () => this.#now().slice(0, 19))
+    driver.define('current_date', false, () => this.#now().slice(0, 10))
+    driver.define('current_time', false, () => this.#now().slice(11, 19))
+    for (const name of Object.keys(timePositions)) {
+      driver.define(name, true, (...values) => this.#time(name, values))
+    }
+    driver.define('kontiki_step', false, () => {
+      if (--this.stepsLeft >= 0) return 0
+      throw new SqlError('TOO_MUCH_WORK', 'a recursive WITH produces too many rows for a write')
+    })
+  }
+
+  /** Begins a write, or a query, which has the clock and the random numbers of this server. */
+  begin(entry: Entry | null, dateMs: number | null = entry?.dateMs ?? null): void {
+    this.#entry = entry
+    this.#dateMs = dateMs
+    this.#draws = 0
+  }
+
+  close(): void {
+    this.#plain.close()
+  }
+
+  #random(outputLength: number): Buffer {
+    if (this.#entry === null) return randomBytes(outputLength)
+    const { seed, index } = this.#entry
+    const hash = createHash('shake256', { outputLength })
+    return hash
+      .update(seed)
+      .update(`${index} ${this.#draws++}`)
+      .digest()
+  }
+
+  #now(): string {
+    this.#dateMs ??= Date.now()
+    return new Date(this.#dateMs).toISOString().replace('T', ' ').slice(0, 23)
+  }
+
+  #time(name: string, values: SqlValue[]): SqlValue {
+    const positions = timePositions[name] as number[]
+    if (name !== 'timediff' && values.length === positions[0]) values.push('now')
+    for (const [i, value] of [...values.entries()]) {
+      const word = wordOf(value)
+      if (positions.includes(i) && /^(now|subsec|subsecond)$/.test(word)) {
+        if (this.#entry !== null && this.stored.includes(name)) {
+          const reason = `an index, a CHECK or a generated column also uses ${name}()`
+          throw refusal(`${name}('now')`, `${reason}; use CURRENT_TIMESTAMP for the present time`)
+        }
+        // With Z, as 'now', it is not changed by the modifier 'utc'.
+        values[i] = `${this.#now()}Z`
+        if (word !== 'now' && name !== 'timediff') values.push('subsec')
+      } else if (this.#entry !== null && i > (positions.at(-1) ?? 0)) {
+        if (word !== 'localtime' && word !== 'utc') continue
+        throw refusal(`'${word}' in a write`, 'the servers can have different time zones')
+      }
+    }
+    const sql = `SELECT ${name}(${values.map(() => '?').join()})`
+    const call = remembered(this.#calls, sql, () => this.#plain.prepare(sql))
+    return call.get(...values)?.[0] ?? null
+  }
+}
+
+/** Returns the beginning of an argument as SQLite reads it: blobs are text, which ends at NUL. */
+function wordOf(value: SqlValue): string {
+  const text = value instanceof Uint8Array ? Buffer.from(value.subarray(0, 12)).toString() : value
+  return typeof text === 'string' ? (text.slice(0, 12).toLowerCase().split('\0')[0] ?? '') : ''
+}

@@ -1,0 +1,35 @@
+/** The program of a helper process: it runs the jobs of its server, one at a time. */
+import { Worker } from 'node:worker_threads'
+import { Engine } from './engine.ts'
+import { codeOf, SqlError } from './errors.ts'
+import { Jobs } from './jobs.ts'
+
+export type Reply =
+  | { readonly value: unknown }
+  | { readonly code: string | undefined; readonly message: string; readonly isShared: boolean }
+
+const [path = '', server = ''] = process.argv.slice(2)
+
+// The main thread cannot notice the server's end while it is inside a statement.
+const check = `process.ppid === ${Number(server)} || process.kill(process.pid, "SIGKILL")`
+new Worker(`setInterval(() => ${check}, 100)`, { eval: true }).unref()
+
+// The server receives these signals too, and may need its helpers until it has closed.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => {})
+// Closing the connection could write to the database after the next server has opened it.
+process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'))
+
+let jobs: Jobs | undefined
+
+process.on('message', ([name, ...args]: [keyof Jobs, ...unknown[]]) => {
+  let reply: Reply
+  try {
+    jobs ??= new Jobs(new Engine(path, { role: 'helper' }))
+    reply = { value: Reflect.apply(jobs[name], jobs, args) }
+  } catch (error) {
+    const { code, message } = error as SqlError
+    const isShared = error instanceof SqlError
+    reply = { code: isShared ? code : (codeOf(error) ?? code), message, isShared }
+  }
+  process.send?.(reply)
+})

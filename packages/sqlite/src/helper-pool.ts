@@ -1,0 +1,121 @@
+/**
+ * The helper processes of one database file. They are processes and not threads, because only the
+ * end of its process can stop a running statement.
+ */
+import { type ChildProcess, fork } from 'node:child_process'
+import { once } from 'node:events'
+import { SqlError } from './errors.ts'
+import type { Reply } from './helper-main.ts'
+import type { Jobs } from './jobs.ts'
+
+/** Further queries wait. */
+const queriesMax = 4
+const idleMs = 60_000
+
+export class HelperPool {
+  readonly #path: string
+  readonly #all = new Set<ChildProcess>()
+  readonly #idle = new Map<ChildProcess, NodeJS.Timeout>()
+  readonly #waiting = new Set<() => void>()
+  #queries = 0
+  #isClosed = false
+
+  constructor(path: string) {
+    this.#path = path
+  }
+
+  /** Runs a job at once. The signal ends it. */
+  async run<Name extends keyof Jobs>(
+    job: [Name, ...Parameters<Jobs[Name]>],
+    signal?: AbortSignal,
+  ): Promise<ReturnType<Jobs[Name]>> {
+    signal?.throwIfAborted()
+    if (this.#isClosed) throw new Error('the database is closed')
+    const child = [...this.#idle.keys()].at(-1) ?? this.#start()
+    this.#take(child)
+    const reply = await replyOf(child, job, signal)
+    const timer = setTimeout(() => this.#take(child).kill('SIGKILL'), idleMs)
+    this.#idle.set(child, timer.unref())
+    if ('value' in reply) return reply.value as ReturnType<Jobs[Name]>
+    if (reply.isShared) throw new SqlError(String(reply.code), reply.message)
+    throw Object.assign(new Error(reply.message), { code: reply.code })
+  }
+
+  /** Runs a query when its turn has come. */
+  async read(
+    args: Parameters<Jobs['read']>,
+    signal: AbortSignal,
+  ): Promise<ReturnType<Jobs['read']>> {
+    signal.throwIfAborted()
+    if (this.#queries < queriesMax) this.#queries += 1
+    else await this.#turn(signal)
+    try {
+      return await this.run(['read', ...args], signal)
+    } finally {
+      const [next] = this.#waiting
+      if (next === undefined) this.#queries -= 1
+      else next()
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    const ends = [...this.#all].map((child) => once(child, 'exit').catch(() => {}))
+    for (const child of this.#all) child.kill('SIGKILL')
+    await Promise.all(ends)
+  }
+
+  #turn(signal: AbortSignal): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const end = (): void => {
+        this.#waiting.delete(end)
+        signal.removeEventListener('abort', end)
+        if (signal.aborted) reject(signal.reason)
+        else resolve()
+      }
+      this.#waiting.add(end)
+      signal.addEventListener('abort', end)
+    })
+  }
+
+  #take(child: ChildProcess): ChildProcess {
+    clearTimeout(this.#idle.get(child))
+    this.#idle.delete(child)
+    return child
+  }
+
+  #start(): ChildProcess {
+    // This path also leads from the sources to the compiled program.
+    const program = new URL('../dist/helper-main.js', import.meta.url)
+    const child = fork(program, [this.#path, String(process.pid)], {
+      execArgv: ['--no-warnings', '--max-semi-space-size=2'],
+      env: { ...process.env, NODE_OPTIONS: '' },
+      serialization: 'advanced',
+      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+    })
+    const forget = (): void => void this.#all.delete(this.#take(child))
+    this.#all.add(child.on('exit', forget).on('error', forget))
+    return child
+  }
+}
+
+function replyOf(child: ChildProcess, job: unknown[], signal?: AbortSignal): Promise<Reply> {
+  return new Promise((resolve, reject) => {
+    const stopListening = (): void => {
+      child.off('message', replied).off('exit', failed).off('error', failed)
+      signal?.removeEventListener('abort', failed)
+    }
+    const replied = (reply: Reply): void => {
+      stopListening()
+      resolve(reply)
+    }
+    const failed = (why: unknown): void => {
+      stopListening()
+      const ended = new Error(`a helper process of the database ended: ${why ?? child.signalCode}`)
+      child.kill('SIGKILL')
+      reject(signal?.aborted ? signal.reason : ended)
+    }
+    child.on('message', replied).on('exit', failed).on('error', failed).send(job)
+    signal?.addEventListener('abort', failed)
+  })
+}

@@ -1,0 +1,140 @@
+/** The work that a server leaves to a helper process, because it could block the event loop. */
+import { appendFileSync, closeSync, fsyncSync, openSync, rmSync, writeFileSync } from 'node:fs'
+import { decodeCommand, type Query } from './commands.ts'
+import { type Driver, openDriver } from './driver.ts'
+import { checkEmpty, type Engine, ownTables, type Work } from './engine.ts'
+import { codeOf, SqlError, sharedError } from './errors.ts'
+import { encode, encodeError, type PackedTable } from './values.ts'
+
+/** A larger write-ahead log is copied into the database, and cut to this size. */
+export const walBytesMax: number = 16 * 1024 * 1024
+
+/** The log of the cluster makes writes durable, so a commit needs no sync of its own. */
+export const fileSettings: string = `PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0;
+  PRAGMA journal_size_limit = ${walBytesMax}; PRAGMA fullfsync = ON`
+
+const dropBookkeeping = ['start', 'results', 'import']
+  .map((name) => `DROP TABLE IF EXISTS _kontiki_${name};`)
+  .join('')
+
+export class Jobs {
+  readonly #engine: Engine
+
+  constructor(engine: Engine) {
+    this.#engine = engine
+    // Each write of another process empties the cache, so a small one is enough.
+    engine.connection.driver.exec(`${fileSettings}; PRAGMA cache_size = -4000`)
+  }
+
+  apply(work: Work): Uint8Array[] {
+    this.#engine.connection.refresh()
+    return this.#engine.apply(work)
+  }
+
+  read([sql, params, isFirstOnly]: Query, bytesMax: number): PackedTable {
+    const { connection } = this.#engine
+    connection.own('BEGIN').run()
+    try {
+      connection.refresh()
+      return this.#engine.read(sql, params, isFirstOnly, bytesMax) as PackedTable
+    } finally {
+      if (connection.driver.inTransaction()) connection.own('COMMIT').run()
+    }
+  }
+
+  /** Copies the write-ahead log into the database. Returns false if a query has prevented that. */
+  checkpoint(mode: 'PASSIVE' | 'FULL'): boolean {
+    const { driver } = this.#engine.connection
+    const [isBusy, frames, copied] = driver.prepare(`PRAGMA wal_checkpoint(${mode})`).get() ?? []
+    return isBusy === 0n && frames === copied
+  }
+
+  /**
+   * Makes all commits durable. This write also restarts the write-ahead log after a checkpoint,
+   * which needs a sync that the server's event loop must not wait for.
+   */
+  sync(forgetThrough: number): void {
+    const { driver } = this.#engine.connection
+    this.checkpoint('PASSIVE')
+    try {
+      driver.exec(`PRAGMA synchronous = FULL; BEGIN IMMEDIATE;
+        REPLACE INTO _kontiki_start VALUES (0, ${Math.random()});
+        DELETE FROM _kontiki_results
+          WHERE entry <= ${forgetThrough} AND entry < (SELECT max(entry) FROM _kontiki_results);
+        COMMIT`)
+    } finally {
+      if (driver.inTransaction()) driver.exec('ROLLBACK')
+      driver.exec(fileSettings)
+    }
+  }
+
+  /** Writes a plain SQLite file. */
+  backup(path: string): void {
+    writeFileSync(path, '', { mode: 0o600 })
+    this.#engine.connection.driver.prepare('VACUUM INTO ?').run(path)
+    finish(path, (copy) => copy.exec(dropBookkeeping))
+  }
+
+  /** Executes the command `import`. If that succeeds, `path` is the next state. */
+  import(entry: Work['commands'][number], path: string): [result: Uint8Array, succeeded: boolean] {
+    const { connection } = this.#engine
+    const result = encode([null])
+    try {
+      connection.refresh()
+      checkEmpty(connection)
+      this.#assemble(entry.command, path)
+      finish(path, (next) => {
+        checkFile(next)
+        // Only some builds of SQLite use these statistics.
+        next.exec(`DROP TABLE IF EXISTS sqlite_stat4; ${dropBookkeeping} ${ownTables}`)
+        const results = encode([...this.#engine.stored().results, [entry.index, result]])
+        next.prepare('INSERT INTO _kontiki_results VALUES (?, ?)').run(entry.index, results)
+      })
+      return [result, true]
+    } catch (error) {
+      rmSync(path, { force: true })
+      const failure = sharedError(error)
+      if (failure === null) throw error
+      connection.driver.exec('BEGIN IMMEDIATE; DELETE FROM _kontiki_import')
+      return [this.#engine.commit([entry], [encodeError(failure)])[0] as Uint8Array, false]
+    }
+  }
+
+  #assemble(command: Uint8Array, path: string): void {
+    const [, id, size] = decodeCommand(command) as ['import', string, number]
+    const parts = 'SELECT offset, bytes FROM _kontiki_import WHERE id = ? ORDER BY offset'
+    writeFileSync(path, '', { mode: 0o600 })
+    let written = 0
+    for (const [offset, bytes] of this.#engine.connection.own(parts).iterate(id)) {
+      if (Number(offset) !== written) break
+      appendFileSync(path, bytes as Uint8Array)
+      written += (bytes as Uint8Array).length
+    }
+    if (written !== size) throw new SqlError('REFUSED', 'another import has interrupted this one')
+  }
+}
+
+function checkFile(file: Driver): void {
+  try {
+    if (file.prepare('PRAGMA quick_check(1)').get()?.[0] === 'ok') return
+  } catch (error) {
+    if (codeOf(error) !== 'SQLITE_NOTADB' && codeOf(error) !== 'SQLITE_CORRUPT') throw error
+  }
+  throw new SqlError('SQLITE_NOTADB', 'the file is not a SQLite database, or it is damaged')
+}
+
+/** Changes a new file, and makes it durable. */
+function finish(path: string, change: (file: Driver) => void): void {
+  const file = openDriver(path)
+  try {
+    change(file)
+  } finally {
+    file.close()
+  }
+  const descriptor = openSync(path, 'r+')
+  try {
+    fsyncSync(descriptor)
+  } finally {
+    closeSync(descriptor)
+  }
+}

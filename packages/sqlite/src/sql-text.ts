@@ -1,0 +1,215 @@
+/**
+ * What the text of SQL shows: its statements, their parameters, and whether they may run at all.
+ * This precedes SQLite's own parser, because a PRAGMA takes effect when it is parsed.
+ */
+import { refusal, SqlError } from './errors.ts'
+
+export interface Token {
+  /** As written. A word is in lower case. */
+  readonly text: string
+  /** The word, or what is inside the quotes, in lower case. */
+  readonly name: string
+  readonly start: number
+  readonly end: number
+  /** The number of open parentheses around it. */
+  readonly depth: number
+}
+
+/** The rules of https://sqlite.org/src/file/src/tokenize.c. The group has what is not skipped. */
+const pattern = new RegExp(
+  `${/[ \t\n\f\r\ufeff]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)/.source}|(${[
+    /(?:'[^']*')+|(?:"[^"]*")+|(?:`[^`]*`)+|\[[^\]]*\]|['"`[][\s\S]*/.source,
+    /\?\d*|[:@#]?[\w$\x80-\uffff]+|[\s\S]/.source,
+  ].join('|')})`,
+  'g',
+)
+
+export function tokensOf(sql: string): Token[] {
+  const tokens: Token[] = []
+  let depth = 0
+  for (const { 1: written, index: start } of sql.matchAll(pattern)) {
+    if (written === undefined) continue
+    const name = (/^['"`[]/.test(written) ? written.slice(1, -1) : written).toLowerCase()
+    if (written === ')') depth -= 1
+    const text = /^\w/.test(written) ? name : written
+    tokens.push({ text, name, start, end: start + written.length, depth })
+    if (written === '(') depth += 1
+  }
+  return tokens
+}
+
+/** Splits a script at its semicolons. `rest` is a last statement without one, or ''. */
+export function splitScript(script: string): { statements: string[]; rest: string } {
+  const statements: string[] = []
+  let own: Token[] = []
+  let end = 0
+  for (const token of tokensOf(script)) {
+    if (token.text === ';' && !isInTrigger(own)) {
+      if (own[0] !== undefined) statements.push(script.slice(own[0].start, token.start))
+      own = []
+      end = token.end
+    } else own.push(token)
+  }
+  // A comment can continue in the next line of a shell.
+  const comment = /^\s*\/\*(?![\s\S]*\*\/)/.test(script.slice(end)) ? end : script.length
+  return { statements, rest: script.slice(own[0]?.start ?? comment) }
+}
+
+export function statementsOf(script: string): string[] {
+  const { statements, rest } = splitScript(script)
+  return tokensOf(rest).length === 0 ? statements : [...statements, rest]
+}
+
+function isInTrigger(tokens: readonly Token[]): boolean {
+  const isTrigger = /^(explain )?create (temp\w* )?trigger/.test(wordsOf(tokens.slice(0, 4)))
+  return isTrigger && wordsOf(tokens.slice(-2)) !== '; end'
+}
+
+function wordsOf(tokens: readonly Token[]): string {
+  return tokens.map(({ text }) => text).join(' ')
+}
+
+export interface Parsed {
+  /** The statement with `?` for each parameter, since the drivers bind the others differently. */
+  readonly sql: string
+  /** For each `?`: the position or the name of its value. */
+  readonly slots: readonly (number | string)[]
+  /** Such as `insert`, also after WITH. */
+  readonly verb: string
+  readonly isRead: boolean
+  /** Why only a query outside of the log may contain it; null if there is no reason. */
+  readonly unequal: SqlError | null
+}
+
+const mainVerbs = ['select', 'values', 'insert', 'replace', 'update', 'delete']
+const readingPragmas = [
+  ...['table_info', 'table_xinfo', 'table_list', 'index_list', 'index_info', 'index_xinfo'],
+  ...['foreign_key_list', 'foreign_key_check', 'integrity_check', 'quick_check'],
+]
+/** These are read without an argument. */
+const valuePragmas = [
+  ...['user_version', 'application_id', 'foreign_keys', 'defer_foreign_keys', 'journal_mode'],
+  ...['page_count', 'page_size', 'freelist_count', 'encoding', 'compile_options'],
+]
+const writablePragmas = ['user_version', 'application_id', 'defer_foreign_keys']
+
+const transactions = 'each call is one transaction; use a batch or a procedure'
+const outside = 'it reaches outside the replicated database'
+const refusedVerbs = new Map([
+  ...['begin', 'commit', 'end', 'rollback', 'savepoint', 'release'].map(
+    (verb): [string, string] => [verb, transactions],
+  ),
+  ['attach', outside],
+  ['detach', outside],
+  ['vacuum', 'it can change rowids, or write a file; `backup` writes a compact copy'],
+  ['analyze', 'its statistics, and so the order of rows, can differ between servers'],
+])
+const refusedNames = /^(load_extension|fts3_tokenizer|pragma_optimize|sqlite_dbpage|kontiki_step)$/
+/** These describe one server's file, connection or build. */
+const localNames = new RegExp(
+  `^(${[
+    'dbstat|total_changes|pragma_\\w+|fts5_source_id|_kontiki_\\w+',
+    'sqlite_(schema|master|stmt|offset|version|source_id|compileoption_\\w+)',
+  ].join('|')})$`,
+)
+
+/** Reads one statement. Throws if it must not reach SQLite. */
+export function parse(text: string): Parsed {
+  const [sql, second] = statementsOf(text)
+  if (sql === undefined || second !== undefined || sql.includes('\0')) {
+    const problem = 'the SQL must be one statement, without NUL characters; a batch runs several'
+    throw new SqlError('BAD_INPUT', problem)
+  }
+  const all = tokensOf(sql)
+  const explains = all[0]?.text === 'explain'
+  const tokens = all.slice(explains ? (all[1]?.text === 'query' ? 3 : 1) : 0)
+  const main = tokens.find(({ text, depth }, i) => {
+    return depth === 0 && mainVerbs.includes(text) && tokens[i - 1]?.text === ')'
+  })
+  const verb = (tokens[0]?.text === 'with' ? main : tokens[0])?.text ?? ''
+  const reason = refusedVerbs.get(verb)
+  if (reason !== undefined) throw refusal(verb.toUpperCase(), reason)
+  // Strings too: SQLite accepts one as the name of a table.
+  const names = tokens.map(({ name }) => name)
+  const refused = names.find((name) => refusedNames.test(name))
+  if (refused !== undefined) throw refusal(refused, outside)
+  if (verb === 'create' && isTemporary(tokens)) {
+    throw refusal('a temporary object', 'it would exist only in one connection of each server')
+  }
+  const isRead = verb === 'pragma' ? readsPragma(tokens) : verb === 'select' || verb === 'values'
+  const isLocal = explains || (isRead && verb === 'pragma')
+  const local = isLocal ? all[0]?.text : names.find((name) => localNames.test(name))
+  return {
+    ...withPlainParameters(sql, all),
+    verb: explains ? 'explain' : verb,
+    isRead: isRead || explains,
+    unequal: local === undefined ? null : refusal(`${local} in a write`, 'it differs by server'),
+  }
+}
+
+function isTemporary(tokens: readonly Token[]): boolean {
+  const head = tokens.slice(0, 8).map(({ name }) => name)
+  return /^create temp|(table|view|index|trigger|exists) temp \./.test(head.join(' '))
+}
+
+function readsPragma(tokens: readonly Token[]): boolean {
+  const isOfMain = tokens[1]?.name === 'main' && tokens[2]?.text === '.'
+  const [name = '', argument] = tokens.slice(isOfMain ? 3 : 1).map((token) => token.name)
+  if (readingPragmas.includes(name)) return true
+  if (argument === undefined && valuePragmas.includes(name)) return true
+  if (writablePragmas.includes(name)) return false
+  const foreignKeys = 'foreign keys are always on, except in a migration that turns them off'
+  const reason = name === 'foreign_keys' ? foreignKeys : 'it would affect only one connection'
+  throw refusal(`PRAGMA ${name}`, reason)
+}
+
+function withPlainParameters(sql: string, tokens: Token[]): Pick<Parsed, 'sql' | 'slots'> {
+  const slots: (number | string)[] = []
+  let [plain, from, count] = ['', 0, 0]
+  for (const { text, start, end } of tokens) {
+    if (!/^(\?|[:@$#].)/.test(text)) continue
+    const slot = text[0] === '?' ? Number(text.slice(1) || count + 1) - 1 : text.slice(1)
+    if (typeof slot === 'number') count = Math.max(count, slot + 1)
+    slots.push(slot)
+    plain += `${sql.slice(from, start)}?`
+    from = end
+  }
+  return { sql: plain + sql.slice(from), slots }
+}
+
+/**
+ * Adds a term to each recursive WITH that calls `kontiki_step` once for each row, and adds no row.
+ * Neither driver can interrupt a statement, but a function can throw.
+ */
+export function withCountedRecursion(sql: string): string {
+  const tokens = tokensOf(sql)
+  const additions: [at: number, text: string][] = []
+  for (const [i, { text, depth }] of tokens.entries()) {
+    if (text !== '(' || !['as', 'materialized'].includes(tokens[i - 1]?.text ?? '')) continue
+    const before = tokens.slice(0, i).filter((token) => token.depth === depth)
+    const header = before.slice(0, before.map((token) => token.text).lastIndexOf('as'))
+    const table = header.findLast((token) => !'()'.includes(token.text))
+    const close = tokens.findIndex((token, j) => j > i && token.depth <= depth)
+    const body = tokens.slice(i + 1, close)
+    const own = body.filter((token) => token.depth === depth + 1)
+    const last = own.findLastIndex((token) => /^(union|except|intersect)$/.test(token.text))
+    if (own[last]?.text !== 'union' || !body.some(({ name }) => name === table?.name)) continue
+    const end = own.slice(last).find((token) => /^(order|limit)$/.test(token.text)) ?? tokens[close]
+    const union = own[last + 1]?.text === 'all' ? 'UNION ALL' : 'UNION'
+    const name = sql.slice(table?.start, table?.end)
+    additions.push([end?.start ?? 0, ` ${union} SELECT * FROM ${name} WHERE kontiki_step() `])
+  }
+  return additions
+    .sort(([a], [b]) => b - a)
+    .reduce((changed, [at, text]) => changed.slice(0, at) + text + changed.slice(at), sql)
+}
+
+/** Returns the result of `make` for a key, and remembers a limited number of them. */
+export function remembered<Value>(map: Map<string, Value>, key: string, make: () => Value): Value {
+  let value = map.get(key)
+  if (value !== undefined) return value
+  value = make()
+  if (map.size >= 500) map.delete(map.keys().next().value as string)
+  if (key.length <= 10_000) map.set(key, value)
+  return value
+}

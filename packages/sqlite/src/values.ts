@@ -1,0 +1,170 @@
+/**
+ * The bytes of commands, queries and results. Equal values have equal bytes in every version of
+ * Node, because the servers compare their results. The log stores this format.
+ */
+import { ByteReader } from 'kontiki/internal/base/byte-reader.js'
+import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
+import { SqlError } from './errors.ts'
+
+/** A value in a row. An integer is a bigint only if a number cannot hold it exactly. */
+export type SqlValue = null | number | bigint | string | Uint8Array
+
+/** The values for `?` and `?1` as an array, or those for `:name`, `@name` and `$name`. */
+export type Params = readonly (SqlValue | boolean)[] | Readonly<Record<string, SqlValue | boolean>>
+
+/** A row, with a property for each column. */
+export type Row = Record<string, SqlValue>
+
+/** The result of a statement, with each row as an array. */
+export interface Table {
+  readonly columns: readonly string[]
+  readonly rows: readonly (readonly SqlValue[])[]
+  /** The number of rows that an INSERT, UPDATE or DELETE has changed. */
+  readonly changes: number
+  /** The rowid of the last row that this call has inserted; otherwise 0. */
+  readonly lastInsertRowid: number | bigint
+}
+
+/** The result of a statement. */
+export interface RunResult<Shape = Row> extends Omit<Table, 'columns' | 'rows'> {
+  /** The rows of a query, or those of `RETURNING`. */
+  readonly rows: Shape[]
+}
+
+/** A table as it is sent and stored. */
+export type PackedTable = [Table['columns'], Table['rows'], number, number | bigint]
+
+export function unpacked([columns, rows, changes, lastInsertRowid]: PackedTable): Table {
+  return { columns, rows, changes, lastInsertRowid }
+}
+
+export function resultOf<Shape>(table: PackedTable): RunResult<Shape> {
+  const [columns, rows, changes, lastInsertRowid] = table
+  return { rows: rows.map((row) => objectOf(columns, row) as Shape), changes, lastInsertRowid }
+}
+
+export function objectOf(names: readonly string[], values: readonly unknown[]): object {
+  const object: Record<string, unknown> = {}
+  for (let i = 0; i < names.length; i++) {
+    const name = names[i] as string
+    if (name === '__proto__') return Object.fromEntries(names.map((one, j) => [one, values[j]]))
+    object[name] = values[i]
+  }
+  return object
+}
+
+/** The size of a result that passes through the log or the network. */
+export const resultBytesMax: number = 1024 * 1024
+
+export function tooLarge(bytesMax: number): SqlError {
+  return new SqlError('TOO_LARGE', `the result has more than ${bytesMax} bytes: use LIMIT`)
+}
+
+const tags = { null: 0, false: 1, true: 2, count: 3, float: 4, bigint: 5, text: 6, bytes: 7 }
+const arrayTag = 8
+const objectTag = 9
+const depthMax = 100
+const float = new DataView(new ArrayBuffer(8))
+const floatBytes = new Uint8Array(float.buffer)
+
+/** Encodes the values of JSON, bigints and bytes. */
+export function encode(value: unknown): Uint8Array {
+  const writer = new ByteWriter()
+  write(writer, value, 0)
+  return writer.finish()
+}
+
+function write(writer: ByteWriter, value: unknown, depth: number): void {
+  if (depth > depthMax) throw new SqlError('BAD_INPUT', 'a value is nested too deeply')
+  if (value === null) writer.byte(tags.null)
+  else if (typeof value === 'string') writer.byte(tags.text).bytes(Buffer.from(value))
+  else if (typeof value === 'boolean') writer.byte(value ? tags.true : tags.false)
+  else if (typeof value === 'bigint') writer.byte(tags.bigint).text(String(value))
+  else if (value instanceof Uint8Array) writer.byte(tags.bytes).bytes(value)
+  else if (typeof value === 'number' && !Number.isNaN(value)) {
+    float.setFloat64(0, value)
+    if (Number.isSafeInteger(value) && value >= 0) writer.byte(tags.count).number(value)
+    else writer.byte(tags.float).raw(floatBytes)
+  } else if (Array.isArray(value)) {
+    writer.byte(arrayTag).number(value.length)
+    for (const item of value) write(writer, item, depth + 1)
+  } else if (isPlain(value)) {
+    const entries = Object.entries(value).filter(([, item]) => item !== undefined)
+    writer.byte(objectTag).number(entries.length)
+    for (const [name, item] of entries) write(writer.text(name), item, depth + 1)
+  } else throw badValue(value)
+}
+
+export function isPlain(value: unknown): value is Record<string, unknown> {
+  if (typeof value !== 'object' || value === null) return false
+  const prototype: unknown = Object.getPrototypeOf(value)
+  return prototype === null || Object.getPrototypeOf(prototype) === null
+}
+
+export function badValue(value: unknown): SqlError {
+  const type = Object.prototype.toString.call(value).slice(8, -1)
+  const kind = typeof value === 'object' ? `of the type ${type}` : String(value).slice(0, 40)
+  const valid = 'null, a boolean, a number, a 64-bit bigint, a string or a Uint8Array'
+  return new SqlError('BAD_INPUT', `a value is ${kind}; SQL takes ${valid}`)
+}
+
+/** Decodes bytes from any source. Throws a SqlError if they are malformed. */
+export function decode(bytes: Uint8Array): unknown {
+  const reader = new ByteReader(bytes)
+  const value = read(reader, 0)
+  if (!reader.isComplete) throw malformed()
+  return value
+}
+
+export function malformed(): SqlError {
+  return new SqlError('BAD_INPUT', 'the request is not one for this database')
+}
+
+function read(reader: ByteReader, depth: number): unknown {
+  const tag = reader.byte()
+  if (reader.hasFailed || depth > depthMax) throw malformed()
+  if (tag === tags.null) return null
+  if (tag === tags.count) return reader.number()
+  if (tag === tags.false || tag === tags.true) return tag === tags.true
+  if (tag === tags.text || tag === tags.bytes) {
+    const { buffer, byteOffset, length } = reader.bytes()
+    const view = Buffer.from(buffer, byteOffset, length)
+    return tag === tags.text ? view.toString() : Buffer.from(view)
+  }
+  if (tag === tags.float) {
+    floatBytes.set(reader.bytes(8))
+    return float.getFloat64(0)
+  }
+  if (tag === tags.bigint) {
+    const digits = reader.text()
+    return /^-?\d{1,1000}$/.test(digits) ? BigInt(digits) : reader.fail()
+  }
+  if (tag !== arrayTag && tag !== objectTag) throw malformed()
+  const names: string[] = []
+  const items: unknown[] = []
+  for (let left = reader.number(); left > 0; left--) {
+    if (tag === objectTag) names.push(reader.text())
+    items.push(read(reader, depth + 1))
+  }
+  return tag === arrayTag ? items : objectOf(names, items)
+}
+
+/** Encodes the answer to a query. */
+export function encodeTable(table: PackedTable): Uint8Array {
+  const bytes = encode([table])
+  if (bytes.length > resultBytesMax) throw tooLarge(resultBytesMax)
+  return bytes
+}
+
+/** Encodes the error of a request. A success is `[value]`. */
+export function encodeError({ code, message, statement }: SqlError): Uint8Array {
+  return encode([code, message.slice(0, 2000), statement])
+}
+
+/** Returns the value of a response, or throws its error. */
+export function decodeResponse(bytes: Uint8Array): unknown {
+  const response = decode(bytes) as [unknown] | [string, string, number | null]
+  if (!Array.isArray(response)) throw malformed()
+  if (response.length === 1) return response[0]
+  throw new SqlError(...response)
+}

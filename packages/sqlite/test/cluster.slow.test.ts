@@ -1,0 +1,153 @@
+/** Databases in real clusters: members in this process, clients, the shell, and the store. */
+import { join } from 'node:path'
+import { connectStore, openStore } from 'kontiki'
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { type Ended, Program } from '../../../test/harness/running.ts'
+import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
+import { root } from '../../../test/tidy/tree.ts'
+import { propose } from '../src/database.ts'
+import { openDriver } from '../src/driver.ts'
+import {
+  connectDatabase,
+  type DatabaseDefinition,
+  type DatabaseMember,
+  defineDatabase,
+  openDatabase,
+  type Transaction,
+} from '../src/index.ts'
+import { newFolder } from './copy.ts'
+
+beforeAll(async () => void (await provideDriver()), 900_000)
+
+const ids = ['a', 'b', 'c']
+const migrations = ['CREATE TABLE seats (seat PRIMARY KEY, name, token DEFAULT (random()))']
+const insert = 'INSERT INTO seats (seat, name) VALUES (?, ?)'
+const stale = { consistency: 'stale' } as const
+
+function closedLater<Open extends { close(): Promise<void> }>(open: Open): Open {
+  onTestFinished(() => open.close())
+  return open
+}
+
+function shell(servers: string, input: string, ...args: string[]): Promise<Ended> {
+  const command = [process.execPath, join(root, 'bin/kontiki.js'), 'sql', '--servers', servers]
+  const program = new Program([...command, ...args])
+  program.child.stdin?.end(input)
+  return program.end(120_000)
+}
+
+async function places() {
+  const folder = newFolder()
+  const servers = (await freePorts(3)).map((port, at) => `${ids[at]}=127.0.0.1:${port}`).join()
+  const settingsOf = (id: string) => {
+    return { id, servers, dataDir: join(folder, id), bootstrap: true, timeoutMs: 60_000 }
+  }
+  const open = async (id: string, definition: DatabaseDefinition = { migrations }) =>
+    closedLater(await openDatabase({ ...settingsOf(id), ...definition }))
+  const openAll = async (definition?: DatabaseDefinition) => {
+    const all = []
+    for (const id of ids) all.push(await open(id, definition))
+    return all as [DatabaseMember, DatabaseMember, DatabaseMember]
+  }
+  return { folder, servers, settingsOf, open, openAll }
+}
+
+test('members and clients read what any of them has written, also after a restart', async () => {
+  const { servers, open, openAll } = await places()
+  const members = await openAll()
+  const client = closedLater(connectDatabase({ servers, timeoutMs: 60_000 }))
+  const written = []
+  for (const [i, writer] of [...members, client].entries()) {
+    written.push(await writer.get(`${insert} RETURNING *`, [i, 'Ada']))
+    for (const reader of [...members, client])
+      expect(await reader.all('SELECT * FROM seats')).toEqual(written)
+  }
+  await expect(client.run(insert, [0, 'Bob'])).rejects.toMatchObject({
+    code: 'SQLITE_CONSTRAINT_PRIMARYKEY',
+  })
+  for (const member of members) await member.close()
+  await expect(members[0].get('SELECT 1', [], stale)).rejects.toMatchObject({ code: 'CLOSED' })
+  // Stale reads need no majority.
+  expect(await (await open('a')).all('SELECT * FROM seats', [], stale)).toEqual(written)
+})
+
+test('a rolling deploy runs a migration once, and activates a procedure at its end', async () => {
+  const { open, openAll } = await places()
+  const members = await openAll()
+  const count = (tx: Transaction): unknown => tx.get('SELECT count(*) AS n FROM seats')
+  const next = {
+    migrations: [...migrations, "INSERT INTO seats (name) VALUES ('new')"],
+    procedures: { count: { 1: count } },
+  }
+  await members[0].ready()
+  for (const [at, id] of ids.entries()) {
+    await expect(members[2].call('count')).rejects.toMatchObject({ code: 'NOT_ACTIVE' })
+    await members[at]?.close()
+    members[at] = await open(id, next)
+    await members[at].ready()
+    expect(await members[2].all('SELECT name FROM seats')).toEqual([{ name: 'new' }])
+  }
+  expect(await members[2].call('count')).toEqual({ n: 1 })
+  await members[2].close()
+  const changed = open('c', { ...next, migrations: [...migrations, 'SELECT 1'] })
+  await expect(changed).rejects.toMatchObject({ code: 'MIGRATION_CHANGED' })
+})
+
+test('a server whose content differs stops, and another SQLite gives a warning', async () => {
+  const { folder, openAll } = await places()
+  const [a, b, c] = await openAll()
+  await c.run(insert, [1, 'Ada'])
+  const warning = new Promise<Error>((resolve) => process.once('warning', resolve))
+  await propose(a.server as never, ['version', '3.0.0'])
+  expect((await warning).message).toContain('a member has started with SQLite 3.0.0')
+  const errors: Error[] = []
+  for (const { server } of [a, b, c]) server.on('error', (error) => errors.push(error))
+  const file = openDriver(join(folder, 'c/machines/main/1.sqlite'))
+  file.exec("UPDATE seats SET name = 'Eve'")
+  file.close()
+  await a.compare()
+  await waitFor(
+    'c stops',
+    async () => (await a.run('DELETE FROM seats WHERE seat = 0')) && errors.length > 0,
+  )
+  await expect(c.get('SELECT 1')).rejects.toThrow()
+  expect(await b.get('SELECT name FROM seats')).toEqual({ name: 'Ada' })
+})
+
+test('the shell imports a backup into a new cluster, and runs scripts', async () => {
+  const old = await places()
+  const [a] = await old.openAll()
+  await a.run(insert, [2n ** 60n, 'A\x1bda'])
+  const backup = join(old.folder, 'backup.sqlite')
+  await a.backup(backup)
+  const { servers, openAll } = await places()
+  const [b] = await openAll()
+  await b.ready()
+  const script = `.import ${backup}\n.tables\nINSERT INTO seats\n VALUES (1, 'a;\n', NULL); -- ;
+    SELECT seat FROM seats;\n.compare\nBEGIN;\nDELETE FROM seats`
+  expect(await shell(servers, script)).toMatchObject({
+    status: 1,
+    stdout: 'seats\nchanged rows: 1\nseat\n1\n1152921504606846976\n',
+    stderr: expect.stringMatching(/^kontiki sql: BEGIN is refused: .* \(REFUSED\)\n$/),
+  })
+  expect(await shell(servers, '', '--json', 'SELECT seat, name FROM seats')).toMatchObject({
+    status: 0,
+    stdout: '{"seat":1152921504606846976,"name":"A\\u001bda"}\n{"seat":1,"name":"a;\\n"}\n',
+  })
+  expect(await b.get('SELECT count(*) AS n FROM seats')).toEqual({ n: 2 })
+})
+
+test('a database runs beside the store', async () => {
+  const { servers, settingsOf } = await places()
+  const machines = { db: defineDatabase({ migrations }) }
+  const open = async (id: string) => closedLater(await openStore({ ...settingsOf(id), machines }))
+  const [store] = await Promise.all(ids.map(open))
+  await store?.put('key', 'value')
+  await store?.machines.db.run(insert, [1, 'Ada'])
+  const client = closedLater(connectStore({ servers, machines, timeoutMs: 60_000 }))
+  expect(await client.machines.db.all('SELECT name FROM seats')).toEqual([{ name: 'Ada' }])
+  const { stdout } = await shell(servers, 'SELECT name FROM seats', '--machine', 'db')
+  expect(stdout).toBe('name\nAda\n')
+  expect((await client.get('key'))?.value).toBe('value')
+})

@@ -1,0 +1,54 @@
+/** One server's copy of a database, driven by a test instead of a log. */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { onTestFinished } from 'vitest'
+import { Database } from '../src/database.ts'
+import { DatabaseFile } from '../src/database-file.ts'
+import type { DatabaseDefinition } from '../src/definition.ts'
+import type { Work } from '../src/engine.ts'
+import { featuresOf } from '../src/procedures.ts'
+
+export function newFolder(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'kontiki-sqlite-'))
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
+  return folder
+}
+
+export class Copy {
+  readonly file: DatabaseFile
+  readonly db: Database
+  readonly log: Work['commands'][number][] = []
+  readonly results: Uint8Array[] = []
+  features: string[]
+
+  constructor(definition: DatabaseDefinition = {}, folder = newFolder()) {
+    const file = new DatabaseFile(folder, definition)
+    onTestFinished(() => file.close())
+    this.file = file
+    this.features = featuresOf(definition.procedures ?? {})
+    const propose = async (command: Uint8Array): Promise<Uint8Array> => {
+      const index = file.stored().index + 1
+      const dateMs = Date.UTC(2001, 1, 3, 4, 5, 6, 789)
+      await this.apply([{ command, index, dateMs, seed: Uint8Array.of(1) }])
+      return this.results.at(-1) as Uint8Array
+    }
+    const query = async (bytes: Uint8Array) => file.query(bytes)
+    this.db = new Database({ propose, query, timeoutMs: 60_000 }, definition.migrations ?? [])
+  }
+
+  /** Applies entries in as few transactions as the database likes. */
+  async apply(entries: Work['commands']): Promise<void> {
+    for (let done = 0; done < entries.length; ) {
+      const batch = { commands: entries.slice(done), features: this.features, version: 1 }
+      const results = await this.file.apply(batch)
+      this.results.push(...results.map((result) => Buffer.from(result)))
+      done += results.length
+    }
+    this.log.push(...entries)
+  }
+
+  async rows(sql: string): Promise<unknown> {
+    return (await this.db.table(sql)).rows
+  }
+}

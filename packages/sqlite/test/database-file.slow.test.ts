@@ -1,0 +1,118 @@
+/** The files of one copy: checkpoints, snapshots, backups and imports. */
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { Database, type Route } from '../src/database.ts'
+import { openDriver } from '../src/driver.ts'
+import { Engine } from '../src/engine.ts'
+import { Copy, newFolder } from './copy.ts'
+
+beforeAll(async () => void (await provideDriver()), 900_000)
+
+const migrations = ['CREATE TABLE t (x)']
+const insert = 'INSERT INTO t VALUES (zeroblob(500000))'
+
+test('the write-ahead log stays small, and sync forgets only old results', async () => {
+  const { db, file } = new Copy({ migrations })
+  for (let i = 0; i < 200; i++) {
+    await db.run(insert)
+    // A server does other work too, such as hearing from its helpers.
+    await db.get('SELECT count(*) FROM t')
+  }
+  await expect.poll(() => file.describe().fileBytes, { timeout: 60_000 }).toBeGreaterThan(15e6)
+  await file.sync(199)
+  expect(file.describe().walBytes).toBeLessThanOrEqual(16 * 1024 * 1024)
+  expect(file.stored().results.map(([index]) => index)).toEqual([200, 201])
+  await file.sync(201)
+  expect(file.stored().index).toBe(201)
+})
+
+test('a snapshot has the state of its beginning, and replaces another state', async () => {
+  const source = new Copy({ migrations })
+  for (let i = 0; i < 3; i++) await source.db.run(insert)
+  const { chunks } = await source.file.snapshot()
+  for (let i = 0; i < 80; i++) await source.db.run(insert)
+  await source.db.run('DELETE FROM t WHERE rowid < 3')
+  const folder = newFolder()
+  const target = new Copy({ migrations: ['CREATE TABLE old (x)'] }, folder)
+  await target.db.ready()
+  const broken = new Readable({ read: () => broken.destroy(new Error('given up')) }) as Readable
+  await expect(target.file.restore(broken)).rejects.toThrow('given up')
+  expect(await target.rows('SELECT * FROM old')).toEqual([])
+  await target.file.restore(chunks)
+  expect(target.file.stored().index).toBe(4)
+  expect(await target.rows('SELECT rowid FROM t')).toEqual([[1], [2], [3]])
+  expect(await target.rows('PRAGMA integrity_check')).toEqual([['ok']])
+  await target.file.close()
+  expect(readdirSync(folder)).toEqual(['2.sqlite'])
+})
+
+test('a backup is a plain file, and an import continues from it', async () => {
+  const source = new Copy({ migrations })
+  for (let i = 0; i < 4; i++) await source.db.run(insert)
+  await source.db.run('DELETE FROM t WHERE rowid = 1')
+  const path = join(newFolder(), 'backup.sqlite')
+  await source.file.backup(path)
+  const plain = openDriver(path)
+  expect(plain.prepare('SELECT name FROM sqlite_schema').all().flat()).toEqual([
+    '_kontiki_migrations',
+    't',
+  ])
+  plain.close()
+  const target = new Copy({ migrations: [...migrations, 'ALTER TABLE t ADD y DEFAULT 7'] })
+  await target.db.ready()
+  await target.db.import(path)
+  expect(target.file.stored().results.map(([index]) => index)).toEqual(
+    target.log.map(({ index }) => index),
+  )
+  expect(await target.rows('SELECT rowid, y FROM t')).toEqual([
+    [2, 7],
+    [3, 7],
+    [4, 7],
+  ])
+  await expect(target.db.import(path)).rejects.toThrow('t has rows')
+
+  const { db } = new Copy({ migrations })
+  for (const bytes of [readFileSync(path).subarray(0, 700_000), Buffer.alloc(5000, 'text')]) {
+    writeFileSync(path, bytes)
+    await expect(db.import(path)).rejects.toMatchObject({ code: 'SQLITE_NOTADB' })
+  }
+  writeFileSync(`${path}-wal`, 'changes')
+  await expect(db.import(path)).rejects.toThrow('has changes')
+  expect(await db.all('SELECT * FROM t')).toEqual([])
+})
+
+test('a member reads its copy only when that is as new as the one that has answered', async () => {
+  const [leader, follower] = [new Copy({ migrations }), new Copy()]
+  await leader.db.run('INSERT INTO t VALUES (1)')
+  const route: Route = {
+    propose: () => Promise.reject(new Error('nothing is written')),
+    query: async (bytes) => leader.file.query(bytes),
+    read: (query) => follower.file.read(query, 1000),
+    reaching: (index) => follower.file.reaching(index),
+    timeoutMs: 60_000,
+  }
+  const db = new Database(route, [])
+  await follower.apply(leader.log.slice(0, 1))
+  const sql = 'SELECT x FROM t WHERE rowid = 1'
+  const reading = db.get(sql)
+  await expect(db.get(sql, [], { timeoutMs: 1 })).rejects.toMatchObject({ code: 'TIMEOUT' })
+  await follower.apply(leader.log.slice(1))
+  expect(await reading).toEqual({ x: 1 })
+})
+
+test('a full disk is no result: the server can repeat the write', async () => {
+  const apply = vi.spyOn(Engine.prototype, 'apply')
+  onTestFinished(() => apply.mockRestore())
+  const copy = new Copy({ migrations })
+  await copy.db.run('INSERT INTO t VALUES (1)')
+  const { driver } = (apply.mock.contexts[0] as Engine).connection
+  driver.exec('PRAGMA max_page_count = 20')
+  await expect(copy.db.run(insert)).rejects.toMatchObject({ code: 'ENOSPC' })
+  expect(copy.file.stored().index).toBe(2)
+  driver.exec('PRAGMA max_page_count = 2000')
+  await copy.db.run(insert)
+  expect(await copy.rows('SELECT rowid FROM t')).toEqual([[1], [2]])
+})

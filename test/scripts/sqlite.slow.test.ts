@@ -1,0 +1,20 @@
+/** `npm run sqlite` in small sizes. */
+import { execFileSync } from 'node:child_process'
+import { beforeAll, expect, test } from 'vitest'
+import { provideDriver } from '../../scripts/sqlite/driver.ts'
+import { Program } from '../harness/running.ts'
+import { root } from '../tidy/tree.ts'
+
+beforeAll(async () => {
+  await provideDriver()
+  execFileSync('npm', ['run', 'build:scripts'], { cwd: root, stdio: 'pipe' })
+}, 900_000)
+
+test.each(['bank 10', 'large 40'])('%s', { timeout: 400_000 }, async (words) => {
+  const command = [process.execPath, 'scripts/dist/sqlite/main.js', ...words.split(' ')]
+  const { status, stdout, stderr } = await new Program(command, { cwd: root, hasGroup: true }).end(
+    390_000,
+  )
+  expect(status, stderr).toBe(0)
+  expect(stdout).toMatch(/passed\n$/)
+})
