@@ -19,6 +19,7 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { Program } from '../harness/running.ts'
 import { freePorts } from '../harness/waiting.ts'
 import { root } from '../tidy/tree.ts'
@@ -30,6 +31,7 @@ const published = {
   '.': 'kontiki',
   './packages/grpc': '@kontiki/grpc',
   './packages/server/alias': '@kontiki/server',
+  './packages/sqlite/alias': '@kontiki/sqlite',
   './packages/testing/alias': '@kontiki/testing',
 }
 
@@ -137,8 +139,10 @@ test('the former packages have the same classes, and the same .proto files', asy
       console.log(present.every(([name, value]) => former[name] === value))
     }
     const [library, testing] = [await import('kontiki'), await import('@kontiki/testing')]
-    console.log(library.OptionError === testing.OptionError)`
-  expect(await evaluate(code)).toBe('true\n'.repeat(4))
+    console.log(library.OptionError === testing.OptionError)
+    const [sqlite, alias] = [await import('kontiki/sqlite'), await import('@kontiki/sqlite')]
+    console.log(sqlite.SqlError === alias.SqlError)`
+  expect(await evaluate(code)).toBe('true\n'.repeat(5))
   const protos = readdirSync(join(root, 'packages/server/proto'))
   expect(readdirSync(join(modules, '@kontiki/server/proto'))).toEqual(protos)
 })
@@ -180,10 +184,14 @@ describe('the examples, copied beside the installed tarball,', () => {
   const readme = readFileSync(join(root, 'examples/README.md'), 'utf8')
   const printed = [...readme.matchAll(/^## \[(\S+)\].*?^```\n(.*?)^```$/gms)]
 
-  beforeAll(() => {
+  beforeAll(async () => {
     cpSync(join(root, 'examples'), join(folder, 'user/examples'), { recursive: true })
-    symlinkSync(join(root, 'node_modules/fastify'), join(modules, 'fastify'), 'dir')
-  })
+    for (const name of ['fastify', 'drizzle-orm']) {
+      symlinkSync(join(root, 'node_modules', name), join(modules, name), 'dir')
+    }
+    const driver = await provideDriver()
+    if (driver !== null) symlinkSync(driver, join(modules, 'better-sqlite3'), 'dir')
+  }, 900_000)
 
   test.each(printed.map(([, file, stdout]) => [file, stdout]))(
     'print what their README shows: %s',
@@ -272,6 +280,7 @@ import { Raft } from 'kontiki/raft'
 import { runSeed } from '@kontiki/testing/sim'
 import { openCluster } from 'kontiki/testing'
 import 'kontiki/sim'
+import '@kontiki/sqlite'
 import '@kontiki/testing/linearizability'
 import { GrpcError, openGrpcServer, Status } from '@kontiki/grpc'
 
