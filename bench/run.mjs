@@ -32,6 +32,7 @@ const benchmarks = {
   thread: './dist/busy-program.js',
   follower: './dist/follower.js',
   console: './dist/console.js',
+  sqlite: './dist/sqlite.js',
   wire: './wire.mjs',
   grpc: './grpc.mjs',
   failover: './failover.mjs',

@@ -8,6 +8,9 @@ import { columns, figure } from './table.mjs'
 const pairs = [
   ['propose', 'hashicorp'],
   ['propose', 'floor'],
+  ['sqlite insert, follower', 'postgres insert'],
+  ['sqlite insert, leader', 'postgres insert'],
+  ['sqlite stale read', 'sqlite alone read'],
   ['failover etcd, SIGKILL', 'failover store, SIGKILL'],
   ['failover etcd, SIGKILL', 'failover kontiki-etcd, SIGKILL'],
 ]

@@ -1,0 +1,61 @@
+/** One of three programs with `openDatabase`. It inserts or reads when it is asked to. */
+import { createRequire } from 'node:module'
+import { join } from 'node:path'
+import { type DatabaseMember, openDatabase } from '@kontiki/sqlite'
+import { answerParent } from '../load/group.mjs'
+import { closedLoop } from '../load/loops.mjs'
+import type { Times } from './sqlite.ts'
+
+interface Given {
+  readonly number: number
+  readonly ports: readonly number[]
+  readonly directory: string
+}
+
+const { number, ports, directory } = JSON.parse(process.argv[2] as string) as Given
+const text = 'x'.repeat(200)
+let db: DatabaseMember
+
+answerParent({
+  async start(): Promise<void> {
+    const servers = ports.map((port, at) => `s${at}=127.0.0.1:${port}`).join()
+    const id = `s${number}`
+    const migrations = ['CREATE TABLE items (id INTEGER PRIMARY KEY, data TEXT)']
+    const dataDir = join(directory, id)
+    db = await openDatabase({ id, servers, dataDir, bootstrap: true, migrations })
+    await db.ready()
+  },
+
+  leads: (): boolean => db.server.status().role === 'leader',
+
+  insert(settings: Times & { inFlight: number }) {
+    const operation = () => db.run('INSERT INTO items (data) VALUES (?)', [text])
+    return closedLoop({ ...settings, operation })
+  },
+
+  /** Returns the microseconds of a stale read, and of the same read by the driver in a copy. */
+  async read(): Promise<number[]> {
+    const path = join(directory, 'copy.sqlite')
+    await db.backup(path)
+    const require = createRequire(import.meta.resolve('@kontiki/sqlite'))
+    const isBuiltIn = Number.parseInt(process.versions.node, 10) >= 24
+    const Driver = isBuiltIn ? require('node:sqlite').DatabaseSync : require('better-sqlite3')
+    const alone = new Driver(path)
+    alone.exec('PRAGMA journal_mode = WAL')
+    const sql = 'SELECT * FROM items WHERE id = ?'
+    const prepared = alone.prepare(sql)
+    const best = [Infinity, Infinity]
+    const count = 5000
+    for (let round = 0; round < 20; round++) {
+      const began = performance.now()
+      for (let id = 1; id <= count; id++) await db.get(sql, [id], { consistency: 'stale' })
+      const between = performance.now()
+      for (let id = 1; id <= count; id++) prepared.get(id)
+      for (const [i, ms] of [between - began, performance.now() - between].entries()) {
+        best[i] = Math.min(best[i] ?? ms, (ms * 1000) / count)
+      }
+      await new Promise(setImmediate)
+    }
+    return best
+  },
+})
