@@ -20,6 +20,7 @@ export interface FileSystem extends SystemCalls {
 
 type SystemCalls = Pick<
   typeof fs,
+  | 'close'
   | 'closeSync'
   | 'fdatasync'
   | 'fdatasyncSync'
@@ -55,6 +56,14 @@ type Done = (error: Error | null) => void
 /** The mode of every new file: only this user may read it. */
 export const fileMode = 0o600
 
+/** The last close of a deleted file frees its space, which takes about half a second for a GiB. */
+const largeFileBytes = 32 * 1024 * 1024
+
+function closeFile(system: FileSystem, descriptor: number, size: number): void {
+  if (size < largeFileBytes) system.closeSync(descriptor)
+  else system.close(descriptor, () => {})
+}
+
 export class NodeFile implements DiskFile {
   readonly #system: FileSystem
   readonly #durability: Durability
@@ -63,6 +72,7 @@ export class NodeFile implements DiskFile {
   readonly #durableDescriptor: number | null
   #underWay = 0
   #isClosing = false
+  #closedSize = 0
 
   constructor(
     system: FileSystem,
@@ -100,9 +110,11 @@ export class NodeFile implements DiskFile {
     writeAll(this.#system, this.#descriptor, bytes, position, this.#begin(done))
   }
 
-  close(): void {
+  /** A file with a large `size` is closed in the thread pool. */
+  close(size: number = 0): void {
     assert(!this.#isClosing, 'a file is closed once')
     this.#isClosing = true
+    this.#closedSize = size
     this.#closeWhenQuiet()
   }
 
@@ -130,7 +142,7 @@ export class NodeFile implements DiskFile {
 
   #closeWhenQuiet(): void {
     if (!this.#isClosing || this.#underWay > 0) return
-    this.#system.closeSync(this.#descriptor)
+    closeFile(this.#system, this.#descriptor, this.#closedSize)
     if (this.#durableDescriptor !== null) this.#system.closeSync(this.#durableDescriptor)
   }
 }
@@ -203,6 +215,7 @@ export class NodeAsideFile implements AsideFile {
   readonly #pathOf: (name: string) => string
   readonly #changeNames: ChangeNames
   #isPublished = false
+  #highestPosition = 0
 
   constructor(
     system: FileSystem,
@@ -219,6 +232,7 @@ export class NodeAsideFile implements AsideFile {
   }
 
   write(bytes: readonly Uint8Array[], position: number, done: Done): void {
+    this.#highestPosition = Math.max(this.#highestPosition, position)
     this.#file.write(
       bytes.filter(({ length }) => length > 0),
       position,
@@ -247,7 +261,7 @@ export class NodeAsideFile implements AsideFile {
 
   close(): void {
     if (!this.#isPublished) removeQuietly(this.#system, this.#path)
-    this.#file.close()
+    this.#file.close(this.#highestPosition)
   }
 }
 
@@ -300,7 +314,8 @@ export class NodeReadFile implements ReadFile {
   }
 
   #closeWhenQuiet(): void {
-    if (this.#isClosing && this.#underWay === 0) this.#system.closeSync(this.#descriptor)
+    if (this.#isClosing && this.#underWay === 0)
+      closeFile(this.#system, this.#descriptor, this.size)
   }
 }
 
