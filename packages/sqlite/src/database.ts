@@ -42,7 +42,11 @@ export interface Route extends DiskCalls {
   /** The timeout of operations that set none themselves. */
   readonly timeoutMs: number
   /** Reads a member's own copy. Without it, queries go through `query`. */
-  readonly read?: (query: Query, signal?: AbortSignal) => PackedTable | Promise<PackedTable>
+  readonly read?:
+    | ((query: Query, signal?: AbortSignal) => PackedTable | Promise<PackedTable>)
+    | undefined
+  /** Waits for what `ready` of a member waits for. */
+  readonly ready?: (settings: OperationSettings) => Promise<void>
   /** Waits until a member's own copy has a command; null if it has. */
   readonly reaching?: (index: number) => Promise<void> | null
   /** The hashes of the migrations that a member's own copy has run. */
@@ -155,6 +159,7 @@ export class Database {
     const settings = { ...endless, ...knownOptions('ready', given, operationOptions) }
     await catchUp(this.#route, settings)
     if (!this.#isMigrated) await this.#migrated(settings)
+    await this.#route.ready?.(settings)
   }
 
   /**

@@ -26,6 +26,7 @@ import {
 } from './database.ts'
 import { DatabaseFile } from './database-file.ts'
 import { checkDefinition, type DatabaseDefinition, definitionNames } from './definition.ts'
+import { refusal } from './errors.ts'
 import { featuresOf } from './procedures.ts'
 
 /** The settings of `openDatabase`: those of `openServer`, and the definition. */
@@ -80,28 +81,36 @@ const compareEveryMs = 10_000
 export async function openDatabase(settings: DatabaseSettings): Promise<DatabaseMember> {
   const { migrations = [], procedures, skipEntry, ...others } = settings ?? {}
   const definition = { migrations, procedures, skipEntry }
-  let opened: DatabaseFile | undefined
-  const machine = machineOf(
-    definition,
-    (raw) => raw,
-    (file) => {
-      opened = file
-    },
-  )
-  const server = await openServer({ ...others, machine })
-  const file = opened as DatabaseFile
+  // Of several processes with the same settings, one has the file. The others can take over later.
+  let file: DatabaseFile | undefined
+  let announce = (): void => {}
+  const opened = (own: DatabaseFile): void => {
+    file = own
+    announce()
+  }
+  const server = await openServer({
+    ...others,
+    machine: machineOf(definition, (raw) => raw, opened),
+  })
+  const read: Route['read'] = (query, signal) =>
+    (file as DatabaseFile).read(query, ownResultBytesMax, signal)
   try {
     const route: Route = {
       ...routeOf(server, definition, withParsedText(others).timeoutMs),
-      read: (query, signal) => file.read(query, ownResultBytesMax, signal),
-      reaching: (index) => file.reaching(index),
-      migrated: file.migrations(),
+      get read() {
+        return file && read
+      },
+      reaching: (index) => file?.reaching(index) ?? null,
+      ready: (given) => server.ready(given),
+      migrated: file?.migrations() ?? [],
     }
     const db = new Database(route, migrations)
     // The next statement reports a failure.
     db.ready().catch(() => {})
-    keepComparing(server, file.version)
+    announce = () => file && keepComparing(server, file.version)
+    announce()
     const backup = async (path: string, given?: OperationSettings): Promise<void> => {
+      if (file === undefined) throw refusal('a backup', 'another process has the data directory')
       await catchUp(route, given)
       await file.backup(resolve(path), given?.signal)
     }

@@ -138,6 +138,26 @@ test('the shell imports a backup into a new cluster, and runs scripts', async ()
   expect(await b.get('SELECT count(*) AS n FROM seats')).toEqual({ n: 2 })
 })
 
+test('a second process with the same settings uses the first, and takes over', async () => {
+  const { settingsOf } = await places()
+  const settings = { ...settingsOf('a'), servers: `a=127.0.0.1:${await freePorts(1)}`, migrations }
+  const code = `const { openDatabase } = await import('kontiki/sqlite')
+    await (await openDatabase(${JSON.stringify(settings)})).ready()
+    console.log('ready')`
+  const command = [process.execPath, '--input-type=module', '--eval', code]
+  const first = new Program(command, { cwd: root })
+  onTestFinished(async () => void (await first.kill()))
+  await first.shows(/ready/)
+  const db = closedLater(await openDatabase(settings))
+  await db.run(insert, [1, 'Ada'])
+  expect(await db.all('SELECT name FROM seats')).toEqual([{ name: 'Ada' }])
+  await expect(db.backup(join(newFolder(), 'copy'))).rejects.toThrow('another process')
+  await first.kill()
+  await db.run(insert, [2, 'Bob'])
+  await db.backup(join(newFolder(), 'copy'))
+  expect(await db.all('SELECT name FROM seats')).toEqual([{ name: 'Ada' }, { name: 'Bob' }])
+})
+
 test('a database runs beside the store', async () => {
   const { servers, settingsOf } = await places()
   const machines = { db: defineDatabase({ migrations }) }
