@@ -55,6 +55,19 @@ test.each([
   expect((await client.range({ key })).count).toBe(1)
 })
 
+test('a comparison at the start is repeated if a compaction gets in its way', async () => {
+  const { members, client, alarms } = await openCluster(['a', 'b'], { checksHashAtStart: true })
+  const { machine } = (members[1] as EtcdServer).store
+  await waitFor('the key on b', () => machine.describe().keys === 1)
+  const { revision } = machine.describe()
+  machine.page({ kind: 'key', key: bytesOf('key') }, revision, 1)[0]?.value.set([0x77])
+  await waitFor('the round', () => machine.clientUrls.has('hash round'))
+  // On a busy machine, the alarm can be first, and refuses this.
+  await client.compact(revision).catch(() => {})
+  await waitFor('the alarm', async () => (await alarms()).length > 0)
+  expect(await alarms()).toEqual([[0n, 2]])
+})
+
 test('members compare their hashes at the start, and activate checkpoints', async () => {
   const options = { checksHashAtStart: true, hasCheckpoints: true }
   const { members, client } = await openCluster(['a', 'b'], options)

@@ -59,6 +59,7 @@ interface Round {
   readonly id: string
   readonly revision: number
   readonly beganMs: number
+  readonly isOfStart: boolean
   /** The ids in the alarms that it has raised. It does not raise a disarmed one again. */
   readonly blamed: Set<bigint>
 }
@@ -101,13 +102,16 @@ export class HashComparison {
     // A large store can need longer than the interval.
     const isOver = this.#round === null || this.#isComplete(this.#round)
     const isDue = leaderId === server.id && elapsedMs >= this.#everyMs && isOver
-    if (!isDue && !this.#isFirstDue) return
+    // A compaction has left a member without a checksum. The start has no next interval.
+    const lacksOne = this.#round?.isOfStart && this.#answersIn(this.#round).some(([, one]) => !one)
+    const isOfStart = this.#isFirstDue || lacksOne === true
+    if (!isDue && !isOfStart) return
     const { revision, compactRevision } = machine.watches
     const id = randomUUID()
     await this.#member.publishList(roundName, [id, `${revision}`, `${compactRevision}`])
     this.#isFirstDue = false
     this.#beganMs = performance.now()
-    this.#round = { id, revision, beganMs: this.#beganMs, blamed: new Set() }
+    this.#round = { id, revision, beganMs: this.#beganMs, isOfStart, blamed: new Set() }
   }
 
   async #answer(): Promise<void> {
