@@ -117,6 +117,8 @@ export class StoreMachine implements ByteMachine {
   readonly features: ActiveFeatures = new ActiveFeatures(storeFeatures, storeFeatures.names)
   readonly access: AccessControl = new AccessControl((leaseId) => this.#leases.keysOf(leaseId))
   readonly watches: Watches
+  /** What this server has executed since its start. A range counts as one deletion. */
+  readonly executed: { puts: number; deletions: number } = { puts: 0, deletions: 0 }
   readonly describeCommand: typeof describeCommand = describeCommand
   readonly #leaseClock = new LeaseClock()
   readonly #checkpoints = new LeaseCheckpoints(this.#leaseClock)
@@ -709,6 +711,7 @@ export class StoreMachine implements ByteMachine {
       return true
     }
     const deleted = yield* this.#space.scan(keys, this.#revision + 1, visit, true, pace)
+    this.executed.deletions += 1
     return { kind: 'delete', revision: this.#ownRevision, deleted, previous }
   }
 
@@ -728,6 +731,7 @@ export class StoreMachine implements ByteMachine {
       leaseId: leaseId ?? (current === 0 ? 0n : records.leaseId(current)),
     }
     this.#append(entry, latest)
+    this.executed.puts += 1
     return { kind: 'put', revision: modRevision, previous: withPrevious ? previous : null }
   }
 

@@ -1,8 +1,9 @@
-/** The histograms among the metrics. */
+/** The metrics that measure and count. */
 import { expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { idOf } from '../../src/etcd/services/ids.ts'
 import { EtcdClient, openMember } from './client.ts'
+import { JsonClient } from './json.ts'
 
 test('each member measures the round trips to the members that answer', async () => {
   const [a, b, absent] = await freePorts(3)
@@ -47,4 +48,16 @@ test("the durations of calls have the labels that etcd's alerts read", async () 
   expect([sample(`count{${labels}}`), sample(`bucket{${labels},le="+Inf"}`)]).toEqual([2, 2])
   expect(sample(`sum{${labels}}`)).toBeGreaterThan(0)
   expect(sample(`sum{${labels}}`)).toBeLessThan(seconds)
+})
+
+test('puts and deletions are counted, also in transactions', async () => {
+  const { server, port } = await openMember()
+  onTestFinished(() => server.close())
+  const client = new JsonClient(port)
+  await client.call('kv/put', { key: 'YQ==' })
+  const success = [{ request_put: { key: 'Yg==' } }, { request_delete_range: { key: 'YQ==' } }]
+  await client.call('kv/txn', { success })
+  const metrics = await (await fetch(`${client.url}/metrics`)).text()
+  expect(metrics).toContain('\netcd_mvcc_put_total 2\n')
+  expect(metrics).toContain('\netcd_mvcc_delete_total 1\n')
 })

@@ -174,10 +174,13 @@ function processGauges({ eventLoop }: ServerStatus): Table {
 
 function counters(member: EtcdBackend, { eventLoop }: ServerStatus): Table {
   const { leaderChanges, failedProposals } = member
+  const { puts, deletions } = member.machine.executed
   const { user, system } = process.cpuUsage()
   return {
     etcd_server_leader_changes_seen_total: ['New leaders since the start.', leaderChanges],
     etcd_server_proposals_failed_total: ['Commands that got no answer.', failedProposals],
+    etcd_mvcc_put_total: ['Puts that this member has applied.', puts],
+    etcd_mvcc_delete_total: ['Deletions that this member has applied.', deletions],
     process_cpu_seconds_total: ['CPU time of the process.', (user + system) / 1e6],
     kontiki_event_loop_pauses_total: ['Pauses beyond an election timeout.', eventLoop?.pauses ?? 0],
   }
