@@ -102,6 +102,16 @@ test('a renewal succeeds when the log has removed the checkpoint', () => {
   expect(cluster.ask('lease').kind).toBe('lease')
 })
 
+test("a former leader's checkpoint has no effect in a later term", () => {
+  const cluster = new Cluster()
+  cluster.commit(grant(1n, 600))
+  cluster.run(1)
+  cluster.changeLeader()
+  cluster.commit({ kind: 'checkpoint', term: 1, round: 1, checkpoints: [[1n, 5]] })
+  cluster.run(599)
+  expect(cluster.ask('lease').kind).toBe('lease')
+})
+
 test('before the activation, a checkpoint is refused as by an earlier release', () => {
   const command = { kind: 'checkpoint', term: 1, round: 0, checkpoints: [] } as const
   expect(new Cluster([]).commit(command)).toEqual({ kind: 'error', code: 'malformed' })
