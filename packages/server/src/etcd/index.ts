@@ -121,9 +121,7 @@ const messageBytesMore = 512 * 1024
 export async function serveEtcd(member: RunningStore, settings: EtcdSettings): Promise<number> {
   const { callsMax, silentMs, httpOnly = [], allowed = {}, hasGateway = true, onError } = settings
   const { server } = member
-  const Backend = settings.isDefault ? UnpublishedBackend : EtcdBackend
-  const etcd = new Backend(member, settings.tls, settings.operationsMax)
-  etcd.certifiesUsers = settings.certifiesUsers ?? true
+  const etcd = backendOf(member, settings)
   const at = placesOf(member, settings)
   const endless = new EndlessCalls()
   const methods = endless.track(methodsOf(etcd, settings))
@@ -281,3 +279,11 @@ function urlOf({ host, port }: HostAndPort, { scheme, server }: EtcdBackend): st
 
 export type { Given, Message, MessageName } from './protocol/messages.ts'
 export { decode, encode } from './protocol/messages.ts'
+
+function backendOf(member: RunningStore, settings: EtcdSettings): EtcdBackend {
+  const Backend = settings.isDefault ? UnpublishedBackend : EtcdBackend
+  const etcd = new Backend(member, settings.tls, settings.operationsMax)
+  etcd.certifiesUsers = settings.certifiesUsers ?? true
+  etcd.ownQuotaBytes = settings.quotaBytes ?? Infinity
+  return etcd
+}

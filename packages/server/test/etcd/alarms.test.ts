@@ -58,6 +58,17 @@ test.each([
   expect([await alarm({}), await refusals(client)]).toEqual([[], {}])
 })
 
+test('a member with a smaller quota than the store refuses what exceeds it', async () => {
+  const { server, port } = await openMember({}, { quotaBytes: 3000 })
+  onTestFinished(() => server.close())
+  const client = new JsonClient(port)
+  const put = { key, value: Buffer.alloc(2000).toString('base64') }
+  await client.call('kv/put', put)
+  expect((await client.post('kv/put', put)).code).toBe(8)
+  expect((await client.post('kv/txn', { success: [{ request_put: put }] })).code).toBe(8)
+  expect(await refusals(client)).toEqual({})
+})
+
 test('an alarm survives a restart', async () => {
   const dataDir = mkdtempSync(join(tmpdir(), 'kontiki-alarms-'))
   onTestFinished(() => rmSync(dataDir, { recursive: true, force: true }))

@@ -45,10 +45,16 @@ export function kindOf({ alarm }: Alarm): string {
   return enums.AlarmMember?.alarm?.[alarm] ?? String(alarm)
 }
 
-/** Throws if a raised alarm forbids the command. */
-export function checkAlarms(machine: StoreMachine, command: StoreCommand): void {
+/** Throws if a raised alarm, or this member's own quota, forbids the command. */
+export function checkAlarms({ machine, ownQuotaBytes }: EtcdBackend, command: StoreCommand): void {
+  if (ownQuotaBytes < Infinity) {
+    // The store itself checks the quota of the leader.
+    const { bytes, quotaBytes } = machine.describe()
+    const needed = ownQuotaBytes < quotaBytes ? spaceFor(command) : 0
+    if (needed > 0 && bytes + needed > ownQuotaBytes) throwEtcdError(new StoreError('noSpace'))
+  }
   for (const { alarm } of raisedIn(machine)) {
-    if (alarm === kinds.noSpace && needsSpace(command)) throwEtcdError(new StoreError('noSpace'))
+    if (alarm === kinds.noSpace && spaceFor(command) > 0) throwEtcdError(new StoreError('noSpace'))
     if (alarm === kinds.corrupt && changesData.has(command.kind)) {
       throw etcdError(Status.DATA_LOSS, 'corrupt cluster')
     }
@@ -110,7 +116,10 @@ const changesData: ReadonlySet<StoreCommand['kind']> = new Set([
   'revokeLease',
 ])
 
-function needsSpace(command: StoreCommand | Operation): boolean {
-  if (command.kind !== 'transaction') return command.kind === 'put' || command.kind === 'grantLease'
-  return command.success.some(needsSpace) || command.failure.some(needsSpace)
+/** Returns about how many bytes a command can add; 0 only if it adds none. */
+function spaceFor(command: StoreCommand | Operation): number {
+  if (command.kind === 'put') return 1 + command.key.length + (command.value?.length ?? 0)
+  if (command.kind !== 'transaction') return command.kind === 'grantLease' ? 1 : 0
+  const ofAll = (all: readonly Operation[]) => all.reduce((sum, one) => sum + spaceFor(one), 0)
+  return Math.max(ofAll(command.success), ofAll(command.failure))
 }

@@ -90,6 +90,8 @@ export class EtcdBackend {
   leaderChanges = 0
   /** Whether the name in a client's certificate is a user. */
   certifiesUsers = true
+  /** As in etcd, it limits this member's clients even if the leader has a larger one. */
+  ownQuotaBytes: number = Infinity
   #clientUrls: readonly string[] = []
   #leaderId: string | null
   #term: number

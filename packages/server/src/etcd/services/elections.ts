@@ -124,7 +124,7 @@ async function win(
   signal: AbortSignal,
 ): Promise<Winner> {
   await member.replayed()
-  checkAlarms(member.machine, {
+  checkAlarms(member, {
     kind: 'put',
     key: name,
     value,

@@ -77,7 +77,7 @@ export class Requester {
     const member = this.#member
     // The log can contain an alarm.
     if (member.isReplaying) await member.confirm()
-    checkAlarms(member.machine, command)
+    checkAlarms(member, command)
     const workMs = Math.floor(member.machine.describe().keys / keysPerMs)
     const settings = { ...this.proposeSettings, timeoutMs: member.timeoutMs + workMs }
     const result = checked(await this.store.proposeListed(command, settings), kind)
@@ -114,7 +114,7 @@ export class Requester {
 
   #put(put: PutRequest): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
-      checkAlarms(this.#member.machine, put)
+      checkAlarms(this.#member, put)
       this.store.beginPut(put, this.proposeSettings, new WaitingPut(this.#member, resolve, reject))
     })
   }
