@@ -25,6 +25,10 @@ class UsageError extends Error {
 export async function main(args: readonly string[]): Promise<void> {
   process.on('uncaughtException', fail)
   try {
+    if (args[0] === 'gateway') {
+      await (await import('./tcp-gateway.ts')).startGateway(args.slice(1))
+      return
+    }
     const flags = flagsFrom(args, process.env)
     if (parseSwitch(flags.get('version') ?? '') === true) {
       process.stdout.write(`etcd Version: ${etcdVersion}\nKontiki Version: ${version()}\n`)

@@ -1,0 +1,66 @@
+/** `kontiki-etcd gateway start`: one fixed address that passes connections on to the members. */
+import { once } from 'node:events'
+import { connect, createServer, type Server, type Socket } from 'node:net'
+import { pipeline } from 'node:stream'
+import { parseArgs } from 'node:util'
+import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
+import { systemReason } from '../cli/errors.ts'
+import { ServerLog } from '../service/log.ts'
+import { listOf } from './tls.ts'
+
+/** The time after which the next member is tried. */
+const connectTimeoutMs = 3000
+
+/** Starts the gateway. `args` are the words after `gateway`. */
+export async function startGateway(args: readonly string[]): Promise<Server> {
+  const { values, positionals } = parseArgs({
+    args: [...args],
+    allowPositionals: true,
+    options: {
+      'listen-addr': { type: 'string', default: '127.0.0.1:23790' },
+      endpoints: { type: 'string', multiple: true, default: ['127.0.0.1:2379'] },
+      // Has no effect: each connection can try every member.
+      'retry-delay': { type: 'string' },
+    },
+  })
+  if (positionals.join() !== 'start') throw new Error('the command is: gateway start')
+  const members = values.endpoints.flatMap(listOf).map((one) => placeOf('endpoints', one))
+  if (members.length === 0) throw new Error('--endpoints needs at least one member')
+  const log = new ServerLog('text', 'gateway', 'info')
+  let connections = 0
+  const server = createServer({ noDelay: true, allowHalfOpen: true }, async (client) => {
+    client.on('error', () => {})
+    const first = connections++ % members.length
+    const member = await firstThatAnswers([...members.slice(first), ...members.slice(0, first)])
+    if (member !== null) {
+      pipeline(client, member, client, () => {})
+      return
+    }
+    log.write('warn', 'warning', 'no member of --endpoints can be reached')
+    client.destroy()
+  })
+  await once(server.listen(placeOf('listen-addr', values['listen-addr'])), 'listening').catch(
+    (error) => Promise.reject(new Error(`cannot listen on --listen-addr: ${systemReason(error)}`)),
+  )
+  log.write('info', 'listening', `ready to proxy client requests at ${values['listen-addr']}`)
+  return server
+}
+
+function placeOf(flag: string, text: string): HostAndPort {
+  const place = hostAndPort(text.replace(/^https?:\/\/|\/$/g, ''))
+  if (place === null) throw new Error(`--${flag} needs a host and a port; it has ${text}`)
+  return place
+}
+
+async function firstThatAnswers(members: readonly HostAndPort[]): Promise<Socket | null> {
+  for (const member of members) {
+    const socket = connect({ ...member, noDelay: true, allowHalfOpen: true, keepAlive: true })
+    try {
+      await once(socket, 'connect', { signal: AbortSignal.timeout(connectTimeoutMs) })
+      return socket
+    } catch {
+      socket.destroy()
+    }
+  }
+  return null
+}

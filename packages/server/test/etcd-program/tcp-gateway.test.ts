@@ -1,0 +1,28 @@
+/** `kontiki-etcd gateway start`. */
+import { expect, onTestFinished, test } from 'vitest'
+import { freePorts } from '../../../../test/harness/waiting.ts'
+import { startGateway } from '../../src/etcd-program/tcp-gateway.ts'
+import { EtcdClient, openMember } from '../etcd/client.ts'
+
+test('each connection reaches a member that runs', async () => {
+  const { server, port } = await openMember()
+  onTestFinished(() => server.close())
+  const [own = 0, absent] = await freePorts(2)
+  const endpoints = `--endpoints=127.0.0.1:${absent},http://127.0.0.1:${port}`
+  const gateway = await startGateway([endpoints, 'start', '--listen-addr', `127.0.0.1:${own}`])
+  onTestFinished(() => void gateway.close())
+  for (const key of ['a', 'b', 'c']) {
+    const client = new EtcdClient(own)
+    await client.put(key, '').finally(() => client.close())
+  }
+  expect(server.status().machine.keys).toBe(3)
+})
+
+test.each([
+  [['stop'], 'the command is: gateway start'],
+  [['start', '--endpoints=a'], '--endpoints needs a host and a port; it has a'],
+  [['start', '--endpoints='], '--endpoints needs at least one member'],
+  [['start', '--discovery-srv=a'], "Unknown option '--discovery-srv'"],
+])('%j is refused', async (args, problem) => {
+  await expect(startGateway(args)).rejects.toThrow(problem)
+})
