@@ -24,16 +24,25 @@ import { dirname, join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { helpIfAsked } from './help.mjs'
-import { differences, leftOut, needIdleMachine, ofSecurity, quick, suites } from './judge/tests.mjs'
+import {
+  differences,
+  leftOut,
+  needIdleMachine,
+  ofSecurity,
+  ofVersion,
+  quick,
+  suites,
+} from './judge/tests.mjs'
 
 helpIfAsked(import.meta.url)
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)))
 const built = join(root, 'dist/judge')
-/** Our files, by their names in etcd's package `integration`. */
+/** Our files, by their paths in etcd's source. */
 const harness = {
-  'cluster.go': join(root, 'scripts/judge/cluster.go'),
-  'leaders_test.go': join(root, 'scripts/judge/leader-changes.go'),
+  'integration/cluster.go': join(root, 'scripts/judge/cluster.go'),
+  'integration/leaders_test.go': join(root, 'scripts/judge/leader-changes.go'),
+  'tests/e2e/server_version_test.go': join(root, 'scripts/judge/server-version.go'),
 }
 const recordPath = join(root, 'scripts', 'judge', 'etcd.json')
 const goPath = '/usr/share/gocode'
@@ -99,7 +108,7 @@ function compile(name) {
 function replacements() {
   const folder = join(etcdSource, 'integration')
   const removed = suites.integration.removed.map((name) => [join(folder, name), ''])
-  const ours = Object.entries(harness).map(([name, path]) => [join(folder, name), path])
+  const ours = Object.entries(harness).map(([name, path]) => [join(etcdSource, name), path])
   return Object.fromEntries([...ours, ...removed])
 }
 
@@ -128,6 +137,11 @@ function makeFolders(server) {
   return folder
 }
 
+function versionOf(server) {
+  const { stdout } = spawnSync(server, ['--version'], { encoding: 'utf8' })
+  return /^etcd Version: (.*)/.exec(stdout)[1]
+}
+
 /** Runs a test in a process of its own, because a test that fails can end the process. */
 function run({ suite, name, program }, folder, lane) {
   const { folder: place, args = () => [] } = suites[suite]
@@ -137,6 +151,7 @@ function run({ suite, name, program }, folder, lane) {
       ...process.env,
       TMPDIR: join(folder, 'data'),
       JUDGED_SERVER: join(folder, 'bin', 'etcd'),
+      JUDGED_VERSION: ofVersion.test(name) ? versionOf(join(folder, 'bin', 'etcd')) : '',
       JUDGED_PORTS: String(firstPort + lane * portsOfLane),
     },
     stdio: ['ignore', 'pipe', 'pipe'],

@@ -29,7 +29,7 @@ export const suites = {
 export const leftOut = [
   { tests: /V2|Migrate|ReleaseUpgrade/, why: 'older versions of etcd' },
   { tests: /SnapshotErrorInflight|CorruptHash/, why: "writes into a member's file of bbolt" },
-  { tests: /Gateway|Grpcproxy|ExampleConfig|UnixPeers/, why: 'other programs and files of etcd' },
+  { tests: /Grpcproxy|ExampleConfig|UnixPeers/, why: 'other programs and files of etcd' },
   { tests: /Peer(CN|Name)Auth/, why: 'refuses one founder; a new cluster waits for all of them' },
   { tests: /V3LeaseFailover/, why: 'never ends unless a leader without a majority renews a lease' },
 ]
@@ -38,15 +38,16 @@ export const leftOut = [
 export const differences = {
   TestCtlV3GetFormat: 'compares ids that etcd derives from URLs',
   TestCtlV3Alarm: 'expects the state without a reason, as before version 3.5',
-  TestV3MetricsInsecure: "needs etcd's counters of puts and deletions, and its version",
-  TestV3MetricsSecure: "needs etcd's counters of puts and deletions, and its version",
-  TestV3CurlCipherSuitesValid: 'compares the version of etcd',
+  TestV3MetricsInsecure: 'expects the state without a reason, as before version 3.5',
+  TestV3MetricsSecure: 'expects the state without a reason, as before version 3.5',
   TestDropReadUnderNetworkPartition: 'expects that a read fails; Kontiki asks the next leader',
-  TestV3StorageQuotaAPI: 'gives one server another quota',
   TestWatchResumeInitRev: 'skips itself, because the history arrives before it can disconnect',
   TestWatchFragmentDisable: 'expects a message of 10 MiB, which many clients would refuse',
   TestWatchFragmentDisableWithGRPCLimit: 'expects a message that is too large for its client',
 }
+
+/** Tests that compare the server's version with that of their source. They are told it. */
+export const ofVersion = /^TestV3Metrics|CipherSuitesValid/
 
 /** Tests that skip themselves if a restart is slow. That counts as not passed, but is no error. */
 export const needIdleMachine = ['TestLeaseRenewLostQuorum']
