@@ -41,6 +41,7 @@ declare global {
   function deleteSessionsBefore(time: unknown, options: object): Promise<void>
   function scheduleNext(options: object): Promise<void>
   function sendInvoices(options: object): Promise<void>
+  function sendReport(): Promise<void>
 }`
 
 /** The recipes are programs in JavaScript, which recipes.slow.test.ts runs. */
