@@ -1,5 +1,6 @@
 /** Three real servers for the console. `a` has the page, and `c` a link that can be slow. */
 import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
 import { connect, createServer, type Server } from 'node:net'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -12,7 +13,9 @@ const slowBytesPerMs = 20
 export class ConsoleCluster {
   readonly processes: StoreProcesses
   readonly store: Store<string>
+  /** The address that opens the keys, and the one in the log. */
   url = ''
+  loggedUrl = ''
   isSlow = false
   #link: Server | null = null
 
@@ -32,7 +35,8 @@ export class ConsoleCluster {
       processes.start('b', { flags: common }),
       processes.start('c', { flags: [...common, `--listen=127.0.0.1:${port}`] }),
     ])
-    cluster.url = (await first.says(/showing the cluster/)).split(' ').at(-1) ?? ''
+    cluster.loggedUrl = (await first.says(/showing the cluster/)).split(' ').at(-1) ?? ''
+    cluster.url = readFileSync(`${processes.folder}/data-a/page-url`, 'utf8').trim()
     await cluster.lead('a')
     return cluster
   }

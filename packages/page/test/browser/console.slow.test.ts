@@ -278,6 +278,16 @@ test('an address without the token shows nothing', async () => {
   expect(await page.textContent('main')).not.toContain('Members')
 })
 
+test('the address in the log shows the members, and says where that of the keys is', async () => {
+  const page = await open(cluster.loggedUrl, '')
+  await page.waitForSelector('.role.leader')
+  expect(await page.textContent('main')).not.toContain('Backup')
+  await press(page, 'Keys')
+  await page.waitForSelector('.view >> text=page-url')
+  await page.goto(`${cluster.url}&view=keys`)
+  await page.waitForSelector('.prefix input')
+})
+
 test('a full quota is named, with its remedy', async (context) => {
   const page = await open()
   let count = 0

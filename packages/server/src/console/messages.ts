@@ -51,6 +51,8 @@ export interface Health extends Measurement {
   /** Null without access control. */
   readonly user: string | null
   readonly isRoot: boolean
+  /** Whether the page may only ask for the health, and transfer the leadership. */
+  readonly isLimited: boolean
 }
 
 /** A few words for the health line. `isOutage`: the cluster does not accept writes. */

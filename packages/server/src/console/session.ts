@@ -35,13 +35,16 @@ const namedLocksMax = 5
 export class ConsoleSession implements StoreReader {
   readonly member: RunningStore
   readonly user: Principal
+  /** The token of the log gives no access to keys, unless a user's roles decide on that. */
+  readonly isLimited: boolean
   readonly #parts: ConsoleParts
   readonly #address: string
 
   /** `address` is that of the browser. */
-  constructor(parts: ConsoleParts, user: Principal, address: string) {
+  constructor(parts: ConsoleParts, user: Principal, address: string, hasFullToken: boolean) {
     this.member = parts.member
     this.user = user
+    this.isLimited = !hasFullToken && !parts.member.guard.access.isEnabled
     this.#parts = parts
     this.#address = address
   }
@@ -63,6 +66,7 @@ export class ConsoleSession implements StoreReader {
       findings: [...measured.findings, ...named],
       user: access.isEnabled && this.user.kind === 'user' ? this.user.name : null,
       isRoot: access.refusalOf(this.user, 'root') === null,
+      isLimited: this.isLimited,
     }
   }
 

@@ -30,12 +30,12 @@ export interface ConsoleAuditEvent {
 
 /**
  * Serves the console of a store on 127.0.0.1, until the store is closed. Resolves with its address,
- * which ends with a secret token.
+ * which ends with a secret token. Without users it permits all changes, so keep it out of logs.
  *
  * @example
  * ```ts
  * const store = await openStore({ id: 'a', servers, dataDir: 'data/a', bootstrap: true })
- * console.log(await serveConsole(store, { port: 8080 }))
+ * await writeFile('console-url', await serveConsole(store, { port: 8080 }), { mode: 0o600 })
  * ```
  */
 export async function serveConsole<Value>(

@@ -5,7 +5,7 @@
  * The page needs the token in the address that is printed. Requests that come from other web pages
  * are rejected. The servers report only while a page is open.
  */
-import { randomBytes, timingSafeEqual } from 'node:crypto'
+import { createHash, randomBytes, timingSafeEqual } from 'node:crypto'
 import { once } from 'node:events'
 import {
   createServer,
@@ -75,8 +75,16 @@ export interface PageParts {
   readonly words: readonly string[]
   /** Carries out a line that the page has sent. Rejects with the reason if that is impossible. */
   readonly perform: (line: string, request: IncomingMessage) => Promise<void>
-  /** Answers a POST to `console/NAME`. With this part, the page opens with the console. */
-  readonly console?: (name: string, request: IncomingMessage, response: ServerResponse) => unknown
+  /**
+   * Answers a POST to `console/NAME`. With this part, the page opens with the console.
+   * `hasFullToken` is false for the token of `limitedAddress`.
+   */
+  readonly console?: (
+    name: string,
+    request: IncomingMessage,
+    response: ServerResponse,
+    hasFullToken: boolean,
+  ) => unknown
   /** Reports of several servers arrive in any order. They are sorted, and sent after this time. */
   readonly sortingMs: number
   /** Access control, in addition to the token. Resolves with whether a request is still allowed. */
@@ -153,7 +161,9 @@ export class ClusterPage {
       end(response, 401, 'Log in as a user with a role. The animation needs the role root.')
     } else if (request.method === 'POST' && path.startsWith('/console/') && this.#parts.console) {
       const name = path.slice('/console/'.length)
-      if (this.#isAllowed(tokenOf(request), response)) this.#parts.console(name, request, response)
+      const token = tokenOf(request)
+      if (!this.#isAllowed(token, response)) return
+      this.#parts.console(name, request, response, isSame(token, this.#token))
     } else if (request.method === 'POST' && path === '/act') void this.#act(request, response)
     else if (request.method !== 'GET') end(response, 405, 'This can only be read.')
     else if (path === '/events') this.#show(request, response)
@@ -178,8 +188,7 @@ export class ClusterPage {
 
   /** Returns whether the request has the token. If not, it is answered. */
   #isAllowed(token: string, response: ServerResponse): boolean {
-    const [given, needed] = [Buffer.from(token), Buffer.from(this.#token)]
-    if (given.length === needed.length && timingSafeEqual(given, needed)) return true
+    if (isSame(token, this.#token) || isSame(token, limitedToken(this.#token))) return true
     end(response, 401, 'Open the whole address that was printed: it ends with a token.')
     return false
   }
@@ -287,6 +296,20 @@ export class ClusterPage {
     this.#stream.forget()
     for (const server of this.#servers) server.observe(null)
   }
+}
+
+/** Returns the address of a page with a second token, which does not reveal the first. */
+export function limitedAddress(url: string): string {
+  return url.replace(/\w+$/, limitedToken)
+}
+
+function limitedToken(token: string): string {
+  return createHash('sha256').update(token).digest('hex').slice(0, token.length)
+}
+
+function isSame(token: string, other: string): boolean {
+  const [given, needed] = [Buffer.from(token), Buffer.from(other)]
+  return given.length === needed.length && timingSafeEqual(given, needed)
 }
 
 /** The page sends its token in the address, since a browser needs the header for a password. */

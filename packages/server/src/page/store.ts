@@ -48,9 +48,9 @@ export async function openStorePage(
   }
   const monitor = new Monitor({ member, client, addresses })
   const users = new WeakMap<IncomingMessage, Principal>()
-  const sessionOf = (request: IncomingMessage): ConsoleSession => {
+  const sessionOf = (request: IncomingMessage, hasFullToken = false): ConsoleSession => {
     const [user, from] = [users.get(request) ?? anonymous, request.socket.remoteAddress ?? '']
-    return new ConsoleSession({ member, monitor, addresses, audit }, user, from)
+    return new ConsoleSession({ member, monitor, addresses, audit }, user, from, hasFullToken)
   }
   const page = new ClusterPage({
     servers: () => {
@@ -64,8 +64,8 @@ export async function openStorePage(
       if (word !== 'transfer') throw new Error(`there is no command ${word}`)
       await sessionOf(request).transfer(id)
     },
-    console: (name, request, response) =>
-      answerConsole(sessionOf(request), name, request, response),
+    console: (name, request, response, hasFullToken) =>
+      answerConsole(sessionOf(request, hasFullToken), name, request, response),
     sortingMs,
     admit: async (request, path) => {
       // A server that waits to join has no proof of a member, and thus sees only what is public.

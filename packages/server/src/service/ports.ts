@@ -1,7 +1,9 @@
 /** The ports beside the server's own: for the clients of etcd, for metrics and for the page. */
 import { once } from 'node:events'
+import { rm, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { networkInterfaces } from 'node:os'
+import { join } from 'node:path'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { credentialsOf } from 'kontiki/internal/library'
 import type { RunningStore } from 'kontiki/internal/store-api'
@@ -96,17 +98,25 @@ async function acceptsConnections(address: HostAndPort): Promise<boolean> {
   }
 }
 
-/** Without its page, the server still works. */
+/**
+ * Without its page, the server still works. Logs are sent elsewhere, so the address that opens the
+ * keys is written to the data directory, whose readers have the keys anyway.
+ */
 export async function openPage(
   address: string,
-  { servers }: ServeSettings,
+  { servers, dataDir }: ServeSettings,
   member: RunningStore,
   log: ServerLog,
 ): Promise<void> {
   try {
     const { openStorePage } = await import('../page/store.ts')
+    const { limitedAddress } = await import('../page/server.ts')
     const audit = auditConsole(log)
-    const url = await openStorePage(address, member, readServers(servers), { audit })
+    const full = await openStorePage(address, member, readServers(servers), { audit })
+    const [url, file] = [limitedAddress(full), join(dataDir, 'page-url')]
+    await rm(file, { force: true })
+      .then(() => writeFile(file, `${full}\n`, { flag: 'wx', mode: 0o600 }))
+      .catch((error) => log.write('warn', 'page', `cannot write ${file}: ${reasonFor(error)}`))
     log.write('info', 'page', `showing the cluster at ${url}`, { url })
   } catch (error) {
     log.write('warn', 'page', `there is no page: ${reasonFor(error)}`)

@@ -1,5 +1,7 @@
 /** `kontiki serve --page`: one server streams what all servers of the cluster do. */
+import { readFileSync, statSync } from 'node:fs'
 import { get } from 'node:http'
+import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { Store } from '../store.ts'
@@ -60,4 +62,32 @@ test('shows elections, commands, and stopped and moved servers of the whole clus
     return later.some(({ server, changed }) => server === 'c' && changed.status === 'running')
   })
   request.destroy()
+})
+
+test('only the address in the data directory opens the keys, not the one in the log', async () => {
+  const [run] = await Promise.all([store.start('a', '--page'), store.start('b'), store.start('c')])
+  const logged = (await run.says(/showing the cluster/)).split(' ').at(-1) ?? ''
+  const file = join(store.workplace.folder, 'data-a/page-url')
+  const full = readFileSync(file, 'utf8').trim()
+  expect(statSync(file).mode & 0o777).toBe(0o600)
+  await store.runUntil(['kv', 'put', 'k', 'v'], ({ status }) => status === 0)
+  const place = { key: btoa('k'), prefix: '', from: '', skip: 0, after: 0, to: 'b' }
+  const body = JSON.stringify({
+    ...place,
+    value: '',
+    revision: 0,
+    modRevision: 1,
+    createRevision: 1,
+  })
+  const statusOf = async (url: string, name: string): Promise<number> => {
+    const address = url.replace('#cluster', `console/${name}?token`)
+    return (await fetch(address, { method: 'POST', body })).status
+  }
+  for (const name of 'keys key leases locks tasks put delete release backup'.split(' ')) {
+    expect([name, await statusOf(logged, name)]).toEqual([name, 403])
+  }
+  expect(await statusOf(full, 'keys')).toBe(200)
+  expect(await statusOf(logged, 'health')).toBe(200)
+  await waitFor('the transfer', async () => (await statusOf(logged, 'transfer')) === 200)
+  expect(run.stderr).not.toContain(full.split('=')[1])
 })

@@ -63,7 +63,7 @@ function Views({ health }: { readonly health: Health }): JSX.Element {
   const all = Object.entries(views).filter(([name]) => name !== 'Leases' || health.isRoot)
   const chosen = all.find(([name]) => name.toLowerCase() === place.value.view)
   const [title, View] = chosen ?? ['Overview', Overview]
-  const { server, currentAt, store, isRoot } = health
+  const { server, currentAt, store, isRoot, isLimited } = health
   const isOld = lostSince.value !== null || (title !== 'Overview' && !isCurrent.value)
   return (
     <>
@@ -75,7 +75,9 @@ function Views({ health }: { readonly health: Health }): JSX.Element {
             </a>
           ))}
         </nav>
-        {isRoot && <ActionButton action={() => backingUp(store.bytes)}>Backup…</ActionButton>}
+        {isRoot && !isLimited && (
+          <ActionButton action={() => backingUp(store.bytes)}>Backup…</ActionButton>
+        )}
       </div>
       {isOld && lostSince.value === null && (
         <p class="outdated">
@@ -84,7 +86,14 @@ function Views({ health }: { readonly health: Health }): JSX.Element {
         </p>
       )}
       <div class={isOld ? 'view old' : 'view'}>
-        <View health={health} />
+        {isLimited && title !== 'Overview' ? (
+          <p class="box empty">
+            The address in the log does not open the data. Use the one in the file{' '}
+            <code>page-url</code> in the data directory of <b>{server}</b>.
+          </p>
+        ) : (
+          <View health={health} />
+        )}
       </div>
     </>
   )

@@ -74,7 +74,9 @@ function itemOf({ server, weight, text, lock }: ShownFinding, at: number): JSX.E
   return (
     <li key={lock?.name ?? at} class={lock === undefined ? weight : 'fault'}>
       <span>{server === null ? text : `${server} ${text}`}</span>
-      {lock !== undefined && <ActionButton action={() => releasing(lock)}>Release…</ActionButton>}
+      {lock !== undefined && !health.value?.isLimited && (
+        <ActionButton action={() => releasing(lock)}>Release…</ActionButton>
+      )}
     </li>
   )
 }
