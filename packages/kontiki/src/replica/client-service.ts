@@ -99,6 +99,10 @@ export class ClientService {
     return this.#reading.count
   }
 
+  get queriesServed(): number {
+    return this.#reading.served
+  }
+
   /**
    * Answers one request of a client. The request has passed the checks of the wire format. `reply`
    * is called once, before `handle` returns if the answer is available at once. It is not called if

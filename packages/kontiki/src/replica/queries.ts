@@ -63,6 +63,8 @@ const replaying: Failure = failure(
 export const readBarrier: Uint8Array = new Uint8Array(0)
 
 export class Reading {
+  /** Number of queries that have reached the state machine. */
+  served = 0
   readonly #parts: ReadingParts
   /** Queries that wait for the core's answer. */
   readonly #asked = new Map<ProposalId, Reader>()
@@ -211,6 +213,7 @@ export class Reading {
       caller.reply(queryResponse(caller, noBytes, this.#lastApplied, options.responseBytesMax))
       return
     }
+    this.served += 1
     if (machine.queryLater !== undefined && this.#readLater(caller, query)) return
     let answer: Uint8Array
     try {

@@ -77,6 +77,7 @@ export class Replica {
   readonly #observations: Observations
   readonly #recent = new RecentEvents()
   readonly #madeAt: number
+  #directReads = 0
   /** Whether a snapshot is partly restored. The entries after it wait. */
   #isRestoring = false
   #lastId = 0
@@ -206,6 +207,11 @@ export class Replica {
     return this.#server.isSuspended
   }
 
+  /** Counts a read of the state machine that has not passed through this replica. */
+  countRead(): void {
+    this.#directReads += 1
+  }
+
   status(): ServerStatus {
     const { isStopped } = this
     const leaderId = isStopped ? null : leaderIdOf(this.state)
@@ -235,7 +241,8 @@ export class Replica {
     const own = addresses.get(status.id)
     const moved = own && own !== this.#addressOf(status.id) ? { configuredAddress: own } : {}
     const measured = this.#parts.measured?.()
-    return { ...status, ...moved, ...measured, addresses: Object.fromEntries(reached) }
+    const reads = this.#service.queriesServed + this.#directReads
+    return { ...status, ...moved, ...measured, reads, addresses: Object.fromEntries(reached) }
   }
 
   /**

@@ -101,6 +101,8 @@ export interface ServerStatus {
   readonly configuredElectionTimeoutMs?: readonly [Milliseconds, Milliseconds]
   /** The latest events on this server, oldest first. */
   readonly recent: readonly RecentEvent[]
+  /** The queries that this server has answered since its start. Absent if unknown. */
+  readonly reads?: number
   /** The completed writes of the log since the start, and their total time. Absent if unknown. */
   readonly syncs?: { readonly count: number; readonly totalMs: Milliseconds }
   /** When the server's certificate expires, in milliseconds since 1970. Absent without TLS. */

@@ -26,7 +26,7 @@ import {
 } from '../library/index.ts'
 import { readBarrier } from '../replica/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
-import type { StoreMachine } from '../store/index.ts'
+import type { ListedResult, Principal, StoreMachine, StoreQuery } from '../store/index.ts'
 import { clientQueryRequest } from '../wire/index.ts'
 import { AttachedConnection } from './attached-connection.ts'
 import { requestBytesMax as defaultRequestBytesMax, type StoreConnection } from './connection.ts'
@@ -295,6 +295,11 @@ export class RunningStore extends LocalConnection {
   get electionTimeoutMs(): number {
     const { replica } = this.#member
     return replica?.state.options.electionTimeoutMinMs ?? this.server.status().electionTimeoutMs[0]
+  }
+
+  override read(query: StoreQuery, by: Principal): ListedResult | Promise<ListedResult> {
+    this.#member.replica?.countRead()
+    return super.read(query, by)
   }
 
   /**

@@ -38,7 +38,8 @@ export async function readRange(
   { member, user }: StoreReader,
   query: PageRequest | RangeRequest,
 ): Promise<{ readonly entries: KeyValue[]; readonly count: number; readonly more: boolean }> {
-  const result = await member.read(query, user)
+  // Unlike `member.read`, this does not appear in the plot of requests.
+  const result = await member.inTurns(member.machine.answerInSteps(query, user))
   if (result.kind === 'range') return { ...result, entries: [...result.entries] }
   throw new StoreError(result.kind === 'error' ? result.code : 'malformed')
 }

@@ -101,6 +101,8 @@ export interface StoreFigures {
 /** A figure is null if it could not be measured. */
 export interface PlotPoint {
   readonly at: number
+  /** The writes, and the reads on all members that answer. */
+  readonly requestsPerSecond: number | null
   readonly writesPerSecond: number | null
   /** The time of a linearizable read. */
   readonly latencyMs: number | null

@@ -42,6 +42,7 @@ export class Monitor {
   #latest: Measurement | null = null
   #next: Promise<Measurement> | null = null
   #latencyMs: number | null = null
+  #readingSince: number | null = null
   /** Those of the last two measurements. A member that has not applied the first one lags. */
   #commitIndexes: readonly number[] = []
 
@@ -81,7 +82,7 @@ export class Monitor {
     const own = member.server.status()
     const all = Object.entries({ ...addresses(), [own.id]: member.server.address })
     member.peers.measureRoundTrips((id, ms) => this.#roundTrips.set(id, { at: Date.now(), ms }))
-    void this.#measureLatency()
+    this.#measureLatency()
     // The locks of the last search stay, and a hanging search delays nothing.
     this.locks.refresh().catch(() => {})
     const reports = await Promise.all(all.map(([id, address]) => this.#ask(id, address, own)))
@@ -119,12 +120,18 @@ export class Monitor {
     }
   }
 
-  async #measureLatency(): Promise<void> {
+  /** Times the confirmation of a linearizable read, which is not counted as a request. */
+  #measureLatency(): void {
     const began = performance.now()
-    this.#latencyMs = await this.#parts.member.ready({ timeoutMs: readTimeoutMs }).then(
-      () => performance.now() - began,
-      () => null,
-    )
+    if (this.#readingSince !== null) {
+      if (began - this.#readingSince > readTimeoutMs) this.#latencyMs = null
+      return
+    }
+    this.#readingSince = began
+    this.#parts.member.whenCurrent((isCurrent) => {
+      this.#readingSince = null
+      this.#latencyMs = isCurrent ? performance.now() - began : null
+    })
   }
 
   #isCurrent(own: ServerStatus, view: ClusterView, members: readonly MemberRow[]): boolean {

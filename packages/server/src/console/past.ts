@@ -25,12 +25,21 @@ export class Plots {
     if (before === null) return
     const [stats, old] = [storeStatsOf(view), storeStatsOf(before.view)]
     const writes = stats === null || old === null ? -1 : stats.revision - old.revision
-    const syncs = view.servers.flatMap(({ id, status }) => {
-      return meanSyncMs(status, before.view.servers.find((one) => one.id === id)?.status ?? null)
+    // A server that has restarted counts from zero.
+    const pairs = view.servers.flatMap(({ id, status }) => {
+      const old = before.view.servers.find((one) => one.id === id)?.status
+      return status && old && status.uptimeMs > old.uptimeMs ? [{ status, old }] : []
     })
+    const reads = pairs.reduce(
+      (sum, { status, old }) => sum + (status.reads ?? 0) - (old.reads ?? 0),
+      0,
+    )
+    const syncs = pairs.flatMap(({ status, old }) => meanSyncMs(status, old))
+    const rate = (count: number) => (writes < 0 ? null : (count * 1000) / (at - before.at))
     const point = {
       at,
-      writesPerSecond: writes < 0 ? null : (writes * 1000) / (at - before.at),
+      requestsPerSecond: rate(reads + writes),
+      writesPerSecond: rate(writes),
       latencyMs,
       syncMs: highest(syncs),
       bytes: stats?.bytes ?? null,
@@ -39,12 +48,11 @@ export class Plots {
   }
 }
 
-/** Returns nothing if the server has not synced between two reports, or has restarted. */
-function meanSyncMs(status: ServerStatus | null, old: ServerStatus | null): number[] {
-  if (status?.syncs === undefined || old?.syncs === undefined) return []
+/** Returns nothing if the server has not synced between two reports. */
+function meanSyncMs(status: ServerStatus, old: ServerStatus): number[] {
+  if (status.syncs === undefined || old.syncs === undefined) return []
   const count = status.syncs.count - old.syncs.count
-  const isSameProcess = status.uptimeMs > old.uptimeMs
-  return count > 0 && isSameProcess ? [(status.syncs.totalMs - old.syncs.totalMs) / count] : []
+  return count > 0 ? [(status.syncs.totalMs - old.syncs.totalMs) / count] : []
 }
 
 export class Events {

@@ -104,6 +104,26 @@ test('a lock is stuck behind a key without a lease, or a lease that is not renew
   await finds(/election "boss" is stuck: .* does not renew its lease/)
 })
 
+test('the plot of requests counts the reads of both APIs, but not its own', async () => {
+  const { member, call, put } = await open()
+  const etcd = new JsonClient(await serveEtcd(member, { clients, onError: () => {} }))
+  await put('k')
+  const before = member.server.status().reads ?? 0
+  await etcd.call('kv/range', { key: btoa('k') })
+  await etcd.call('kv/range', { key: btoa('k'), serializable: true })
+  await member.ask({ kind: 'leases' })
+  await call('keys', { prefix: '', from: '' })
+  await call('health', { after: (await call('health', { after: 0 })).number })
+  expect(member.server.status().reads).toBe(before + 3)
+  await waitFor('a point with reads alone', async () => {
+    await etcd.call('kv/range', { key: btoa('k') })
+    const last = (await call('health', { after: 0 })).points.at(-1)
+    return (
+      last?.writesPerSecond === 0 && Number(last.requestsPerSecond) > 0 && last.latencyMs !== null
+    )
+  })
+})
+
 test('an alarm of etcd is an outage', async () => {
   const { member, finds } = await open()
   const etcd = new JsonClient(await serveEtcd(member, { clients, onError: () => {} }))

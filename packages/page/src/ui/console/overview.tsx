@@ -14,6 +14,8 @@ export function Overview({ health }: { readonly health: Health }): JSX.Element {
     cells: cellsOf(member, health),
   }))
   const minutes = minutesOf(health)
+  const last = health.points.at(-1)
+  const [requests, writes] = [last?.requestsPerSecond ?? 0, last?.writesPerSecond ?? 0]
   const share = Math.round((100 * store.bytes) / store.quotaBytes)
   return (
     <>
@@ -21,8 +23,15 @@ export function Overview({ health }: { readonly health: Health }): JSX.Element {
       <Table name="Members" rows={rows} />
       <h2>The last {minutes === 1 ? 'minute' : `${minutes} minutes`}</h2>
       <div class="plots">
-        <Plot of={health} field="writesPerSecond" title="Writes" format={(n) => `${count(n)} / s`}>
-          revision {count(store.revision)}
+        <Plot
+          of={health}
+          field="requestsPerSecond"
+          title="Requests"
+          format={(n) => `${count(n)} / s`}
+        >
+          {last?.requestsPerSecond == null
+            ? 'reads and writes'
+            : `reads ${count(requests - writes)} · writes ${count(writes)}`}
         </Plot>
         <Plot of={health} field="latencyMs" title="Latency" format={milliseconds} none="no answer">
           of a linearizable read
