@@ -81,7 +81,8 @@ export interface MemberRow {
 export interface MemberFigures {
   readonly at: number
   readonly role: string
-  readonly lag: number
+  /** Null without a leader, since nobody then knows what is committed. */
+  readonly lag: number | null
   readonly roundTripMs: number | null
   readonly version: string
   readonly disk: 'well' | 'full' | 'silent'

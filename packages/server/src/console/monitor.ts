@@ -87,7 +87,9 @@ export class Monitor {
     this.locks.refresh().catch(() => {})
     const reports = await Promise.all(all.map(([id, address]) => this.#ask(id, address, own)))
     const view = viewOf(reports)
-    const members = view.servers.map((server) => this.#rowOf(server, at))
+    const members = view.servers.map((server) => {
+      return this.#rowOf(view.leader === null ? { ...server, lag: null } : server, at)
+    })
     const alarms = [...new Set(raisedIn(member.machine).map(kindOf))]
     const findings = [...findingsOf(clustersIn(reports), view), ...alarms.map(alarmFinding)]
     const commitIndex = highest(reports.map(({ status }) => status?.commitIndex ?? 0)) ?? 0
@@ -155,7 +157,7 @@ export class Monitor {
     const figures = {
       at,
       role: part === 'voter' ? role.replace('preC', 'pre-c') : part,
-      lag: lag ?? 0,
+      lag,
       roundTripMs: ping !== undefined && ping.at >= (this.#latest?.at ?? 0) ? ping.ms : null,
       version: versions.release,
       disk,

@@ -72,6 +72,7 @@ function cellsOf(member: MemberRow, health: Health): Record<string, ComponentChi
   const marked = (isBad: boolean, text: string) => <span class={isBad ? 'flag' : ''}>{text}</span>
   const expiresAt = figures?.certificateExpiresAt ?? null
   const isSoon = (expiresAt ?? Infinity) < health.at + 7 * 86_400_000
+  const lag = figures?.lag ?? null
   const roundTripMs = figures?.roundTripMs ?? null
   const canLead = health.isRoot && isReachable && figures?.role === 'follower'
   const known = (cell: ComponentChildren) => (figures === null ? '–' : cell)
@@ -86,9 +87,7 @@ function cellsOf(member: MemberRow, health: Health): Record<string, ComponentChi
         {figures !== null && <small>old figures, from {time(figures.at)}</small>}
       </>
     ),
-    Lag: known(
-      marked(isLagging, `${count(figures?.lag ?? 0)} entries`.replace(/^1 .*/, '1 entry')),
-    ),
+    Lag: lag === null ? '–' : marked(isLagging, lag === 1 ? '1 entry' : `${count(lag)} entries`),
     'Round trip':
       id === health.server ? 'local' : roundTripMs === null ? '–' : milliseconds(roundTripMs),
     Disk: known(marked(figures?.disk !== 'well', diskTexts[figures?.disk ?? 'well'])),
