@@ -63,7 +63,8 @@ export class Events {
     for (const { kind, agoMs, text, count } of recent) {
       // These come in crowds, and the findings have them.
       if (kind === 'voteRefused') continue
-      this.add(at - agoMs, id, count === 1 ? text : `${text} (${count} times)`, text)
+      const shown = text.replace('preCandidate', 'pre-candidate')
+      this.add(at - agoMs, id, count === 1 ? shown : `${shown} (${count} times)`, text)
     }
   }
 

@@ -73,7 +73,10 @@ function Findings({ of: { findings } }: { readonly of: Health }): JSX.Element {
 function itemOf({ server, weight, text, lock }: ShownFinding, at: number): JSX.Element {
   return (
     <li key={lock?.name ?? at} class={lock === undefined ? weight : 'fault'}>
-      <span>{server === null ? text : `${server} ${text}`}</span>
+      <span>
+        {server !== null && <b>{server} </b>}
+        {text}
+      </span>
       {lock !== undefined && !health.value?.isLimited && (
         <ActionButton action={() => releasing(lock)}>Release…</ActionButton>
       )}

@@ -39,7 +39,7 @@ export function Plot(props: PlotProps): JSX.Element {
   const last = values.at(-1)
   const scale = limit === undefined ? `peak ${format(highest)}` : `quota ${format(limit)}`
   return (
-    <figure class="box plot">
+    <figure class={(last ?? 0) >= 0.9 * (limit ?? Infinity) ? 'box plot near' : 'box plot'}>
       <figcaption>
         <span>{title}</span>
         <small>{(limit !== undefined || highest > 0) && scale}</small>
