@@ -1,4 +1,6 @@
 /** The requests of the console, without a browser: limits, permissions, locks, and bad input. */
+import { once } from 'node:events'
+import { request } from 'node:http'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { type AccessChange, keysWithPrefix } from 'kontiki/internal/store'
@@ -176,6 +178,23 @@ test('each request needs the token and its permission', async () => {
     headers: { authorization: `Basic ${btoa('root:root')}` },
   }
   expect((await fetch(url.replace(/#.*/, 'console/locks'), asRoot)).status).toBe(401)
+})
+
+test('another web page changes nothing, even with the token', async () => {
+  const { url, put } = await open()
+  const body = JSON.stringify({ key: btoa('k'), modRevision: await put('k') })
+  const statusWith = async (headers: Record<string, string>): Promise<number> => {
+    const address = url.replace('#cluster', 'console/delete?token')
+    const [response] = await once(
+      request(address, { method: 'POST', headers }).end(body),
+      'response',
+    )
+    return response.resume().statusCode
+  }
+  expect(await statusWith({ origin: 'http://other.example' })).toBe(403)
+  expect(await statusWith({ 'sec-fetch-site': 'same-site' })).toBe(403)
+  expect(await statusWith({ host: `other.example:${new URL(url).port}` })).toBe(403)
+  expect(await statusWith({ origin: new URL(url).origin })).toBe(200)
 })
 
 test('bad requests get their reason', async () => {
