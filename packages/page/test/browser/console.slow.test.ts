@@ -1,5 +1,7 @@
 /** The console in a real browser, with three real servers. The last tests damage that cluster. */
+import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, type TestContext, test } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
@@ -271,6 +273,23 @@ test('a user sees and changes only what its roles allow', async () => {
   await page.waitForSelector('dialog >> text=Permission denied')
   await page.reload()
   expect(await page.textContent('pre.value')).toBe('green')
+})
+
+test('a certificate that expires soon is marked, and named with its remedy', async () => {
+  const workplace = new Workplace()
+  onTestFinished(() => workplace.remove())
+  const servers = `--servers=a=127.0.0.1:${(await freePorts(1))[0]}`
+  expect(await workplace.run(['certs', 'certs', servers, '--days=3'])).toMatchObject({ status: 0 })
+  const run = workplace.start([
+    ...['serve', '--id=a', servers, '--data-dir=data', '--bootstrap', '--tls=certs/a', '--page'],
+  ])
+  const url = (await run.says(/showing the cluster/)).split(' ').at(-1) ?? ''
+  const page = await open(url, 'Healthy', { ignoreHTTPSErrors: true })
+  const { validTo } = new X509Certificate(readFileSync(join(workplace.folder, 'certs/a/tls.crt')))
+  const end = new Date(validTo)
+  expect(await page.textContent('.findings')).toContain(`until ${end.toISOString()}; renew it`)
+  const cell = await page.textContent('[data-title=Certificate] .flag')
+  expect(cell).toMatch(new RegExp(`^until ${end.getDate()} \\w+ ${end.getFullYear()}$`))
 })
 
 test('an address without the token shows nothing', async () => {
