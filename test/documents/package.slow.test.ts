@@ -147,6 +147,21 @@ test('the former packages have the same classes, and the same .proto files', asy
   expect(readdirSync(join(modules, '@kontiki/server/proto'))).toEqual(protos)
 })
 
+test('kontiki/console serves its page and its answers', async () => {
+  const code = `
+    import { openStore } from 'kontiki'
+    import { serveConsole } from 'kontiki/console'
+    const store = await openStore({ id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory' })
+    const url = await serveConsole(store)
+    const page = await (await fetch(url)).text()
+    const script = await fetch(new URL(/assets.[\\w-]+\\.js/.exec(page)[0], url))
+    const settings = { method: 'POST', body: '{ "after": 0 }' }
+    const health = await fetch(url.replace('#cluster', 'console/health?token'), settings)
+    console.log(page.includes('data-console'), script.status, (await health.json()).server)
+    await store.close()`
+  expect(await evaluate(code)).toBe('true 200 a\n')
+})
+
 test('the library loads nothing of the other workspaces', () => {
   // A copy without them, and with only the library's dependency.
   const copy = join(folder, 'embedded/node_modules')
@@ -276,6 +291,7 @@ import {
   KontikiError, defineMachine, openServer, openStore, type StateMachine,
 } from 'kontiki'
 import { connectStore, openClient } from 'kontiki/client'
+import { serveConsole } from 'kontiki/console'
 import { Raft } from 'kontiki/raft'
 import { runSeed } from '@kontiki/testing/sim'
 import { openCluster } from 'kontiki/testing'
@@ -329,6 +345,7 @@ console.log(sum, cluster.machine('s1')?.query({ what: 'value' }))
 const store = await openStore({ id: 'b', servers: 'b=127.0.0.1:0', storage: 'memory' })
 const entry = await connectStore<string>({ servers: [store.server.address] }).get('key')
 entry?.value satisfies string | undefined
+serveConsole(store, { onAudit: ({ action }) => action }) satisfies Promise<string>
 
 const machine = defineMachine({
   version: 1,
