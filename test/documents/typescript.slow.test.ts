@@ -32,6 +32,7 @@ declare global {
   const server: kontiki.KontikiServer
   const store: kontiki.Store
   const election: kontiki.Election
+  const app: import('node:http').Server
   const signal: AbortSignal
   const command: unknown
   let addresses: unknown[]
