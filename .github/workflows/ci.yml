@@ -43,8 +43,8 @@ jobs:
           node-version: 20
           cache: npm
       - run: npm ci
-      # Without etcdctl and promtool, some checks of the runbook and the alerts are left out.
-      - run: sudo apt-get update && sudo apt-get install -y etcd-client prometheus
+      # Without etcd and promtool, the comparison and some checks of the documents are left out.
+      - run: sudo apt-get update && sudo apt-get install -y etcd-server etcd-client prometheus
       - run: npm run build
       - run: node bin/kontiki.js sim --seeds 200 --jobs 2
       - run: npm run test:slow
