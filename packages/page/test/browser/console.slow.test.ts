@@ -330,7 +330,7 @@ test('a lost majority is named, and old figures are marked', async (context) => 
   await page.waitForSelector('.outdated >> text=was last current at')
   await page.waitForSelector('.old .rows')
   await page.click('.bar >> text=Overview')
-  await page.waitForSelector('tr:has(b:text-is("a")) [data-title=Lag]:text-is("–")')
+  await page.waitForSelector('tr:has(b:text-is("a")) [data-title=Lag]:text-is("unknown")')
   cluster.server('a').signal('SIGSTOP')
   await page.waitForSelector(line('a is unreachable since'))
   expect(await page.textContent('.health')).toContain('All figures are old')

@@ -87,7 +87,8 @@ function cellsOf(member: MemberRow, health: Health): Record<string, ComponentChi
         {figures !== null && <small>old figures, from {time(figures.at)}</small>}
       </>
     ),
-    Lag: lag === null ? '–' : marked(isLagging, lag === 1 ? '1 entry' : `${count(lag)} entries`),
+    Lag:
+      lag === null ? 'unknown' : marked(isLagging, lag === 1 ? '1 entry' : `${count(lag)} entries`),
     'Round trip':
       id === health.server ? 'local' : roundTripMs === null ? '–' : milliseconds(roundTripMs),
     Disk: known(marked(figures?.disk !== 'well', diskTexts[figures?.disk ?? 'well'])),
