@@ -7,6 +7,7 @@ import { filesBelow, readText, root } from '../tidy/tree.ts'
 /** What the examples use without defining it. An example's own definition hides one of these. */
 const surroundings = `
 import type * as kontiki from 'kontiki'
+import type * as sqlite from 'kontiki/sqlite'
 import type * as testing from 'kontiki/testing'
 import { defineMachine as define } from 'kontiki'
 
@@ -22,6 +23,7 @@ declare global {
   const defineMachine: typeof kontiki.defineMachine
   const KontikiError: typeof kontiki.KontikiError
   const openClient: typeof kontiki.openClient
+  const openDatabase: typeof sqlite.openDatabase
   const openServer: typeof kontiki.openServer
   const openStore: typeof kontiki.openStore
   const openCluster: typeof testing.openCluster
@@ -36,6 +38,12 @@ declare global {
   const signal: AbortSignal
   const command: unknown
   let addresses: unknown[]
+  const db: sqlite.Database
+  const migrations: string[]
+  const procedures: { book: { 1(tx: Transaction, seat: string, name: string): void } }
+  const schema: Record<string, never>
+  type Transaction = sqlite.Transaction
+  interface Tables {}
   interface User { name: string }
   const Seat: { parse(value: unknown): { name: string } }
   function deleteOldSessions(): Promise<void>
