@@ -14,6 +14,7 @@ const errors: string[] = []
 
 beforeAll(async () => {
   ;[browser, cluster] = await Promise.all([startBrowser(), ConsoleCluster.start()])
+  await cluster.store.put('city', 'Oslo')
 })
 
 afterAll(async () => {
