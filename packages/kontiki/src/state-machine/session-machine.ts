@@ -185,7 +185,7 @@ export class SessionMachine {
     this.#pending = null
     // Read the chunks that the machine has not read, to detect a truncated snapshot.
     for (const _ of machineChunks);
-    const origin = reader.isAtEnd ? null : originIn([...reader.section()])
+    const origin = reader.isAtEnd ? null : originIn([...reader.section()], reader.isAtEnd)
     while (this.#machine.restoreGuest !== undefined && !reader.isAtEnd) {
       const section = reader.section()
       yield* this.#machine.restoreGuest(section)
@@ -355,8 +355,9 @@ function* sections(parts: readonly Iterable<Uint8Array>[]): Generator<Uint8Array
   for (const part of parts) yield* writeSection(part)
 }
 
-function originIn(frames: readonly Uint8Array[]): ServerId | null {
-  if (frames.length === 0) return null
+function originIn(frames: readonly Uint8Array[], isLast: boolean): ServerId | null {
+  // An empty section only keeps the place before those of further machines.
+  if (frames.length === 0 && !isLast) return null
   const [frame = noBytes] = frames
   const origin = utf8Decode(frame)
   if (!origin || frames.length !== 1) throw new SnapshotError("the snapshot's origin is damaged")
