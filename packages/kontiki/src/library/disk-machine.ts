@@ -86,6 +86,15 @@ export interface DiskState {
  * Defines a state machine whose state is on disk, and can be larger than memory: for `openServer`
  * and `openClient`, or for the `machines` of a store. After a restart it gets only the commands
  * that its files lack.
+ *
+ * @example
+ * ```ts
+ * declare function openEngine(directory: string): Promise<import('kontiki').DiskState>
+ *
+ * const machine = defineDiskMachine({ version: 1, open: openEngine })
+ * const server = await openServer({ id, servers, dataDir, bootstrap: true, machine })
+ * const result = await server.propose(Buffer.from('a command'))
+ * ```
  */
 export function defineDiskMachine<Calls = DiskCalls>(
   definition: DiskMachineDefinition<Calls>,
