@@ -75,6 +75,10 @@ export function discoverySetup(settings: Given, isProtected: boolean): Discovery
   if (discover === undefined) {
     // A variable that is not set must not turn each instance into a cluster of its own.
     refuseAny(settings, ['size', 'advertise', 'replaceAfterMs'], 'needs discover')
+    if (isProtected && 'discover' in settings && isAlone(settings)) {
+      const remedy = 'give it a value, or leave it out for a server that is alone'
+      throw new OptionError('discover', `must not be undefined with secret or tls; ${remedy}`)
+    }
     return null
   }
   const withLists = ['servers', 'bootstrap', 'join', 'joinToken', 'clusterId'] as const

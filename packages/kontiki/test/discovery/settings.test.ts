@@ -23,6 +23,7 @@ const local = { discover: ['127.0.0.1:1'], listen: '127.0.0.1:0' }
 
 test.each<[Partial<StoreSettings>, string]>([
   [{ size: 3 }, 'size needs discover'],
+  [{ discover: undefined, secret: 's'.repeat(32) }, 'discover must not be undefined with secret'],
   [{ listen: '127.0.0.1:0' }, 'servers or discover must be given'],
   [{ ...local, listen: '0.0.0.0:7101' }, 'discover needs secret, tls or insecure, because every'],
   [{ discover: 'dns://127.0.0.1:1/app.test:7101' }, 'discover needs secret, tls or insecure'],
