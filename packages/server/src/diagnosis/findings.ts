@@ -248,12 +248,12 @@ function led(view: ClusterView, leader: ServerStatus): Finding {
 }
 
 function missingIn(view: ClusterView, group: readonly string[]): Finding[] {
-  const there = answering(view, group)
-  const needed = majorityOf(group.length)
-  if (group.length > 0 && there.length >= needed) return []
   if (group.length === 0) {
     return [fault(null, 'there is no leader: no server that answers knows the voters')]
   }
+  const there = answering(view, group)
+  const needed = majorityOf(group.length)
+  if (there.length >= needed) return []
   const gone = group.filter((id) => !there.includes(id))
   const list = `${answeringText(view, group)}, and ${counted(needed, 'is', 'are')} needed`
   const remedy = `start ${needed - there.length} of ${gone.join(', ')}`

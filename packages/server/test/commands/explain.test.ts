@@ -30,6 +30,13 @@ test('a refused login is not reported as an outage', () => {
   expect(lines).toContainEqual(remedy)
 })
 
+test('a server that has no cluster yet is explained', () => {
+  const alone = status('a', { part: 'joining', voters: [], leaderId: null })
+  expect(findingsOf(answering(alone))[0]).toBe(
+    '! there is no leader: no server that answers knows the voters',
+  )
+})
+
 describe('the disks', () => {
   const full = { disk: 'full' } as const
 
