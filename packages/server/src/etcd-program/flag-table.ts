@@ -195,7 +195,10 @@ export function flagValue(flags: ReadonlyMap<string, string>, name: GeneralFlag)
   return flags.get(name) || (generalFlags[name][2] ?? '')
 }
 
+export const gatewayUsage = 'kontiki-etcd gateway start --endpoints A,B,C [--listen-addr HOST:PORT]'
+
 export const help: string = `Usage: kontiki-etcd [flags]
+       ${gatewayUsage}
 
 Runs one server of a replicated store for the clients of etcd. It takes the flags of etcd, and its
 environment variables, such as ETCD_DATA_DIR for --data-dir. A flag takes precedence.

@@ -9,7 +9,7 @@ import { complain, reasonFor, systemReason } from '../cli/errors.ts'
 import { etcdVersion } from '../etcd/index.ts'
 import { version } from '../kontiki.ts'
 import { logTo, ServerLog } from '../service/log.ts'
-import { generalFlags, help, isKnown, isSwitch, switchOfGate } from './flag-table.ts'
+import { gatewayUsage, generalFlags, help, isKnown, isSwitch, switchOfGate } from './flag-table.ts'
 import { addressOf, logOutputsFrom, settingsFrom, warnings } from './settings.ts'
 import { startMember } from './start.ts'
 import { isOn, listOf } from './tls.ts'
@@ -26,7 +26,8 @@ export async function main(args: readonly string[]): Promise<void> {
   process.on('uncaughtException', fail)
   try {
     if (args[0] === 'gateway') {
-      await (await import('./tcp-gateway.ts')).startGateway(args.slice(1))
+      if (args.includes('--help')) process.stdout.write(`Usage: ${gatewayUsage}\n`)
+      else await (await import('./tcp-gateway.ts')).startGateway(args.slice(1))
       return
     }
     const flags = flagsFrom(args, process.env)

@@ -6,6 +6,7 @@ import { parseArgs } from 'node:util'
 import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { systemReason } from '../cli/errors.ts'
 import { ServerLog } from '../service/log.ts'
+import { gatewayUsage } from './flag-table.ts'
 import { listOf } from './tls.ts'
 
 /** The time after which the next member is tried. */
@@ -13,17 +14,7 @@ const connectTimeoutMs = 3000
 
 /** Starts the gateway. `args` are the words after `gateway`. */
 export async function startGateway(args: readonly string[]): Promise<Server> {
-  const { values, positionals } = parseArgs({
-    args: [...args],
-    allowPositionals: true,
-    options: {
-      'listen-addr': { type: 'string', default: '127.0.0.1:23790' },
-      endpoints: { type: 'string', multiple: true, default: ['127.0.0.1:2379'] },
-      // Has no effect: each connection can try every member.
-      'retry-delay': { type: 'string' },
-    },
-  })
-  if (positionals.join() !== 'start') throw new Error('the command is: gateway start')
+  const values = flagsIn(args)
   const members = values.endpoints.flatMap(listOf).map((one) => placeOf('endpoints', one))
   if (members.length === 0) throw new Error('--endpoints needs at least one member')
   const log = new ServerLog('text', 'gateway', 'info')
@@ -44,6 +35,22 @@ export async function startGateway(args: readonly string[]): Promise<Server> {
   )
   log.write('info', 'listening', `ready to proxy client requests at ${values['listen-addr']}`)
   return server
+}
+
+function flagsIn(args: readonly string[]): { 'listen-addr': string; endpoints: string[] } {
+  const options = {
+    'listen-addr': { type: 'string', default: '127.0.0.1:23790' },
+    endpoints: { type: 'string', multiple: true, default: ['127.0.0.1:2379'] as string[] },
+    // Has no effect: each connection can try every member.
+    'retry-delay': { type: 'string' },
+  } as const
+  try {
+    const { values, positionals } = parseArgs({ args: [...args], allowPositionals: true, options })
+    if (positionals.join() === 'start') return values
+  } catch {
+    // The usage is more helpful than the parser's message.
+  }
+  throw new Error(`usage: ${gatewayUsage}`)
 }
 
 function placeOf(flag: string, text: string): HostAndPort {

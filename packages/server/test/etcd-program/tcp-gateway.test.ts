@@ -19,10 +19,10 @@ test('each connection reaches a member that runs', async () => {
 })
 
 test.each([
-  [['stop'], 'the command is: gateway start'],
+  [['stop'], 'usage: kontiki-etcd gateway start'],
   [['start', '--endpoints=a'], '--endpoints needs a host and a port; it has a'],
   [['start', '--endpoints='], '--endpoints needs at least one member'],
-  [['start', '--discovery-srv=a'], "Unknown option '--discovery-srv'"],
+  [['start', '--discovery-srv=a'], 'usage: kontiki-etcd gateway start'],
 ])('%j is refused', async (args, problem) => {
   await expect(startGateway(args)).rejects.toThrow(problem)
 })
