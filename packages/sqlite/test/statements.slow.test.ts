@@ -1,6 +1,6 @@
 /** Statements, batches, procedures and migrations in one copy, with a real driver. */
 import { Random } from 'kontiki/internal/base/random.js'
-import { beforeAll, describe, expect, test } from 'vitest'
+import { beforeAll, describe, expect, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import type { Params, Transaction } from '../src/index.ts'
 import { decode, decodeResponse, encode } from '../src/values.ts'
@@ -232,7 +232,11 @@ describe('limits', () => {
     const isAtOnce = async (sql: string): Promise<boolean> => {
       const command = encode(['batch', [sql, [], null]])
       const commands = [{ command, index: file.stored().index + 1, dateMs: 0, seed: command }]
+      // A batch that the machine has delayed leaves the event loop too.
+      const now = performance.now()
+      const clock = vi.spyOn(performance, 'now').mockReturnValue(now)
       const results = file.apply({ commands, features: [], version: 1 })
+      clock.mockRestore()
       return results === (await results)
     }
     const short = [
