@@ -163,12 +163,14 @@ test('kontiki/console serves its page and its answers', async () => {
 })
 
 test('the library loads nothing of the other workspaces', () => {
-  // A copy without them, and with only the library's dependency.
+  // A copy without them, and with only the library's dependencies.
   const copy = join(folder, 'embedded/node_modules')
   for (const path of ['kontiki/package.json', 'kontiki/packages/kontiki']) {
     cpSync(join(modules, path), join(copy, path), { recursive: true })
   }
-  symlinkSync(join(root, 'node_modules/protobufjs'), join(copy, 'protobufjs'), 'dir')
+  for (const name of ['protobufjs', 'croner']) {
+    symlinkSync(join(root, 'node_modules', name), join(copy, name), 'dir')
+  }
   const code = "for (const path of ['', '/client', '/raft']) require('kontiki' + path)"
   const options = { cwd: dirname(copy), stdio: 'pipe' } as const
   expect(() => execFileSync(process.execPath, ['--eval', code], options)).not.toThrow()
