@@ -49,8 +49,8 @@ const revisions = [
   {
     name: 'missing-value-is-different',
     file: ranges,
-    replace: "return condition.target !== 'value' && isTrue(condition, missingKey)",
-    by: 'return isTrue(condition, missingKey)',
+    replace: "if (condition.target === 'value') return false",
+    by: "if (condition.target === 'value') return condition.comparison === 'notEqual'",
     bug: 'the value of a missing key counts as empty, and so as different from others',
     tests: [`${tests}store-machine.test.ts`],
   },

@@ -1,16 +1,9 @@
 /** Reads ranges of keys, with their limits, bounds and orders, and compares them for conditions. */
-import { compareBytes, noBytes } from '../base/bytes.ts'
+import { compareBytes } from '../base/bytes.ts'
 import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import type { KeySpace } from './key-space.ts'
 import type { Address, Records } from './records.ts'
-import type {
-  Comparison,
-  Condition,
-  KeyValue,
-  PageRequest,
-  RangeRequest,
-  RangeResult,
-} from './requests.ts'
+import type { Comparison, Condition, PageRequest, RangeRequest, RangeResult } from './requests.ts'
 import { Selection } from './selection.ts'
 
 /** The store as it was when a request began. */
@@ -77,32 +70,25 @@ export function* holds({ space, revision, pace }: View, condition: Condition): S
   let isTrueSoFar = true
   const visit = (address: Address): boolean => {
     pace.add(work)
-    isTrueSoFar = isTrue(condition, space.records.entry(address))
+    isTrueSoFar = isSatisfied(condition.comparison, orderOf(condition, space.records, address))
     return isTrueSoFar
   }
   const count = yield* space.scan(condition.keys, revision, visit, false, pace)
-  if (count === 0) return condition.target !== 'value' && isTrue(condition, missingKey)
-  return isTrueSoFar
+  if (count > 0) return isTrueSoFar
+  // A missing key has no value, and its numbers are 0.
+  if (condition.target === 'value') return false
+  return isSatisfied(condition.comparison, compare<number | bigint>(0, condition.operand))
 }
 
-/** Stands for a key that does not exist, in conditions. */
-const missingKey: KeyValue = {
-  key: noBytes,
-  value: noBytes,
-  createRevision: 0,
-  modRevision: 0,
-  version: 0,
-  leaseId: 0n,
-}
-
-function isTrue(condition: Condition, entry: KeyValue): boolean {
+/** Compares a key's field with the operand. Only a value needs the whole entry. */
+function orderOf(condition: Condition, records: Records, address: Address): number {
   switch (condition.target) {
     case 'value':
-      return isSatisfied(condition.comparison, compareBytes(entry.value, condition.operand))
+      return compareBytes(records.entry(address).value, condition.operand)
     case 'leaseId':
-      return isSatisfied(condition.comparison, compare(entry.leaseId, condition.operand))
+      return compare(records.leaseId(address), condition.operand)
     default:
-      return isSatisfied(condition.comparison, compare(entry[condition.target], condition.operand))
+      return compare(records[condition.target](address), condition.operand)
   }
 }
 
