@@ -51,7 +51,7 @@ const readsOfCore = [
       '  const { peers } = leader\n' +
       '  return peers.size === 0 || [...peers.keys()].some((id) => proofOf(id) === 1)\n',
     bug: 'one follower confirms a read instead of a majority',
-    overrides: rivals,
+    tests: ['packages/kontiki/test/dissertation/6-4-reads.test.ts'],
   },
   {
     name: 'read-proven-by-its-asker',
