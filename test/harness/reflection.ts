@@ -54,7 +54,8 @@ function messageFields(message: Message): Fields {
       const LeaderCommit = message.leaderCommit
       const Entries = message.entries.map(entryFields)
       const head = { Term, PrevLogIndex, PrevLogTerm, LeaderCommit, LeaderId: from }
-      return { AppendEntriesRequest: withoutZeros({ ...head, Entries, RequestId }) }
+      const ours = { RequestId, IsAnnouncement: message.isAnnouncement ?? false }
+      return { AppendEntriesRequest: withoutZeros({ ...head, Entries, ...ours }) }
     }
     case 'appendEntriesResponse': {
       const { success: Success, matchIndex: MatchIndex } = message
@@ -139,6 +140,7 @@ export function withoutOurs(fields: Fields): Fields {
     'HintIndex',
     'HintTerm',
     'DiskFull',
+    'IsAnnouncement',
     'Kind',
     'Command',
     'Hops',

@@ -49,6 +49,7 @@ export function handleAppendEntriesRequest(raft: RaftState, request: AppendEntri
   // Step 5. Commit and acknowledge only the entries that this request has verified.
   const verifiedIndex = prevLogIndex + request.entries.length
   learnCommitIndex(raft, request.leaderCommit, verifiedIndex)
+  if (request.isAnnouncement === true) return
   const { currentTerm, diskIsFull } = raft
   const send = mayAcknowledgeNow(raft, verifiedIndex) ? sendNow : sendAfterSave
   send(raft, appendEntriesAccepted(request, currentTerm, verifiedIndex, diskIsFull))

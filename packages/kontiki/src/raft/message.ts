@@ -51,6 +51,8 @@ export interface AppendEntriesRequest {
   readonly leaderCommit: LogIndex
   /** Echoed by Kontiki servers; 0 if the sender is another implementation. */
   readonly requestId: RequestId
+  /** True if it only announces `leaderCommit`. Then a success needs no answer. */
+  readonly isAnnouncement?: boolean | undefined
 }
 
 /** The answer to an AppendEntries. */
@@ -202,6 +204,7 @@ export function appendEntriesRequest(
   entries: readonly Entry[],
   leaderCommit: LogIndex,
   requestId: RequestId,
+  isAnnouncement = false,
 ): AppendEntriesRequest {
   return {
     kind: 'appendEntriesRequest',
@@ -213,6 +216,7 @@ export function appendEntriesRequest(
     entries,
     leaderCommit,
     requestId,
+    isAnnouncement: isAnnouncement || undefined,
   }
 }
 

@@ -218,8 +218,8 @@ const noEntries: readonly Entry[] = []
 const fullDiskBytesMax = 4096
 
 /**
- * Sends one AppendEntries and records it until it is answered. All of them are sent here, which
- * keeps the record complete: what is on its way to a peer, and what an answer would prove.
+ * Sends one AppendEntries and records it until it is answered. All that need an answer are sent
+ * here, which keeps the record complete: what is on its way, and what an answer would prove.
  */
 export function sendAppendEntries(
   raft: RaftState,
@@ -298,8 +298,27 @@ export function announceCommit(raft: RaftState, leader: Leader): void {
     if (!peer.streaming || peer.inflightLoads > 0 || needsSnapshot(raft, peer)) continue
     const untold = Math.min(raft.commitIndex, peer.nextIndex - 1) - peer.sentCommit
     if (untold > 1 && raft.now < dueAt) leader.announceAt = dueAt
-    else if (untold > 0) pulse(raft, peer)
+    else if (untold > 0) announce(raft, peer)
   }
+}
+
+/**
+ * Sends the commitIndex without asking for an answer, which would be two of the ten messages of a
+ * single write. The next heartbeat repairs a loss. A server that leaves must confirm the news.
+ */
+function announce(raft: RaftState, peer: Peer): void {
+  if (peer.echoes !== true || peer.departsAt !== null) {
+    pulse(raft, peer)
+    return
+  }
+  const { id, currentTerm: term, log, commitIndex } = raft
+  const last = peer.nextIndex - 1
+  const [to, lastTerm, number] = [peer.id, log.termAt(last), peer.nextRequestId++]
+  sendNow(
+    raft,
+    appendEntriesRequest(id, to, term, last, lastTerm, noEntries, commitIndex, number, true),
+  )
+  peer.sentCommit = Math.min(commitIndex, last)
 }
 
 /** Returns the newly committed entries, up to the limit of a batch. raft.tla has no such action. */

@@ -50,6 +50,8 @@ class Reader {
     this.#skipName()
     const entries = this.#entries()
     const requestId = this.#numberOf16(bytes.length)
+    const isAnnouncement = tags.isAnnouncement.every((byte, i) => bytes[this.#at + i] === byte)
+    if (isAnnouncement) this.#at += tags.isAnnouncement.length
     if (this.#hasFailed || this.#at !== bytes.length) return null
     return appendEntriesRequest(
       from,
@@ -60,6 +62,7 @@ class Reader {
       entries,
       leaderCommit,
       requestId,
+      isAnnouncement,
     )
   }
 
@@ -171,6 +174,8 @@ const tags = {
   leaderId: [0x2a],
   entry: [0x32],
   requestId: [0x80, 0x01],
+  /** With its value, true. */
+  isAnnouncement: [0x88, 0x01, 0x01],
   index: [0x08],
   entryTerm: [0x10],
   commandName: [0x1a],
@@ -202,7 +207,8 @@ export class AppendEntriesWriter {
       numberFieldLength(4, leaderCommit) +
       bytesFieldLength(5, this.#leaderIdBytes.length) +
       entriesLength +
-      numberFieldLength(16, requestId)
+      numberFieldLength(16, requestId) +
+      (message.isAnnouncement === true ? tags.isAnnouncement.length : 0)
     const bytes = new Uint8Array(tags.envelope.length + varintLength(body) + body)
     let at = putVarint(bytes, putTag(bytes, 0, tags.envelope), body)
     at = putNumber(bytes, at, tags.term, term)
@@ -212,7 +218,8 @@ export class AppendEntriesWriter {
     at = putBytes(bytes, at, tags.leaderId, this.#leaderIdBytes)
     if (isKnown) bytes.set(this.#encoded, at)
     else if (entries.length > 0) this.#putEntries(bytes, at, entries)
-    putNumber(bytes, at + entriesLength, tags.requestId, requestId)
+    at = putNumber(bytes, at + entriesLength, tags.requestId, requestId)
+    if (message.isAnnouncement === true) bytes.set(tags.isAnnouncement, at)
     return bytes
   }
 

@@ -297,6 +297,7 @@ function fromRequest(
     entries,
     numberOf(request.LeaderCommit),
     numberOf(request.RequestId),
+    request.IsAnnouncement ?? false,
   )
 }
 

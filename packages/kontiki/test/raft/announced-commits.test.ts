@@ -17,6 +17,28 @@ describe('followers learn of a commit', () => {
     expect(followers.map(({ state }) => state.commitIndex)).toEqual([index, index])
   })
 
+  it('without answering', () => {
+    const cluster = ledCluster(3, 1, { heartbeatIntervalMs: 190 })
+    const before = cluster.sent.length
+    cluster.leader.propose('x')
+    const kinds = cluster.run(10).sent.map(({ kind }) => kind)
+    const [request, response] = ['appendEntriesRequest', 'appendEntriesResponse']
+    expect(kinds.slice(before)).toEqual([request, request, response, response, request, request])
+  })
+
+  it('also if they answer, as those of earlier releases do', () => {
+    const cluster = ledCluster(3, 1, { heartbeatIntervalMs: 190 })
+    const { leader, followers } = cluster
+    for (const follower of followers) {
+      const receive = follower.receive.bind(follower)
+      follower.receive = (...all) =>
+        receive(...all.map((one) => ({ ...one, isAnnouncement: false })))
+    }
+    for (const command of ['x', 'y']) cluster.run(10, () => leader.propose(command)).run(10)
+    expect(followers.map(({ state }) => state.commitIndex)).toEqual([21, 21])
+    expect(leader.notices.filter(({ kind }) => kind === 'contradiction')).toEqual([])
+  })
+
   it.each(['steadily', 'after each commit'])('from further entries that come %s', (when) => {
     const [without, withThem] = [false, true].map((announceCommits) => {
       const cluster = ledCluster(3, 1, { announceCommits })

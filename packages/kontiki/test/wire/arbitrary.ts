@@ -76,6 +76,7 @@ export const anyAppendEntriesRequest: fc.Arbitrary<AppendEntriesRequest> = fc
       entries,
       leaderCommit,
       requestId,
+      requestId % 2 === 1 && entries.length === 0,
     )
   })
 

@@ -108,6 +108,7 @@ describe('sizes', () => {
           [],
           request.leaderCommit,
           request.requestId,
+          request.isAnnouncement,
         )
         const entriesBytes = request.entries.reduce((sum, one) => sum + sizeOfEntry(one), 0)
         const wrapper = (bytes: Uint8Array): number => (bytes.length > 129 ? 3 : 2)
