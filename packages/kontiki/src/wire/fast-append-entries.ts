@@ -82,24 +82,22 @@ class Reader {
   #entries(): readonly Entry[] {
     if (this.#bytes[this.#at] !== 0x32 || this.#hasFailed) return noEntries
     const entries: Entry[] = []
-    // One copy for all entries, because the bytes may be reused. The commands are views of the
-    // copy.
-    const start = this.#at
-    const own = new Uint8Array(this.#bytes.length - start)
-    own.set(this.#bytes.subarray(start))
+    // The commands are views, so the log keeps their memory. It must not be much larger than they.
+    const { buffer, length: bytes } = this.#bytes
+    const own = 8 * bytes >= 7 * buffer.byteLength ? this.#bytes : new Uint8Array(this.#bytes)
     while (this.#bytes[this.#at] === 0x32) {
       this.#at += 1
       const length = this.#varint()
       const end = this.#at + length
       if (this.#hasFailed || end > this.#bytes.length) return this.#fail()
-      const read = this.#entry(end, own, start)
+      const read = this.#entry(end, own)
       if (read === null) return this.#fail()
       entries.push(read)
     }
     return entries
   }
 
-  #entry(end: number, own: Uint8Array, start: number): Entry | null {
+  #entry(end: number, own: Uint8Array): Entry | null {
     const bytes = this.#bytes
     const index = this.#number(0x08)
     const term = this.#number(0x10)
@@ -113,7 +111,7 @@ class Reader {
     else return null
     const length = this.#varint()
     if (this.#hasFailed || length === 0 || this.#at + length !== end) return null
-    const command = new Uint8Array(own.buffer, this.#at - start, length)
+    const command = new Uint8Array(own.buffer, own.byteOffset + this.#at, length)
     if (isName && !isText(command)) return null
     this.#at = end
     return entry(index, term, kind, command)

@@ -62,6 +62,18 @@ describe('AppendEntries by hand', () => {
     expect(decodeDatagram(bytes, us, peer)).toMatchObject({ message: { term: 7, entries: [] } })
   })
 
+  test.each([
+    [0, true],
+    [60_000, false],
+  ])('followed by %i other bytes keeps their memory: %s', (others, isKept) => {
+    const entries = [entry(1, 1, 'session', new Uint8Array(2000).fill(7))]
+    const bytes = encodeMessage(appendEntriesRequest(us, peer, 1, 0, 0, entries, 0, 1))
+    const chunk = Uint8Array.from([0, ...bytes, ...new Uint8Array(others)])
+    const read = readAppendEntries(chunk.subarray(1, 1 + bytes.length), us, peer)?.entries
+    expect(read).toEqual(entries)
+    expect(read?.[0]?.command.buffer === chunk.buffer).toBe(isKept)
+  })
+
   test('of several messages in a row is encoded like that of each alone', () => {
     const log = (term: number, length: number): Entry[] =>
       Array.from({ length }, (_, i) => entry(i + 1, term, 'session', text(`${term}-${i}`)))
