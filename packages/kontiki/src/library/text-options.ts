@@ -18,6 +18,7 @@ const switches = [
   'rebuild',
   'refill',
   'preVote',
+  'campaignsEarly',
   'announceCommits',
   'tolerateSlowDisks',
   'verify',

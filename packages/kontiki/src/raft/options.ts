@@ -18,6 +18,11 @@ export interface RaftOptions {
    * `leaseClockDriftMax`.
    */
   readonly adaptiveTimeoutMaxMs: Milliseconds | null
+  /**
+   * After a start, ask for pre-votes within two to four heartbeat intervals, so that a cluster that
+   * was stopped needs no election timeout. Without `preVote`, or with leases, it has no effect.
+   */
+  readonly campaignsEarly: boolean
   /** The interval between heartbeats. Several must fit into the shortest election timeout. */
   readonly heartbeatIntervalMs: Milliseconds
   /** Bytes of entries in one AppendEntries, as counted by `sizeOfEntry`. One entry always fits. */
@@ -89,6 +94,7 @@ export const defaultOptions: RaftOptions = {
   electionTimeoutMinMs: 150,
   electionTimeoutMaxMs: 300,
   adaptiveTimeoutMaxMs: null,
+  campaignsEarly: false,
   heartbeatIntervalMs: 50,
   appendEntriesBytesMax: 64 * 1024,
   inflightMessagesMax: 64,
@@ -118,6 +124,7 @@ export function raftOptions(given: Partial<RaftOptions> = {}): RaftOptions {
   const options = { ...defaultOptions, ...present }
   options.diskStallTimeoutMs ??= diskSilenceMaxMs
   checkSwitch('preVote', options.preVote)
+  checkSwitch('campaignsEarly', options.campaignsEarly)
   checkSwitch('announceCommits', options.announceCommits)
   checkSwitch('tolerateSlowDisks', options.tolerateSlowDisks)
   checkSwitch('verify', options.verify)

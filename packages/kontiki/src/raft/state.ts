@@ -183,11 +183,21 @@ export function initialState(setup: RaftSetup): RaftState {
     diskRoomBytes: Number.POSITIVE_INFINITY,
     outbox: new Outbox(recovered.currentTerm, recovered.votedFor, log.lastIndex),
   }
+  setFirstElectionTimer(raft)
+  return raft
+}
+
+function setFirstElectionTimer(raft: RaftState): void {
+  const { id, now, random, options } = raft
   resetElectionTimer(raft)
+  // A working leader's followers refuse the pre-vote. But a lease may rest on this server's wait.
+  if (options.campaignsEarly && options.preVote && options.leaseClockDriftMax === null) {
+    const earlyMs = random.between(2 * options.heartbeatIntervalMs, 4 * options.heartbeatIntervalMs)
+    raft.electionDeadline = Math.min(raft.electionDeadline, now + earlyMs)
+  }
   // If no other server can lead, there is nothing to wait for.
   const voters = votersOf(raft.configuration)
   if (voters.length === 1 && voters[0] === id) raft.electionDeadline = now
-  return raft
 }
 
 /**

@@ -27,6 +27,7 @@ const generalRows = {
   'max-learners': ['NUMBER', 'the largest number of learners', '1'],
   'heartbeat-interval': ['MS', 'interval between heartbeats of the leader', '100'],
   'election-timeout': ['MS', 'time without a leader until an election', '1000'],
+  'initial-election-tick-advance': ['', 'do not wait for so long after a start', 'true'],
   'auto-compaction-retention': [
     'TIME',
     'how long the history is kept; 0 keeps all (until the quota needs the room)',
@@ -139,7 +140,7 @@ const withoutEffect = words(`
 
 /** Further flags that need no value. Like all programs in Go, etcd takes one only after `=`. */
 const otherSwitches = words(`
-  help h initial-election-tick-advance socket-reuse-port socket-reuse-address
+  help h socket-reuse-port socket-reuse-address
   pre-vote enable-v2 enable-pprof enable-log-rotation debug
   memory-mlock txn-mode-write-with-shared-buffer
   stop-grpc-service-on-defrag enable-distributed-tracing unsafe-no-fsync

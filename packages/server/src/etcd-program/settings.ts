@@ -117,6 +117,7 @@ export function settingsFrom(all: ReadonlyMap<string, string>): ServeSettings {
     ...(state === 'new' ? { bootstrap: true } : { join: true }),
     electionTimeoutMs,
     adaptsTimeout: !flags.get('election-timeout'),
+    campaignsEarly: !isOff(given('initial-election-tick-advance')),
     heartbeatMs,
   }
 }

@@ -107,6 +107,7 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<RunningSto
         electionTimeoutMinMs: electionTimeoutMs,
         electionTimeoutMaxMs: 2 * electionTimeoutMs,
         adaptiveTimeoutMaxMs: settings.adaptsTimeout === true ? adaptiveTimeoutMaxMs : null,
+        campaignsEarly: settings.campaignsEarly === true,
         heartbeatIntervalMs: heartbeatMs,
         leaseClockDriftMax: leaseClockDrift ?? null,
         diskStallTimeoutMs: settings.diskStallTimeoutMs ?? null,

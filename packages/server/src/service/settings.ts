@@ -372,6 +372,8 @@ export type ServeSettings = FlagSettings & {
   readonly heartbeatMs: number
   /** No election timeout was given, so it grows with the measured delays. */
   readonly adaptsTimeout?: boolean
+  /** The first election after a start does not wait for the election timeout. */
+  readonly campaignsEarly?: boolean
   /** False if a token expires even while it is used. */
   readonly renewsTokens?: boolean
   /** Options of etcd's API that only the program `kontiki-etcd` has. */
