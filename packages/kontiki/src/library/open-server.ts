@@ -396,7 +396,6 @@ class TcpServer<Command, Query, Result, Answer>
 
   start(): void {
     this.#eventLoop.start()
-    this.#threadPool.start()
     this.member.start()
     this.discovery?.start()
     const { exposure } = this.#data
@@ -640,7 +639,6 @@ class TcpServer<Command, Query, Result, Answer>
 
   async #takeApart(): Promise<void> {
     this.#eventLoop.stop()
-    this.#threadPool.stop()
     clearInterval(this.#featureTimer)
     this.discovery?.close()
     this.member.close()

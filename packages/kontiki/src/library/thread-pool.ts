@@ -31,17 +31,11 @@ export class ThreadPoolWatch {
     this.#submit = submit
   }
 
-  start(): void {
-    // After a pause of the event loop, finished work is reported first.
-    this.#timer = setInterval(() => setImmediate(() => this.#look()), lookEveryMs).unref()
-  }
-
-  stop(): void {
-    clearInterval(this.#timer)
-  }
-
+  /** The timer runs only while there are writes, so that it does not wake an idle server. */
   writeBegan(): void {
     this.#writeLooks = 0
+    // After a pause of the event loop, finished work is reported first.
+    this.#timer ??= setInterval(() => setImmediate(() => this.#look()), lookEveryMs).unref()
   }
 
   writeEnded(): void {
@@ -49,6 +43,10 @@ export class ThreadPoolWatch {
   }
 
   #look(): void {
+    if (this.#writeLooks === null && this.#jobLooks === null) {
+      clearInterval(this.#timer)
+      this.#timer = undefined
+    }
     if (this.#writeLooks !== null) this.#writeLooks += 1
     if (this.#jobLooks !== null) this.#jobLooks += 1
     if ((this.#writeLooks ?? 0) < 2 || performance.now() < this.#quietUntil) return
