@@ -468,6 +468,8 @@ export interface Field {
   /** Whether a length follows the tag. */
   readonly hasLength: boolean
   readonly isRepeated: boolean
+  /** The value of a missing field. */
+  readonly missing: unknown
 }
 
 interface Plan {
@@ -496,7 +498,9 @@ function planOf(table: Readonly<Record<string, readonly [number, string, 'repeat
   const fields = Object.entries(table).map(([name, [number, type, repeated]]): Field => {
     const hasLength = type !== 'number' && type !== 'id' && type !== 'flag'
     const tag = 8 * number + (hasLength ? encodings.withLength : encodings.varint)
-    return { name, type, tag, hasLength, isRepeated: repeated !== undefined }
+    const isRepeated = repeated !== undefined
+    const missing = isRepeated ? noItems : (nothing[type] ?? null)
+    return { name, type, tag, hasLength, isRepeated, missing }
   })
   const byTag = new Map(fields.map((field) => [field.tag, field]))
   // Repeated numbers usually have a common length instead of a tag each.
@@ -505,9 +509,7 @@ function planOf(table: Readonly<Record<string, readonly [number, string, 'repeat
       byTag.set(field.tag + encodings.withLength, field)
     }
   }
-  const empty = fields.map(({ name, type, isRepeated }) => {
-    return [name, isRepeated ? noItems : (nothing[type] ?? null)]
-  })
+  const empty = fields.map(({ name, missing }) => [name, missing])
   return { fields, byTag, empty: Object.fromEntries(empty) }
 }
 
@@ -536,10 +538,9 @@ export function* valuesOf(name: MessageName, message: Fields): Iterable<[Field, 
 }
 
 /** Whether a field has the value of a missing one, and is left out. An empty message is sent. */
-export function isNothing({ type, isRepeated }: Field, value: unknown): boolean {
-  if (value === undefined || value === null) return true
-  if (isRepeated) return false
-  return type === 'bytes' ? (value as Uint8Array).length === 0 : value === nothing[type]
+export function isNothing({ missing }: Field, value: unknown): boolean {
+  if (value === undefined || value === null || value === missing) return true
+  return missing === noBytes && (value as Uint8Array).length === 0
 }
 
 export function writeField(writer: ByteWriter, { tag, type }: Field, value: unknown): void {
