@@ -25,19 +25,27 @@ const goodNews: readonly string[] = ['WAITING', 'DISK_SPACE']
 
 const adaptiveTimeoutMaxMs = 5000
 
+/** Settings of the engine in Node.js 20. Later versions gain nothing from them. */
+const node20Flags = [
+  // Otherwise functions that run once for many requests stay unoptimized for minutes.
+  '--interrupt-budget=20000',
+  // Each new kind of request makes the engine compile large parts of the server again.
+  '--max-inlined-bytecode-size-cumulative=300',
+  '--no-turbo-loop-peeling',
+  // Few young objects survive, so waking other threads costs more than their help saves.
+  '--no-parallel-scavenge',
+  '--no-concurrent-array-buffer-sweeping',
+  '--semi-space-growth-factor=16',
+]
+
 /**
- * Settings of the engine for servers.
- *
  * The heap may grow to three times its size before its old part is collected. The engine also
  * counts the log and the store, which are outside of the heap, and would otherwise do this several
  * times a second under load.
- *
- * Node.js 20 optimizes a function only after thousands of calls. Functions that run once for many
- * requests would stay slow for minutes.
  */
 const engineFlags = [
   '--heap-growing-percent=200',
-  ...(process.versions.node.startsWith('20.') ? ['--interrupt-budget=20000'] : []),
+  ...(process.versions.node.startsWith('20.') ? node20Flags : []),
 ]
 
 /** Starts the server, and resolves when it runs. The process ends on a signal or a failure. */
