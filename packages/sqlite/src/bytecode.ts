@@ -22,6 +22,8 @@ export interface Effects {
   readonly countedRecursions: number
   readonly nests: readonly Nest[]
   readonly writtenTables: readonly string[]
+  /** It writes a virtual table, whose own tables are not among `writtenTables`. */
+  readonly writesVirtual: boolean
   /** The functions that it calls for an index, a CHECK or a generated column. */
   readonly storedFunctions: readonly string[]
 }
@@ -69,6 +71,7 @@ export function effectsOf(
     countedRecursions: only('Function').filter(({ p4 }) => p4.startsWith('kontiki_step(')).length,
     nests: programs.flatMap(nestsOf),
     writtenTables: only('Insert').length === 0 ? [] : [...new Set(written)],
+    writesVirtual: only('VUpdate').length > 0,
     storedFunctions: only('PureFunc').map(({ p4 }) => p4.replace(/\(.*/, '')),
   }
 }

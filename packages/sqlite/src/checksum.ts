@@ -27,7 +27,7 @@ export function checksumPart(connection: Connection, from: Position): [string, P
     .own('SELECT name, pk FROM pragma_table_info(?) ORDER BY pk, cid')
     .all(name)
   const primary = info.filter(([, pk]) => pk !== 0n).map(([column]) => quotedName(column))
-  const keys = withoutRowid === 1n ? primary : ['_rowid_']
+  const keys = withoutRowid === 1n ? primary : [connection.rowidOf(name)]
   // As bytes, because a string would hide invalid UTF-8.
   const values = info
     .filter(([column]) => name !== 'sqlite_schema' || column !== 'rootpage')

@@ -22,6 +22,7 @@ const nestedRowsMax = 100_000_000
 
 const changingVerbs = ['insert', 'replace', 'update', 'delete']
 const largestRowid = 2n ** 63n - 1n
+const rowidNames = ['_rowid_', 'rowid', 'oid']
 
 /** For a statement that has no bytecode of its own, or that changes the connection. */
 const unknownEffects: Effects = {
@@ -31,6 +32,7 @@ const unknownEffects: Effects = {
   countedRecursions: 0,
   nests: [],
   writtenTables: [],
+  writesVirtual: false,
   storedFunctions: [],
 }
 
@@ -77,14 +79,17 @@ export class Connection {
 
   /** Prepares a statement of a log entry. */
   write(sql: string): Statement {
-    return remembered(this.#writes, sql, () => {
-      const parsed = parse(sql)
-      if (parsed.unequal !== null) throw parsed.unequal
-      const statement = this.#prepare(parsed, true)
-      if (statement.countedRecursions >= statement.recursions) return statement
+    const known = this.#writes.get(sql)
+    if (known !== undefined) return known
+    const parsed = parse(sql)
+    if (parsed.unequal !== null) throw parsed.unequal
+    const statement = this.#prepare(parsed, true)
+    if (statement.countedRecursions < statement.recursions) {
       const reason = 'it could be endless; write the WITH in the statement itself'
       throw refusal('a recursive view or trigger in a write', reason)
-    })
+    }
+    // A PRAGMA acts when it is prepared, so each use must prepare it.
+    return parsed.verb === 'pragma' ? statement : remembered(this.#writes, sql, () => statement)
   }
 
   /** Runs a statement, and returns at most `rowsMax` rows. */
@@ -150,7 +155,6 @@ export class Connection {
     }, 0)
     const statement = { ...parsed, ...unknownEffects, positions, rowidChecks: [] }
     if (verb === 'explain' || verb === 'pragma') {
-      // A PRAGMA acts when it is prepared, and the statement does so again when it is run.
       return { ...statement, prepared: this.driver.prepare(parsed.sql) }
     }
     const rootPages = 'SELECT rootpage, tbl_name FROM sqlite_schema'
@@ -171,14 +175,30 @@ export class Connection {
       ...effects,
       isQuick: effects.isQuick && (changes || parsed.isRead),
       prepared: this.driver.prepare(sql),
-      rowidChecks: changes ? effects.writtenTables.flatMap((one) => this.#rowidCheck(one)) : [],
+      rowidChecks: changes ? this.#rowidChecks(effects) : [],
     }
   }
 
-  #rowidCheck(table: string): Prepared[] {
-    const isWithout = this.own('SELECT wr FROM pragma_table_list(?)').get(table)?.[0] !== 0n
-    if (isWithout || table === 'sqlite_sequence') return []
-    return [this.own(`SELECT 1 FROM ${quotedName(table)} WHERE _rowid_ = ${largestRowid}`)]
+  /** Returns a name of a table's rowid that no column has taken. */
+  rowidOf(table: string): string {
+    const columns = this.own('SELECT lower(name) FROM pragma_table_xinfo(?)').all(table).flat()
+    const name = rowidNames.find((one) => !columns.includes(one))
+    if (name !== undefined) return name
+    throw refusal(
+      `the table ${table}`,
+      `its columns have all of the names ${rowidNames.join(', ')}`,
+    )
+  }
+
+  #rowidChecks({ writtenTables, writesVirtual }: Effects): Prepared[] {
+    const tables = this.own('SELECT name, type FROM pragma_table_list WHERE NOT wr').all()
+    return tables.flatMap(([name, type]) => {
+      const table = String(name)
+      const isWritten = writtenTables.includes(table) || (writesVirtual && type === 'shadow')
+      if (!isWritten || table === 'sqlite_sequence') return []
+      const rowid = this.rowidOf(table)
+      return this.own(`SELECT 1 FROM ${quotedName(table)} WHERE ${rowid} = ${largestRowid}`)
+    })
   }
 
   #change(prepared: Prepared, values: SqlValue[], bytesMax: number): PackedTable {
@@ -191,11 +211,16 @@ export class Connection {
     return [prepared.columns, rows, Number(changes), narrowed(rowid) as number]
   }
 
-  /** After its largest rowid, AUTOINCREMENT fails with the code of a full disk. */
-  #isOutOfRowids({ writtenTables }: Statement, error: unknown): boolean {
+  /**
+   * After its largest rowid, AUTOINCREMENT fails with the code of a full disk. In doubt it is the
+   * disk, because that error is no result.
+   */
+  #isOutOfRowids({ writtenTables, isQuick }: Statement, error: unknown): boolean {
     if (codeOf(error) !== 'SQLITE_FULL' || !writtenTables.includes('sqlite_sequence')) return false
+    if (this.own(`SELECT 1 FROM sqlite_sequence WHERE seq = ${largestRowid}`).get()) return true
+    // Other statements can fill the disk of the temporary files.
     const { bavail, bsize } = statfsSync(dirname(this.#path))
-    return bavail * bsize > 64 * 1024 * 1024
+    return isQuick && bavail * bsize > 64 * 1024 * 1024
   }
 }
 

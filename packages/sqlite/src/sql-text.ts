@@ -106,12 +106,9 @@ const refusedVerbs = new Map([
 ])
 const refusedNames = /^(load_extension|fts3_tokenizer|pragma_optimize|sqlite_dbpage|kontiki_step)$/
 /** These describe one server's file, connection or build. */
-const localNames = new RegExp(
-  `^(${[
-    'dbstat|total_changes|pragma_\\w+|fts5_source_id|_kontiki_\\w+',
-    'sqlite_(schema|master|stmt|offset|version|source_id|compileoption_\\w+)',
-  ].join('|')})$`,
-)
+const localTables = /^(dbstat|pragma_\w+|_kontiki_\w+|sqlite_(schema|master|stmt))$/
+const localFunctions =
+  /^(total_changes|fts5_source_id|sqlite_(offset|version|source_id|compileoption_\w+))$/
 
 /** Reads one statement. Throws if it must not reach SQLite. */
 export function parse(text: string): Parsed {
@@ -137,8 +134,11 @@ export function parse(text: string): Parsed {
     throw refusal('a temporary object', 'it would exist only in one connection of each server')
   }
   const isRead = verb === 'pragma' ? readsPragma(tokens) : verb === 'select' || verb === 'values'
-  const isLocal = explains || (isRead && verb === 'pragma')
-  const local = isLocal ? all[0]?.text : names.find((name) => localNames.test(name))
+  if (explains && verb === 'pragma') throw refusal('EXPLAIN PRAGMA', 'it would run the pragma')
+  const isLocal = (name: string, i: number): boolean =>
+    localTables.test(name) || (localFunctions.test(name) && tokens[i + 1]?.text === '(')
+  const pragma = isRead && verb === 'pragma' ? `PRAGMA ${names[1]}` : undefined
+  const local = explains ? 'EXPLAIN' : (pragma ?? names.find(isLocal))
   return {
     ...withPlainParameters(sql, all),
     verb: explains ? 'explain' : verb,

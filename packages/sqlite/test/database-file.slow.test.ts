@@ -7,6 +7,7 @@ import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { Database, type Route } from '../src/database.ts'
 import { openDriver } from '../src/driver.ts'
 import { Engine } from '../src/engine.ts'
+import type { Transaction } from '../src/index.ts'
 import { Copy, newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
@@ -103,16 +104,20 @@ test('a member reads its copy only when that is as new as the one that has answe
   expect(await reading).toEqual({ x: 1 })
 })
 
-test('a full disk is no result: the server can repeat the write', async () => {
+test.each([
+  ['t', 'VALUES (?)'],
+  ['counted', 'SELECT ? FROM t'],
+])('a full disk is no result: the server can repeat the write to %s', async (table, rows) => {
   const apply = vi.spyOn(Engine.prototype, 'apply')
   onTestFinished(() => apply.mockRestore())
-  const copy = new Copy({ migrations })
+  const schema = `${migrations}; CREATE TABLE counted (id INTEGER PRIMARY KEY AUTOINCREMENT, x)`
+  const add = (tx: Transaction) => tx.run(`INSERT INTO ${table} (x) ${rows}`, [Buffer.alloc(5e5)])
+  const copy = new Copy({ migrations: [schema], procedures: { add: { 1: add } } })
   await copy.db.run('INSERT INTO t VALUES (1)')
   const { driver } = (apply.mock.contexts[0] as Engine).connection
   driver.exec('PRAGMA max_page_count = 20')
-  await expect(copy.db.run(insert)).rejects.toMatchObject({ code: 'ENOSPC' })
+  await expect(copy.db.call('add')).rejects.toMatchObject({ code: 'ENOSPC' })
   expect(copy.file.stored().index).toBe(2)
   driver.exec('PRAGMA max_page_count = 2000')
-  await copy.db.run(insert)
-  expect(await copy.rows('SELECT rowid FROM t')).toEqual([[1], [2]])
+  expect(await copy.db.call('add')).toMatchObject({ changes: 1 })
 })

@@ -82,6 +82,9 @@ describe('equality', () => {
     "INSERT INTO t VALUES (1, 'now')",
     'INSERT INTO t VALUES (9223372036854775807, 1)',
     'INSERT INTO counted VALUES (9223372036854775807), (NULL)',
+    'INSERT INTO texts (rowid) VALUES (9223372036854775807)',
+    'INSERT INTO hidden (rowid) VALUES (9223372036854775807)',
+    'EXPLAIN PRAGMA defer_foreign_keys = ON',
     'INSERT INTO t SELECT 1, total_changes()',
     'INSERT INTO t SELECT 1, sqlite_version()',
     "CREATE TABLE pages AS SELECT * FROM 'dbstat'",
@@ -92,6 +95,7 @@ describe('equality', () => {
     const copy =
       withSchema(`CREATE TABLE t (id INTEGER PRIMARY KEY, a); CREATE INDEX i ON t (date(a));
       CREATE TABLE counted (id INTEGER PRIMARY KEY AUTOINCREMENT);
+      CREATE VIRTUAL TABLE texts USING fts5(text); CREATE TABLE hidden (_rowid_, total_changes);
       CREATE VIEW endless AS WITH n(x) AS (SELECT 1 UNION SELECT x + 1 FROM n) SELECT x FROM n`)
     await failsWith('REFUSED', copy.db.run(sql))
     expect(await copy.rows('SELECT * FROM t')).toEqual([])
@@ -126,6 +130,21 @@ describe('equality', () => {
     await after.apply(first.log.slice(200))
     expect([...before.results, ...after.results].map(decode)).toEqual(first.results.map(decode))
     expect(after.file.stored()).toEqual(first.file.stored())
+  })
+
+  test('a pragma in a procedure acts, whatever shares its transaction', async () => {
+    const late = (tx: Transaction): void => {
+      tx.run('PRAGMA defer_foreign_keys = ON')
+      for (const table of ['c', 'p']) tx.run(`INSERT INTO ${table} VALUES (7)`)
+    }
+    const migrations = ['CREATE TABLE p (id INTEGER PRIMARY KEY); CREATE TABLE c (p REFERENCES p)']
+    const copy = new Copy({ migrations, procedures: { late: { 1: late } } })
+    await copy.db.ready()
+    const commands = [encode(['batch']), encode(['call', 'late', null, []])]
+    await copy.apply(
+      commands.map((command, i) => ({ command, index: i + 2, dateMs: 0, seed: command })),
+    )
+    expect(await copy.rows('SELECT * FROM c')).toEqual([[7]])
   })
 
   test('the checksum covers each row of each table', async () => {
