@@ -13,7 +13,7 @@ export interface Nest {
 }
 
 export interface Effects {
-  /** It has no loop over a table, so its time does not grow with the data. */
+  /** It has no loop over a table and no costly function, so it takes little time. */
   readonly isQuick: boolean
   /** COMMIT can fail or write because of it: a deferred foreign key, or a virtual table. */
   readonly actsAtCommit: boolean
@@ -39,6 +39,9 @@ interface Step {
 }
 
 const long = /^(VNext|VUpdate|Count|Clear|Destroy|ParseSchema|IntegrityCk|SqlExec)$/
+/** These take the product of the lengths of their arguments, or can return any length. */
+const costly =
+  /^(like|glob|instr|replace|printf|format|zeroblob|json\w*_patch)\(|^([lr]?trim|unhex)\(2/
 const repeats = /^(Next|Prev|SorterNext)$/
 
 /** `tables` has the name of the table for each root page. */
@@ -64,12 +67,15 @@ export function effectsOf(
     return opcode === 'Rewind' && steps[i + 1]?.opcode === 'NullRow' && takesRow(steps, i + 2)
   }).length
   const written = only('OpenWrite').map(({ table }) => table as string)
+  const nests = programs.flatMap(nestsOf)
+  const calls = [...only('Function'), ...only('PureFunc')]
+  const isShort = recursions + nests.length === 0 && steps.length < 20_000
   return {
-    isQuick: recursions === 0 && steps.length < 20_000 && programs.every(isQuick),
+    isQuick: isShort && programs.every(isQuick) && !calls.some(({ p4 }) => costly.test(p4)),
     actsAtCommit: only('VUpdate').length > 0 || only('FkCounter').some(({ p1 }) => p1 !== 0),
     recursions,
     countedRecursions: only('Function').filter(({ p4 }) => p4.startsWith('kontiki_step(')).length,
-    nests: programs.flatMap(nestsOf),
+    nests,
     writtenTables: only('Insert').length === 0 ? [] : [...new Set(written)],
     writesVirtual: only('VUpdate').length > 0,
     storedFunctions: only('PureFunc').map(({ p4 }) => p4.replace(/\(.*/, '')),

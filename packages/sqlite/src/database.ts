@@ -8,7 +8,7 @@ import type { Position } from './checksum.ts'
 import { type Command, decodeQuery, hashOfMigration, type Query, type Step } from './commands.ts'
 import { changedMigration } from './engine.ts'
 import { SqlError } from './errors.ts'
-import { type Parsed, parse, remembered } from './sql-text.ts'
+import { isRead, remembered } from './sql-text.ts'
 import {
   decode,
   decodeResponse,
@@ -74,7 +74,8 @@ export const activationPauseMs = 100
 export class Database {
   readonly #route: Route
   readonly #migrations: readonly string[]
-  readonly #parsed = new Map<string, Parsed>()
+  /** Whether a text of SQL is a query. */
+  readonly #reads = new Map<string, boolean>()
   #isMigrated: boolean
   #migrating: Promise<void> | null = null
 
@@ -201,7 +202,7 @@ export class Database {
   ): PackedTable | Promise<PackedTable> {
     const settings = knownOptions('a statement', given, queryOptions)
     if (typeof sql !== 'string') throw new SqlError('BAD_INPUT', 'the SQL must be a string')
-    if (!(this.#parsed.get(sql) ?? remembered(this.#parsed, sql, () => parse(sql))).isRead) {
+    if (!(this.#reads.get(sql) ?? remembered(this.#reads, sql, () => isRead(sql)))) {
       const { consistency: _, ...others } = settings
       const tables = this.#write(['batch', [sql, params, null]], others) as Promise<[PackedTable]>
       return tables.then(([table]) => table)

@@ -44,6 +44,9 @@ export const ownTables = `
 /** After this time, the remaining commands wait for the next transaction. */
 const transactionMs = 10
 
+/** A server leaves longer SQL to a helper, because reading it takes several milliseconds. */
+const quickLengthMax = 4096
+
 /** Thrown by a command that cannot run in this transaction, or not in this role. */
 const notHere = Symbol('not here')
 
@@ -121,6 +124,7 @@ export class Engine {
   ): PackedTable | null {
     const { connection } = this
     const { role } = this.#settings
+    if (role === 'server' && sql.length > quickLengthMax) return null
     try {
       const statement = connection.query(sql, role === 'alone')
       if (role === 'server' && !statement.isQuick) return null
@@ -181,6 +185,7 @@ export class Engine {
   }
 
   #run(sql: string, params: unknown, mayBeLong: boolean): PackedTable {
+    if (!mayBeLong && sql.length > quickLengthMax) this.#leaveIf('server')
     const statement = this.connection.write(sql)
     if (!mayBeLong && (!statement.isQuick || performance.now() > this.#endsAt + transactionMs)) {
       this.#leaveIf('server')

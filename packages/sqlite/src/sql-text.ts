@@ -147,6 +147,11 @@ export function parse(text: string): Parsed {
   }
 }
 
+/** Whether a statement is a query. The text of a bulk insert is not read, which would take long. */
+export function isRead(text: string): boolean {
+  return !/^\s*(insert|replace|update|delete)\b/i.test(text) && parse(text).isRead
+}
+
 function isTemporary(tokens: readonly Token[]): boolean {
   const head = tokens.slice(0, 8).map(({ name }) => name)
   return /^create temp|(table|view|index|trigger|exists) temp \./.test(head.join(' '))

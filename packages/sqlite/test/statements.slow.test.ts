@@ -245,7 +245,7 @@ describe('limits', () => {
     await db.run('UPDATE u SET x = x + total FROM (SELECT sum(x) AS total FROM v)')
   })
 
-  test('only statements without a loop over a table run on the event loop', async () => {
+  test('only statements that certainly take little time run on the event loop', async () => {
     const { db, file } = withSchema(numbers)
     await db.ready()
     const isAtOnce = async (sql: string): Promise<boolean> => {
@@ -266,6 +266,10 @@ describe('limits', () => {
       'SELECT count(*) FROM t',
       'UPDATE t SET x = x WHERE x > 5',
       'CREATE INDEX i ON t (x)',
+      "SELECT x LIKE '%aaab' FROM t WHERE id = 1",
+      'SELECT length(zeroblob(10))',
+      'WITH v(x) AS (VALUES (1), (2)) SELECT count(*) FROM v a, v b',
+      `INSERT OR IGNORE INTO t (x) VALUES ${new Array(2000).fill('(1)')}`,
     ]
     for (const sql of [...short, 'SELECT * FROM t WHERE x = 7'])
       expect(await isAtOnce(sql), sql).toBe(true)
