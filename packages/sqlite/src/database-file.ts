@@ -44,6 +44,7 @@ export class DatabaseFile implements DiskState {
   /** A snapshot reads the file, so no checkpoint may change it. */
   #isPinned = false
   #checkpointAtBytes = walBytesMax
+  #diskFailure: unknown = null
   #batches = 0
   #isClosed = false
   /** The last command that this copy has. */
@@ -134,6 +135,7 @@ export class DatabaseFile implements DiskState {
 
   sync(forgetThrough: number): Promise<void> {
     return this.#syncs.add(async () => {
+      if (this.#diskFailure !== null) throw this.#diskFailure
       const { helpers, path } = this.#current
       // Most is copied while writes go on. An import can replace the file meanwhile.
       await helpers.run(['checkpoint', 'PASSIVE']).catch((error) => {
@@ -148,9 +150,13 @@ export class DatabaseFile implements DiskState {
   async snapshot(): Promise<{ chunks: AsyncIterable<Uint8Array>; bytes: number }> {
     await this.#syncs.end
     const current = this.#current
-    if (!(await this.#writes.add(() => current.helpers.run(['checkpoint', 'FULL'])))) {
-      throw new Error('a long query still reads an earlier state of the database')
+    const checkpoint = async (): Promise<void> => {
+      if (await current.helpers.run(['checkpoint', 'FULL'])) return
+      current.helpers.restartQueries()
+      if (await current.helpers.run(['checkpoint', 'FULL'])) return
+      throw new Error('a backup still reads an earlier state of the database')
     }
+    await this.#writes.add(checkpoint).catch((error) => Promise.reject(this.#noted(error)))
     current.handle ??= open(current.path)
     const handle = await current.handle
     const bytes = sizeOf(current.path)
@@ -241,7 +247,7 @@ export class DatabaseFile implements DiskState {
     try {
       if (decodeCommand(first.command)[0] !== 'import') {
         // One at a time, so that the warning names the right entry.
-        return await helpers.run(['apply', { commands: [first], features }])
+        return [await helpers.run(['apply', first, features])]
       }
       const [result, succeeded] = await helpers.run(['import', first, this.#nextPath])
       if (succeeded) await this.#replace()
@@ -279,8 +285,14 @@ export class DatabaseFile implements DiskState {
 
   #limitWal(): void {
     if (this.#isPinned || this.#isClosed || this.#syncs.end !== null) return
-    // After a failure, the server's own call of `sync` fails too, and is handled.
-    if (sizeOf(`${this.#current.path}-wal`) > this.#checkpointAtBytes) this.sync(0).catch(() => {})
+    if (sizeOf(`${this.#current.path}-wal`) <= this.#checkpointAtBytes) return
+    this.sync(0).catch((error) => this.#noted(error))
+  }
+
+  /** Keeps a failure of the disk for the next `sync`, whose own attempt could hide the loss. */
+  #noted(error: unknown): unknown {
+    if (codeOf(error) === 'SQLITE_IOERR') this.#diskFailure ??= error
+    return error
   }
 
   async *#chunks(

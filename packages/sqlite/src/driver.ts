@@ -42,6 +42,9 @@ interface NativeDatabase {
 
 type Binding = new (path: string, options: object) => NativeDatabase
 
+/** How long a connection waits for a lock of another one. */
+export const lockTimeoutMs = 5000
+
 const require = createRequire(import.meta.url)
 
 /** Returns the class of node:sqlite if it has the defensive mode, which is from Node 24.12. */
@@ -64,7 +67,7 @@ function installed(): Binding {
 
 export function openDriver(path: string): Driver {
   const own = builtIn()
-  const db = new (own ?? installed())(path, { defensive: true, timeout: 5000 })
+  const db = new (own ?? installed())(path, { defensive: true, timeout: lockTimeoutMs })
   return {
     prepare(sql) {
       const statement = db.prepare(sql)

@@ -63,9 +63,10 @@ export class Engine {
     this.#settings = settings
   }
 
-  /** Returns the last stored index, and the stored results. */
-  stored(): { index: number; results: [number, Uint8Array][] } {
-    const rows = this.connection.own('SELECT results FROM _kontiki_results ORDER BY entry').all()
+  /** Returns the last stored index, and the results of the transactions that reach `from`. */
+  stored(from = 0): { index: number; results: [number, Uint8Array][] } {
+    const sql = 'SELECT results FROM _kontiki_results WHERE entry >= ? ORDER BY entry'
+    const rows = this.connection.own(sql).all(from)
     const results = rows.flatMap(([bytes]) => decode(bytes as Uint8Array) as [number, Uint8Array][])
     return { index: results.at(-1)?.[0] ?? 0, results }
   }

@@ -53,6 +53,7 @@ const sharedCodes = new Map([
 
 const codes = new Map([
   ...sharedCodes,
+  [10, 'SQLITE_IOERR'],
   [11, 'SQLITE_CORRUPT'],
   [13, 'SQLITE_FULL'],
   [26, 'SQLITE_NOTADB'],

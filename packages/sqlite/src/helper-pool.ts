@@ -16,6 +16,7 @@ export class HelperPool {
   readonly #path: string
   readonly #all = new Set<ChildProcess>()
   readonly #idle = new Map<ChildProcess, NodeJS.Timeout>()
+  readonly #reading = new Set<ChildProcess>()
   readonly #waiting = new Set<() => void>()
   #queries = 0
   #isClosed = false
@@ -24,18 +25,12 @@ export class HelperPool {
     this.#path = path
   }
 
-  /** Runs a job at once. The signal ends it. */
+  /** Runs a job at once, and a second time if its helper is killed. The signal ends it. */
   async run<Name extends keyof Jobs>(
     job: [Name, ...Parameters<Jobs[Name]>],
     signal?: AbortSignal,
   ): Promise<ReturnType<Jobs[Name]>> {
-    signal?.throwIfAborted()
-    if (this.#isClosed) throw new Error('the database is closed')
-    const child = [...this.#idle.keys()].at(-1) ?? this.#start()
-    this.#take(child)
-    const reply = await replyOf(child, job, signal)
-    const timer = setTimeout(() => this.#take(child).kill('SIGKILL'), idleMs)
-    this.#idle.set(child, timer.unref())
+    const reply = await this.#attempt(job, signal).catch(() => this.#attempt(job, signal))
     if ('value' in reply) return reply.value as ReturnType<Jobs[Name]>
     if (reply.isShared) throw new SqlError(String(reply.code), reply.message)
     throw Object.assign(new Error(reply.message), { code: reply.code })
@@ -58,11 +53,28 @@ export class HelperPool {
     }
   }
 
+  /** Lets the running queries begin again, so that none reads an earlier state. */
+  restartQueries(): void {
+    for (const child of this.#reading) child.kill('SIGKILL')
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true
     const ends = [...this.#all].map((child) => once(child, 'exit').catch(() => {}))
     for (const child of this.#all) child.kill('SIGKILL')
     await Promise.all(ends)
+  }
+
+  async #attempt(job: unknown[], signal?: AbortSignal): Promise<Reply> {
+    signal?.throwIfAborted()
+    if (this.#isClosed) throw new Error('the database is closed')
+    const child = this.#take([...this.#idle.keys()].at(-1) ?? this.#start())
+    if (job[0] === 'read') this.#reading.add(child)
+    const reply = await replyOf(child, job, signal).finally(() => this.#reading.delete(child))
+    if (child.killed) return reply
+    const timer = setTimeout(() => this.#take(child).kill('SIGKILL'), idleMs)
+    this.#idle.set(child, timer.unref())
+    return reply
   }
 
   #turn(signal: AbortSignal): Promise<void> {

@@ -1,7 +1,7 @@
 /** The work that a server leaves to a helper process, because it could block the event loop. */
 import { appendFileSync, closeSync, fsyncSync, openSync, rmSync, writeFileSync } from 'node:fs'
 import { decodeCommand, type Query } from './commands.ts'
-import { type Driver, openDriver } from './driver.ts'
+import { type Driver, lockTimeoutMs, openDriver } from './driver.ts'
 import { checkEmpty, type Engine, ownTables, type Work } from './engine.ts'
 import { codeOf, SqlError, sharedError } from './errors.ts'
 import { encode, encodeError, type PackedTable } from './values.ts'
@@ -13,9 +13,14 @@ export const walBytesMax: number = 16 * 1024 * 1024
 export const fileSettings: string = `PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0;
   PRAGMA journal_size_limit = ${walBytesMax}; PRAGMA fullfsync = ON`
 
+/** How long a full checkpoint waits for queries. Writes wait meanwhile. */
+const queriesWaitMs = 250
+
 const dropBookkeeping = ['start', 'results', 'import']
   .map((name) => `DROP TABLE IF EXISTS _kontiki_${name};`)
   .join('')
+
+type Entry = Work['commands'][number]
 
 export class Jobs {
   readonly #engine: Engine
@@ -26,9 +31,10 @@ export class Jobs {
     engine.connection.driver.exec(`${fileSettings}; PRAGMA cache_size = -4000`)
   }
 
-  apply(work: Work): Uint8Array[] {
+  apply(entry: Entry, features: Work['features']): Uint8Array {
     this.#engine.connection.refresh()
-    return this.#engine.apply(work)
+    const apply = (): Uint8Array[] => this.#engine.apply({ commands: [entry], features })
+    return this.#resultOf(entry) ?? (apply()[0] as Uint8Array)
   }
 
   read([sql, params, isFirstOnly]: Query, bytesMax: number): PackedTable {
@@ -45,8 +51,13 @@ export class Jobs {
   /** Copies the write-ahead log into the database. Returns false if a query has prevented that. */
   checkpoint(mode: 'PASSIVE' | 'FULL'): boolean {
     const { driver } = this.#engine.connection
-    const [isBusy, frames, copied] = driver.prepare(`PRAGMA wal_checkpoint(${mode})`).get() ?? []
-    return isBusy === 0n && frames === copied
+    driver.exec(`PRAGMA busy_timeout = ${queriesWaitMs}`)
+    try {
+      const [isBusy, frames, copied] = driver.prepare(`PRAGMA wal_checkpoint(${mode})`).get() ?? []
+      return isBusy === 0n && frames === copied
+    } finally {
+      driver.exec(`PRAGMA busy_timeout = ${lockTimeoutMs}`)
+    }
   }
 
   /**
@@ -76,8 +87,10 @@ export class Jobs {
   }
 
   /** Executes the command `import`. If that succeeds, `path` is the next state. */
-  import(entry: Work['commands'][number], path: string): [result: Uint8Array, succeeded: boolean] {
+  import(entry: Entry, path: string): [result: Uint8Array, succeeded: boolean] {
     const { connection } = this.#engine
+    const known = this.#resultOf(entry)
+    if (known !== undefined) return [known, false]
     const result = encode([null])
     try {
       connection.refresh()
@@ -98,6 +111,11 @@ export class Jobs {
       connection.driver.exec('BEGIN IMMEDIATE; DELETE FROM _kontiki_import')
       return [this.#engine.commit([entry], [encodeError(failure)])[0] as Uint8Array, false]
     }
+  }
+
+  /** Returns the result of an entry whose helper was killed between the commit and its reply. */
+  #resultOf({ index }: Entry): Uint8Array | undefined {
+    return new Map(this.#engine.stored(index).results).get(index)
   }
 
   #assemble(command: Uint8Array, path: string): void {

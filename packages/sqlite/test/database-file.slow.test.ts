@@ -1,16 +1,27 @@
 /** The files of one copy: checkpoints, snapshots, backups and imports. */
+import type { ChildProcess } from 'node:child_process'
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
-import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { waitFor } from '../../../test/harness/waiting.ts'
 import { Database, type Route } from '../src/database.ts'
 import { openDriver } from '../src/driver.ts'
 import { Engine } from '../src/engine.ts'
+import { HelperPool } from '../src/helper-pool.ts'
 import type { Transaction } from '../src/index.ts'
 import { Copy, newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
+
+const children: ChildProcess[] = []
+const noteChild = (event: unknown) => children.push((event as { process: ChildProcess }).process)
+beforeAll(() => subscribe('child_process', noteChild))
+afterAll(() => void unsubscribe('child_process', noteChild))
+
+const helpers = (): ChildProcess[] => children.filter(({ connected }) => connected)
 
 const migrations = ['CREATE TABLE t (x)']
 const insert = 'INSERT INTO t VALUES (zeroblob(500000))'
@@ -48,6 +59,51 @@ test('a snapshot has the state of its beginning, and replaces another state', as
   expect(await target.rows('PRAGMA integrity_check')).toEqual([['ok']])
   await target.file.close()
   expect(readdirSync(folder)).toEqual(['2.sqlite'])
+})
+
+test('a snapshot restarts a query that reads an earlier state', async () => {
+  const folder = newFolder()
+  const { db, file } = new Copy({ migrations: [...migrations, 'CREATE TABLE other (x)'] }, folder)
+  await db.ready()
+  // It is endless only while the table is empty.
+  const sql = `WITH n(x) AS (SELECT count(*) FROM t UNION ALL SELECT x FROM n WHERE x = 0)
+    SELECT max(x) AS x FROM n`
+  const reading = db.get(sql)
+  const plain = openDriver(join(folder, '1.sqlite'))
+  await waitFor('the query keeps a write in the write-ahead log', async () => {
+    await db.run('INSERT INTO other VALUES (1)')
+    const [, frames, copied] = plain.prepare('PRAGMA wal_checkpoint(PASSIVE)').get() ?? []
+    return frames !== copied
+  })
+  plain.close()
+  await db.run('INSERT INTO t VALUES (1)')
+  await file.snapshot()
+  expect(await reading).toEqual({ x: 1 })
+})
+
+test.each(['before', 'after'])(
+  'a write runs once if its helper is killed %s its commit',
+  async (when) => {
+    const { db } = new Copy({ migrations })
+    await db.run('INSERT INTO t VALUES (1)')
+    const [helper] = helpers() as [ChildProcess]
+    const emit = helper.emit.bind(helper) as (name: string, ...args: unknown[]) => boolean
+    helper.emit = (name: string, ...args: unknown[]) =>
+      name === 'message' ? helper.kill('SIGKILL') : emit(name, ...args)
+    if (when === 'before') helper.kill('SIGKILL')
+    expect(await db.all('UPDATE t SET x = x + 1 RETURNING x')).toEqual([{ x: 2 }])
+    expect(await db.all('SELECT x FROM t')).toEqual([{ x: 2 }])
+  },
+)
+
+test('a checkpoint that the disk has failed fails every later sync', async () => {
+  const { db, file } = new Copy({ migrations })
+  await db.ready()
+  const failure = Object.assign(new Error('disk I/O error'), { code: 'SQLITE_IOERR' })
+  const run = vi.spyOn(HelperPool.prototype, 'run').mockRejectedValueOnce(failure)
+  onTestFinished(() => run.mockRestore())
+  await expect(file.snapshot()).rejects.toBe(failure)
+  await expect(file.sync(0)).rejects.toBe(failure)
 })
 
 test('a backup is a plain file, and an import continues from it', async () => {
