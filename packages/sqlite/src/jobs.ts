@@ -3,7 +3,8 @@ import { appendFileSync, closeSync, fsyncSync, openSync, rmSync, writeFileSync }
 import { decodeCommand, type Query } from './commands.ts'
 import { type Driver, lockTimeoutMs, openDriver } from './driver.ts'
 import { checkEmpty, type Engine, ownTables, type Work } from './engine.ts'
-import { codeOf, SqlError, sharedError } from './errors.ts'
+import { SqlError, sharedError } from './errors.ts'
+import { checkFile, keepMigrations } from './imported-file.ts'
 import { encode, encodeError, type PackedTable } from './values.ts'
 
 /** A larger write-ahead log is copied into the database, and cut to this size. */
@@ -100,6 +101,7 @@ export class Jobs {
         checkFile(next)
         // Only some builds of SQLite use these statistics.
         next.exec(`DROP TABLE IF EXISTS sqlite_stat4; ${dropBookkeeping} ${ownTables}`)
+        keepMigrations(connection.driver, next)
         const results = encode([...this.#engine.stored().results, [entry.index, result]])
         next.prepare('INSERT INTO _kontiki_results VALUES (?, ?)').run(entry.index, results)
       })
@@ -130,15 +132,6 @@ export class Jobs {
     }
     if (written !== size) throw new SqlError('REFUSED', 'another import has interrupted this one')
   }
-}
-
-function checkFile(file: Driver): void {
-  try {
-    if (file.prepare('PRAGMA quick_check(1)').get()?.[0] === 'ok') return
-  } catch (error) {
-    if (codeOf(error) !== 'SQLITE_NOTADB' && codeOf(error) !== 'SQLITE_CORRUPT') throw error
-  }
-  throw new SqlError('SQLITE_NOTADB', 'the file is not a SQLite database, or it is damaged')
 }
 
 /** Changes a new file, and makes it durable. */

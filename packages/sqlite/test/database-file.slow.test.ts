@@ -141,6 +141,27 @@ test('a backup is a plain file, and an import continues from it', async () => {
   expect(await db.all('SELECT * FROM t')).toEqual([])
 })
 
+test.each([
+  ['CREATE TABLE T (y, X)', null],
+  ['CREATE TABLE other (x)', null],
+  ['CREATE TABLE t (y)', 'it lacks t.x'],
+  ['CREATE TABLE t (x DEFAULT (total_changes()))', 'total_changes in a write is refused'],
+  ["CREATE TABLE t (x); INSERT INTO t VALUES ('stale'); CREATE INDEX i ON t (x)", 'damaged'],
+])('an import of %s after the migrations fails with: %s', async (schema, problem) => {
+  const path = join(newFolder(), 'app.sqlite')
+  const plain = openDriver(path)
+  plain.exec(schema)
+  plain.close()
+  const bytes = readFileSync(path)
+  if (bytes.includes('stale')) bytes.write('S', bytes.lastIndexOf('stale'))
+  writeFileSync(path, bytes)
+  const { db } = new Copy({ migrations })
+  await db.ready()
+  if (problem === null) await db.import(path)
+  else await expect(db.import(path)).rejects.toThrow(problem)
+  expect(await db.all('SELECT x FROM t')).toEqual([])
+})
+
 test('a member reads its copy only when that is as new as the one that has answered', async () => {
   const [leader, follower] = [new Copy({ migrations }), new Copy()]
   await leader.db.run('INSERT INTO t VALUES (1)')
