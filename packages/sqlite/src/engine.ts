@@ -223,14 +223,12 @@ export class Engine {
     if (hashes[number - 1]?.[0] === hash) return null
     if (number !== hashes.length + 1) throw changedMigration(number)
     const statements = statementsOf(script)
-    const switches = statements.map(foreignKeysIn)
+    const hasKeysOff = statements.some((sql) => turnsKeysOff.test(headOf(sql)))
     // SQLite's way to rebuild a table. Inside a transaction, the PRAGMA would have no effect.
-    if (switches.includes(false)) {
-      connection.driver.exec('ROLLBACK; PRAGMA foreign_keys = OFF; BEGIN IMMEDIATE')
-    }
+    if (hasKeysOff) connection.driver.exec('ROLLBACK; PRAGMA foreign_keys = OFF; BEGIN IMMEDIATE')
     connection.functions.begin(entry)
-    this.#batch(statements.map((sql, i) => [switches[i] === null ? sql : 'SELECT 1', [], null]))
-    const broken = switches.includes(false) && connection.own('PRAGMA foreign_key_check').get()
+    this.#batch(statements.map((sql) => [implied.test(headOf(sql)) ? 'SELECT 1' : sql, [], null]))
+    const broken = hasKeysOff && connection.own('PRAGMA foreign_key_check').get()
     if (broken) {
       const problem = `migration ${number} breaks a foreign key of ${broken[0]}`
       throw new SqlError('SQLITE_CONSTRAINT_FOREIGNKEY', problem)
@@ -273,9 +271,12 @@ export function checkEmpty(connection: Connection): void {
   }
 }
 
-/** Returns the value of a statement `PRAGMA foreign_keys = …`; null for other statements. */
-function foreignKeysIn(sql: string): boolean | null {
-  const [verb, name, , value] = tokensOf(sql).map((token) => token.name)
-  if (verb !== 'pragma' || name !== 'foreign_keys' || value === undefined) return null
-  return !['off', '0', 'false', 'no'].includes(value)
+/** Each migration is one transaction anyway, and its foreign keys hold at its end. */
+const implied = /^(begin|commit|end|pragma foreign_keys|pragma foreign_key_check)( |$)/
+const turnsKeysOff = /^pragma foreign_keys [=(] (off|0|false|no)( |$)/
+
+/** Returns the first words of a statement, in lower case and without quotes. */
+function headOf(sql: string): string {
+  const tokens = tokensOf(sql).slice(0, 4)
+  return tokens.map(({ name }) => name).join(' ')
 }

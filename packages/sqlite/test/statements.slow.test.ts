@@ -348,8 +348,9 @@ describe('migrations', () => {
   const first = `CREATE TABLE p (id INTEGER PRIMARY KEY); INSERT INTO p VALUES (1);
     CREATE TABLE c (p REFERENCES p ON DELETE CASCADE); INSERT INTO c VALUES (1)`
   const rebuild = (rows: string): string => `PRAGMA foreign_keys=OFF;--> statement-breakpoint
-    CREATE TABLE n (id INTEGER PRIMARY KEY, name); INSERT INTO n ${rows};
-    DROP TABLE p; ALTER TABLE n RENAME TO p; PRAGMA foreign_keys=ON;`
+    BEGIN TRANSACTION; CREATE TABLE n (id INTEGER PRIMARY KEY, name); INSERT INTO n ${rows};
+    DROP TABLE p; ALTER TABLE n RENAME TO p; PRAGMA foreign_key_check; COMMIT;
+    PRAGMA foreign_keys=ON;`
 
   test('run once, can rebuild a table, and must not change', async () => {
     const folder = newFolder()
