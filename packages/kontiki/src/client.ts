@@ -19,6 +19,7 @@ export type {
   DiskClientSettings,
   DiskMachine,
   DiskMachineDefinition,
+  DiskMember,
   DiskSnapshot,
   DiskState,
   GivenCodecs,

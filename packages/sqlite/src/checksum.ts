@@ -10,6 +10,9 @@ import { encode, malformed, type SqlValue } from './values.ts'
 /** Where a part begins: in this table or the next, after the row with this key. */
 export type Position = readonly [table: string, ...key: SqlValue[]]
 
+/** The checksum of one part, and the position of the next; null after the last. */
+export type Checksum = [sum: string, next: Position | null]
+
 const partRowsMax = 2000
 const partBytesMax = 4 * 1024 * 1024
 
@@ -18,8 +21,7 @@ const nextTable = `SELECT name, wr FROM pragma_table_list
   WHERE schema = 'main' AND name >= ? AND name NOT IN ('_kontiki_results', '_kontiki_start')
     AND (type = 'table' OR (type = 'shadow' AND name GLOB '*_content')) ORDER BY name`
 
-/** Returns the checksum of one part, and the position of the next; null after the last. */
-export function checksumPart(connection: Connection, from: Position): [string, Position | null] {
+export function checksumPart(connection: Connection, from: Position): Checksum {
   const [start, ...after] = from
   const [name, withoutRowid] = connection.own(nextTable).get(start) ?? []
   if (typeof name !== 'string') return ['', null]

@@ -9,7 +9,10 @@ export type Command =
   | readonly ['batch', ...Step[]]
   | readonly ['call', name: string, version: number | null, args: readonly unknown[]]
   | readonly ['migrate', number: number, script: string]
-  | readonly ['checksum', from: Position]
+  /** `run` names a comparison of the whole content, or is empty. */
+  | readonly ['checksum', from: Position, run: string]
+  /** A member reports its checksum of a whole run, and the members that it knows. */
+  | readonly ['report', run: string, member: string, sum: string, members: string]
   /** A member announces its build of SQLite. */
   | readonly ['version', version: string]
   /** A part of a file. The part at offset 0 discards the parts of an earlier import. */
@@ -29,7 +32,8 @@ const isAny: Check = () => true
 const shapes = new Map<unknown, readonly Check[]>([
   ['call', [isText, isCountOrNull, (args) => Array.isArray(args) && args.length <= 1000]],
   ['migrate', [isCount, isText]],
-  ['checksum', [(from) => Array.isArray(from) && isText(from[0])]],
+  ['checksum', [(from) => Array.isArray(from) && isText(from[0]), isText]],
+  ['report', [isText, isText, isText, isText]],
   ['version', [isText]],
   ['part', [isText, isCount, (bytes) => bytes instanceof Uint8Array]],
   ['import', [isText, isCount]],

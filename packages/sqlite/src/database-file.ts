@@ -10,6 +10,7 @@ import { type FileHandle, open, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { type DiskBatch, type DiskState, KontikiError } from 'kontiki'
 import { onAbort, warnOnce } from 'kontiki/internal/library'
+import type { Position } from './checksum.ts'
 import { decodeCommand, decodeQuery, type Query } from './commands.ts'
 import { Engine, type EngineSettings, ownTables } from './engine.ts'
 import { codeOf, SqlError } from './errors.ts'
@@ -35,6 +36,8 @@ interface Generation {
 }
 
 export class DatabaseFile implements DiskState {
+  /** Receives this copy's result of each command `checksum`. */
+  onChecksum: (from: Position, run: string, result: Uint8Array) => void = () => {}
   readonly #directory: string
   readonly #settings: FileSettings
   #current: Generation
@@ -245,9 +248,12 @@ export class DatabaseFile implements DiskState {
       warnOnce('KONTIKI_LONG_WRITE', text)
     }, longWriteMs)
     try {
-      if (decodeCommand(first.command)[0] !== 'import') {
+      const command = decodeCommand(first.command)
+      if (command[0] !== 'import') {
         // One at a time, so that the warning names the right entry.
-        return [await helpers.run(['apply', first, features])]
+        const result = await helpers.run(['apply', first, features])
+        if (command[0] === 'checksum') this.onChecksum(command[1], command[2], result)
+        return [result]
       }
       const [result, succeeded] = await helpers.run(['import', first, this.#nextPath])
       if (succeeded) await this.#replace()

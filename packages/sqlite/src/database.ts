@@ -1,13 +1,14 @@
 /** The database as programs use it: in a member, through the network, and in a simulation. */
 import { randomUUID } from 'node:crypto'
 import { createReadStream, statSync } from 'node:fs'
+import { resolve as absolute } from 'node:path'
 import { type DiskCalls, KontikiError, type OperationSettings, type QuerySettings } from 'kontiki'
 import { checkTime } from 'kontiki/internal/client'
 import { knownOptions, onAbort, operationOptions, queryOptions } from 'kontiki/internal/library'
-import type { Position } from './checksum.ts'
+import type { Checksum, Position } from './checksum.ts'
 import { type Command, decodeQuery, hashOfMigration, type Query, type Step } from './commands.ts'
 import { changedMigration } from './engine.ts'
-import { SqlError } from './errors.ts'
+import { refusal, SqlError } from './errors.ts'
 import { isRead, remembered } from './sql-text.ts'
 import {
   decode,
@@ -42,9 +43,11 @@ export interface Route extends DiskCalls {
   /** The timeout of operations that set none themselves. */
   readonly timeoutMs: number
   /** Reads a member's own copy. Without it, queries go through `query`. */
-  readonly read?:
-    | ((query: Query, signal?: AbortSignal) => PackedTable | Promise<PackedTable>)
-    | undefined
+  readonly read?: (query: Query, signal?: AbortSignal) => PackedTable | Promise<PackedTable>
+  /** Writes a plain file from a member's own copy. */
+  readonly backup?: (path: string, signal?: AbortSignal) => Promise<void>
+  /** Waits until all members have reported equal checksums of a comparison. */
+  readonly agreement?: (run: string, timeoutMs: number, signal?: AbortSignal) => Promise<void>
   /** Waits for what `ready` of a member waits for. */
   readonly ready?: (settings: OperationSettings) => Promise<void>
   /** Waits until a member's own copy has a command; null if it has. */
@@ -164,13 +167,28 @@ export class Database {
   }
 
   /**
-   * Makes all servers compare the checksums of their whole content, while writes go on. A server
-   * that differs from the majority stops. The timeout applies to each part.
+   * Compares the checksums of the whole content, while writes go on. Resolves if all members have
+   * the same, and rejects with the code `DIVERGED` if not. The timeout applies to each part.
    */
-  async compare(settings?: OperationSettings): Promise<void> {
+  async compare(given: OperationSettings = {}): Promise<void> {
+    const settings = knownOptions('compare', given, operationOptions)
+    const run = randomUUID()
     for (let at: Position | null = ['']; at !== null; ) {
-      at = await comparePart(this.#route, at, settings)
+      at = await comparePart(this.#route, at, run, settings)
     }
+    await this.#route.agreement?.(run, settings.timeoutMs ?? this.#route.timeoutMs, settings.signal)
+  }
+
+  /**
+   * On a member, writes a plain SQLite file with every write that was completed before. Writes go
+   * on. The timeout applies only to the wait for those writes.
+   */
+  async backup(path: string, given: OperationSettings = {}): Promise<void> {
+    const settings = knownOptions('backup', given, operationOptions)
+    const { backup } = this.#route
+    if (backup === undefined) throw refusal('a backup', 'another process has the data directory')
+    await catchUp(this.#route, settings)
+    await backup(absolute(path), settings.signal)
   }
 
   /**
@@ -316,7 +334,7 @@ function within(
 }
 
 /** Waits until the cluster answers, and a member's own copy has all writes that were completed. */
-export async function catchUp(route: Route, settings: QuerySettings = {}): Promise<void> {
+async function catchUp(route: Route, settings: QuerySettings = {}): Promise<void> {
   const { timeoutMs = route.timeoutMs, signal } = settings
   const deadline = performance.now() + timeoutMs
   const index = await route.query(noBytes, settings)
@@ -338,7 +356,8 @@ export async function propose(
 export async function comparePart(
   calls: DiskCalls,
   from: Position,
+  run: string,
   settings?: OperationSettings,
 ): Promise<Position | null> {
-  return ((await propose(calls, ['checksum', from], settings)) as [string, Position | null])[1]
+  return ((await propose(calls, ['checksum', from, run], settings)) as Checksum)[1]
 }

@@ -39,10 +39,14 @@ export const ownTables = `
   CREATE TABLE IF NOT EXISTS _kontiki_start (id INTEGER PRIMARY KEY, entry);
   CREATE TABLE IF NOT EXISTS _kontiki_results (entry INTEGER PRIMARY KEY, results);
   CREATE TABLE IF NOT EXISTS _kontiki_import (offset INTEGER PRIMARY KEY, id, bytes);
+  CREATE TABLE IF NOT EXISTS _kontiki_reports (id INTEGER PRIMARY KEY, run, member, sum, members);
   CREATE TABLE IF NOT EXISTS _kontiki_migrations (number INTEGER PRIMARY KEY, hash TEXT)`
 
 /** After this time, the remaining commands wait for the next transaction. */
 const transactionMs = 10
+
+/** So many reports of comparisons are kept. */
+const reportsMax = 1000
 
 /** A server leaves longer SQL to a helper, because reading it takes several milliseconds. */
 const quickLengthMax = 4096
@@ -174,6 +178,14 @@ export class Engine {
       case 'checksum':
         this.#leaveIf('server')
         return checksumPart(connection, command[1])
+      case 'report':
+        connection
+          .own('INSERT INTO _kontiki_reports VALUES (NULL, ?, ?, ?, ?)')
+          .run(...command.slice(1))
+        connection
+          .own(`DELETE FROM _kontiki_reports WHERE id <= last_insert_rowid() - ${reportsMax}`)
+          .run()
+        return null
       case 'version':
         return this.#compareVersion(command[1])
       case 'part':

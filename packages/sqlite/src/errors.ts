@@ -9,8 +9,8 @@ export class SqlError extends Error {
   override readonly name = 'SqlError'
   /**
    * SQLite's code, such as `SQLITE_CONSTRAINT_UNIQUE`, or one of `REFUSED`, `BAD_INPUT`,
-   * `TOO_LARGE`, `TOO_MUCH_WORK`, `CONDITION_FAILED`, `PROCEDURE_FAILED`, `NOT_ACTIVE` and
-   * `MIGRATION_CHANGED`.
+   * `TOO_LARGE`, `TOO_MUCH_WORK`, `CONDITION_FAILED`, `PROCEDURE_FAILED`, `NOT_ACTIVE`,
+   * `MIGRATION_CHANGED` and `DIVERGED`.
    */
   readonly code: string
   /** The position of the failed statement in its batch or migration, from 0; otherwise null. */

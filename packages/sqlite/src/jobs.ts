@@ -17,7 +17,7 @@ export const fileSettings: string = `PRAGMA synchronous = NORMAL; PRAGMA wal_aut
 /** How long a full checkpoint waits for queries. Writes wait meanwhile. */
 const queriesWaitMs = 250
 
-const dropBookkeeping = ['start', 'results', 'import']
+const dropBookkeeping = ['start', 'results', 'import', 'reports']
   .map((name) => `DROP TABLE IF EXISTS _kontiki_${name};`)
   .join('')
 

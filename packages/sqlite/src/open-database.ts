@@ -1,32 +1,23 @@
 /** The ways to a real database: as a member, as a client, and beside the store. */
-import { resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
   type DiskCalls,
   type DiskMachine,
+  type DiskMember,
   defineDiskMachine,
   type KontikiServer,
   type MachineClientSettings,
   type MachineServerSettings,
-  type OperationSettings,
   openClient,
   openServer,
 } from 'kontiki'
 import { checkNames } from 'kontiki/internal/base/options.js'
 import { defaultClientOptions } from 'kontiki/internal/client'
 import { withParsedText } from 'kontiki/internal/library'
-import type { Position } from './checksum.ts'
-import {
-  activationPauseMs,
-  catchUp,
-  comparePart,
-  Database,
-  propose,
-  type Route,
-} from './database.ts'
+import { agreement, keepComparing } from './comparison.ts'
+import { activationPauseMs, Database, type Route } from './database.ts'
 import { DatabaseFile } from './database-file.ts'
 import { checkDefinition, type DatabaseDefinition, definitionNames } from './definition.ts'
-import { refusal } from './errors.ts'
 import { featuresOf } from './procedures.ts'
 
 /** The settings of `openDatabase`: those of `openServer`, and the definition. */
@@ -49,18 +40,10 @@ export interface DatabaseClient extends Database {
 export interface DatabaseMember extends DatabaseClient {
   /** The member, for its address, status and events. */
   readonly server: Pick<KontikiServer, 'id' | 'address' | 'status' | 'on' | 'off'>
-  /**
-   * Writes a plain SQLite file with every write that was completed before. Writes go on. The
-   * timeout applies only to the wait for those writes.
-   */
-  backup(path: string, settings?: OperationSettings): Promise<void>
 }
 
 /** The size of a result that a member reads from its own copy. */
 const ownResultBytesMax = 32 * 1024 * 1024
-
-/** Interval at which the leader lets the servers compare the next part of the content. */
-const compareEveryMs = 10_000
 
 /**
  * Starts a member of a replicated SQLite database in this process. Resolves when it is running,
@@ -81,40 +64,27 @@ const compareEveryMs = 10_000
 export async function openDatabase(settings: DatabaseSettings): Promise<DatabaseMember> {
   const { migrations = [], procedures, skipEntry, ...others } = settings ?? {}
   const definition = { migrations, procedures, skipEntry }
-  // Of several processes with the same settings, one has the file. The others can take over later.
   let file: DatabaseFile | undefined
-  let announce = (): void => {}
+  let use = (_: DatabaseFile): void => {}
   const opened = (own: DatabaseFile): void => {
     file = own
-    announce()
+    use(own)
   }
   const server = await openServer({
     ...others,
     machine: machineOf(definition, (raw) => raw, opened),
   })
-  const read: Route['read'] = (query, signal) =>
-    (file as DatabaseFile).read(query, ownResultBytesMax, signal)
+  const whenOpen: DiskMember['whenOpen'] = (listener) => {
+    if (file === undefined) use = listener
+    else listener(file)
+  }
   try {
-    const route: Route = {
-      ...routeOf(server, definition, withParsedText(others).timeoutMs),
-      get read() {
-        return file && read
-      },
-      reaching: (index) => file?.reaching(index) ?? null,
-      ready: (given) => server.ready(given),
-      migrated: file?.migrations() ?? [],
-    }
-    const db = new Database(route, migrations)
+    const route = routeOf(server, definition, withParsedText(others).timeoutMs)
+    const ready: Route['ready'] = (given) => server.ready(given)
+    const db = new Database(withOwnCopy({ ...route, ready }, { server, whenOpen }), migrations)
     // The next statement reports a failure.
     db.ready().catch(() => {})
-    announce = () => file && keepComparing(server, file.version)
-    announce()
-    const backup = async (path: string, given?: OperationSettings): Promise<void> => {
-      if (file === undefined) throw refusal('a backup', 'another process has the data directory')
-      await catchUp(route, given)
-      await file.backup(resolve(path), given?.signal)
-    }
-    return Object.assign(closing(db, server), { server, backup })
+    return Object.assign(closing(db, server), { server })
   } catch (error) {
     await server.close()
     throw error
@@ -150,12 +120,15 @@ export function connectDatabase(settings: DatabaseClientSettings): DatabaseClien
 export function defineDatabase(definition: DatabaseDefinition = {}): DiskMachine<Database> {
   checkNames('defineDatabase', definition, definitionNames)
   const { migrations = [] } = definition
-  return machineOf(definition, (raw) => new Database(routeOf(raw, definition), migrations))
+  return machineOf(definition, (raw, member) => {
+    const route = routeOf(raw, definition)
+    return new Database(member === undefined ? route : withOwnCopy(route, member), migrations)
+  })
 }
 
 function machineOf<Calls>(
   definition: DatabaseDefinition,
-  calls: (raw: DiskCalls) => Calls,
+  calls: (raw: DiskCalls, member?: DiskMember) => Calls,
   opened?: (file: DatabaseFile) => void,
 ): DiskMachine<Calls> {
   checkDefinition(definition)
@@ -179,26 +152,28 @@ function routeOf(
   return {
     propose: (command, settings) => calls.propose(command, settings),
     query: (query, settings) => calls.query(query, settings),
+    agreement: (run, limitMs, signal) => agreement(calls, run, limitMs, signal),
     pauseFor: (name) => (Object.hasOwn(procedures, name) ? delay(activationPauseMs) : undefined),
     timeoutMs,
   }
 }
 
+/** Of several processes with the same settings, one has the file. Another can take over. */
+function withOwnCopy(route: Route, member: DiskMember): Route {
+  member.whenOpen((state) => {
+    const file = state as DatabaseFile
+    Object.assign(route, {
+      read: (query, signal) => file.read(query, ownResultBytesMax, signal),
+      reaching: (index) => file.reaching(index),
+      backup: (path, signal) => file.backup(path, signal),
+      migrated: file.migrations(),
+    } satisfies Partial<Route>)
+    keepComparing(route, member, file)
+  })
+  return route
+}
+
 function closing(db: Database, owner: { close(): Promise<void> }): DatabaseClient {
   const close = (): Promise<void> => owner.close()
   return Object.assign(db, { close, [Symbol.asyncDispose]: close })
-}
-
-/** Announces this member's SQLite. While it leads, it has the content compared, part by part. */
-function keepComparing(
-  server: KontikiServer<Uint8Array, Uint8Array, Uint8Array>,
-  version: string,
-): void {
-  propose(server, ['version', version], { timeoutMs: Number.POSITIVE_INFINITY }).catch(() => {})
-  let position: Position = ['']
-  const timer = setInterval(async () => {
-    if (server.status().role !== 'leader') return
-    position = (await comparePart(server, position).catch(() => position)) ?? ['']
-  }, compareEveryMs)
-  server.on('closed', () => clearInterval(timer))
 }

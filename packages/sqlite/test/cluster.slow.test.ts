@@ -98,6 +98,7 @@ test('a server whose content differs stops, and another SQLite gives a warning',
   const { folder, openAll } = await places()
   const [a, b, c] = await openAll()
   await c.run(insert, [1, 'Ada'])
+  await b.compare()
   const warning = new Promise<Error>((resolve) => process.once('warning', resolve))
   await propose(a.server as never, ['version', '3.0.0'])
   expect((await warning).message).toContain('a member has started with SQLite 3.0.0')
@@ -106,11 +107,11 @@ test('a server whose content differs stops, and another SQLite gives a warning',
   const file = openDriver(join(folder, 'c/machines/main/1.sqlite'))
   file.exec("UPDATE seats SET name = 'Eve'")
   file.close()
-  await a.compare()
-  await waitFor(
-    'c stops',
-    async () => (await a.run('DELETE FROM seats WHERE seat = 0')) && errors.length > 0,
+  // The server can stop before it has reported its checksum.
+  await expect(a.compare({ timeoutMs: 10_000 })).rejects.toThrow(
+    /contents: a, b; c$|checksum of c:/,
   )
+  await waitFor('c stops without further writes', () => errors.length > 0, 60_000)
   await expect(c.get('SELECT 1')).rejects.toThrow()
   expect(await b.get('SELECT name FROM seats')).toEqual({ name: 'Ada' })
 })
@@ -170,4 +171,13 @@ test('a database runs beside the store', async () => {
   const { stdout } = await shell(servers, 'SELECT name FROM seats', '--machine', 'db')
   expect(stdout).toBe('name\nAda\n')
   expect((await client.get('key'))?.value).toBe('value')
+  await client.machines.db.compare()
+  const path = join(newFolder(), 'copy.sqlite')
+  await expect(client.machines.db.backup(path)).rejects.toMatchObject({ code: 'REFUSED' })
+  await store?.machines.db.backup(path)
+  const copy = openDriver(path)
+  expect(copy.prepare('SELECT name FROM seats').all()).toEqual([['Ada']])
+  copy.close()
+  // Only a member's own copy gives so large a result.
+  expect(await store?.machines.db.all('SELECT zeroblob(2000000)')).toHaveLength(1)
 })

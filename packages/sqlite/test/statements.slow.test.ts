@@ -221,7 +221,7 @@ describe('a failure changes nothing', () => {
     const commands = [
       Uint8Array.of(),
       encode(['batch', 1]),
-      encode(['checksum', ['', {}]]),
+      encode(['checksum', ['', {}], '']),
       encode(['drop']),
     ]
     await copy.apply(

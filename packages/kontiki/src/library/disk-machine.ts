@@ -10,6 +10,7 @@ import {
   type StoredCommands,
 } from '../state-machine/index.ts'
 import { checkVersion, type Reply, resultOf, type Target, type Time } from './define-machine.ts'
+import type { KontikiServer } from './open-server.ts'
 import type { ByteClient } from './operations.ts'
 
 /** A value, or a promise of it. */
@@ -26,8 +27,18 @@ export interface DiskMachineDefinition<Calls = DiskCalls> {
   readonly features?: readonly string[]
   /** Opens or creates the state in a directory of its own. Called once by each server. */
   open(directory: string): MaybePromise<DiskState>
-  /** Returns what `store.machines` has for this machine. The default is the argument. */
-  calls?(raw: DiskCalls): Calls
+  /**
+   * Returns what `store.machines` has for this machine. The default is the first argument. The
+   * second is there for `openStore`, and not for `connectStore`.
+   */
+  calls?(raw: DiskCalls, member?: DiskMember): Calls
+}
+
+/** The member on which a machine on disk runs beside the store. */
+export interface DiskMember {
+  readonly server: Pick<KontikiServer, 'id' | 'status' | 'on'>
+  /** Passes the result of `open`: at once, or when this process takes over the member. */
+  whenOpen(use: (state: DiskState) => void): void
 }
 
 /** The whole state of a machine on disk, at one moment. */
@@ -112,6 +123,8 @@ export function defineDiskMachine<Calls = DiskCalls>(
 /** The machine of one server, whose files are not open yet. */
 export class DefinedRunner extends DiskRunner {
   readonly definition: DiskMachineDefinition<unknown>
+  /** Set before the server starts. */
+  state!: DiskState
 
   constructor(definition: DiskMachineDefinition<unknown>) {
     super(definition.version, definition.features ?? [])
@@ -162,8 +175,8 @@ export class DiskMachine<Calls = DiskCalls> {
   }
 
   /** Returns the calls of the definition. */
-  callsOf(target: Target, time: Time): Calls {
+  callsOf(target: Target, time: Time, member?: DiskMember): Calls {
     const raw = this.rawCallsOf(target, time)
-    return this.#definition.calls?.(raw) ?? (raw as Calls)
+    return this.#definition.calls?.(raw, member) ?? (raw as Calls)
   }
 }

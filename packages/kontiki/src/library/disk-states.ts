@@ -36,6 +36,7 @@ export async function withDiskStates(data: Data, { machine, dataDir }: ServerPla
       await makeDurably(directory)
       const state = await runner.definition.open(directory)
       states.push(state)
+      runner.state = state
       runner.open(portOf(state), await state.stored())
     }
   } catch (error) {

@@ -28,11 +28,12 @@ export { ownName } from './discovery-options.ts'
 export type {
   DiskCalls,
   DiskMachineDefinition,
+  DiskMember,
   DiskSnapshot,
   DiskState,
   MaybePromise,
 } from './disk-machine.ts'
-export { DiskMachine, defineDiskMachine, diskCodecs } from './disk-machine.ts'
+export { DefinedRunner, DiskMachine, defineDiskMachine, diskCodecs } from './disk-machine.ts'
 export { machinesFolder, syncPath } from './disk-states.ts'
 export type { DiscoverSetting } from './look-up.ts'
 export { addressSource } from './look-up.ts'

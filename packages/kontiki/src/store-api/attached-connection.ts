@@ -8,7 +8,8 @@ import type { Member } from './open-store.ts'
 export class AttachedConnection extends RemoteConnection {
   readonly name: string
   readonly server: ByteServer
-  readonly #takeover: Promise<Member>
+  /** Resolves when this process runs the member. */
+  readonly takeover: Promise<Member>
 
   constructor(server: AttachedServer<Uint8Array, Member>) {
     // This process has no copy of the users, so it learns of access control from each refusal.
@@ -24,7 +25,7 @@ export class AttachedConnection extends RemoteConnection {
     })
     this.name = `${server.id}:${process.pid}`
     this.server = server
-    this.#takeover = server.takeover
+    this.takeover = server.takeover
     server.on('closed', () => this.ended(`server ${server.id} was closed`))
   }
 
@@ -32,6 +33,6 @@ export class AttachedConnection extends RemoteConnection {
   async extend(moduleUrl: string, settings: unknown): Promise<unknown> {
     const text = 'another process runs the member; the console starts if this one takes over'
     warnOnce('KONTIKI_CONSOLE_WAITS', `${text}, so do not await serveConsole in workers`)
-    return (await this.#takeover).extend?.(moduleUrl, settings)
+    return (await this.takeover).extend?.(moduleUrl, settings)
   }
 }

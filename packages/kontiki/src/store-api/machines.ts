@@ -6,7 +6,9 @@ import {
   type ByteClient,
   checkMachine,
   codecsOf,
+  DefinedRunner,
   DiskMachine,
+  type DiskMember,
   diskCodecs,
   encodeValue,
   Machine,
@@ -18,6 +20,7 @@ import { splitPrincipal } from '../store/index.ts'
 import { resultOf, unexpected } from './connection.ts'
 import { StoreError } from './errors.ts'
 import { guestMark, guestPrefix, HostingStore } from './hosting-store.ts'
+import type { Member } from './open-store.ts'
 
 /** Machines beside a store, by their names. */
 export type StoreMachines = Readonly<
@@ -80,13 +83,29 @@ export function withMachines<Target extends object>(
   client: ByteClient,
   machines: StoreMachines | undefined,
   timeoutMs: number | undefined,
+  member?: Member,
 ): Target {
   if (machines === undefined) return store
   const calls = Object.entries(machines).map(([name, machine]) => {
     const codecs = machine instanceof DiskMachine ? diskCodecs : codecsOf()
-    return [name, machine.callsOf(targetOf(name, client, codecs), realTime(timeoutMs))]
+    const own = member && diskMemberOf(member, name)
+    return [name, machine.callsOf(targetOf(name, client, codecs), realTime(timeoutMs), own)]
   })
   return Object.assign(store, { machines: Object.fromEntries(calls) })
+}
+
+function diskMemberOf({ server, machine, takeover }: Member, name: string): DiskMember {
+  const runner = machine instanceof HostingStore ? machine.diskRunners().get(name) : undefined
+  const whenOpen: DiskMember['whenOpen'] = (use) => {
+    if (runner instanceof DefinedRunner) use(runner.state)
+    // It fails if the store is closed first.
+    else
+      takeover?.then(
+        (own) => diskMemberOf(own, name).whenOpen(use),
+        () => {},
+      )
+  }
+  return { server, whenOpen }
 }
 
 function targetOf(

@@ -135,12 +135,12 @@ export async function openStore<Value = unknown>(
   reportServer(member.server, telemetry)
   reportStore(member, telemetry)
   const { machines, timeoutMs } = withParsedText(others)
-  return withMachines(new MemberStore(member, values), member.bytes, machines, timeoutMs)
+  return withMachines(new MemberStore(member, values), member.bytes, machines, timeoutMs, member)
 }
 
 export type Member = StoreConnection &
   Pick<RunningStore, 'server'> &
-  Partial<Pick<RunningStore, 'extend'>>
+  Partial<Pick<RunningStore, 'extend' | 'machine'> & Pick<AttachedConnection, 'takeover'>>
 
 /** Starts the member, or uses that of another process with the same settings. */
 async function openOrShare(
