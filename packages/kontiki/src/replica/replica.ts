@@ -49,7 +49,7 @@ import { Observations } from './observer.ts'
 import type { Reply } from './responses.ts'
 import { type GivenSnapshotOptions, type SnapshotParts, snapshotOptions } from './snapshots.ts'
 import { StateComparison } from './state-comparison.ts'
-import { Digests, defaultDigestEveryEntries } from './state-digests.ts'
+import { Digests, defaultDigestEveryEntries, diskDigestEveryMs } from './state-digests.ts'
 import {
   type ClusterStatus,
   digestText,
@@ -389,6 +389,7 @@ export class Replica {
     return new Digests({
       state: this.state,
       everyEntries,
+      everyMs: this.#parts.machine.diskRunners?.().size ? diskDigestEveryMs : Infinity,
       send: (to, report) => transport.send(to, encodeDigestReport(report)),
       diverged: (error) => this.#server.fail(error),
     })
@@ -464,7 +465,7 @@ export class Replica {
     const outcome = this.#applier.applyStep(entry)
     if (outcome === null) return disks?.takeWaiting() === true ? 'waiting' : 'unfinished'
     const progress = wasApplying || disks?.endsBatch(entry.index) ? 'finished' : undefined
-    this.#digests?.applied(entry.index, this.#machine.digest)
+    this.#digests?.applied(entry.index, this.#machine.digest, this.#machine.timeMs)
     if (!this.isStopped) this.#comparison?.applied(entry.index)
     if (this.isStopped) return progress
     this.#events.applied?.(entry, outcome)

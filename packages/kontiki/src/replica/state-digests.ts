@@ -12,6 +12,7 @@ import {
   hasQuorum,
   type LogIndex,
   leaderIdOf,
+  type Milliseconds,
   type RaftState,
   type ServerId,
   votersOf,
@@ -24,6 +25,9 @@ const reportsMax = 64
 
 /** Frequent enough to find a difference soon, and cheap compared with applying so many entries. */
 export const defaultDigestEveryEntries = 1024
+
+/** For machines on disk. Their states are compared only through results, which can be few. */
+export const diskDigestEveryMs = 5000
 
 /**
  * Thrown when a server's state differs from that of the majority. Neither the server nor its
@@ -48,6 +52,8 @@ export class DivergenceError extends Error {
 interface DigestsParts {
   readonly state: RaftState
   readonly everyEntries: number
+  /** The first entry of each such period is compared too. */
+  readonly everyMs: Milliseconds
   readonly send: (to: ServerId, report: DigestReport) => void
   readonly diverged: (error: DivergenceError) => void
 }
@@ -65,6 +71,7 @@ export class Digests {
   /** The digests that other servers sent to this one as their leader, by index. */
   readonly #told = new Map<LogIndex, Map<ServerId, Voice>>()
   #origin: ServerId
+  #period = 0
 
   constructor(parts: DigestsParts) {
     this.#parts = parts
@@ -85,8 +92,11 @@ export class Digests {
     this.#origin = origin
   }
 
-  applied(index: LogIndex, digest: number): void {
-    if (index % this.#parts.everyEntries !== 0) return
+  /** `timeMs` is the cluster's time after the entry, so all servers choose the same indexes. */
+  applied(index: LogIndex, digest: number, timeMs: Milliseconds): void {
+    const period = Math.floor(timeMs / this.#parts.everyMs)
+    if (index % this.#parts.everyEntries !== 0 && period === this.#period) return
+    this.#period = period
     const { state, send } = this.#parts
     keep(this.#own, index, digest)
     const leaderId = leaderIdOf(state)
@@ -100,7 +110,7 @@ export class Digests {
     const leaderId = leaderIdOf(state)
     if (isVerdict) {
       if (from === leaderId) this.#compare(index, digest)
-    } else if (leaderId === state.id && index % this.#parts.everyEntries === 0) {
+    } else if (leaderId === state.id) {
       const told = this.#told.get(index) ?? new Map<ServerId, Voice>()
       told.set(from, { digest, origin: origin ?? from })
       keep(this.#told, index, told)
