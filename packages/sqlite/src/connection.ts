@@ -227,7 +227,8 @@ export class Connection {
 function valuesOf({ slots, positions }: Statement, params: unknown): SqlValue[] {
   const isArray = Array.isArray(params)
   if (isArray ? params.length !== positions : !isPlain(params)) {
-    const problem = `the statement takes an array of ${positions} values, or an object for names`
+    const names = 'or an object for parameters such as :name and $1'
+    const problem = `the statement takes an array of ${positions} values, ${names}`
     throw new SqlError('BAD_INPUT', problem)
   }
   return slots.map((slot) => {

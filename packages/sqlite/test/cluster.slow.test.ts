@@ -1,6 +1,6 @@
 /** Databases in real clusters: members in this process, clients, the shell, and the store. */
 import { join } from 'node:path'
-import { connectStore, openStore } from 'kontiki'
+import { connectStore, openAdmin, openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { type Ended, Program } from '../../../test/harness/running.ts'
@@ -23,6 +23,7 @@ beforeAll(async () => void (await provideDriver()), 900_000)
 const ids = ['a', 'b', 'c']
 const migrations = ['CREATE TABLE seats (seat PRIMARY KEY, name, token DEFAULT (random()))']
 const insert = 'INSERT INTO seats (seat, name) VALUES (?, ?)'
+const endless = 'WITH n AS (SELECT 1 UNION ALL SELECT * FROM n) SELECT count(*) FROM n'
 const stale = { consistency: 'stale' } as const
 
 function closedLater<Open extends { close(): Promise<void> }>(open: Open): Open {
@@ -125,11 +126,12 @@ test('the shell imports a backup into a new cluster, and runs scripts', async ()
   const { servers, openAll } = await places()
   const [b] = await openAll()
   await b.ready()
-  const script = `.import ${backup}\n.tables\nINSERT INTO seats\n VALUES (1, 'a;\n', NULL); -- ;
+  const script = `.import "${backup}"\n.tables\nINSERT INTO seats\n VALUES (1, 'a;\n', NULL); -- ;
     SELECT seat FROM seats;\n.compare\nBEGIN;\nDELETE FROM seats`
   expect(await shell(servers, script)).toMatchObject({
     status: 1,
-    stdout: 'seats\nchanged rows: 1\nseat\n1\n1152921504606846976\n',
+    stdout:
+      'seats\nchanged rows: 1\nseat\n1\n1152921504606846976\nall members have the same content\n',
     stderr: expect.stringMatching(/^kontiki sql: BEGIN is refused: .* \(REFUSED\)\n$/),
   })
   expect(await shell(servers, '', '--json', 'SELECT seat, name FROM seats')).toMatchObject({
@@ -137,6 +139,48 @@ test('the shell imports a backup into a new cluster, and runs scripts', async ()
     stdout: '{"seat":1152921504606846976,"name":"A\\u001bda"}\n{"seat":1,"name":"a;\\n"}\n',
   })
   expect(await b.get('SELECT count(*) AS n FROM seats')).toEqual({ n: 2 })
+})
+
+test('at a prompt, an error and Ctrl-C discard what was typed', async () => {
+  const { servers, openAll } = await places()
+  const [a] = await openAll()
+  await a.ready()
+  const preload = '--import=data:text/javascript,process.stdin.isTTY=process.stdout.isTTY=true'
+  const kontiki = [process.execPath, preload, join(root, 'bin/kontiki.js')]
+  const program = new Program([...kontiki, 'sql', '--servers', servers, '--timeout', '1h'])
+  onTestFinished(async () => void (await program.kill()))
+  const type = (text: string) => program.child.stdin?.write(text)
+  type('BEGIN; INSERT INTO seats (seat) VALUES (1); ROLLBACK;\n')
+  await program.says(/BEGIN is refused/)
+  type("SELECT 'unfinished\n")
+  await program.shows(/\.\.\.> /)
+  type(`\x03SELECT 6 * 7; ${endless};\n`)
+  await program.shows(/42/)
+  type('\x03')
+  await program.says(/aborted/)
+  type('.quit\n')
+  expect(await program.end(120_000)).toMatchObject({ status: 0 })
+  expect(await a.all('SELECT * FROM seats')).toEqual([])
+})
+
+test('a slow query does not cost the leadership', async () => {
+  const { settingsOf } = await places()
+  const raft = { electionTimeoutMinMs: 2000, electionTimeoutMaxMs: 3000 }
+  // The others keep running if this member blocks its event loop.
+  const others = ['b', 'c'].map((id) => {
+    const code = `const { openDatabase } = await import('kontiki/sqlite')
+      await openDatabase(${JSON.stringify({ ...settingsOf(id), raft })})`
+    return new Program([process.execPath, '--input-type=module', '--eval', code], { cwd: root })
+  })
+  onTestFinished(async () => void (await Promise.all(others.map((one) => one.kill()))))
+  const db = closedLater(await openDatabase({ ...settingsOf('a'), raft, migrations }))
+  await db.ready()
+  await closedLater(openAdmin({ servers: settingsOf('a').servers })).transferLeadership('a')
+  await waitFor('a leads', () => db.server.status().role === 'leader')
+  const { term } = db.server.status()
+  await expect(db.get(endless, [], { timeoutMs: 5000 })).rejects.toMatchObject({ code: 'TIMEOUT' })
+  await db.run(insert, [1, 'Ada'])
+  expect(db.server.status()).toMatchObject({ role: 'leader', term })
 })
 
 test('a second process with the same settings uses the first, and takes over', async () => {
@@ -170,6 +214,7 @@ test('a database runs beside the store', async () => {
   expect(await client.machines.db.all('SELECT name FROM seats')).toEqual([{ name: 'Ada' }])
   const { stdout } = await shell(servers, 'SELECT name FROM seats', '--machine', 'db')
   expect(stdout).toBe('name\nAda\n')
+  expect((await shell(servers, 'SELECT 1')).stderr).toContain('name that with --machine')
   expect((await client.get('key'))?.value).toBe('value')
   await client.machines.db.compare()
   const path = join(newFolder(), 'copy.sqlite')

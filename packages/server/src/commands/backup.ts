@@ -152,6 +152,7 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
       `${dataDir} is server ${id} with the data of ${found.origin}.`,
       'Restore the same file for each server of the new cluster. Then start all of them:',
       `  kontiki serve --id ${id} --servers ${id}=<host:port>,... --data-dir ${dataDir}`,
+      'If the backup is of a program with its own machine or database, start that program instead.',
     ]
     process.stdout.write(`${lines.join('\n')}\n`)
   } finally {

@@ -7,10 +7,11 @@ import {
   SqlError,
   type SqlValue,
 } from '@kontiki/sqlite'
-import { splitScript, statementsOf } from '@kontiki/sqlite/internal'
+import { malformed, splitScript, statementsOf } from '@kontiki/sqlite/internal'
 import { Command, Option } from 'commander'
 import { connectStore, KontikiError } from 'kontiki'
 import { printable } from 'kontiki/internal/base/printable.js'
+import { userPath } from 'kontiki/internal/disk'
 import {
   addressList,
   type ClusterFlags,
@@ -80,18 +81,34 @@ async function runShell(db: Database, script: string | undefined, flags: SqlFlag
     reader?.setPrompt(rest === '' ? 'sql> ' : '...> ')
     if (isPrompt && !isClosed) reader?.prompt()
   }
-  const goesOn = async (statement: string): Promise<boolean> => {
-    if (statement === '.quit') return false
+  let running: AbortController | null = null
+  /** An error ends a script. At a prompt it discards the rest of the line. */
+  const goesOn = async (statements: readonly string[]): Promise<boolean> => {
+    running = new AbortController()
     try {
-      await execute(db, statement, flags)
+      for (const statement of statements) {
+        if (statement === '.quit') return false
+        await execute(db, statement, flags, running.signal)
+      }
       return true
     } catch (error) {
-      complain('kontiki sql', problemOf(error))
+      complain('kontiki sql', problemOf(error, flags))
       if (!isPrompt) process.exitCode = 1
+      rest = ''
       return isPrompt
+    } finally {
+      running = null
     }
   }
   reader?.on('close', () => (isClosed = true))
+  reader?.on('SIGINT', () => {
+    if (running !== null) return running.abort()
+    if (rest === '' && reader.line === '') return reader.close()
+    rest = ''
+    reader.write(null, { ctrl: true, name: 'e' })
+    reader.write(null, { ctrl: true, name: 'u' })
+    prompt()
+  })
   try {
     prompt()
     for await (const line of reader ?? script?.split('\n') ?? []) {
@@ -100,25 +117,35 @@ async function runShell(db: Database, script: string | undefined, flags: SqlFlag
         ? { statements: [line.trim()], rest }
         : splitScript(`${rest}${line}\n`)
       rest = split.rest
-      for (const statement of split.statements) if (!(await goesOn(statement))) return
+      if (!(await goesOn(split.statements))) return
       prompt()
     }
-    // At a prompt, Ctrl-C must not run half of a statement.
-    if (!isPrompt) for (const statement of statementsOf(rest)) await goesOn(statement)
+    // The end of a prompt must not run half of a statement.
+    if (!isPrompt) await goesOn(statementsOf(rest))
   } finally {
     reader?.close()
   }
 }
 
-async function execute(db: Database, statement: string, { json }: SqlFlags): Promise<void> {
-  if (statement === '.compare') return db.compare()
+async function execute(
+  db: Database,
+  statement: string,
+  { json }: SqlFlags,
+  signal: AbortSignal,
+): Promise<void> {
+  if (statement === '.compare') {
+    await db.compare({ signal })
+    printLines(['all members have the same content'])
+    return
+  }
   if (statement.startsWith('.import ')) {
-    await db.get('SELECT 1')
-    return db.import(statement.slice('.import '.length).trim())
+    await db.get('SELECT 1', [], { signal })
+    return db.import(userPath(statement.slice('.import '.length).trim()), { signal })
   }
   const query = queries.get(statement)
   if (query === undefined && statement.startsWith('.')) throw new Error(commands)
-  const { columns, rows, changes } = await db.table(query ? `${query} ${ofUser}` : statement)
+  const sql = query ? `${query} ${ofUser}` : statement
+  const { columns, rows, changes } = await db.table(sql, [], { signal })
   let lines: string[]
   if (json) {
     const member = (value: SqlValue, i: number) => `${JSON.stringify(columns[i])}:${jsonOf(value)}`
@@ -142,10 +169,18 @@ function textOf(value: SqlValue): string {
 
 function jsonOf(value: SqlValue): string {
   if (typeof value === 'bigint') return String(value)
+  // As SQLite writes it in JSON.
+  if (value === Infinity || value === -Infinity) return `${9 * Math.sign(value)}e999`
   return JSON.stringify(value instanceof Uint8Array ? Buffer.from(value).toString('base64') : value)
 }
 
-function problemOf(error: unknown): string {
+function problemOf(error: unknown, { machine }: SqlFlags): string {
+  if (reasonFor(error) === malformed().message) {
+    return 'these servers run no database, or one beside the store: name that with --machine'
+  }
+  if (error instanceof KontikiError && error.code === 'NOT_ACTIVE') {
+    return `not all members have a database named ${machine} beside the store`
+  }
   if (error instanceof SqlError) return `${reasonFor(error)} (${error.code})`
   const isUnknown = error instanceof KontikiError && error.outcome === 'unknown'
   return `${isUnknown ? 'the statement may have been applied: ' : ''}${reasonFor(error)}`
