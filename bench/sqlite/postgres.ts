@@ -11,6 +11,12 @@ import type { Times } from './sqlite.ts'
 
 const versions = '/usr/lib/postgresql'
 
+/** For both systems. Node compiles what runs once for a batch only after thousands of batches. */
+export const warming: readonly (Times & { inFlight: number })[] = [
+  { inFlight: 64, warmUpMs: 0, measureMs: 3000 },
+  { inFlight: 1, warmUpMs: 0, measureMs: 5000 },
+]
+
 export async function measurePostgres(levels: readonly number[], times: Times): Promise<object[]> {
   if (!existsSync(versions)) {
     console.error('PostgreSQL is left out: install the package postgresql of Debian')
@@ -54,7 +60,7 @@ export async function measurePostgres(levels: readonly number[], times: Times): 
     // With a name, each connection prepares the statement once.
     const insert = { name: 'insert', text: 'INSERT INTO items (data) VALUES ($1)' }
     const operation = () => pool.query({ ...insert, values: ['x'.repeat(200)] })
-    await closedLoop({ inFlight: 64, warmUpMs: 0, measureMs: 3000, operation })
+    for (const load of warming) await closedLoop({ ...load, operation })
     const rows = []
     for (const inFlight of levels) {
       const measured = await closedLoop({ inFlight, ...times, operation })

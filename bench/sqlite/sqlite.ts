@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url'
 import { Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'
 import { MissingPeer } from '../peers/line-process.mjs'
-import { measurePostgres } from './postgres.ts'
+import { measurePostgres, warming } from './postgres.ts'
 
 const program = fileURLToPath(new URL('./sqlite-member.js', import.meta.url))
 const levels = [1, 64]
@@ -22,7 +22,7 @@ export async function run({ warmUpMs, measureMs }: Times): Promise<object[]> {
     throw new MissingPeer('it needs Node 24, or: npm run sqlite -- driver')
   })
   try {
-    await group.ask(0, 'insert', { inFlight: 64, warmUpMs: 0, measureMs: 3000 })
+    for (const load of warming) await group.ask(0, 'insert', load)
     const leads = await Promise.all([0, 1, 2].map((one) => group.ask<boolean>(one, 'leads')))
     for (const role of ['follower', 'leader']) {
       const member = leads.indexOf(role === 'leader')
