@@ -17,7 +17,9 @@ new Worker(`setInterval(() => ${check}, 100)`, { eval: true }).unref()
 // The server receives these signals too, and may need its helpers until it has closed.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => {})
 // Closing the connection could write to the database after the next server has opened it.
-process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'))
+for (const end of ['disconnect', 'error']) {
+  process.on(end, () => process.kill(process.pid, 'SIGKILL'))
+}
 
 let jobs: Jobs | undefined
 
