@@ -33,7 +33,6 @@ export async function large(mebibytes: number): Promise<void> {
     for (let filled = 0; filled < mebibytes; filled += 4) await db.run(fill)
     await restart(cluster, db)
     await grow(cluster, db)
-    await db.compare()
     await db.close()
     cluster.checkAlive()
   } finally {
@@ -93,6 +92,8 @@ async function grow(cluster: Cluster, db: Database): Promise<void> {
   console.log(
     `a new member in ${seconds} s, beside ${writes} writes of at most ${Math.round(longestMs)} ms`,
   )
+  // This also waits until the new member has restored its file.
+  await db.compare({ timeoutMs: 600_000 })
   assert.equal((await cluster.status(first)).term, term, 'there was an election')
 }
 

@@ -24,6 +24,9 @@ export const queryTimeoutMsMax = 300_000
 const longWriteMs = 30_000
 const chunkBytes = 256 * 1024
 
+/** One sync of gigabytes would keep the disk from the log, and from the event loop's reads. */
+const unsyncedBytesMax = 16 * 1024 * 1024
+
 type FileSettings = Pick<EngineSettings, 'procedures' | 'skipEntry'>
 
 interface Generation {
@@ -171,7 +174,14 @@ export class DatabaseFile implements DiskState {
     await this.#syncs.end
     const file = await open(this.#nextPath, 'w', 0o600)
     try {
-      for await (const chunk of chunks) await file.writeFile(chunk)
+      let unsyncedBytes = 0
+      for await (const chunk of chunks) {
+        await file.writeFile(chunk)
+        unsyncedBytes += chunk.length
+        if (unsyncedBytes < unsyncedBytesMax) continue
+        await file.datasync()
+        unsyncedBytes = 0
+      }
       await file.sync()
     } catch (error) {
       await rm(this.#nextPath)
