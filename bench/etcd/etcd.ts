@@ -65,6 +65,8 @@ interface Row {
 interface Measured {
   readonly ran: number
   readonly failed: number
+  /** The error of an operation that has failed. */
+  readonly problem?: string
   readonly seconds: number
   readonly p99Ms: number
 }
@@ -120,7 +122,9 @@ async function* measureAll(
   }
   for (const [name, { ask, ...load }] of selected) {
     const before = cluster.cpuUs
-    const { ran, failed, seconds, p99Ms } = await client.ask<Measured>(ask, { ...load, measureMs })
+    const measured = await client.ask<Measured>(ask, { ...load, measureMs })
+    const { ran, failed, problem, seconds, p99Ms } = measured
+    if (problem !== undefined) console.error(`${name}: ${problem}`)
     const cpuUs = (cluster.cpuUs - before) / ran
     if (load.perSecond) yield { what: `${name}: 99th percentile`, unit: 'ms', value: p99Ms, failed }
     else {

@@ -35,6 +35,7 @@ type tally struct {
 	sync.Mutex
 	latenciesMs []float64
 	failed      int
+	problem     string
 }
 
 func (t *tally) add(began time.Time, err error) {
@@ -42,6 +43,7 @@ func (t *tally) add(began time.Time, err error) {
 	defer t.Unlock()
 	if err != nil {
 		t.failed++
+		t.problem = err.Error()
 	} else {
 		t.latenciesMs = append(t.latenciesMs, time.Since(began).Seconds()*1000)
 	}
@@ -89,6 +91,9 @@ func measure(client *clientv3.Client, q question) map[string]interface{} {
 	})
 	seconds, ran := time.Since(start).Seconds(), len(results.latenciesMs)
 	answer := map[string]interface{}{"ran": ran, "failed": results.failed, "seconds": seconds}
+	if results.failed > 0 {
+		answer["problem"] = results.problem
+	}
 	if ran > 0 {
 		sort.Float64s(results.latenciesMs)
 		answer["p99Ms"] = results.latenciesMs[ran*99/100]
