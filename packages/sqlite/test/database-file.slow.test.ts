@@ -141,10 +141,14 @@ test('a backup is a plain file, and an import continues from it', async () => {
   expect(await db.all('SELECT * FROM t')).toEqual([])
 })
 
+const unchecked = 'PRAGMA ignore_check_constraints = ON;'
+
 test.each([
-  ['CREATE TABLE T (y, X)', null],
+  ['CREATE TABLE T (y, X); CREATE UNIQUE INDEX i ON t (x)', null],
   ['CREATE TABLE other (x)', null],
-  ['CREATE TABLE t (y)', 'it lacks t.x'],
+  [`CREATE TABLE other (x CHECK (random() = 1)); ${unchecked} INSERT INTO other VALUES (1)`, null],
+  ['CREATE TABLE t (y)', 'it lacks the column t.x'],
+  ['CREATE TABLE t (x)', 'it lacks the index i'],
   ['CREATE TABLE t (x DEFAULT (total_changes()))', 'total_changes in a write is refused'],
   ["CREATE TABLE t (x); INSERT INTO t VALUES ('stale'); CREATE INDEX i ON t (x)", 'damaged'],
 ])('an import of %s after the migrations fails with: %s', async (schema, problem) => {
@@ -155,7 +159,7 @@ test.each([
   const bytes = readFileSync(path)
   if (bytes.includes('stale')) bytes.write('S', bytes.lastIndexOf('stale'))
   writeFileSync(path, bytes)
-  const { db } = new Copy({ migrations })
+  const { db } = new Copy({ migrations: [...migrations, 'CREATE UNIQUE INDEX i ON t (x)'] })
   await db.ready()
   if (problem === null) await db.import(path)
   else await expect(db.import(path)).rejects.toThrow(problem)
