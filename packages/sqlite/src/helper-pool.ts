@@ -56,6 +56,7 @@ export class HelperPool {
   /** Lets the running queries begin again, so that none reads an earlier state. */
   restartQueries(): void {
     for (const child of this.#reading) child.kill('SIGKILL')
+    this.#reading.clear()
   }
 
   async close(): Promise<void> {
@@ -70,7 +71,12 @@ export class HelperPool {
     if (this.#isClosed) throw new Error('the database is closed')
     const child = this.#take([...this.#idle.keys()].at(-1) ?? this.#start())
     if (job[0] === 'read') this.#reading.add(child)
-    const reply = await replyOf(child, job, signal).finally(() => this.#reading.delete(child))
+    const reply = await replyOf(child, job, signal).catch((error) => {
+      // `restartQueries` has taken it out of the set, and may do so any number of times.
+      if (job[0] === 'read' && !this.#reading.delete(child)) return this.#attempt(job, signal)
+      throw error
+    })
+    this.#reading.delete(child)
     if (child.killed) return reply
     const timer = setTimeout(() => this.#take(child).kill('SIGKILL'), idleMs)
     this.#idle.set(child, timer.unref())

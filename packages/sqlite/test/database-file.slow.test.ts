@@ -1,9 +1,11 @@
 /** The files of one copy: checkpoints, snapshots, backups and imports. */
 import type { ChildProcess } from 'node:child_process'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import { once } from 'node:events'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../test/harness/waiting.ts'
@@ -79,6 +81,19 @@ test('a snapshot restarts a query that reads an earlier state', async () => {
   await db.run('INSERT INTO t VALUES (1)')
   await file.snapshot()
   expect(await reading).toEqual({ x: 1 })
+})
+
+test('a query can be restarted any number of times', async () => {
+  const pool = new HelperPool(join(newFolder(), 'file'))
+  onTestFinished(() => pool.close())
+  const reading = pool.run(['read', ['SELECT 7', [], false, 1000], 1000])
+  for (let i = 0; i < 3; i++) {
+    const ended = once(children.at(-1) as ChildProcess, 'exit')
+    pool.restartQueries()
+    await ended.catch(() => {})
+    await nextTurn()
+  }
+  expect((await reading)[1]).toEqual([[7]])
 })
 
 test.each(['before', 'after'])(
