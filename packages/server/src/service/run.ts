@@ -35,7 +35,6 @@ const node20Flags = [
   // Few young objects survive, so waking other threads costs more than their help saves.
   '--no-parallel-scavenge',
   '--no-concurrent-array-buffer-sweeping',
-  '--semi-space-growth-factor=16',
 ]
 
 /**
