@@ -27,7 +27,11 @@ const generalRows = {
   'max-learners': ['NUMBER', 'the largest number of learners', '1'],
   'heartbeat-interval': ['MS', 'interval between heartbeats of the leader', '100'],
   'election-timeout': ['MS', 'time without a leader until an election', '1000'],
-  'initial-election-tick-advance': ['', 'do not wait for so long after a start', 'true'],
+  'initial-election-tick-advance': [
+    '',
+    'after a start, shorten the first election timeout',
+    'true',
+  ],
   'auto-compaction-retention': [
     'TIME',
     'how long the history is kept; 0 keeps all (until the quota needs the room)',

@@ -192,7 +192,8 @@ function logEventsOf(server: ByteServer, log: ServerLog): void {
     // The signal or failure that stopped the server is logged separately.
     if (event.role === 'stopped') return
     const line = elections.line(event, performance.now())
-    if (line !== null) log.write(elections.isStuck ? 'warn' : 'info', 'role', line, event)
+    const isStuck = elections.isStuck && event.role !== 'follower'
+    if (line !== null) log.write(isStuck ? 'warn' : 'info', 'role', line, event)
   })
   server.on('warning', ({ code, text }) => {
     log.write(goodNews.includes(code) ? 'info' : 'warn', 'warning', text, { code })
