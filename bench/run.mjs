@@ -3,6 +3,7 @@
  * round, ours and those of other systems run in turn, so that both have the same conditions. The
  * results are medians of the rounds. README.md describes the benchmarks.
  */
+import { spawnSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { parseArgs } from 'node:util'
@@ -49,7 +50,7 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --payload BYTES      size of a command (256)
   --rounds N           runs of each benchmark, in turn, whose medians are printed (3);
                        failover, growth, stalls, sim and check run once
-  --seconds S          duration of each measurement, after a second of warm-up (3; etcd: 2)
+  --seconds S          duration of each measurement (3, after a second of warm-up; etcd: 2)
   --kinds LIST         kinds of requests in stalls, or workloads of etcd (all)
   --systems LIST       etcd: the systems to measure (kontiki,etcd)
   --tls                etcd: TLS with certificates on all connections
@@ -130,7 +131,12 @@ for (const name of settings.kinds === undefined ? [] : names) {
   if (kind !== undefined) fail(`${name} has no kind ${kind}; use ${kindNames.join(', ')}`)
 }
 for (const system of settings.systems) {
-  if (system !== 'kontiki' && system !== 'etcd') fail(`there is no system ${system}`)
+  if (system !== 'kontiki' && system !== 'etcd') {
+    fail(`there is no system ${system}; use kontiki, etcd`)
+  }
+}
+if (settings.node !== undefined && spawnSync(settings.node, ['--version']).status !== 0) {
+  fail(`--node must be a binary of Node; ${settings.node} does not run`)
 }
 const rounds = numberOf('rounds', values.rounds, 1000)
 const base = readyFiles()

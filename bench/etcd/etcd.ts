@@ -71,15 +71,19 @@ interface Measured {
   readonly p99Ms: number
 }
 
+let rounds = 0
+
 export async function run(settings: Settings): Promise<Row[]> {
   const driver = buildDriver('etcd', { source: 'go.etcd.io/etcd/clientv3', packages })
   const certificates = settings.hasTls ? makeCertificates() : undefined
   const clientFiles = certificates ? tlsFilesOf(certificates, 'client') : []
   const rows: Row[] = []
   try {
-    for (const system of settings.systems) {
+    // The second system can suffer from the writes of the first, so they take turns.
+    for (const system of rounds++ % 2 ? [...settings.systems].reverse() : settings.systems) {
       const command = system === 'kontiki' ? kontikiOn(settings.node) : [system]
       const cluster = await EtcdServers.start(command, certificates)
+      if (rounds === 1) console.log(describe(system, command, settings))
       const client = new LineProcess(driver, [cluster.endpoints.join(), ...clientFiles])
       try {
         for await (const row of measureAll(cluster, client, settings)) {
@@ -94,6 +98,12 @@ export async function run(settings: Settings): Promise<Row[]> {
     if (certificates) rmSync(certificates, { recursive: true })
   }
   return rows
+}
+
+function describe(system: string, [program = '']: string[], { hasTls, isWarm }: Settings): string {
+  const [version] = execFileSync(program, ['--version'], { encoding: 'utf8' }).split('\n')
+  const what = system === 'kontiki' ? `Kontiki on Node ${version}` : version
+  return `${what}, ${hasTls ? 'with' : 'without'} TLS, ${isWarm ? 'warm' : 'new'} clusters`
 }
 
 function makeCertificates(): string {
