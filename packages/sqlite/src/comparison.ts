@@ -5,10 +5,10 @@
  */
 import { createHash } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
-import { type DiskCalls, type DiskMember, KontikiError } from 'kontiki'
+import { type DiskCalls, type DiskMember, KontikiError, type OperationSettings } from 'kontiki'
 import type { Checksum, Position } from './checksum.ts'
-import { comparePart, propose } from './database.ts'
-import type { DatabaseFile } from './database-file.ts'
+import { comparePart, propose, runChecksums } from './database.ts'
+import { type DatabaseFile, queryTimeoutMsMax } from './database-file.ts'
 import { SqlError } from './errors.ts'
 import { remembered } from './sql-text.ts'
 import { decode, decodeResponse, encode, type PackedTable } from './values.ts'
@@ -16,6 +16,12 @@ import { decode, decodeResponse, encode, type PackedTable } from './values.ts'
 /** Interval at which the leader lets the servers compare the next part of the content. */
 const compareEveryMs = 10_000
 
+/** Comes after the name of every table. */
+const noTable = '\u{10ffff}'
+
+type Limits = OperationSettings & { readonly timeoutMs: number }
+
+const firstWaitMs = 500
 const lookEveryMs = 50
 const endless = { timeoutMs: Number.POSITIVE_INFINITY }
 
@@ -25,7 +31,7 @@ export function keepComparing(calls: DiskCalls, { server }: DiskMember, file: Da
   const runs = new Map<string, ReturnType<typeof createHash>>()
   file.onChecksum = ([table], run, result) => {
     // A member that has started during a run has not seen all of its parts.
-    if (run === '' || (table !== '' && !runs.has(run))) return
+    if (run === '' || !(table === '' || table === noTable || runs.has(run))) return
     const hash = remembered(runs, run, () => createHash('sha256')).update(result)
     if ((decode(result) as [Checksum])[0][1] !== null) return
     runs.delete(run)
@@ -41,35 +47,41 @@ export function keepComparing(calls: DiskCalls, { server }: DiskMember, file: Da
   server.on('closed', () => clearInterval(timer))
 }
 
-/** Resolves when all members have reported the same checksum of a run. */
-export async function agreement(
+/** Resolves if all members have the same content. */
+export async function compareMembers(calls: DiskCalls, settings: Limits): Promise<void> {
+  const { timeoutMs } = settings
+  const compareFrom = async (table: string, waitMs: number): Promise<string[]> =>
+    missingOf(calls, await runChecksums(calls, [table], settings), waitMs, settings)
+  // A member that is far behind gets a snapshot, and skips entries. So empty runs find it first.
+  let missing = await compareFrom(noTable, Math.min(firstWaitMs, timeoutMs))
+  for (let waitedMs = firstWaitMs; missing.length > 0 && waitedMs < timeoutMs; waitedMs *= 2) {
+    missing = await compareFrom(noTable, Math.min(waitedMs, timeoutMs - waitedMs))
+  }
+  if (missing.length === 0) missing = await compareFrom('', timeoutMs)
+  if (missing.length === 0) return
+  const reason = 'it is behind or down, or has stopped because it differs'
+  throw new KontikiError('TIMEOUT', 'applied', `no checksum of ${missing.join(', ')}: ${reason}`)
+}
+
+/** Waits for the reports of a run, and returns the members without one. Throws if they differ. */
+async function missingOf(
   calls: DiskCalls,
   run: string,
-  timeoutMs: number,
-  signal?: AbortSignal,
-): Promise<void> {
+  waitMs: number,
+  settings: Limits,
+): Promise<string[]> {
   const sql = `SELECT json_group_array(member), members FROM _kontiki_reports
     WHERE run = ? GROUP BY sum`
-  const query = encode([sql, [run], false, Math.ceil(Math.min(timeoutMs, 2 ** 31))])
+  const query = encode([sql, [run], false, queryTimeoutMsMax])
   const namesOf = (json: unknown): string[] => JSON.parse(String(json)).sort()
-  for (const deadline = performance.now() + timeoutMs; ; await delay(lookEveryMs)) {
-    const answer = await calls.query(query, { timeoutMs, ...(signal && { signal }) })
-    const [, rows] = decodeResponse(answer) as PackedTable
+  for (const deadline = performance.now() + waitMs; ; await delay(lookEveryMs)) {
+    const [, rows] = decodeResponse(await calls.query(query, settings)) as PackedTable
     const groups = rows.map(([names]) => namesOf(names))
-    const missing = namesOf(rows[0]?.[1] ?? '["any member"]').filter((id) => {
-      return !groups.flat().includes(id)
-    })
-    if (groups.length === 1 && missing.length === 0) return
-    const isLate = performance.now() > deadline
-    if (groups.length > 1 && (missing.length === 0 || isLate)) {
-      const contents = groups.map((ids) => ids.join(', ')).sort()
-      throw new SqlError(
-        'DIVERGED',
-        `these members have different contents: ${contents.join('; ')}`,
-      )
-    }
-    if (!isLate) continue
-    const reason = 'it is behind or down, or has stopped because it differs'
-    throw new KontikiError('TIMEOUT', 'applied', `no checksum of ${missing.join(', ')}: ${reason}`)
+    const members = namesOf(rows[0]?.[1] ?? '["any member"]')
+    const missing = members.filter((id) => !groups.flat().includes(id))
+    if (missing.length > 0 && performance.now() < deadline) continue
+    if (groups.length <= 1) return missing
+    const contents = groups.map((ids) => ids.join(', ')).sort()
+    throw new SqlError('DIVERGED', `these members have different contents: ${contents.join('; ')}`)
   }
 }

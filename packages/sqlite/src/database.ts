@@ -46,8 +46,8 @@ export interface Route extends DiskCalls {
   readonly read?: (query: Query, signal?: AbortSignal) => PackedTable | Promise<PackedTable>
   /** Writes a plain file from a member's own copy. */
   readonly backup?: (path: string, signal?: AbortSignal) => Promise<void>
-  /** Waits until all members have reported equal checksums of a comparison. */
-  readonly agreement?: (run: string, timeoutMs: number, signal?: AbortSignal) => Promise<void>
+  /** Compares the members' reports. Without it, only the servers compare their results. */
+  readonly compare?: (settings: OperationSettings & { timeoutMs: number }) => Promise<void>
   /** Waits for what `ready` of a member waits for. */
   readonly ready?: (settings: OperationSettings) => Promise<void>
   /** Waits until a member's own copy has a command; null if it has. */
@@ -172,11 +172,9 @@ export class Database {
    */
   async compare(given: OperationSettings = {}): Promise<void> {
     const settings = knownOptions('compare', given, operationOptions)
-    const run = randomUUID()
-    for (let at: Position | null = ['']; at !== null; ) {
-      at = await comparePart(this.#route, at, run, settings)
-    }
-    await this.#route.agreement?.(run, settings.timeoutMs ?? this.#route.timeoutMs, settings.signal)
+    const { compare, timeoutMs } = this.#route
+    if (compare === undefined) await runChecksums(this.#route, [''], settings)
+    else await compare({ ...settings, timeoutMs: settings.timeoutMs ?? timeoutMs })
   }
 
   /**
@@ -360,4 +358,16 @@ export async function comparePart(
   settings?: OperationSettings,
 ): Promise<Position | null> {
   return ((await propose(calls, ['checksum', from, run], settings)) as Checksum)[1]
+}
+
+/** Does that for all parts from a position on. Returns the name of this run. */
+export async function runChecksums(
+  calls: DiskCalls,
+  from: Position,
+  settings: OperationSettings,
+): Promise<string> {
+  const run = randomUUID()
+  for (let at: Position | null = from; at !== null; )
+    at = await comparePart(calls, at, run, settings)
+  return run
 }

@@ -14,7 +14,7 @@ import {
 import { checkNames } from 'kontiki/internal/base/options.js'
 import { defaultClientOptions } from 'kontiki/internal/client'
 import { withParsedText } from 'kontiki/internal/library'
-import { agreement, keepComparing } from './comparison.ts'
+import { compareMembers, keepComparing } from './comparison.ts'
 import { activationPauseMs, Database, type Route } from './database.ts'
 import { DatabaseFile } from './database-file.ts'
 import { checkDefinition, type DatabaseDefinition, definitionNames } from './definition.ts'
@@ -152,7 +152,7 @@ function routeOf(
   return {
     propose: (command, settings) => calls.propose(command, settings),
     query: (query, settings) => calls.query(query, settings),
-    agreement: (run, limitMs, signal) => agreement(calls, run, limitMs, signal),
+    compare: (settings) => compareMembers(calls, settings),
     pauseFor: (name) => (Object.hasOwn(procedures, name) ? delay(activationPauseMs) : undefined),
     timeoutMs,
   }

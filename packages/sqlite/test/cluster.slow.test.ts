@@ -117,6 +117,23 @@ test('a server whose content differs stops, and another SQLite gives a warning',
   expect(await b.get('SELECT name FROM seats')).toEqual({ name: 'Ada' })
 })
 
+test('a comparison waits for a member that needs a snapshot', async () => {
+  const { servers, open, openAll } = await places()
+  const settings = { migrations, raft: { trailingEntriesMax: 0 }, snapshots: { logEntriesMax: 1 } }
+  const [a, , c] = await openAll(settings)
+  await c.ready()
+  await c.close()
+  await a.run(insert, [1, 'Ada'])
+  await expect(a.compare({ timeoutMs: 3000 })).rejects.toThrow(/^no checksum of c:/)
+  const client = closedLater(connectDatabase({ servers, timeoutMs: 60_000 }))
+  const count = 'SELECT count(DISTINCT run) AS runs FROM _kontiki_reports'
+  const before = await a.get(count)
+  const comparing = client.compare()
+  await waitFor('it has begun', async () => (await a.get(count))?.runs !== before?.runs)
+  await open('c', settings)
+  await comparing
+})
+
 test('the shell imports a backup into a new cluster, and runs scripts', async () => {
   const old = await places()
   const [a] = await old.openAll()
