@@ -491,11 +491,13 @@ export interface Swept {
   sweep(): void
 }
 
+/** By their interval. All sweepers of a process share them, because each timer wakes it. */
+const rounds = new Map<number, { readonly swept: Set<Swept>; readonly timer: NodeJS.Timeout }>()
+
 /** Calls `sweep` of all its objects at a fixed interval. */
 export class Sweeper {
   readonly sweepMs: number
   readonly #swept = new Set<Swept>()
-  #timer: NodeJS.Timeout | null = null
 
   constructor(sweepMs: number) {
     this.sweepMs = sweepMs
@@ -516,18 +518,22 @@ export class Sweeper {
 
   add(swept: Swept): void {
     this.#swept.add(swept)
-    this.#timer ??= setInterval(() => this.#sweep(), this.sweepMs)
+    if (!rounds.has(this.sweepMs)) {
+      const all = new Set<Swept>()
+      const timer = setInterval(() => {
+        for (const one of all) one.sweep()
+      }, this.sweepMs)
+      rounds.set(this.sweepMs, { swept: all, timer })
+    }
+    rounds.get(this.sweepMs)?.swept.add(swept)
   }
 
   delete(swept: Swept): void {
     this.#swept.delete(swept)
-    if (this.#swept.size > 0 || this.#timer === null) return
-    clearInterval(this.#timer)
-    this.#timer = null
-  }
-
-  #sweep(): void {
-    for (const swept of this.#swept) swept.sweep()
+    const round = rounds.get(this.sweepMs)
+    if (round?.swept.delete(swept) !== true || round.swept.size > 0) return
+    clearInterval(round.timer)
+    rounds.delete(this.sweepMs)
   }
 }
 
