@@ -1,9 +1,11 @@
 /** The browser of the tests. It comes from npm, and is installed if it is missing. */
 import { spawnSync } from 'node:child_process'
-import { existsSync } from 'node:fs'
+import { existsSync, mkdirSync, rmdirSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { expect } from 'vitest'
+import { waitFor } from '../../../../test/harness/waiting.ts'
 
 /** The part of Playwright that is used here. Its types are installed only with the browser. */
 export interface Page {
@@ -50,7 +52,18 @@ const offline = [
 
 const folder = import.meta.dirname
 
+/** Test files run at the same time, and a second installation would remove the first. */
 export async function startBrowser(): Promise<Browser> {
+  const lock = join(tmpdir(), `kontiki-browser-${process.ppid}`)
+  const take = (): boolean => {
+    mkdirSync(lock)
+    return true
+  }
+  await waitFor('no other test installs the browser', take, 170_000)
+  return launch().finally(() => rmdirSync(lock))
+}
+
+async function launch(): Promise<Browser> {
   const modules = join(folder, 'node_modules')
   if (!existsSync(join(modules, '.package-lock.json'))) {
     const { status } = spawnSync('npm', ['ci', '--no-fund', '--no-audit'], { cwd: folder })
