@@ -118,7 +118,8 @@ describe('kontiki verify', () => {
     const clients = (): RunningProcess[] =>
       workplace.processes().filter(({ command }) => command.includes('raftclient'))
     await waitFor('there are clients', () => clients().length > 0)
-    for (const { pid } of clients()) process.kill(pid, 'SIGKILL')
+    // The end of one client ends the others.
+    process.kill((clients()[0] as RunningProcess).pid, 'SIGKILL')
     const { status, stdout } = await run.ended
     expect(stdout).toMatch(/^verdict: FAILED\n {2}a client ended by SIGKILL/m)
     expect(status).toBe(1)
