@@ -1,6 +1,6 @@
 /**
- * Checks that the state machines of all servers agree. At fixed log indexes, each server sends the
- * leader a digest of everything that it has applied. The digest of a majority of the voters is
+ * Checks that the state machines of all servers agree. At the same log indexes, each server sends
+ * the leader a digest of everything that it has applied. The digest of a majority of the voters is
  * correct, and a server with another digest stops, even if it is the leader.
  *
  * A server may have sent a wrong state to others in a snapshot. Servers whose states come from the
