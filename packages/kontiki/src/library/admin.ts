@@ -6,7 +6,7 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { invitationFor, joinTokenBytes } from '../base/invitation.ts'
-import { checkNames, OptionError } from '../base/options.ts'
+import { OptionError } from '../base/options.ts'
 import { plainAddress } from '../base/server-address.ts'
 import {
   type ClientCore,
@@ -18,6 +18,7 @@ import {
   nextMembershipStep,
 } from '../client/index.ts'
 import type { LogIndex, ServerId } from '../raft/index.ts'
+import { parseSettings } from '../settings/index.ts'
 import type { AdminAnswer, AdminQuestion, MembersAnswer, SnapshotAnswer } from '../wire/index.ts'
 import { type BackupSettings, takeBackup } from './backup.ts'
 import { type ClusterLocation, LocatedCluster } from './discovering-client.ts'
@@ -194,18 +195,9 @@ class TcpAdmin implements Admin {
   #closed: Promise<void> | null = null
   readonly #forgetSignal: () => void = () => {}
 
-  constructor(settings: AdminSettings) {
-    checkNames('openAdmin', settings, [
-      'servers',
-      'discover',
-      'dataDir',
-      'tls',
-      'secret',
-      'login',
-      'signal',
-    ])
+  constructor(given: AdminSettings) {
+    const settings = parseSettings('openAdmin', given)
     const { signal } = settings
-    checkSignal(signal)
     const options = clientOptions({ attemptTimeoutMs })
     this.#timeoutMs = options.timeoutMs
     this.#core = new LocatedCluster(settings).core({

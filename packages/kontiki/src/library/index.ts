@@ -49,7 +49,7 @@ export type {
   MachineClientSettings,
   ServerReport,
 } from './open-client.ts'
-export { clientSettingNames, openClient, TcpClient } from './open-client.ts'
+export { openClient, TcpClient } from './open-client.ts'
 export type {
   GuardedServer,
   KontikiServer,

@@ -3,7 +3,7 @@
  * is started.
  */
 
-import { checkNames, checkSwitch, OptionError } from '../base/options.ts'
+import { OptionError } from '../base/options.ts'
 import {
   type ClientCore,
   type ClientEvent,
@@ -13,6 +13,7 @@ import {
   KontikiError,
 } from '../client/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
+import { parseSettings } from '../settings/index.ts'
 import {
   hasMachine,
   type Machine,
@@ -26,7 +27,6 @@ import {
   type CodecsForBytes,
   call,
   checkFunction,
-  checkSignal,
   codecsOf,
   type GivenCodecs,
   type OperationSettings,
@@ -45,7 +45,6 @@ import {
 } from './options.ts'
 import { onAbort } from './signals.ts'
 import { checkTelemetry, reportOperations, type Telemetry } from './telemetry.ts'
-import { withParsedText } from './text-options.ts'
 import { knownOptions } from './warnings.ts'
 
 /**
@@ -167,11 +166,12 @@ export function openClient<Command = unknown, Query = unknown, Result = unknown,
   settings: ClientSettings<Command, Query, Result, Answer>,
 ): Client<Command, Query, Result, Answer>
 export function openClient(
-  settings: ClientSettings | MachineClientSettings<unknown, unknown> | DiskClientSettings,
+  given: ClientSettings | MachineClientSettings<unknown, unknown> | DiskClientSettings,
 ): unknown {
+  const settings = parseSettings('openClient', given, ['machine'])
   if (!hasMachine(settings)) return new TcpClient(settings)
   const { machine, ...others } = settings
-  const time = realTime(withParsedText(settings).timeoutMs)
+  const time = realTime(settings.timeoutMs)
   if (machine instanceof DiskMachine) {
     const client = new TcpClient<unknown, unknown, unknown, unknown>({
       ...others,
@@ -195,15 +195,11 @@ export class TcpClient<Command, Query, Result, Answer>
   #closed: Promise<void> | null = null
   readonly #forgetSignal: () => void = () => {}
 
-  constructor(given: ClientSettings<Command, Query, Result, Answer>) {
-    const settings = withParsedText(given)
-    checkNames('openClient', settings, clientSettingNames)
-    checkSwitch('session', settings.session)
+  constructor(settings: ClientSettings<Command, Query, Result, Answer>) {
     checkTelemetry(settings.telemetry)
     checkFunction('trace', settings.trace)
     this.#cluster = new LocatedCluster(settings)
     const { timeoutMs, limits, signal, session = true, trace = null } = settings
-    checkSignal(signal)
     const options = clientOptions(timeoutMs === undefined ? limits : { ...limits, timeoutMs })
     this.timeoutMs = options.timeoutMs
     this.#core = this.#cluster.core({
@@ -259,24 +255,6 @@ export class TcpClient<Command, Query, Result, Answer>
     return this.close()
   }
 }
-
-/** The names of all settings of `openClient`. */
-export const clientSettingNames: readonly string[] = Object.keys({
-  servers: 0,
-  discover: 0,
-  dataDir: 0,
-  tls: 0,
-  secret: 0,
-  login: 0,
-  codecs: 0,
-  timeoutMs: 0,
-  session: 0,
-  preferred: 0,
-  signal: 0,
-  trace: 0,
-  telemetry: 0,
-  limits: 0,
-} satisfies Record<keyof ClientSettings<unknown, unknown, unknown, unknown>, 0>)
 
 function preferredAddress(servers: readonly GivenServer[], preferred?: string): string | null {
   if (preferred === undefined) return null

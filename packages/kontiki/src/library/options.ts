@@ -6,13 +6,7 @@ import { randomBytes } from 'node:crypto'
 import { isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { isJoinToken, joinTokenBytes } from '../base/invitation.ts'
-import {
-  checkCount,
-  checkNames,
-  checkSwitch,
-  OptionError,
-  withoutUndefined,
-} from '../base/options.ts'
+import { checkCount, checkNames, OptionError, withoutUndefined } from '../base/options.ts'
 import { Random } from '../base/random.ts'
 import {
   addressesIn,
@@ -45,6 +39,7 @@ import {
   serviceOptions,
   snapshotOptions,
 } from '../replica/index.ts'
+import { parseSettings, settingNames } from '../settings/index.ts'
 import { type ByteMachine, type StateMachine, withCodecs } from '../state-machine/index.ts'
 import {
   type ConnectionLimits,
@@ -65,15 +60,8 @@ import {
   ownName,
 } from './discovery-options.ts'
 import type { DiskMachine } from './disk-machine.ts'
-import {
-  type CodecsForBytes,
-  checkSignal,
-  codecsOf,
-  type GivenCodecs,
-  type Synchronous,
-} from './operations.ts'
+import { type CodecsForBytes, codecsOf, type GivenCodecs, type Synchronous } from './operations.ts'
 import { checkTelemetry, type Telemetry } from './telemetry.ts'
-import { withParsedText } from './text-options.ts'
 
 /**
  * The settings of `openServer`. `codecs` is required if the state machine uses `Uint8Array` for
@@ -271,18 +259,13 @@ const windowMax = 16 * 1024
 export function serverPlan<Command, Query, Result, Answer>(
   given: ServerSettings<Command, Query, Result, Answer>,
 ): ServerPlan {
-  const settings = withParsedText(given)
-  checkNames('openServer', settings, serverSettingNames)
+  const settings = parseSettings('openServer', given)
   const isListed = settings.discover === undefined && !isAlone(settings)
   const listed = isListed ? listedPlace(settings) : null
   const dataDir = checkStorage(settings.dataDir, settings.storage)
   const id = checkName('id', settings.id ?? ownName(dataDir))
   const { timeoutMs, client, segmentBytes = null, reserveBytes = null } = settings
-  checkSignal(settings.signal)
   checkTelemetry(settings.telemetry)
-  checkSwitch('bootstrap', settings.bootstrap)
-  checkSwitch('join', settings.join)
-  checkParts({ client })
   const { raft, service, snapshots } = replicaOptions(settings)
   checkMessages(raftOptions(raft))
   const tls = credentialsOf(tlsOf(settings), id)
@@ -491,38 +474,7 @@ function checkMessages(raft: RaftOptions): void {
 }
 
 /** The names of all settings of `openServer`. */
-export const serverSettingNames: readonly string[] = Object.keys({
-  id: 0,
-  servers: 0,
-  discover: 0,
-  size: 0,
-  advertise: 0,
-  replaceAfterMs: 0,
-  insecure: 0,
-  dataDir: 0,
-  bootstrap: 0,
-  join: 0,
-  joinToken: 0,
-  rebuild: 0,
-  refill: 0,
-  storage: 0,
-  stateMachine: 0,
-  codecs: 0,
-  listen: 0,
-  tls: 0,
-  secret: 0,
-  clusterId: 0,
-  timeoutMs: 0,
-  signal: 0,
-  telemetry: 0,
-  raft: 0,
-  service: 0,
-  client: 0,
-  segmentBytes: 0,
-  reserveBytes: 0,
-  connections: 0,
-  snapshots: 0,
-} satisfies Record<keyof ServerSettings<unknown, unknown, unknown, unknown>, 0>)
+export const serverSettingNames: readonly string[] = settingNames('openServer')
 
 /**
  * Checks that each group of options is an object. This needs the original settings: after merging

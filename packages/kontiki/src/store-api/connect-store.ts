@@ -1,19 +1,18 @@
 /** `connectStore`: a replicated store on other servers, such as those of `kontiki serve`. */
 
 import { hostname } from 'node:os'
-import { checkNames, withoutUndefined } from '../base/options.ts'
+import { withoutUndefined } from '../base/options.ts'
 import {
   type ByteClient,
   bytesCodecs,
   type ClientSettings,
   checkSignal,
   checkTelemetry,
-  clientSettingNames,
   type QuerySettings,
   TcpClient,
   warnOnce,
-  withParsedText,
 } from '../library/index.ts'
+import { parseSettings } from '../settings/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
 import type { HistoryPosition, KeyRange, KeyValue } from '../store/index.ts'
 import { asMember } from './as-member.ts'
@@ -53,17 +52,15 @@ export function connectStore<Value = unknown, Machines extends StoreMachines = S
 ): Store<Value> & WithMachines<Machines>
 /** Connects to a store, without calls of machines beside it. */
 export function connectStore<Value = unknown>(settings: ConnectedStoreSettings<Value>): Store<Value>
-export function connectStore<Value = unknown>(
-  settings: ConnectedStoreSettings<Value>,
-): Store<Value> {
-  checkNames('connectStore', settings, ['values', 'machines', ...clientSettingNames])
+export function connectStore<Value = unknown>(given: ConnectedStoreSettings<Value>): Store<Value> {
+  const settings = parseSettings('connectStore', given)
   const { values = jsonCodec<Value>(), telemetry, machines, ...others } = settings
   checkValues(values)
   checkMachines(machines)
   checkTelemetry(telemetry)
   const client = new StoreClient(others)
   reportStore(client, telemetry)
-  const { timeoutMs } = withParsedText(others)
+  const { timeoutMs } = others
   if (timeoutMs !== undefined) client.timeoutMs = timeoutMs
   return withMachines(new Store(client, values), client.bytes, machines, timeoutMs)
 }

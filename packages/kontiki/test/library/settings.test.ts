@@ -194,7 +194,7 @@ describe('settings of a client', () => {
     ['prefered', { servers: '127.0.0.1:1', prefered: 'a' }],
     ['session', { servers: '127.0.0.1:1', session: 'maybe' }],
     ['trace', { servers: '127.0.0.1:1', trace: 'all' }],
-    ['the client', { servers: '127.0.0.1:1', limits: 5 }],
+    ['limits', { servers: '127.0.0.1:1', limits: 5 }],
     ['openClient', undefined],
     ['openClient', null],
     ['openClient', '127.0.0.1:1'],

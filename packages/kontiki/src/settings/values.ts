@@ -1,0 +1,78 @@
+/**
+ * Parsers for the values of settings. A program often passes a string that it has read from an
+ * environment variable or a file, such as `'5m'`, `'2GB'` or `'true'`.
+ */
+import { inspect } from 'node:util'
+import { checkNames, checkSwitch, OptionError } from '../base/options.ts'
+import {
+  parseDuration,
+  parseSize,
+  parseSwitch,
+  parseWholeNumber,
+  unquoted,
+} from '../base/quantities.ts'
+import { plainAddress } from '../base/server-address.ts'
+import { userPath } from '../disk/index.ts'
+
+/** Returns the value of a setting, or throws an {@link OptionError} with the setting's name. */
+export type Parser = (value: unknown, name: string) => unknown
+
+/** Returns a parser that converts strings. The code that uses a number checks its range. */
+function fromText(parse: (text: string) => unknown, expected: string): Parser {
+  return (value, name) => {
+    if (typeof value !== 'string') return value
+    const parsed = parse(value)
+    if (parsed !== null) return parsed
+    throw new OptionError(name, `must be ${expected}; it is '${value}'`)
+  }
+}
+
+export const duration: Parser = fromText(
+  (text) => parseDuration(text, 1),
+  "milliseconds, or a time such as '1.5s' or '5m'",
+)
+
+export const bytes: Parser = fromText(
+  parseSize,
+  "a number of bytes, or a size such as '64MiB' or '1.5GB'",
+)
+
+export const number: Parser = fromText((text) => {
+  // '2.000' is refused, because it can mean two or two thousand.
+  const isFraction = /^(0\.\d+|\d+\.\d{1,2})$/.test(unquoted(text))
+  return parseWholeNumber(text) ?? (isFraction ? Number(unquoted(text)) : null)
+}, 'a number')
+
+export const path: Parser = fromText(userPath, 'a path')
+
+export const address: Parser = fromText(plainAddress, 'an address')
+
+export function boolean(value: unknown, name: string): unknown {
+  const parsed = typeof value === 'string' ? (parseSwitch(value) ?? value) : value
+  checkSwitch(name, parsed)
+  return parsed
+}
+
+export function signal(value: unknown, name: string): unknown {
+  if (value instanceof AbortSignal) return value
+  throw new OptionError(name, `must be an AbortSignal; it is ${inspect(value, { depth: 0 })}`)
+}
+
+/**
+ * Parses an object of further options, such as `raft`. The name of each option shows its unit. The
+ * result has no option that is `undefined`, which would override the option's default.
+ */
+export function group(value: unknown, name: string): unknown {
+  checkNames(name, value, Object.keys(Object(value)))
+  const options = Object.entries(value as object).filter(([, one]) => one !== undefined)
+  const parsed = options.map(([option, one]) => [option, parserByName(option)(one, option)])
+  return Object.setPrototypeOf(Object.fromEntries(parsed), Object.getPrototypeOf(value))
+}
+
+function parserByName(option: string): Parser {
+  if (option === 'sessions') return group
+  if (option.endsWith('Ms')) return duration
+  if (/bytes/i.test(option)) return bytes
+  if (/(Max|Min|Growth)$/.test(option)) return number
+  return (value) => (typeof value === 'string' ? (parseSwitch(value) ?? value) : value)
+}
