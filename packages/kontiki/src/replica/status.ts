@@ -135,6 +135,15 @@ export interface ClusterStatus {
   readonly waiting: string | null
   /** Why this server and others reject each other's connections, one line each. */
   readonly refusals: readonly string[]
+  /** The repairs of this server's files since its start. Absent if there were none. */
+  readonly repairs?: {
+    /** The number of repairs that have begun. */
+    readonly count: number
+    /** The damage that is not repaired yet; null if the server is whole. */
+    readonly pending: string | null
+    /** The damage that was found last. */
+    readonly latest: string | null
+  }
   /** With `discover`: the number of voters that this server aims at when it leads. */
   readonly size?: number
   /** With `discover`: whether `ready` has resolved since the start. */
