@@ -1,8 +1,10 @@
 /** A large database: the memory of its servers, a restart, and a new member. It needs Linux. */
+
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Database } from '@kontiki/sqlite'
+import { waitFor } from '@kontiki/testing/internal/process'
 import { Cluster, type Member } from './cluster.ts'
 
 const mebibyte = 1024 * 1024
@@ -54,7 +56,8 @@ async function restart(cluster: Cluster, db: Database): Promise<void> {
   await cluster.restart(member)
   const copy = cluster.connect([member])
   const find = 'SELECT 1 FROM items WHERE id = ?'
-  while (!(await copy.get(find, [lastInsertRowid], { consistency: 'stale' }))) await sleep(20)
+  const lastRow = () => copy.get(find, [lastInsertRowid], { consistency: 'stale' })
+  await waitFor('the restarted member has the last row', lastRow, Infinity)
   await copy.close()
   const size = Math.round(Number(statuses[at]?.machine.fileBytes) / mebibyte)
   console.log(`${size} MiB: up to date ${Math.round(performance.now() - began)} ms after SIGKILL`)

@@ -10,9 +10,8 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
-import { freePorts } from '@kontiki/testing/internal/process'
+import { freePorts, waitFor } from '@kontiki/testing/internal/process'
 import { type Kontiki, type Place, type Program, programs, type Recording } from './programs.ts'
 
 const [project = '', file = ''] = process.argv.slice(2)
@@ -85,7 +84,7 @@ async function recordCluster(): Promise<Recording> {
   await b.server.close()
   const { lastLogIndex } = a.server.status()
   a.put('uncommitted').catch(() => {})
-  while (a.server.status().durableIndex <= lastLogIndex) await sleep(10)
+  await waitFor('the entry is durable', () => a.server.status().durableIndex > lastLogIndex)
   await a.server.close()
   return { program: 'keyValueMachine', directories: directoriesOf(places), contents }
 }

@@ -2,14 +2,16 @@
  * The current code in one cluster with other programs: the releases in this folder, and later
  * releases, which are made from the current code by raising its versions.
  */
+
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
+import { StoreProcesses } from '@kontiki/testing/internal/process'
 import { connectStore, openAdmin, openClient } from 'kontiki'
 import { releaseVersion } from 'kontiki/internal/base/versions.js'
 import { expect, onTestFinished, test } from 'vitest'
-import { Program, runNode, Workplace } from '../harness/running.ts'
-import { freePorts, waitFor } from '../harness/waiting.ts'
+import { type Program, runNode, Workplace } from '../harness/running.ts'
+import { waitFor } from '../harness/waiting.ts'
 
 const scripts = join(import.meta.dirname, '../../scripts')
 const { bundle, bundledReleases } = (await import(join(scripts, 'bundle.mjs'))) as {
@@ -36,25 +38,18 @@ async function startCluster(raised: RegExp) {
   const text = (await bundle()).replace(/(releaseVersion = )"[^"]+"/, '$1"99.0.0"')
   expect(raised.test(text)).toBe(true)
   writeFileSync(later, text.replace(raised, '99'))
-  const [a = '', b = ''] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
-  const servers = `a=${a},b=${b}`
+  const processes = await StoreProcesses.onFreePorts(['a', 'b'], workplace.folder)
+  const [servers, b = ''] = [processes.list(), processes.addresses.b]
   const store = connectStore({ servers, timeoutMs: 120_000 })
   const [admin, client] = [openAdmin({ servers }), openClient({ servers })]
-  const running = new Map<string, Program>()
   onTestFinished(async () => {
     await Promise.all([store, admin, client].map((one) => one.close()))
-    await Promise.all([...running.values()].map((server) => server.kill()))
+    await processes.remove()
     workplace.remove()
   })
   const run = async (id: string, program: string): Promise<Program> => {
-    await running.get(id)?.kill()
-    const flags = ['--id', id, '--servers', servers, '--data-dir', id, '--bootstrap']
-    const server = new Program([process.execPath, program, 'serve', ...flags], {
-      cwd: workplace.folder,
-      env: { KONTIKI_ETCD_LISTEN: 'off' },
-    })
-    running.set(id, server)
-    return server
+    await processes.stop(id, 'SIGKILL')
+    return processes.launch(id, { program: [process.execPath, program] })
   }
   const statusShows = (...lines: readonly (string | RegExp)[]) =>
     waitFor('the status', async () => {

@@ -2,8 +2,8 @@
  * Three `kontiki serve` in a folder that is removed afterwards, and the commands that tests run
  * with them.
  */
+import { StoreProcesses, waitFor } from '@kontiki/testing/internal/process'
 import { type Ended, type Program, Workplace } from '../../../test/harness/running.ts'
-import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 
 /** Removes settings of the environment in which the tests run. */
 const emptyEnvironment: NodeJS.ProcessEnv = { KONTIKI_SERVERS: undefined, NO_COLOR: '1' }
@@ -12,22 +12,24 @@ const emptyEnvironment: NodeJS.ProcessEnv = { KONTIKI_SERVERS: undefined, NO_COL
 const patient: NodeJS.ProcessEnv = { KONTIKI_ELECTION_TIMEOUT: '400ms' }
 
 export class Store {
-  readonly workplace: Workplace = new Workplace()
+  readonly workplace: Workplace
   readonly addresses: ReadonlyMap<string, string>
-  readonly running: Map<string, Program> = new Map()
+  readonly running: Map<string, Program>
+  /** The servers as `--servers` accepts them. */
+  readonly list: string
+  readonly #processes: StoreProcesses
 
-  private constructor(addresses: ReadonlyMap<string, string>) {
-    this.addresses = addresses
+  private constructor(workplace: Workplace, processes: StoreProcesses) {
+    this.workplace = workplace
+    this.addresses = new Map(Object.entries(processes.addresses))
+    this.running = processes.running
+    this.list = processes.list()
+    this.#processes = processes
   }
 
   static async make(names: readonly string[] = ['a', 'b', 'c']): Promise<Store> {
-    const ports = await freePorts(names.length)
-    return new Store(new Map(names.map((name, i) => [name, `127.0.0.1:${ports[i]}`])))
-  }
-
-  /** The servers as `--servers` accepts them. */
-  get list(): string {
-    return [...this.addresses].map(([name, address]) => `${name}=${address}`).join(',')
+    const workplace = new Workplace()
+    return new Store(workplace, await StoreProcesses.onFreePorts(names, workplace.folder))
   }
 
   /** Starts a server and waits until it listens. */
@@ -36,25 +38,17 @@ export class Store {
   }
 
   /** The same with additional variables of the environment. */
-  async startIn(
-    environment: NodeJS.ProcessEnv,
-    name: string,
-    ...more: readonly string[]
-  ): Promise<Program> {
-    const all = { ...emptyEnvironment, ...environment }
-    const run = this.workplace.start(this.serveArguments(name, ...more), all)
-    this.running.set(name, run)
-    await run.listens()
-    return run
+  startIn(environment: NodeJS.ProcessEnv, name: string, ...flags: string[]): Promise<Program> {
+    const env = { TMPDIR: this.workplace.folder, ...emptyEnvironment, ...environment }
+    return this.#processes.start(name, { flags, env })
   }
 
   async startAll(): Promise<void> {
     await Promise.all([...this.addresses.keys()].map((name) => this.start(name)))
   }
 
-  serveArguments(name: string, ...more: readonly string[]): string[] {
-    const place = ['--servers', this.list, '--data-dir', `data-${name}`]
-    return ['serve', '--id', name, ...place, '--bootstrap', ...more]
+  serveArguments(name: string, ...flags: readonly string[]): string[] {
+    return this.#processes.serveArguments(name, { flags })
   }
 
   /** Runs a command to its end. `--servers` comes from the environment. */
@@ -72,31 +66,12 @@ export class Store {
     })
   }
 
-  async kill(name: string): Promise<void> {
-    const run = this.running.get(name)
-    this.running.delete(name)
-    await run?.kill()
+  kill(name: string): Promise<void> {
+    return this.#processes.stop(name, 'SIGKILL')
   }
 
-  /** Waits for a leader, according to the servers' logs. */
   leader(): Promise<string> {
-    return waitFor('a server leads', () => this.#leaderNow())
-  }
-
-  /** Null while the last log line of the highest term is about something else. */
-  #leaderNow(): string | null {
-    let found: string | null = null
-    let highest = -1
-    for (const [name, { stderr }] of this.running) {
-      const roles = [...stderr.matchAll(/became (\w+) in term (\d+)/g)]
-      const last = roles.at(-1)
-      const term = Number(last?.[2] ?? -1)
-      if (term < highest) continue
-      if (term > highest) found = null
-      highest = term
-      if (last?.[1] === 'leader') found = name
-    }
-    return found
+    return this.#processes.leader()
   }
 
   remove(): void {

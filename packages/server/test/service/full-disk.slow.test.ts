@@ -3,11 +3,10 @@
  * can be mounted, otherwise a disk that reports being full.
  */
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Ended, type Program, Workplace } from '../../../../test/harness/running.ts'
 import { SmallDisk } from '../../../../test/harness/small-disk.ts'
-import { freePorts } from '../../../../test/harness/waiting.ts'
+import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 
 let workplace: Workplace
 let disk: SmallDisk
@@ -37,17 +36,13 @@ function run(args: readonly string[], input = ''): Promise<Ended> {
   return workplace.run(args, input, environment)
 }
 
-/**
- * Repeats the command until it ends with this status. After the deadline, returns the last attempt.
- */
-async function untilStatus(status: number, args: readonly string[]): Promise<Ended> {
-  const deadline = performance.now() + 30_000
-  let ended = await run(args)
-  while (ended.status !== status && performance.now() < deadline) {
-    await sleep(50)
-    ended = await run(args)
-  }
-  return ended
+/** Repeats the command until it ends with this status. */
+function untilStatus(status: number, args: readonly string[]): Promise<Ended> {
+  return waitFor(`${args.join(' ')} ends with ${status}`, async () => {
+    const ended = await run(args)
+    expect(ended.status, ended.stdout + ended.stderr).toBe(status)
+    return ended
+  })
 }
 
 test('with a full disk a server refuses commands, answers queries, and recovers', async () => {

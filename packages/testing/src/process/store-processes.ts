@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
 import { freePorts } from './ports.ts'
 import { Program, type ProgramOptions } from './program.ts'
+import { waitFor } from './waiting.ts'
 
 /** How one server is started. */
 export interface StartOptions extends Pick<ProgramOptions, 'env' | 'onLine'> {
@@ -44,23 +45,33 @@ export class StoreProcesses {
     return ids.map((id) => `${id}=${this.addresses[id]}`).join(',')
   }
 
-  /** Starts a server, or starts it again on its data. Resolves when it listens. */
-  async start(id: string, options: StartOptions = {}): Promise<Program> {
-    const { members, flags = [], program = [process.execPath, kontikiPath], ...others } = options
+  /** Returns the arguments of `kontiki` that start a server. */
+  serveArguments(id: string, { members, flags = [] }: StartOptions = {}): string[] {
     const joins = members?.includes(id) === false
-    const place = [
-      '--id',
-      id,
-      '--data-dir',
-      `data-${id}`,
-      '--servers',
-      this.list(joins ? [id] : members),
-    ]
-    const command = [...program, 'serve', ...place, joins ? '--join' : '--bootstrap', ...flags]
-    // Port 2379 may belong to an etcd of this machine.
-    const env = { KONTIKI_ETCD_LISTEN: 'off', ...others.env }
-    const server = new Program(command, { ...others, env, name: id, cwd: this.folder })
+    const servers = this.list(joins ? [id] : members)
+    const place = ['--id', id, '--servers', servers, '--data-dir', `data-${id}`]
+    return ['serve', ...place, joins ? '--join' : '--bootstrap', ...flags]
+  }
+
+  /** Starts a server, or starts it again on its data. Does not wait for the server. */
+  launch(id: string, options: StartOptions = {}): Program {
+    const { program = [process.execPath, kontikiPath], onLine } = options
+    const command = [...program, ...this.serveArguments(id, options)]
+    // Port 2379 may belong to an etcd of this host.
+    const env = { KONTIKI_ETCD_LISTEN: 'off', ...options.env }
+    const server = new Program(command, {
+      ...(onLine && { onLine }),
+      env,
+      name: id,
+      cwd: this.folder,
+    })
     this.running.set(id, server)
+    return server
+  }
+
+  /** Like {@link launch}. Resolves when the server listens. */
+  async start(id: string, options: StartOptions = {}): Promise<Program> {
+    const server = this.launch(id, options)
     await server.listens()
     return server
   }
@@ -69,6 +80,18 @@ export class StoreProcesses {
   startAll(options: StartOptions = {}): Promise<Program[]> {
     const ids = options.members ?? Object.keys(this.addresses)
     return Promise.all(ids.map((id) => this.start(id, options)))
+  }
+
+  /** Waits until the log of a running server shows that it leads in the highest term. */
+  leader(): Promise<string> {
+    return waitFor('a server leads', () => {
+      const roles = [...this.running].flatMap(([id, { stderr }]) => {
+        const last = [...stderr.matchAll(/became (\w+) in term (\d+)/g)].at(-1)
+        return last === undefined ? [] : [{ id, role: last[1], term: Number(last[2]) }]
+      })
+      const highest = Math.max(...roles.map(({ term }) => term))
+      return roles.find(({ role, term }) => role === 'leader' && term === highest)?.id
+    })
   }
 
   /** Ends a server with a signal, and resolves when it has ended. */
