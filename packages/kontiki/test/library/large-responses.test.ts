@@ -30,7 +30,8 @@ async function start() {
   )
   const client = openClient<number, number, string, string>({
     servers: [address],
-    timeoutMs: 50_000,
+    // An error must arrive without the help of a deadline.
+    timeoutMs: Infinity,
   })
   closing.push(client)
   return client
@@ -40,10 +41,7 @@ const mebi = 1024 * 1024
 
 test('a response above 2 MiB is an error at once, for queries and commands', async () => {
   const client = await start()
-  const startedAt = performance.now()
   await expect(client.query(3 * mebi)).rejects.toMatchObject({ code: 'TOO_LARGE' })
   const lost = { code: 'ANSWER_LOST', outcome: 'applied' }
   await expect(client.propose(3 * mebi)).rejects.toMatchObject(lost)
-  // Long before the deadline.
-  expect(performance.now() - startedAt).toBeLessThan(25_000)
 })

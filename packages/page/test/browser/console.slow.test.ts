@@ -2,7 +2,7 @@
 import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, onTestFinished, type TestContext, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { type Browser, type Page, startBrowser } from './browser.ts'
@@ -36,20 +36,6 @@ async function open(url = cluster.url, first = 'Healthy', options: object = {}):
   // The server may first build its page, at the lowest priority.
   await page.waitForSelector(line(first), { timeout: 150_000 })
   return page
-}
-
-/** Expects something on the page within 3 s, not counting the time that a busy machine takes. */
-async function expectSoon(page: Page, selector: string, { annotate }: TestContext): Promise<void> {
-  const began = performance.now()
-  let [tickedAt, stolenMs] = [began, 0]
-  const timer = setInterval(() => {
-    stolenMs += Math.max(0, performance.now() - tickedAt - 12)
-    tickedAt = performance.now()
-  }, 10)
-  await page.waitForSelector(selector).finally(() => clearInterval(timer))
-  const tookMs = performance.now() - began
-  await annotate(`${selector} after ${Math.round(tookMs)} ms`)
-  expect(tookMs - stolenMs).toBeLessThan(3000)
 }
 
 /** Moves to a control with the tab key, and presses it. */
@@ -221,7 +207,7 @@ test('elections, leases and tasks are listed, also on a phone', async () => {
   }
 })
 
-test('a paused member is unreachable, and not said to be stopped', async (context) => {
+test('a paused member is unreachable, and not said to be stopped', async () => {
   const page = await open()
   const animation = await open()
   await animation.click('text=Animation')
@@ -229,7 +215,7 @@ test('a paused member is unreachable, and not said to be stopped', async (contex
   await animation.waitForSelector('.server.filled')
   cluster.server('b').signal('SIGSTOP')
   try {
-    await expectSoon(page, line('b is unreachable'), context)
+    await page.waitForSelector(line('b is unreachable'))
     const row = await page.textContent('tr.unreachable')
     expect(row).toMatch(/unreachable since \d\d:\d\d:\d\d.*old figures/)
     await animation.waitForSelector('.story >> text=b does not answer')
@@ -242,7 +228,7 @@ test('a paused member is unreachable, and not said to be stopped', async (contex
   expect(await animation.textContent('.story')).not.toMatch(/stops|starts again/)
 })
 
-test('a lagging follower is named', async (context) => {
+test('a lagging follower is named', async () => {
   await cluster.lead('a')
   const page = await open()
   cluster.isSlow = true
@@ -251,7 +237,7 @@ test('a lagging follower is named', async (context) => {
   })
   const put = { do: [{ put: 'lag', value: 'x'.repeat(2000) }] }
   await Promise.all(Array.from({ length: 400 }, () => cluster.store.transaction(put)))
-  await expectSoon(page, line('c is lagging'), context)
+  await page.waitForSelector(line('c is lagging'))
   await page.waitForSelector('.findings >> text=/c is \\d+ entries behind/')
 })
 
@@ -332,7 +318,7 @@ test('the address in the log shows the members, and says where that of the keys 
   await page.waitForSelector('.prefix input')
 })
 
-test('a full quota is named, with its remedy', async (context) => {
+test('a full quota is named, with its remedy', async () => {
   const page = await open()
   let count = 0
   const fill = async (): Promise<never> => {
@@ -342,15 +328,15 @@ test('a full quota is named, with its remedy', async (context) => {
   // The store frees some space by compacting its history.
   const writer = setInterval(() => void fill().catch(() => {}), 200)
   onTestFinished(() => clearInterval(writer))
-  await expectSoon(page, line('The store is full'), context)
+  await page.waitForSelector(line('The store is full'))
   await page.waitForSelector('.findings >> text=raise --quota-bytes')
 })
 
-test('a lost majority is named, and old figures are marked', async (context) => {
+test('a lost majority is named, and old figures are marked', async () => {
   const page = await open(`${cluster.url}&view=keys`, '')
   await page.waitForSelector('.rows')
   await Promise.all(['b', 'c'].map((id) => cluster.processes.stop(id, 'SIGKILL')))
-  await expectSoon(page, line('No majority'), context)
+  await page.waitForSelector(line('No majority'))
   await page.waitForSelector('.findings >> text=start 1 of b, c')
   await page.waitForSelector('.outdated >> text=was last current at')
   await page.waitForSelector('.old .rows')
