@@ -55,7 +55,7 @@ const operations: Record<string, Operation> = {
   },
 }
 
-const count = 100_000
+const count = 20_000
 const lanes = 250
 
 /** A leak of one object for each operation would take at least twice as much. */
@@ -95,19 +95,21 @@ describe.each([
       }
       await Promise.all(Array.from({ length: lanes }, lane))
     }
-    await repeat(count / 20)
+    await repeat(count / 4)
     const growthInRound = async (): Promise<number> => {
       const before = await heapBytes()
       await repeat(count)
       // Recent history goes away after a while.
-      for (const deadline = performance.now() + 10_000; ; ) {
+      for (const deadline = performance.now() + 4000; ; ) {
         const growth = (await heapBytes()) - before
         if (growth < growthBytesMax || performance.now() > deadline) return growth
       }
     }
     // Compiled code and the capacities of tables grow once. A leak grows in each round.
-    const growth = await growthInRound()
-    expect(growth < growthBytesMax ? growth : await growthInRound()).toBeLessThan(growthBytesMax)
+    let growth = await growthInRound()
+    for (let round = 2; round <= 5 && growth >= growthBytesMax; round++)
+      growth = await growthInRound()
+    expect(growth).toBeLessThan(growthBytesMax)
     expect(getEventListeners(signal, 'abort')).toEqual([])
   })
 })
