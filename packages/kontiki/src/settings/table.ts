@@ -35,6 +35,7 @@ const rows: Readonly<Record<string, Row>> = {
   size: { of: server, parse: parse.number, identifies: true },
   advertise: { of: server, identifies: true },
   replaceAfterMs: { of: server, parse: parse.duration },
+  handOverTimeoutMs: { of: server, parse: parse.duration },
   insecure: { of: server, parse: parse.boolean },
 
   dataDir: { of: all, parse: parse.path },
