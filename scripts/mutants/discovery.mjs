@@ -33,8 +33,8 @@ export const mutantsOfDiscovery = [
   {
     name: 'moved-members-not-found',
     file: `${folder}/discovery.ts`,
-    replace: 'if (expected === card.incarnation) member.foundAt',
-    by: 'if (expected !== card.incarnation) member.foundAt',
+    replace: 'if (expected === info.incarnation) member.foundAt',
+    by: 'if (expected !== info.incarnation) member.foundAt',
     bug: 'members that all restart at new addresses elect no leader (rqlite 1293; liveness)',
     overrides,
   },

@@ -1,21 +1,21 @@
 /**
  * The decisions of a leader about its members, one step at a time. Each depends only on the present
- * members and on the cards of the instances, so the next leader continues where this one ends. A
+ * members and on the infos of the instances, so the next leader continues where this one ends. A
  * voter loses its seat only if it is gone, so no step reduces the failures that a cluster survives.
  */
 import { type MembershipGoal, nextMembershipStep } from '../client/index.ts'
 import { type Milliseconds, majorityOf, type ServerId } from '../raft/index.ts'
 import type { AdminQuestion, Member, MembersAnswer } from '../wire/index.ts'
-import type { Card, Outlook } from './messages.ts'
+import type { InstanceInfo, Readiness } from './messages.ts'
 
-export interface Situation {
+export interface AutopilotInput {
   readonly view: MembersAnswer
   readonly size: number
   readonly replaceAfterMs: Milliseconds
   /** The running instances of this cluster, with the leader. */
-  readonly running: readonly Card[]
-  /** The last cards of instances that have closed. */
-  readonly closed: readonly Card[]
+  readonly running: readonly InstanceInfo[]
+  /** The last infos of instances that have closed. */
+  readonly closed: readonly InstanceInfo[]
   /** Returns a member's incarnation in the configuration; null if it has none yet. */
   readonly incarnationOf: (id: ServerId) => number | null
   /** Returns for how long this leader has waited for the first answer of a member. */
@@ -30,7 +30,7 @@ export interface Decision {
   readonly successor?: string
 }
 
-interface Seat extends Member {
+interface MemberHealth extends Member {
   readonly isLive: boolean
   /** It is not live, and the leader has waited long enough to know that. */
   readonly isSilent: boolean
@@ -41,10 +41,10 @@ interface Seat extends Member {
 }
 
 /** Returns the next step; null if there is nothing to do now. */
-export function nextDecision(situation: Situation): Decision | null {
-  const { view, size } = situation
+export function nextDecision(input: AutopilotInput): Decision | null {
+  const { view, size } = input
   if (!view.isSettled) return null
-  const { voters, learners, newcomers } = seatsOf(situation)
+  const { voters, learners, newcomers } = assessMembers(input)
   if (voters.filter(({ isLive }) => isLive).length < majorityOf(voters.length)) return null
   const others = voters.length === 1 ? voters : voters.filter(({ id }) => id !== view.leaderId)
   const lost = others.filter(({ gone }) => gone !== null)
@@ -73,50 +73,58 @@ export function nextDecision(situation: Situation): Decision | null {
 }
 
 /** Returns what the leader tells an instance of its cluster. */
-export function outlookFor(card: Card, situation: Situation): Outlook {
-  const { view, size } = situation
+export function readinessFor(info: InstanceInfo, input: AutopilotInput): Readiness {
+  const { view, size } = input
   if (!view.isSettled) return { safeIndex: 0, mayLeave: false }
-  const { voters, learners, newcomers } = seatsOf(situation)
-  const seat = [...voters, ...learners].find((one) => isOf(card, one, situation))
-  if (seat === undefined) return { safeIndex: 0, mayLeave: true }
-  if (seat.gone !== null) {
+  const { voters, learners, newcomers } = assessMembers(input)
+  const member = [...voters, ...learners].find((one) => isOf(info, one, input))
+  if (member === undefined) return { safeIndex: 0, mayLeave: true }
+  if (member.gone !== null) {
     const candidates = learners.filter(({ gone, isSilent }) => gone === null && !isSilent)
     const hasSuccessor = candidates.length + newcomers.length > 0
-    const isLeading = card.id === view.leaderId && handOver(view, voters) !== null
-    return { safeIndex: 0, mayLeave: seat.part === 'voter' && !hasSuccessor && !isLeading }
+    const isLeading = info.id === view.leaderId && handOver(view, voters) !== null
+    return { safeIndex: 0, mayLeave: member.part === 'voter' && !hasSuccessor && !isLeading }
   }
   const stored = voters.filter(isReliable).map(({ matchIndex }) => matchIndex)
   // One or two voters survive no failure, so there it is enough that all are present.
   const needed = Math.max(Math.min(size, 3), Math.min(voters.length, majorityOf(voters.length) + 1))
   const hasVacancy = voters.length < size || voters.some(({ gone }) => gone !== null)
-  const isInPlace = seat.part === 'voter' || (!hasVacancy && seat.catchUp?.isCaughtUp === true)
+  const isInPlace = member.part === 'voter' || (!hasVacancy && member.catchUp?.isCaughtUp === true)
   const safeIndex = stored.sort((one, other) => other - one)[needed - 1] ?? 0
   return { safeIndex: isInPlace ? safeIndex : 0, mayLeave: false }
 }
 
-function seatsOf(situation: Situation): { voters: Seat[]; learners: Seat[]; newcomers: Card[] } {
-  const { view, running } = situation
-  const newcomers = running.filter((card) => {
-    return !card.isLeaving && !view.members.some((member) => isOf(card, member, situation))
+function assessMembers(input: AutopilotInput): {
+  voters: MemberHealth[]
+  learners: MemberHealth[]
+  newcomers: InstanceInfo[]
+} {
+  const { view, running } = input
+  const newcomers = running.filter((info) => {
+    return !info.isLeaving && !view.members.some((member) => isOf(info, member, input))
   })
-  const seats = view.members.map((member) => seatOf(member, newcomers, situation))
+  const members = view.members.map((member) => assessMember(member, newcomers, input))
   return {
-    voters: seats.filter(({ part }) => part === 'voter'),
-    learners: seats.filter(({ part }) => part === 'learner'),
+    voters: members.filter(({ part }) => part === 'voter'),
+    learners: members.filter(({ part }) => part === 'learner'),
     newcomers,
   }
 }
 
-function seatOf(member: Member, newcomers: readonly Card[], situation: Situation): Seat {
-  const { view, running, closed, replaceAfterMs } = situation
+function assessMember(
+  member: Member,
+  newcomers: readonly InstanceInfo[],
+  input: AutopilotInput,
+): MemberHealth {
+  const { view, running, closed, replaceAfterMs } = input
   const { id, address } = member
-  const silentMs = member.silentMs ?? situation.awaitedMs(id)
+  const silentMs = member.silentMs ?? input.awaitedMs(id)
   const isSilent = silentMs > 2 * view.electionTimeoutMaxMs
   const isLive = member.silentMs !== null && !isSilent
-  const own = running.find((card) => isOf(card, member, situation))
-  // A member that answers again has restarted since its last card.
-  const hasClosed = !isLive && closed.some((card) => isOf(card, member, situation))
-  const rival = newcomers.find((card) => card.id === id || card.address === address)
+  const own = running.find((info) => isOf(info, member, input))
+  // A member that answers again has restarted since its last info.
+  const hasClosed = !isLive && closed.some((info) => isOf(info, member, input))
+  const rival = newcomers.find((info) => info.id === id || info.address === address)
   const isInTheWay = isSilent && own === undefined && rival !== undefined
   const reasons = [
     (own?.isLeaving ?? hasClosed) && `${id} has closed`,
@@ -127,37 +135,40 @@ function seatOf(member: Member, newcomers: readonly Card[], situation: Situation
   return { ...member, isLive, isSilent, isInTheWay, gone }
 }
 
-/** Whether the card is that of the member, with the data directory that the cluster expects. */
-function isOf({ id, incarnation }: Card, member: Member, situation: Situation): boolean {
-  return id === member.id && (situation.incarnationOf(id) ?? incarnation) === incarnation
+/** Whether the info is that of the member, with the data directory that the cluster expects. */
+function isOf({ id, incarnation }: InstanceInfo, member: Member, input: AutopilotInput): boolean {
+  return id === member.id && (input.incarnationOf(id) ?? incarnation) === incarnation
 }
 
-function isReliable({ isLive, gone }: Seat): boolean {
+function isReliable({ isLive, gone }: MemberHealth): boolean {
   return isLive && gone === null
 }
 
-function mostAdvanced(seats: readonly Seat[]): Seat | undefined {
-  return seats.filter(isReliable).sort((one, other) => other.matchIndex - one.matchIndex)[0]
+function mostAdvanced(members: readonly MemberHealth[]): MemberHealth | undefined {
+  return members.filter(isReliable).sort((one, other) => other.matchIndex - one.matchIndex)[0]
 }
 
 /** A leader that closes lets a voter that stays lead, which then replaces it. */
-function handOver({ leaderId }: MembersAnswer, voters: readonly Seat[]): Decision | null {
-  const heir = mostAdvanced(voters)
-  if (heir === undefined || voters.some(({ id, gone }) => id === leaderId && !gone)) return null
-  const text = `hands the leadership to ${heir.id}: ${leaderId} closes`
-  return { question: { kind: 'transfer', to: heir.id }, text }
+function handOver({ leaderId }: MembersAnswer, voters: readonly MemberHealth[]): Decision | null {
+  const target = mostAdvanced(voters)
+  if (target === undefined || voters.some(({ id, gone }) => id === leaderId && !gone)) return null
+  const text = `hands the leadership to ${target.id}: ${leaderId} closes`
+  return { question: { kind: 'transfer', to: target.id }, text }
 }
 
 /** Records all new addresses in one step, because members can have exchanged them. */
-function moves(view: MembersAnswer, seats: readonly Seat[]): Decision | null {
-  const moved = seats.filter((seat) => seat.movedTo !== null && isReliable(seat))
-  const addresses = seats.map((seat) => {
-    return [seat.id, moved.includes(seat) ? (seat.movedTo as string) : seat.address] as const
+function moves(view: MembersAnswer, members: readonly MemberHealth[]): Decision | null {
+  const moved = members.filter((member) => member.movedTo !== null && isReliable(member))
+  const addresses = members.map((member) => {
+    return [
+      member.id,
+      moved.includes(member) ? (member.movedTo as string) : member.address,
+    ] as const
   })
-  const isUnique = new Set(addresses.map(([, address]) => address)).size === seats.length
+  const isUnique = new Set(addresses.map(([, address]) => address)).size === members.length
   if (moved.length === 0 || !isUnique) return null
   const idsOf = (part: Member['part']): ServerId[] => {
-    return seats.filter((seat) => seat.part === part).map(({ id }) => id)
+    return members.filter((member) => member.part === part).map(({ id }) => id)
   }
   const same = { voters: idsOf('voter'), learners: idsOf('learner'), force: false }
   const places = moved.map(({ id, movedTo }) => `${id} at ${movedTo}`)

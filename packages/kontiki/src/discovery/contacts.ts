@@ -5,14 +5,20 @@
 import type { Channel, OpenChannel } from '../client/index.ts'
 import type { Milliseconds } from '../raft/index.ts'
 import { type ClientResponseMessage, requestOf } from '../wire/index.ts'
-import { cardValidMs, type Sighting } from './founding.ts'
-import { type Answer, addressesMax, type Card, parseAnswer, questionText } from './messages.ts'
+import { type ProbeResult, probeValidMs } from './founding.ts'
+import {
+  addressesMax,
+  encodeProbe,
+  type InstanceInfo,
+  type ProbeResponse,
+  parseProbeResponse,
+} from './messages.ts'
 
 /** An instance is remembered for this time after it has asked or answered. */
 const rememberedMs: Milliseconds = 30_000
 
 /** After this time a question is given up, and a connection without questions is closed. */
-const patienceMs: Milliseconds = 3000
+const probeTimeoutMs: Milliseconds = 3000
 
 /** Any client can name addresses, so there must be a limit. */
 const callersMax = 2 * addressesMax
@@ -21,12 +27,12 @@ const never = Number.NEGATIVE_INFINITY
 
 export class Contact {
   readonly address: string
-  answer: Answer | null = null
+  answer: ProbeResponse | null = null
   /** When the question of `answer` was sent. */
   answeredAt: Milliseconds = never
-  /** When the card of `answer` last arrived, in an answer or in a question. */
+  /** When the info of `answer` last arrived, in an answer or in a question. */
   confirmedAt: Milliseconds = never
-  /** When a question last had this address in its card. */
+  /** When a question last had this address in its info. */
   calledAt: Milliseconds = never
   askedAt: Milliseconds = never
   isAsked = false
@@ -44,8 +50,8 @@ export class Contact {
 interface ContactParts {
   readonly openChannel: OpenChannel
   readonly now: () => Milliseconds
-  readonly ownCard: () => Card
-  readonly answered: (address: string, answer: Answer) => void
+  readonly ownInfo: () => InstanceInfo
+  readonly answered: (address: string, answer: ProbeResponse) => void
 }
 
 export class Contacts {
@@ -69,26 +75,26 @@ export class Contacts {
     return this.#contacts.get(address)
   }
 
-  sighting(address: string): Sighting {
+  probeResult(address: string): ProbeResult {
     const { answer, answeredAt, askedAt, problem, refusedSince } =
       this.at(address) ?? new Contact(address)
     const now = this.#parts.now()
-    const card = now - answeredAt <= cardValidMs ? (answer?.card ?? null) : null
-    const isRefused = refusedSince !== null && now - askedAt <= cardValidMs
-    return { address, card, problem, refusedMs: isRefused ? now - refusedSince : 0 }
+    const info = now - answeredAt <= probeValidMs ? (answer?.info ?? null) : null
+    const isRefused = refusedSince !== null && now - askedAt <= probeValidMs
+    return { address, info, problem, refusedMs: isRefused ? now - refusedSince : 0 }
   }
 
-  /** Handles the card in a question. Returns whether an answer has had the same card. */
-  called(card: Card): boolean {
-    if (this.#contacts.size >= callersMax && !this.#contacts.has(card.address)) return false
-    const contact = this.#contactAt(card.address)
+  /** Handles the info in a question. Returns whether an answer has had the same info. */
+  called(info: InstanceInfo): boolean {
+    if (this.#contacts.size >= callersMax && !this.#contacts.has(info.address)) return false
+    const contact = this.#contactAt(info.address)
     contact.calledAt = this.#parts.now()
     const isKnown =
-      contact.answer !== null && questionText(contact.answer.card) === questionText(card)
+      contact.answer !== null && encodeProbe(contact.answer.info) === encodeProbe(info)
     if (isKnown) contact.confirmedAt = contact.calledAt
     else {
       contact.refusedSince = null
-      this.ask(card.address, 0)
+      this.ask(info.address, 0)
     }
     return isKnown
   }
@@ -101,7 +107,7 @@ export class Contacts {
     contact.askedAt = now
     contact.isAsked = true
     contact.channel ??= this.#open(contact)
-    contact.channel.send(requestOf('admin', 1, { json: questionText(this.#parts.ownCard()) }))
+    contact.channel.send(requestOf('admin', 1, { json: encodeProbe(this.#parts.ownInfo()) }))
   }
 
   /** Asks an address once from that time on. Returns whether that question has ended. */
@@ -112,13 +118,13 @@ export class Contacts {
   }
 
   /** Ends late questions and unused connections, and forgets addresses, except those to keep. */
-  sweep(isKept: (card: Card) => boolean): void {
+  sweep(isKept: (info: InstanceInfo) => boolean): void {
     const now = this.#parts.now()
     for (const contact of this.all) {
-      if (now - contact.askedAt < patienceMs) continue
-      if (contact.isAsked) this.#failed(contact, `no answer within ${patienceMs / 1000} s`)
+      if (now - contact.askedAt < probeTimeoutMs) continue
+      if (contact.isAsked) this.#failed(contact, `no answer within ${probeTimeoutMs / 1000} s`)
       this.#hangUp(contact)
-      const isNeeded = contact.answer !== null && isKept(contact.answer.card)
+      const isNeeded = contact.answer !== null && isKept(contact.answer.info)
       const isOld = now - contact.askedAt > rememberedMs && !this.#isRemembered(contact)
       if (isOld && !isNeeded) this.#contacts.delete(contact.address)
     }
@@ -153,7 +159,7 @@ export class Contacts {
 
   #heard(contact: Contact, message: ClientResponseMessage): void {
     const isOk = message.kind === 'adminResponse' && message.status === 'ok'
-    const answer = isOk && contact.isAsked ? parseAnswer(message.json) : null
+    const answer = isOk && contact.isAsked ? parseProbeResponse(message.json) : null
     contact.isPlain = message.status === 'badRequest' || message.status === 'denied'
     if (answer === null) {
       this.#failed(contact, contact.isPlain ? 'it runs without discover' : 'an invalid answer')

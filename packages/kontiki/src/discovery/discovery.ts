@@ -8,10 +8,17 @@ import { type ClusterMember, clusterIdOf } from '../member/index.ts'
 import { incarnationOf, type LogIndex, leaderIdOf, type Milliseconds } from '../raft/index.ts'
 import type { ClientReplica, ClusterStatus, Replica, Reply } from '../replica/index.ts'
 import { responseTo } from '../wire/index.ts'
+import { AutopilotRunner } from './autopilot-runner.ts'
 import { Contacts } from './contacts.ts'
-import { cardValidMs, nextEntry, noLeader } from './founding.ts'
-import { type Answer, addressesMax, type Card, type Outlook, parseQuestion } from './messages.ts'
-import { Steering } from './steering.ts'
+import { nextFoundingStep, noLeader, probeValidMs } from './founding.ts'
+import {
+  addressesMax,
+  encodeProbeResponse,
+  type InstanceInfo,
+  type ProbeResponse,
+  parseProbe,
+  type Readiness,
+} from './messages.ts'
 
 export interface DiscoveryPlan {
   /** The number of voters. */
@@ -43,13 +50,13 @@ const reportMs = 1000
 export const runningMs: Milliseconds = 3 * reportMs
 
 /** How often the addresses are looked up: without a leader, and by the leader. */
-const [searchMs, patrolMs] = [1000, 5000]
+const [searchMs, scanMs] = [1000, 5000]
 
 /** How long a closing member waits: for a learner to take its seat, or only to tell the leader. */
-const [successionMs, farewellMs] = [4000, 1000]
+const [handOverMs, notifyMs] = [4000, 1000]
 
 /** A reason to wait is logged when it has lasted for this time. */
-const worthTellingMs = 2000
+const logAfterMs = 2000
 
 /** As many decisions as fit on a screen. */
 const decisionsMax = 32
@@ -58,15 +65,15 @@ export class Discovery {
   readonly #parts: DiscoveryParts
   readonly #member: ClusterMember
   readonly #contacts: Contacts
-  readonly #steering: Steering
+  readonly #autopilot: AutopilotRunner
   readonly #startedAt: Milliseconds
   #listed: readonly string[] = []
   #lookUpProblem: string | null = 'its first look-up has not ended'
   #lookedUpAt = Number.NEGATIVE_INFINITY
   #isLookingUp = false
-  #waiting = { why: 'it has just started', since: 0, isTold: true }
-  /** The last outlook from the leader, and when it was asked for. */
-  #outlook: (Outlook & { readonly at: Milliseconds }) | null = null
+  #waiting = { why: 'it has just started', since: 0, isLogged: true }
+  /** The last readiness from the leader, and when it was asked for. */
+  #readiness: (Readiness & { readonly at: Milliseconds }) | null = null
   #leavingSince: Milliseconds | null = null
   /** The conditions that callers wait for. Each returns true when it has ended its wait. */
   readonly #waits = new Set<() => boolean>()
@@ -86,10 +93,10 @@ export class Discovery {
     this.#contacts = new Contacts({
       openChannel,
       now,
-      ownCard: () => this.#card,
+      ownInfo: () => this.#info,
       answered: (address, answer) => this.#answered(address, answer),
     })
-    this.#steering = new Steering({
+    this.#autopilot = new AutopilotRunner({
       now,
       instances: () => ({ size, replaceAfterMs, ...this.#instances() }),
       hasAsked: (address, since) => this.#contacts.hasAsked(address, since),
@@ -114,9 +121,9 @@ export class Discovery {
     return {
       id: next.id,
       handleClient: (request, reply) => {
-        const card = request.kind === 'adminRequest' ? parseQuestion(request.json) : null
-        if (card === null || this.#isClosed) next.handleClient(request, reply)
-        else reply(responseTo(request, { json: JSON.stringify(this.#answerTo(card)) }))
+        const info = request.kind === 'adminRequest' ? parseProbe(request.json) : null
+        if (info === null || this.#isClosed) next.handleClient(request, reply)
+        else reply(responseTo(request, { json: encodeProbeResponse(this.#answerTo(info)) }))
       },
       connectionEnded: (reply: Reply) => next.connectionEnded?.(reply),
     }
@@ -128,9 +135,9 @@ export class Discovery {
    */
   whenSafe(index: LogIndex, done: (isSafe: boolean) => void): () => void {
     const isSafe = (): boolean => {
-      // During the change from fixed lists to discovery, the leader may have no outlook.
+      // During the change from fixed lists to discovery, the leader may have no readiness.
       const isPlain = this.#contacts.at(this.#leaderAddress ?? '')?.isPlain === true
-      const isStored = isPlain || (this.#outlook?.safeIndex ?? 0) >= index
+      const isStored = isPlain || (this.#readiness?.safeIndex ?? 0) >= index
       return isStored && (this.#member.replica?.lastApplied ?? 0) >= index
     }
     return this.#wait(isSafe, () => {
@@ -146,9 +153,9 @@ export class Discovery {
     this.#wait(() => {
       const configuration = this.#member.replica?.state.configuration
       if (configuration === undefined) return true
-      if (this.#outlook?.mayLeave === true && this.#outlook.at >= since) return true
+      if (this.#readiness?.mayLeave === true && this.#readiness.at >= since) return true
       const { learners, votersOld } = configuration
-      const limitMs = learners.length > 0 || votersOld !== null ? successionMs : farewellMs
+      const limitMs = learners.length > 0 || votersOld !== null ? handOverMs : notifyMs
       return this.#parts.now() - since >= limitMs
     }, done)
   }
@@ -175,7 +182,7 @@ export class Discovery {
     return `server ${this.#member.id} looks for a cluster: ${this.#waiting.why}`
   }
 
-  get #card(): Card {
+  get #info(): InstanceInfo {
     const { isOld, ...presence } = this.#member.presence
     return {
       ...presence,
@@ -219,7 +226,7 @@ export class Discovery {
       return isLeaving && leader?.state.configuration.addresses.has(id) === true
     })
     this.#reportOtherClusters()
-    let isBusy = this.#waits.size > 0 && this.#parts.now() - this.#waitBeganAt < successionMs
+    let isBusy = this.#waits.size > 0 && this.#parts.now() - this.#waitBeganAt < handOverMs
     if (leader !== null) isBusy = this.#lead(leader) || isBusy
     else if (this.#member.clusterId !== null) this.#follow(isBusy ? busyMs : reportMs)
     else this.#enter()
@@ -229,9 +236,9 @@ export class Discovery {
 
   #enter(): void {
     const { size, now, hash } = this.#parts
-    const sightings = this.#search(cardValidMs / 4).map((one) => this.#contacts.sighting(one))
-    const known = { own: this.#card, size, lookUpProblem: this.#lookUpProblem, sightings }
-    const entry = nextEntry({ ...known, uptimeMs: now() - this.#startedAt })
+    const probes = this.#search(probeValidMs / 4).map((one) => this.#contacts.probeResult(one))
+    const known = { own: this.#info, size, lookUpProblem: this.#lookUpProblem, probes }
+    const entry = nextFoundingStep({ ...known, uptimeMs: now() - this.#startedAt })
     if (entry.kind === 'wait') {
       this.#waitFor(entry.why)
     } else if (entry.kind === 'found') {
@@ -239,7 +246,7 @@ export class Discovery {
       const clusterId = clusterIdOf(founders, hash)
       this.#member.enter({ clusterId, founders }, false)
       this.#decided(`founds cluster ${clusterId} of ${founders.map(({ id }) => id).join(', ')}`)
-      for (const { address, card } of sightings) if (card !== null) this.#contacts.ask(address, 0)
+      for (const { address, info } of probes) if (info !== null) this.#contacts.ask(address, 0)
     } else {
       const { record, through } = entry
       this.#member.enter(record, through.isMigrated)
@@ -250,19 +257,19 @@ export class Discovery {
 
   #waitFor(why: string): void {
     const now = this.#parts.now()
-    if (why !== this.#waiting.why) this.#waiting = { why, since: now, isTold: false }
-    if (this.#waiting.isTold || now - this.#waiting.since < worthTellingMs) return
-    this.#waiting.isTold = true
+    if (why !== this.#waiting.why) this.#waiting = { why, since: now, isLogged: false }
+    if (this.#waiting.isLogged || now - this.#waiting.since < logAfterMs) return
+    this.#waiting.isLogged = true
     this.#parts.warn('WAITING', this.#waitingLine)
   }
 
   #follow(everyMs: Milliseconds): void {
     const leaders = this.#instances().running.filter(({ isLeader }) => isLeader)
     // A server that was removed hears of no leader through Raft.
-    for (const address of [this.#leaderAddress, ...leaders.map((card) => card.address)]) {
+    for (const address of [this.#leaderAddress, ...leaders.map((info) => info.address)]) {
       if (address !== null) this.#contacts.ask(address, everyMs)
     }
-    const heardAt = this.#outlook?.at ?? Number.NEGATIVE_INFINITY
+    const heardAt = this.#readiness?.at ?? Number.NEGATIVE_INFINITY
     if (this.#parts.now() - heardAt > runningMs) this.#search(searchMs)
     if (this.#isListed || this.#leavingSince !== null) return
     const { address } = this.#member.presence
@@ -273,15 +280,15 @@ export class Discovery {
 
   #lead(leader: Replica): boolean {
     const now = this.#parts.now()
-    this.#lookUpEvery(patrolMs)
+    this.#lookUpEvery(scanMs)
     for (const address of this.#listed) {
       const confirmedAt = this.#contacts.at(address)?.confirmedAt ?? Number.NEGATIVE_INFINITY
       const isOwn = address === this.#member.presence.address
-      if (!isOwn && now - confirmedAt > runningMs) this.#contacts.ask(address, patrolMs)
+      if (!isOwn && now - confirmedAt > runningMs) this.#contacts.ask(address, scanMs)
     }
-    const outlook = this.#steering.outlookFor(this.#card, leader)
-    if (outlook !== null) this.#outlook = { ...outlook, at: now }
-    return this.#steering.steer(leader)
+    const readiness = this.#autopilot.readinessFor(this.#info, leader)
+    if (readiness !== null) this.#readiness = { ...readiness, at: now }
+    return this.#autopilot.runStep(leader)
   }
 
   /** Asks each address at which an instance may run, and returns these addresses. */
@@ -290,7 +297,7 @@ export class Discovery {
     const now = this.#parts.now()
     const named = this.#contacts.all.flatMap(({ answer, answeredAt }) => {
       const isRecent = answer !== null && now - answeredAt <= runningMs
-      return isRecent ? [answer.card.address, ...answer.others] : []
+      return isRecent ? [answer.info.address, ...answer.others] : []
     })
     const members = this.#member.replica?.state.configuration.addresses.values() ?? []
     const addresses = new Set([...this.#listed, ...members, ...this.#contacts.remembered, ...named])
@@ -314,41 +321,41 @@ export class Discovery {
     })
   }
 
-  #answerTo(card: Card): Answer {
-    const isKnown = this.#contacts.called(card)
-    const own = this.#card
-    const leader = isKnown && card.clusterId === own.clusterId ? this.#leading : null
-    const outlook = leader && this.#steering.outlookFor(card, leader)
+  #answerTo(info: InstanceInfo): ProbeResponse {
+    const isKnown = this.#contacts.called(info)
+    const own = this.#info
+    const leader = isKnown && info.clusterId === own.clusterId ? this.#leading : null
+    const readiness = leader && this.#autopilot.readinessFor(info, leader)
     const leaderAddress = this.#leaderAddress
     const others = leaderAddress === null ? this.#contacts.remembered : [leaderAddress]
-    return { card: own, others: others.slice(0, addressesMax), outlook }
+    return { info: own, others: others.slice(0, addressesMax), readiness }
   }
 
-  #answered(address: string, { card, outlook }: Answer): void {
+  #answered(address: string, { info, readiness }: ProbeResponse): void {
     const member = this.#member
-    if (card.hasMetCluster) member.noteCluster()
-    if (card.clusterId !== member.clusterId || card.address !== address) return
+    if (info.hasMetCluster) member.noteCluster()
+    if (info.clusterId !== member.clusterId || info.address !== address) return
     const at = this.#contacts.at(address)?.answeredAt ?? 0
-    if (outlook !== null) this.#outlook = { ...outlook, at }
+    if (readiness !== null) this.#readiness = { ...readiness, at }
     const configuration = member.replica?.state.configuration
-    if (configuration?.addresses.has(card.id) !== true) return
-    const expected = incarnationOf(configuration, card.id) ?? card.incarnation
-    if (expected === card.incarnation) member.foundAt(card.id, address)
+    if (configuration?.addresses.has(info.id) !== true) return
+    const expected = incarnationOf(configuration, info.id) ?? info.incarnation
+    if (expected === info.incarnation) member.foundAt(info.id, address)
   }
 
-  /** Returns the cards of this cluster that were confirmed at their own addresses, newest first. */
-  #instances(): { running: Card[]; closed: Card[] } {
-    const own = this.#card
+  /** Returns the infos of this cluster that were confirmed at their own addresses, newest first. */
+  #instances(): { running: InstanceInfo[]; closed: InstanceInfo[] } {
+    const own = this.#info
     const now = this.#parts.now()
     const running = [own]
-    const closed: Card[] = []
+    const closed: InstanceInfo[] = []
     const contacts = this.#contacts.all.filter(({ answer }) => answer !== null)
     contacts.sort((one, other) => other.confirmedAt - one.confirmedAt)
     for (const { address, answer, confirmedAt } of contacts) {
-      const { card } = answer as Answer
-      if (card.clusterId !== own.clusterId || card.address !== address) continue
-      if (now - confirmedAt <= runningMs) running.push(card)
-      else if (card.isLeaving) closed.push(card)
+      const { info } = answer as ProbeResponse
+      if (info.clusterId !== own.clusterId || info.address !== address) continue
+      if (now - confirmedAt <= runningMs) running.push(info)
+      else if (info.isLeaving) closed.push(info)
     }
     return { running, closed }
   }
@@ -360,7 +367,7 @@ export class Discovery {
     this.#otherClusters = new Map()
     const now = this.#parts.now()
     for (const { address, answer, confirmedAt } of this.#contacts.all) {
-      const other = now - confirmedAt <= 2 * patrolMs ? (answer?.card.clusterId ?? '') : ''
+      const other = now - confirmedAt <= 2 * scanMs ? (answer?.info.clusterId ?? '') : ''
       if (other === '' || other === clusterId || this.#otherClusters.has(other)) continue
       const line =
         `the instance at ${address} belongs to cluster ${other}, and this one to ${clusterId}; ` +

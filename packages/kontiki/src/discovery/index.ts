@@ -1,5 +1,5 @@
 /** Instances that find each other, found or join a cluster, and replace members that are gone. */
 export type { DiscoveryParts, DiscoveryPlan } from './discovery.ts'
 export { Discovery, runningMs } from './discovery.ts'
-export { cardValidMs } from './founding.ts'
+export { probeValidMs, probeValidMs as cardValidMs } from './founding.ts'
 export { addressesMax } from './messages.ts'

@@ -1,7 +1,7 @@
 /**
  * The one question that instances ask each other, as JSON inside AdminRequest and AdminResponse.
- * Any client could send a question, so the card in it is only a reason to ask back. Instances act
- * on the cards in answers.
+ * Any client could send a question, so the info in it is only a reason to ask back. Instances act
+ * on the infos in answers.
  */
 import { hostAndPort, isName, isServerName, serversMax } from '../base/server-address.ts'
 import type { LogIndex, ServerId } from '../raft/index.ts'
@@ -11,7 +11,7 @@ import type { Founder } from '../storage/index.ts'
 export const addressesMax: number = 2 * serversMax
 
 /** What an instance reports about itself. */
-export interface Card {
+export interface InstanceInfo {
   readonly id: ServerId
   readonly incarnation: number
   readonly address: string
@@ -29,44 +29,48 @@ export interface Card {
 }
 
 /** What the leader tells one instance. */
-export interface Outlook {
+export interface Readiness {
   /** Up to this entry, the cluster can lose any member and continue; 0 if it cannot. */
   readonly safeIndex: LogIndex
   /** The instance is closing, and has no reason to wait. */
   readonly mayLeave: boolean
 }
 
-export interface Answer {
-  readonly card: Card
+export interface ProbeResponse {
+  readonly info: InstanceInfo
   /** The addresses of further instances. */
   readonly others: readonly string[]
   /** Null unless the leader of the asking instance answers. */
-  readonly outlook: Outlook | null
+  readonly readiness: Readiness | null
 }
 
 const questionStart = '{"kind":"discover",'
 
-export function questionText(card: Card): string {
-  return JSON.stringify({ kind: 'discover', card })
+export function encodeProbe(info: InstanceInfo): string {
+  return JSON.stringify({ kind: 'discover', card: info })
 }
 
-/** Returns the card in a question; null for any other request. */
-export function parseQuestion(json: string): Card | null {
-  const card = json.startsWith(questionStart) ? fieldsIn(json).card : null
-  return isCard(card) ? card : null
+/** Returns the info in a question; null for any other request. */
+export function parseProbe(json: string): InstanceInfo | null {
+  const info = json.startsWith(questionStart) ? fieldsIn(json).card : null
+  return isInstanceInfo(info) ? info : null
+}
+
+export function encodeProbeResponse({ info, others, readiness }: ProbeResponse): string {
+  return JSON.stringify({ card: info, others, outlook: readiness })
 }
 
 /** Returns null if the text is no valid answer. */
-export function parseAnswer(json: string): Answer | null {
-  const { card, others, outlook } = fieldsIn(json)
-  if (!isCard(card) || !isListOf(others, isAddress)) return null
-  if (outlook === null) return { card, others, outlook }
-  const { safeIndex, mayLeave } = fieldsOf(outlook)
+export function parseProbeResponse(json: string): ProbeResponse | null {
+  const { card: info, others, outlook: readiness } = fieldsIn(json)
+  if (!isInstanceInfo(info) || !isListOf(others, isAddress)) return null
+  if (readiness === null) return { info, others, readiness }
+  const { safeIndex, mayLeave } = fieldsOf(readiness)
   if (typeof safeIndex !== 'number' || typeof mayLeave !== 'boolean') return null
-  return { card, others, outlook: { safeIndex, mayLeave } }
+  return { info, others, readiness: { safeIndex, mayLeave } }
 }
 
-function isCard(value: unknown): value is Card {
+function isInstanceInfo(value: unknown): value is InstanceInfo {
   const { clusterId, founders, hasMetCluster, isMigrated, isLeader, isLeaving } = fieldsOf(value)
   return (
     isInstance(value) &&

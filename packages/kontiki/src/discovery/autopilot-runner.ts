@@ -5,19 +5,19 @@
 import { incarnationOf, type Milliseconds, type ServerId } from '../raft/index.ts'
 import type { Replica } from '../replica/index.ts'
 import { type AdminAnswer, type AdminQuestion, requestOf } from '../wire/index.ts'
-import { nextDecision, outlookFor, type Situation } from './autopilot.ts'
-import type { Card, Outlook } from './messages.ts'
+import { type AutopilotInput, nextDecision, readinessFor } from './autopilot.ts'
+import type { InstanceInfo, Readiness } from './messages.ts'
 
-interface SteeringParts {
+interface AutopilotRunnerParts {
   readonly now: () => Milliseconds
-  readonly instances: () => Pick<Situation, 'size' | 'replaceAfterMs' | 'running' | 'closed'>
-  /** Asks an instance for its card. Returns whether a question from that time on has ended. */
+  readonly instances: () => Pick<AutopilotInput, 'size' | 'replaceAfterMs' | 'running' | 'closed'>
+  /** Asks an instance for its info. Returns whether a question from that time on has ended. */
   readonly hasAsked: (address: string, since: Milliseconds) => boolean
   readonly decided: (text: string) => void
 }
 
-export class Steering {
-  readonly #parts: SteeringParts
+export class AutopilotRunner {
+  readonly #parts: AutopilotRunnerParts
   /** For members without an answer in this term: when that was first noticed. */
   #awaited = new Map<ServerId, Milliseconds>()
   #term = 0
@@ -26,20 +26,20 @@ export class Steering {
   #isAsking = false
   #lastRefusal = ''
 
-  constructor(parts: SteeringParts) {
+  constructor(parts: AutopilotRunnerParts) {
     this.#parts = parts
   }
 
   /** Takes the next step, if there is one. Returns whether more is likely to follow soon. */
-  steer(leader: Replica): boolean {
-    const situation = this.#isAsking ? null : this.#situationOf(leader)
-    if (situation === null) return true
-    const decision = nextDecision(situation)
+  runStep(leader: Replica): boolean {
+    const input = this.#isAsking ? null : this.#inputFor(leader)
+    if (input === null) return true
+    const decision = nextDecision(input)
     const { text, successor } = decision ?? {}
     if (this.#next === null || text !== this.#next.text) {
       this.#next = { text, since: this.#parts.now() }
     }
-    if (decision === null) return !situation.view.isSettled
+    if (decision === null) return !input.view.isSettled
     if (successor !== undefined && !this.#parts.hasAsked(successor, this.#next.since)) return true
     this.#isAsking = true
     ask(leader, decision.question, (answer) => {
@@ -55,12 +55,12 @@ export class Steering {
     return true
   }
 
-  outlookFor(card: Card, leader: Replica): Outlook | null {
-    const situation = this.#situationOf(leader)
-    return situation && outlookFor(card, situation)
+  readinessFor(info: InstanceInfo, leader: Replica): Readiness | null {
+    const input = this.#inputFor(leader)
+    return input && readinessFor(info, input)
   }
 
-  #situationOf(leader: Replica): Situation | null {
+  #inputFor(leader: Replica): AutopilotInput | null {
     const answers: (AdminAnswer | null)[] = []
     // A replica answers this question at once.
     ask(leader, { kind: 'members' }, (answer) => answers.push(answer))
