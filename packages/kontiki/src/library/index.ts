@@ -1,5 +1,7 @@
 /** Servers, clients and administration for any state machine, with promises and real I/O. */
 
+export type { ServerGuard } from '../host/index.ts'
+export { parseSettings } from '../settings/index.ts'
 export type {
   AddSettings,
   Admin,
@@ -54,7 +56,6 @@ export type {
   GuardedServer,
   KontikiServer,
   MachineServer,
-  ServerGuard,
 } from './open-server.ts'
 export { openGuardedServer, openServer, warnOfOverridden } from './open-server.ts'
 export type {

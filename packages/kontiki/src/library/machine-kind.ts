@@ -1,13 +1,13 @@
 /**
- * Recognizes the kind of a state machine: that of a program, of another server, and of the data in
- * a directory. A log that is applied to another kind of machine loses its state.
+ * Recognizes the kind of a state machine: that of a program, and that of the data in a directory.
+ * A log that is applied to another kind of machine loses its state.
  */
 import { crc32 } from 'node:zlib'
 import { bytesEqual, noBytes } from '../base/bytes.ts'
+import { kindOfDefinition, kindOfServer, type MachineKind } from '../host/index.ts'
 import { decodeKvCommand, migrationCommand, readKvSnapshot } from '../key-value/index.ts'
 import type { ReadableDisk } from '../ports/index.ts'
 import type { Entry } from '../raft/index.ts'
-import type { ServerStatus } from '../replica/index.ts'
 import {
   type ByteMachine,
   decodeSessionCommand,
@@ -20,51 +20,11 @@ import { inspectDirectory, snapshotContent } from '../storage/index.ts'
 import { decodeStoreCommand, readStoreSnapshot, splitPrincipal } from '../store/index.ts'
 import { runnerFeature } from './state-versions.ts'
 
-/** The kinds, with their names in messages. */
-export const machineKinds = {
-  store: 'the store',
-  defineMachine: 'a machine of defineMachine',
-  defineDiskMachine: 'a machine of defineDiskMachine',
-  stateMachine: "a StateMachine of the program's own",
-  keyValueMachine: 'the key-value machine',
-} as const
-
-export type MachineKind = keyof typeof machineKinds
-
-/** Returns the kind of a running server's machine. The key-value machine is not recognized. */
-function kindOfServer({
-  machine,
-  features,
-}: Pick<ServerStatus, 'machine' | 'features'>): MachineKind {
-  if (!features) return 'stateMachine'
-  return 'compactRevision' in machine ? 'store' : kindOfDefinition(features.known)
-}
-
-function kindOfDefinition({ names }: Features): MachineKind {
-  return names.includes(diskFeature) ? 'defineDiskMachine' : 'defineMachine'
-}
-
 /** Returns the kind of a machine. `given` is the program's object, before its codecs were added. */
 export function kindOfMachine(machine: ByteMachine, given: object): MachineKind {
   const { features } = machine
   if (features !== undefined) return kindOfServer({ machine: machine.describe?.() ?? {}, features })
   return 'isKeyValueMachine' in given ? 'keyValueMachine' : 'stateMachine'
-}
-
-/** Whether two definitions have no command in common. A new version keeps all earlier commands. */
-export function isOtherDefinition(one: Features, other: Features): boolean {
-  const commands = one.names.filter((name) => name.startsWith('commands.'))
-  return commands.length > 0 && !commands.some((name) => other.names.includes(name))
-}
-
-/** Describes how the machines of two servers differ; null if they can be the same. */
-export function machineDifference(one: ServerStatus, other: ServerStatus): string | null {
-  const [kind, otherKind] = [kindOfServer(one), kindOfServer(other)]
-  const runs = `server ${one.id} runs ${machineKinds[kind]}, but ${other.id} runs`
-  if (kind !== otherKind) return `${runs} ${machineKinds[otherKind]}`
-  const [known, otherKnown] = [one.features?.known, other.features?.known]
-  const isOther = known && otherKnown && isOtherDefinition(known, otherKnown)
-  return isOther ? `${runs} one with other commands` : null
 }
 
 /** What the log and the snapshot of a directory show about their machine. */

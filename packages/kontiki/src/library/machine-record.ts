@@ -7,18 +7,13 @@ import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { noBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
 import { ReadOnlyDisk } from '../disk/index.ts'
+import { isOtherDefinition, type MachineKind, machineKinds } from '../host/index.ts'
 import { MigratingStore } from '../key-value/index.ts'
 import type { Migration } from '../member/index.ts'
 import type { Disk, ReadableDisk } from '../ports/index.ts'
 import { ActiveFeatures, type ByteMachine, type Features } from '../state-machine/index.ts'
 import { clusterRecordName, diskFailed, StorageError } from '../storage/index.ts'
-import {
-  isOtherDefinition,
-  kindOfMachine,
-  type MachineKind,
-  machineKinds,
-  storedMachine,
-} from './machine-kind.ts'
+import { kindOfMachine, storedMachine } from './machine-kind.ts'
 
 const recordName = 'machine'
 

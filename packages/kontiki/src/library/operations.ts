@@ -223,12 +223,20 @@ export function call<M extends ClientMethod>(
   { signal, timeoutMs, ...others }: CallSettings,
 ): Promise<ResultFields<M>> {
   const options = timeoutMs === undefined ? others : { ...others, timeoutMs }
+  const start = (done: (result: ResultOf<M>) => void): Cancel => {
+    return core.call(method, fields, options, done)
+  }
+  return promised(start, signal) as Promise<ResultFields<M>>
+}
+
+/** Starts an operation that has a callback. Rejects if the operation fails or is aborted. */
+export function promised<Result extends { readonly error: KontikiError | null }>(
+  start: (done: (result: Result) => void) => Cancel,
+  signal: AbortSignal | undefined,
+): Promise<Result> {
   return new Promise((resolve) => {
-    const start = (done: (result: ResultOf<M>) => void): Cancel => {
-      return core.call(method, fields, options, done)
-    }
-    run(start, signal, (result) => {
-      resolve(result.error === null ? result : rejectionFor(result.error))
+    run<Result>(start, signal, (result) => {
+      resolve(result.error === null ? (result as Result) : rejectionFor(result.error))
     })
   })
 }

@@ -173,6 +173,17 @@ function oldestStates(members: readonly FeatureStatus[]): InitialStates {
   return Object.fromEntries(states)
 }
 
+/** Returns the status of the first program, reduced to the features that all programs have. */
+export function commonStatus(
+  first: FeatureStatus,
+  others: readonly FeatureStatus[],
+): FeatureStatus {
+  const known = others.map((one) => one.known).reduce(commonOf, first.known)
+  const initialStates = oldestStates([first, ...others])
+  const status = { known, active: first.active }
+  return Object.keys(initialStates).length === 0 ? status : { ...status, initialStates }
+}
+
 /** Whether `features` has all of `others`. */
 export function includesFeatures(features: Features | null, others: Features): boolean {
   if (features === null) return false

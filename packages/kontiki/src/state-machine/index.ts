@@ -33,6 +33,7 @@ export type {
 } from './features.ts'
 export {
   ActiveFeatures,
+  commonStatus,
   featuresOfGuest,
   featuresToActivate,
   guestFeatures,

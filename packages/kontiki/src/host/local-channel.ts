@@ -1,6 +1,6 @@
 /**
  * The channel from a server's own client to the server itself. It passes message objects directly,
- * without encoding them. The client reaches the other servers over TCP.
+ * without encoding them. The client reaches the other servers over the network.
  */
 import type { Channel, ChannelEvents } from '../client/index.ts'
 import type { Replica } from '../replica/index.ts'
@@ -9,13 +9,19 @@ import type { ClientRequestMessage, ClientResponseMessage } from '../wire/index.
 export class LocalChannel implements Channel {
   readonly #replica: Pick<Replica, 'handleClient'>
   readonly #events: ChannelEvents
+  readonly #defer: (callback: () => void) => void
   #responses: ClientResponseMessage[] = []
   #isOver = false
 
-  constructor(replica: Pick<Replica, 'handleClient'>, events: ChannelEvents) {
+  constructor(
+    replica: Pick<Replica, 'handleClient'>,
+    events: ChannelEvents,
+    defer: (callback: () => void) => void,
+  ) {
     this.#replica = replica
     this.#events = events
-    queueMicrotask(() => {
+    this.#defer = defer
+    defer(() => {
       if (!this.#isOver) events.opened()
     })
   }
@@ -29,7 +35,7 @@ export class LocalChannel implements Channel {
   close(): void {
     if (this.#isOver) return
     this.#isOver = true
-    queueMicrotask(() => this.#events.closed(null))
+    this.#defer(() => this.#events.closed(null))
   }
 
   /**
@@ -38,7 +44,7 @@ export class LocalChannel implements Channel {
    */
   #take(response: ClientResponseMessage): void {
     this.#responses.push(response)
-    if (this.#responses.length === 1) queueMicrotask(() => this.#deliver())
+    if (this.#responses.length === 1) this.#defer(() => this.#deliver())
   }
 
   #deliver(): void {

@@ -1,0 +1,39 @@
+/** The steps by which a running server leaves its cluster without disturbing the clients. */
+import type { ClientCore } from '../client/index.ts'
+import type { Discovery } from '../discovery/index.ts'
+import type { ClusterMember } from '../member/index.ts'
+import { raftOptions } from '../raft/index.ts'
+import type { HostParts, HostWorkers } from './parts.ts'
+
+interface Closing {
+  readonly member: ClusterMember
+  readonly discovery: Discovery | null
+  readonly client: ClientCore
+  readonly workers: HostWorkers | null
+}
+
+/** Calls `done` when the member can be closed. */
+export function withdraw(host: Closing, parts: HostParts, done: () => void): void {
+  const { member, discovery, client } = host
+  const leads = (): boolean => member.status().role === 'leader'
+  const leave = (): void => {
+    const hasLed = leads()
+    const handOver = (): void => {
+      member.handOver(() => {
+        // A former leader redirects clients for a moment. Without an answer, a command that is on
+        // its way here would have an unknown outcome.
+        if (hasLed && !leads()) parts.dialer.later(redirectingMs(parts), done)
+        else parts.defer(done)
+      })
+    }
+    // If another process takes over the data directory, the member keeps its seat.
+    if (discovery === null || host.workers?.hasSuccessor === true) handOver()
+    else discovery.leave(() => parts.defer(handOver))
+  }
+  // The client closes first, because closing its session needs a running server.
+  client.close(leave, `server ${member.id} was closed`)
+}
+
+function redirectingMs({ plan }: HostParts): number {
+  return Math.min(2 * raftOptions(plan.raft).heartbeatIntervalMs, 500)
+}

@@ -1,0 +1,32 @@
+/** Detects a leader that runs another kind of state machine than this server. */
+import type { ClusterMember } from '../member/index.ts'
+import type { ServerId } from '../raft/index.ts'
+import type { ServerStatus } from '../replica/index.ts'
+import { machineDifference } from './machine-kinds.ts'
+
+/** Calls `done` later with the status of another member, or with null if it does not answer. */
+export type AskStatus = (
+  id: ServerId,
+  address: string,
+  done: (status: ServerStatus | null) => void,
+) => void
+
+/** Returns a function that compares this server with a leader, once for each new leader. */
+export function leaderComparison(
+  member: ClusterMember,
+  askStatus: AskStatus,
+  differs: (problem: string) => void,
+): (leaderId: ServerId) => void {
+  let comparedWith: ServerId | null = null
+  return (leaderId) => {
+    if (leaderId === member.id || leaderId === comparedWith) return
+    const own = member.status()
+    if (own.leaderAddress === null) return
+    comparedWith = leaderId
+    askStatus(leaderId, own.leaderAddress, (leader) => {
+      if (leader === null) comparedWith = null
+      const problem = leader && machineDifference(own, leader)
+      if (problem !== null) differs(problem)
+    })
+  }
+}

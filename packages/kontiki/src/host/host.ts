@@ -1,0 +1,300 @@
+/**
+ * One server with all its decisions: its member, its discovery and its own client. The host uses
+ * only ports and callbacks. `openServer` gives it real parts, and the simulator simulated ones.
+ */
+import { assert } from '../base/assert.ts'
+import {
+  type Cancel,
+  ClientCore,
+  channelsOver,
+  type OpenChannel,
+  withinCluster,
+  withMemberProof,
+} from '../client/index.ts'
+import { Discovery } from '../discovery/index.ts'
+import { ClusterMember } from '../member/index.ts'
+import type { Listener, ServerListener } from '../ports/index.ts'
+import { leaderIdOf, type Milliseconds, type ServerId, type Term } from '../raft/index.ts'
+import { clientListener, type ReplicaEvents, type ServerStatus } from '../replica/index.ts'
+import { StorageError } from '../storage/index.ts'
+import { activateFeatures } from './activation.ts'
+import { withdraw } from './closing.ts'
+import { type AskStatus, leaderComparison } from './comparison.ts'
+import { LocalChannel } from './local-channel.ts'
+import { proposeMigration, snapshotAfterMigration } from './migration.ts'
+import { noticeWarning } from './notices.ts'
+import type { HostParts, HostWorkers } from './parts.ts'
+import { type ReadyCallback, whenReady } from './readiness.ts'
+import { Warnings } from './warnings.ts'
+
+/** The interval of the regular check, which is also the timeout of its questions to members. */
+const checkEveryMs = 1000
+
+export class Host {
+  readonly id: ServerId
+  readonly address: string
+  readonly member: ClusterMember
+  readonly discovery: Discovery | null
+  /** Connects to the other members, with the rights of this one. */
+  readonly elsewhere: OpenChannel
+  /** The server's own client. It reaches this server without the network. */
+  readonly client: ClientCore
+  /** Null if no other process can use this server. */
+  workers: HostWorkers | null = null
+  readonly #parts: HostParts
+  readonly #warnings: Warnings
+  readonly #compareWith: (leaderId: ServerId) => void
+  readonly #whenClosed: (() => void)[] = []
+  #state: 'new' | 'running' | 'closing' | 'closed' = 'new'
+  #failure: Error | null = null
+  #term: Term = 0
+  /** The term of the last applied entry. */
+  #appliedTerm: Term = 0
+  #stopChecks = (): void => {}
+
+  constructor(parts: HostParts) {
+    const { plan, servers, guard } = parts
+    this.id = plan.id
+    this.address = servers.get(plan.id) as string
+    this.#parts = parts
+    this.#warnings = new Warnings(parts)
+    this.member = new ClusterMember({
+      ...parts,
+      ...{ appendEntry: () => this.#appendEntry() },
+      described: (status) => this.discovery?.described(status) ?? status,
+      measured: () => ({ ...parts.measured?.(), ...this.#featuresOfWorkers() }),
+      events: this.#replicaEvents(),
+      warn: this.warn,
+      failed: this.fail,
+    })
+    this.discovery = this.#createDiscovery()
+    const plain = channelsOver(parts.clientDialer)
+    const proven = guard === undefined ? plain : withMemberProof(plain, guard.memberProof)
+    this.elsewhere = withinCluster(proven, this.member)
+    this.client = this.#createClient()
+    this.#compareWith = leaderComparison(this.member, this.statusOf, (problem) => {
+      this.#leaderDiffers(problem)
+    })
+    const { features } = plan.machine
+    if (features !== undefined) features.onWanted = () => parts.defer(() => this.#activate())
+  }
+
+  get state(): 'new' | 'running' | 'closing' | 'closed' {
+    return this.#state
+  }
+
+  /** The error that closed the server; null if there was none. */
+  get failure(): Error | null {
+    return this.#failure
+  }
+
+  /** Whether the server leads, and has not applied all entries of earlier leaders. */
+  get leadsWithOldState(): boolean {
+    const state = this.member.replica?.state
+    return state?.role.kind === 'leader' && this.#appliedTerm < state.currentTerm
+  }
+
+  /** Starts the server. A failure during this call sets `failure`, and emits no `error`. */
+  start(): void {
+    assert(this.#state === 'new', 'a host is started once, before it is closed')
+    this.member.start()
+    if (this.#failure !== null) return
+    this.discovery?.start()
+    this.#state = 'running'
+    this.#stopChecks = this.#parts.repeat(checkEveryMs, () => this.#check())
+  }
+
+  readonly acceptClient: Listener = (connection) => {
+    const guarded = this.#parts.guard?.protect(connection) ?? this.member
+    // Discovery answers before the guard does, because an instance that wants to join has no user.
+    const receiver = this.discovery?.before(guarded) ?? guarded
+    return clientListener(() => receiver)(connection)
+  }
+
+  readonly acceptServer: ServerListener = (connection, hello) => {
+    return this.member.transport.accept(connection, hello)
+  }
+
+  /** See {@link whenReady}. */
+  ready(timeoutMs: Milliseconds, done: ReadyCallback): Cancel {
+    return whenReady(this, this.#parts, timeoutMs, done)
+  }
+
+  readonly statusOf: AskStatus = (id, address, done) => {
+    this.client.call('status', {}, { address, timeoutMs: checkEveryMs }, (result) => {
+      const status = result.error === null ? parseStatus(result.json) : null
+      this.#parts.defer(() => done(status?.id === id ? status : null))
+    })
+  }
+
+  readonly warn = (code: string, text: string): void => {
+    this.#parts.emit('warning', { code, text })
+  }
+
+  /** Closes the server in order, and calls `done` after the event `closed`. May be repeated. */
+  close(done: () => void): void {
+    if (this.#state === 'closed') this.#parts.defer(done)
+    else this.#whenClosed.push(done)
+    if (this.#beginClosing()) withdraw(this, this.#parts, () => this.#release())
+  }
+
+  /** Closes the server at once, after a fatal error. All waiting operations fail. */
+  readonly fail = (error: Error): void => {
+    const wasRunning = this.#state === 'running'
+    if (!this.#beginClosing()) return
+    this.#failure = error
+    this.client.fail('SERVER_FAILED', `server ${this.id} has failed: ${error.message}`)
+    this.#release()
+    if (wasRunning) this.#parts.emit('error', error)
+  }
+
+  /** Returns false if the closing had begun before. */
+  #beginClosing(): boolean {
+    if (this.#state === 'closing' || this.#state === 'closed') return false
+    this.#state = 'closing'
+    this.#stopChecks()
+    return true
+  }
+
+  #release(): void {
+    assert(this.#state === 'closing', 'a host releases its parts while it closes')
+    this.workers?.close?.()
+    this.discovery?.close()
+    this.member.close()
+    this.#parts.release(() => {
+      assert(this.#state === 'closing', 'a host releases its parts once')
+      this.#state = 'closed'
+      this.#parts.emit('closed', undefined)
+      for (const done of this.#whenClosed.splice(0)) done()
+    })
+  }
+
+  #createDiscovery(): Discovery | null {
+    const { discovery, clock, dialer, hash, emit } = this.#parts
+    if (discovery === null) return null
+    return new Discovery({
+      ...discovery,
+      member: this.member,
+      now: () => clock.now(),
+      later: (delayMs, callback) => dialer.later(delayMs, callback),
+      hash,
+      warn: this.warn,
+      decided: (text) => emit('decision', { text }),
+    })
+  }
+
+  #createClient(): ClientCore {
+    const { plan, servers, clientClock, random, defer } = this.#parts
+    return new ClientCore({
+      openChannel: (address, events) => {
+        if (address === this.address) return new LocalChannel(this.member, events, defer)
+        return this.elsewhere(address, events)
+      },
+      clock: clientClock,
+      random: random.fork('client'),
+      servers: [...servers].map(([id, address]) => ({ id, address })),
+      preferred: this.address,
+      options: plan.client,
+    })
+  }
+
+  #replicaEvents(): Partial<ReplicaEvents> & { warned(code: string, text: string): void } {
+    const { observer = {}, emit, defer } = this.#parts
+    const warnings = this.#warnings
+    const migrated = snapshotAfterMigration(this.#parts, () => this.member.replica?.takeSnapshot())
+    return {
+      ...observer,
+      roleChanged: (role, term, why) => {
+        observer.roleChanged?.(role, term, why)
+        if (term !== this.#term) emit('term', { term })
+        this.#term = term
+        emit('role', { role, term, why })
+      },
+      leaderChanged: (leaderId, term) => {
+        observer.leaderChanged?.(leaderId, term)
+        // The client may send a command, which must not reach the core during one of its steps.
+        defer(() => this.#followLeader())
+        emit('leader', { leaderId, term })
+      },
+      applied: (entry, outcome) => {
+        observer.applied?.(entry, outcome)
+        // After its first entry, a new leader knows which features are active.
+        if (entry.term > this.#appliedTerm) defer(() => this.#check())
+        this.#appliedTerm = entry.term
+        migrated()
+      },
+      commandFailed: (error, index) => {
+        observer.commandFailed?.(error, index)
+        warnings.commandFailed(error, index)
+      },
+      snapshotFailed: (error) => {
+        observer.snapshotFailed?.(error)
+        warnings.snapshotFailed(error)
+      },
+      noticed: (notice) => {
+        observer.noticed?.(notice)
+        if (notice.kind === 'removed' || notice.kind === 'added') emit(notice.kind, notice)
+        const warning = noticeWarning(this.id, notice)
+        if (warning !== null) emit('warning', warning)
+      },
+      machineLacksSpace: () => warnings.machineLacksSpace(),
+      statesDiffer: (text) => this.warn('DIVERGED', text),
+      warned: this.warn,
+      stopped: this.fail,
+    }
+  }
+
+  /** Replaces the features in the status, so that a leader activates none that a worker lacks. */
+  #featuresOfWorkers(): Partial<Pick<ServerStatus, 'features'>> {
+    const { features } = this.#parts.plan.machine
+    if (features === undefined || this.workers?.limit === undefined) return {}
+    return { features: this.workers.limit(features.status) }
+  }
+
+  #followLeader(): void {
+    const { leaderId: id, addresses } = this.member.status()
+    if (id !== null) this.client.follow({ id, address: addresses[id] ?? '' })
+    // Addresses change with discovery. The client would otherwise try all former ones.
+    if (this.discovery !== null) this.client.useServers(Object.values(addresses))
+  }
+
+  /** Runs in each new term, and regularly. */
+  #check(): void {
+    if (this.#state !== 'running') return
+    const { replica } = this.member
+    const leaderId = replica === null ? null : leaderIdOf(replica.state)
+    this.#warnings.checkLeader(this.member, leaderId !== null)
+    if (leaderId !== null) this.#compareWith(leaderId)
+    if (this.#parts.migration?.isPending !== true) this.#activate()
+    else if (replica !== null && !this.leadsWithOldState) proposeMigration(replica)
+  }
+
+  /** Adds entries to the log that change no state: those of a session that is closed at once. */
+  #appendEntry(): void {
+    this.client.call('register', {}, {}, (session) => {
+      if (session.error !== null) return
+      this.client.call('closeSession', { clientId: session.clientId }, {}, () => {})
+    })
+  }
+
+  #activate(): void {
+    if (this.#state === 'running') activateFeatures(this.member, this.statusOf)
+  }
+
+  /** Only a server that joins stops. Between two members, it is unknown which one is wrong. */
+  #leaderDiffers(problem: string): void {
+    const { plan, data } = this.#parts
+    if ((plan.start === 'join' || plan.start === 'discover') && data.record === null) {
+      const remedy = 'let it join again with the program of the cluster and an empty directory'
+      this.fail(new StorageError('OTHER_MACHINE', `${problem}; ${remedy}`))
+    } else this.warn('OTHER_MACHINE', `${problem}; run one program on both`)
+  }
+}
+
+function parseStatus(json: string): ServerStatus | null {
+  try {
+    return JSON.parse(json)
+  } catch {
+    return null
+  }
+}

@@ -1,0 +1,23 @@
+/** Converts a cluster of the key-value machine of release 0.1 to the store. */
+import { migrationCommand } from '../key-value/index.ts'
+import type { Replica } from '../replica/index.ts'
+import { clientRequest } from '../wire/index.ts'
+import type { HostParts } from './parts.ts'
+
+/** Only a leader accepts the command. If the command is lost, the host proposes it again. */
+export function proposeMigration(replica: Replica): void {
+  replica.handleClient(clientRequest(0, 0, 0, 0, migrationCommand), () => {})
+}
+
+/**
+ * Returns a function to call after each applied entry. It takes a snapshot after the conversion:
+ * release 0.1 would misread the store's commands, but it refuses the store's snapshot.
+ */
+export function snapshotAfterMigration(parts: HostParts, takeSnapshot: () => void): () => void {
+  let wasPending = false
+  return () => {
+    const isPending = parts.migration?.isPending === true
+    if (wasPending && !isPending) parts.defer(takeSnapshot)
+    wasPending = isPending
+  }
+}

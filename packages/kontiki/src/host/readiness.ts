@@ -1,0 +1,50 @@
+/** Decides when a server is ready. */
+import { type Cancel, type ClientCore, KontikiError } from '../client/index.ts'
+import type { Discovery } from '../discovery/index.ts'
+import type { LogIndex, Milliseconds } from '../raft/index.ts'
+import type { HostParts } from './parts.ts'
+
+export type ReadyCallback = (result: { readonly error: KontikiError | null }) => void
+
+/** The longest delay of a timer in Node. */
+const timerMaxMs = 2 ** 31 - 1
+
+/**
+ * Calls `done` once and later: when the cluster has executed a command and, with discovery, would
+ * survive the loss of any member. After `cancel`, `done` gets an error with the code `ABORTED`.
+ */
+export function whenReady(
+  { client, discovery }: { readonly client: ClientCore; readonly discovery: Discovery | null },
+  { clock, dialer, defer }: HostParts,
+  timeoutMs: Milliseconds,
+  done: ReadyCallback,
+): Cancel {
+  const deadline = clock.now() + timeoutMs
+  const untilSafe = (discovery: Discovery, index: LogIndex): Cancel => {
+    let isOver = false
+    const stops: (() => void)[] = []
+    const end = (code: 'CLOSED' | 'TIMEOUT' | 'ABORTED' | null): void => {
+      if (isOver) return
+      isOver = true
+      defer(() => {
+        for (const stop of stops) stop()
+        const problem = 'the cluster works, but it is not safe yet to stop another instance'
+        done({ error: code && new KontikiError(code, 'notApplied', problem) })
+      })
+    }
+    const leftMs = Math.min(Math.max(0, deadline - clock.now()), timerMaxMs)
+    if (deadline !== Infinity) stops.push(dialer.later(leftMs, () => end('TIMEOUT')))
+    stops.push(discovery.whenSafe(index, (isSafe) => end(isSafe ? null : 'CLOSED')))
+    return { cancel: () => end('ABORTED') }
+  }
+  let step = client.call('register', {}, { timeoutMs }, (session) => {
+    if (session.error !== null) return done(session)
+    const { clientId } = session
+    step = client.call('closeSession', { clientId }, { timeoutMs }, (closed) => {
+      if (closed.error !== null || discovery === null) return done(closed)
+      // The id of a session is the index of its entry. Members that have it were running just now.
+      step = untilSafe(discovery, clientId)
+    })
+  })
+  return { cancel: () => step.cancel() }
+}

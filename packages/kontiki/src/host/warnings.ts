@@ -1,0 +1,74 @@
+/** The warnings of a host about its state machine, and about a cluster without a leader. */
+import type { ClusterMember } from '../member/index.ts'
+import type { LogIndex, Milliseconds } from '../raft/index.ts'
+import type { HostParts } from './parts.ts'
+
+/** A warning that each command can cause is repeated at most this often. */
+const repeatMs = 10_000
+
+/** A server warns when it has had no leader for this time. */
+const leaderlessMs = 10_000
+
+export class Warnings {
+  readonly #parts: HostParts
+  /** For each code: the time before which it is not repeated. */
+  readonly #quietUntil = new Map<string, Milliseconds>()
+  /** When to warn that there is no leader. Infinity after the warning, until there is a leader. */
+  #leaderExpectedBy: Milliseconds
+
+  constructor(parts: HostParts) {
+    this.#parts = parts
+    this.#leaderExpectedBy = parts.clock.now() + leaderlessMs
+  }
+
+  commandFailed(error: unknown, index: LogIndex): void {
+    if (!this.#isDue('COMMAND_FAILED')) return
+    const text = `the state machine threw at entry ${index}, and the command failed`
+    this.#warn('COMMAND_FAILED', `${text}: ${this.#describe(error)}`)
+  }
+
+  snapshotFailed(error: unknown): void {
+    const problem = 'the state machine threw at snapshot(), and the log cannot be trimmed'
+    this.#warn('SNAPSHOT_FAILED', `${problem}: ${this.#describe(error)}`)
+  }
+
+  machineLacksSpace(): void {
+    if (!this.#isDue('DISK_FULL')) return
+    const { id } = this.#parts.plan
+    const problem = `the disk of ${id} has no space for its state machine, so commands wait`
+    this.#warn('DISK_FULL', `${problem}; free some space, and it continues by itself`)
+  }
+
+  /** Without this warning, a program that waits in `ready` would hang and print nothing. */
+  checkLeader(member: ClusterMember, hasLeader: boolean): void {
+    const now = this.#parts.clock.now()
+    if (hasLeader) {
+      this.#leaderExpectedBy = now + leaderlessMs
+    } else if (now >= this.#leaderExpectedBy) {
+      this.#leaderExpectedBy = Infinity
+      const { cluster, addresses } = member.status()
+      const members = Object.entries(addresses).map(([id, address]) => `${id}=${address}`)
+      const why =
+        cluster?.waiting ?? `a majority of ${members.join(', ')} must run and reach each other`
+      this.#warn('NO_LEADER', `server ${member.id} has no leader, so all calls wait: ${why}`)
+    }
+  }
+
+  #isDue(code: string): boolean {
+    const now = this.#parts.clock.now()
+    if (now < (this.#quietUntil.get(code) ?? now)) return false
+    this.#quietUntil.set(code, now + repeatMs)
+    return true
+  }
+
+  #warn(code: string, text: string): void {
+    this.#parts.emit('warning', { code, text })
+  }
+
+  /** Returns the message of an exception and where it was thrown, in one line. */
+  #describe(error: unknown): string {
+    const { inspect = String } = this.#parts
+    const lines = inspect(error).split('\n', 2)
+    return lines.map((line) => line.trim()).join(' ')
+  }
+}
