@@ -45,6 +45,11 @@ export function channelsThrough(holder: () => Holder): OpenChannel {
   })
 }
 
+/** Connects a client to any member through the present holder of a directory. */
+export function channelsAt(dataDir: string): OpenChannel {
+  return channelsThrough(() => Holder.at(dataDir))
+}
+
 export class Holder {
   /** The latest one. */
   report!: WorkerReport

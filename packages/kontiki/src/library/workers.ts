@@ -6,6 +6,8 @@
 import { createHash } from 'node:crypto'
 import type { Socket } from 'node:net'
 import type { OpenChannel } from '../client/index.ts'
+import type { DirectoryLock } from '../disk/index.ts'
+import type { Host } from '../host/index.ts'
 import type { Connection, ConnectionHandlers } from '../ports/index.ts'
 import { type ClientReplica, clientListener, type ServerStatus } from '../replica/index.ts'
 import { framedLocally, secretsIn } from '../transport/index.ts'
@@ -75,6 +77,18 @@ export function parseFrame<Value>(frame: Uint8Array): Value {
 
 interface SharedServer extends Pick<KontikiServer, 'address' | 'status' | 'ready' | 'on'> {
   readonly member: ClientReplica
+}
+
+/** Lets other processes use a server. */
+export function shareServer(
+  server: SharedServer & { readonly host: Host },
+  identity: SharedIdentity,
+  _dataDir: string | null,
+  lock: DirectoryLock | null,
+): void {
+  const workers = new Workers(server, server.host.elsewhere, identity)
+  server.host.workers = workers
+  lock?.answerWith(workers.accept)
 }
 
 const reportEveryMs = 1000
