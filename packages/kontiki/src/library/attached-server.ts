@@ -58,6 +58,7 @@ export async function openOrAttach<Opened extends Member, Value>(
   machine: 'store' | 'machine',
   given: SharedSettings<Value>,
   open: Open<Opened>,
+  _create?: () => object,
 ): Promise<Opened | AttachedServer<Value, Opened>> {
   const identity = identityOf(machine, given)
   // This attempt checks the settings, so that a later one does not fail because of them.
