@@ -31,7 +31,12 @@ import {
   type ServerStatus,
 } from '../replica/index.ts'
 import type { ByteMachine } from '../state-machine/index.ts'
-import { type ClusterRecord, type Founder, MemoryStorage } from '../storage/index.ts'
+import {
+  type ClusterRecord,
+  type Founder,
+  MemoryStorage,
+  type StartRecord,
+} from '../storage/index.ts'
 import { type ClientRequestMessage, parseAdminQuestion, responseTo } from '../wire/index.ts'
 import { StaleCopyDetector } from './admission.ts'
 import { ClusterIdentity, type PeerPlace } from './cluster-identity.ts'
@@ -107,6 +112,8 @@ interface Presence extends Founder, ClusterRecord {
   readonly isMigrated: boolean
   /** Its data directory is an older copy, so it takes no part. */
   readonly isOld: boolean
+  /** The number and id of this start; null if nothing is stored on disk. */
+  readonly start: StartRecord | null
 }
 
 export class ClusterMember {
@@ -125,6 +132,7 @@ export class ClusterMember {
   #replica: Replica | null = null
   #founders: ClusterRecord['founders'] = null
   #isClosed = false
+  #isHeld = false
   #isSecondClusterReported = false
   #isFoundingLater = false
   /** Members with an invalid name or address, each with a line for the operator. */
@@ -154,10 +162,10 @@ export class ClusterMember {
       isMigrated: () => parts.migration?.isMigrated === true,
     })
     this.#refusals = new Refusals(plan.id, servers.get(plan.id) as string)
-    this.transport = this.#makeTransport()
     this.#addresses = new PeerAddresses(plan.id, servers, (id, address) => {
       this.transport.setAddress(id, address)
     })
+    this.transport = this.#makeTransport()
   }
 
   /** Null until the server belongs to a cluster or waits to join one. */
@@ -174,6 +182,18 @@ export class ClusterMember {
     else if (record === null && this.#parts.plan.start === 'join')
       this.#takePart({ founders: null })
     this.#requireAlone()
+    if (!this.#isHeld) this.resume()
+  }
+
+  /** Makes `start` only load the log. The server then takes no part until `resume`. */
+  hold(): void {
+    this.#isHeld = true
+  }
+
+  /** Connects to the other servers, and starts the replica. */
+  resume(): void {
+    const { record } = this.#parts.data
+    this.#isHeld = false
     // Peers remember the data with which this server started. If the first hello did not contain
     // it, a later hello would look like an older copy.
     this.transport.become(this.#identity.own)
@@ -201,7 +221,7 @@ export class ClusterMember {
 
   handleClient(request: ClientRequestMessage, reply: Reply): void {
     const isMigrating = this.#parts.migration?.isPending === true && request.kind !== 'adminRequest'
-    if ((this.#replica !== null && !isMigrating) || isAboutServer(request)) {
+    if ((this.#replica !== null && !this.#isHeld && !isMigrating) || isAboutServer(request)) {
       this.#shown.handleClient(request, reply)
       return
     }
@@ -229,6 +249,7 @@ export class ClusterMember {
       hasMetCluster: clusterId !== '' || this.#identity.hasMetCluster,
       isMigrated,
       isOld: this.#isOld,
+      start: this.#parts.data.start,
     }
   }
 
@@ -240,6 +261,16 @@ export class ClusterMember {
   /** Uses the address at which discovery has found a member. */
   foundAt(id: string, address: string): void {
     this.#addresses.found(id, address)
+  }
+
+  /** Changes the address that this server reports for itself. */
+  moveTo(address: string): void {
+    this.#addresses.moveOwn(address)
+  }
+
+  /** Stops the server for a reason that discovery has found. */
+  fail(error: Error): void {
+    this.#parts.failed(error)
   }
 
   /** Founds or joins the cluster that discovery has selected. */
@@ -298,9 +329,12 @@ export class ClusterMember {
     const jitter = random.fork('dialling')
     const others = [...servers].filter(([id]) => id !== plan.id)
     const peers = others.map(([id, address]) => ({ id, address, incarnation: 0 }))
+    const addresses = this.#addresses
     const options = {
       ...defaultBackoff,
-      address: servers.get(plan.id) as string,
+      get address(): string {
+        return addresses.addressOf(plan.id)
+      },
       joinToken: plan.joinToken,
       random: () => jitter.float(),
     }

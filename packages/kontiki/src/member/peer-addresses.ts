@@ -36,6 +36,11 @@ export class PeerAddresses {
     return this.#addresses.get(id) ?? ''
   }
 
+  /** Changes the address of this server. */
+  moveOwn(address: string): void {
+    this.#addresses.set(this.#own, address)
+  }
+
   /** Returns the address that a server last reported for itself, if another one is used for it. */
   unusedAddressOf(id: ServerId): string | null {
     const declared = this.#declared.get(id)

@@ -144,6 +144,8 @@ export interface ClusterStatus {
     /** The damage that was found last. */
     readonly latest: string | null
   }
+  /** True if the server runs with `discover`. Releases up to 0.2.0 report only `size`. */
+  readonly discovers?: true
   /** With `discover`: the number of voters that this server aims at when it leads. */
   readonly size?: number
   /** With `discover`: whether `ready` has resolved since the start. */

@@ -80,7 +80,10 @@ function standing({ id, cluster }: ServerStatus): Finding[] {
 
 function membership({ id, part, cluster, voters }: ServerStatus): Finding[] {
   if (cluster !== null && cluster.waiting !== null) return []
-  if (cluster?.size !== undefined && (part === 'joining' || part === 'removed')) {
+  if (
+    (cluster?.discovers ?? cluster?.size !== undefined) &&
+    (part === 'joining' || part === 'removed')
+  ) {
     return [note(id, 'is not a member: the leader adds it, unless it is closing')]
   }
   switch (part) {
