@@ -227,8 +227,8 @@ export const mutantsOfTheCore = [
   {
     name: 'entries-applied-twice',
     file: 'packages/kontiki/src/raft/replication.ts',
-    replace: '  raft.lastApplied = last\n',
-    by: '  raft.lastApplied = last - (last % 7 === 0 ? 1 : 0)\n',
+    replace: '  raft.lastApplied += entries.length\n',
+    by: '  raft.lastApplied += entries.length - (last % 7 === 0 ? 1 : 0)\n',
     bug: 'an entry is applied twice',
   },
   {

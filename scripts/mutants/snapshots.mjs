@@ -264,7 +264,7 @@ export const mutantsOfSnapshots = [
   {
     name: 'log-without-a-window',
     file: 'packages/kontiki/src/raft/snapshot.ts',
-    replace: '  while (index > log.baseIndex && lastIndex - index < trailingEntriesMax) {\n',
+    replace: '  while (index >= log.tailIndex && lastIndex - index < trailingEntriesMax) {\n',
     by: '  while (index > log.baseIndex && trailingEntriesMax < 0) {\n',
     bug: 'a follower that lacks one entry gets the whole state',
     tests: plays,

@@ -1,21 +1,36 @@
 /**
- * The log in memory (Figure 3.1, §3.5). It contains the entries after `baseIndex`; earlier ones are
- * covered by a snapshot and were dropped (§5.1). The log does not depend on roles, disks or
- * commitment. Entries are shared with messages and saves, never copied.
+ * The log (Figure 3.1, §3.5). It contains the entries after `baseIndex`; earlier ones are covered
+ * by a snapshot and were dropped (§5.1). The entries from `tailIndex` on are in memory. Of the
+ * others it knows the terms (see tail.ts). The log does not depend on roles or commitment. Entries
+ * are shared with messages and saves, never copied.
  */
 import { assert, broken } from '../base/assert.ts'
+import { type LogOutline, StoredEntries } from './stored-entries.ts'
 import type { Entry, LogIndex, Term } from './types.ts'
 
 export class Log {
-  /** entries[i] has index baseIndex + 1 + i. */
+  /** The entries that are only on disk; null if all entries stay in memory. */
+  readonly stored: StoredEntries | null
+  /** entries[i] has index tailIndex + i. */
   #entries: Entry[]
+  #tailIndex: LogIndex
   #baseIndex: LogIndex
   #baseTerm: Term
   #epoch: number
   #bytes: number
 
-  /** `entries` must be contiguous after the base, and their terms must not decrease. */
-  constructor(entries: readonly Entry[], baseIndex: LogIndex = 0, baseTerm: Term = 0) {
+  /**
+   * `entries` must be contiguous after the base, or after the terms of `outline`. Their terms must
+   * not decrease.
+   */
+  constructor(
+    entries: readonly Entry[],
+    baseIndex: LogIndex = 0,
+    baseTerm: Term = 0,
+    outline?: LogOutline,
+  ) {
+    this.stored = outline === undefined ? null : new StoredEntries(outline)
+    this.#tailIndex = (outline?.terms.at(-1)?.lastIndex ?? baseIndex) + 1
     this.#entries = []
     this.#baseIndex = baseIndex
     this.#baseTerm = baseTerm
@@ -37,8 +52,13 @@ export class Log {
     return this.#baseIndex + 1
   }
 
+  /** The first entry in memory. {@link entryAt} and {@link slice} have no earlier entries. */
+  get tailIndex(): LogIndex {
+    return this.#tailIndex
+  }
+
   get lastIndex(): LogIndex {
-    return this.#baseIndex + this.#entries.length
+    return this.#tailIndex - 1 + this.#entries.length
   }
 
   get lastTerm(): Term {
@@ -50,7 +70,7 @@ export class Log {
     return this.#epoch
   }
 
-  /** Total size of the commands in the log. */
+  /** Total size of the commands in memory. */
   get bytes(): number {
     return this.#bytes
   }
@@ -67,16 +87,18 @@ export class Log {
   }
 
   entryAt(index: LogIndex): Entry {
-    const entry = this.#entries[index - 1 - this.#baseIndex]
+    const entry = this.#entries[index - this.#tailIndex]
     if (entry === undefined) {
-      broken(`entry ${index} is not in the log, from ${this.firstIndex} to ${this.lastIndex}`)
+      broken(`entry ${index} is not in the log, from ${this.#tailIndex} to ${this.lastIndex}`)
     }
     return entry
   }
 
   /** Returns the term of the entry at `index`; 0 for index 0, where all logs agree. */
   termAt(index: LogIndex): Term {
-    return index === this.#baseIndex ? this.#baseTerm : this.entryAt(index).term
+    if (index === this.#baseIndex) return this.#baseTerm
+    const isStored = index < this.#tailIndex && index > this.#baseIndex
+    return (isStored ? this.stored?.termAt(index) : undefined) ?? this.entryAt(index).term
   }
 
   /**
@@ -109,17 +131,31 @@ export class Log {
   /** Deletes all entries from `from` on. */
   truncateSuffix(from: LogIndex): void {
     assert(this.has(from), `${from} is in the log, whose last is ${this.lastIndex}`)
-    this.#count(this.#entries.splice(from - this.firstIndex), -1)
+    if (from < this.#tailIndex) {
+      this.stored?.truncateAfter(from - 1, this.termAt(from - 1))
+      this.#tailIndex = from
+    }
+    this.#count(this.#entries.splice(from - this.#tailIndex), -1)
     this.#epoch += 1
+  }
+
+  /** Removes the entries through `index` from memory. They stay in the log. */
+  release(index: LogIndex): void {
+    assert(this.stored !== null, 'only entries that can be read back leave memory')
+    this.#bytes -= this.stored.add(this.#entries.splice(0, index + 1 - this.#tailIndex))
+    this.#tailIndex = index + 1
   }
 
   /** Drops all entries through `index`, which becomes the base. */
   discardPrefix(index: LogIndex): void {
     assert(this.has(index), `${index} is in the log, whose last is ${this.lastIndex}`)
     this.#baseTerm = this.termAt(index)
-    this.#count(this.#entries.slice(0, index - this.#baseIndex), -1)
-    this.#entries = this.#entries.slice(index - this.#baseIndex)
     this.#baseIndex = index
+    this.stored?.discardPrefix(index)
+    if (index < this.#tailIndex) return
+    this.#count(this.#entries.slice(0, index + 1 - this.#tailIndex), -1)
+    this.#entries = this.#entries.slice(index + 1 - this.#tailIndex)
+    this.#tailIndex = index + 1
   }
 
   /** Drops all entries. The log continues after this entry, which a snapshot covers. */
@@ -132,6 +168,8 @@ export class Log {
     this.#baseIndex = baseIndex
     this.#baseTerm = baseTerm
     this.#bytes = 0
+    this.#tailIndex = baseIndex + 1
+    this.stored?.discardPrefix(Number.POSITIVE_INFINITY)
     this.#epoch += 1
   }
 
@@ -141,25 +179,40 @@ export class Log {
 
   /** Returns the entries in [from, to) as a new array. */
   slice(from: LogIndex, to: LogIndex): Entry[] {
-    if (from <= this.#baseIndex) broken(`a slice starts at an entry, not at ${from}`)
+    if (from < this.#tailIndex) broken(`a slice starts at an entry, not at ${from}`)
     if (to > this.lastIndex + 1) broken(`a slice ends in the log, not at ${to}`)
-    return this.#entries.slice(from - this.firstIndex, to - this.firstIndex)
+    return this.#entries.slice(from - this.#tailIndex, to - this.#tailIndex)
+  }
+
+  /** Whether the entry at `index` is in the tail, or in a page that was read back. */
+  isLoaded(index: LogIndex): boolean {
+    return index >= this.#tailIndex || this.stored?.pageOf(index) !== undefined
+  }
+
+  /** Like {@link slice}, but also for older entries. The result ends with the page of `from`. */
+  loaded(from: LogIndex, to: LogIndex): Entry[] {
+    if (from >= this.#tailIndex) return this.slice(from, to)
+    const page = this.stored?.pageOf(from) ?? []
+    const first = page[0]?.index ?? from
+    return page.slice(from - first, to - first)
   }
 
   /**
    * Returns the entries from `from` on that fit into `bytesMax`, and at least the first. `sizeOf`
    * returns an entry's size. The batch ends before the first entry that does not fit, so that it
-   * has no gap.
+   * has no gap. It is empty if the first entry is not loaded.
    */
   batch(from: LogIndex, bytesMax: number, sizeOf: (entry: Entry) => number): Entry[] {
-    let to = from
+    const entries = from >= this.#tailIndex ? this.#entries : (this.stored?.pageOf(from) ?? [])
+    const start = from - (entries[0]?.index ?? from)
+    let end = start
     let bytes = 0
-    while (this.has(to)) {
-      bytes += sizeOf(this.entryAt(to))
-      if (bytes > bytesMax && to > from) break
-      to += 1
+    while (end < entries.length) {
+      bytes += sizeOf(entries[end] as Entry)
+      if (bytes > bytesMax && end > start) break
+      end += 1
     }
-    return to === from ? [] : this.slice(from, to)
+    return entries.slice(start, end)
   }
 
   /**

@@ -8,6 +8,7 @@ import type { SaveId } from './input.ts'
 import type { Message } from './message.ts'
 import type { Snapshot } from './snapshot.ts'
 import type { RaftState } from './state.ts'
+import type { ReadEntries } from './stored-entries.ts'
 import type { LogIndex, Milliseconds, ServerId, Term } from './types.ts'
 
 export class Outbox {
@@ -16,6 +17,7 @@ export class Outbox {
   answers: Answer[] = []
   notices: Notice[] = []
   chunks: ChunkEffect[] = []
+  reads: ReadEntries[] = []
   discardPrefix: LogIndex | null = null
   /** The snapshot from which to restore the state machine. */
   restore: Snapshot | null = null
@@ -77,13 +79,14 @@ export function takeOutbox(raft: RaftState, apply: Effects['apply']): Effects {
   const save = nextSave(raft)
   // If there is nothing to save and no save is pending, messages need not wait.
   const send = save === null ? outbox.send.concat(outbox.thenSend) : outbox.send
-  const { answers, notices, chunks, restore, discardPrefix } = outbox
-  const effects = { send, save, restore, apply, answers, chunks, discardPrefix, notices }
+  const { answers, notices, chunks, reads, restore, discardPrefix } = outbox
+  const effects = { send, save, restore, apply, answers, chunks, reads, discardPrefix, notices }
   outbox.send = []
   outbox.thenSend = []
   outbox.answers = []
   outbox.notices = []
   outbox.chunks = []
+  outbox.reads = []
   outbox.restore = null
   outbox.discardPrefix = null
   return effects

@@ -34,6 +34,8 @@ export function replicate(raft: RaftState): void {
   for (const peer of role.peers.values()) {
     if (needsSnapshot(raft, peer)) {
       install(raft, peer)
+    } else if (!raft.log.isLoaded(peer.nextIndex)) {
+      // The driver reads the entries first: see tail.ts.
     } else if (peer.diskIsFull) {
       // Only heartbeats carry entries to a full disk, to test whether it has room for a few.
     } else if (peer.echoes === false) {
@@ -41,9 +43,13 @@ export function replicate(raft: RaftState): void {
     } else if (!peer.streaming) {
       if (!peer.probing && peer.nextIndex <= raft.log.lastIndex) appendEntries(raft, peer)
     } else {
-      while (peer.nextIndex <= raft.log.lastIndex && hasRoom(raft, peer)) appendEntries(raft, peer)
+      while (hasNextEntry(raft, peer) && hasRoom(raft, peer)) appendEntries(raft, peer)
     }
   }
+}
+
+function hasNextEntry({ log }: RaftState, { nextIndex }: Peer): boolean {
+  return nextIndex <= log.lastIndex && log.isLoaded(nextIndex)
 }
 
 function hasRoom(raft: RaftState, peer: Peer): boolean {
@@ -96,7 +102,7 @@ function appendEntries(raft: RaftState, peer: Peer): void {
   const entries = mayCarry ? raft.log.batch(peer.nextIndex, bytesMax, sizeOfEntry) : noEntries
   sendAppendEntries(raft, peer, peer.nextIndex - 1, entries)
   if (peer.streaming) peer.nextIndex += entries.length
-  else peer.probing = true
+  else peer.probing = raft.log.isLoaded(peer.nextIndex)
 }
 
 /** Sends an empty AppendEntries. Its answer proves that this server still leads (§6.4). */
@@ -278,7 +284,7 @@ export function advanceCommitIndex(raft: RaftState): void {
   )
   if (index <= raft.commitIndex) return
   if (raft.log.termAt(index) !== raft.currentTerm) return
-  for (let i = raft.commitIndex + 1; i <= index; i++) {
+  for (let i = Math.max(raft.commitIndex + 1, raft.log.tailIndex); i <= index; i++) {
     role.uncommittedBytes -= raft.log.entryAt(i).command.length
   }
   assert(role.uncommittedBytes >= 0, 'uncommittedBytes is not negative')
@@ -325,8 +331,8 @@ function announce(raft: RaftState, peer: Peer): void {
 export function takeCommitted(raft: RaftState): readonly Entry[] {
   if (raft.lastApplied === raft.commitIndex) return nothing
   const last = Math.min(raft.commitIndex, raft.lastApplied + raft.options.applyEntriesMax)
-  const entries = raft.log.slice(raft.lastApplied + 1, last + 1)
-  raft.lastApplied = last
+  const entries = raft.log.loaded(raft.lastApplied + 1, last + 1)
+  raft.lastApplied += entries.length
   return entries
 }
 

@@ -88,13 +88,13 @@ export function snapshotTaken(raft: RaftState, taken: Snapshot): void {
 
 /**
  * Returns the last entry that may be dropped. Those after it, up to the snapshot, are kept for
- * followers that are a little behind.
+ * followers that are a little behind, as far as they are in memory.
  */
 function endOfPrefix(log: Log, lastIndex: LogIndex, options: RaftOptions): LogIndex {
   const { trailingEntriesMax, trailingBytesMax, sizeOfEntry } = options
   let index = lastIndex
   let bytes = 0
-  while (index > log.baseIndex && lastIndex - index < trailingEntriesMax) {
+  while (index >= log.tailIndex && lastIndex - index < trailingEntriesMax) {
     bytes += sizeOfEntry(log.entryAt(index))
     if (bytes > trailingBytesMax) break
     index -= 1

@@ -1,0 +1,97 @@
+/**
+ * Keeps only the tail of the log in memory, if the driver can read entries from its disk. The
+ * readers of older entries are the state machine and the followers. The core asks the driver for
+ * the page at which each reader stands, and for the next page, so that a reader seldom waits.
+ */
+
+import type { RaftState } from './state.ts'
+import { type EntriesRead, memoryOf, type StoredEntries } from './stored-entries.ts'
+import type { Entry, LogIndex } from './types.ts'
+
+/** Entries that wait for the state machine may take this many times the memory of the tail. */
+const backlogTails = 4
+
+/** A read without an answer is requested again after this many longest election timeouts. */
+const readTimeouts = 4
+
+/** Releases old entries and pages, and requests the missing pages. Called once per batch. */
+export function keepTail(raft: RaftState): void {
+  const { log, role } = raft
+  const { stored } = log
+  if (stored === null) return
+  release(raft, stored)
+  const needed: (readonly Entry[])[] = []
+  load(raft, stored, raft.lastApplied + 1, needed)
+  if (role.kind === 'leader') {
+    for (const peer of role.peers.values()) load(raft, stored, peer.nextIndex, needed)
+  }
+  if (stored.pages.length > 0) stored.pages = stored.pages.filter((page) => needed.includes(page))
+}
+
+/**
+ * Lets the oldest entries leave memory. An entry must be durable, so that it can be read back. It
+ * must also be committed, so that a leader can count the size of its uncommitted entries.
+ */
+function release(raft: RaftState, { tailBytes }: StoredEntries): void {
+  const { log, durableIndex, commitIndex, lastApplied } = raft
+  let bytes = memoryOf(log.lastIndex + 1 - log.tailIndex, log.bytes)
+  if (bytes <= tailBytes) return
+  const isBacklog = bytes > backlogTails * tailBytes
+  const last = Math.min(durableIndex, isBacklog ? commitIndex : lastApplied)
+  // Each release copies the list of the other entries, so it frees a quarter of the tail at once.
+  let index = log.tailIndex
+  for (; index <= last && bytes > 0.75 * tailBytes; index++) {
+    bytes -= memoryOf(1, log.entryAt(index).command.length)
+  }
+  if (index > log.tailIndex) log.release(index - 1)
+}
+
+/** Adds the two pages of a reader at `from` to `needed`, or requests the first that is missing. */
+function load(
+  raft: RaftState,
+  stored: StoredEntries,
+  from: LogIndex,
+  needed: (readonly Entry[])[],
+): void {
+  const { log } = raft
+  let index = from
+  for (let pages = 0; pages < 2 && index > log.baseIndex && index < log.tailIndex; pages++) {
+    const page = stored.pageOf(index)
+    if (page === undefined) {
+      request(raft, stored, index)
+      return
+    }
+    needed.push(page)
+    index = (page.at(-1) as Entry).index + 1
+  }
+}
+
+function request(raft: RaftState, { askedAt }: StoredEntries, index: LogIndex): void {
+  const { log, now, options, outbox } = raft
+  for (const [asked, at] of askedAt) {
+    if (now >= at + readTimeouts * options.electionTimeoutMaxMs) askedAt.delete(asked)
+  }
+  if (askedAt.has(index)) return
+  askedAt.set(index, now)
+  outbox.reads.push({ index, term: log.termAt(index) })
+}
+
+/**
+ * Keeps the entries that the driver has read, as far as they are in the log. The disk also holds
+ * entries that were truncated. An entry is identified by its index and term (Log Matching).
+ */
+export function entriesRead({ log }: RaftState, { index, term, entries }: EntriesRead): void {
+  const { stored } = log
+  const isStored = (at: LogIndex): boolean => at > log.baseIndex && at < log.tailIndex
+  if (stored === null) return
+  if (entries.length === 0) {
+    // The request stays in `askedAt`, so that it is not repeated at once.
+    if (isStored(index) && log.matches(index, term)) {
+      stored.lostIndex = Math.min(stored.lostIndex, index)
+    }
+    return
+  }
+  stored.askedAt.delete(index)
+  const end = entries.findIndex((one) => !isStored(one.index) || !log.matches(one.index, one.term))
+  if (end !== 0) stored.pages.push(end === -1 ? entries : entries.slice(0, end))
+}
