@@ -1,4 +1,5 @@
 /** The store: its state machine, its requests and their encoding. */
+
 export type {
   AccessAction,
   AccessChange,
@@ -69,6 +70,7 @@ export {
   needsEtcdRules,
   problemOf,
   storeErrorCodes,
+  transactionPartsMax,
   ttlSecondsMax,
   wholeRange,
 } from './requests.ts'
@@ -77,6 +79,7 @@ export type { SnapshotHeader } from './snapshot.ts'
 export { readStoreSnapshot, writeStoreSnapshot } from './snapshot.ts'
 export type { StoreSizes } from './store-machine.ts'
 export { firstFeatures, StoreMachine } from './store-machine.ts'
+export { rangesMax } from './transactions.ts'
 export { PeriodicCompaction, StoreUpkeep } from './upkeep.ts'
 export type { Change, WatchMessage, WatchRequest } from './watch.ts'
 export { bytesOfChange, Watch, Watches, wholeWatch } from './watch.ts'

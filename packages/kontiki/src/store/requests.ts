@@ -406,7 +406,7 @@ export const defaultOperationsMax = 128
  * Maximum number of all conditions and operations in a transaction and its nested ones. The state
  * machine checks it, so it is the same on all servers, and no option raises it.
  */
-const transactionPartsMax = 10_000
+export const transactionPartsMax = 10_000
 
 /** The quota until the leader has set another one. */
 export const firstQuotaBytes: number = 2 * 1024 ** 3

@@ -28,7 +28,7 @@ export interface Branch {
 const repeatedKeysMax = 100_000
 
 /** Maximum number of ranges in a transaction and its nested ones. Single keys do not count. */
-const rangesMax = 1024
+export const rangesMax = 1024
 
 /** Returns what a transaction does, or why it is refused. `actions` receives all its actions. */
 export function* decided(

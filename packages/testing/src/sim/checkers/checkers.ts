@@ -88,7 +88,7 @@ export class Checkers {
   readonly #leaderLogOf = (id: ServerId, term: Term): LogView | null => {
     const { state } = this.#watched(id).view
     const leads = state?.role.kind === 'leader' && state.currentTerm === term
-    return leads ? new WholeLog(id, state.log, this.ledger) : null
+    return leads ? new WholeLog(id, state.log, this.ledger, this.#known) : null
   }
   readonly #options: CheckersOptions
 
@@ -183,9 +183,9 @@ export class Checkers {
     const { books } = this.#watched(id)
     checkNeverBackwards(seen, state)
     const leader = state.role.kind === 'leader' ? state.role : null
-    const log = new WholeLog(id, state.log, this.ledger)
+    const log = new WholeLog(id, state.log, this.ledger, this.#known)
     checkSnapshot(seen, state, this.ledger)
-    const change = seen.look(log, state.log.baseIndex)
+    const change = seen.look(log, state.log.tailIndex - 1)
     const added = change === null ? nothing : this.#logChanged(seen, log, leader, change)
     if (leader !== null && seen.role !== leader) this.#elected(seen, state, log, leader)
     seen.role = state.role

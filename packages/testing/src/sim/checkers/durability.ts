@@ -102,10 +102,10 @@ export class DiskBooks {
    * lost entries still count for commitment, because they restrict the server's votes
    * (packages/kontiki/src/raft/election.ts).
    */
-  startsNewLog({ rebuildTerm = 0, currentTerm, entries, snapshot }: Recovered): boolean {
+  startsNewLog(recovered: Recovered): boolean {
+    const { rebuildTerm = 0, currentTerm, entries, snapshot } = recovered
     if (rebuildTerm <= this.#rebuildTerm) return false
-    const isEmpty = entries.length === 0 && (snapshot ?? null) === null
-    if (!isEmpty || currentTerm !== rebuildTerm || rebuildTerm <= this.currentTerm) {
+    if (currentTerm !== rebuildTerm || rebuildTerm <= this.currentTerm) {
       const what = `${this.id} begins a new log in term ${rebuildTerm}, after ${this.currentTerm}`
       throw new InvariantError('durable data is kept', what)
     }
@@ -116,6 +116,12 @@ export class DiskBooks {
     this.snapshotIndex = 0
     this.currentTerm = currentTerm
     this.votedFor = null
+    // The server may have kept its snapshot, or an older copy of its log.
+    if (snapshot != null) {
+      requireCommitted(this.id, snapshot.lastIndex, snapshot.lastTerm, this.#ledger)
+      this.#cover(snapshot.lastIndex)
+    }
+    for (const entry of entries) this.#entries.push(entry)
     return true
   }
 

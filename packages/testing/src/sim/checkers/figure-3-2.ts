@@ -275,14 +275,17 @@ function back(seen: Seen, what: string, before: number, now: number): InvariantE
 
 /**
  * A server's log including the entries that it has dropped. Entries covered by a snapshot are read
- * from the ledger of committed entries, so that every check sees the whole log. The constructor
- * checks that the snapshot covers only committed entries (§5.1).
+ * from the ledger of committed entries, and entries that are only on disk from the known entries.
+ * So every check sees the whole log. The constructor checks that the snapshot covers only committed
+ * entries (§5.1).
  */
 export class WholeLog implements LogView {
   readonly #log: Log
   readonly #ledger: CommittedLedger
+  readonly #known: KnownEntries | undefined
 
-  constructor(id: ServerId, log: Log, ledger: CommittedLedger) {
+  constructor(id: ServerId, log: Log, ledger: CommittedLedger, known?: KnownEntries) {
+    this.#known = known
     this.#log = log
     this.#ledger = ledger
     requireCommitted(id, log.baseIndex, log.baseTerm, ledger)
@@ -305,8 +308,13 @@ export class WholeLog implements LogView {
   }
 
   entryAt(index: LogIndex): Entry {
-    const isCovered = index >= 1 && index <= this.#log.baseIndex
-    return isCovered ? this.#ledger.at(index).entry : this.#log.entryAt(index)
+    const log = this.#log
+    if (index < 1 || index >= log.tailIndex) return log.entryAt(index)
+    if (index <= log.baseIndex) return this.#ledger.at(index).entry
+    const known = this.#known?.get(index, log.termAt(index))
+    if (known != null) return known.entry
+    const what = `entry ${index} of term ${log.termAt(index)} is on a disk, but was in no log`
+    throw new InvariantError('log matching', what)
   }
 
   matches(index: LogIndex, term: Term): boolean {
@@ -447,7 +455,7 @@ export class Seen {
 
   /**
    * Returns how the log has changed since the last look; null if it has not. Entries through
-   * `coveredIndex` are covered by a snapshot and may be different objects, so they are compared by
+   * `coveredIndex` have left the server's memory and may be different objects, so they are compared by
    * index and term (log matching).
    */
   look(log: LogView, coveredIndex: LogIndex = 0): LogChange | null {
