@@ -18,16 +18,19 @@ export function withdraw(host: Closing, parts: HostParts, done: () => void): voi
   const leads = (): boolean => member.status().role === 'leader'
   const leave = (): void => {
     const hasLed = leads()
+    // If another process takes over the data directory, the member keeps its seat.
+    const keepsSeat = discovery !== null && host.workers?.hasSuccessor === true
+    // The successor may have begun to close meanwhile.
+    const end = (): void => (keepsSeat && host.workers?.hasSuccessor !== true ? leave() : done())
     const handOver = (): void => {
       member.handOver(() => {
         // A former leader redirects clients for a moment. Without an answer, a command that is on
         // its way here would have an unknown outcome.
-        if (hasLed && !leads()) parts.dialer.later(redirectingMs(parts), done)
-        else parts.defer(done)
+        if (hasLed && !leads()) parts.dialer.later(redirectingMs(parts), end)
+        else parts.defer(end)
       })
     }
-    // If another process takes over the data directory, the member keeps its seat.
-    if (discovery === null || host.workers?.hasSuccessor === true) handOver()
+    if (discovery === null || keepsSeat) handOver()
     else discovery.leave(() => parts.defer(handOver))
   }
   // The client closes first, because closing its session needs a running server.

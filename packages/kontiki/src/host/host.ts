@@ -32,7 +32,6 @@ const checkEveryMs = 1000
 
 export class Host {
   readonly id: ServerId
-  readonly address: string
   readonly member: ClusterMember
   readonly discovery: Discovery | null
   /** Connects to the other members, with the rights of this one. */
@@ -53,9 +52,8 @@ export class Host {
   #stopChecks = (): void => {}
 
   constructor(parts: HostParts) {
-    const { plan, servers, guard } = parts
+    const { plan, guard } = parts
     this.id = plan.id
-    this.address = servers.get(plan.id) as string
     this.#parts = parts
     this.#warnings = new Warnings(parts)
     this.member = new ClusterMember({
@@ -77,6 +75,11 @@ export class Host {
     })
     const { features } = plan.machine
     if (features !== undefined) features.onWanted = () => parts.defer(() => this.#activate())
+  }
+
+  /** With discovery, the address can change while the server runs. */
+  get address(): string {
+    return this.member.addressOf(this.id)
   }
 
   get state(): 'new' | 'running' | 'closing' | 'closed' {

@@ -12,7 +12,6 @@ export type {
   RemoveSettings,
 } from './admin.ts'
 export { openAdmin, takeSteps } from './admin.ts'
-export { AttachedServer, openOrAttach } from './attached-server.ts'
 export type { BackupHeader, BackupSettings } from './backup.ts'
 export { backupFormat, backupHashBytes, backupUnit, paddingAfter } from './backup.ts'
 export type { ReadableFile } from './backup-file.ts'
@@ -24,7 +23,6 @@ export type {
   QueryContext,
 } from './define-machine.ts'
 export { defineMachine, hasMachine, Machine, machineOf, realTime } from './define-machine.ts'
-export { Holder } from './directory-holder.ts'
 export type { ClusterLocation } from './discovering-client.ts'
 export type { DiscoverySettings } from './discovery-options.ts'
 export { noAddress, ownName } from './discovery-options.ts'
@@ -104,9 +102,9 @@ export {
 export { packageFile } from './package-file.ts'
 export type { Listener, ServerEvents } from './server-events.ts'
 export { ServerEmitter } from './server-events.ts'
+export * from './sharing.ts'
 export { onAbort, withFirstOf } from './signals.ts'
 export type { Telemetry } from './telemetry.ts'
 export { checkTelemetry, OperationReporter, reportServer } from './telemetry.ts'
 export { withParsedText } from './text-options.ts'
 export { knownOptions, pick, quoted, warnOfIgnored, warnOnce } from './warnings.ts'
-export type { SharedIdentity } from './workers.ts'

@@ -14,7 +14,6 @@ import type { ServerId } from '../raft/index.ts'
 import { clientListener, type ServerStatus } from '../replica/index.ts'
 import { parseSettings } from '../settings/index.ts'
 import { NodeClock, type SharedPlaces, TcpDialer, TcpListener } from '../transport/index.ts'
-import { AttachedServer, openOrAttach } from './attached-server.ts'
 import { type Data, takePlace } from './data-directory.ts'
 import { hasMachine, type MachineCalls, machineOf, realTime } from './define-machine.ts'
 import { ownAddress } from './discovery-options.ts'
@@ -42,11 +41,11 @@ import {
 } from './options.ts'
 import { discoveryOf } from './server-discovery.ts'
 import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
+import { openOrAttach, RemoteServer, type Sharing, shareServer } from './sharing.ts'
 import { onAbort } from './signals.ts'
 import { reportOperations, reportServer } from './telemetry.ts'
 import { ThreadPoolWatch } from './thread-pool.ts'
 import { warnOfIgnored } from './warnings.ts'
-import { type SharedIdentity, Workers } from './workers.ts'
 
 /** A running server, returned by `openServer`. */
 export interface KontikiServer<
@@ -148,11 +147,16 @@ async function openShared(
   settings: Omit<ServerSettings, 'stateMachine'>,
   create: () => ServerSettings['stateMachine'],
 ): Promise<KontikiServer> {
-  const opened = await openOrAttach('machine', settings, async (attempt, identity) => {
-    const all = { ...settings, ...attempt, stateMachine: create() }
-    return { server: await openGuardedServer(all, undefined, identity) }
-  })
-  if (!(opened instanceof AttachedServer)) return opened.server
+  const opened = await openOrAttach(
+    'machine',
+    settings,
+    async (attempt, sharing) => {
+      const all = { ...settings, ...attempt, stateMachine: create() }
+      return { server: await openGuardedServer(all, undefined, sharing) }
+    },
+    create,
+  )
+  if (!(opened instanceof RemoteServer)) return opened.server
   reportOperations(opened, settings.telemetry)
   const forget = onAbort(settings.signal, () => void opened.close())
   opened.on('closed', forget)
@@ -179,17 +183,17 @@ export interface GuardedServer extends Pick<KontikiServer, 'propose' | 'query' |
 }
 
 /**
- * Starts a server like `openServer`. Without a guard, every client may make every request. With an
- * identity, other processes that have the same one can use the server.
+ * Starts a server like `openServer`. Without a guard, every client may make every request. With
+ * `sharing`, other processes that have the same identity can use the server.
  */
 export async function openGuardedServer<Command, Query, Result, Answer>(
   settings: ServerSettings<Command, Query, Result, Answer>,
   guardOf?: (server: GuardedServer) => ServerGuard,
-  identity?: SharedIdentity,
+  sharing?: Sharing,
 ): Promise<KontikiServer<Command, Query, Result, Answer>> {
   const plan = serverPlan(settings)
   settings.signal?.throwIfAborted()
-  const place = await takePlace(plan, new MachineRecord(plan.machine, settings), !!identity)
+  const place = await takePlace(plan, new MachineRecord(plan.machine, settings), !!sharing)
   const listener = new TcpListener({
     ...plan.connections,
     clientLimits: forwardingLimits(plan),
@@ -225,7 +229,7 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
     if (server.host.failure !== null) throw server.host.failure
     reportOperations(server, settings.telemetry)
     reportServer(server, settings.telemetry)
-    if (identity !== undefined) place.lock?.answerWith(server.share(identity).accept)
+    if (sharing !== undefined) shareServer(server, sharing, plan.dataDir, place.lock)
   } catch (error) {
     await listener.stop()
     if (server !== null) await server.close()
@@ -252,7 +256,6 @@ class TcpServer<Command, Query, Result, Answer>
   implements KontikiServer<Command, Query, Result, Answer>
 {
   readonly id: ServerId
-  readonly address: string
   readonly host: Host
   readonly member: ClusterMember
   readonly places: SharedPlaces
@@ -272,7 +275,6 @@ class TcpServer<Command, Query, Result, Answer>
   ) {
     super()
     this.id = plan.id
-    this.address = parts.servers.get(plan.id) as string
     this.#parts = parts
     this.places = parts.listener.sharedPlaces
     this.timeoutMs = plan.client.timeoutMs
@@ -283,6 +285,10 @@ class TcpServer<Command, Query, Result, Answer>
     this.host = this.#createHost(plan)
     this.member = this.host.member
     this.#operations = new Operations(this.host.client, codecsOf(settings.codecs), true)
+  }
+
+  get address(): string {
+    return this.host.address
   }
 
   get leadsWithOldState(): boolean {
@@ -297,12 +303,6 @@ class TcpServer<Command, Query, Result, Answer>
     if (exposure !== null) setImmediate(() => this.warn('DATA_READABLE', exposure))
     const { lowLimit } = this.#parts.listener
     if (lowLimit !== null) setImmediate(() => this.warn('OPEN_FILES', lowLimit))
-  }
-
-  share(identity: SharedIdentity): Workers {
-    const workers = new Workers(this, this.host.elsewhere, identity)
-    this.host.workers = workers
-    return workers
   }
 
   propose(command: Command, settings?: ProposeSettings): Promise<Result> {
