@@ -9,11 +9,11 @@ import { decodeKvCommand, migrationCommand, readKvSnapshot } from '../key-value/
 import type { ReadableDisk } from '../ports/index.ts'
 import type { Entry } from '../raft/index.ts'
 import {
-  type ByteMachine,
   decodeSessionCommand,
   diskFeature,
   type Features,
   jsonCodec,
+  type Runnable,
   SectionReader,
 } from '../state-machine/index.ts'
 import { inspectDirectory, snapshotContent } from '../storage/index.ts'
@@ -21,7 +21,7 @@ import { decodeStoreCommand, readStoreSnapshot, splitPrincipal } from '../store/
 import { runnerFeature } from './state-versions.ts'
 
 /** Returns the kind of a machine. `given` is the program's object, before its codecs were added. */
-export function kindOfMachine(machine: ByteMachine, given: object): MachineKind {
+export function kindOfMachine(machine: Runnable, given: object): MachineKind {
   const { features } = machine
   if (features !== undefined) return kindOfServer({ machine: machine.describe?.() ?? {}, features })
   return 'isKeyValueMachine' in given ? 'keyValueMachine' : 'stateMachine'

@@ -11,7 +11,7 @@ import { isOtherDefinition, type MachineKind, machineKinds } from '../host/index
 import { MigratingStore } from '../key-value/index.ts'
 import type { Migration } from '../member/index.ts'
 import type { Disk, ReadableDisk } from '../ports/index.ts'
-import { ActiveFeatures, type ByteMachine, type Features } from '../state-machine/index.ts'
+import { ActiveFeatures, type Features, type Runnable } from '../state-machine/index.ts'
 import { clusterRecordName, diskFailed, StorageError } from '../storage/index.ts'
 import { kindOfMachine, storedMachine } from './machine-kind.ts'
 
@@ -45,7 +45,7 @@ export class MachineRecord implements Migration {
   #heading: Heading
 
   /** `machine` is the program's `stateMachine` with its codecs. */
-  constructor(machine: ByteMachine, { stateMachine, codecs }: Program) {
+  constructor(machine: Runnable, { stateMachine, codecs }: Program) {
     this.#kind = kindOfMachine(machine, stateMachine)
     this.#hasOwnCommands = this.#kind === 'stateMachine' && codecs?.command !== undefined
     this.#known = this.#kind === 'defineMachine' ? machine.features?.known : undefined

@@ -40,6 +40,8 @@ export {
   includesFeatures,
   ProgramOutdated,
 } from './features.ts'
+export type { Answering, Runnable } from './runner.ts'
+export { Runner, runnerOf } from './runner.ts'
 export type { ClientId, SessionCommand } from './session-encoding.ts'
 export {
   decodeSessionCommand,

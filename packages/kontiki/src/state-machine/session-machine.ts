@@ -12,6 +12,7 @@ import { checkNames, OptionError } from '../base/options.ts'
 import { finish, type Steps } from '../base/steps.ts'
 import type { Entry, LogIndex, Milliseconds, ServerId } from '../raft/index.ts'
 import { certainCommands } from './look-ahead.ts'
+import type { Runnable } from './runner.ts'
 import {
   type ClientId,
   decodeSessionCommand,
@@ -62,11 +63,8 @@ export class SessionMachine {
   #pending: { readonly session: Session; readonly sequenceNum: number } | null = null
 
   /** `checksum` is a CRC-32 for long inputs; that of Node is faster than the built-in one. */
-  constructor(
-    machine: ByteMachine,
-    checksum: Checksum = crc32,
-    threw: ExceptionListener = () => {},
-  ) {
+  constructor(given: Runnable, checksum: Checksum = crc32, threw: ExceptionListener = () => {}) {
+    const machine = given as ByteMachine
     this.#machine = machine
     this.queryLater = machine.diskRunners?.().size ? machine.queryLater?.bind(machine) : undefined
     this.#threw = threw

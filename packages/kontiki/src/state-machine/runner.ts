@@ -1,0 +1,153 @@
+/**
+ * The one interface through which a server runs its state machine. `MemoryRunner` adapts a
+ * `ByteMachine`, `DiskRunner` runs a state machine on disk, and a router combines several runners.
+ */
+import { assert } from '../base/assert.ts'
+import type { Steps } from '../base/steps.ts'
+import type { Done } from './disk-port.ts'
+import type { DiskRunner } from './disk-runner.ts'
+import type { ActiveFeatures } from './features.ts'
+import { SnapshotError } from './session-encoding.ts'
+import type {
+  ApplyContext,
+  ByteMachine,
+  DiskCall,
+  MachineStats,
+  WaitingQuery,
+} from './state-machine.ts'
+
+/** A state machine as a server accepts it. {@link runnerOf} returns its runner. */
+export type Runnable = ByteMachine | Runner
+
+/** A query in progress: its steps, or a function that starts it and reports its answer later. */
+export type Answering = Steps<Uint8Array> | ((done: Done<Uint8Array>) => void)
+
+/**
+ * A method has the meaning that it has in {@link ByteMachine}. The defaults are those of a state
+ * machine without guests, files and watches.
+ */
+export abstract class Runner {
+  abstract readonly features: ActiveFeatures | undefined
+  /** Whether `stamped` adds facts to commands, such as the time of day. */
+  readonly hasStamps: boolean = true
+  /** The state machine whose states the servers compare; null if they compare only results. */
+  readonly compared: ByteMachine | null = null
+  readonly describeCommand: ByteMachine['describeCommand'] = undefined
+
+  abstract stamped(command: Uint8Array): Uint8Array
+  abstract applyInSteps(command: Uint8Array, context: ApplyContext): Steps<Uint8Array>
+  /** Nothing is read before the first step, or before the returned function is called. */
+  abstract answering(query: Uint8Array, bytesMax: number): Answering
+  abstract snapshot(): Iterable<Uint8Array>
+  abstract restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void>
+  abstract describe(): MachineStats
+  /** Forgets all applied entries, so that the server can rebuild its state from the others. */
+  abstract reset(): void
+
+  delayQuery(_query: Uint8Array): (() => boolean) | null {
+    return null
+  }
+
+  /** Returns null if the state machine has no watches. */
+  openWatch(_query: Uint8Array, _ready: () => void): WaitingQuery | null {
+    return null
+  }
+
+  nextSnapshotBytes(): number {
+    return 0
+  }
+
+  guests(): ReadonlyMap<string, Runnable> {
+    return new Map()
+  }
+
+  snapshotGuests(): Iterable<Uint8Array>[] {
+    return []
+  }
+
+  restoreGuest(_section: Iterable<Uint8Array>): Steps<void> {
+    throw new SnapshotError('the snapshot goes on after its end')
+  }
+
+  diskRunners(): ReadonlyMap<string, DiskRunner> {
+    return new Map()
+  }
+
+  diskCallOf(_command: Uint8Array): DiskCall | null {
+    return null
+  }
+}
+
+export function runnerOf(machine: Runnable): Runner {
+  return machine instanceof Runner ? machine : new MemoryRunner(machine)
+}
+
+/** Runs a state machine in memory, and supplies the optional methods that it lacks. */
+class MemoryRunner extends Runner {
+  readonly features: ActiveFeatures | undefined
+  override readonly hasStamps: boolean
+  override readonly compared: ByteMachine | null
+  override readonly describeCommand: ByteMachine['describeCommand']
+  readonly #machine: ByteMachine
+
+  constructor(machine: ByteMachine) {
+    super()
+    this.#machine = machine
+    this.features = machine.features
+    this.hasStamps = machine.stamped !== undefined
+    // Only the store has watches. Its snapshots are too large to be read for a comparison.
+    this.compared = machine.openWatch === undefined ? machine : null
+    this.describeCommand = machine.describeCommand
+  }
+
+  stamped(command: Uint8Array): Uint8Array {
+    return this.#machine.stamped?.(command) ?? command
+  }
+
+  applyInSteps(command: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
+    const machine = this.#machine
+    return (
+      machine.applyInSteps?.(command, context) ?? oneStep(() => machine.apply(command, context))
+    )
+  }
+
+  answering(query: Uint8Array, bytesMax: number): Answering {
+    const machine = this.#machine
+    return machine.queryInSteps?.(query, bytesMax) ?? oneStep(() => machine.query(query))
+  }
+
+  snapshot(): Iterable<Uint8Array> {
+    return this.#machine.snapshot()
+  }
+
+  restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
+    return this.#machine.restoreInSteps?.(chunks) ?? oneStep(() => this.#machine.restore(chunks))
+  }
+
+  describe(): MachineStats {
+    return this.#machine.describe?.() ?? {}
+  }
+
+  reset(): void {
+    const machine: ByteMachine & Partial<Pick<Runner, 'reset'>> = this.#machine
+    assert(machine.reset !== undefined, 'only the store and defined state machines are reset')
+    machine.reset()
+  }
+
+  override delayQuery(query: Uint8Array): (() => boolean) | null {
+    return this.#machine.delayQuery?.(query) ?? null
+  }
+
+  override openWatch(query: Uint8Array, ready: () => void): WaitingQuery | null {
+    return this.#machine.openWatch?.(query, ready) ?? null
+  }
+
+  override nextSnapshotBytes(): number {
+    return this.#machine.nextSnapshotBytes?.() ?? 0
+  }
+}
+
+// biome-ignore lint/correctness/useYield: the work has only one step.
+function* oneStep<Result>(work: () => Result): Steps<Result> {
+  return work()
+}
