@@ -96,7 +96,7 @@ class MemoryRunner extends Runner {
     this.features = machine.features
     this.hasStamps = machine.stamped !== undefined
     // Only the store has watches. Its snapshots are too large to be read for a comparison.
-    this.compared = machine.openWatch === undefined ? machine : null
+    this.compared = machine.openWatch === undefined && !machine.diskRunners ? machine : null
     this.describeCommand = machine.describeCommand
   }
 
@@ -140,6 +140,18 @@ class MemoryRunner extends Runner {
 
   override openWatch(query: Uint8Array, ready: () => void): WaitingQuery | null {
     return this.#machine.openWatch?.(query, ready) ?? null
+  }
+
+  override guests(): ReadonlyMap<string, Runnable> {
+    return this.#machine.guests?.() ?? super.guests()
+  }
+
+  override diskRunners(): ReadonlyMap<string, DiskRunner> {
+    return this.#machine.diskRunners?.() ?? super.diskRunners()
+  }
+
+  override diskCallOf(command: Uint8Array): DiskCall | null {
+    return this.#machine.diskCallOf?.(command) ?? null
   }
 
   override nextSnapshotBytes(): number {
