@@ -281,3 +281,56 @@ test("a lock's key names its holder", async () => {
   const values = operations.flatMap((one) => (one.kind === 'put' && one.value ? [one.value] : []))
   expect(values.map(decodeHolder)).toEqual([{ host: 'ada', pid: 0 }])
 })
+
+describe('the lease of a released lock', () => {
+  const commitIndexOf = (cluster: ReturnType<typeof open>['cluster']) => {
+    return Math.max(...cluster.serverIds.map((id) => cluster.status(id)?.commitIndex ?? 0))
+  }
+
+  async function keyWhileHeld(store: SimulatedStore, name: string, ttl = '10s'): Promise<string> {
+    const first = async () => {
+      for await (const { key } of store.entries({ prefix: name }, { internal: true })) return key
+      throw new Error('the lock has no key')
+    }
+    return (await store.lock(name, first, { ttl })).slice(name.length)
+  }
+
+  test('serves the next lock, which costs one command to take and one to release', async () => {
+    const { cluster, ada } = open()
+    await ada.lock('first', () => {})
+    const before = commitIndexOf(cluster)
+    for (let count = 0; count < 10; count++) await ada.lock(`job/${count}`, () => {})
+    expect(commitIndexOf(cluster) - before).toBe(20)
+  })
+
+  test('serves only locks with its ttl, and only within its first ttl', async () => {
+    const { ada } = open()
+    const lease = await keyWhileHeld(ada, 'a')
+    expect(await keyWhileHeld(ada, 'b', '20s')).not.toBe(lease)
+    await ada.sleep(8000)
+    expect(await keyWhileHeld(ada, 'c')).toBe(lease)
+    await ada.sleep(2000)
+    expect(await keyWhileHeld(ada, 'd')).not.toBe(lease)
+  })
+
+  test('is renewed first if it is old, so that a holder survives a pause below its ttl', async () => {
+    const { cluster, ada, bob } = open()
+    await ada.lock('first', () => {})
+    await ada.sleep(8000)
+    const holder = hold(ada, 'job', '10s')
+    await cluster.until(() => holder.lock !== null)
+    ada.pause()
+    await bob.sleep(8000)
+    await expect(bob.lock('job', () => {}, { wait: false })).rejects.toThrow(LockBusyError)
+    expect(holder.lock?.isHeld()).toBe(true)
+  })
+
+  test('does not keep the handle of the released lock alive', async () => {
+    const { ada } = open()
+    const old = await ada.lock('a', (lock) => lock)
+    await ada.lock('a', (lock) => {
+      expect([old.isHeld(), old.signal.aborted, lock.isHeld()]).toEqual([false, true, true])
+      expect(lock.fencingToken).toBeGreaterThan(old.fencingToken)
+    })
+  })
+})

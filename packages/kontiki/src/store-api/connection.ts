@@ -33,8 +33,10 @@ import {
   withArrays,
 } from '../store/index.ts'
 import { StoreError } from './errors.ts'
+import { lockLeaseId } from './internal-keys.ts'
 import { Lease } from './lease.ts'
 import { PutBatches, type PutCaller } from './put-batches.ts'
+import { type Grant, needsRenewal, SpareLeases } from './spare-leases.ts'
 import { WatchBeginnings } from './watch-beginnings.ts'
 
 /** The longest request: a value of 1.5 MiB with its key, as in etcd. */
@@ -70,6 +72,17 @@ const nodeRuntime: StoreRuntime = {
   instance: { host: hostname(), pid: process.pid },
 }
 
+/** The lock or election that a lease is for. */
+export interface LockOfLease {
+  /** A renewal counts only if this resolves too. The code `leaseNotFound` ends the lease. */
+  confirm(timeoutMs: number): Promise<void>
+  /**
+   * Deletes the keys of the lease, in place of a revocation. Resolves with true if no key is left,
+   * and no command that would put one is on its way. Another lock can then use the lease.
+   */
+  readonly release?: (() => Promise<boolean>) | undefined
+}
+
 /** How a store reaches its cluster: through a member in this process, or as a client. */
 export abstract class StoreConnection {
   /** The name of this client in elections, unless it chooses another one. */
@@ -97,6 +110,7 @@ export abstract class StoreConnection {
   protected readonly beginnings: WatchBeginnings = new WatchBeginnings()
   /** The leases that may still exist. Those of locks are mapped to the end of their use. */
   readonly #leases = new Map<Lease, Promise<unknown> | null>()
+  readonly #spares = new SpareLeases()
   readonly #steps = new StepQueue((step) => this.soon(step))
   #seenRevision = 0
   #closing: Promise<void> | null = null
@@ -319,37 +333,74 @@ export abstract class StoreConnection {
     })
   }
 
-  /**
-   * Grants a lease, and keeps it until it is closed. A renewal counts only if `confirm` resolves
-   * too. If that rejects with the code `leaseNotFound`, the lease is lost.
-   */
+  /** Grants a lease, and renews it until it is closed. */
   async lease(
     ttl: number | string,
     settings?: OperationSettings,
-    confirm?: (timeoutMs: number) => Promise<void>,
-    id: bigint = this.runtime.leaseId(),
+    lock?: LockOfLease,
   ): Promise<Lease> {
     const ttlSeconds = secondsOf('ttl', ttl)
-    const grantedAt = this.runtime.now()
     this.closed.throwIfAborted()
-    await this.propose({ kind: 'grantLease', leaseId: id, ttlSeconds }, settings)
+    const spare = lock?.release === undefined ? null : await this.#takeSpare(ttlSeconds, settings)
+    const grant = spare ?? (await this.#grant(ttlSeconds, lock !== undefined, settings))
     // The lease has no keys, and expires.
     this.closed.throwIfAborted()
-    const lease = new Lease(id, ttlSeconds * 1000, grantedAt, this.closed, {
+    const lease = new Lease(grant.id, ttlSeconds * 1000, grant.renewedAt, this.closed, {
       runtime: this.runtime,
       renew: async (timeoutMs) => {
-        const renewal = this.ask({ kind: 'renewLease', leaseId: id }, { timeoutMs })
-        await Promise.all([renewal, confirm?.(timeoutMs)])
+        await Promise.all([this.#renew(grant, { timeoutMs }), lock?.confirm(timeoutMs)])
       },
-      revoke: async () => {
-        // The result does not show whether keys were deleted, so it cannot limit a beginning.
-        if (this.beginnings.isWaiting) await this.ask({ kind: 'stats' })
-        await this.propose({ kind: 'revokeLease', leaseId: id, term: null })
-      },
+      revoke: () => this.#endLease(grant, lock),
       ended: () => this.#leases.delete(lease),
     })
     this.#leases.set(lease, null)
     return lease
+  }
+
+  async #grant(
+    ttlSeconds: number,
+    isOfLock: boolean,
+    settings?: OperationSettings,
+  ): Promise<Grant> {
+    const id = isOfLock ? lockLeaseId(this.runtime.leaseId()) : this.runtime.leaseId()
+    const grantedAt = this.runtime.now()
+    await this.propose({ kind: 'grantLease', leaseId: id, ttlSeconds }, settings)
+    return { id, ttlSeconds, grantedAt, renewedAt: grantedAt }
+  }
+
+  async #renew(grant: Grant, settings?: OperationSettings): Promise<void> {
+    const sentAt = this.runtime.now()
+    await this.ask({ kind: 'renewLease', leaseId: grant.id }, settings)
+    grant.renewedAt = sentAt
+  }
+
+  async #takeSpare(ttlSeconds: number, settings?: OperationSettings): Promise<Grant | null> {
+    const grant = this.#spares.take(ttlSeconds, this.runtime.now())
+    if (grant === null || !needsRenewal(grant, this.runtime.now())) return grant
+    try {
+      await this.#renew(grant, settings)
+      return grant
+    } catch (error) {
+      if (error instanceof StoreError) return null
+      throw error
+    }
+  }
+
+  async #endLease(grant: Grant, lock: LockOfLease | undefined): Promise<void> {
+    if (lock?.release !== undefined && !this.closed.aborted) {
+      const hasNoKeys = await lock.release().catch(() => null)
+      // The caller has already waited for one request that the cluster has not answered.
+      if (hasNoKeys === null) return void this.#revoke(grant).catch(() => {})
+      if (hasNoKeys && !this.closed.aborted && this.#spares.add(grant, this.runtime.now())) return
+    }
+    await this.#revoke(grant)
+  }
+
+  async #revoke({ id: leaseId }: Grant): Promise<void> {
+    // A watch that is beginning must report the deleted keys. The result of a revocation does not
+    // show whether it has deleted any, so the watch first gets the revision before it.
+    if (this.beginnings.isWaiting) await this.ask({ kind: 'stats' })
+    await this.propose({ kind: 'revokeLease', leaseId, term: null })
   }
 
   /** Runs an action, and then closes the lease. `close` does not revoke it before that. */
@@ -406,9 +457,10 @@ export abstract class StoreConnection {
   /** The waits are limited, because an action can ignore its signal or wait for `close` itself. */
   async #close(): Promise<void> {
     this.ended('the store was closed')
-    if (this.#leases.size > 0) {
+    const spares = this.#spares.takeAll(this.runtime.now())
+    if (this.#leases.size + spares.length > 0) {
       const leases = [...this.#leases]
-      const revocations: Promise<void>[] = []
+      const revocations = spares.map((grant) => this.#revoke(grant).catch(() => {}))
       const released = leases.map(async ([lease, used]) => {
         await used
         revocations.push(lease.close())

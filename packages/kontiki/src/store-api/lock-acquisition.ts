@@ -11,7 +11,6 @@ import {
 } from '../library/index.ts'
 import { bytesOf, type StoreConnection, timerMsMax } from './connection.ts'
 import { StoreError } from './errors.ts'
-import { lockLeaseId } from './internal-keys.ts'
 import type { Lease } from './lease.ts'
 import { LockBusyError } from './lock-errors.ts'
 import { type EnteredPlace, LockQueue, type Place } from './lock-queue.ts'
@@ -39,6 +38,8 @@ export interface Holding extends Place {
   readonly lease: Lease
   /** Resolves with false if a lock was lost. In an outage, the clock decides. */
   wasKept(): Promise<boolean>
+  /** After a lease of `sharesLease` has been closed: whether a key was gone before its release. */
+  readonly wasGoneAtRelease: () => boolean
 }
 
 /** A request gets at least this time, so that a free lock is acquired however short `wait` is. */
@@ -49,6 +50,9 @@ const leaveMs = 250
 
 /** A list that holds up another client enters its queues again after this time, then twice it. */
 const giveWayMs = 1000
+
+/** A lock that is released within this time is not watched: its release shows a deleted key. */
+const unwatchedMs = 10
 
 /** A wait of this length for one action of the same program causes a warning. */
 const ownActionMs = 10_000
@@ -61,18 +65,22 @@ export function queueNamed(connection: StoreConnection, name: string): LockQueue
   return new LockQueue(connection, bytesOf(name), 'candidates')
 }
 
-/** Waits until this client has the oldest candidate's key below each name. */
+/**
+ * Waits until this client has the oldest candidate's key below each name. With `sharesLease`, the
+ * lease may have served an earlier lock, and may serve a later one. No other key may then use it.
+ */
 export async function acquire(
   connection: StoreConnection,
   names: readonly string[],
   value: Uint8Array,
   { ttl = '10s', signal, wait }: LockSettings,
+  sharesLease = false,
 ): Promise<Holding> {
   checkSignal(signal)
   const queues = names.map((name) => queueNamed(connection, name))
   const waitMs = waitMsOf(wait)
   const deadline = connection.runtime.now() + waitMs
-  const request = { queues, value, ttl, signal, waitMs, deadline }
+  const request = { queues, value, ttl, signal, waitMs, deadline, sharesLease }
   for (let patienceMs = giveWayMs; ; patienceMs = Math.min(2 * patienceMs, timerMsMax)) {
     signal?.throwIfAborted()
     const held = await new Attempt(connection, request, patienceMs).run()
@@ -95,6 +103,7 @@ interface LockRequest {
   readonly signal: AbortSignal | undefined
   readonly waitMs: number
   readonly deadline: number
+  readonly sharesLease: boolean
 }
 
 /** One lease's way through the queues. */
@@ -106,6 +115,9 @@ class Attempt {
   #places = new Map<LockQueue, EnteredPlace>()
   /** The queues in which another candidate is ahead. */
   readonly #waiting = new Set<LockQueue>()
+  /** Null until all locks are held. */
+  #heldWith: Lease | null = null
+  #wasGoneAtRelease = false
 
   constructor(connection: StoreConnection, request: LockRequest, patienceMs: number) {
     this.#connection = connection
@@ -118,11 +130,11 @@ class Attempt {
   /** Resolves with null if a key or the lease has ended. The next attempt waits behind others. */
   async run(): Promise<Holding | null> {
     const connection = this.#connection
-    const { ttl, signal } = this.#request
-    const id = lockLeaseId(connection.runtime.leaseId())
+    const { ttl, signal, sharesLease } = this.#request
     // The watch of `guard` can be on a server that is behind, so each renewal reads the keys too.
     const confirm = (timeoutMs: number) => this.#confirm(timeoutMs)
-    const lease = await connection.lease(ttl, this.#settings(signal), confirm, id)
+    const release = sharesLease ? () => this.#release() : undefined
+    const lease = await connection.lease(ttl, this.#settings(signal), { confirm, release })
     try {
       await withFirstOf([lease.signal, signal], async (ended) => {
         await this.#enter(lease, ended)
@@ -158,8 +170,11 @@ class Attempt {
     for (const [queue, place] of entered) {
       if (!place.isFirst && waitMs === 0) throw new LockBusyError(queue.name)
       if (!place.isFirst) this.#waiting.add(queue)
-      void guard(this.#connection, queue, place, lease)
     }
+    const watch = (): void => {
+      for (const [queue, place] of entered) void guard(this.#connection, queue, place, lease)
+    }
+    onAbort(lease.signal, this.#connection.runtime.after(unwatchedMs, watch))
   }
 
   #waitForTurns(ended: AbortSignal): Promise<unknown> {
@@ -223,6 +238,7 @@ class Attempt {
   }
 
   #holding(lease: Lease): Holding {
+    this.#heldWith = lease
     for (const { name } of this.#request.queues) {
       this.#held.set(name, lease)
       onAbort(lease.signal, () => {
@@ -240,7 +256,18 @@ class Attempt {
       )
     }
     const [{ key, revision }] = [...this.#places.values()] as [EnteredPlace]
-    return { key, revision, lease, wasKept }
+    return { key, revision, lease, wasKept, wasGoneAtRelease: () => this.#wasGoneAtRelease }
+  }
+
+  async #release(): Promise<boolean> {
+    if (this.#heldWith === null) return false
+    const connection = this.#connection
+    const sentAt = connection.runtime.now()
+    const places = [...this.#places.values()]
+    const hasLeft = await LockQueue.leaveAll(connection, places, this.#heldWith.id)
+    // During an outage, the lease can expire between the end of the action and the command.
+    this.#wasGoneAtRelease = !hasLeft && connection.runtime.now() - sentAt <= requestMs
+    return hasLeft
   }
 
   /** Rejects with the code `leaseNotFound` if one of the keys is gone. */

@@ -130,6 +130,22 @@ export class LockQueue {
     return places
   }
 
+  /** Deletes the keys of a lease. Deletes none, and resolves with false, if one of them is gone. */
+  static async leaveAll(
+    connection: StoreConnection,
+    places: readonly Place[],
+    leaseId: bigint,
+  ): Promise<boolean> {
+    const conditions = places.flatMap((place): Condition[] => {
+      const { keys } = nameOnly(place.key)
+      return [exists(place), { keys, comparison: 'equal', target: 'leaseId', operand: leaseId }]
+    })
+    const deletions = places.map(({ key }): Operation => {
+      return { kind: 'delete', keys: { kind: 'key', key }, withPrevious: false }
+    })
+    return readsOf(await connection.propose(transaction(conditions, deletions, []))).succeeded
+  }
+
   /** Resolves with the holder's entry, if there is one, and with the revision of the store. */
   async holder(settings: QuerySettings): Promise<{ entry?: KeyValue; revision: number }> {
     for (;;) {

@@ -1,5 +1,5 @@
 /**
- * `store.lock` and `store.election`. Both wait in a {@link LockQueue} with a lease of their own.
+ * `store.lock` and `store.election`. Both wait in a {@link LockQueue} with a lease.
  * The value of a lock's key describes its process. In an election, it is the candidate's name.
  */
 import { utf8Encode } from '../base/bytes.ts'
@@ -78,17 +78,19 @@ export async function runLocked<Result>(
   checkAction(action)
   let held: Holding
   try {
-    held = await acquire(connection, names, encodeHolder(ownHolder(connection)), settings)
+    held = await acquire(connection, names, encodeHolder(ownHolder(connection)), settings, true)
   } catch (error) {
     if (error instanceof LockBusyError) throw copyError(error)
     if (error === settings.signal?.reason) throw error
     throw withSubject(error, `lock ${names.map(quoted).join(', ')}`)
   }
-  return await connection.holding(held.lease, async () => {
+  const { result, seemsKept } = await connection.holding(held.lease, async () => {
     const result = await action(handleFor(held))
-    if (await held.wasKept()) return result
-    throw new LockLostError(names, result)
+    // While the lease is valid, the release finds out whether the keys still exist.
+    return { result, seemsKept: held.lease.isValid || (await held.wasKept()) }
   })
+  if (seemsKept && !held.wasGoneAtRelease()) return result
+  throw new LockLostError(names, result)
 }
 
 /** Runs an action with a lock. The action receives its key and lease, and handles their loss. */

@@ -1,0 +1,62 @@
+/**
+ * The leases of locks that a program has released. They have no keys, so the next lock can use one
+ * of them, and needs no command to grant or revoke a lease. A spare lease is not renewed, and
+ * expires if no lock takes it.
+ */
+
+export interface Grant {
+  readonly id: bigint
+  readonly ttlSeconds: number
+  /** When the request for the lease was sent. */
+  readonly grantedAt: number
+  /** When the last successful request to grant or renew the lease was sent. */
+  renewedAt: number
+}
+
+/** Further leases are revoked, so that a burst of locks leaves little behind in the store. */
+const sparesMax = 256
+
+export class SpareLeases {
+  /** The lease that was released last is at the end. */
+  #grants: Grant[] = []
+
+  /** Keeps a lease for the next lock. Returns false if the caller must revoke the lease. */
+  add(grant: Grant, now: number): boolean {
+    if (this.#grants.length >= sparesMax) this.#grants = this.#usable(now)
+    if (this.#grants.length >= sparesMax || !isUsable(grant, now)) return false
+    this.#grants.push(grant)
+    return true
+  }
+
+  /** Removes and returns a lease with this time to live; null if there is none. */
+  take(ttlSeconds: number, now: number): Grant | null {
+    const at = this.#grants.findLastIndex((one) => {
+      return one.ttlSeconds === ttlSeconds && isUsable(one, now)
+    })
+    return at < 0 ? null : (this.#grants.splice(at, 1)[0] as Grant)
+  }
+
+  /** Removes and returns all leases that are worth revoking. */
+  takeAll(now: number): Grant[] {
+    const grants = this.#usable(now)
+    this.#grants = []
+    return grants
+  }
+
+  #usable(now: number): Grant[] {
+    return this.#grants.filter((grant) => isUsable(grant, now))
+  }
+}
+
+/**
+ * A lease is used again only within its first time to live. A restored backup can bring back a key
+ * of the lease, and that key would block its lock for as long as other locks renew the lease.
+ */
+function isUsable({ grantedAt, ttlSeconds }: Grant, now: number): boolean {
+  return now - grantedAt < 1000 * ttlSeconds
+}
+
+/** Whether a lease must be renewed before a lock uses it, so that the lock has nearly its `ttl`. */
+export function needsRenewal({ renewedAt, ttlSeconds }: Grant, now: number): boolean {
+  return now - renewedAt > (1000 * ttlSeconds) / 10
+}
