@@ -6,7 +6,7 @@
 import type { Checksum } from '../base/crc32.ts'
 import type { Entry, Milliseconds } from '../raft/index.ts'
 import {
-  type ByteMachine,
+  type Runnable,
   SectionReader,
   SessionMachine,
   writeSection,
@@ -42,7 +42,7 @@ function withinBounds(continuation: number): number {
 
 /** Applies a snapshot and the entries after it to a new machine, and returns its snapshot. */
 export function snapshotAfter(
-  machine: ByteMachine,
+  machine: Runnable,
   snapshot: Iterable<Uint8Array> | null,
   entries: readonly Entry[],
   checksum: Checksum,

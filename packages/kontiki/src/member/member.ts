@@ -30,7 +30,7 @@ import {
   type Reply,
   type ServerStatus,
 } from '../replica/index.ts'
-import type { ByteMachine } from '../state-machine/index.ts'
+import type { Runnable } from '../state-machine/index.ts'
 import {
   type ClusterRecord,
   type Founder,
@@ -50,7 +50,7 @@ import { Skip } from './skip.ts'
 /** The options of a member. */
 export interface MemberPlan extends DataPlan {
   readonly joinToken?: string | undefined
-  readonly machine: ByteMachine
+  readonly machine: Runnable
   readonly raft: Partial<RaftOptions>
   readonly service: GivenServiceOptions
   readonly snapshots: GivenSnapshotOptions

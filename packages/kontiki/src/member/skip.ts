@@ -16,7 +16,7 @@ import {
   serversOf,
   snapshot,
 } from '../raft/index.ts'
-import type { ByteMachine } from '../state-machine/index.ts'
+import { type Runnable, runnerOf } from '../state-machine/index.ts'
 import type { ClusterRecord } from '../storage/index.ts'
 import { continuationOf, snapshotAfter, withRevision } from './continuation.ts'
 import type { MemberData } from './data.ts'
@@ -34,7 +34,7 @@ const markPattern = /^(\w+\+(\w+) skipped)@\d+$/
 
 interface SkipParts {
   readonly data: MemberData
-  readonly machine: ByteMachine
+  readonly machine: Runnable
   readonly clock: Clock
   readonly checksum: Checksum
   readonly isClosed: () => boolean
@@ -114,7 +114,7 @@ export class Skip {
     try {
       const content = snapshotAfter(machine, reader?.readAll() ?? null, entries, checksum)
       // A store comes here if it has machines beside it.
-      const isStore = machine.restoreGuest !== undefined
+      const isStore = runnerOf(machine).guests().size > 0
       const revision = isStore ? Number(machine.describe?.().revision) : 0
       const lastIndex = continuationOf(Math.max(index, revision), clock.now())
       const raised = isStore ? withRevision(content, lastIndex) : content

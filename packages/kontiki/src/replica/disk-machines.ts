@@ -8,17 +8,17 @@
 import type { SnapshotStore } from '../ports/index.ts'
 import type { LogIndex, Milliseconds, RaftState, ServerId, Snapshot } from '../raft/index.ts'
 import {
-  type ByteMachine,
   type DiskHost,
   type DiskRunner,
   encodeSessionCommand,
   type MachineStats,
+  type Runner,
   type SessionMachine,
 } from '../state-machine/index.ts'
 
 interface DiskParts {
   readonly runners: ReadonlyMap<string, DiskRunner>
-  readonly machine: ByteMachine
+  readonly machine: Runner
   readonly sessions: SessionMachine
   /** Null if the server takes no snapshots. */
   readonly store: SnapshotStore | null
@@ -92,7 +92,7 @@ export class DiskMachines implements DiskHost {
     if (last < index) return batch
     let bytes = 0
     for (const [at, command] of sessions.certainCommands(log.slice(index, last + 1))) {
-      const call = machine.diskCallOf?.(command) ?? null
+      const call = machine.diskCallOf(command)
       if (call?.runner !== runner || bytes > batchBytesMax) break
       batch.push([at, call.command])
       bytes += command.length

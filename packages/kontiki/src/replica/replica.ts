@@ -25,12 +25,14 @@ import {
 } from '../raft/index.ts'
 import {
   Applier,
-  type ByteMachine,
   encodeSessionCommand,
   type FeatureStatus,
   featuresToActivate,
   lostFiles,
   type Outcome,
+  type Runnable,
+  type Runner,
+  runnerOf,
   SessionMachine,
 } from '../state-machine/index.ts'
 import {
@@ -65,6 +67,7 @@ export class Replica {
   readonly counters: ReplicaCounters = { invalidMessages: 0, termLeaps: 0 }
   readonly #parts: ReplicaParts
   readonly #events: Partial<ReplicaEvents>
+  readonly #runner: Runner
   readonly #machine: SessionMachine
   readonly #applier: Applier
   /** Null if all machines are in memory. */
@@ -89,6 +92,7 @@ export class Replica {
     this.#parts = parts
     this.#events = parts.events ?? {}
     this.#madeAt = parts.clock.now()
+    this.#runner = runnerOf(parts.machine)
     this.#machine = new SessionMachine(parts.machine, parts.checksum, (error, index) => {
       this.#events.commandFailed?.(error, index)
     })
@@ -98,9 +102,9 @@ export class Replica {
       clock: parts.clock,
       state: () => this.state,
       isSuspended: () => this.isSuspended,
-      describeCommand: parts.machine.describeCommand,
+      describeCommand: this.#runner.describeCommand,
     })
-    const { features } = parts.machine
+    const { features } = this.#runner
     if (features !== undefined) {
       features.onSnapshotWanted = () => parts.clock.soon(() => this.takeSnapshot())
     }
@@ -122,7 +126,7 @@ export class Replica {
     this.#service = new ClientService({
       ...common,
       machine: this.#machine,
-      hasStamps: parts.machine.stamped !== undefined,
+      hasStamps: this.#runner.hasStamps,
       clock: parts.clock,
       status: () => JSON.stringify(this.status()),
       admin: (request, reply) => this.#administration.handle(request, reply),
@@ -167,7 +171,7 @@ export class Replica {
   handleClient(request: ClientRequestMessage, reply: Reply): void {
     if (this.#server.isSuspended) return
     if (request.kind === 'clientRequest') {
-      const command = this.#parts.machine.stamped?.(request.command) ?? request.command
+      const command = this.#runner.stamped(request.command)
       this.#service.handle(command === request.command ? request : { ...request, command }, reply)
     } else this.#service.handle(request, reply)
   }
@@ -233,10 +237,10 @@ export class Replica {
       savesPending: this.#server.pendingSaves,
       digest: digestText(this.#machine.digest),
       machine: {
-        ...this.#parts.machine.describe?.(),
+        ...this.#runner.describe(),
         ...(isStopped ? {} : this.#disks?.describe()),
       },
-      features: this.#parts.machine.features?.status ?? null,
+      features: this.#runner.features?.status ?? null,
       cluster: this.#parts.cluster?.() ?? null,
       recent: this.#recent.list(this.#parts.clock.now()),
       now: this.#parts.clock.now(),
@@ -258,7 +262,7 @@ export class Replica {
     const { role } = this.state
     if (this.isStopped || role.kind !== 'leader') return false
     if (this.#applier.lastApplied < role.firstIndexOfTerm) return false
-    const features = this.#parts.machine.features?.offered
+    const features = this.#runner.features?.offered
     return features !== undefined && featuresToActivate(features, []) !== null
   }
 
@@ -268,7 +272,7 @@ export class Replica {
    */
   activateFeatures(others: readonly (FeatureStatus | null)[]): void {
     if (!this.hasInactiveFeatures) return
-    const found = this.#parts.machine.features?.nextActivation(others) ?? null
+    const found = this.#runner.features?.nextActivation(others) ?? null
     if (found === null) return
     const { timeMs } = this.#machine
     const command = encodeSessionCommand({ kind: 'activate', timeMs, features: found })
@@ -362,12 +366,12 @@ export class Replica {
   }
 
   #makeDisks(): DiskMachines | null {
-    const { machine, snapshots } = this.#parts
-    const runners = machine.diskRunners?.()
-    if (runners === undefined || runners.size === 0) return null
+    const { snapshots } = this.#parts
+    const runners = this.#runner.diskRunners()
+    if (runners.size === 0) return null
     return new DiskMachines({
       runners,
-      machine,
+      machine: this.#runner,
       sessions: this.#machine,
       store: snapshots?.store ?? null,
       state: () => this.state,
@@ -384,7 +388,7 @@ export class Replica {
     return new Digests({
       state: this.state,
       everyEntries,
-      everyMs: this.#parts.machine.features === undefined ? Infinity : versionedDigestEveryMs,
+      everyMs: this.#runner.features === undefined ? Infinity : versionedDigestEveryMs,
       send: (to, report) => transport.send(to, encodeDigestReport(report)),
       diverged: (error) => this.#server.fail(error),
     })
@@ -392,10 +396,9 @@ export class Replica {
 
   #makeComparison(): StateComparison | null {
     const { digestEveryEntries: everyEntries = defaultDigestEveryEntries } = this.#parts
-    const { machine, transport } = this.#parts
-    // Only the store has watches. Its snapshots are too large to be read for a comparison.
-    if (everyEntries === null || machine.openWatch !== undefined || this.#disks !== null)
-      return null
+    const { transport } = this.#parts
+    const machine = this.#runner.compared
+    if (everyEntries === null || machine === null) return null
     return new StateComparison({
       state: this.state,
       machine,
@@ -432,7 +435,7 @@ export class Replica {
           if (this.#comparison !== null) this.#comparison.isTakingSnapshot = isTaking
         },
         restore: (chunks, snapshot) => this.#restore(chunks, snapshot),
-        nextBytes: () => this.#parts.machine.nextSnapshotBytes?.() ?? 0,
+        nextBytes: () => this.#runner.nextSnapshotBytes(),
       },
     }
   }
@@ -497,7 +500,7 @@ export interface ReplicaParts {
   readonly id: ServerId
   /** The members until the log holds a configuration. */
   readonly configuration: Configuration
-  readonly machine: ByteMachine
+  readonly machine: Runnable
   readonly clock: Clock
   readonly storage: Storage
   readonly transport: Transport
