@@ -40,7 +40,7 @@ import {
   snapshotOptions,
 } from '../replica/index.ts'
 import { parseSettings, settingNames } from '../settings/index.ts'
-import { type ByteMachine, type StateMachine, withCodecs } from '../state-machine/index.ts'
+import { type ByteMachine, Runner, type StateMachine, withCodecs } from '../state-machine/index.ts'
 import {
   type ConnectionLimits,
   Credentials,
@@ -537,9 +537,10 @@ function checkStart(
 
 /** Checks a state machine and combines it with its codecs. */
 export function checkMachine<Command, Query, Result, Answer>(
-  machine: StateMachine<Command, Query, Result, Answer>,
+  machine: StateMachine<Command, Query, Result, Answer> | Runner,
   codecs: GivenCodecs<Command, Query, Result, Answer> | undefined,
 ): ByteMachine {
+  if (machine instanceof Runner) return machine as unknown as ByteMachine
   for (const method of ['apply', 'query', 'snapshot', 'restore'] as const) {
     if (typeof machine?.[method] !== 'function') {
       throw new OptionError('stateMachine', `must have a method ${method}`)
