@@ -225,6 +225,8 @@ export class Watch {
   restored(revision: number): void {
     this.#begun = null
     if (this.isUpToDate) this.#nextRevision = Math.max(revision + 1, this.#firstRevision)
+    // The store can go back, when its server rebuilds it. No revision may be reported twice.
+    this.#firstRevision = this.#nextRevision
     this.#locate()
     if (!this.isUpToDate) this.#ready()
   }
