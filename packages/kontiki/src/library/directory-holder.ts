@@ -1,159 +1,146 @@
-/** The process that runs the server of a data directory, as another process reaches it. */
-import { channelsOver, type OpenChannel } from '../client/index.ts'
+/** The links to the process that runs the server of a data directory, from both sides. */
+import { resolve } from 'node:path'
+import type { OpenChannel } from '../client/index.ts'
 import {
   connectToLock,
   DirectoryError,
+  type DirectoryLock,
   directoryProblem,
   lockedBy,
   lockSockets,
 } from '../disk/index.ts'
-import type { Connection, ConnectionEvents } from '../ports/index.ts'
+import type { Host } from '../host/index.ts'
+import {
+  attach,
+  channelsThrough,
+  connectInProcess,
+  type HostLink,
+  type Sharing,
+  Workers,
+} from '../link/index.ts'
+import type { Listener } from '../ports/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import { framedLocally } from '../transport/index.ts'
-import { onAbort } from './signals.ts'
-import {
-  differenceOf,
-  frameOf,
-  parseFrame,
-  type SharedIdentity,
-  type WorkerReport,
-  type WorkerRequest,
-} from './workers.ts'
+import type { KontikiServer } from './open-server.ts'
 
-/** A process that wants to run the server of a directory, or else to use it. */
-export interface Claim {
-  /** An absolute path, because the working directory can change. */
-  readonly dataDir: string
-  readonly identity: SharedIdentity
-  readonly startedAt: number
+export { ownMember, type Sharing } from '../link/index.ts'
+
+/** The servers of this thread that are shared, by directory. All copies of the package use it. */
+const heldHere: Map<string, HostLink> =
+  Reflect.get(globalThis, Symbol.for('kontiki.holders')) ?? new Map()
+Reflect.set(globalThis, Symbol.for('kontiki.holders'), heldHere)
+
+const listeners = new WeakMap<object, Listener>()
+
+/** Lets other processes, threads and calls use a server, until it is closed. */
+export function shareServer(
+  server: Pick<KontikiServer, 'on'> & { readonly host: Host },
+  sharing: Sharing,
+  dataDir: string | null,
+  lock: DirectoryLock | null,
+): void {
+  const workers = new Workers(server.host, { ...sharing, later })
+  server.host.workers = workers
+  listeners.set(server, workers.accept)
+  server.on('leader', () => queueMicrotask(() => workers.report()))
+  server.on('closed', () => workers.release())
+  if (dataDir === null) return
+  const [path, link] = [resolve(dataDir), linkTo(server)]
+  heldHere.set(path, link)
+  server.on('closed', () => heldHere.get(path) === link && heldHere.delete(path))
+  lock?.answerWith((socket) => {
+    const connection = framedLocally(socket, 'another process', {
+      opened: () => {},
+      frame: (bytes) => handlers.frame(bytes),
+      closed: (error) => handlers.closed(error),
+    })
+    const handlers = workers.accept(connection)
+  })
 }
 
-const noSocket = { name: 'lock', pid: 0 }
+/** Returns the function that accepts the connections of a shared server. */
+export function listenerOf(server: object): Listener {
+  return listeners.get(server) as Listener
+}
 
-/** The time in which a holder must answer. It does so only when its server has started. */
-const answerMs = 30_000
+/** Returns a link to a shared server of this thread. */
+export function linkTo(server: object): HostLink {
+  const accept = listenerOf(server)
+  return { pid: process.pid, connect: (events) => connectInProcess(accept, events, queueMicrotask) }
+}
 
-/** The address at which a client reaches the holder's own server. */
-export const ownMember = 'the local member'
-
-/** Connects a client to any member through the holder, and with the rights of the holder. */
-export function channelsThrough(holder: () => Holder): OpenChannel {
-  return channelsOver({
-    connect: (to, events) => {
-      return holder().connect({ kind: 'channel', address: to === ownMember ? null : to }, events)
-    },
-  })
+/** Returns links to the holders of a directory, which may be gone. Throws if it is unusable. */
+export function holdersOf(dataDir: string): HostLink[] {
+  try {
+    return lockSockets(dataDir).map(({ name, pid }) => {
+      return (pid === process.pid && heldHere.get(dataDir)) || socketLink(dataDir, name, pid)
+    })
+  } catch (error) {
+    throw directoryProblem(dataDir, error)
+  }
 }
 
 /** Connects a client to any member through the present holder of a directory. */
 export function channelsAt(dataDir: string): OpenChannel {
-  return channelsThrough(() => Holder.at(dataDir))
+  return channelsThrough(() => holderAt(dataDir))
 }
 
-export class Holder {
-  /** The latest one. */
-  report!: WorkerReport
-  /** Resolves when the holder has released the directory, or after `leave`. */
-  ended!: Promise<void>
-  leave!: () => void
-  readonly #dataDir: string
-  readonly #socket: { readonly name: string; readonly pid: number }
+export { channelsThrough }
+export const Holder: { at: typeof holderAt } = { at: holderAt }
 
-  private constructor(dataDir: string, socket: { readonly name: string; readonly pid: number }) {
-    this.#dataDir = dataDir
-    this.#socket = socket
-  }
-
-  /**
-   * Resolves with null if there is no holder, and with `exclusive` if it serves no other processes.
-   * Rejects with the code `LOCKED` if its settings differ.
-   */
-  static async find(claim: Claim, signal?: AbortSignal): Promise<Holder | 'exclusive' | null> {
-    for (const socket of lockSockets(claim.dataDir)) {
-      const holder = new Holder(claim.dataDir, socket)
-      const answer = await holder.#attach(claim.startedAt, signal)
-      if (answer === null) continue
-      if (answer === 'exclusive') return answer
-      const difference = differenceOf(claim.identity, answer.identity)
-      if (difference === null) return holder
-      holder.leave()
-      throw lockedBy(claim.dataDir, socket.pid, `, whose setting ${difference} differs`)
-    }
-    return null
-  }
-
-  /** Resolves with the status of the server that runs in a directory, for an operator's command. */
-  static async statusIn(dataDir: string): Promise<ServerStatus> {
-    for (const socket of socketsIn(dataDir)) {
-      const holder = new Holder(dataDir, socket)
-      // The time 0 tells the holder that this process will not take over.
-      const answer = await holder.#attach(0)
-      holder.leave()
-      if (answer === null) continue
-      if (answer !== 'exclusive') return answer.status
-      const problem = `process ${socket.pid} runs the member in ${dataDir}, and shares it with none`
-      throw new DirectoryError('LOCKED', `${problem}; use the member's address`, socket.pid)
-    }
-    throw new DirectoryError('UNUSABLE', `no member is running in ${dataDir}; start it first`, null)
-  }
-
-  /** Returns the present holder of a directory. If there is none, its connections fail. */
-  static at(dataDir: string): Holder {
-    try {
-      return new Holder(dataDir, lockSockets(dataDir)[0] ?? noSocket)
-    } catch {
-      return new Holder(dataDir, noSocket)
-    }
-  }
-
-  /** Opens a connection for a request. It counts as opened when the holder has answered. */
-  connect(request: WorkerRequest, events: ConnectionEvents): Connection {
-    let isOpen = false
-    const socket = connectToLock(this.#dataDir, this.#socket.name)
-    const connection = framedLocally(socket, `process ${this.#socket.pid}`, {
-      opened: () => {},
-      frame: (bytes) => {
-        if (isOpen) return events.frame(bytes)
-        isOpen = true
-        events.opened()
-      },
-      closed: (error) => events.closed(error),
-    })
-    connection.send(frameOf(request))
-    return connection
-  }
-
-  #attach(startedAt: number, signal?: AbortSignal): Promise<WorkerReport | 'exclusive' | null> {
-    const socket = connectToLock(this.#dataDir, this.#socket.name)
-    this.leave = () => socket.destroy()
-    this.ended = new Promise((resolve) => socket.once('close', () => resolve()))
-    let timer: NodeJS.Timeout
-    const forget = onAbort(signal, this.leave)
-    return new Promise<WorkerReport | 'exclusive' | null>((resolve) => {
-      timer = setTimeout(() => {
-        resolve('exclusive')
-        this.leave()
-      }, answerMs)
-      const connection = framedLocally(socket, `process ${this.#socket.pid}`, {
-        opened: () => connection.send(frameOf({ kind: 'attach', startedAt })),
-        frame: (bytes) => {
-          this.report = parseFrame(bytes)
-          resolve(this.report)
-        },
-        // Any other holder sends its process id.
-        closed: () => resolve(socket.bytesRead > 0 ? 'exclusive' : null),
-      })
-    }).finally(() => {
-      clearTimeout(timer)
-      forget()
-    })
-  }
-}
-
-function socketsIn(dataDir: string): ReturnType<typeof lockSockets> {
+/** Without a holder, the connections of the returned link fail, and a client tries again. */
+function holderAt(dataDir: string): HostLink {
+  const none = socketLink(dataDir, 'lock', 0)
   try {
-    return lockSockets(dataDir)
-  } catch (error) {
-    throw directoryProblem(dataDir, error)
+    return holdersOf(dataDir)[0] ?? none
+  } catch {
+    return none
   }
+}
+
+/** Resolves with the status of the server that runs in a directory, for an operator's command. */
+export async function statusIn(dataDir: string): Promise<ServerStatus> {
+  for (const holder of holdersOf(dataDir)) {
+    const { pid } = holder
+    const status = await new Promise<ServerStatus | null>((answer, reject) => {
+      const connection = attach(holder, { kind: 'attach', startedAt: 0 }, later, {
+        reported: (report) => {
+          connection.close()
+          answer(report.status)
+        },
+        ended: (isExclusive) => {
+          if (!isExclusive) return answer(null)
+          const problem = `process ${pid} runs the member in ${dataDir}, and shares it with none`
+          reject(new DirectoryError('LOCKED', `${problem}; use the member's address`, pid))
+        },
+      })
+    })
+    if (status !== null) return status
+  }
+  throw new DirectoryError('UNUSABLE', `no member is running in ${dataDir}; start it first`, null)
+}
+
+/** Starts a timer, and returns the function that cancels it. */
+export function later(delayMs: number, callback: () => void): () => void {
+  const timer = setTimeout(callback, delayMs)
+  return () => clearTimeout(timer)
+}
+
+function socketLink(dataDir: string, name: string, pid: number): HostLink {
+  const connect: HostLink['connect'] = (events) => {
+    const socket = connectToLock(dataDir, name)
+    let hasFrame = false
+    return framedLocally(socket, `process ${pid}`, {
+      opened: () => events.opened(),
+      frame: (bytes) => {
+        hasFrame = true
+        events.frame(bytes)
+      },
+      // A holder that does not share its member sends its process id instead of a frame.
+      closed: (error) => {
+        events.closed(socket.bytesRead > 0 && !hasFrame ? lockedBy(dataDir, pid) : error)
+      },
+    })
+  }
+  return { pid, connect }
 }

@@ -1,4 +1,5 @@
 /** The ways to share a server with other processes, threads and calls. */
-export { AttachedServer, AttachedServer as RemoteServer, openOrAttach } from './attached-server.ts'
-export { Holder } from './directory-holder.ts'
-export { type SharedIdentity, type SharedIdentity as Sharing, shareServer } from './workers.ts'
+export { type Sharing, shareServer, statusIn } from './directory-holder.ts'
+export { MemberThread, openThread } from './member-thread.ts'
+export { openOrAttach, RemoteServer } from './remote-server.ts'
+export { serveThread } from './serve-thread.ts'

@@ -13,6 +13,7 @@ import {
   encodeValue,
   Machine,
   type MachineCalls,
+  RemoteServer,
   realTime,
 } from '../library/index.ts'
 import type { ByteMachine, MachineCodecs } from '../state-machine/index.ts'
@@ -99,16 +100,15 @@ export function withMachines<Target extends object>(
   return Object.assign(store, { machines: Object.fromEntries(calls) })
 }
 
-function diskMemberOf({ server, machine, takeover }: Member, name: string): DiskMember {
-  const runner = machine instanceof HostingStore ? machine.diskRunners().get(name) : undefined
+function diskMemberOf(member: Member, name: string): DiskMember {
+  const { server } = member
   const whenOpen: DiskMember['whenOpen'] = (use) => {
-    if (runner instanceof DefinedRunner) use(runner.state)
-    // It fails if the store is closed first.
-    else
-      takeover?.then(
-        (own) => diskMemberOf(own, name).whenOpen(use),
-        () => {},
-      )
+    const pass = ({ machine }: Member): void => {
+      const runner = machine instanceof HostingStore ? machine.diskRunners().get(name) : undefined
+      if (runner instanceof DefinedRunner) use(runner.state)
+    }
+    if (server instanceof RemoteServer) server.whenOwn(pass)
+    else pass(member)
   }
   return { server, whenOpen }
 }

@@ -2,36 +2,32 @@
  * `openStore`: a member of a replicated store, inside this process. `kontiki serve` runs the same
  * member.
  */
-import { checkCount, checkNames, checkSwitch, withoutUndefined } from '../base/options.ts'
+
+import { checkCount, withoutUndefined } from '../base/options.ts'
 import { checkTime } from '../client/index.ts'
-import type {
-  GuardedServer,
-  QuerySettings,
-  ServerSettings,
-  SharedIdentity,
-} from '../library/index.ts'
+import type { GuardedServer, QuerySettings, ServerSettings, Sharing } from '../library/index.ts'
 import {
-  AttachedServer,
   bytesCodecs,
-  checkSignal,
   checkTelemetry,
   openGuardedServer,
   openOrAttach,
+  openThread,
+  packageFile,
+  RemoteServer,
   reportServer,
-  serverSettingNames,
   tlsOf,
   warnOfOverridden,
   withFirstOf,
-  withParsedText,
 } from '../library/index.ts'
 import { readBarrier } from '../replica/index.ts'
+import { parseSettings, parseValues } from '../settings/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
 import type { ListedResult, Principal, StoreMachine, StoreQuery } from '../store/index.ts'
 import { clientQueryRequest } from '../wire/index.ts'
-import { AttachedConnection } from './attached-connection.ts'
 import { requestBytesMax as defaultRequestBytesMax, type StoreConnection } from './connection.ts'
 import { type GuardSettings, StoreGuard } from './guard.ts'
 import { checkValues } from './keyspace.ts'
+import { LinkedConnection, type OwnStore } from './linked-connection.ts'
 import { type ByteServer, LocalConnection, type UpkeepLimits } from './local-connection.ts'
 import {
   checkMachines,
@@ -49,7 +45,6 @@ import {
 } from './memory.ts'
 import { Store } from './store.ts'
 import { reportStore } from './telemetry.ts'
-import { openThreadMember } from './thread-connection.ts'
 
 export { hasStore, markStore } from '../library/index.ts'
 
@@ -81,16 +76,6 @@ export interface StoreLimits {
   readonly requestBytesMax?: number
 }
 
-const storeSettingNames = [
-  'values',
-  'thread',
-  'machines',
-  'historyMs',
-  'historyRevisions',
-  'quotaBytes',
-  'requestBytesMax',
-]
-
 /** The settings of `openStore`: those of `openServer`, and the codec for values. */
 export type StoreSettings<Value = unknown> = StoreMemberSettings & {
   /** Converts values to bytes and back. Default: JSON. */
@@ -121,28 +106,26 @@ export function openStore<Value = unknown>(
   settings: StoreSettings<Value>,
 ): Promise<MemberStore<Value>>
 export async function openStore<Value = unknown>(
-  settings: StoreSettings<Value>,
+  given: StoreSettings<Value>,
 ): Promise<MemberStore<Value>> {
-  checkNames('openStore', settings, [...storeSettingNames, ...serverSettingNames])
+  const settings = parseSettings('openStore', given)
   const { values = jsonCodec<Value>(), thread, telemetry, signal, ...others } = settings
   checkValues(values)
-  checkSwitch('thread', thread)
   checkMachines(settings.machines, thread)
   checkTelemetry(telemetry)
-  checkSignal(signal)
   // Once the member runs, the signal closes the store, which revokes its leases first.
   const member = await withFirstOf([signal], (opening) => openOrShare(others, thread, opening))
   member.closeWith(signal)
   reportServer(member.server, telemetry)
   reportStore(member, telemetry)
-  const { machines, timeoutMs } = withParsedText(others)
+  const { machines, timeoutMs } = others
   if (timeoutMs !== undefined) member.timeoutMs = timeoutMs
   return withMachines(new MemberStore(member, values), member.bytes, machines, timeoutMs, member)
 }
 
 export type Member = StoreConnection &
   Pick<RunningStore, 'server'> &
-  Partial<Pick<RunningStore, 'extend' | 'machine'> & Pick<AttachedConnection, 'takeover'>>
+  Partial<Pick<RunningStore, 'extend' | 'machine'>>
 
 /** Starts the member, or uses that of another process with the same settings. */
 async function openOrShare(
@@ -150,15 +133,23 @@ async function openOrShare(
   thread: boolean | undefined,
   opening: AbortSignal,
 ): Promise<Member> {
-  const { requestBytesMax = 0, client } = withParsedText(settings)
+  const { requestBytesMax = 0, client } = settings
   const limits = { requestBytesMax: Math.max(requestBytesMax, defaultRequestBytesMax), ...client }
   const forClient = { ...settings, client: limits, codecs: bytesCodecs, signal: opening }
-  const opened = await openOrAttach<Member, Uint8Array>('store', forClient, (attempt, identity) => {
-    const { signal = opening, ...place } = attempt
-    if (thread === true) return openThreadMember({ ...settings, ...place }, signal, identity)
-    return openStoreMember({ ...settings, ...place, signal }, {}, identity)
-  })
-  return opened instanceof AttachedServer ? new AttachedConnection(opened) : opened
+  const opened = await openOrAttach<OwnStore, Uint8Array>(
+    'store',
+    forClient,
+    (attempt, sharing) => {
+      const all = { ...settings, signal: opening, ...attempt }
+      if (thread !== true) return openStoreMember(all, {}, sharing)
+      return openThread(
+        packageFile(import.meta.url, './thread-main.js', 'thread: true'),
+        all,
+        sharing,
+      )
+    },
+  )
+  return opened instanceof RemoteServer ? new LinkedConnection(opened) : opened
 }
 
 const members = new WeakMap<object, Member>()
@@ -206,9 +197,9 @@ const logEntriesMax = 500_000
 export async function openStoreMember(
   given: StoreMemberSettings,
   guardSettings: GuardSettings = {},
-  identity?: SharedIdentity,
+  sharing?: Sharing,
 ): Promise<RunningStore> {
-  const settings = withParsedText(given)
+  const settings = parseValues(given)
   const {
     historyMs = defaultHistoryMs,
     historyRevisions = 0,
@@ -241,7 +232,7 @@ export async function openStoreMember(
     parts = { guarded, guard, tls }
     return guard
   }
-  const server = await openGuardedServer(serverSettings, guardOf, identity)
+  const server = await openGuardedServer(serverSettings, guardOf, sharing)
   const keptQuotaBytes = settings.quotaBytes ?? quarterOf()
   const isKept = machine.describe().quotaBytes === keptQuotaBytes
   const problem = memoryProblem(isKept ? keptQuotaBytes : quotaBytes, containerBytes())

@@ -233,8 +233,8 @@ export function acceptDataDir(command: Command): void {
       if (command.getOptionValueSource(name) !== 'cli') continue
       command.error(`error: use --data-dir or --${name}, not both`)
     }
-    const { Holder } = await import('kontiki/internal/library')
-    const { addresses } = await Holder.statusIn(dataDir)
+    const { statusIn } = await import('kontiki/internal/library')
+    const { addresses } = await statusIn(dataDir)
     const servers = Object.entries(addresses).map(([id, address]) => `${id}=${address}`)
     command.setOptionValue('servers', servers.join(','))
   })

@@ -66,6 +66,8 @@ export async function serveConsole<Value>(
     return (await member.extend(routes.href, { port, channel })) as string
   } catch (error) {
     events.close()
+    // Workers do not await this call, so a rejection at their shutdown would end the process.
+    if (error === member.closed.reason) return new Promise(() => {})
     throw error
   }
 }

@@ -1,29 +1,18 @@
-/** `openStore` with `thread: true`. A worker needs compiled code, so these tests use the build. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+/** What only `thread: true` does. links.test.ts has the tests for all kinds of links. */
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Worker } from 'node:worker_threads'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, test } from 'vitest'
 import { runNode } from '../../../../test/harness/running.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { collectWarnings } from '../../../../test/harness/warnings.ts'
 import type { StoreSettings } from '../../src/index.ts'
+import { directory, kontiki, library, open as openStore } from './stores.ts'
 
-const library = new URL('../../dist/index.js', import.meta.url).href
-const kontiki = (await import(library)) as typeof import('../../src/index.ts')
-
-function directory(): string {
-  const path = mkdtempSync(join(tmpdir(), 'kontiki-thread-'))
-  onTestFinished(() => rmSync(path, { recursive: true, force: true }))
-  return path
-}
-
-async function open<Value>(settings: Partial<StoreSettings<Value>> = {}) {
-  const place = { id: 'a', servers: { a: '127.0.0.1:0' }, thread: true, timeoutMs: 60_000 }
-  const data = settings.dataDir === undefined ? { storage: 'memory' } : { bootstrap: true }
-  const store = await kontiki.openStore({ ...place, ...data, ...settings } as StoreSettings<Value>)
-  onTestFinished(() => store.close())
-  return store
+function open<Value>(settings: Partial<StoreSettings<Value>> = {}) {
+  const place = { id: 'a', servers: { a: '127.0.0.1:0' }, thread: true }
+  const data = settings.dataDir === undefined ? { storage: 'memory' as const } : { bootstrap: true }
+  return openStore<Value>({ ...place, ...data, ...settings })
 }
 
 /** Blocks this thread until the condition holds. */
@@ -34,40 +23,23 @@ function hangUntil(condition: () => boolean): void {
   }
 }
 
-test('keys, watches, large results, events and errors are as without a thread', async () => {
+test('the status, events, new watches and large results are as without a thread', async () => {
   const store = await open({ values: kontiki.textCodec })
   const commits: number[] = []
   store.server.on('commit', ({ index }) => commits.push(index))
-  const early = store.watch({ prefix: '' })
   const { revision } = await store.put('a', '1')
-  expect(store.server.status()).toMatchObject({ role: 'leader', machine: { revision } })
-  const late = store.watch({ prefix: '' })
+  const status = store.server.status()
+  expect(status).toMatchObject({ role: 'leader', machine: { revision } })
+  await waitFor('the event', () => commits.includes(status.commitIndex))
+  const changes = store.watch({ prefix: '' })
   const client = kontiki.connectStore({ servers: store.server.address, timeoutMs: 60_000 })
   await client.delete('a').finally(() => client.close())
-  expect((await early.next()).value).toMatchObject({ revision, entry: { key: 'a', value: '1' } })
-  expect((await late.next()).value).toEqual({ kind: 'delete', key: 'a', revision: revision + 1 })
-  expect(commits.at(-1)).toBeGreaterThan(revision)
+  expect((await changes.next()).value).toEqual({ kind: 'delete', key: 'a', revision: revision + 1 })
 
   const keys = ['x', 'y', 'z']
   for (const key of keys) await store.put(key, key.repeat(1e6))
   const { entries } = await store.transaction({ do: keys.map((key) => ({ get: key })) })
   expect(entries.map((one) => one?.value === one?.key.repeat(1e6))).toEqual([true, true, true])
-
-  await expect(store.put('k', 'v'.repeat(2e6))).rejects.toBeInstanceOf(kontiki.KontikiError)
-  const invalid = await store.get('k', { timeoutMs: -1 }).catch((error: unknown) => error)
-  expect(invalid).toBeInstanceOf(kontiki.OptionError)
-  expect(invalid).toMatchObject({ code: 'INVALID_OPTION', option: 'timeoutMs' })
-  const aborted = store.put('k', 'v', { signal: AbortSignal.abort('why') })
-  await expect(aborted).rejects.toMatchObject({ code: 'ABORTED', outcome: 'notApplied' })
-  await expect(aborted).rejects.toHaveProperty('cause', 'why')
-  expect(await store.get('k')).toBeNull()
-
-  const waiting = store.watch('k').next()
-  const ended = expect(waiting).rejects.toMatchObject({ code: 'CLOSED' })
-  await store.server.close()
-  await ended
-  await expect(store.get('k')).rejects.toMatchObject({ code: 'CLOSED', outcome: 'notApplied' })
-  expect(store.server.status().role).toBe('stopped')
 })
 
 test('the member works while its program hangs, and ends the lock of that program', async () => {
@@ -116,14 +88,11 @@ test('the end of the thread is an error of the server, and fails waiting operati
   const started = new Promise<Worker>((resolve) => process.once('worker', resolve))
   const store = await open({ servers: { a: '127.0.0.1:0' }, join: true })
   const failed = new Promise((resolve) => store.server.on('error', resolve))
-  const stop = new AbortController()
-  const ready = store.ready({ signal: stop.signal })
-  const waiting = store.server.propose(Uint8Array.of(1)).catch((error: unknown) => error)
-  stop.abort()
-  await expect(ready).rejects.toMatchObject({ code: 'ABORTED' })
+  const calls = [store.server.propose(Uint8Array.of(1)), store.server.ready()]
+  const waiting = Promise.all(calls.map((one) => one.then(String, ({ code }) => code)))
   await (await started).terminate()
   expect(await failed).toMatchObject({ message: expect.stringContaining('its thread ended') })
-  expect(await waiting).toMatchObject({ code: 'SERVER_FAILED', outcome: 'unknown' })
+  expect(await waiting).toEqual(['SERVER_FAILED', 'SERVER_FAILED'])
   expect(store.server.status().role).toBe('stopped')
 })
 

@@ -1,0 +1,166 @@
+/** Runs a member in a worker thread, whose side is serve-thread.ts. */
+import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from 'node:worker_threads'
+import { OptionError } from '../base/options.ts'
+import { KontikiError } from '../client/index.ts'
+import type { HostLink, Sharing } from '../link/index.ts'
+import type { Connection, ConnectionEvents } from '../ports/index.ts'
+import type { ServerStatus } from '../replica/index.ts'
+import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
+import { onAbort } from './signals.ts'
+import {
+  type CallAnswer,
+  decodeError,
+  type ErrorData,
+  type FromThread,
+  frequentEvents,
+  portConnection,
+  type ToThread,
+} from './thread-messages.ts'
+
+/** How long the program blocks for an answer. The thread may have crashed. */
+const blockingMs = 1000
+
+/** Starts a member with the program in a file. The signal aborts only the start. */
+export async function openThread(
+  file: URL,
+  { signal, ...settings }: { readonly signal?: AbortSignal | undefined },
+  sharing: Sharing,
+): Promise<{ readonly server: MemberThread }> {
+  signal?.throwIfAborted()
+  for (const [name, value] of Object.entries(settings)) {
+    try {
+      structuredClone(value)
+    } catch {
+      throw new OptionError(name, 'must be plain data, without functions, if thread is true')
+    }
+  }
+  const server = new MemberThread(file)
+  const forget = onAbort(signal, () => void server.close())
+  try {
+    await server.open(settings, sharing)
+    signal?.throwIfAborted()
+    return { server }
+  } catch (error) {
+    await server.close()
+    signal?.throwIfAborted()
+    throw error
+  } finally {
+    forget()
+  }
+}
+
+export class MemberThread extends ServerEmitter implements HostLink {
+  readonly pid: number = process.pid
+  /** Empty until the server runs. */
+  address = ''
+  readonly #worker: Worker
+  readonly #closed: Promise<void>
+  /** The last status that was received. */
+  #status!: ServerStatus
+  #failure: Error | null = null
+  #isClosed = false
+
+  constructor(file: URL) {
+    super()
+    // Options such as --import and --input-type are meant for the program's own entry file.
+    this.#worker = new Worker(file, { name: 'kontiki', execArgv: [] })
+    this.#worker.on('error', (error) => {
+      this.#failure ??= error
+    })
+    this.#worker.on('message', ([name, event]: FromThread) => {
+      if (name === 'processWarning') process.emitWarning(decodeError(event as ErrorData))
+      else if (name === 'error') this.emit(name, decodeError(event as ErrorData))
+      else if (name !== 'closed') this.emit(name, event as never)
+      else {
+        this.#status = event as ServerStatus
+        this.#isClosed = true
+        void this.#worker.terminate()
+      }
+    })
+    // After the exit, the thread's port and data directory are free.
+    this.#closed = new Promise((exited) => this.#worker.on('exit', exited)).then((code) => {
+      const hasCrashed = !this.#isClosed
+      this.#isClosed = true
+      this.#status = { ...this.#status, role: 'stopped', leaderId: null }
+      if (hasCrashed) this.#failure ??= new Error(`its thread ended with ${code}`)
+      if (this.#failure !== null && this.address !== '') this.emit('error', this.#failure)
+      this.emit('closed', undefined)
+    })
+  }
+
+  async open(settings: object, sharing: Sharing): Promise<void> {
+    ;[this.address, this.#status] = await this.call<[string, ServerStatus]>(
+      'open',
+      undefined,
+      settings,
+      sharing,
+    )
+  }
+
+  connect(events: ConnectionEvents): Connection {
+    queueMicrotask(() => events.opened())
+    return portConnection(this.#send({}), events)
+  }
+
+  /** Calls a function of the thread. The signal rejects the call with its reason. */
+  call<Result>(name: string, signal?: AbortSignal, ...given: unknown[]): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      const port = this.#send({ call: { name, given } })
+      const forget = onAbort(signal, () => port.close())
+      const ended = async (): Promise<void> => {
+        if (signal?.aborted) return reject(signal.reason)
+        await this.#closed
+        reject(this.#failure ?? new KontikiError('CLOSED', 'unknown', 'the member was closed'))
+      }
+      port.on('close', forget).on('close', ended)
+      port.on('message', (answer: CallAnswer) => {
+        port.off('close', ended).close()
+        if ('value' in answer) resolve(answer.value as Result)
+        else reject(decodeError(answer.error))
+      })
+    })
+  }
+
+  /** Blocks until a function of the thread has returned. Null if the thread does not answer. */
+  callNow<Result>(name: string, ...given: unknown[]): Result | null {
+    if (this.#isClosed) return null
+    const answered = new Int32Array(new SharedArrayBuffer(4))
+    const port = this.#send({ call: { name, given }, answered })
+    Atomics.wait(answered, 0, 0, blockingMs)
+    const answer = receiveMessageOnPort(port)?.message as CallAnswer | undefined
+    port.close()
+    if (answer !== undefined && 'error' in answer) throw decodeError(answer.error)
+    return (answer?.value ?? null) as Result | null
+  }
+
+  status(): ServerStatus {
+    this.#status = this.callNow('status') ?? this.#status
+    return this.#status
+  }
+
+  override on<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
+    super.on(name, listener)
+    if (frequentEvents.includes(name)) this.#tell('forward', name, true)
+  }
+
+  override off<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
+    super.off(name, listener)
+    if (frequentEvents.includes(name)) this.#tell('forward', name, this.has(name))
+  }
+
+  close(): Promise<void> {
+    this.#tell('close')
+    return this.#closed
+  }
+
+  #tell(name: string, ...given: unknown[]): void {
+    this.#send({ call: { name, given } }).close()
+  }
+
+  #send(message: Omit<ToThread, 'port'>): MessagePort {
+    const { port1, port2 } = new MessageChannel()
+    if (this.#isClosed) port2.close()
+    else this.#worker.postMessage({ ...message, port: port2 }, [port2])
+    return port1
+  }
+}

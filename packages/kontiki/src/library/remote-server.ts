@@ -1,0 +1,321 @@
+/**
+ * The handle of a server that runs in another process, in a thread, or for another call in this
+ * process. It has a client of its own, whose session repeats the commands that were under way when
+ * the server ended. When the handle closes, every promise that it has returned settles.
+ */
+import { resolve } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { assert } from '../base/assert.ts'
+import { ClientCore, type ClientOptions, checkTime, KontikiError } from '../client/index.ts'
+import { DirectoryError, lockedBy } from '../disk/index.ts'
+import {
+  Attachment,
+  channelsThrough,
+  type HostLink,
+  ownMember,
+  type SharedIdentity,
+  type Sharing,
+  sendRequest,
+  type WorkerReport,
+} from '../link/index.ts'
+import type { ServerStatus } from '../replica/index.ts'
+import { NodeClock } from '../transport/index.ts'
+import { holdersOf, later, linkTo } from './directory-holder.ts'
+import { MemberThread } from './member-thread.ts'
+import type { KontikiServer } from './open-server.ts'
+import {
+  call,
+  checkSignal,
+  codecsOf,
+  type GivenCodecs,
+  type OperationSettings,
+  Operations,
+  type ProposeSettings,
+  type QuerySettings,
+} from './operations.ts'
+import { makeRandom, ownClientOptions } from './options.ts'
+import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
+import { differenceOf, identityOf, thisProcess } from './shared-identity.ts'
+import { onAbort, withFirstOf } from './signals.ts'
+
+interface SharedSettings<Value> {
+  readonly dataDir?: string
+  readonly timeoutMs?: number | undefined
+  readonly client?: Partial<ClientOptions>
+  readonly codecs?: GivenCodecs<Value, Value, Value, Value>
+  readonly signal?: AbortSignal | undefined
+}
+
+/** The settings that differ between the first attempt and later ones. */
+type Attempt = Pick<SharedSettings<never>, 'dataDir' | 'signal'>
+
+/** A member that this process runs, in this thread or in a {@link MemberThread}. */
+export interface OwnMember {
+  readonly server: Pick<KontikiServer, 'address' | 'status' | 'on' | 'off' | 'close'>
+}
+
+/** Starts the server in this process, or rejects with the code `LOCKED`. */
+type Open<Opened> = (attempt: Attempt, sharing: Sharing) => Promise<Opened>
+
+/** The longest pause between two attempts to reach the holder. */
+const retryMs = 100
+
+/**
+ * Starts a server, or attaches to the one that runs with the same settings. Only a server that
+ * starts at once in this thread needs no {@link RemoteServer}. The settings must be parsed.
+ */
+export async function openOrAttach<Opened extends OwnMember, Value>(
+  machine: 'store' | 'machine',
+  settings: SharedSettings<Value>,
+  open: Open<Opened>,
+  _create?: () => object,
+): Promise<Exclude<Opened, { readonly server: MemberThread }> | RemoteServer<Value, Opened>> {
+  const identity = identityOf(machine, settings)
+  // This attempt checks the settings, so that a later one does not fail because of them.
+  const first = await open({}, { identity }).catch((error: unknown) => {
+    if (error instanceof DirectoryError && error.code === 'LOCKED') return null
+    throw error
+  })
+  if (first !== null && !(first.server instanceof MemberThread)) return first as never
+  const server = new RemoteServer<Value, Opened>(settings)
+  await server.begin(first ?? { settings, identity, open })
+  return server
+}
+
+/** What a worker needs to share the member of a directory. */
+interface Claim<Opened> {
+  readonly settings: Attempt
+  readonly identity: SharedIdentity
+  readonly open: Open<Opened>
+}
+
+export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
+  extends ServerEmitter
+  implements KontikiServer<Value, Value, Value, Value>
+{
+  /** Empty until the handle has found its server. */
+  id = ''
+  /** The member, if this process runs it. */
+  own: Opened | null = null
+  readonly #settings: SharedSettings<Value>
+  #client!: ClientCore
+  #operations!: Operations<Value, Value, Value, Value>
+  #leaderId: string | null = null
+  #attachment: Attachment | null = null
+  #link!: HostLink
+  /** The latest report of another holder. */
+  #report!: WorkerReport
+  /** Settles when the latest attempt to start the member has ended. */
+  #starting: Promise<unknown> = Promise.resolve()
+  readonly #whenOwn: ((own: Opened) => void)[] = []
+  /** Passes the events of the own server on, while they have a listener. */
+  readonly #forwarders = new Map<keyof ServerEvents, (event: unknown) => void>()
+  readonly #ending = new AbortController()
+  /** Ends the wait of `begin`. */
+  #began: (error: Error | null) => void = () => {}
+  #closed: Promise<void> | null = null
+
+  constructor(settings: SharedSettings<Value>) {
+    super()
+    this.#settings = settings
+  }
+
+  /** Resolves when the handle has a server: that of a thread, or that of a directory. */
+  async begin(source: Opened | Claim<Opened>): Promise<void> {
+    if ('server' in source) return this.#adopt(source)
+    const { signal } = source.settings
+    const began = new Promise<Error | null>((settle) => {
+      this.#began = settle
+    })
+    this.#attachment = this.#attachmentOf(source)
+    this.#attachment.begin()
+    const forget = onAbort(signal, () => this.#fail(signal?.reason))
+    const error = await began.finally(forget)
+    if (this.#closed === null) return
+    await this.#closed
+    throw error
+  }
+
+  get address(): string {
+    return this.own?.server.address ?? this.#report.address
+  }
+
+  /** Whether another call in this process runs the server. */
+  get sharesInProcess(): boolean {
+    return this.own === null && this.#report.identity.process === thisProcess
+  }
+
+  /** Passes the member at once if this process runs it, and otherwise after a takeover. */
+  whenOwn(use: (own: Opened) => void): void {
+    if (this.own === null) this.#whenOwn.push(use)
+    else use(this.own)
+  }
+
+  propose(command: Value, settings?: ProposeSettings): Promise<Value> {
+    return this.#operations.propose(command, settings)
+  }
+
+  query(query: Value, settings?: QuerySettings): Promise<Value> {
+    return this.#operations.query(query, settings)
+  }
+
+  /** Sends a query that waits until the state machine has something new. */
+  async watch(query: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+    return (await call(this.#client, 'watch', { query }, { timeoutMs: Infinity, signal })).changes
+  }
+
+  async ready({ timeoutMs = Infinity, signal }: OperationSettings = {}): Promise<void> {
+    checkSignal(signal)
+    checkTime('timeoutMs', timeoutMs)
+    const late = timeoutMs < 2 ** 31 ? AbortSignal.timeout(Math.ceil(timeoutMs)) : undefined
+    await withFirstOf([this.#ending.signal, signal, late], async (ended) => {
+      while (!ended.aborted) {
+        if (await this.#isReady(ended)) return
+        if (!ended.aborted) await delay(retryMs)
+      }
+      this.#ending.signal.throwIfAborted()
+      const code = signal?.aborted ? 'ABORTED' : 'TIMEOUT'
+      throw new KontikiError(code, 'notApplied', `server ${this.id} is not ready`, ended.reason)
+    })
+  }
+
+  /** Without a server in this process, the status is up to a second old. */
+  status(): ServerStatus {
+    if (this.own !== null) return this.own.server.status()
+    const { status } = this.#report
+    if (this.#attachment?.state === 'attached') return status
+    return { ...status, role: 'stopped', leaderId: null }
+  }
+
+  override on<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
+    super.on(name, listener)
+    if (name === 'error' || name === 'closed' || this.#forwarders.has(name)) return
+    const forward = (event: unknown): void => this.emit(name, event as never)
+    this.#forwarders.set(name, forward)
+    this.own?.server.on(name, forward)
+  }
+
+  override off<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
+    super.off(name, listener)
+    const forward = this.#forwarders.get(name)
+    if (forward === undefined || this.has(name)) return
+    this.#forwarders.delete(name)
+    this.own?.server.off(name, forward)
+  }
+
+  close(): Promise<void> {
+    const problem = `server ${this.id} was closed`
+    this.#closed ??= new Promise<void>((done) => this.#client.close(done, problem)).then(() => {
+      return this.#end(new KontikiError('CLOSED', 'notApplied', problem))
+    })
+    return this.#closed
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  #attachmentOf({ settings, identity, open }: Claim<Opened>): Attachment {
+    // The working directory can change before a takeover.
+    const dataDir = resolve(settings.dataDir as string)
+    return new Attachment({
+      startedAt: Date.now(),
+      later,
+      // This throws after a deletion of the directory, which must not be founded anew.
+      holders: () => holdersOf(dataDir),
+      refusal: (report, { pid }) => {
+        const name = differenceOf(identity, report.identity)
+        return name === null ? null : lockedBy(dataDir, pid, `, whose setting ${name} differs`)
+      },
+      start: (done) => {
+        const opening = open({ dataDir, signal: this.#ending.signal }, { identity })
+        this.#starting = opening.then((own) => this.#adopt(own)).then(() => done(null), done)
+      },
+      reported: (report, holder) => {
+        this.#report = report
+        this.#use(holder, report.status)
+      },
+      failed: (error) => this.#fail(error),
+    })
+  }
+
+  #adopt(own: Opened): void {
+    assert(this.own === null, 'a handle starts the member only once')
+    const { server } = own
+    const link = server instanceof MemberThread ? server : linkTo(server)
+    this.own = own
+    for (const [name, forward] of this.#forwarders) server.on(name, forward)
+    // Not during the step of the core, to which the client may send a command.
+    server.on('leader', () => queueMicrotask(() => this.#use(link, server.status())))
+    server.on('error', (error) => this.#fail(error))
+    server.on('closed', () => void this.close())
+    this.#use(link, server.status())
+    for (const use of this.#whenOwn.splice(0)) use(own)
+  }
+
+  /** Sends new requests over a link, and to the leader that the member knows. */
+  #use(link: HostLink, { id, leaderId, addresses }: ServerStatus): void {
+    this.#link = link
+    if (this.id === '') this.#createClient(id)
+    if (leaderId !== null && leaderId !== this.#leaderId) {
+      this.#client.follow({ id: leaderId, address: addresses[leaderId] ?? '' })
+    }
+    this.#leaderId = leaderId
+  }
+
+  #createClient(id: string): void {
+    const { client, timeoutMs, codecs } = this.#settings
+    const backoffMostMs = Math.max(retryMs, client?.backoffFirstMs ?? 0)
+    this.id = id
+    this.#client = new ClientCore({
+      openChannel: channelsThrough(() => this.#link),
+      clock: new NodeClock(),
+      random: makeRandom(),
+      servers: [{ id, address: ownMember }],
+      preferred: ownMember,
+      options: ownClientOptions({ backoffMostMs, ...client, ...(timeoutMs && { timeoutMs }) }),
+    })
+    this.#operations = new Operations(this.#client, codecsOf(codecs), true)
+    this.#began(null)
+  }
+
+  #isReady(ended: AbortSignal): Promise<boolean> {
+    return new Promise((answer) => {
+      const connection = sendRequest(
+        this.#link,
+        { kind: 'ready' },
+        {
+          opened: () => {
+            answer(true)
+            connection.close()
+          },
+          frame: () => {},
+          closed: () => {
+            forget()
+            answer(false)
+          },
+        },
+      )
+      const forget = onAbort(ended, () => connection.close())
+    })
+  }
+
+  #fail(error: Error): void {
+    if (this.#closed !== null) return
+    const problem = `server ${this.id} has failed: ${error?.message}`
+    this.#closed = this.#end(new KontikiError('SERVER_FAILED', 'notApplied', problem))
+    if (this.id === '') this.#began(error)
+    else {
+      this.#client.fail('SERVER_FAILED', problem)
+      this.emit('error', error)
+    }
+  }
+
+  async #end(reason: KontikiError): Promise<void> {
+    this.#attachment?.close()
+    this.#ending.abort(reason)
+    await this.#starting
+    await this.own?.server.close()
+    this.emit('closed', undefined)
+  }
+}

@@ -1,0 +1,77 @@
+/** The side of a worker thread that runs a member. member-thread.ts is the program's side. */
+import { type MessagePort, parentPort } from 'node:worker_threads'
+import type { Sharing } from '../link/index.ts'
+import { listenerOf } from './directory-holder.ts'
+import type { OwnMember } from './remote-server.ts'
+import type { ServerEvents } from './server-events.ts'
+import { encodeError, type FromThread, portConnection, type ToThread } from './thread-messages.ts'
+
+/** Functions that the program can call. The signal aborts if the program no longer waits. */
+type ThreadCalls = Record<string, (signal: AbortSignal, ...given: never[]) => unknown>
+
+/** Starts the member of a thread. Its signal aborts the start, and later closes the server. */
+type Open<Settings> = (
+  settings: Settings & { readonly signal: AbortSignal },
+  sharing: Sharing,
+) => Promise<OwnMember & { readonly calls: ThreadCalls }>
+
+const rareEvents = ['role', 'term', 'leader', 'removed', 'added', 'decision', 'warning'] as const
+
+/** Makes this thread the member of the program that has started it. */
+export function serveThread<Settings>(open: Open<Settings>): void {
+  const program = parentPort as MessagePort
+  const post = (...message: FromThread): void => program.postMessage(message)
+  const closing = new AbortController()
+  const forwarders: Partial<Record<keyof ServerEvents, (event: unknown) => void>> = {}
+  let server: OwnMember['server'] | undefined
+  const forward = (_: unknown, name: keyof ServerEvents, isWanted: boolean): void => {
+    forwarders[name] ??= (event) => post(name, event)
+    server?.[isWanted ? 'on' : 'off'](name, forwarders[name])
+  }
+  // The answers that are due are sent first.
+  const closed = (): void => void setImmediate(() => post('closed', server?.status()))
+  const calls: ThreadCalls = {
+    open: async (_, settings: Settings, sharing: Sharing) => {
+      const opening = open({ ...settings, signal: closing.signal }, sharing)
+      opening.catch(closed)
+      const member = await opening
+      Object.assign(calls, member.calls)
+      server = member.server
+      for (const name of rareEvents) forward(_, name, true)
+      server.on('error', (error) => post('error', encodeError(error)))
+      server.on('closed', closed)
+      return [server.address, server.status()]
+    },
+    forward,
+    status: () => server?.status(),
+    close: () => closing.abort(),
+  }
+  program.on('message', (message: ToThread) => {
+    if (message.call !== undefined) return void answer(calls, message.call, message)
+    const connection = portConnection(message.port, {
+      frame: (bytes) => handlers.frame(bytes),
+      closed: (error) => handlers.closed(error),
+    })
+    const handlers = listenerOf(server as object)(connection)
+  })
+  // The program prints the warnings, unless it has turned that off.
+  process.removeAllListeners('warning')
+  process.on('warning', (warning) => post('processWarning', encodeError(warning)))
+}
+
+async function answer(
+  calls: ThreadCalls,
+  { name, given }: NonNullable<ToThread['call']>,
+  { port, answered }: ToThread,
+): Promise<void> {
+  const abandoned = new AbortController()
+  port.on('close', () => abandoned.abort()).start()
+  try {
+    port.postMessage({ value: await calls[name]?.(abandoned.signal, ...(given as never[])) })
+  } catch (error) {
+    port.postMessage({ error: encodeError(error) })
+  }
+  if (answered === undefined) return
+  Atomics.store(answered, 0, 1)
+  Atomics.notify(answered, 0)
+}

@@ -1,0 +1,97 @@
+/** The way to a host in another process, thread or call, and the requests that use it. */
+import { channelsOver, type OpenChannel } from '../client/index.ts'
+import type { Connection, ConnectionEvents } from '../ports/index.ts'
+import {
+  type AttachRequest,
+  encodeFrame,
+  parseFrame,
+  type WorkerReport,
+  type WorkerRequest,
+} from './frames.ts'
+
+/** Connects to one host: over a local socket, over a `MessagePort`, or within the process. */
+export interface HostLink {
+  /** The id of the holder's process, for messages. */
+  readonly pid: number
+  /** If the holder shares its member with no process, `closed` gets an error `LOCKED`. */
+  connect(events: ConnectionEvents): Connection
+}
+
+/** Starts a timer, and returns the function that cancels it. */
+export type Later = (delayMs: number, callback: () => void) => () => void
+
+/** The address at which a client reaches the holder's own server. */
+export const ownMember = 'the local member'
+
+/** The time in which a holder must answer. It answers only after its server has started. */
+const answerMs = 30_000
+
+/** Opens a connection for a request. The connection counts as opened when the holder answers. */
+export function sendRequest(
+  link: HostLink,
+  request: WorkerRequest,
+  events: ConnectionEvents,
+): Connection {
+  let isOpen = false
+  const connection = link.connect({
+    opened: () => {},
+    frame: (bytes) => {
+      if (isOpen) return events.frame(bytes)
+      isOpen = true
+      events.opened()
+    },
+    closed: (error) => events.closed(error),
+  })
+  connection.send(encodeFrame(request))
+  return connection
+}
+
+/** Connects a client to any member through the holder, and with the rights of the holder. */
+export function channelsThrough(link: () => HostLink): OpenChannel {
+  return channelsOver({
+    connect: (to, events) => {
+      return sendRequest(link(), { kind: 'channel', address: to === ownMember ? null : to }, events)
+    },
+  })
+}
+
+interface AttachEvents {
+  reported(report: WorkerReport): void
+  /** The last event. `isExclusive`: the holder runs, but refuses workers or does not answer. */
+  ended(isExclusive: boolean): void
+}
+
+/** Receives the reports of a holder. No event follows a call of the result's `close`. */
+export function attach(
+  link: HostLink,
+  request: AttachRequest,
+  later: Later,
+  events: AttachEvents,
+): Pick<Connection, 'send' | 'close'> {
+  let isOver = false
+  const close = (): void => {
+    isOver = true
+    cancelTimer()
+    connection.close()
+  }
+  const end = (isExclusive: boolean): void => {
+    if (isOver) return
+    close()
+    events.ended(isExclusive)
+  }
+  const cancelTimer = later(answerMs, () => end(true))
+  const connection = link.connect({
+    opened: () => {},
+    frame: (bytes) => {
+      cancelTimer()
+      events.reported(parseFrame(bytes))
+    },
+    closed: (error) => end(isLocked(error)),
+  })
+  connection.send(encodeFrame(request))
+  return { send: (frame) => connection.send(frame), close }
+}
+
+export function isLocked(error: unknown): boolean {
+  return (error as { code?: unknown } | null)?.code === 'LOCKED'
+}

@@ -1,0 +1,77 @@
+/**
+ * The connection of a store whose member runs in a thread, in another process, or for another call.
+ * The program is a client of that member: it encodes the values, and renews its own leases.
+ */
+import { OptionError } from '../base/options.ts'
+import { MemberThread, onAbort, type RemoteServer, warnOnce } from '../library/index.ts'
+import type { LogIndex } from '../raft/index.ts'
+import type { ListedResult } from '../store/index.ts'
+import { RemoteConnection, withMemberRights } from './connect-store.ts'
+import { resultOf } from './connection.ts'
+import type { RunningStore } from './open-store.ts'
+
+/** A member that this process has started. */
+export type OwnStore = RunningStore | { readonly server: MemberThread }
+
+export class LinkedConnection extends RemoteConnection {
+  readonly name: string
+  readonly server: RemoteServer<Uint8Array, OwnStore>
+
+  constructor(server: RemoteServer<Uint8Array, OwnStore>) {
+    super(withMemberRights(server))
+    this.name = server.own === null ? `${server.id}:${process.pid}` : server.id
+    this.server = server
+    server.on('closed', () => this.ended(`server ${server.id} was closed`))
+  }
+
+  /**
+   * A watch must report every write that is made after this call. If the member does not know the
+   * present revision yet, either thread may see such a write first, so the watch starts at the
+   * lower of their two revisions.
+   */
+  override nextRevision(signal?: AbortSignal): number | Promise<number> {
+    const thread = this.#thread
+    if (thread === null) return super.nextRevision(signal)
+    const known = thread.callNow<number>('knownNextRevision', this.seenRevision)
+    if (known !== null) return known
+    const ofMember = this.until(signal, (ended) => thread.call<number>('nextRevision', ended))
+    const both = Promise.all([ofMember, super.nextRevision(signal)])
+    const beginning = both.then((revisions) => Math.min(...revisions))
+    // The changes may never be read.
+    beginning.catch(() => {})
+    return beginning
+  }
+
+  /** Waits for a takeover, because after a reload no worker has started the member itself. */
+  async extend(moduleUrl: string, settings: unknown): Promise<unknown> {
+    if (this.server.sharesInProcess) {
+      throw new OptionError('store', 'must be the result of the first openStore of this process')
+    }
+    if (this.server.own === null) {
+      const text = 'another process runs the member; the console starts if this one takes over'
+      warnOnce('KONTIKI_CONSOLE_WAITS', `${text}, so do not await serveConsole in workers`)
+    }
+    const own = await new Promise<OwnStore>((resolve, reject) => {
+      onAbort(this.closed, () => reject(this.closed.reason))
+      this.server.whenOwn(resolve)
+    })
+    if ('extend' in own) return own.extend(moduleUrl, settings)
+    return own.server.call('extend', undefined, moduleUrl, settings)
+  }
+
+  protected override soon(send: () => void): void {
+    setImmediate(send)
+  }
+
+  protected override async largeResult(index: LogIndex): Promise<ListedResult> {
+    const { own } = this.server
+    if (own === null) return super.largeResult(index)
+    if ('largeResult' in own) return own.largeResult(index)
+    return resultOf(await own.server.call('largeResult', undefined, index), 'applied')
+  }
+
+  get #thread(): MemberThread | null {
+    const server = this.server.own?.server
+    return server instanceof MemberThread ? server : null
+  }
+}

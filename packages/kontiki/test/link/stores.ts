@@ -1,0 +1,30 @@
+/** Opens stores for the tests of links. A thread needs compiled code, so they use the build. */
+import { mkdtempSync, rmSync, symlinkSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { onTestFinished } from 'vitest'
+import type { StoreSettings } from '../../src/index.ts'
+
+export const library = new URL('../../dist/index.js', import.meta.url).href
+export const kontiki = (await import(library)) as typeof import('../../src/index.ts')
+
+export function directory(): string {
+  const path = mkdtempSync(join(tmpdir(), 'kontiki-link-'))
+  onTestFinished(() => rmSync(path, { recursive: true, force: true, maxRetries: 5 }))
+  return path
+}
+
+/** Returns another path of a directory. A call with that path reaches the member by its socket. */
+export function alias(dataDir: string): string {
+  const path = join(directory(), 'alias')
+  symlinkSync(dataDir, path)
+  return path
+}
+
+export async function open<Value>(settings: Partial<StoreSettings<Value>>) {
+  const raft = { electionTimeoutMinMs: 150, electionTimeoutMaxMs: 200, heartbeatIntervalMs: 30 }
+  const common = { timeoutMs: 60_000, segmentBytes: 1 << 20, raft }
+  const store = await kontiki.openStore({ ...common, ...settings } as StoreSettings<Value>)
+  onTestFinished(() => store.close())
+  return store
+}
