@@ -33,14 +33,6 @@ export function defaultQuotaBytes(memoryBytes: number = availableBytes()): numbe
   return Math.floor(Math.min(quarterOf(memoryBytes), fitting))
 }
 
-/**
- * Returns the `logGrowth` of a store. Each snapshot writes the whole history again. So with memory
- * to spare, the log grows as large as a large store, and not only to a quarter of it.
- */
-export function defaultLogGrowth(memoryBytes: number = availableBytes()): number {
-  return memoryBytes >= 2 * firstQuotaBytes ? 4 : 1
-}
-
 /** Returns a warning if a full store would not fit into the container; otherwise null. */
 export function memoryProblem(quotaBytes: number, limitBytes: number): string | null {
   const neededBytes = fixedBytes + copies * quotaBytes

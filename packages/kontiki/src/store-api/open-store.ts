@@ -36,13 +36,7 @@ import {
   type WithMachines,
   withMachines,
 } from './machines.ts'
-import {
-  containerBytes,
-  defaultLogGrowth,
-  defaultQuotaBytes,
-  memoryProblem,
-  quarterOf,
-} from './memory.ts'
+import { containerBytes, defaultQuotaBytes, memoryProblem, quarterOf } from './memory.ts'
 import { Store } from './store.ts'
 import { reportStore } from './telemetry.ts'
 
@@ -187,12 +181,6 @@ export class MemberStore<Value = unknown> extends Store<Value> {
 
 export const defaultHistoryMs: number = 5 * 60 * 1000
 
-/**
- * A snapshot of a store contains its history. So it is taken after more changes than by default:
- * otherwise a busy store would write most of its history again every few seconds.
- */
-const logEntriesMax = 500_000
-
 /** Starts a member without the functions of {@link Store}. */
 export async function openStoreMember(
   given: StoreMemberSettings,
@@ -222,7 +210,6 @@ export async function openStoreMember(
     secret: undefined,
     ...storeServerSettings(settings, requestMax),
     client: { requestBytesMax: requestMax, ...settings.client },
-    snapshots: { logEntriesMax, logGrowth: defaultLogGrowth(), ...settings.snapshots },
     stateMachine: machine,
     codecs: bytesCodecs,
   } as ByteServerSettings
