@@ -37,6 +37,7 @@ export const logEvents = [
   'listening',
   'metrics',
   'page',
+  'progress',
   'published',
   'ready',
   'readyForEtcd',
@@ -64,8 +65,9 @@ export function logTo(targets: readonly string[]): void {
 
 /** A file is opened for each line, so that a program such as logrotate can move it. */
 function writeTo(target: string, text: string): void {
-  if (target === 'stderr' || target === 'stdout') process[target].write(text)
-  else appendFileSync(target, text, { mode: 0o640 })
+  if (target !== 'stderr' && target !== 'stdout') appendFileSync(target, text, { mode: 0o640 })
+  // On a terminal, the line replaces a bar of progress.
+  else process[target].write(process[target].isTTY ? `\x1b[K${text}` : text)
 }
 
 export class ServerLog {
