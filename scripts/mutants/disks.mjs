@@ -95,7 +95,7 @@ export const mutantsOfDisks = [
   {
     name: 'full-disk-stands-first',
     file: 'packages/kontiki/src/raft/role.ts',
-    replace: ' + (raft.diskIsFull ? electionTimeoutMaxMs : 0)',
+    replace: ' + (isUnfitToLead(raft) ? electionTimeoutMaxMs : 0)',
     by: '',
     bug: 'a server with a full disk becomes leader instead of one with space',
     tests: ['packages/kontiki/test/raft/disk-space.test.ts'],

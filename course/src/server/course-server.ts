@@ -306,6 +306,9 @@ export class CourseServer {
         this.counters.contradictions += 1
         warn('contradiction', text)
         break
+      case 'machineStalled':
+      case 'committedEntriesLost':
+        break // The course's servers turn on neither of these checks.
       case 'forgetfulPeer':
         warn('forgetfulPeer', text)
         break

@@ -4,8 +4,9 @@
 import type { ServerId } from '../raft/index.ts'
 
 /**
- * `normal` is for small messages that must not wait, `bulk` for large ones that may, such as chunks
- * of a snapshot (§5.1).
+ * Messages in one lane do not wait behind those in the other. `normal` carries nearly all messages.
+ * `bulk` carries the chunks of a snapshot (§5.1), and the leader's pings while entries fill the
+ * normal lane.
  */
 export type Lane = 'normal' | 'bulk'
 
@@ -18,10 +19,15 @@ export interface Transport {
    */
   send(to: ServerId, bytes: Uint8Array, lane?: Lane): void
   /**
-   * Sets the function to call when the connection with a server's normal messages has ended, and no
-   * other has replaced it. Omitted if the transport has no connections.
+   * Sets the function to call when a server has closed the connection with its normal messages, and
+   * no other has replaced it. Omitted if the transport has no connections.
    */
   onDisconnected?(listener: (from: ServerId) => void): void
+  /**
+   * Sets the function to call while data to or from a server is slowly arriving. Omitted if the
+   * transport sees only whole messages.
+   */
+  onArriving?(listener: (peer: ServerId) => void): void
 }
 
 /** The sender of a message: a known server, or a client at another address. */

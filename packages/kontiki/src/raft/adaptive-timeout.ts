@@ -60,15 +60,39 @@ export function forgetDelays(raft: RaftState): void {
  * Returns the delay that determines the timeouts; null if none does. It is the second longest: a
  * single one, such as a suspension of the machine, says little about the next.
  */
-export function decisiveDelay({ delays }: RaftState): Delay | null {
+export function decisiveDelay({ delays }: Pick<RaftState, 'delays'>): Delay | null {
   return delays.toSorted((a, b) => b.ms - a.ms)[1] ?? null
+}
+
+/**
+ * Returns how long a silence of the leader is normal: the shortest election timeout, without the
+ * effect of this server's own pauses. Those pauses say nothing about the leader.
+ */
+export function leaderSilenceMaxMs({ configured, delays }: RaftState): Milliseconds {
+  return shortestTimeoutMs(
+    configured,
+    delays.filter(({ kind }) => kind !== 'pause'),
+  )
+}
+
+/**
+ * Returns when a server that does not lead wants a tick, to measure its pauses. A pause shows as a
+ * late tick. Otherwise a pause below the election timeout would look like a late heartbeat.
+ */
+export function pauseCheckAt({ delays, now, options }: RaftState): Milliseconds {
+  return delays.length === 0 ? Number.POSITIVE_INFINITY : now + options.heartbeatIntervalMs
+}
+
+function shortestTimeoutMs(configured: RaftOptions, delays: Delay[]): Milliseconds {
+  const { electionTimeoutMinMs: min, adaptiveTimeoutMaxMs } = configured
+  const wantedMs = Math.ceil(margin * (decisiveDelay({ delays })?.ms ?? 0))
+  return Math.max(min, Math.min(wantedMs, adaptiveTimeoutMaxMs ?? min))
 }
 
 function adapt(raft: RaftState): void {
   const { configured } = raft
-  const { electionTimeoutMinMs: min, electionTimeoutMaxMs: max, adaptiveTimeoutMaxMs } = configured
-  const wantedMs = Math.ceil(margin * (decisiveDelay(raft)?.ms ?? 0))
-  const electionTimeoutMinMs = Math.max(min, Math.min(wantedMs, adaptiveTimeoutMaxMs ?? min))
+  const { electionTimeoutMinMs: min, electionTimeoutMaxMs: max } = configured
+  const electionTimeoutMinMs = shortestTimeoutMs(configured, raft.delays)
   const electionTimeoutMaxMs = Math.ceil((max * electionTimeoutMinMs) / min)
   const isLonger = electionTimeoutMinMs > min
   raft.options = isLonger

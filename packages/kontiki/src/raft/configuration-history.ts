@@ -2,6 +2,7 @@
  * The configurations in the log. A server uses the newest one, committed or not (§4.1). If its
  * entry is truncated, the server returns to the one before.
  */
+
 import { assert } from '../base/assert.ts'
 import {
   type Configuration,
@@ -12,6 +13,7 @@ import {
 } from './configuration.ts'
 import { decodeConfiguration } from './configuration-codec.ts'
 import { isRebuilding } from './election.ts'
+import { reportIfCommitted } from './lost-entries.ts'
 import { syncPeers } from './membership.ts'
 import { notice } from './outbox.ts'
 import type { RaftState } from './state.ts'
@@ -147,6 +149,7 @@ export function appendToLog(raft: RaftState, entry: Entry): void {
 
 /** Deletes the entries from `from` on, and returns to the newest configuration before them. */
 export function truncateLog(raft: RaftState, from: LogIndex): void {
+  reportIfCommitted(raft, from)
   raft.log.truncateSuffix(from)
   raft.outbox.truncated(from)
   raft.durableIndex = Math.min(raft.durableIndex, from - 1)

@@ -128,6 +128,12 @@ export function describeNotice(notice: Notice): string {
       return `committed configuration ${notice.index}`
     case 'diskSpace':
       return notice.isFull ? 'has a full disk' : 'has free disk space again'
+    case 'machineStalled':
+      return notice.isStalled ? 'has a stalled state machine' : 'applies entries again'
+    case 'committedEntriesLost': {
+      const range = `${notice.entries[0]?.index} to ${notice.entries.at(-1)?.index}`
+      return `has dropped the committed entries ${range}, which ${notice.leaderId} lacks`
+    }
     case 'learnerCaughtUp':
       return `has brought ${notice.learner} up to date in ${rounds(notice.rounds)}`
     case 'removed':

@@ -112,7 +112,7 @@ export type Answer = ProposalAnswer | ReadAnswer | ChangeAnswer | TransferAnswer
 /**
  * Why leadership was not transferred.
  * - `notLeader`: this server does not lead.
- * - `notVoter`: the named server does not vote, or there is no other voter.
+ * - `notVoter`: the named server does not vote, or too few other voters are connected.
  * - `diskFull`: the disk of the named server is full.
  * - `transferring`: another transfer is under way.
  * - `timedOut`: an election timeout has passed. The successor may still take over.
@@ -226,7 +226,8 @@ export type ProposalAnswer =
  * - `termAdvanced`: another server is in a later term.
  * - `leaderFound`: the leader of the term was heard for the first time.
  * - `electionLost`: another server won the election in which this one was a candidate.
- * - `quorumLost`: no majority answered the leader within an election timeout.
+ * - `quorumLost`: no majority answered the leader within an election timeout, or received its
+ *   entries for much longer.
  * - `diskStalled`: the leader's own disk saved nothing for too long.
  * - `removed`: a committed configuration leaves the leader without a vote.
  * - `resumed`: the process continues after a suspension.
@@ -297,5 +298,13 @@ export type Notice =
   | { readonly kind: 'removed'; readonly index: LogIndex }
   /** This server has become a learner or a voter. Reported again after a restart. */
   | { readonly kind: 'added'; readonly index: LogIndex }
+  /** The state machine has not applied committed entries for too long, or has caught up again. */
+  | { readonly kind: 'machineStalled'; readonly isStalled: boolean }
+  /** This server has deleted entries that were committed, because its leader lacks them. */
+  | {
+      readonly kind: 'committedEntriesLost'
+      readonly leaderId: ServerId | null
+      readonly entries: readonly Entry[]
+    }
   /** A peer has lost entries that it had acknowledged. */
   | { readonly kind: 'forgetfulPeer'; readonly peer: ServerId; readonly matchIndex: LogIndex }

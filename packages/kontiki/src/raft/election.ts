@@ -4,7 +4,7 @@
  */
 import { assert } from '../base/assert.ts'
 import { noteTerm } from './acknowledged.ts'
-import { noteDelay } from './adaptive-timeout.ts'
+import { leaderSilenceMaxMs, noteDelay } from './adaptive-timeout.ts'
 import { isVoter, votersOf } from './configuration.ts'
 import { mayCampaign } from './configuration-history.ts'
 import { diskIsStalled, isSavingTerm } from './disk.ts'
@@ -177,7 +177,18 @@ export function handlePreVoteRequest(raft: RaftState, request: PreVoteRequest): 
   raft.refusedPreVote = voteGranted ? null : { request, at: raft.now }
   if (voteGranted) giveWay(raft, request)
   else noteRefusal(raft, request)
+  if (mayVote && !logIsUpToDate) campaignDespitePauses(raft)
   sendAfterSave(raft, preVoteResponse(request, currentTerm, voteGranted))
+}
+
+/**
+ * Shortens an election timer that this server's own pauses have lengthened. Another server misses
+ * the leader too, and may be unable to win because this server has the longer log.
+ */
+function campaignDespitePauses(raft: RaftState): void {
+  const silenceMs = leaderSilenceMaxMs(raft)
+  if (raft.role.kind !== 'follower' || silenceMs === raft.options.electionTimeoutMinMs) return
+  raft.electionDeadline = Math.min(raft.electionDeadline, raft.now + silenceMs)
 }
 
 /**
@@ -217,9 +228,10 @@ function countPreVote(raft: RaftState, voter: ServerId): void {
  */
 function knowsWorkingLeader(raft: RaftState): boolean {
   const { role, now, options } = raft
-  if (role.kind !== 'leader' && Number.isFinite(raft.leaderLostAt)) return false
-  const contactAt = role.kind === 'leader' ? quorumContactAt(raft, role) : raft.leaderContactAt
-  return now - contactAt < options.electionTimeoutMinMs
+  if (role.kind === 'leader')
+    return now - quorumContactAt(raft, role) < options.electionTimeoutMinMs
+  if (Number.isFinite(raft.leaderLostAt)) return false
+  return now - raft.leaderContactAt < leaderSilenceMaxMs(raft)
 }
 
 /**

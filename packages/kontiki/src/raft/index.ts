@@ -50,6 +50,7 @@ export type {
 } from './effects.ts'
 export { isRebuilding } from './election.ts'
 export type {
+  Arriving,
   ChangeId,
   ChangeMembership,
   ChunkRead,
@@ -79,6 +80,7 @@ export { Log } from './log.ts'
 export type {
   AppendEntriesRequest,
   AppendEntriesResponse,
+  FollowerCondition,
   InstallSnapshotRequest,
   InstallSnapshotResponse,
   Message,
@@ -112,6 +114,7 @@ export { hasQuorum, majorityOf, reachedByMajority, reachedByQuorum } from './quo
 export { Raft } from './raft.ts'
 export type { Candidate, Follower, Leader, PreCandidate, Role } from './role.ts'
 export { leaderIdOf } from './role.ts'
+export { overtakesEntries, slowestBytesPerMs } from './slow-link.ts'
 export type { Snapshot, SnapshotPoint } from './snapshot.ts'
 export { isSameSnapshot, snapshot } from './snapshot.ts'
 export type { RaftSetup, RaftState } from './state.ts'

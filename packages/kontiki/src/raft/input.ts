@@ -96,6 +96,8 @@ export interface Saved {
  */
 export interface Resume {
   readonly kind: 'resume'
+  /** The server has lost votes or entries of terms below this one: see election.ts. */
+  readonly rebuildTerm?: Term
 }
 
 /** A snapshot of this server's own state is durable (§5.1). */
@@ -158,12 +160,23 @@ export interface DiskSpace {
 }
 
 /**
- * The connection over which this server receives the messages of another one has closed. That
- * server's process may have ended. A driver need not report this; it only shortens elections.
+ * Another server has closed the connection over which this server receives its messages. That
+ * server's process may have ended. A driver need not report this; it only shortens elections and
+ * transfers. A connection that this server has closed, for example after a silence, does not count.
  */
 export interface Disconnected {
   readonly kind: 'disconnected'
   readonly from: ServerId
+}
+
+/**
+ * Data is making progress between this server and `peer`: a part of the peer's message has arrived,
+ * or the peer's transport has confirmed a part of this server's messages. A driver need not report
+ * this; it only prevents elections on slow links.
+ */
+export interface Arriving {
+  readonly kind: 'arriving'
+  readonly peer: ServerId
 }
 
 export type Input =
@@ -180,6 +193,7 @@ export type Input =
   | Paused
   | DiskSpace
   | Disconnected
+  | Arriving
   | Resume
 
 /**

@@ -4,8 +4,10 @@
  * other, and grant them. The leader may be healthy after all: then it refuses, as do the followers
  * that still hear it, and its next message restores the usual rules.
  */
+
 import { votersOf } from './configuration.ts'
 import { handlePreVoteRequest } from './election.ts'
+import { isUnfitToLead } from './impairment.ts'
 import type { Disconnected } from './input.ts'
 import type { PreVoteRequest } from './message.ts'
 import { resetElectionTimer } from './role.ts'
@@ -30,8 +32,7 @@ export function handleDisconnected(raft: RaftState, { from }: Disconnected): voi
   raft.leaderLostAt = now
   const ahead = votersOf(raft.configuration).filter((id) => id !== from && id < raft.id)
   const turnAt = now + (ahead.length * options.heartbeatIntervalMs) / turnsPerHeartbeat
-  // A server with a full disk would only have to pass the leadership on.
-  if (!raft.diskIsFull) raft.electionDeadline = Math.min(raft.electionDeadline, turnAt)
+  if (!isUnfitToLead(raft)) raft.electionDeadline = Math.min(raft.electionDeadline, turnAt)
   // Another follower may have noticed first. It gets a second answer.
   if (refusedPreVote !== null && now < refusedPreVote.at + options.heartbeatIntervalMs) {
     handlePreVoteRequest(raft, refusedPreVote.request)

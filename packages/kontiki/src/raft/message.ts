@@ -87,6 +87,14 @@ export interface AppendEntriesResponse {
   readonly hintTerm: Term
   /** The follower's disk is full. It stores few entries, or none, until it reports otherwise. */
   readonly diskIsFull: boolean
+  /** Only in answers to heartbeats, with `tolerateSlowDisks`. Earlier releases omit it. */
+  readonly condition?: FollowerCondition
+}
+
+/** How well a follower could serve as leader: see impairment.ts. */
+export interface FollowerCondition {
+  readonly lastApplied: LogIndex
+  readonly isImpaired: boolean
 }
 
 /**

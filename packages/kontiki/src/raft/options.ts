@@ -74,7 +74,8 @@ export interface RaftOptions {
   /** How long the news of several commits waits for entries that would carry it. */
   readonly announceDelayMs: Milliseconds
   /**
-   * Keep the leader, and complete elections, while saves take longer than an election timeout.
+   * Keep the leader, and complete elections, while saves or messages take longer than an election
+   * timeout. A leader whose disk or state machine stalls hands over to a server that does better.
    * Turn it on together with `preVote`.
    */
   readonly tolerateSlowDisks: boolean

@@ -3,9 +3,11 @@
  * is on its way. The leader probes with one message at a time until the logs match. Then it streams
  * entries: it sends several messages without waiting for answers.
  */
+
 import { assert } from '../base/assert.ts'
 import type { Install } from './install-snapshot.ts'
 import { LegacyCredit } from './legacy-peer.ts'
+import type { FollowerCondition } from './message.ts'
 import type { LogIndex, Milliseconds, RequestId, ServerId } from './types.ts'
 
 /** An AppendEntries that has not been answered. */
@@ -65,6 +67,12 @@ export class Peer {
   diskIsFull: boolean
   /** How long the peer took to acknowledge the latest new entries; infinity before the first. */
   saveMs: Milliseconds
+  /** What the peer has last reported about its state machine; null if it has reported nothing. */
+  condition: FollowerCondition | null
+  /** Since when the peer has been waiting for the entry after `index`: see slow-link.ts. */
+  progress: { readonly index: LogIndex; readonly at: Milliseconds }
+  /** When the peer last closed its connection. */
+  disconnectedAt: Milliseconds
   /** The snapshot that it is being sent, if it needs entries that the log no longer has. */
   install: Install | null
   /**
@@ -123,6 +131,9 @@ export class Peer {
     this.forgetful = false
     this.diskIsFull = false
     this.saveMs = Number.POSITIVE_INFINITY
+    this.condition = null
+    this.progress = { index: 0, at: now }
+    this.disconnectedAt = Number.NEGATIVE_INFINITY
     this.install = null
     this.installedAt = null
     this.credit = new LegacyCredit()

@@ -4,7 +4,7 @@
  * includes a seeded random generator. The rules are in the files to which this one dispatches.
  */
 import { assert, broken, unreachable } from '../base/assert.ts'
-import { forgetDelays, noteDelay } from './adaptive-timeout.ts'
+import { forgetDelays, noteDelay, pauseCheckAt } from './adaptive-timeout.ts'
 import { handleAppendEntriesRequest } from './append-entries.ts'
 import { isMember } from './configuration.ts'
 import { noteCommitted } from './configuration-history.ts'
@@ -19,7 +19,8 @@ import {
   refuseDisruption,
   timeout,
 } from './election.ts'
-import type { Input } from './input.ts'
+import { leaveIfImpaired, noteCondition, noteUnapplied, watchMachine } from './impairment.ts'
+import type { Input, Resume } from './input.ts'
 import {
   chunkRead,
   chunkStored,
@@ -52,6 +53,7 @@ import {
   takeCommitted,
 } from './replication.ts'
 import { becomeFollower, resetElectionTimer, setTerm } from './role.ts'
+import { handleArriving, leaveBlockedLinks, noteDelayedAnswer } from './slow-link.ts'
 import { type SnapshotPoint, snapshotPoint, snapshotTaken } from './snapshot.ts'
 import { initialState, type RaftSetup, type RaftState } from './state.ts'
 import {
@@ -61,6 +63,7 @@ import {
   handleTransfer,
   leaveFullDisk,
   leaveSlowDisk,
+  losePeer,
 } from './transfer.ts'
 import { trimLog } from './trimming.ts'
 import type { LogIndex, Milliseconds } from './types.ts'
@@ -98,6 +101,7 @@ export class Raft {
    */
   takeEffects(): Effects {
     const { state } = this
+    watchMachine(state)
     lead(state)
     askLeader(state)
     trimLog(state)
@@ -108,6 +112,7 @@ export class Raft {
   takeBack(index: LogIndex): void {
     assert(index <= this.state.lastApplied, 'only entries that were returned are taken back')
     this.state.lastApplied = index - 1
+    noteUnapplied(this.state)
   }
 
   /** What a snapshot covers if it is taken once all returned entries have been applied. */
@@ -126,7 +131,7 @@ export class Raft {
     const roleDeadline =
       role.kind === 'leader'
         ? Math.min(role.heartbeatDeadline, role.announceAt, quorumDeadline(this.state, role))
-        : Math.min(electionDeadline, relayDeadline(this.state))
+        : Math.min(electionDeadline, relayDeadline(this.state), pauseCheckAt(this.state))
     return transfer === null ? roleDeadline : Math.min(roleDeadline, transfer.deadline)
   }
 }
@@ -152,7 +157,7 @@ function dispatch(raft: RaftState, input: Input): void {
       handleSaved(raft, input)
       break
     case 'resume':
-      resume(raft)
+      resume(raft, input)
       break
     case 'snapshotTaken':
       snapshotTaken(raft, input.snapshot)
@@ -175,6 +180,10 @@ function dispatch(raft: RaftState, input: Input): void {
       break
     case 'disconnected':
       handleDisconnected(raft, input)
+      losePeer(raft, input.from)
+      break
+    case 'arriving':
+      handleArriving(raft, input)
       break
     default:
       unreachable(input)
@@ -191,6 +200,7 @@ function tick(raft: RaftState): void {
     loseQuorum(raft)
   } else if (raft.now >= role.heartbeatDeadline) {
     heartbeat(raft)
+    leaveBlockedLinks(raft, role)
   }
 }
 
@@ -198,7 +208,12 @@ function tick(raft: RaftState): void {
  * Continues after a suspension as a follower with a new election timer. Otherwise this server could
  * depose a healthy leader.
  */
-function resume(raft: RaftState): void {
+function resume(raft: RaftState, { rebuildTerm }: Resume): void {
+  if (rebuildTerm !== undefined) {
+    raft.rebuildTerm = rebuildTerm
+    setTerm(raft, rebuildTerm)
+    becomeFollower(raft, null, ['termAdvanced', 'it has lost data, and rebuilds its log'])
+  }
   if (raft.role.kind !== 'follower') becomeFollower(raft, null, ['resumed', 'resumed'])
   else raft.role.reads.abandon(raft.outbox, raft.role.leaderId)
   // The last chunk may not have been stored, so the snapshot is received again.
@@ -248,7 +263,10 @@ function handle(raft: RaftState, message: Message): void {
       if (!isStale) handleRequestVoteResponse(raft, message)
       break
     case 'appendEntriesResponse':
-      if (!isStale) handleAppendEntriesResponse(raft, message)
+      if (isStale) break
+      noteDelayedAnswer(raft, message.from)
+      noteCondition(raft, message)
+      handleAppendEntriesResponse(raft, message)
       break
     case 'installSnapshotRequest':
       handleInstallSnapshotRequest(raft, message)
@@ -310,5 +328,6 @@ function lead(raft: RaftState): void {
   announceCommit(raft, role)
   leaveFullDisk(raft, role)
   leaveSlowDisk(raft, role)
+  leaveIfImpaired(raft, role)
   advanceTransfer(raft)
 }

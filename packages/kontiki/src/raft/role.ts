@@ -3,10 +3,12 @@
  * role has its own state. A change of role replaces that state completely, so that nothing remains
  * from an earlier term.
  */
+
 import { assert } from '../base/assert.ts'
 import { noBytes } from '../base/bytes.ts'
 import { noteMatches } from './acknowledged.ts'
 import type { RoleChangeReason } from './effects.ts'
+import { isUnfitToLead } from './impairment.ts'
 import { beginPeers } from './membership.ts'
 import { notice } from './outbox.ts'
 import type { Peer } from './peer.ts'
@@ -69,7 +71,7 @@ export interface Leader {
   readonly reads: PendingReads
   /** Answers to requests sent before this time do not extend the lease (see leadership.ts). */
   leaseFrom: Milliseconds
-  /** Earliest time of the next transfer attempt while the leader's disk is full or slow. */
+  /** Earliest time of the next transfer attempt while the leader cannot serve. */
   handOverFrom: Milliseconds
 }
 
@@ -90,13 +92,14 @@ export function leaderIdOf(raft: RaftState): ServerId | null {
 
 /**
  * Restarts the election timer with a new random timeout (§3.4). Equal timeouts would lead to split
- * votes again and again. A server with a full disk waits longer, by the longest election timeout:
- * if it won, it could only transfer the leadership. It still campaigns if no other server can win.
+ * votes again and again. A server that is unfit to lead waits longer, by the longest election
+ * timeout: if it won, it could only transfer the leadership. It still campaigns if no other server
+ * can win.
  */
 export function resetElectionTimer(raft: RaftState): void {
   const { electionTimeoutMinMs, electionTimeoutMaxMs } = raft.options
   const timeoutMs = raft.random.between(electionTimeoutMinMs, electionTimeoutMaxMs)
-  raft.electionDeadline = raft.now + timeoutMs + (raft.diskIsFull ? electionTimeoutMaxMs : 0)
+  raft.electionDeadline = raft.now + timeoutMs + (isUnfitToLead(raft) ? electionTimeoutMaxMs : 0)
 }
 
 /**

@@ -2,6 +2,7 @@
  * The state of one server (Figure 3.1), grouped as in raft.tla, and its initial value. Only
  * packages/kontiki/src/raft changes it.
  */
+
 import { assert } from '../base/assert.ts'
 import type { Random } from '../base/random.ts'
 import type { AcknowledgedState } from './acknowledged.ts'
@@ -14,6 +15,7 @@ import {
   votersOf,
 } from './configuration.ts'
 import { type ConfigurationHistory, historyOf } from './configuration-history.ts'
+import type { ApplyBacklog } from './impairment.ts'
 import type { Receiving } from './install-snapshot.ts'
 import { Log } from './log.ts'
 import type { RefusedPreVote } from './lost-leader.ts'
@@ -66,12 +68,19 @@ export interface RaftState {
   /** The id of the latest ReadIndexRequest; null before the first. */
   lastReadRequestId: RequestId | null
   transfer: PendingTransfer | null
+  /** When a leader last asked this server to take over. */
+  tookOverAt: Milliseconds
 
   // raft.tla's logVars. The log is persistent.
   readonly log: Log
   commitIndex: LogIndex
   /** Index of the last entry returned to the driver for application. */
   lastApplied: LogIndex
+  /** Null while the state machine applies entries at once: see impairment.ts. */
+  applyBacklog: ApplyBacklog | null
+  machineIsStalled: boolean
+  /** Entries through this index were committed before the start: see lost-entries.ts. */
+  committedBeforeStart: LogIndex
 
   // Snapshots (§5.1).
   /** The newest snapshot. It covers all entries dropped from the log, and maybe some others. */
@@ -84,7 +93,7 @@ export interface RaftState {
    * After a loss of the log, this server votes again once it has an entry of this term or a later
    * one: see election.ts.
    */
-  readonly rebuildTerm: Term
+  rebuildTerm: Term
 
   // What our own disk has acknowledged.
   /** Entries through this index are durable. The leader uses it as its own matchIndex (§10.2.1). */
@@ -125,6 +134,8 @@ export interface RaftSetup {
     /** The entries after the snapshot. */
     readonly entries: readonly Entry[]
     readonly snapshot?: Snapshot | null
+    /** An entry that was committed before the start, if one is known. Only reports depend on it. */
+    readonly committed?: { readonly index: LogIndex; readonly term: Term } | null
     /** See election.ts; 0 by default. */
     readonly rebuildTerm?: Term
     /** @deprecated Use `rebuildTerm`. */
@@ -145,6 +156,7 @@ export function initialState(setup: RaftSetup): RaftState {
   assert(log.lastTerm <= recovered.currentTerm, 'no entry has a later term than the server')
   assert(recovered.votedFor === null || recovered.currentTerm > 0, 'no vote is cast in term 0')
   const incarnation = setup.incarnation ?? null
+  const { committed } = recovered
   const isKnown = (held: Configuration) => isNamedIn(held, id, incarnation)
   const raft: RaftState = {
     id,
@@ -168,10 +180,15 @@ export function initialState(setup: RaftSetup): RaftState {
     preVoteRound: 0,
     lastReadRequestId: null,
     transfer: null,
+    tookOverAt: Number.NEGATIVE_INFINITY,
     log,
     // A snapshot covers only committed entries, and the state machine starts from it.
     commitIndex: coveredIndex,
     lastApplied: coveredIndex,
+    applyBacklog: null,
+    machineIsStalled: false,
+    committedBeforeStart:
+      committed && log.matches(committed.index, committed.term) ? committed.index : 0,
     snapshot: covered,
     trimTo: 0,
     receiving: null,

@@ -3,6 +3,7 @@
  * and sends it a TimeoutNow, so that it starts an election at once. After an election timeout the
  * leader gives up and continues, though the successor may still take over.
  */
+
 import { assert } from '../base/assert.ts'
 import { isVoter, votersOf } from './configuration.ts'
 import { diskIsStalled, hasFasterDisk, isKnownToHaveRoom } from './disk.ts'
@@ -13,6 +14,7 @@ import { renounceLeases } from './leadership.ts'
 import { type TimeoutNowRequest, timeoutNowRequest } from './message.ts'
 import { sendNow } from './outbox.ts'
 import type { Peer } from './peer.ts'
+import { hasQuorum } from './quorum.ts'
 import { type Leader, leaderIdOf } from './role.ts'
 import type { RaftState } from './state.ts'
 import type { Milliseconds, ServerId, Term } from './types.ts'
@@ -48,7 +50,8 @@ export function leaveSlowDisk(raft: RaftState, leader: Leader): void {
   handOver(raft, leader, (peer) => isKnownToHaveRoom(raft, peer) && hasFasterDisk(raft, peer))
 }
 
-function handOver(raft: RaftState, leader: Leader, isFit: (peer: Peer) => boolean): void {
+/** Begins a transfer to the most up-to-date voter that is fit, if there is one. */
+export function handOver(raft: RaftState, leader: Leader, isFit: (peer: Peer) => boolean): void {
   const { now, currentTerm, options } = raft
   if (raft.transfer !== null || now < leader.handOverFrom) return
   const to = mostUpToDate(raft, leader, isFit)
@@ -64,13 +67,34 @@ function successorFor(
   to: ServerId | null,
 ): { readonly id: ServerId } | TransferRefusal {
   if (raft.transfer !== null) return 'transferring'
-  const withRoom = mostUpToDate(raft, leader, (peer) => !peer.diskIsFull)
-  const id = to ?? withRoom ?? mostUpToDate(raft, leader, () => true)
+  const id = to ?? bestSuccessor(raft, leader)
   if (id === null || id === raft.id) return 'notVoter'
   if (!isVoter(raft.configuration, id) || !leader.peers.has(id)) return 'notVoter'
   // A successor with a full disk would pass the leadership on at once. It is refused if it was
   // named, but accepted if no voter has room.
   return to !== null && leader.peers.get(id)?.diskIsFull === true ? 'diskFull' : { id }
+}
+
+/** Chooses among the connected voters. Returns null if they are too few for an election. */
+function bestSuccessor(raft: RaftState, leader: Leader): ServerId | null {
+  const isConnected = ({ contactAt, disconnectedAt }: Peer): boolean =>
+    contactAt > disconnectedAt && raft.now < contactAt + raft.options.electionTimeoutMaxMs
+  const connected = [...leader.peers.values()].filter(isConnected).map(({ id }) => id)
+  if (!hasQuorum(raft.configuration, new Set([raft.id, ...connected]))) return null
+  const hasRoom = (peer: Peer): boolean => isConnected(peer) && !peer.diskIsFull
+  return (
+    mostUpToDate(raft, leader, (peer) => hasRoom(peer) && peer.condition?.isImpaired !== true) ??
+    mostUpToDate(raft, leader, hasRoom) ??
+    mostUpToDate(raft, leader, isConnected)
+  )
+}
+
+/** Records that a peer has closed its connection. A transfer to that peer is given up at once. */
+export function losePeer(raft: RaftState, id: ServerId): void {
+  const { role, transfer } = raft
+  const peer = role.kind === 'leader' ? role.peers.get(id) : undefined
+  if (peer !== undefined) peer.disconnectedAt = raft.now
+  if (transfer?.to === id) giveUpTransfer(raft, 'timedOut', leaderIdOf(raft))
 }
 
 /** Returns the suitable voter with the most complete log; among equals, the one heard last. */
@@ -131,6 +155,7 @@ export function handleTimeoutNowRequest(raft: RaftState, request: TimeoutNowRequ
   if (request.term < raft.currentTerm || role.kind !== 'follower') return
   if (role.leaderId !== null && role.leaderId !== request.from) return
   if (isRebuilding(raft) || !isVoter(configuration, raft.id) || diskIsStalled(raft)) return
+  raft.tookOverAt = raft.now
   campaign(raft, ['transferred', `${request.from} hands over`], true)
 }
 
@@ -139,7 +164,7 @@ export function handleTimeoutNowRequest(raft: RaftState, request: TimeoutNowRequ
  * already a follower when it learns who leads.
  */
 export interface PendingTransfer {
-  /** Null if the leader began the transfer itself, because its disk is full or slow. */
+  /** Null if the leader began the transfer itself, because it cannot serve. */
   readonly transferId: TransferId | null
   readonly to: ServerId
   /** The old leader's term. */

@@ -124,7 +124,8 @@ export class ClientService {
         this.#reading.ask(request, reply)
         break
       case 'watchRequest':
-        this.#watching.ask(request, reply)
+        if (this.#reading.sendsClientsOn) reply(responseTo(request, this.#reading.stalled))
+        else this.#watching.ask(request, reply)
         break
       case 'loginRequest':
         // This server has no access control.
@@ -193,6 +194,10 @@ export class ClientService {
 
   notice(notice: Notice): void {
     this.#watching.notice(notice)
+    if (this.#reading.sendsClientsOn) {
+      this.#reading.refuseWaiting(this.#reading.stalled)
+      this.#watching.end(this.#reading.stalled)
+    }
     if (notice.kind !== 'roleChanged') return
     const { machine, clock } = this.#parts
     if (notice.role === 'leader') {
@@ -205,7 +210,7 @@ export class ClientService {
     for (const { callers } of this.#waiters.takeAccepted()) {
       fail(callers, this.#refusals.unknown('leadership was lost while it waited'))
     }
-    this.#reading.leaderChanged()
+    this.#reading.refuseWaiting(this.#refusals.notLeader('the leader has changed'))
   }
 
   /** Drops all waiting requests without a reply, as if the process had stopped. */

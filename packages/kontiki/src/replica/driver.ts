@@ -14,6 +14,7 @@ import {
   type LogIndex,
   type Message,
   type Notice,
+  overtakesEntries,
   type ProposalId,
   type ProposedKind,
   type Raft,
@@ -23,6 +24,7 @@ import {
   type Save,
   type ServerId,
   saved,
+  type Term,
   type TransferId,
 } from '../raft/index.ts'
 import { DiskWatch } from './disk-watch.ts'
@@ -75,7 +77,9 @@ export class RaftDriver {
     this.#state = 'running'
     this.#guard(() => this.#snapshots?.restoreLatest())
     this.#diskWatch.start()
-    this.#parts.transport.onDisconnected?.((from) => this.#accept({ kind: 'disconnected', from }))
+    const { transport } = this.#parts
+    transport.onDisconnected?.((from) => this.#accept({ kind: 'disconnected', from }))
+    transport.onArriving?.((peer) => this.#accept({ kind: 'arriving', peer }))
     this.#arm()
   }
 
@@ -168,11 +172,14 @@ export class RaftDriver {
     this.#parts.clock.cancel()
   }
 
-  /** Continues as a follower, with the same term, vote and log, and a new election timer. */
-  resume(): void {
+  /**
+   * Continues as a follower, with the same term, vote and log, and a new election timer. A server
+   * that has lost data passes the term in which it rebuilds its log.
+   */
+  resume(rebuildTerm?: Term): void {
     if (this.#state !== 'suspended') return
     this.#state = 'running'
-    this.#accept({ kind: 'resume' })
+    this.#accept(rebuildTerm === undefined ? { kind: 'resume' } : { kind: 'resume', rebuildTerm })
     this.#diskWatch.tell()
   }
 
@@ -332,8 +339,10 @@ export class RaftDriver {
   #send(messages: readonly Message[]): void {
     const { transport, encode } = this.#parts
     for (const message of messages) {
-      const lane = message.kind === 'installSnapshotRequest' ? 'bulk' : 'normal'
-      transport.send(message.to, encode(message), lane)
+      // Entries and snapshots never go to a peer at the same time. So one lane is free for pings.
+      const isBulk =
+        message.kind === 'installSnapshotRequest' || overtakesEntries(this.state, message)
+      transport.send(message.to, encode(message), isBulk ? 'bulk' : 'normal')
     }
   }
 

@@ -97,6 +97,17 @@ export class Reading {
     return this.#lastApplied < this.#replayIndex
   }
 
+  /** Whether the state machine of this follower has stalled, so that its leader serves better. */
+  get sendsClientsOn(): boolean {
+    const { machineIsStalled, role } = this.#parts.server.state
+    return machineIsStalled && role.kind === 'follower' && role.leaderId !== null
+  }
+
+  /** The refusal that sends a client on. */
+  get stalled(): Failure {
+    return this.#parts.refusals.notLeader('the state machine of this server has stalled')
+  }
+
   /** Number of queries without an answer. */
   get count(): number {
     return this.#asked.size + this.#readable.length + this.#ready.length + this.#longCallers.size
@@ -108,6 +119,10 @@ export class Reading {
     const caller = callerOf(request, reply)
     const reader: Reader = { caller, query }
     const needsLeader = !options.followerReads && query !== readBarrier
+    if (this.sendsClientsOn) {
+      fail([caller], this.stalled)
+      return
+    }
     if (consistency === 'stale') {
       if (this.isReplaying) fail([caller], replaying)
       else this.#read(reader)
@@ -135,6 +150,8 @@ export class Reading {
       fail(this.#leave([reader]), this.#parts.refusals.of(answer.refusal))
     } else if (answer.index <= this.#lastApplied) {
       this.#takeTurn(reader)
+    } else if (this.sendsClientsOn) {
+      fail(this.#leave([reader]), this.stalled)
     } else {
       this.#waitFor(answer.index, reader)
     }
@@ -156,12 +173,12 @@ export class Reading {
   }
 
   /**
-   * Refuses the queries that wait for their index. This server may never receive the entries up to
+   * Refuses the queries that wait for their index. This server may never apply the entries up to
    * it. The core itself refuses the reads that it has not answered.
    */
-  leaderChanged(): void {
+  refuseWaiting(why: Failure): void {
     const readers = this.#readable.splice(0).map(({ reader }) => reader)
-    fail(this.#leave(readers.reverse()), this.#parts.refusals.notLeader('the leader has changed'))
+    fail(this.#leave(readers.reverse()), why)
   }
 
   /** Removes all waiting queries. They fail with `why`, or get no reply if it is null. */

@@ -214,7 +214,7 @@ function toRaft(message: Exclude<Message, AppendEntriesRequest>): generated.Raft
 function toAppendEntriesResponse(
   message: AppendEntriesResponse,
 ): generated.AppendEntriesResponse.$Properties {
-  const { term, success, requestId } = message
+  const { term, success, requestId, condition } = message
   // A peer that does not number its requests supports only Listing 1, so the response has no other
   // fields.
   if (requestId === 0) return { Term: term, Success: success }
@@ -226,6 +226,9 @@ function toAppendEntriesResponse(
     HintIndex: message.hintIndex,
     HintTerm: message.hintTerm,
     DiskFull: message.diskIsFull,
+    Condition: condition
+      ? { LastApplied: condition.lastApplied, Impaired: condition.isImpaired }
+      : null,
   }
 }
 
@@ -308,7 +311,7 @@ function fromResponse(
 ): AppendEntriesResponse {
   const requestId = numberOf(response.RequestId)
   const echoes = requestId > 0
-  return {
+  const message: AppendEntriesResponse = {
     kind: 'appendEntriesResponse',
     from,
     to,
@@ -320,6 +323,10 @@ function fromResponse(
     hintTerm: echoes ? numberOf(response.HintTerm) : 0,
     diskIsFull: echoes && (response.DiskFull ?? false),
   }
+  if (!echoes || !response.Condition) return message
+  const { LastApplied, Impaired } = response.Condition
+  const condition = { lastApplied: numberOf(LastApplied), isImpaired: Impaired ?? false }
+  return { ...message, condition }
 }
 
 function invalid(reason: InvalidReason): Decoded {

@@ -57,7 +57,9 @@ export class Shutdown {
     this.#isStopping = true
     this.#log.write('info', 'stopping', `stopping after ${cause}`, fields)
     if (this.#server !== null) await Promise.all(this.#drains.map((drain) => drain()))
-    const timeoutMs = stopTimeoutMs + 2 * this.#settings.electionTimeoutMs
+    // A transfer may take the longest election timeout, which grows after pauses.
+    const transferMs = this.#server?.status().electionTimeoutMs[1] ?? 0
+    const timeoutMs = stopTimeoutMs + Math.max(transferMs, 2 * this.#settings.electionTimeoutMs)
     setTimeout(() => {
       this.failed(new Error(`the disk has not answered for ${timeoutMs / 1000} s`))
     }, timeoutMs)

@@ -1,0 +1,139 @@
+/**
+ * Servers that cannot serve although their log works, with `tolerateSlowDisks`. Either the state
+ * machine does not apply committed entries, for example because its files have no space or a call
+ * hangs. Or the process pauses most of the time, as it does when it lacks memory.
+ *
+ * An impaired leader transfers its leadership, but only to a voter that does better. If a command
+ * is slow on all servers, an election would only add to the delay. An impaired follower leaves the
+ * next election to the others. Only liveness depends on these rules.
+ */
+import { diskPatienceMs, isKnownToHaveRoom } from './disk.ts'
+import type { AppendEntriesRequest, AppendEntriesResponse } from './message.ts'
+import { notice } from './outbox.ts'
+import type { Peer } from './peer.ts'
+import type { Leader } from './role.ts'
+import type { RaftState } from './state.ts'
+import { handOver } from './transfer.ts'
+import type { LogIndex, Milliseconds } from './types.ts'
+
+/** Committed entries that the state machine did not apply at once. */
+export interface ApplyBacklog {
+  /** The commitIndex when the backlog began. The backlog ends when that entry is applied. */
+  readonly goalIndex: LogIndex
+  readonly since: Milliseconds
+  /** On the leader: how long the first suitable successor took to apply the same entries. */
+  successorMs: Milliseconds
+}
+
+/** A state machine may take this long in any case. Clients wait for five seconds by default. */
+const stallMinMs: Milliseconds = 2000
+
+/** The pauses of this last period are added up. */
+const pausesPeriodMs: Milliseconds = 20_000
+
+/** A server that pauses for this share of the time is impaired. A leader leaves at twice that. */
+const pausedShareMax = 1 / 4
+
+/**
+ * For this time after a transfer, the new leader does not leave because of work that may come with
+ * the leadership. Otherwise the leadership could be passed around for ever.
+ */
+const settlingMs: Milliseconds = 600_000
+
+/** Records that the driver could not apply a committed entry yet. */
+export function noteUnapplied(raft: RaftState): void {
+  const { applyBacklog, commitIndex, lastApplied, now } = raft
+  if (!raft.options.tolerateSlowDisks || lastApplied < (applyBacklog?.goalIndex ?? 0)) return
+  raft.applyBacklog = { goalIndex: commitIndex, since: now, successorMs: Number.POSITIVE_INFINITY }
+}
+
+/** Reports when the state machine has stalled, and when it has caught up. Called once per batch. */
+export function watchMachine(raft: RaftState): void {
+  if (raft.applyBacklog === null) return
+  if (raft.lastApplied >= raft.applyBacklog.goalIndex) raft.applyBacklog = null
+  const isStalled = backlogMs(raft) >= stallMs(raft)
+  if (isStalled === raft.machineIsStalled) return
+  raft.machineIsStalled = isStalled
+  notice(raft, { kind: 'machineStalled', isStalled })
+}
+
+function backlogMs({ applyBacklog, now }: RaftState): Milliseconds {
+  return now - (applyBacklog?.since ?? now)
+}
+
+function stallMs({ configured }: RaftState): Milliseconds {
+  return Math.max(stallMinMs, configured.diskStallTimeoutMs ?? configured.electionTimeoutMaxMs)
+}
+
+/**
+ * Returns the share of the last period in which this process has paused, without the longest pause.
+ * Only adaptive timeouts record pauses. They are also what keeps a pausing leader in place.
+ */
+function pausedShare({ delays, now, options }: RaftState): number {
+  if (delays.length < 2 || !options.tolerateSlowDisks) return 0
+  let [totalMs, longestMs] = [0, 0]
+  for (const { kind, ms, endedAt } of delays) {
+    if (kind !== 'pause' || now >= endedAt + pausesPeriodMs) continue
+    totalMs += ms
+    longestMs = Math.max(longestMs, ms)
+  }
+  return (totalMs - longestMs) / pausesPeriodMs
+}
+
+function isImpaired(raft: RaftState): boolean {
+  return raft.machineIsStalled || pausedShare(raft) >= pausedShareMax
+}
+
+/** Whether this server would only pass the leadership on, if it won an election. */
+export function isUnfitToLead(raft: RaftState): boolean {
+  return raft.diskIsFull || isImpaired(raft)
+}
+
+/** Adds this follower's condition to its answer to a heartbeat. Other answers stay short. */
+export function withCondition(
+  raft: RaftState,
+  request: AppendEntriesRequest,
+  response: AppendEntriesResponse,
+): AppendEntriesResponse {
+  if (request.entries.length > 0 || !raft.options.tolerateSlowDisks) return response
+  return { ...response, condition: { lastApplied: raft.lastApplied, isImpaired: isImpaired(raft) } }
+}
+
+/** Stores the condition that a follower has reported, on the leader. */
+export function noteCondition({ role }: RaftState, response: AppendEntriesResponse): void {
+  if (response.condition === undefined || role.kind !== 'leader') return
+  const peer = role.peers.get(response.from)
+  if (peer !== undefined) peer.condition = response.condition
+}
+
+/** Begins a transfer if the leader is impaired and a voter does better. Called once per batch. */
+export function leaveIfImpaired(raft: RaftState, leader: Leader): void {
+  if (raft.applyBacklog !== null) leaveStalledMachine(raft, leader, raft.applyBacklog)
+  if (pausedShare(raft) < 2 * pausedShareMax || isSettling(raft)) return
+  handOver(raft, leader, (peer) => isFit(raft, peer))
+}
+
+/** Hands over to a voter that has applied the same entries in less than half of the time. */
+function leaveStalledMachine(raft: RaftState, leader: Leader, backlog: ApplyBacklog): void {
+  const waitedMs = backlogMs(raft)
+  if (waitedMs < stallMs(raft) / 2) return
+  const peers = [...leader.peers.values()]
+  const isAhead = (peer: Peer): boolean =>
+    isFit(raft, peer) && (peer.condition?.lastApplied ?? 0) >= backlog.goalIndex
+  if (peers.some(isAhead)) backlog.successorMs = Math.min(backlog.successorMs, waitedMs)
+  const isBroken = waitedMs >= diskPatienceMs(raft)
+  // A machine on disk applies nothing while it begins a copy of its files for a follower.
+  const mayBeCopying = peers.some(({ install }) => install !== null)
+  if (!raft.machineIsStalled || (mayBeCopying && (!isBroken || isSettling(raft)))) return
+  if (waitedMs >= 2 * backlog.successorMs) handOver(raft, leader, isAhead)
+  // Earlier releases report no condition. They never hand back, so this causes one election.
+  if (isBroken) handOver(raft, leader, (peer) => isKnownToHaveRoom(raft, peer) && !peer.condition)
+}
+
+function isFit(raft: RaftState, peer: Peer): boolean {
+  return peer.condition?.isImpaired === false && isKnownToHaveRoom(raft, peer)
+}
+
+function isSettling({ now, tookOverAt }: RaftState): boolean {
+  return now < tookOverAt + settlingMs
+}

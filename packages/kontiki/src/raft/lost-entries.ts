@@ -1,0 +1,19 @@
+/**
+ * Entries that were committed, and that a later leader lacks. Raft rules this out, but only while
+ * no server loses data: an older copy of a data directory can help to elect such a leader. A server
+ * that has applied the entries rejects that leader's requests (append-entries.ts). After a restart
+ * it has applied nothing, and follows the leader. It then reports what it drops.
+ */
+import { notice } from './outbox.ts'
+import { leaderIdOf } from './role.ts'
+import type { RaftState } from './state.ts'
+import type { LogIndex } from './types.ts'
+
+/** Reports the entries from `from` on that were committed. Called before they are deleted. */
+export function reportIfCommitted(raft: RaftState, from: LogIndex): void {
+  const { log, committedBeforeStart: through } = raft
+  raft.committedBeforeStart = Math.min(through, from - 1)
+  if (from > through || through > log.lastIndex) return
+  const entries = log.slice(from, through + 1)
+  notice(raft, { kind: 'committedEntriesLost', leaderId: leaderIdOf(raft), entries })
+}

@@ -1,0 +1,94 @@
+/**
+ * Links with little bandwidth, with `tolerateSlowDisks`. A large entry or a chunk of a snapshot can
+ * need many election timeouts to reach a follower, and the heartbeats behind it need as long. An
+ * election would not make the link faster. So data that is arriving counts as contact, on the
+ * follower and on the leader. Leases do not rely on this contact: they use `provenContactAt`.
+ */
+import { diskPatienceMs } from './disk.ts'
+import type { Arriving } from './input.ts'
+import type { Message } from './message.ts'
+import type { Peer } from './peer.ts'
+import { hasQuorum } from './quorum.ts'
+import { becomeFollower, type Leader, resetElectionTimer } from './role.ts'
+import type { RaftState } from './state.ts'
+import type { ServerId } from './types.ts'
+
+/** The slowest link that is supported: 1 Mbit/s, shared by five connections. */
+export const slowestBytesPerMs = 25
+
+/** This much data can delay a heartbeat noticeably on the slowest link. */
+const backlogBytesMin = 2048
+
+/** Whether so many bytes of entries are on their way to the peer that a heartbeat may wait. */
+export function hasBacklog({ options }: RaftState, peer: Peer): boolean {
+  return peer.inflightBytes >= backlogBytesMin && options.tolerateSlowDisks
+}
+
+/**
+ * Whether the message is a ping (see replication.ts) that must not wait behind the entries for its
+ * receiver. A ping says nothing about the log, so it may overtake them.
+ */
+export function overtakesEntries(raft: RaftState, message: Message): boolean {
+  if (message.kind !== 'appendEntriesRequest' || raft.role.kind !== 'leader') return false
+  if (message.prevLogIndex > 0 || message.entries.length > 0) return false
+  const peer = raft.role.peers.get(message.to)
+  return peer !== undefined && peer.install === null && hasBacklog(raft, peer)
+}
+
+/** Counts data that is arriving as contact between a leader and its follower. */
+export function handleArriving(raft: RaftState, { peer: id }: Arriving): void {
+  const { role, now } = raft
+  if (!raft.options.tolerateSlowDisks) return
+  if (role.kind === 'leader') {
+    const peer = role.peers.get(id)
+    if (peer === undefined || (peer.install === null && !hasBacklog(raft, peer))) return
+    peer.contactAt = now
+    // A chunk that is still arriving is not sent again.
+    if (peer.install !== null) peer.install.heardAt = now
+  } else if (role.kind === 'follower' && role.leaderId === id) {
+    // The last bytes of a leader whose process has ended must not delay the election.
+    if (Number.isFinite(raft.leaderLostAt)) return
+    resetElectionTimer(raft)
+    raft.leaderContactAt = now
+  }
+}
+
+/**
+ * Counts an answer as contact from now, if its request has waited behind entries. Other answers
+ * count from the time of their request (§6.2).
+ */
+export function noteDelayedAnswer(raft: RaftState, from: ServerId): void {
+  const peer = raft.role.kind === 'leader' ? raft.role.peers.get(from) : undefined
+  if (peer !== undefined && hasBacklog(raft, peer)) peer.contactAt = raft.now
+}
+
+/**
+ * Steps down if the leader's links carry pings, but deliver no entries to a quorum, even at the
+ * lowest supported speed. The followers hear this leader, and would never elect one with a working
+ * link. The leader stays if the others are too few to elect a successor. Called at each heartbeat.
+ */
+export function leaveBlockedLinks(raft: RaftState, leader: Leader): void {
+  const { id, now, configuration, options } = raft
+  if (!options.tolerateSlowDisks) return
+  const peers = [...leader.peers.values()]
+  const blocked = peers.filter((peer) => isBlocked(raft, peer))
+  if (blocked.length === 0) return
+  const present = peers.filter(({ contactAt }) => now < contactAt + options.electionTimeoutMaxMs)
+  const reached = present.filter((peer) => !blocked.includes(peer)).map((peer) => peer.id)
+  if (hasQuorum(configuration, new Set([id, ...reached]))) return
+  if (!hasQuorum(configuration, new Set(present.map((peer) => peer.id)))) return
+  becomeFollower(raft, null, ['quorumLost', 'its entries do not reach a majority'])
+  raft.electionDeadline += options.electionTimeoutMaxMs
+}
+
+function isBlocked(raft: RaftState, peer: Peer): boolean {
+  const { now, log, options } = raft
+  const isAway = now >= peer.contactAt + options.electionTimeoutMaxMs
+  const needsNoEntries = peer.matchIndex === log.lastIndex || peer.install !== null
+  if (isAway || needsNoEntries || peer.diskIsFull || peer.matchIndex !== peer.progress.index) {
+    peer.progress = { index: peer.matchIndex, at: now }
+  }
+  const next = peer.inflight.find(({ bytes }) => bytes > 0)
+  if (next === undefined) return false
+  return now >= peer.progress.at + diskPatienceMs(raft) + next.bytes / slowestBytesPerMs
+}
