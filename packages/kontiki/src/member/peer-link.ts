@@ -42,8 +42,10 @@ interface LinkOwner {
   welcomed(identity: ServerIdentity): void
   /** Called for each message that arrives on this connection. */
   received(identity: ServerIdentity, bytes: Uint8Array): void
+  /** Called while a slow message is arriving, in either direction. */
+  arriving(): void
   /** Called when a connection has ended or could not be made. */
-  failed(problem: ConnectionProblem): void
+  failed(problem: ConnectionProblem, lane: Lane): void
 }
 
 export class PeerLink {
@@ -169,6 +171,9 @@ export class PeerLink {
         }
       },
       frame: (bytes) => this.#onFrame(connection, bytes),
+      arriving: () => {
+        if (connection === this.#connection && this.#state === 'open') this.#owner.arriving()
+      },
       closed: (problem) => this.#onClosed(connection, problem),
     })
     this.#connection = connection
@@ -232,7 +237,7 @@ export class PeerLink {
     if (longest < backoffMaxMs) this.#attempts++
     this.#state = isRefused ? 'refused' : 'waiting'
     this.#cancelRetry = dialer.later(longest * (0.5 + random() / 2), () => this.#dial())
-    this.#owner.failed(problem)
+    this.#owner.failed(problem, this.#lane)
   }
 }
 

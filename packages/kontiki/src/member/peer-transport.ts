@@ -81,7 +81,7 @@ function refusalByUs(
 }
 
 /** Callbacks for identities and refusals. */
-interface PeerTransportEvents {
+interface PeerTransportEvents extends OutageEvents {
   /**
    * A connection was refused. `isRepeated`: the last refusal of this peer had the same reason, and
    * there was no successful connection since.
@@ -105,6 +105,8 @@ const silent: PeerTransportEvents = {
   refused: () => undefined,
   identified: () => undefined,
   objection: () => null,
+  lost: () => undefined,
+  back: () => undefined,
 }
 
 /** Counters since the start. They never decrease. */
@@ -153,6 +155,8 @@ export class PeerTransport implements Transport {
   readonly #incoming = new IncomingConnections()
   #receive: Receive | null = null
   #disconnected: ((from: string) => void) | null = null
+  #arriving: ((peer: string) => void) | null = null
+  readonly #outages: Outages
   #isStopped = false
 
   /** Throws an OptionError if a name or an address is invalid. */
@@ -167,6 +171,7 @@ export class PeerTransport implements Transport {
     this.#dialer = dialer
     this.#options = options
     this.#events = { ...silent, ...events }
+    this.#outages = new Outages(dialer, this.#events)
     for (const name of [identity.clusterId, identity.serverId, this.#options.address]) {
       requireName(name)
     }
@@ -184,9 +189,14 @@ export class PeerTransport implements Transport {
     this.#disconnected = listener
   }
 
+  onArriving(listener: (peer: string) => void): void {
+    this.#arriving = listener
+  }
+
   /** Stops sending and receiving. The listener closes its own connections. */
   stop(): void {
     this.#isStopped = true
+    for (const id of this.#peers.keys()) this.#outages.forget(id)
     for (const { links } of this.#peers.values()) for (const lane of lanes) links[lane].stop()
     for (const { connection } of this.#incoming.all) {
       connection.refuse('STOPPING', `server ${this.#identity.serverId} is stopping`)
@@ -261,10 +271,12 @@ export class PeerTransport implements Transport {
 
   /**
    * Changes this server's identity, and closes the connections that it no longer allows. If the
-   * cluster's id has changed, the outgoing connections are made again with a new hello.
+   * cluster's id or the number of the start has changed, the outgoing connections are made again
+   * with a new hello.
    */
   become(identity: ServerIdentity): void {
-    const isNews = identity.clusterId !== this.#identity.clusterId
+    const { clusterId, boot } = this.#identity
+    const isNews = identity.clusterId !== clusterId || identity.boot.start !== boot.start
     this.#identity = identity
     this.#recheck()
     if (!isNews || this.#isStopped) return
@@ -276,6 +288,7 @@ export class PeerTransport implements Transport {
     const known = this.#peers.get(id)
     if (known === undefined) return
     this.#peers.delete(id)
+    this.#outages.forget(id)
     for (const lane of lanes) known.links[lane].stop()
   }
 
@@ -337,8 +350,14 @@ export class PeerTransport implements Transport {
         frame: (bytes) => {
           if (isHeard) this.#takeIn(source, bytes)
         },
-        closed: () => {
-          if (remove() && hello.lane === 'normal' && !this.#isStopped) this.#disconnected?.(id)
+        arriving: () => {
+          if (isHeard) this.#arriving?.(id)
+        },
+        closed: (error) => {
+          if (!remove() || this.#isStopped || !isClosedByPeer(error)) return
+          // A last ping in the bulk lane may have arrived after the end of the normal lane.
+          const isGone = hello.lane === 'normal' || this.#incoming.from(id).length === 0
+          if (isGone) this.#disconnected?.(id)
         },
       },
     }
@@ -409,7 +428,8 @@ export class PeerTransport implements Transport {
       objection: (identity: ServerIdentity) => this.#objectionTo(identity, id, expected()),
       welcomed: (identity: ServerIdentity) => this.#welcomed(id, identity),
       received: (identity: ServerIdentity, bytes: Uint8Array) => this.#answered(identity, bytes),
-      failed: (problem: ConnectionProblem) => this.#failed(id, problem),
+      arriving: () => this.#arriving?.(id),
+      failed: (problem: ConnectionProblem, lane: Lane) => this.#failed(id, problem, lane),
     }
     const links = { normal: new PeerLink('normal', owner), bulk: new PeerLink('bulk', owner) }
     return { peer, links, lastRefusals: {} }
@@ -425,6 +445,7 @@ export class PeerTransport implements Transport {
     this.counters.connected++
     const known = this.#peers.get(id)
     if (known !== undefined) known.lastRefusals = {}
+    if (known?.links.normal.state === 'open') this.#outages.connected(id)
     this.#events.identified(identity, '', 'peer')
   }
 
@@ -444,8 +465,9 @@ export class PeerTransport implements Transport {
     this.#tellRefused({ by: 'us', peer: id, remote, code, text, formerCluster: null })
   }
 
-  #failed(id: string, problem: ConnectionProblem): void {
+  #failed(id: string, problem: ConnectionProblem, lane: Lane): void {
     this.counters.disconnected++
+    if (lane === 'normal') this.#outages.failed(id, problem.message)
     const remote = this.#peers.get(id)?.peer.address ?? ''
     const { code, message: text } = problem
     if (!isAboutIdentity(code)) return
@@ -518,6 +540,62 @@ class IncomingConnections {
   /** Returns the connections of one server. */
   from(serverId: string): readonly Incoming[] {
     return this.all.filter(({ hello }) => hello.from.serverId === serverId)
+  }
+}
+
+/**
+ * Whether the other end has closed or reset a connection. An error with any other code means that
+ * this end has given up, for example after a silence, which does not show that a process has ended.
+ */
+function isClosedByPeer(error: Error | null): boolean {
+  return error === null || !('code' in error) || error.code === 'CONNECTION_LOST'
+}
+
+interface OutageEvents {
+  /** A peer that was connected has been unreachable for a while. Called once for each outage. */
+  lost(id: string, problem: string): void
+  /** A peer that was reported as lost is connected again. */
+  back(id: string): void
+}
+
+/** A shorter outage is not reported: a connection is replaced, or a process restarts quickly. */
+const outageMinMs = 2000
+
+/** Reports each outage of a peer once, however many attempts to connect fail. */
+class Outages {
+  readonly #timers: Pick<ServerDialer, 'later'>
+  readonly #events: OutageEvents
+  /** The peers that have been connected at some time. */
+  readonly #states = new Map<string, 'connected' | 'lost' | { problem: string; cancel(): void }>()
+
+  constructor(timers: Pick<ServerDialer, 'later'>, events: OutageEvents) {
+    this.#timers = timers
+    this.#events = events
+  }
+
+  connected(id: string): void {
+    const wasLost = this.#states.get(id) === 'lost'
+    this.forget(id)
+    this.#states.set(id, 'connected')
+    if (wasLost) this.#events.back(id)
+  }
+
+  failed(id: string, problem: string): void {
+    const state = this.#states.get(id)
+    if (typeof state === 'object') state.problem = problem
+    if (state !== 'connected') return
+    const cancel = this.#timers.later(outageMinMs, () => {
+      this.#states.set(id, 'lost')
+      this.#events.lost(id, failing.problem)
+    })
+    const failing = { problem, cancel }
+    this.#states.set(id, failing)
+  }
+
+  forget(id: string): void {
+    const state = this.#states.get(id)
+    if (typeof state === 'object') state.cancel()
+    this.#states.delete(id)
   }
 }
 

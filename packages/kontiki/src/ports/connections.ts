@@ -23,10 +23,15 @@ export interface Connection {
   readonly certifiedName?: string
 }
 
+/** The end of a connection at which data is arriving. */
+export type ArrivalPlace = 'here' | 'there'
+
 /** The callbacks for one end of a connection. */
 export interface ConnectionHandlers {
   /** A frame has arrived. The receiver may keep the bytes. */
   frame(bytes: Uint8Array): void
+  /** A part of a slow frame has arrived `here`, or the other end has confirmed data from here. */
+  arriving?(where: ArrivalPlace): void
   /** The connection has ended. Called once, as the last callback. Null if nothing was wrong. */
   closed(error: Error | null): void
 }

@@ -1,6 +1,7 @@
 /** The interfaces between a server and its environment: clock, network, disk and storage. */
 export type { Clock } from './clock.ts'
 export type {
+  ArrivalPlace,
   Connection,
   ConnectionEvents,
   ConnectionHandlers,

@@ -8,7 +8,7 @@
  * simulator.
  */
 import type { Milliseconds, ServerId } from '../raft/index.ts'
-import type { Connection, ConnectionHandlers } from './connections.ts'
+import type { ArrivalPlace, Connection, ConnectionHandlers } from './connections.ts'
 import type { Lane } from './transport.ts'
 
 /**
@@ -140,6 +140,8 @@ export interface ServerConnectionEvents {
   answered(answer: Welcome | Refusal | null): void
   /** A message from the other end has arrived. */
   frame(bytes: Uint8Array): void
+  /** See {@link ConnectionHandlers.arriving}. */
+  arriving?(where: ArrivalPlace): void
   /** The connection has ended. Called once, as the last callback. Null if nothing was wrong. */
   closed(problem: ConnectionProblem | null): void
 }

@@ -8,7 +8,7 @@ import type { Socket } from 'node:net'
 import { nextTick } from 'node:process'
 import { assert } from '../base/assert.ts'
 import { ownCopy } from '../base/slab.ts'
-import type { RefusalCode, ServerConnection } from '../ports/index.ts'
+import type { ArrivalPlace, RefusalCode, ServerConnection } from '../ports/index.ts'
 import { ConnectionError, type ConnectionErrorCode, systemCode } from './errors.ts'
 import { type FrameProblem, FrameReader, frameHeaderBytes, SendQueue } from './framing.ts'
 import { type ControlFrame, decodeControlFrame, encodeRefusal, ping, pong } from './handshake.ts'
@@ -24,6 +24,8 @@ export interface FramedSocketOwner {
   /** The connection that this end opened is established. Not called for an accepted connection. */
   opened(): void
   frame(bytes: Uint8Array): void
+  /** A part of a slow frame has arrived `here`, or the other end has confirmed data from here. */
+  arriving?(where: ArrivalPlace): void
   /** Receives a control frame, except ping and pong; null if it is invalid. */
   control(frame: ControlFrame | null): void
   /** The connection has ended. This is the last call, made exactly once. */
@@ -37,6 +39,18 @@ export interface SharedByConnections {
   readonly budget: ByteBudget
   readonly turns: Turns
 }
+
+/*
+ * Receipts. On a slow link a ping waits behind the data, so its pong would come too late to show
+ * that the connection works. Instead the sender puts pings between its frames, and the receiver
+ * sends pongs unasked while one frame is slowly arriving. Earlier releases accept both.
+ */
+
+/** A ping precedes the frame that completes this much output. */
+const receiptBytes = 32 * 1024
+
+/** A frame is slow if none has been completed for this time. Also the pause between receipts. */
+const receiptMs = 20
 
 export class FramedSocket implements ServerConnection, Swept {
   readonly remote: string
@@ -65,6 +79,11 @@ export class FramedSocket implements ServerConnection, Swept {
   /** When the oldest unanswered ping was sent; null if there is none. */
   #pingedAt: number | null = null
   #onPong: ((durationMs: number) => void) | null = null
+  #bytesSincePing = 0
+  /** When a frame was last completed, or a part of one was confirmed. */
+  #progressAt = 0
+  /** Whether the other end knows pongs. A client of another implementation may not. */
+  #knowsPongs = false
   /** The other end has sent its last byte. Some of its frames may still be held back. */
   #isInputComplete = false
   readonly #onFlush = (): void => this.#flush()
@@ -146,6 +165,11 @@ export class FramedSocket implements ServerConnection, Swept {
       return false
     }
     this.#accountedBytes += bytes
+    this.#bytesSincePing += bytes
+    if (this.#bytesSincePing >= receiptBytes && this.#limits.pingAfterMs > 0) {
+      this.#bytesSincePing = 0
+      this.#queue.add(ping, true)
+    }
     // A frame that cannot be sent in this turn may wait long. Copied, so that it holds no larger
     // buffer.
     this.#queue.add(this.#writingBytes > 0 ? ownCopy(frame) : frame, false)
@@ -203,8 +227,9 @@ export class FramedSocket implements ServerConnection, Swept {
   }
 
   sweep(): void {
-    const { frames, isMidFrame } = this.#reader
+    const { frames, isMidFrame, partBytes } = this.#reader
     const waiting = this.sendBufferBytes
+    this.#watch.received(partBytes)
     const finding = this.#watch.sweep(this.#limits, frames, isMidFrame, waiting)
     if (finding === null) return
     if (finding === 'askIt') this.#ping()
@@ -242,8 +267,14 @@ export class FramedSocket implements ServerConnection, Swept {
 
   #read(chunk: Uint8Array): void {
     this.#watch.heard()
-    this.#shared.turns.begin()
+    const now = this.#shared.turns.begin()
+    const { frames } = this.#reader
     this.#haveRead(this.#reader.read(chunk))
+    if (this.#reader.isMidFrame && now >= this.#progressAt + receiptMs) {
+      this.#progressAt = now
+      if (this.#knowsPongs || this.#limits.pingAfterMs > 0) this.#pong()
+      this.#owner.arriving?.('here')
+    } else if (this.#reader.frames > frames) this.#progressAt = now
   }
 
   /**
@@ -283,11 +314,16 @@ export class FramedSocket implements ServerConnection, Swept {
     const frame = decodeControlFrame(bytes)
     if (frame?.kind === 'pong') this.#takePong()
     else if (frame?.kind !== 'ping') this.#owner.control(frame)
-    else if (!this.#isPongDue) {
-      // One pong answers all pings that arrive before it is sent.
-      this.#isPongDue = true
-      this.sendControl(pong)
+    else {
+      this.#knowsPongs = true
+      this.#pong()
     }
+  }
+
+  #pong(): void {
+    // One pong answers all pings that arrive before it is sent.
+    if (!this.#isPongDue) this.sendControl(pong)
+    this.#isPongDue = true
   }
 
   #ping(): void {
@@ -297,6 +333,11 @@ export class FramedSocket implements ServerConnection, Swept {
 
   #takePong(): void {
     if (this.#pingedAt !== null) this.#onPong?.(performance.now() - this.#pingedAt)
+    else if (this.#limits.pingAfterMs > 0) {
+      // A receipt. The operating system's buffer can be so large that it takes no more for long.
+      this.#watch.wrote()
+      this.#owner.arriving?.('there')
+    }
     this.#pingedAt = null
     this.#onPong = null
   }
@@ -401,6 +442,9 @@ export type SweepFinding =
   | 'lingered'
   | 'askIt'
 
+/** The timeout of a frame begins again after each part of this size. */
+const framePartBytes = 512 * 1024
+
 /** Counts the sweeps in which a connection has made no progress. */
 export class ConnectionWatch {
   /** The number of consecutive sweeps without input. */
@@ -412,6 +456,8 @@ export class ConnectionWatch {
   #hasHeard = false
   #hasWritten = false
   #frames = 0
+  /** The number of whole parts of the current frame that have arrived. */
+  #frameParts = 0
   /** The number of sweeps since the current frame began, and since bytes were last written. */
   #sweepsInFrame = 0
   #sweepsStalled = 0
@@ -431,7 +477,14 @@ export class ConnectionWatch {
     this.#hasHeard = true
   }
 
-  /** Records that the operating system has accepted output. */
+  /** Records how much of the incomplete frame has arrived. */
+  received(partBytes: number): void {
+    const parts = Math.floor(partBytes / framePartBytes)
+    if (parts > this.#frameParts) this.#sweepsInFrame = 0
+    this.#frameParts = parts
+  }
+
+  /** Records that the operating system has accepted output, or the other end has confirmed it. */
   wrote(): void {
     this.#hasWritten = true
   }

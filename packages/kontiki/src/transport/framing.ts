@@ -63,6 +63,11 @@ export class FrameReader {
     return this.#headerFilled > 0 || this.#part !== null
   }
 
+  /** The number of bytes of the incomplete frame that have arrived. */
+  get partBytes(): number {
+    return this.#part === null ? 0 : this.#partFilled
+  }
+
   get isPaused(): boolean {
     return this.#rest !== null
   }

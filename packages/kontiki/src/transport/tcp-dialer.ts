@@ -44,10 +44,17 @@ export class TcpDialer implements Dialer, ServerDialer {
 
   /**
    * Creates a dialer for connections between servers, whose messages may be larger than those of
-   * clients.
+   * clients. It keeps a silent connection at least for the longest election timeout: to a paused
+   * follower, a leader that has closed its connection looks dead.
    */
-  static betweenServers(options: GivenTcpOptions<TcpDialerOptions> = {}): TcpDialer {
-    return new TcpDialer({ ...options, limits: { ...defaultServerLimits, ...options.limits } })
+  static betweenServers(
+    options: GivenTcpOptions<TcpDialerOptions> = {},
+    electionTimeoutMaxMs = 0,
+  ): TcpDialer {
+    const silenceMaxMs = Math.max(defaultServerLimits.silenceMaxMs, electionTimeoutMaxMs)
+    const stallTimeoutMs = Math.max(defaultServerLimits.stallTimeoutMs, electionTimeoutMaxMs)
+    const limits = { ...defaultServerLimits, silenceMaxMs, stallTimeoutMs, ...options.limits }
+    return new TcpDialer({ ...options, limits })
   }
 
   /** The number of open connections. */
@@ -59,6 +66,7 @@ export class TcpDialer implements Dialer, ServerDialer {
     const connection = this.#open(address, '', {
       opened: () => events.opened(),
       frame: (bytes) => events.frame(bytes),
+      arriving: (where) => events.arriving?.(where),
       control: (frame) => abandonFor(connection, frame),
       closed: (error) => events.closed(error),
     })
@@ -69,6 +77,7 @@ export class TcpDialer implements Dialer, ServerDialer {
     const connection = this.#open(address, hello.to, {
       opened: () => undefined,
       frame: (bytes) => events.frame(bytes),
+      arriving: (where) => events.arriving?.(where),
       control: (frame) => {
         const isAnswer = frame?.kind === 'welcome' || frame?.kind === 'refusal'
         events.answered(isAnswer ? frame : null)

@@ -217,6 +217,7 @@ export class TcpListener {
     const framed = new FramedSocket(socket, remote, this.#options.clientLimits, this.#shared, {
       opened: () => undefined,
       frame: (bytes) => this.#frame(guest, bytes),
+      arriving: (where) => guest.handlers?.arriving?.(where),
       control: (frame) => {
         const isChecked = frame?.kind === 'hello' && this.#options.tls?.provesNames === true
         const problem = isChecked ? identityProblem(socket, frame.from.serverId) : null

@@ -21,7 +21,7 @@ export interface ConnectionLimits {
   readonly connectTimeoutMs: number
   /** Timeout for the first complete frame from the other end. */
   readonly firstFrameTimeoutMs: number
-  /** Timeout for receiving one frame completely. */
+  /** Timeout for receiving one frame, or the next 512 KiB of a longer one. */
   readonly frameTimeoutMs: number
   /** How long the other end may accept no output while some is waiting. */
   readonly stallTimeoutMs: number
@@ -51,7 +51,7 @@ const defaultClientLimits: ConnectionLimits = {
   unreadBytesMax: mebi,
   connectTimeoutMs: never,
   firstFrameTimeoutMs: 10_000,
-  // 2 MiB at 70 KB a second.
+  // 17 KB a second.
   frameTimeoutMs: 30_000,
   stallTimeoutMs: 10_000,
   // Kontiki's own client sends a ping every five seconds. Other clients may be silent between

@@ -19,12 +19,13 @@ export class Turns {
   #immediate: NodeJS.Immediate | null = null
   readonly #onTurn = (): void => this.#next()
 
-  /** Starts a connection's share of this turn. */
-  begin(): void {
+  /** Starts a connection's share of this turn. Returns the time. */
+  begin(): number {
     const now = performance.now()
     this.#turnEndsAt ??= now + turnMs
     this.#shareEndsAt = Math.min(this.#turnEndsAt, now + shareMs)
     this.#immediate ??= setImmediate(this.#onTurn)
+    return now
   }
 
   /** True if the connection that started last has used its share. */
