@@ -3,7 +3,7 @@
  * `Connection` with the codec around it. A server's own client has a channel that calls the service
  * directly.
  */
-import type { Dialer } from '../ports/index.ts'
+import type { ArrivalPlace, Dialer } from '../ports/index.ts'
 import {
   type ClientRequestMessage,
   type ClientResponseMessage,
@@ -25,6 +25,8 @@ export interface Channel {
 export interface ChannelEvents {
   opened(): void
   message(message: ClientResponseMessage): void
+  /** A part of a slow message has arrived, here or at the server. */
+  arriving?(where: ArrivalPlace): void
   /** The server sent something that is not a response. `what` describes it. */
   nonsense(what: string): void
   /** The channel has ended. This is the last event, emitted exactly once, also after `close`. */
@@ -43,6 +45,7 @@ export function channelsOver(dialer: Dialer, hint?: string): OpenChannel {
     let hasAnswered = false
     const connection = dialer.connect(address, {
       opened: () => events.opened(),
+      arriving: (where) => events.arriving?.(where),
       frame: (bytes) => {
         hasAnswered = true
         const decoded = decodeEnvelope(bytes, null, '')

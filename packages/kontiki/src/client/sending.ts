@@ -8,7 +8,7 @@ import type { KontikiError, KontikiErrorCode, Outcome } from '../base/errors.ts'
 import { NumberRing } from '../base/number-ring.ts'
 import type { Random } from '../base/random.ts'
 import type { Clock } from '../ports/index.ts'
-import type { Milliseconds } from '../raft/index.ts'
+import { type Milliseconds, slowestBytesPerMs } from '../raft/index.ts'
 import {
   type ClientMethod,
   type ClientRequestMessage,
@@ -192,13 +192,46 @@ export class Sending {
     this.setTimer(operation)
     const { server } = operation
     if (!this.#requests.isInFlight(operation) || server === null) this.#route(operation)
-    else this.#timedOut(operation, server)
+    else if (!this.#waitsForData(operation, server)) this.#timedOut(operation, server)
     this.#queue.pump()
   }
 
+  /**
+   * Lets an attempt continue while a slow link explains its delay, and the server shows signs of
+   * life. A second copy of the request would only occupy the link for longer.
+   */
+  #waitsForData(operation: ClientOperation, link: ServerLink): boolean {
+    const { clock, options } = this.#parts
+    const now = clock.now()
+    const { sentAt } = operation
+    const timeoutMs = this.#attemptTimeoutMs(operation)
+    const aliveAt = Math.max(link.heardAt, link.arrivingAt.there)
+    const sendingUntil = Math.min(
+      sentAt + link.inFlightBytes / slowestBytesPerMs,
+      aliveAt + timeoutMs,
+    )
+    const until = Math.max(sentAt + timeoutMs, link.arrivingAt.here + timeoutMs, sendingUntil)
+    if (now >= until) return false
+    // The server is silent while it sends the command on to its followers, so it has to be asked.
+    if (now >= Math.max(aliveAt, link.probedAt) + options.attemptTimeoutMs / 4) {
+      link.probedAt = now
+      this.#requests.probe(link)
+    }
+    operation.nextLook = Math.min(until, now + options.attemptTimeoutMs / 4)
+    this.setTimer(operation)
+    return true
+  }
+
+  #attemptTimeoutMs({ timeouts }: ClientOperation): Milliseconds {
+    return this.#parts.options.attemptTimeoutMs * 2 ** Math.min(timeouts, patienceMax)
+  }
+
   #timedOut(operation: ClientOperation, server: ServerLink): void {
+    const silentMs = this.#parts.clock.now() - server.heardAt
+    const ignoresProbes =
+      server.probedAt > operation.sentAt && silentMs >= this.#attemptTimeoutMs(operation)
     operation.timeouts += 1
-    if (server.heardAt < operation.sentAt) this.#foundSilent(server)
+    if (server.heardAt < operation.sentAt || ignoresProbes) this.#foundSilent(server)
     else if (operation.isRepeatable) {
       // The server answers other requests. This response may be lost, or the leader is slow.
       this.#requests.leave(operation)
@@ -249,12 +282,14 @@ export class Sending {
 
   #send(operation: ClientOperation, link: ServerLink): boolean {
     if (link.isFull) return false
-    const { clock, options, trace } = this.#parts
+    const { clock, trace } = this.#parts
     const now = this.#beginningAt ?? clock.now()
     if (!this.#requests.send(operation, link, now)) return false
     if (operation.onlyServer === null && !operation.isEndless) {
-      const patience = 2 ** Math.min(operation.timeouts, patienceMax)
-      operation.nextLook = now + options.attemptTimeoutMs * patience
+      const timeoutMs = this.#attemptTimeoutMs(operation)
+      // The early look asks for a sign of life, so that a dead server is noticed as soon as usual.
+      const mayBeSlow = link.inFlightBytes > timeoutMs * slowestBytesPerMs
+      operation.nextLook = now + (mayBeSlow ? timeoutMs / 2 : timeoutMs)
       this.setTimer(operation)
     }
     trace?.({
@@ -540,9 +575,16 @@ export class Requests {
     operation.server = link
     this.#operations.set(requestId, operation)
     link.inFlight.add(operation)
+    link.inFlightBytes += operation.payload.length
     this.#inFlight += 1
     if (operation.isEndless) this.isLate(operation)
     return true
+  }
+
+  /** Sends a request that every server answers at once. Its response is only a sign of life. */
+  probe(link: ServerLink): void {
+    this.#lastRequestId += 1
+    link.send(requestOf('status', this.#lastRequestId, {}))
   }
 
   /** Returns the operation that a response belongs to; null if it is no longer pending. */
@@ -556,8 +598,10 @@ export class Requests {
 
   /** Stops waiting for the current attempt. */
   leave(operation: ClientOperation): void {
-    if (!this.isInFlight(operation)) return
-    operation.list?.remove(operation)
+    const { server } = operation
+    if (server === null || !this.isInFlight(operation)) return
+    server.inFlightBytes -= operation.payload.length
+    server.inFlight.remove(operation)
     if (!operation.isOverdue) this.#inFlight -= 1
     operation.isOverdue = false
   }

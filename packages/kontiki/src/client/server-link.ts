@@ -4,7 +4,7 @@
  */
 import { assert } from '../base/assert.ts'
 import type { Random } from '../base/random.ts'
-import type { Clock } from '../ports/index.ts'
+import type { ArrivalPlace, Clock } from '../ports/index.ts'
 import type { Milliseconds, ServerId } from '../raft/index.ts'
 import type { ClientRequestMessage, ClientResponseMessage } from '../wire/index.ts'
 import type { Channel, OpenChannel } from './channel.ts'
@@ -42,6 +42,12 @@ export class ServerLink {
   /** Describes the server's last refusal or failure, with its address, for error messages. */
   lastWord: string | null = null
   heardAt: Milliseconds = 0
+  /** When a part of a slow message last arrived here, and at the server. */
+  readonly arrivingAt: Record<ArrivalPlace, Milliseconds> = { here: -Infinity, there: -Infinity }
+  /** When the server was last asked for a sign of life. */
+  probedAt: Milliseconds = Number.NEGATIVE_INFINITY
+  /** The size of the commands and queries in `inFlight`. */
+  inFlightBytes = 0
   /** Operations that were assigned to this server and wait for the connection. */
   readonly waiting: OperationList = new OperationList()
   readonly inFlight: OperationList = new OperationList()
@@ -96,6 +102,9 @@ export class ServerLink {
     const channel: Channel = openChannel(this.address, {
       opened: () => this.#channel === channel && this.#opened(),
       message: (message) => this.#channel === channel && this.#heard(message),
+      arriving: (where) => {
+        if (this.#channel === channel) this.arrivingAt[where] = clock.now()
+      },
       nonsense: (what) => {
         if (this.#channel === channel)
           this.giveUp(`${this.address} sent an invalid answer: ${what}`)
