@@ -131,7 +131,7 @@ export function describeNotice(notice: Notice): string {
     case 'machineStalled':
       return notice.isStalled ? 'has a stalled state machine' : 'applies entries again'
     case 'committedEntriesLost': {
-      const range = `${notice.entries[0]?.index} to ${notice.entries.at(-1)?.index}`
+      const range = `${notice.from} to ${notice.through}`
       return `has dropped the committed entries ${range}, which ${notice.leaderId} lacks`
     }
     case 'learnerCaughtUp':

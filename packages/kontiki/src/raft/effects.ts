@@ -300,11 +300,12 @@ export type Notice =
   | { readonly kind: 'added'; readonly index: LogIndex }
   /** The state machine has not applied committed entries for too long, or has caught up again. */
   | { readonly kind: 'machineStalled'; readonly isStalled: boolean }
-  /** This server has deleted entries that were committed, because its leader lacks them. */
+  /** This server deletes entries that were committed, because its leader lacks them. */
   | {
       readonly kind: 'committedEntriesLost'
       readonly leaderId: ServerId | null
-      readonly entries: readonly Entry[]
+      readonly from: LogIndex
+      readonly through: LogIndex
     }
   /** A peer has lost entries that it had acknowledged. */
   | { readonly kind: 'forgetfulPeer'; readonly peer: ServerId; readonly matchIndex: LogIndex }

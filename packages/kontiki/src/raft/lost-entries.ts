@@ -11,9 +11,8 @@ import type { LogIndex } from './types.ts'
 
 /** Reports the entries from `from` on that were committed. Called before they are deleted. */
 export function reportIfCommitted(raft: RaftState, from: LogIndex): void {
-  const { log, committedBeforeStart: through } = raft
+  const { committedBeforeStart: through } = raft
   raft.committedBeforeStart = Math.min(through, from - 1)
-  if (from > through || through > log.lastIndex) return
-  const entries = log.slice(from, through + 1)
-  notice(raft, { kind: 'committedEntriesLost', leaderId: leaderIdOf(raft), entries })
+  if (from > through) return
+  notice(raft, { kind: 'committedEntriesLost', leaderId: leaderIdOf(raft), from, through })
 }
