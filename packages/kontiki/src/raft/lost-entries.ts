@@ -6,6 +6,7 @@
  */
 import { notice } from './outbox.ts'
 import { leaderIdOf } from './role.ts'
+import type { Snapshot } from './snapshot.ts'
 import type { RaftState } from './state.ts'
 import type { LogIndex } from './types.ts'
 
@@ -15,4 +16,16 @@ export function reportIfCommitted(raft: RaftState, from: LogIndex): void {
   raft.committedBeforeStart = Math.min(through, from - 1)
   if (from > through) return
   notice(raft, { kind: 'committedEntriesLost', leaderId: leaderIdOf(raft), from, through })
+}
+
+/**
+ * Does the same before a leader's snapshot replaces the log. A snapshot does not show its entries,
+ * so the loss is certain only if its last entry contradicts a committed one. The report then names
+ * all entries that may be lost.
+ */
+export function reportIfReplaced(raft: RaftState, { lastIndex, lastTerm }: Snapshot): void {
+  const { log, commitIndex, committedBeforeStart: known } = raft
+  const isLost = known > commitIndex && (lastIndex <= known || lastTerm < log.termAt(known))
+  if (isLost) reportIfCommitted(raft, commitIndex + 1)
+  raft.committedBeforeStart = 0
 }
