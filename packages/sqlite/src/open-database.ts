@@ -1,10 +1,6 @@
 /** The ways to a real database: as a member, as a client, and beside the store. */
-import { setTimeout as delay } from 'node:timers/promises'
 import {
-  type DiskCalls,
   type DiskMachine,
-  type DiskMember,
-  defineDiskMachine,
   type KontikiServer,
   type MachineClientSettings,
   type MachineServerSettings,
@@ -12,18 +8,21 @@ import {
   openServer,
 } from 'kontiki'
 import { checkNames } from 'kontiki/internal/base/options.js'
-import { defaultClientOptions } from 'kontiki/internal/client'
 import { withParsedText } from 'kontiki/internal/library'
-import { compareMembers, keepComparing } from './comparison.ts'
-import { activationPauseMs, Database } from './database.ts'
-import { DatabaseFile } from './database-file.ts'
-import { checkDefinition, type DatabaseDefinition, definitionNames } from './definition.ts'
-import { databaseFeatures } from './features.ts'
-import { countDown, type Route, within } from './route.ts'
+import { Database } from './database.ts'
+import { type DatabaseDefinition, definitionNames } from './definition.ts'
+import { machineOf, openMember, routeOf } from './member.ts'
+import { openInThread } from './thread.ts'
 
 /** The settings of `openDatabase`: those of `openServer`, and the definition. */
 export type DatabaseSettings = Omit<MachineServerSettings<unknown, unknown>, 'machine'> &
-  DatabaseDefinition
+  DatabaseDefinition & {
+    /**
+     * Runs the member and SQLite in a worker thread, so that pauses of this program do not delay
+     * the other members. Not possible with `procedures`. Default: false.
+     */
+    readonly thread?: boolean | undefined
+  }
 
 /** The settings of `connectDatabase`: those of `openClient`, and the migrations. */
 export type DatabaseClientSettings = Omit<MachineClientSettings<unknown, unknown>, 'machine'> &
@@ -43,9 +42,6 @@ export interface DatabaseMember extends DatabaseClient {
   readonly server: Pick<KontikiServer, 'id' | 'address' | 'status' | 'on' | 'off'>
 }
 
-/** The size of a result that a member reads from its own copy. */
-const ownResultBytesMax = 32 * 1024 * 1024
-
 /**
  * Starts a member of a replicated SQLite database in this process. Resolves when it is running,
  * like `openServer`. Statements wait for a leader, and for the migrations.
@@ -63,33 +59,13 @@ const ownResultBytesMax = 32 * 1024 * 1024
  * ```
  */
 export async function openDatabase(settings: DatabaseSettings): Promise<DatabaseMember> {
-  const {
-    migrations = [],
-    procedures,
-    skipEntry,
-    driver,
-    trialTimeoutMs,
-    ...others
-  } = settings ?? {}
-  const definition = { migrations, procedures, skipEntry, driver, trialTimeoutMs }
-  let file: DatabaseFile | undefined
-  let use = (_: DatabaseFile): void => {}
-  const opened = (own: DatabaseFile): void => {
-    file = own
-    use(own)
-  }
-  const server = await openServer({
-    ...others,
-    machine: machineOf(definition, (raw) => raw, opened),
-  })
-  const whenOpen: DiskMember['whenOpen'] = (listener) => {
-    if (file === undefined) use = listener
-    else listener(file)
-  }
+  const { thread, ...others } = settings ?? {}
+  const isInThread = withParsedText({ thread }).thread === true
+  const { server, route } = await (isInThread
+    ? openInThread(others)
+    : openMember(others, openServer))
   try {
-    const route = routeOf(server, definition, withParsedText(others).timeoutMs)
-    const ready: Route['ready'] = (given) => server.ready(given)
-    const db = new Database(withOwnCopy({ ...route, ready }, { server, whenOpen }), migrations)
+    const db = new Database(route, settings.migrations ?? [])
     // The next statement reports a failure.
     db.ready().catch(() => {})
     return Object.assign(closing(db, server), { server })
@@ -129,67 +105,8 @@ export function defineDatabase(definition: DatabaseDefinition = {}): DiskMachine
   checkNames('defineDatabase', definition, definitionNames)
   const { migrations = [] } = definition
   return machineOf(definition, (raw, member, timeoutMs) => {
-    const route = routeOf(raw, definition, timeoutMs)
-    return new Database(member === undefined ? route : withOwnCopy(route, member), migrations)
+    return new Database(routeOf(raw, definition, timeoutMs, member), migrations)
   })
-}
-
-function machineOf<Calls>(
-  definition: DatabaseDefinition,
-  calls: (raw: DiskCalls, member?: DiskMember, timeoutMs?: number) => Calls,
-  opened?: (file: DatabaseFile) => void,
-): DiskMachine<Calls> {
-  checkDefinition(definition)
-  return defineDiskMachine({
-    version: 1,
-    features: databaseFeatures(definition.procedures ?? {}),
-    open(directory) {
-      const file = new DatabaseFile(directory, definition)
-      opened?.(file)
-      return file
-    },
-    calls,
-  })
-}
-
-function routeOf(
-  calls: DiskCalls,
-  { procedures = {} }: DatabaseDefinition,
-  timeoutMs: number = defaultClientOptions.timeoutMs,
-): Route {
-  return {
-    propose: (command, settings) => calls.propose(command, settings),
-    query: (query, settings) => calls.query(query, settings),
-    compare: (settings) => compareMembers(calls, settings),
-    pauseFor: (name) => (Object.hasOwn(procedures, name) ? delay(activationPauseMs) : undefined),
-    timeoutMs,
-  }
-}
-
-/** Of several processes with the same settings, one has the file. Another can take over. */
-function withOwnCopy(route: Route, member: DiskMember): Route {
-  member.whenOpen((state) => {
-    const file = state as DatabaseFile
-    Object.assign(route, {
-      read: (query, signal) => file.read(query, ownResultBytesMax, signal),
-      answer: (request) => file.requests.answer(request),
-      reaching: (index) => file.reaching(index),
-      backup: (path, signal) => file.backup(path, signal),
-      migrated: file.migrations(),
-    } satisfies Partial<Route>)
-    file.requests.isLeader = () => member.server.status().role === 'leader'
-    const announced = keepComparing(route, member, file)
-    const { ready } = route
-    // Writes are checked against the builds of SQLite that the members have announced.
-    const readyAndAnnounced: Route['ready'] = async (settings) => {
-      const left = countDown(route, settings)
-      await ready?.(settings)
-      const { timeoutMs, signal } = left()
-      await within(announced, timeoutMs, signal, 'this member has not announced its SQLite yet')
-    }
-    Object.assign(route, { ready: readyAndAnnounced })
-  })
-  return route
 }
 
 function closing(db: Database, owner: { close(): Promise<void> }): DatabaseClient {

@@ -49,7 +49,8 @@ export async function openThread(
   }
 }
 
-export class MemberThread extends ServerEmitter implements HostLink {
+/** `Call` has the names of the functions that the thread's program offers. */
+export class MemberThread<Call extends string = string> extends ServerEmitter implements HostLink {
   readonly pid: number = process.pid
   /** Empty until the server runs. */
   address = ''
@@ -103,7 +104,7 @@ export class MemberThread extends ServerEmitter implements HostLink {
   }
 
   /** Calls a function of the thread. The signal rejects the call with its reason. */
-  call<Result>(name: string, signal?: AbortSignal, ...given: unknown[]): Promise<Result> {
+  call<Result>(name: Call | 'open', signal?: AbortSignal, ...given: unknown[]): Promise<Result> {
     return new Promise((resolve, reject) => {
       const port = this.#send({ call: { name, given } })
       const forget = onAbort(signal, () => port.close())
@@ -122,7 +123,7 @@ export class MemberThread extends ServerEmitter implements HostLink {
   }
 
   /** Blocks until a function of the thread has returned. Null if the thread does not answer. */
-  callNow<Result>(name: string, ...given: unknown[]): Result | null {
+  callNow<Result>(name: Call | 'status', ...given: unknown[]): Result | null {
     if (this.#isClosed) return null
     const answered = new Int32Array(new SharedArrayBuffer(4))
     const port = this.#send({ call: { name, given }, answered })

@@ -7,18 +7,21 @@ import type { ServerEvents } from './server-events.ts'
 import { encodeError, type FromThread, portConnection, type ToThread } from './thread-messages.ts'
 
 /** Functions that the program can call. The signal aborts if the program no longer waits. */
-type ThreadCalls = Record<string, (signal: AbortSignal, ...given: never[]) => unknown>
+type ThreadCalls<Call extends string = string> = Record<
+  Call,
+  (signal: AbortSignal, ...given: never[]) => unknown
+>
 
 /** Starts the member of a thread. Its signal aborts the start, and later closes the server. */
-type Open<Settings> = (
+type Open<Settings, Call extends string> = (
   settings: Settings & { readonly signal: AbortSignal },
   sharing: Sharing,
-) => Promise<OwnMember & { readonly calls: ThreadCalls }>
+) => Promise<OwnMember & { readonly calls: ThreadCalls<Call> }>
 
 const rareEvents = ['role', 'term', 'leader', 'removed', 'added', 'decision', 'warning'] as const
 
 /** Makes this thread the member of the program that has started it. */
-export function serveThread<Settings>(open: Open<Settings>): void {
+export function serveThread<Settings, Call extends string>(open: Open<Settings, Call>): void {
   const program = parentPort as MessagePort
   const post = (...message: FromThread): void => program.postMessage(message)
   const closing = new AbortController()

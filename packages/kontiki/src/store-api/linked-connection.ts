@@ -9,9 +9,10 @@ import type { ListedResult } from '../store/index.ts'
 import { RemoteConnection, withMemberRights } from './connect-store.ts'
 import { resultOf } from './connection.ts'
 import type { RunningStore } from './open-store.ts'
+import type { StoreCall } from './thread-main.ts'
 
 /** A member that this process has started. */
-export type OwnStore = RunningStore | { readonly server: MemberThread }
+export type OwnStore = RunningStore | { readonly server: MemberThread<StoreCall> }
 
 export class LinkedConnection extends RemoteConnection {
   readonly name: string
@@ -70,7 +71,7 @@ export class LinkedConnection extends RemoteConnection {
     return resultOf(await own.server.call('largeResult', undefined, index), 'applied')
   }
 
-  get #thread(): MemberThread | null {
+  get #thread(): MemberThread<StoreCall> | null {
     const server = this.server.own?.server
     return server instanceof MemberThread ? server : null
   }

@@ -5,7 +5,9 @@ import type { LogIndex } from '../raft/index.ts'
 import { encodeInSteps } from '../store/index.ts'
 import { openStoreMember, type StoreMemberSettings } from './open-store.ts'
 
-serveThread<StoreMemberSettings>(async (settings, sharing) => {
+export type StoreCall = 'nextRevision' | 'knownNextRevision' | 'largeResult' | 'extend'
+
+serveThread<StoreMemberSettings, StoreCall>(async (settings, sharing) => {
   const member = await openStoreMember(settings, {}, sharing)
   return {
     server: member.server,

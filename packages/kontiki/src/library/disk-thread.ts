@@ -1,0 +1,47 @@
+/** Runs a server with a machine on disk in a worker thread, whose program defines it again. */
+import { parseSettings } from '../settings/index.ts'
+import { realTime } from './define-machine.ts'
+import type { Sharing } from './directory-holder.ts'
+import { diskCodecs } from './disk-machine.ts'
+import { type MemberThread, openThread } from './member-thread.ts'
+import { type KontikiServer, openGuardedServer } from './open-server.ts'
+import type { DiskServerSettings } from './options.ts'
+import { openOrAttach, type RemoteServer } from './remote-server.ts'
+import { onAbort, withFirstOf } from './signals.ts'
+import { checkTelemetry, reportOperations, reportServer } from './telemetry.ts'
+
+/** The program's side. The thread receives `definition` together with the settings. */
+export async function openDiskThread(
+  file: URL,
+  given: DiskServerSettings,
+  definition: object,
+): Promise<RemoteServer<Uint8Array, { readonly server: MemberThread }>> {
+  const { machine, telemetry, signal, ...plain } = parseSettings('openServer', given, ['machine'])
+  checkTelemetry(telemetry)
+  const server = await withFirstOf([signal], (opening) => {
+    const settings = { ...plain, signal: opening }
+    return openOrAttach(
+      'machine',
+      { ...settings, codecs: diskCodecs },
+      (attempt, sharing) => openThread(file, { ...settings, ...definition, ...attempt }, sharing),
+      () => machine.create(),
+    )
+  })
+  reportOperations(server, telemetry)
+  reportServer(server, telemetry)
+  server.on(
+    'closed',
+    onAbort(signal, () => void server.close()),
+  )
+  return Object.assign(server, machine.rawCallsOf(server, realTime(plain.timeoutMs))) as never
+}
+
+/** The thread's side. Unlike `openServer`, it rejects with `LOCKED` if the directory is in use. */
+export async function openDiskServer(
+  { machine, ...settings }: DiskServerSettings,
+  sharing: Sharing,
+): Promise<KontikiServer<Uint8Array, Uint8Array, Uint8Array>> {
+  const all = { ...settings, codecs: diskCodecs, stateMachine: machine.create() }
+  const server = await openGuardedServer(all, undefined, sharing)
+  return Object.assign(server, machine.rawCallsOf(server, realTime(settings.timeoutMs))) as never
+}
