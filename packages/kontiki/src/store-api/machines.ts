@@ -76,7 +76,9 @@ export function storeWith(
   host?: Parameters<Machine<unknown, unknown>['create']>[0],
 ): MigratingStore {
   const guests = Object.entries(machines).map(([name, machine]) => {
-    if (machine instanceof DiskMachine) return [name, machine.create() as ByteMachine] as const
+    if (machine instanceof DiskMachine) {
+      return [name, machine.create() as unknown as ByteMachine] as const
+    }
     return [name, withStateSize(checkMachine(machine.create(host), undefined))] as const
   })
   return guests.length === 0 ? new MigratingStore() : new HostingStore(new Map(guests))

@@ -275,6 +275,11 @@ export class RunningStore extends LocalConnection {
     this.#member = parts.guarded.member
   }
 
+  /** The running Raft server; null until the member has a cluster. Read only. */
+  get replica(): GuardedServer['member']['replica'] {
+    return this.#member.replica
+  }
+
   /** The shortest election timeout at present, without the cost of the whole status. */
   get electionTimeoutMs(): number {
     const { replica } = this.#member
