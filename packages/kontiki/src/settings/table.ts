@@ -36,6 +36,7 @@ const rows: Readonly<Record<string, Row>> = {
   advertise: { of: server, identifies: true },
   replaceAfterMs: { of: server, parse: parse.duration },
   handOverTimeoutMs: { of: server, parse: parse.duration },
+  clusterName: { of: server },
   insecure: { of: server, parse: parse.boolean },
 
   dataDir: { of: all, parse: parse.path },
