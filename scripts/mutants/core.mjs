@@ -145,8 +145,8 @@ export const mutantsOfTheCore = [
   {
     name: 'acknowledged-before-sync',
     file: 'packages/kontiki/src/raft/append-entries.ts',
-    replace: '  send(raft, appendEntriesAccepted(',
-    by: '  raft.outbox.send.push(appendEntriesAccepted(',
+    replace: '  send(raft, withCondition(',
+    by: '  raft.outbox.send.push(withCondition(',
     bug: 'a follower acknowledges entries before they are on its disk (NATS 7564)',
   },
   {

@@ -8,6 +8,7 @@ import { noteTerm } from './acknowledged.ts'
 import { noteDelay } from './adaptive-timeout.ts'
 import { appendToLog, isUnreadable, truncateLog } from './configuration-history.ts'
 import { mayAcknowledgeNow, takeRoom } from './disk.ts'
+import { withCondition } from './impairment.ts'
 import {
   type AppendEntriesRequest,
   appendEntriesAccepted,
@@ -52,7 +53,8 @@ export function handleAppendEntriesRequest(raft: RaftState, request: AppendEntri
   if (request.isAnnouncement === true) return
   const { currentTerm, diskIsFull } = raft
   const send = mayAcknowledgeNow(raft, verifiedIndex) ? sendNow : sendAfterSave
-  send(raft, appendEntriesAccepted(request, currentTerm, verifiedIndex, diskIsFull))
+  const accepted = appendEntriesAccepted(request, currentTerm, verifiedIndex, diskIsFull)
+  send(raft, withCondition(raft, request, accepted))
 }
 
 function refuse(

@@ -8,6 +8,7 @@ import { assert } from '../base/assert.ts'
 import { followLeader, learnCommitIndex } from './append-entries.ts'
 import { applyConfiguration } from './configuration-history.ts'
 import type { ChunkRead, ChunkStored } from './input.ts'
+import { reportIfReplaced } from './lost-entries.ts'
 import {
   appendEntriesObsolete,
   type InstallSnapshotRequest,
@@ -393,6 +394,7 @@ function replaceLog(raft: RaftState, snapshot: Snapshot): void {
   assert(snapshot.lastIndex > raft.commitIndex, 'a snapshot does not replace committed entries')
   const { lastIndex, lastTerm } = snapshot
   raft.durableIndex = Math.min(raft.durableIndex, raft.commitIndex)
+  reportIfReplaced(raft, snapshot)
   raft.log.replaceBy(lastIndex, lastTerm)
   raft.snapshot = snapshot
   raft.trimTo = 0

@@ -20,6 +20,7 @@ import { notice, sendNow } from './outbox.ts'
 import type { Inflight, Peer } from './peer.ts'
 import { reachedByQuorum } from './quorum.ts'
 import { type Leader, leaderIdOf } from './role.ts'
+import { hasBacklog } from './slow-link.ts'
 import type { RaftState } from './state.ts'
 import { isTransferring } from './transfer.ts'
 import { type Entry, entry, type LogIndex } from './types.ts'
@@ -95,7 +96,8 @@ function appendEntries(raft: RaftState, peer: Peer): void {
     sendAppendEntries(raft, peer, raft.log.baseIndex, noEntries)
     return
   }
-  const mayCarry = !peer.streaming || hasRoom(raft, peer)
+  // A large probe may still be on its way. The empty request behind it shows if it was lost.
+  const mayCarry = peer.streaming ? hasRoom(raft, peer) : !hasBacklog(raft, peer)
   const bytesMax = peer.diskIsFull
     ? Math.min(appendEntriesBytesMax, fullDiskBytesMax)
     : appendEntriesBytesMax
