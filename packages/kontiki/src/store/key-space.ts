@@ -90,6 +90,7 @@ export class KeySpace {
     for (let rounds = 0; rounds < 2; yield) {
       if (this.records.reclaim(this.#unread(compactRevision()), this.#index)) rounds += 1
     }
+    yield* this.records.returnMemory()
   }
 
   /**

@@ -12,10 +12,11 @@
  * is added. So the memory is at most a third larger than the records that are needed.
  */
 import { copyBytes, noBytes } from '../base/bytes.ts'
-import { type Pace, workOfBytes } from '../base/steps.ts'
+import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import { LocalFailure } from '../state-machine/index.ts'
 import type { KeyIndex } from './key-index.ts'
 import type { KeyValue } from './requests.ts'
+import { type Part, Slabs, slabUnits } from './slabs.ts'
 
 /**
  * Where a record is: the number of its block, and its place in the block in units of eight bytes.
@@ -65,8 +66,8 @@ const numberFields: Record<'modRevision' | 'createRevision' | 'version', number>
 
 export class Block {
   readonly id: number
-  readonly units: number
-  readonly memory: ArrayBuffer
+  units: number
+  readonly part: Part
   readonly bytes: Uint8Array
   readonly numbers: Float64Array
   readonly words: Uint32Array
@@ -80,15 +81,15 @@ export class Block {
   /** The id of the block that was added after this one. Not valid before the last compaction. */
   followingId = 0
 
-  constructor(id: number, units: number) {
-    const memory = new ArrayBuffer(8 * units)
+  constructor(id: number, units: number, slabs: Slabs) {
     this.id = id
     this.units = units
-    this.memory = memory
-    this.bytes = new Uint8Array(memory)
-    this.numbers = new Float64Array(memory)
-    this.words = new Uint32Array(memory)
-    this.leaseIds = new BigInt64Array(memory)
+    this.part = slabs.take(units)
+    const [{ memory }, offset] = [this.part.slab, 8 * this.part.start]
+    this.bytes = new Uint8Array(memory, offset, 8 * units)
+    this.numbers = new Float64Array(memory, offset, units)
+    this.words = new Uint32Array(memory, offset, 2 * units)
+    this.leaseIds = new BigInt64Array(memory, offset, units)
   }
 
   /** The length of the record at this place. */
@@ -130,8 +131,9 @@ export class Block {
   }
 
   entryAt(place: number): KeyValue {
-    const { memory, numbers, words } = this
-    const start = 8 * (place + headerUnits)
+    const { part, numbers, words } = this
+    const { memory } = part.slab
+    const start = 8 * (part.start + place + headerUnits)
     const keyLength = words[2 * place + keyLengthAt] as number
     const valueLength = words[2 * place + valueLengthAt] as number
     return {
@@ -170,8 +172,8 @@ export class Records {
   readonly #freeIds: number[] = []
   /** In the order of the revisions. The last one receives new records. */
   readonly #order: Block[] = []
-  #newest: Block = new Block(0, 0)
-  #heldUnits = 0
+  readonly #slabs: Slabs
+  #newest: Block
   /** Size of all changes. */
   #size = 0
   /** Size of the changes that are not part of the current state: superseded ones and deletions. */
@@ -187,10 +189,12 @@ export class Records {
   /** Tests use small blocks. */
   constructor(blockUnits: number = blockUnitsMax) {
     this.#blockUnits = blockUnits
+    this.#slabs = new Slabs((slabUnits / blockUnitsMax) * blockUnits)
+    this.#newest = new Block(0, 0, this.#slabs)
   }
 
   get heldBytes(): number {
-    return 8 * this.#heldUnits
+    return 8 * this.#slabs.heldUnits
   }
 
   /** Whether a block was added since the last `reclaim`. */
@@ -408,6 +412,18 @@ export class Records {
     return false
   }
 
+  /** Moves the blocks out of sparsely used slabs, so that the system gets those slabs back. */
+  *returnMemory(): Steps<void> {
+    for (let position = 0; position < this.#order.length; position++) {
+      const block = this.#order[position] as Block
+      const isOpen = block === this.#newest || block === this.#copies
+      if (isOpen || !this.#slabs.isSparse(block.part)) continue
+      this.#move(position)
+      yield
+    }
+    this.#slabs.collect()
+  }
+
   blockOf(address: Address): Block {
     return this.#blocks[address >>> placeBits] as Block
   }
@@ -425,7 +441,7 @@ export class Records {
   /** Adds a block for new records, with room for one of `units`. */
   #grow(units: number): Block {
     // A long record can leave much of the block before it unused.
-    if (2 * this.#newest.used < this.#newest.units) this.#fit(this.#order.length - 1)
+    if (8 * this.#newest.used < 7 * this.#newest.units) this.#fit(this.#order.length - 1)
     this.#newest = this.#newBlock(Math.max(units, this.#blockUnits))
     const before = this.#order.at(-1)
     if (before !== undefined) before.followingId = this.#newest.id
@@ -437,9 +453,8 @@ export class Records {
   #newBlock(units: number): Block {
     const id = this.#freeIds.pop() ?? this.#blocks.length
     if (id >= blocksMax) throw new LocalFailure('the store has used its 32 GiB of memory')
-    const block = new Block(id, units)
+    const block = new Block(id, units, this.#slabs)
     this.#blocks[id] = block
-    this.#heldUnits += units
     return block
   }
 
@@ -462,7 +477,7 @@ export class Records {
     }
     this.#blocks[block.id] = null
     this.#freeIds.push(block.id)
-    this.#heldUnits -= block.units
+    this.#slabs.release(block.part, block.units)
   }
 
   #copy(from: Block, place: number, units: number): Address {
@@ -490,18 +505,26 @@ export class Records {
     this.#copies = null
   }
 
-  /** Replaces a block by a copy without unused memory. The addresses remain valid. */
+  /** Frees the unused memory of a block. */
   #fit(position: number): void {
     const block = this.#order[position] as Block
     if (block.used === block.units) return
-    const fitted = new Block(block.id, block.used)
+    if (this.#slabs.shorten(block.part, block.units, block.used)) block.units = block.used
+    else this.#move(position)
+  }
+
+  /** Replaces a block by a copy without unused memory. The addresses remain valid. */
+  #move(position: number): void {
+    const block = this.#order[position] as Block
+    const fitted = new Block(block.id, block.used, this.#slabs)
     fitted.numbers.set(block.numbers.subarray(0, block.used))
     fitted.used = block.used
     fitted.lastRevision = block.lastRevision
     fitted.superseded = block.superseded
+    fitted.followingId = block.followingId
     this.#blocks[block.id] = fitted
     this.#order[position] = fitted
-    this.#heldUnits -= block.units - block.used
+    this.#slabs.release(block.part, block.units)
   }
 }
 

@@ -3,6 +3,7 @@
  * compacts the history. The history of a certain time is kept, so that memory does not grow without
  * limit, and watches that were interrupted for less than that time can continue.
  */
+import type { Steps } from '../base/steps.ts'
 import type { Milliseconds } from '../raft/index.ts'
 import type { StoreCommand, StoreStats } from './requests.ts'
 import type { StoreMachine } from './store-machine.ts'
@@ -15,6 +16,10 @@ const tickMs: Milliseconds = 250
 
 /** So many commands that end leases wait for the log at a time. Those of clients fit between. */
 const endingMax = 512
+
+/** The memory of a compaction is freed in turns of at most this time, and this many steps. */
+const freeingMs: Milliseconds = 4
+const freeingStepsMax = 256
 
 /** What the upkeep needs from the process of its server. */
 interface UpkeepHost {
@@ -54,6 +59,7 @@ export class StoreUpkeep {
     let waiting = 0
     let tickedAt = host.now()
     const expire = this.#startExpiry(host)
+    const free = this.#startFreeing(host)
     const next = (isExtra: boolean = false): void => {
       const [now, wanted] = [host.now(), endingMax - waiting]
       const isTick = !isExtra || now >= tickedAt + everyMs
@@ -64,11 +70,32 @@ export class StoreUpkeep {
       waiting += commands.length
       for (const command of commands) host.propose(command, () => waiting--)
       expire()
-      const isBehind = this.#machine.hasLeasesDue
+      const isBehind = free() || this.#machine.hasLeasesDue
       cancel = host.after(isBehind ? 1 : everyMs, () => next(isBehind))
     }
     let cancel = host.after(everyMs, () => next())
     return () => cancel()
+  }
+
+  /**
+   * Returns the function that frees some memory of the last compaction, on any server. That
+   * function returns true if there is more to free.
+   */
+  #startFreeing(host: UpkeepHost): () => boolean {
+    let freedRevision = -1
+    let steps: Steps<void> | null = null
+    return () => {
+      const { compactRevision } = this.#machine.describe()
+      if (steps === null && compactRevision !== freedRevision) {
+        freedRevision = compactRevision
+        steps = this.#machine.defragment()
+      }
+      const end = host.now() + freeingMs
+      for (let step = 0; steps !== null && step < freeingStepsMax && host.now() < end; step++) {
+        if (steps.next().done === true) steps = null
+      }
+      return steps !== null
+    }
   }
 
   /** Gives the store its clock. Returns the function that proposes `expire` if keys are overdue. */
@@ -103,12 +130,13 @@ export class StoreUpkeep {
   tick(nowMs: Milliseconds, isLeader: boolean, endingsWanted?: number): StoreCommand[] {
     const commands = this.#machine.tick(nowMs, endingsWanted)
     const stats = this.#machine.describe()
-    const revision = this.#compaction.tick(nowMs, stats)
+    // The quota in the log can be that of an import or a backup, which is about to be replaced.
+    const isReplaced = ![this.#quotaBytes, this.#keptQuotaBytes].includes(stats.quotaBytes)
+    const quotaBytes = isReplaced ? this.#quotaBytes : stats.quotaBytes
+    const revision = this.#compaction.tick(nowMs, { ...stats, quotaBytes })
     if (!isLeader) return commands
     if (revision !== null) commands.push({ kind: 'compact', revision })
-    if (stats.quotaBytes !== this.#quotaBytes && stats.quotaBytes !== this.#keptQuotaBytes) {
-      commands.push({ kind: 'setQuota', quotaBytes: this.#quotaBytes })
-    }
+    if (isReplaced) commands.push({ kind: 'setQuota', quotaBytes })
     return commands
   }
 }

@@ -1,0 +1,87 @@
+/**
+ * The memory of a large store's blocks. The C library keeps small buffers in a heap that seldom
+ * shrinks, but it maps each buffer of 32 MiB by itself, and returns that memory to the system. So
+ * the blocks of a large store are parts of such buffers, the slabs. No part is used twice, because
+ * readers may still have views of it. The garbage collector frees a slab when all views are gone.
+ */
+
+export const slabUnits: number = (32 * 1024 * 1024) / 8
+
+export interface Slab {
+  readonly memory: ArrayBuffer
+  /** Units that were given to blocks. */
+  taken: number
+  /** Units of the blocks that the store still has. */
+  held: number
+}
+
+/** The memory of one block. */
+export interface Part {
+  readonly slab: Slab
+  /** The first unit in the slab. */
+  readonly start: number
+}
+
+/** The engine starts a collection when it sees this much new memory outside of its heap. */
+const collectionBytes = 128 * 1024 * 1024
+
+export class Slabs {
+  readonly #slabUnits: number
+  /** The slab from which new blocks are taken. */
+  #open: Slab | null = null
+  #heldUnits = 0
+  #hasGarbage = false
+
+  constructor(units: number) {
+    this.#slabUnits = units
+  }
+
+  get heldUnits(): number {
+    return this.#heldUnits
+  }
+
+  /** Returns zeros for a block. In a small store, each block has a buffer of its own. */
+  take(units: number): Part {
+    const isAlone = this.#heldUnits < this.#slabUnits || 8 * units > this.#slabUnits
+    const hasRoom = this.#open !== null && this.#open.taken + units <= this.#slabUnits
+    if (!isAlone && !hasRoom) this.#open = slabOf(this.#slabUnits)
+    const slab = isAlone ? slabOf(units) : (this.#open as Slab)
+    const start = slab.taken
+    slab.taken += units
+    slab.held += units
+    this.#heldUnits += units
+    return { slab, start }
+  }
+
+  /** Takes back the unused end of the newest part. Returns false if the part is another one. */
+  shorten({ slab, start }: Part, units: number, usedUnits: number): boolean {
+    if (slab !== this.#open || start + units !== slab.taken) return false
+    slab.taken -= units - usedUnits
+    this.release({ slab, start }, units - usedUnits)
+    return true
+  }
+
+  release({ slab }: Part, units: number): void {
+    slab.held -= units
+    this.#heldUnits -= units
+    if (slab.held === 0 && slab.memory.byteLength === 8 * slabUnits) this.#hasGarbage = true
+  }
+
+  /** Whether an eighth of the part's slab is released, so that its other blocks should move. */
+  isSparse({ slab }: Part): boolean {
+    return slab !== this.#open && 8 * slab.held < 7 * slab.taken
+  }
+
+  /**
+   * Makes the engine collect the released slabs, which it would keep as long as the server is idle.
+   * The buffer that causes the collection is never touched, and so takes no memory.
+   */
+  collect(): void {
+    if (this.#hasGarbage) void new ArrayBuffer(collectionBytes)
+    this.#hasGarbage = false
+  }
+}
+
+function slabOf(units: number): Slab {
+  return { memory: new ArrayBuffer(8 * units), taken: 0, held: 0 }
+}
