@@ -20,6 +20,8 @@ export { defaultScope, explore } from './explore/index.ts'
 export { faultNames, isFaultKind } from './faults/faults.ts'
 export type { Struck } from './faults/nemesis.ts'
 export { Nemesis } from './faults/nemesis.ts'
+export type { GivenParts, HostSimulation, RunningHost } from './hosts/sim-host.ts'
+export { SimHost } from './hosts/sim-host.ts'
 export type {
   ConnectionOptions,
   SimProcess,
@@ -27,6 +29,7 @@ export type {
 export { SimConnections } from './network/connections.ts'
 export type { NetworkOptions } from './network/messages.ts'
 export { faultless, SimNetwork } from './network/messages.ts'
+export { ServerLines } from './network/server-lines.ts'
 export { among, bothWays, oneAndRest, oneWay } from './network/topology.ts'
 export { messageIn } from './network/wire-format.ts'
 export type { RunResult, SummaryCounts } from './run.ts'

@@ -12,6 +12,7 @@ export class ClusterProcess implements Clock {
   readonly #world: Simulation
   readonly clock: SimClock
   readonly #turnMs: Milliseconds
+  readonly #rate: number
   isGone = false
   isPaused = false
   #waiting: (() => void)[] = []
@@ -28,6 +29,7 @@ export class ClusterProcess implements Clock {
     startMs: Milliseconds = 0,
   ) {
     this.#turnMs = turnMs
+    this.#rate = rate
     this.host = host
     this.#world = world
     const ringAt = (at: Milliseconds): void => this.at(at, () => this.clock.ring(at))
@@ -48,6 +50,23 @@ export class ClusterProcess implements Clock {
 
   soon(callback: () => void): void {
     this.at(this.#world.now + this.#turnMs, callback)
+  }
+
+  /** Calls `callback` after this simulated time. */
+  after(delayMs: Milliseconds, callback: () => void): void {
+    this.at(this.#world.now + delayMs, callback)
+  }
+
+  /** Returns a clock of this process with an alarm of its own. */
+  anotherAlarm(): Clock {
+    const ringAt = (at: Milliseconds): void => this.at(at, () => clock.ring(at))
+    const clock: SimClock = new SimClock(this.#world, ringAt, this.now(), this.#rate)
+    return {
+      now: () => clock.now(),
+      wakeAt: (deadline, wake) => clock.wakeAt(deadline, wake),
+      cancel: () => clock.cancel(),
+      soon: (callback) => this.soon(callback),
+    }
   }
 
   at(time: Milliseconds, callback: () => void): void {

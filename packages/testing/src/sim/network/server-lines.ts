@@ -18,7 +18,7 @@ import type {
   Welcome,
 } from 'kontiki/internal/ports'
 import type { ServerId } from 'kontiki/internal/raft'
-import type { SimConnections, SimProcess } from '../network/connections.ts'
+import type { SimConnections, SimProcess } from './connections.ts'
 
 type Control = Hello | Welcome | Refusal
 
