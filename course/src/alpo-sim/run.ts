@@ -7,6 +7,7 @@
 import type { Breach, FaultKind, RunOptions } from '@kontiki/testing/internal/sim'
 import {
   drawOptions,
+  faultNamed,
   Nemesis,
   type Overrides,
   replayCommand,
@@ -50,7 +51,7 @@ export function runAlpoSeed(
 ): AlpoResult {
   const world = new AlpoWorld(seed, (random) => drawAlpo(random, overrides), sink)
   const mayEnd = world.options.faults.some((kind) => endings.includes(kind))
-  const nemesis = new Nemesis(world, mayEnd)
+  const nemesis = new Nemesis(world, faultNamed, mayEnd)
   for (const machine of world.servers) machine.start()
   propose(world, world.random.fork('workload'))
   nemesis.begin()

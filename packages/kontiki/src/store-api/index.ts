@@ -19,6 +19,7 @@ export type { GuardSettings } from './guard.ts'
 export { certifiedUser, StoreGuard } from './guard.ts'
 export type { LockHolder } from './holder.ts'
 export { decodeHolder, encodeHolder, ownHolder } from './holder.ts'
+export { guestPrefix } from './hosting-store.ts'
 export { isInternal, isTaskKey, lockLeaseId, tasksPrefix } from './internal-keys.ts'
 export type {
   EntriesSettings,

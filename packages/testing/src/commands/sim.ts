@@ -12,6 +12,7 @@ import { counted } from 'kontiki/internal/base/counted.js'
 import { parseDuration } from 'kontiki/internal/base/quantities.js'
 import { runWithPrograms } from '../programs/index.ts'
 import {
+  addedRuns,
   type FaultKind,
   faultNames,
   isFaultKind,
@@ -39,6 +40,7 @@ interface SimOptions {
   readonly faults?: readonly FaultKind[]
   readonly members?: true
   readonly discovery?: true
+  readonly onDisk?: true
   readonly programs?: true
   readonly expectKnown?: true
   readonly jobs: number
@@ -101,12 +103,16 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
       '--members',
       'test only membership and admission (default: in addition, for every fifth seed)',
     )
-    .option('--discovery', 'test only discovery (default: in addition, for every 20th seed)')
+    .option('--discovery', 'test only discovery (default: in addition, for every tenth seed)')
+    .option(
+      '--on-disk',
+      'test only a state machine on disk (default: in addition, for every tenth seed)',
+    )
     .addOption(
       new Option(
         '--programs',
         'test only programs that use the store (default: in addition, for every third seed)',
-      ).conflicts(['members', 'discovery', 'foreign', 'workload', 'faults']),
+      ).conflicts(['members', 'discovery', 'onDisk', 'foreign', 'workload', 'faults']),
     )
     .addOption(
       new Option('--jobs <count>', 'number of threads that run seeds in parallel')
@@ -189,6 +195,7 @@ async function simulate(options: SimOptions, alpo: AlpoSimulation | null): Promi
     workload: options.workload ?? null,
     members: options.members ?? null,
     discovery: options.discovery ?? null,
+    onDisk: options.onDisk ?? null,
     programs: options.programs ?? null,
   }
   const summary = new Summary()
@@ -288,9 +295,7 @@ async function run(
     isFirst = false
     console.log(traceLine(event))
   })
-  for (const line of result.members?.told ?? []) console.log(line)
-  for (const line of result.discovery?.told ?? []) console.log(line)
-  for (const line of result.programs?.told ?? []) console.log(line)
+  for (const name of addedRuns) for (const line of result[name]?.told ?? []) console.log(line)
   return result
 }
 

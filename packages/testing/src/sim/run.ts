@@ -1,6 +1,6 @@
 /**
  * Runs one seed: a safety phase in which everything may fail, then the liveness phase of
- * liveness.ts. Some seeds also run the members' world or the discovery world. A run
+ * liveness.ts. Some seeds also run the world of hosts (hosts/world.ts). A run
  * depends only on the seed and the overrides. Also here: what counts as a failure, the summary of
  * many runs, and the check of the clients' history.
  */
@@ -13,17 +13,16 @@ import {
   historyFromIntervals,
   type Interval,
 } from '../linearizability/index.ts'
-import { DiscoveryWorld } from './discovery/discovery-world.ts'
 import { faultNamed, faultNames } from './faults/faults.ts'
-import { RaftNemesis } from './faults/nemesis.ts'
+import { createHostWorld } from './host-runs.ts'
+import type { HostWorld } from './hosts/world.ts'
 import { runLiveness } from './liveness.ts'
-import { MembersWorld } from './members/members-world.ts'
-import { LedgerWorld } from './on-disk/ledger-world.ts'
 import { drawOptions, type Overrides } from './swarm.ts'
 import { type Mark, Marks, markNames } from './trace/coverage.ts'
 import type { TraceEvent } from './trace/trace.ts'
 import type { Failure } from './world/failure.ts'
-import type { FaultKind, RunOptions } from './world/options.ts'
+import { RaftNemesis } from './world/nemesis.ts'
+import { type FaultKind, type HostRunKind, hostRunKinds, type RunOptions } from './world/options.ts'
 import type { Proposal } from './world/workload.ts'
 import { World } from './world/world.ts'
 
@@ -53,18 +52,21 @@ export interface RunResult extends Counts {
   readonly fingerprint: string
   /** Used to print the story of a failure. */
   readonly world: World
-  /** Null if this seed does not run the members' world. */
-  readonly members: MembersWorld | null
-  /** Null or absent if this seed does not run the discovery world. */
-  readonly discovery?: DiscoveryWorld | null
+  /** The run of hosts with an operator; null if this seed has none. */
+  readonly members: HostWorld | null
+  /** The run of hosts with discovery; null or absent if this seed has none. */
+  readonly discovery?: HostWorld | null
+  /** The run of hosts with failing disks; null or absent if this seed has none. */
+  readonly onDisk?: HostWorld | null
   /** The run of programs that use the store, if `kontiki sim` has added one. */
   readonly programs?: { readonly failure: Failure | null; readonly told: readonly string[] }
 }
 
-/** If the overrides leave everything open, these seeds run the further worlds. */
+/** If the overrides leave everything open, these seeds have each run of hosts. */
 const usualSeeds = {
   members: (seed: number): boolean => seed % 5 === 0,
-  discovery: (seed: number): boolean => seed % 20 === 7,
+  discovery: (seed: number): boolean => seed % 10 === 7,
+  onDisk: (seed: number): boolean => seed % 10 === 1,
 }
 
 /**
@@ -82,21 +84,18 @@ export function runSeed(
   sink: ((event: TraceEvent) => void) | null = null,
 ): RunResult {
   const world = new World(seed, (random) => drawOptions(random, overrides), sink)
-  const nemesis = new RaftNemesis(world)
-  const isLeftOut = [overrides.members, overrides.discovery, overrides.programs].includes(true)
-  const healedMs = isLeftOut ? null : play(world, nemesis)
-  const members =
-    world.failure === null && plays('members', seed, overrides)
-      ? new MembersWorld(seed, world.marks)
-      : null
-  members?.play()
-  // The seeds after those with the members' world.
-  const hasLedger = overrides.members == null && plays('members', seed - 1, overrides)
-  const ledger = world.failure === null && hasLedger ? new LedgerWorld(seed) : null
-  ledger?.play()
-  const hasDiscovery = world.failure === null && plays('discovery', seed, overrides)
-  const discovery = hasDiscovery ? new DiscoveryWorld(seed, world.marks) : null
-  discovery?.play()
+  const nemesis = new RaftNemesis(world, faultNamed)
+  const healedMs = isRestricted(overrides) ? null : play(world, nemesis)
+  const [members, discovery, onDisk] = hostRunKinds.map((kind) => {
+    if (world.failure !== null || !plays(kind, seed, overrides)) return null
+    const hosts = createHostWorld(kind, seed, overrides, world.marks)
+    hosts.play()
+    return hosts
+  })
+  const hostRuns = [members, discovery, onDisk].filter((run) => run != null)
+  const sum = (of: (run: HostWorld) => number): number => {
+    return hostRuns.reduce((total, run) => total + of(run), 0)
+  }
 
   const { network, connections, shortRequests, observer, marks } = world
   for (let count = connections.broken; count > 0; count--) marks.hit('connection broke')
@@ -105,15 +104,16 @@ export function runSeed(
   if (shortRequests.count > 0) marks.hit('request carried fewer entries')
   if (network.detours > 0) marks.hit('message took a detour')
   const counts = faultNames.map((kind) => {
-    return [kind, faultNamed(kind).count?.(world) ?? nemesis.count(kind)]
+    const inCore = faultNamed(kind).count?.(world) ?? nemesis.count(kind)
+    return [kind, inCore + sum((run) => run.nemesis.count(kind))]
   })
   return {
     seed,
     overrides,
     options: world.options,
-    failure: world.failure ?? members?.failure ?? ledger?.failure ?? discovery?.failure ?? null,
-    clusterMs: world.now + (members?.now ?? 0) + (discovery?.now ?? 0),
-    events: world.events + (members?.events ?? 0) + (discovery?.events ?? 0),
+    failure: world.failure ?? hostRuns.find(({ failure }) => failure !== null)?.failure ?? null,
+    clusterMs: world.now + sum(({ now }) => now),
+    events: world.events + sum(({ events }) => events),
     messages: observer.messages,
     elections: observer.elections,
     committed: world.checkers.ledger.lastIndex,
@@ -123,8 +123,9 @@ export function runSeed(
     healedMs,
     fingerprint: world.trace.fingerprint,
     world,
-    members,
-    discovery,
+    members: members ?? null,
+    discovery: discovery ?? null,
+    onDisk: onDisk ?? null,
   }
 }
 
@@ -144,12 +145,17 @@ function play(world: World, nemesis: RaftNemesis): Milliseconds | null {
   return healedMs
 }
 
-/** Whether to run one of the further worlds. */
-function plays(name: keyof typeof usualSeeds, seed: number, overrides: Overrides): boolean {
-  const { servers, foreign, faults, workload, members, discovery, programs } = overrides
-  const isPlain = [servers, foreign, faults, workload ?? null].every((wish) => wish === null)
-  const isUsual = isPlain && ![members, discovery, programs].includes(true)
-  return overrides[name] ?? (isUsual && usualSeeds[name](seed))
+/** Whether the overrides select single runs, which leaves out the run of the core. */
+function isRestricted({ members, discovery, onDisk, programs }: Overrides): boolean {
+  return [members, discovery, onDisk, programs].includes(true)
+}
+
+function plays(kind: HostRunKind, seed: number, overrides: Overrides): boolean {
+  const { foreign, faults, workload, members } = overrides
+  const isPlain = [foreign, faults, workload].every((given) => given == null)
+  // `members: false` has always left out the run with a state machine on disk too.
+  const given = overrides[kind] ?? (kind === 'onDisk' && members === false ? false : null)
+  return given ?? (isPlain && !isRestricted(overrides) && usualSeeds[kind](seed))
 }
 
 /** Sends the clients' proposals until the safety phase ends. */

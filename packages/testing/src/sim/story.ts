@@ -2,7 +2,7 @@
  * Formats the report about a failed run: what failed, the options of the run, the last events in
  * one column for each server, and the command that repeats it.
  */
-import { faultNames } from './faults/faults.ts'
+import { coreFaultNames } from './faults/faults.ts'
 import type { RunResult } from './run.ts'
 import { traceHeading, traceLine, withoutIdle } from './trace/trace.ts'
 import type { SimServer } from './world/machine.ts'
@@ -15,7 +15,9 @@ const toldMax = 80
 const lookedAtMax = 2000
 
 /** The runs that follow that of the cluster for some seeds. */
-const addedRuns = ['members', 'discovery', 'programs'] as const
+export const addedRuns = ['members', 'discovery', 'onDisk', 'programs'] as const
+
+const flagOf = (name: (typeof addedRuns)[number]): string => (name === 'onDisk' ? 'on-disk' : name)
 
 /**
  * Returns the command that repeats the run.
@@ -31,7 +33,7 @@ export function replayCommand({ seed, overrides }: Pick<RunResult, 'seed' | 'ove
   if (overrides.foreign !== null) words.push(`--foreign ${overrides.foreign}`)
   words.push(`--minutes ${overrides.safetyMs / 60_000}`)
   if (overrides.workload != null) words.push(`--workload ${overrides.workload}`)
-  for (const name of addedRuns) if (overrides[name] === true) words.push(`--${name}`)
+  for (const name of addedRuns) if (overrides[name] === true) words.push(`--${flagOf(name)}`)
   if (overrides.faults !== null) words.push(`--faults ${overrides.faults.join(',') || 'none'}`)
   return words.join(' ')
 }
@@ -50,10 +52,8 @@ export function tellStory(result: RunResult, commit: string | null): string {
   if (failure === null) return `seed ${seed} passed`
   const added = addedRuns.find((name) => result[name]?.failure != null)
   const replayed = added === undefined ? overrides : { ...overrides, [added]: true }
-  const part = added === undefined ? 'simulated time' : `the test of ${added}`
-  // The run with a machine on disk has no trace.
-  const untold = result.world.failure === null ? [] : undefined
-  const told = added === undefined ? untold : result[added]?.told
+  const part = added === undefined ? 'simulated time' : `the run of --${flagOf(added)}`
+  const told = added === undefined ? undefined : result[added]?.told
   const lines = [
     `seed ${seed} failed after ${(failure.atMs / 1000).toFixed(3)} s of ${part}`,
     '',
@@ -94,7 +94,7 @@ function serverLine({ id, state, isPaused, isRetired, lives }: SimServer): strin
 
 function worldLines(options: RunOptions): string[] {
   const { servers, foreign, network, disk, faults, raft } = options
-  const off = faultNames.filter((kind: FaultKind) => !faults.includes(kind))
+  const off = coreFaultNames.filter((kind: FaultKind) => !faults.includes(kind))
   const { electionTimeoutMinMs, electionTimeoutMaxMs, heartbeatIntervalMs } = raft
   return [
     `servers  ${servers}${foreign === 0 ? '' : `, the last ${foreign} with only Listing 1`}`,

@@ -8,7 +8,7 @@ import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds, RaftOptions } from 'kontiki/internal/raft'
 import type { SnapshotOptions } from 'kontiki/internal/replica'
 import type { DiskOptions } from './disk/disk.ts'
-import { faultNamed, faultNames } from './faults/faults.ts'
+import { coreFaultNames, faultNamed } from './faults/faults.ts'
 import type { NetworkOptions } from './network/messages.ts'
 import { drawClients } from './world/clients.ts'
 import type {
@@ -29,12 +29,14 @@ export interface Overrides {
   /** The kind of clients; null or undefined leaves it to the seed. */
   readonly workload?: WorkloadKind | null
   /**
-   * True runs only the members' world, false leaves it out, null or undefined runs it for some
-   * seeds.
+   * True selects only the run of hosts with an operator, and false leaves it out. With null or
+   * undefined, some seeds have that run.
    */
   readonly members?: boolean | null
-  /** The same for the discovery world. */
+  /** The same for the run of hosts with discovery. */
   readonly discovery?: boolean | null
+  /** The same for the run of hosts with a state machine on disk, and failing disks. */
+  readonly onDisk?: boolean | null
   /** The same for the run of programs that use the store. Only `kontiki sim` adds that run. */
   readonly programs?: boolean | null
 }
@@ -49,7 +51,9 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
   const workload = drawWorkloadKind(random, foreign, overrides)
   const timing = drawLeases(random, foreign, workload)
   const run = { foreign, workload, hasLeases: timing.leaseClockDriftMax !== null }
-  const mayHappen = (kind: FaultKind): boolean => faultNamed(kind).mayHappen?.(run) ?? true
+  const mayHappen = (kind: FaultKind): boolean => {
+    return coreFaultNames.includes(kind) && (faultNamed(kind).mayHappen?.(run) ?? true)
+  }
   const faults = (overrides.faults ?? drawFaults(random)).filter(mayHappen)
   const strength: Strength = (kind) => {
     return faults.includes(kind) ? random.pick(faultNamed(kind).strengths ?? []) : 0
@@ -90,8 +94,8 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
   }
 }
 
-const firstFaults = faultNames.filter((kind) => faultNamed(kind).isDrawnLast !== true)
-const lastFaults = faultNames.filter((kind) => !firstFaults.includes(kind))
+const firstFaults = coreFaultNames.filter((kind) => faultNamed(kind).isDrawnLast !== true)
+const lastFaults = coreFaultNames.filter((kind) => !firstFaults.includes(kind))
 
 /** Draws the options that the library turns on together with pre-votes. */
 function drawPace(random: Random, electionTimeoutMinMs: Milliseconds): Partial<RaftOptions> {
@@ -159,7 +163,7 @@ function drawRaft(random: Random, electionTimeoutMinMs: Milliseconds): Partial<R
 }
 
 /** Draws how much of a trimmed log is kept, and the size of snapshot chunks. */
-function drawWindow(random: Random): Partial<RaftOptions> {
+export function drawWindow(random: Random): Partial<RaftOptions> {
   return {
     trailingEntriesMax: random.pick([0, 0, 1, 5, 50]),
     trailingBytesMax: random.pick([0, 500, 100_000]),

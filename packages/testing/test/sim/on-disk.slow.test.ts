@@ -1,15 +1,22 @@
-/** A machine on disk in the simulator. `kontiki sim` runs it for one seed in five. */
+/** A state machine on disk in the simulator. `kontiki sim` runs it for one seed in ten. */
 import { expect, test } from 'vitest'
-import { LedgerWorld } from '../../src/sim/on-disk/ledger-world.ts'
+import { Marks, runSeed } from '../../src/sim/index.ts'
+
+const overrides = { servers: null, foreign: null, safetyMs: 1, faults: null, onDisk: true }
 
 test('each command is executed once, under all faults that the runs should meet', () => {
-  const met = new Set<string>()
+  const met = new Marks()
   for (let seed = 1; seed <= 8; seed++) {
-    const world = new LedgerWorld(seed)
-    world.play()
-    expect(world.failure, `seed ${seed}`).toBeNull()
-    for (const what of world.counts.keys()) met.add(what)
+    const { failure, marks } = runSeed(seed, overrides)
+    expect(failure, `seed ${seed}`).toBeNull()
+    met.add(marks)
   }
-  const rare = ['batches lost', 'results replayed', 'files installed', 'batch without space']
-  expect([...met]).toEqual(expect.arrayContaining(rare))
+  expect(met.hitNames).toEqual(
+    expect.arrayContaining([
+      'batches on disk lost',
+      'results on disk replayed',
+      'files on disk installed from a snapshot',
+      'batch on disk found no space',
+    ]),
+  )
 })

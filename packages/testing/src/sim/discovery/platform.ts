@@ -1,174 +1,191 @@
 /**
- * The platform of the discovery world: it starts, stops, moves and replaces instances, and cuts
- * their network. It destroys a disk only if the cluster can survive that.
+ * A platform that runs instances with `discover` and without an operator. It starts, stops, moves
+ * and replaces them, and lists them in its name service. An instance with a new disk is another
+ * server, with another name. A disk is destroyed only if the cluster can survive that.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
+import { channelsOver } from 'kontiki/internal/client'
 import { type Milliseconds, serversOf } from 'kontiki/internal/raft'
-import type { DiscoveryWorld } from './discovery-world.ts'
-import type { Instance } from './instance.ts'
+import type { Fault } from '../hosts/nemesis.ts'
+import type { WorldServer } from '../hosts/server.ts'
+import type { GivenParts } from '../hosts/sim-host.ts'
+import type { Deployment } from '../hosts/workload.ts'
+import type { HostWorld } from '../hosts/world.ts'
+import type { ClusterProcess } from '../time/process.ts'
+import { NameService } from './name-service.ts'
 
-/** After the end of a fault, the leader must hear an instance again within this time. */
-const recoveryMs: Milliseconds = 8000
+export const platformFaults: readonly Fault[] = [
+  {
+    name: 'surges',
+    description: 'a platform starts more instances than the cluster has voters',
+    everyMsOnHosts: { discovery: 8000 },
+    strikeHost: ({ world }) => world.workload(Platform)?.surge(),
+  },
+  {
+    name: 'replacements',
+    description: 'a platform replaces an instance by one with an empty disk',
+    everyMsOnHosts: { discovery: 5000 },
+    strikeHost: ({ world }, server) => world.workload(Platform)?.replace(server),
+  },
+]
 
-/** Instances that are kept for the deploy at the end. */
-const reserve = 8
-
-export class Platform {
-  readonly #world: DiscoveryWorld
+export class Platform implements Deployment {
+  readonly names: NameService
+  readonly replaceAfterMs: Milliseconds = 3000
+  /** The last addresses that the look-up of each instance has returned. */
+  readonly listed: Map<WorldServer, readonly string[]> = new Map()
+  /** The instances whose address a new instance has taken. */
+  readonly displaced: Set<WorldServer> = new Set()
+  /** The setting `size` of the instances that start from now on. */
+  size: number
+  /** The largest `size` that an instance has had. */
+  sizeMax = 0
+  readonly #world: HostWorld
   readonly #random: Random
   #lastHost = 0
   #destroyedAt = Number.NEGATIVE_INFINITY
-  #isHealed = false
 
-  constructor(world: DiscoveryWorld, random: Random) {
+  constructor(world: HostWorld) {
     this.#world = world
-    this.#random = random
+    this.#random = world.random.fork('platform')
+    this.names = new NameService(world, world.random.fork('names'))
+    this.size = world.options.size
   }
 
-  /** Starts a new instance, with an empty disk. */
-  add(address: string = this.#newAddress()): Instance {
-    const instance = this.#unused[0] as Instance
-    this.#start(instance, address)
-    return instance
+  get members(): WorldServer[] {
+    return this.#world.servers.filter(({ lives, isRetired }) => lives > 0 && !isRetired)
   }
 
-  /** Stops an instance for good. */
-  destroy(instance: Instance, how: 'close' | 'kill' | 'vanish'): void {
-    const ended = (): void => {
-      instance.isDestroyed = true
-      this.#destroyedAt = this.#world.now
-      this.#publish()
-    }
-    instance.disturbedUntil = Number.POSITIVE_INFINITY
-    if (how === 'close') {
-      instance.close(ended)
-    } else {
-      instance.crash('kill', how === 'vanish')
-      ended()
-    }
+  /** The servers that have never started. */
+  get unused(): WorldServer[] {
+    return this.#world.servers.filter(({ lives }) => lives === 0)
   }
 
-  /** Causes one fault after another. */
-  strike(): void {
+  /** The number of instances that faults may add. The others are kept for the deploy. */
+  get spares(): number {
+    return this.unused.length - this.size - 3
+  }
+
+  found(): void {
     const random = this.#random
-    this.#world.later(random.between(100, 3000), () => {
-      if (this.#isHealed) return
-      const running = this.#world.running.filter(({ isClosing }) => !isClosing)
-      const victim = running.length === 0 ? null : random.pick(running)
-      const kind = random.pick(['restart', 'restart', 'cut', 'cut', 'replace', 'replace', 'all'])
-      if (victim === null || random.chance(0.15)) this.#surge()
-      else if (kind === 'restart') this.#restart(victim, random.pick([100, 2000, 7000]))
-      else if (kind === 'cut') this.#cut(random.chance(0.5) ? [victim] : this.#someOf(running))
-      else if (kind === 'replace') this.#replace(victim)
-      else for (const instance of running) this.#restart(instance, random.pick([100, 2000, 9000]))
-      this.strike()
-    })
+    const withinMs = random.pick([0, 3000])
+    for (let count = this.size + random.pick([0, 1, 4]); count > 0; count--) {
+      this.#world.later(random.between(0, withinMs), () => this.add())
+    }
+  }
+
+  parts(server: WorldServer, parts: GivenParts, process: ClusterProcess): GivenParts {
+    const { size, replaceAfterMs } = this
+    this.sizeMax = Math.max(this.sizeMax, size)
+    const lookUp = (done: (found: readonly string[] | Error) => void): void => {
+      const found = this.names.answer()
+      process.after(this.#random.pick([1, 10, 500]), () => {
+        if (!(found instanceof Error) && found.length > 0) this.listed.set(server, found)
+        done(found)
+      })
+    }
+    const openChannel = channelsOver(this.#world.connections.dialer(process))
+    return { ...parts, discovery: { size, replaceAfterMs, lookUp, openChannel } }
+  }
+
+  started(): void {
+    this.#publish()
+  }
+
+  ended(server: WorldServer): void {
+    if (server.isRetired) this.#destroyedAt = this.#world.now
+    this.#publish()
   }
 
   heal(): void {
-    this.#isHealed = true
-    this.#world.tell('all faults end')
-    this.#world.connections.calm()
-    this.#world.names.heal()
+    this.names.heal()
   }
 
-  get #unused(): Instance[] {
-    return this.#world.instances.filter(({ address }) => address === '')
+  /** All remaining instances must be members at their addresses, with `size` voters. */
+  pending(): string | null {
+    const { members, size } = this
+    const wrong = members.find(({ id, address, state, isClosing }) => {
+      if (state === null || isClosing) return true
+      const { configuration } = state
+      const isFull = configuration.voters.length === size && configuration.votersOld === null
+      const isListed = configuration.addresses.get(id) === address
+      return !isFull || !isListed || serversOf(configuration).length !== members.length
+    })
+    return wrong === undefined ? null : `${wrong.id} does not have the right members`
   }
 
-  #newAddress(): string {
+  /** Starts an instance again, in half of the cases at a new address. */
+  restart(server: WorldServer): void {
+    if (server.isUp || !this.members.includes(server)) return
+    if (this.#random.chance(0.5)) {
+      this.move(server, this.newAddress())
+      this.#world.marks.hit('instance restarted at another address')
+    }
+    server.start()
+  }
+
+  /** Sets the address of an instance that is down. */
+  move(server: WorldServer, address: string): void {
+    server.address = address
+    // Until the others have found the instance, it does not hear them.
+    for (const other of this.#world.running) other.disturb()
+  }
+
+  newAddress(): string {
     this.#lastHost += 1
     return `10.0.0.${this.#lastHost}:1`
   }
 
-  #someOf(instances: readonly Instance[]): Instance[] {
-    return instances.filter(() => this.#random.chance(0.5))
+  /** Starts a new instance, with an empty disk. */
+  add(address: string = this.newAddress()): WorldServer {
+    const server = this.unused[0] as WorldServer
+    server.address = address
+    server.start()
+    return server
   }
 
-  #start(instance: Instance, address: string): void {
-    instance.disturbedUntil = this.#world.now + recoveryMs
-    instance.start(address)
-    this.#publish()
+  /** Stops an instance for good. If it vanishes, nothing answers at its address any more. */
+  destroy(server: WorldServer, how: 'close' | 'kill' | 'vanish'): void {
+    server.isRetired = true
+    if (how !== 'close') server.crash('kill', how === 'vanish')
+    else if (server.isUp) server.close()
   }
 
-  #publish(): void {
-    this.#world.names.publish(this.#world.running.map(({ address }) => address))
-  }
-
-  #surge(): void {
-    const { size, running } = this.#world
-    if (running.length > size + 2 || this.#unused.length < reserve + size) return
-    for (let count = this.#random.pick([1, size]); count > 0; count--) this.add()
-  }
-
-  #restart(instance: Instance, downMs: Milliseconds): void {
-    const world = this.#world
-    const random = this.#random
-    const again = (): void => {
-      this.#publish()
-      world.later(random.between(0, downMs), () => {
-        const moves = random.chance(0.5)
-        // A member that has moved is not heard by the others either.
-        if (moves) this.#disturb(world.running, 0)
-        if (moves) world.marks.hit('instance restarted at another address')
-        this.#start(instance, moves ? this.#newAddress() : instance.address)
-      })
-    }
-    instance.disturbedUntil = Number.POSITIVE_INFINITY
-    if (random.chance(0.3)) {
-      instance.close(again)
-    } else {
-      instance.crash(random.pick(['kill', 'power']))
-      again()
-    }
+  surge(): void {
+    const { running, nemesis } = this.#world
+    if (running.length > this.size + 2 || this.spares < this.size) return
+    nemesis.note('surges', -1, 'more instances start')
+    for (let count = this.#random.pick([1, this.size]); count > 0; count--) this.add()
   }
 
   /** Replaces an instance by one with an empty disk, sometimes at the same address. */
-  #replace(instance: Instance): void {
-    if (!this.#mayDestroy() || this.#unused.length <= reserve) return
+  replace(server: WorldServer): void {
+    if (!server.isActive || !this.mayDestroy() || this.spares <= 0) return
     const how = this.#random.pick(['close', 'kill', 'kill', 'vanish'] as const)
-    this.destroy(instance, how)
+    this.#world.nemesis.note('replacements', server.place, `is replaced (${how})`)
     this.#world.marks.hit('instance replaced by one with an empty disk')
-    if (how === 'kill' && this.#random.chance(0.5))
-      this.add(instance.address).takesPlaceOf = instance
-    else this.add()
+    this.destroy(server, how)
+    const keepsAddress = how === 'kill' && this.#random.chance(0.5)
+    if (keepsAddress) this.displaced.add(server)
+    this.add(keepsAddress ? server.address : this.newAddress())
   }
 
   /** Whether the cluster has all its voters, and no member has lost its disk or is about to. */
-  #mayDestroy(): boolean {
-    const { checkers, instances, size, now, running } = this.#world
+  mayDestroy(): boolean {
+    const { checkers, servers, now, running } = this.#world
     const isQuiet = now - this.#destroyedAt > 4000 && !running.some(({ isClosing }) => isClosing)
-    if (size < 3 || !isQuiet) return false
+    if (this.size < 3 || !isQuiet) return false
     if (checkers === null) return true
-    const lost = instances.filter(({ isDestroyed }) => isDestroyed).map(({ id }) => id)
+    const lost = servers.filter(({ isRetired }) => isRetired).map(({ id }) => id)
     const isWhole = checkers.possibleConfigurations().every((configuration) => {
       const { voters, votersOld } = configuration
       const hasLost = serversOf(configuration).some((id) => lost.includes(id))
-      return voters.length === size && votersOld === null && !hasLost
+      return voters.length === this.size && votersOld === null && !hasLost
     })
     return isWhole && checkers.ledger.lastIndex > 0
   }
 
-  /** Separates some instances from all others for a while. */
-  #cut(side: readonly Instance[]): void {
-    const world = this.#world
-    const { connections } = world
-    const others = world.instances.filter((instance) => !side.includes(instance))
-    const pairs = side.flatMap((one) => others.map((other) => [one.id, other.id] as const))
-    const both = pairs.flatMap(([a, b]) => [[a, b] as const, [b, a] as const])
-    const durationMs = this.#random.pick([300, 2000, 8000])
-    this.#disturb(side.length === 1 ? side : world.instances, durationMs)
-    this.#world.tell(`${side.map(({ id }) => id).join(', ')} cut off for ${durationMs} ms`)
-    for (const [from, to] of both) connections.block(from, to)
-    world.later(durationMs, () => {
-      for (const [from, to] of both) connections.unblock(from, to)
-    })
-  }
-
-  #disturb(instances: readonly Instance[], durationMs: Milliseconds): void {
-    for (const instance of instances) {
-      const until = this.#world.now + durationMs + recoveryMs
-      instance.disturbedUntil = Math.max(instance.disturbedUntil, until)
-    }
+  #publish(): void {
+    this.names.publish(this.#world.running.map(({ address }) => address))
   }
 }

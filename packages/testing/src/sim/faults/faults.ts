@@ -1,47 +1,23 @@
 /**
  * The faults of the simulator. A fault is one object in this list. The seed switches faults on and
  * off, `--faults` selects them, and the summary counts them. The damage policy
- * (../world/damage-policy.ts) says which disks may lose data.
+ * (../world/damage-policy.ts) says which disks may lose data. A fault occurs in the runs of the
+ * core, in the runs of hosts (../hosts), or in both.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
+import { platformFaults } from '../discovery/platform.ts'
+import type { SimDisk } from '../disk/disk.ts'
+import type { Fault } from '../hosts/nemesis.ts'
 import { bothWays, bridge, fewLinks, oneWay, places } from '../network/topology.ts'
+import { Operator } from '../workloads/operator.ts'
 import type { SimServer } from '../world/machine.ts'
-import type { FaultKind, WorkloadKind } from '../world/options.ts'
-import type { World } from '../world/world.ts'
+import type { Nemesis, RaftNemesis, Struck } from '../world/nemesis.ts'
+import type { FaultKind } from '../world/options.ts'
+import { Damage } from './damage.ts'
 import { changeMembers, emptyDirectory, transferLeadership } from './membership.ts'
-import type { Nemesis, RaftNemesis, Struck } from './nemesis.ts'
 
-interface Fault {
-  readonly name: FaultKind
-  readonly description: string
-  /** Whether the fault can happen in this kind of run. By default it always can. */
-  readonly mayHappen?: (run: RunKind) => boolean
-  /**
-   * Causes the fault once. Called at random times, with a random duration. Faults of disks, clients
-   * and members ask for a {@link RaftNemesis}; other protocols do not use them.
-   */
-  strike?(nemesis: Nemesis, forMs: Milliseconds): void
-  /** As `strike`, for faults of one server, which the nemesis selects. */
-  strikeServer?(nemesis: Nemesis, server: Struck, forMs: Milliseconds): void
-  /** For faults that last as long as the run: the seed draws one of these for ../swarm.ts. */
-  readonly strengths?: readonly number[]
-  /** How often the fault has happened, if the nemesis does not count it. */
-  readonly count?: (world: World) => number
-  /** Whether it breaks nothing. If so, it strikes often, however many other faults there are. */
-  readonly isHarmless?: boolean
-  /** Whether it is drawn after all other options of a run, which therefore do not depend on it. */
-  readonly isDrawnLast?: boolean
-}
-
-/** The properties of a run that decide which faults are possible. */
-interface RunKind {
-  /** Number of servers that speak only Listing 1: no configurations, transfers and identities. */
-  readonly foreign: number
-  readonly workload: WorkloadKind
-  /** Leases assume that clocks do not jump. */
-  readonly hasLeases: boolean
-}
+type WithDisk = Struck & { readonly disk: SimDisk }
 
 const faults: readonly Fault[] = [
   {
@@ -72,6 +48,7 @@ const faults: readonly Fault[] = [
   {
     name: 'partitions',
     description: 'the servers are divided into groups that cannot reach each other',
+    everyMsOnHosts: { members: 3000, discovery: 5000, onDisk: 2500 },
     strikeServer: (nemesis, server, forMs) => {
       nemesis.cut(server, forMs, 'partitions', (_, some, others) => bothWays(some, others))
     },
@@ -79,6 +56,7 @@ const faults: readonly Fault[] = [
   {
     name: 'oneWayCuts',
     description: 'one group can send to the other, but not the other way round',
+    everyMsOnHosts: { members: 15_000, onDisk: 15_000 },
     strikeServer: (nemesis, server, forMs) => {
       nemesis.cut(server, forMs, 'oneWayCuts', (random, some, others) => {
         return random.chance(0.5) ? oneWay(some, others) : oneWay(others, some)
@@ -113,16 +91,19 @@ const faults: readonly Fault[] = [
   {
     name: 'kills',
     description: 'a process is killed',
+    everyMsOnHosts: { members: 3500, discovery: 18_000, onDisk: 4000 },
     strikeServer: (nemesis, server) => nemesis.crash(server, 'kill', 'kills'),
   },
   {
     name: 'powerFailures',
     description: 'a server loses power, and any part of its unsynced data',
+    everyMsOnHosts: { members: 3500, discovery: 18_000, onDisk: 3000 },
     strikeServer: (nemesis, server) => nemesis.crash(server, 'power', 'powerFailures'),
   },
   {
     name: 'blackouts',
     description: 'all servers lose power',
+    everyMsOnHosts: { discovery: 12_000, onDisk: 4000 },
     strike: (nemesis) => {
       for (const server of nemesis.world.servers) nemesis.crash(server, 'power', 'blackouts')
     },
@@ -131,6 +112,7 @@ const faults: readonly Fault[] = [
   {
     name: 'pauses',
     description: 'a process is paused for a while',
+    everyMsOnHosts: { members: 15_000, discovery: 30_000, onDisk: 15_000 },
     strikeServer: (nemesis, server, forMs) => nemesis.pause(server, forMs, 'pauses'),
   },
   {
@@ -143,7 +125,7 @@ const faults: readonly Fault[] = [
     name: 'clockJumps',
     description: 'a clock jumps ahead',
     mayHappen: ({ hasLeases }) => !hasLeases,
-    strikeServer: (nemesis, { clock, place }, forMs) => {
+    strikeServer: (nemesis, { clock, place }: Struck & Pick<SimServer, 'clock'>, forMs) => {
       nemesis.note('clockJumps', place, `its clock jumps by ${forMs.toFixed(0)} ms`)
       clock.jump(forMs)
     },
@@ -151,7 +133,8 @@ const faults: readonly Fault[] = [
   {
     name: 'slowDisks',
     description: 'a disk is slow for a while',
-    strikeServer: (nemesis, { disk, place }: SimServer, forMs) => {
+    everyMsOnHosts: { onDisk: 4500 },
+    strikeServer: (nemesis, { disk, place }: WithDisk, forMs) => {
       if (disk.slowness > 1) return
       disk.slowness = nemesis.random.pick([5, 20, 100])
       nemesis.note('slowDisks', place, `its disk is ${disk.slowness} times slower`)
@@ -163,7 +146,8 @@ const faults: readonly Fault[] = [
   {
     name: 'hungDisks',
     description: 'a disk hangs for a while',
-    strikeServer: (nemesis, { disk, place }: SimServer, forMs) => {
+    everyMsOnHosts: { onDisk: 4500 },
+    strikeServer: (nemesis, { disk, place }: WithDisk, forMs) => {
       if (disk.isHung) return
       disk.isHung = true
       nemesis.note('hungDisks', place, `its disk hangs for ${forMs.toFixed(0)} ms`)
@@ -173,7 +157,8 @@ const faults: readonly Fault[] = [
   {
     name: 'failingDisks',
     description: 'a write or a sync fails, or the disk cannot be read at a start',
-    strikeServer: (nemesis, { disk, place }: SimServer, forMs) => {
+    everyMsOnHosts: { onDisk: 4500 },
+    strikeServer: (nemesis, { disk, place }: WithDisk, forMs) => {
       if (nemesis.random.chance(0.7)) {
         disk.failuresToCome = nemesis.random.integer(1, 3)
         nemesis.note('failingDisks', place, `the next ${disk.failuresToCome} writes will fail`)
@@ -189,7 +174,8 @@ const faults: readonly Fault[] = [
   {
     name: 'fullDisks',
     description: 'a disk has little or no free space for a while',
-    strikeServer: (nemesis, { disk, place }: SimServer, forMs) => {
+    everyMsOnHosts: { onDisk: 4500 },
+    strikeServer: (nemesis, { disk, place }: WithDisk, forMs) => {
       if (disk.isFull) return
       const roomBytes = nemesis.random.pick([0, 0, 500, 5000, 50_000])
       disk.fill(roomBytes, nemesis.random.chance(0.3))
@@ -222,6 +208,8 @@ const faults: readonly Fault[] = [
   {
     name: 'bitFlips',
     description: 'a bit on a disk flips',
+    everyMsOnHosts: { members: 3500 },
+    strikeHost: ({ world }) => world.workload(Damage)?.flipBits(),
     strike: (nemesis: RaftNemesis) => {
       const server = damagedServer(nemesis)
       if (server === null) return
@@ -246,6 +234,8 @@ const faults: readonly Fault[] = [
   {
     name: 'emptiedDisks',
     description: 'a server restarts under its name with an empty data directory',
+    everyMsOnHosts: { members: 9000 },
+    strikeHost: ({ world }) => world.workload(Damage)?.empty(),
     mayHappen: ({ foreign }) => foreign === 0,
     strike: emptyDirectory,
   },
@@ -312,9 +302,31 @@ const faults: readonly Fault[] = [
     strikeServer: (nemesis: RaftNemesis, server: SimServer, forMs) =>
       redial(nemesis, server, forMs),
   },
+  {
+    name: 'restarts',
+    description: 'a server closes in order, and starts again',
+    everyMsOnHosts: { members: 8000, discovery: 15_000, onDisk: 8000 },
+    strikeHost: (nemesis, server) => {
+      if (!server.isActive) return
+      nemesis.note('restarts', server.place, 'is restarted')
+      server.close(() => nemesis.startLater(server))
+    },
+  },
+  {
+    name: 'moves',
+    description: 'an operator restarts a server at another address',
+    everyMsOnHosts: { members: 4000 },
+    strikeHost: ({ world }, server) => world.workload(Operator)?.move(server),
+  },
+  ...platformFaults,
 ]
 
 export const faultNames: readonly FaultKind[] = faults.map(({ name }) => name)
+
+/** The faults that can occur in the runs of the core. */
+export const coreFaultNames: readonly FaultKind[] = faults
+  .filter((fault) => !fault.strikeHost || (fault.strike ?? fault.strikeServer ?? fault.strengths))
+  .map(({ name }) => name)
 
 export function isFaultKind(name: string): name is FaultKind {
   return faultNames.includes(name)

@@ -14,7 +14,7 @@ import {
   serversOf,
 } from 'kontiki/internal/raft'
 import type { SimServer } from '../world/machine.ts'
-import type { RaftNemesis } from './nemesis.ts'
+import type { RaftNemesis } from '../world/nemesis.ts'
 
 /** Requests a membership change from a server, based on the configuration that it has. */
 export function changeMembers(nemesis: RaftNemesis): void {

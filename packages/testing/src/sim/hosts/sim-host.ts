@@ -33,7 +33,7 @@ export interface SimHostOptions {
   readonly name?: string
 }
 
-/** The parts of one start. They replace the simulated defaults, but `emit` is called in addition. */
+/** The parts of one start. They replace the defaults, but `emit` is called in addition. */
 export type GivenParts = Pick<HostParts, 'plan' | 'servers' | 'data'> & Partial<HostParts>
 
 export interface RunningHost {

@@ -93,7 +93,15 @@ export const markNames = [
   'message rejected for its incarnation',
   'answer of an emptied server ignored',
   'emptied server votes again',
-  // The world of members.
+  // Hosts.
+  'history of the store checked on hosts',
+  'batches on disk lost',
+  'results on disk replayed',
+  'files on disk installed from a snapshot',
+  'batch on disk found no space',
+  'new version activated after a rolling upgrade',
+  'command on disk executed by a new version',
+  // Hosts with an operator.
   'server without its data joined again',
   'member removed and its directory emptied',
   'damaged log rebuilt by the cluster',

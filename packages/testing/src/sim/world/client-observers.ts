@@ -171,9 +171,11 @@ export class HistoryRecorder {
   }
 
   /** `changes` shows which commands without an answer took effect. */
-  check(world: World, changes: StoreHistory): void {
-    const id = this.#builder.call('history', { kind: 'history' })
-    this.#builder.return(id, { kind: 'history', revisions: changes.revisions })
+  check(world: Pick<World, 'marks' | 'fail'>, changes: StoreHistory | null): void {
+    if (changes !== null) {
+      const id = this.#builder.call('history', { kind: 'history' })
+      this.#builder.return(id, { kind: 'history', revisions: changes.revisions })
+    }
     const history = this.#builder.build()
     const result = check(storeModel, history, { stepsMax })
     if (result.verdict === 'unknown') world.marks.hit('history too hard to check')

@@ -69,7 +69,8 @@ export class CheckedSimulation extends Simulation {
     this.failure ??= { broken, detail, atMs: this.now, stack: null }
   }
 
-  protected guard(action: () => unknown): void {
+  /** Runs an action, unless the run has failed. An exception becomes the failure. */
+  guard(action: () => unknown): void {
     try {
       if (this.failure === null) action()
     } catch (error) {

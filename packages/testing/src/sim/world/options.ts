@@ -8,6 +8,11 @@ import type { ClientsOptions } from './clients.ts'
 /** The name of a fault; see ../faults/faults.ts. */
 export type FaultKind = string
 
+/** The kinds of runs in the world of hosts; see ../hosts/options.ts. */
+export const hostRunKinds = ['members', 'discovery', 'onDisk'] as const
+
+export type HostRunKind = (typeof hostRunKinds)[number]
+
 /** Clients with sessions and reads, or the course's clients, which only propose commands. */
 export type WorkloadKind = 'sessions' | 'commands'
 

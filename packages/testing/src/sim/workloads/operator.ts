@@ -1,12 +1,16 @@
 /**
- * The operator of the members' world. It adds and removes servers in the same steps as `openAdmin`,
- * and lets a server that has lost its data join again. It does one thing at a time.
+ * An operator, who starts the founders of a cluster. In runs of the kind `members` the operator
+ * also adds, moves and removes servers, in the same steps as `openAdmin`, and lets a server that
+ * has lost its data join again. The operator does one thing at a time.
  */
 import { type ClientCore, type MembershipGoal, nextMembershipStep } from 'kontiki/internal/client'
+import { metClusterName } from 'kontiki/internal/member'
 import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
 import type { AdminAnswer, AdminQuestion, MembersAnswer } from 'kontiki/internal/wire'
-import type { MembersServer } from './members-server.ts'
-import type { MembersWorld } from './members-world.ts'
+import type { WorldServer } from '../hosts/server.ts'
+import type { GivenParts } from '../hosts/sim-host.ts'
+import type { Deployment } from '../hosts/workload.ts'
+import type { HostWorld } from '../hosts/world.ts'
 
 /** Time between two queries for the members. */
 const lookEveryMs: Milliseconds = 100
@@ -28,28 +32,109 @@ const impossible: readonly (readonly [ServerId, string])[] = [
   ['\ud800', 'x:1'],
 ]
 
-export class Operator {
-  readonly #world: MembersWorld
-  readonly #core: ClientCore
+export class Operator implements Deployment {
   /** Servers that should be members. */
   readonly wanted: Set<ServerId>
   isBusy = false
+  readonly #world: HostWorld
+  readonly #core: ClientCore
+  readonly #founders: readonly WorldServer[]
   /** The address of each server in the configuration. */
   readonly #recorded = new Map<ServerId, string>()
 
-  constructor(world: MembersWorld, core: ClientCore, founders: readonly ServerId[]) {
+  constructor(world: HostWorld) {
     this.#world = world
-    this.#core = core
-    this.wanted = new Set(founders)
+    this.#core = world.createClient('operator')
+    this.#founders = world.servers.slice(0, world.options.size)
+    this.wanted = new Set(this.#founders.map(({ id }) => id))
     for (const { id, address } of world.servers) this.#recorded.set(id, address)
   }
 
-  get hasWork(): boolean {
-    const { servers } = this.#world
-    return servers.some((server) => server.mustRejoin || this.#hasMoved(server))
+  get members(): WorldServer[] {
+    return this.#world.servers.filter(({ id }) => this.wanted.has(id))
   }
 
-  #hasMoved({ id, address }: MembersServer): boolean {
+  get hasWork(): boolean {
+    return this.#world.servers.some((server) => server.mustRejoin || this.#hasMoved(server))
+  }
+
+  found(): void {
+    const world = this.#world
+    const founders = this.#founders
+    for (const server of founders) {
+      server.startsBy = 'bootstrap'
+      world.later(world.random.between(0, 1000), () => {
+        server.start()
+        if (founders.every(({ lives }) => lives > 0)) world.watch(founders)
+      })
+    }
+    world.until(() => {
+      const clusters = founders.map(({ running }) => running?.host.member.status().cluster)
+      const ids = new Set(
+        clusters.map((one) => (one?.standing === 'member' ? one.clusterId : null)),
+      )
+      world.clusterId = ids.size === 1 ? ([...ids][0] ?? '') : ''
+      return world.clusterId === '' ? 'the founders have not created one cluster' : null
+    }, 100)
+  }
+
+  /** Returns the server list on a server's command line. */
+  addressesFor(server: WorldServer): Map<ServerId, string> {
+    const listed = [...this.#founders, ...this.members, server]
+    return new Map(listed.map(({ id, address }) => [id, address]))
+  }
+
+  parts(server: WorldServer, parts: GivenParts): GivenParts {
+    return { ...parts, servers: this.addressesFor(server) }
+  }
+
+  /**
+   * A founder that creates a cluster alone may learn from a stranger that it belongs to another
+   * one. The operator then removes the file that records this.
+   */
+  excuses({ disk }: WorldServer, error: Error): boolean {
+    if (this.#world.clusterId !== '' || error.name !== 'SecondClusterError') return false
+    disk.files.delete(metClusterName)
+    return true
+  }
+
+  restart(server: WorldServer): void {
+    if (!server.isUp && !server.mustRejoin && this.wanted.has(server.id)) server.start()
+  }
+
+  /** Restarts a server at a new address, if all other members are connected and notice that. */
+  move(server: WorldServer): void {
+    const { id, address } = server
+    const notices = ({ running }: WorldServer): boolean => {
+      const peers = running?.host.member.transport.status ?? []
+      return peers.some((peer) => peer.id === id && peer.incoming > 0)
+    }
+    if (this.isBusy || !server.isUp) return
+    if (!this.members.every((one) => one === server || notices(one))) return
+    this.#world.nemesis.crash(server, 'kill', 'moves')
+    server.address = `${id}:${Number(address.split(':')[1]) + 1}`
+    this.#world.marks.hit('server moved to another address')
+  }
+
+  begin(): void {
+    const world = this.#world
+    if (world.options.kind !== 'members') return
+    this.work(!world.isHealed)
+    world.later(world.random.between(50, 1000), () => this.begin())
+  }
+
+  /** All servers must then identify themselves again. */
+  heal(): void {
+    this.#world.connections.break(() => true)
+  }
+
+  pending(): string | null {
+    if (this.isBusy || this.hasWork) return 'the operator has not finished'
+    const idle = this.members.find(({ id, state }) => !state?.configuration.voters.includes(id))
+    return idle === undefined ? null : `${idle.id} does not vote`
+  }
+
+  #hasMoved({ id, address }: WorldServer): boolean {
     return this.wanted.has(id) && this.#recorded.get(id) !== address
   }
 
@@ -64,7 +149,7 @@ export class Operator {
     else if (mayChange) this.#change(random.pick(servers))
   }
 
-  #change(server: MembersServer): void {
+  #change(server: WorldServer): void {
     const { random, marks } = this.#world
     if (random.chance(0.3)) this.#askImpossible()
     else if (!this.wanted.has(server.id)) this.#add(server)
@@ -81,13 +166,13 @@ export class Operator {
    * Whether a server may be removed. The server whose disk may lose data must never be half of the
    * voters.
    */
-  #mayRemove({ id }: MembersServer): boolean {
+  #mayRemove({ id }: WorldServer): boolean {
     const { frail } = this.#world
     const left = [...this.wanted].filter((other) => other !== id)
     return left.length >= (frail !== null && left.includes(frail.id) ? 3 : 1)
   }
 
-  #rejoin(server: MembersServer): void {
+  #rejoin(server: WorldServer): void {
     const { id } = server
     this.#reach({ kind: 'remove', id }, () => {
       server.empty()
@@ -97,12 +182,12 @@ export class Operator {
     })
   }
 
-  #update({ id, address }: MembersServer): void {
+  #update({ id, address }: WorldServer): void {
     this.#recorded.set(id, address)
     this.#reach({ kind: 'update', id, address }, () => {})
   }
 
-  #add(server: MembersServer): void {
+  #add(server: WorldServer): void {
     const { id, address } = server
     this.wanted.add(id)
     this.#recorded.set(id, address)
@@ -110,7 +195,7 @@ export class Operator {
       server.startsBy = 'join'
       // The server starts before the cluster has its name, or later.
       const delayMs = this.#world.random.pick([0, 20, 200])
-      this.#world.later(delayMs, () => this.#world.start(server))
+      this.#world.later(delayMs, () => this.restart(server))
     }
     const deadline = this.#world.now + patienceMs
     this.#reach(

@@ -14,8 +14,16 @@ export const bytesOfNumber = (number: number): Uint8Array => utf8Encode(String(n
 
 export const numberIn = (bytes: Uint8Array): number => Number(utf8Decode(bytes))
 
+/** The process that has opened the files. */
+interface Opener {
+  readonly schedule: Schedule
+  /** Called after each new line, with the version of its batch. */
+  added(serial: number, version: number): void
+  restored(): void
+}
+
 /** The files. They outlive the processes. The result of a command is the length of the list. */
-export class Ledger {
+export class LedgerFiles {
   lines: Line[] = []
   /** The number of lines after each batch that is not durable, and first of those that are. */
   #ends = [0]
@@ -39,8 +47,8 @@ export class Ledger {
     return this.lines.splice(length).length
   }
 
-  /** Opens the files for a process. `added` is called after each new line. */
-  port(schedule: Schedule, added: () => void): DiskPort {
+  /** Opens the files for a process. */
+  port({ schedule, added, restored }: Opener): DiskPort {
     const disk = this.#disk
     const { random } = disk
     const call = <Value>(delayMs: number, done: Done<Value>, bytes: number, work: () => Value) => {
@@ -56,12 +64,12 @@ export class Ledger {
     }
     const briefMs = (): number => (random.chance(0.5) ? 0 : disk.syncMs())
     return {
-      apply: ({ commands }, done) => {
+      apply: ({ commands, version }, done) => {
         const first = commands.slice(0, random.pick([1, 2, 256, 256]))
         call(briefMs(), done, 512, () => {
           const results = first.map(({ index, command }) => {
             this.lines.push([index, numberIn(command)])
-            added()
+            added(numberIn(command), version)
             return bytesOfNumber(this.lines.length)
           })
           this.#ends.push(this.lines.length)
@@ -88,16 +96,18 @@ export class Ledger {
           }
         })
       },
-      restore: (chunks, done) => call(20 * disk.syncMs(), done, 512, () => this.#restore(chunks)),
+      restore: (chunks, done) =>
+        call(20 * disk.syncMs(), done, 512, () => this.#restore(chunks, restored)),
       describe: () => ({}),
       stamp: () => ({ dateMs: 0, seed: noBytes }),
     }
   }
 
-  #restore(chunks: Iterable<Uint8Array>): StoredCommands {
+  #restore(chunks: Iterable<Uint8Array>, restored: () => void): StoredCommands {
     this.lines = [...chunks].flatMap((chunk): Line[] => JSON.parse(utf8Decode(chunk) ?? ''))
     this.#ends = [this.lines.length]
     this.#forgottenIndex = this.stored.index
+    restored()
     return this.stored
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Causes the faults of a run. Each one of faults.ts that can strike does so at random times and for
- * a random duration. After `stop` the nemesis causes no more faults, and repairs none.
+ * Causes the faults of a run. Each fault that can strike does so at random times and for a random
+ * duration. After `stop` the nemesis causes no more faults, and repairs none.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
@@ -8,10 +8,41 @@ import type { CrashKind } from '../disk/disk.ts'
 import type { Link, SimNetwork } from '../network/messages.ts'
 import { bothWays, oneAndRest, twoGroups } from '../network/topology.ts'
 import type { Trace } from '../trace/trace.ts'
-import type { SimServer } from '../world/machine.ts'
-import type { FaultKind, RunOptions } from '../world/options.ts'
-import type { Director, World } from '../world/world.ts'
-import { faultNamed } from './faults.ts'
+import type { SimServer } from './machine.ts'
+import type { FaultKind, RunOptions, WorkloadKind } from './options.ts'
+import type { Director, World } from './world.ts'
+
+/** A row of ../faults/faults.ts, as far as the runs of the core need it. */
+export interface CoreFault {
+  readonly name: FaultKind
+  readonly description: string
+  /** Whether the fault can happen in this kind of run. By default it always can. */
+  readonly mayHappen?: (run: RunKind) => boolean
+  /**
+   * Causes the fault once. Called at random times, with a random duration. Faults of disks, clients
+   * and members ask for a {@link RaftNemesis}; other protocols do not use them.
+   */
+  strike?(nemesis: Nemesis, forMs: Milliseconds): void
+  /** As `strike`, for faults of one server, which the nemesis selects. */
+  strikeServer?(nemesis: Nemesis, server: Struck, forMs: Milliseconds): void
+  /** For faults that last as long as the run: the seed draws one of these for ../swarm.ts. */
+  readonly strengths?: readonly number[]
+  /** How often the fault has happened, if the nemesis does not count it. */
+  readonly count?: (world: World) => number
+  /** Whether it breaks nothing. If so, it strikes often, however many other faults there are. */
+  readonly isHarmless?: boolean
+  /** Whether it is drawn after all other options of a run, which therefore do not depend on it. */
+  readonly isDrawnLast?: boolean
+}
+
+/** The properties of a run that decide which faults are possible. */
+interface RunKind {
+  /** Number of servers that speak only Listing 1: no configurations, transfers and identities. */
+  readonly foreign: number
+  readonly workload: WorkloadKind
+  /** Leases assume that clocks do not jump. */
+  readonly hasLeases: boolean
+}
 
 /** A server of any protocol, as far as faults need it. */
 export interface Struck {
@@ -22,7 +53,6 @@ export interface Struck {
   readonly isActive: boolean
   /** Number of starts. */
   readonly lives: number
-  readonly clock: { jump(ms: Milliseconds): void }
   start(): void
   crash(how: CrashKind): void
   pause(): void
@@ -30,14 +60,14 @@ export interface Struck {
 }
 
 interface StruckWorld<S extends Struck> {
-  readonly options: RunOptions
+  readonly options: Pick<RunOptions, 'faults' | 'strikes' | 'downMs' | 'ambushChance' | 'raft'>
   readonly random: Random
   readonly serverIds: readonly ServerId[]
   readonly servers: readonly S[]
   /** The server that most recently became leader. */
   readonly leader: S | null
   readonly network: Pick<SimNetwork, 'cut' | 'mend' | 'clog' | 'unclog'>
-  readonly trace: Trace
+  readonly trace: Pick<Trace, 'add'>
   director: Director<S> | null
   later(delayMs: Milliseconds, action: () => void): void
 }
@@ -52,12 +82,18 @@ type ChooseLinks = (
 export class Nemesis<S extends Struck = Struck> implements Director<S> {
   readonly world: StruckWorld<S>
   readonly random: Random
+  protected readonly faultNamed: (kind: FaultKind) => CoreFault
   readonly #ambushes: readonly (CrashKind | 'pause' | 'cut')[]
   readonly #counts = new Map<FaultKind, number>()
   #isOver = false
 
   /** With `mayEnd` false, ambushes never end a process. */
-  constructor(world: StruckWorld<S>, mayEnd: boolean = true) {
+  constructor(
+    world: StruckWorld<S>,
+    faultNamed: (kind: FaultKind) => CoreFault,
+    mayEnd: boolean = true,
+  ) {
+    this.faultNamed = faultNamed
     this.world = world
     this.random = world.random.fork('nemesis')
     this.#ambushes = [...(mayEnd ? (['kill', 'power'] as const) : []), 'pause', 'cut', 'cut']
@@ -72,8 +108,7 @@ export class Nemesis<S extends Struck = Struck> implements Director<S> {
   /** Starts all kinds of faults. Each one strikes first after a random time. */
   begin(): void {
     for (const kind of this.world.options.faults) {
-      const { strike, strikeServer } = faultNamed(kind)
-      if (strike !== undefined || strikeServer !== undefined) this.#expect(kind)
+      if (this.strikes(kind)) this.#expect(kind)
     }
   }
 
@@ -120,12 +155,21 @@ export class Nemesis<S extends Struck = Struck> implements Director<S> {
   #expect(kind: FaultKind): void {
     const { everyMs = 0, forMs = 0 } = this.world.options.strikes[kind] ?? {}
     this.later(this.around(everyMs), () => {
-      const durationMs = this.around(forMs)
-      const fault = faultNamed(kind)
-      if (fault.strikeServer === undefined) fault.strike?.(this, durationMs)
-      else fault.strikeServer(this, this.victim(), durationMs)
+      this.strike(kind, this.around(forMs))
       this.#expect(kind)
     })
+  }
+
+  /** Whether the fault strikes at random times, instead of lasting as long as the run. */
+  protected strikes(kind: FaultKind): boolean {
+    const { strike, strikeServer } = this.faultNamed(kind)
+    return strike !== undefined || strikeServer !== undefined
+  }
+
+  protected strike(kind: FaultKind, forMs: Milliseconds): void {
+    const fault = this.faultNamed(kind)
+    if (fault.strikeServer === undefined) fault.strike?.(this, forMs)
+    else fault.strikeServer(this, this.victim(), forMs)
   }
 
   crash(server: S, how: CrashKind, kind: FaultKind): void {
@@ -154,7 +198,8 @@ export class Nemesis<S extends Struck = Struck> implements Director<S> {
       ? twoGroups(random, servers.length)
       : oneAndRest(victim.place, servers.length)
     const links = choose(random, some, others)
-    const names = links.map(({ from, to }) => `${serverIds[from]}→${serverIds[to]}`).join(' ')
+    const used = links.filter(({ from, to }) => servers[from]?.lives && servers[to]?.lives)
+    const names = used.map(({ from, to }) => `${serverIds[from]}→${serverIds[to]}`).join(' ')
     this.note(kind, -1, `links cut for ${forMs.toFixed(0)} ms: ${names}`)
     network.cut(links)
     this.later(forMs, () => {

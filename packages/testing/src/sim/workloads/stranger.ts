@@ -1,7 +1,8 @@
 /**
  * A process that is no member of the cluster but tries to take part. It connects under invented
  * names and those of members, with no cluster id or a wrong one. If a server accepts it, it sends
- * invented entries, votes and terms. It never has the cluster's real id.
+ * invented entries, votes and terms. It never has the cluster's real id. Leaders also get invented
+ * responses about snapshots.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import {
@@ -15,14 +16,16 @@ import {
   emptyConfiguration,
   entry,
   incarnationOf,
+  installSnapshotResponse,
   type Message,
   type Milliseconds,
   type ServerId,
 } from 'kontiki/internal/raft'
 import { encodeMessage } from 'kontiki/internal/wire'
+import type { WorldServer } from '../hosts/server.ts'
+import type { Workload } from '../hosts/workload.ts'
+import type { HostWorld } from '../hosts/world.ts'
 import { ClusterProcess } from '../time/process.ts'
-import type { MembersServer } from './members-server.ts'
-import type { MembersWorld } from './members-world.ts'
 
 const everyMs: Milliseconds = 150
 /** For how long it disturbs servers that are creating their cluster. */
@@ -30,14 +33,14 @@ const disturbedMs: Milliseconds = 1000
 
 const strangerAddress = 'stranger:1'
 
-export class Stranger {
-  readonly #world: MembersWorld
+export class Stranger implements Workload {
+  readonly #world: HostWorld
   readonly #random: Random
   readonly #process: ClusterProcess
 
-  constructor(world: MembersWorld, random: Random) {
+  constructor(world: HostWorld) {
     this.#world = world
-    this.#random = random
+    this.#random = world.random.fork('stranger')
     this.#process = new ClusterProcess(world, 'stranger', 1)
     const dialled = (hello: Hello): never => {
       world.fail(
@@ -49,22 +52,44 @@ export class Stranger {
     const clients = (): { frame(): void; closed(): void } => ({ frame() {}, closed() {} })
     const listener = world.lines.listener('stranger', (_, hello) => dialled(hello), clients)
     world.connections.listen(strangerAddress, this.#process, listener)
+    this.#callLater()
+  }
+
+  /** An invented matchIndex is 0 or far too high, so it never claims an entry that exists. */
+  sent(request: Message): void {
+    const random = this.#random
+    if (request.kind !== 'installSnapshotRequest' || !random.chance(0.02)) return
+    const { size } = request.snapshot
+    const bytesStored = random.pick([0, 1, size - 1, size, size + 1, 2 ** 40])
+    const matchIndex = random.pick([0, 0, 2 ** 40])
+    const bytes = encodeMessage(
+      installSnapshotResponse(request, request.term, bytesStored, matchIndex),
+    )
+    this.#world.marks.hit('invented answer about a snapshot')
+    const leader = this.#world.server(request.from)?.running
+    leader?.process.after(random.between(0, 5), () => {
+      leader.host.member.replica?.receive(bytes, request.to)
+    })
+  }
+
+  get #isFounded(): boolean {
+    return this.#world.clusterId !== ''
   }
 
   /**
    * Connects repeatedly until the end of the run. After `disturbedMs` it pauses until the servers
    * have created their cluster.
    */
-  begin(): void {
+  #callLater(): void {
     const world = this.#world
-    const pauseMs = world.isFounded ? everyMs : everyMs / 5
+    const pauseMs = this.#isFounded ? everyMs : everyMs / 5
     world.later(this.#random.between(0, 2 * pauseMs), () => {
-      if (world.isFounded || world.now < disturbedMs) this.#call(this.#random.pick(world.servers))
-      this.begin()
+      if (this.#isFounded || world.now < disturbedMs) this.#call(this.#random.pick(world.servers))
+      this.#callLater()
     })
   }
 
-  #call(server: MembersServer): void {
+  #call(server: WorldServer): void {
     const from = this.#identity(server)
     const hello: Hello = {
       kind: 'hello',
@@ -89,13 +114,12 @@ export class Stranger {
    * that is just being added cannot be told from a stranger. While the cluster is being created,
    * all names are used.
    */
-  #identity({ state }: MembersServer): ServerIdentity {
+  #identity({ state }: WorldServer): ServerIdentity {
     const random = this.#random
     const configuration = state?.configuration ?? emptyConfiguration
-    const { isFounded, servers } = this.#world
-    const known = isFounded
+    const known = this.#isFounded
       ? configuration.voters.filter((id) => incarnationOf(configuration, id) !== null)
-      : servers.map(({ id }) => id)
+      : this.#world.serverIds
     return {
       clusterId: random.pick(['', '', 'foreign']),
       serverId: random.pick(['x', `x${random.integer(1, 1e6)}`, ...known]),
@@ -117,7 +141,7 @@ export class Stranger {
     if (answer === 'refusal') this.#world.marks.hit('stranger refused')
     if (answer !== 'welcome') return
     this.#world.tell(`${to} accepts a stranger as ${from}`)
-    if (!this.#world.isFounded) {
+    if (!this.#isFounded) {
       this.#world.marks.hit('stranger accepted while the cluster was created')
     }
     for (let count = this.#random.integer(1, 5); count > 0; count--) {
@@ -129,7 +153,7 @@ export class Stranger {
 
   #message(from: ServerId, to: ServerId): Message {
     const random = this.#random
-    const state = this.#world.servers.find(({ id }) => id === to)?.state ?? null
+    const state = this.#world.server(to)?.state ?? null
     const term = (state?.currentTerm ?? 0) + random.pick([0, 1, 5, 2 ** 20, 2 ** 32])
     const requestId = random.integer(1, 1e6)
     const lastIndex = state?.log.lastIndex ?? 0

@@ -1,0 +1,161 @@
+/** The kinds of runs in the world of hosts: their options, their faults and their workloads. */
+import { Random } from 'kontiki/internal/base/random.js'
+import { replicaOptions } from 'kontiki/internal/library'
+import type { RaftOptions } from 'kontiki/internal/raft'
+import type { GivenServiceOptions } from 'kontiki/internal/replica'
+import { storeServerSettings } from 'kontiki/internal/store-api'
+import { Platform } from './discovery/platform.ts'
+import { Damage } from './faults/damage.ts'
+import { faultNamed, faultNames } from './faults/faults.ts'
+import type { HostOptions } from './hosts/options.ts'
+import type { Deployment, Workload } from './hosts/workload.ts'
+import { HostWorld } from './hosts/world.ts'
+import { drawWindow, type Overrides } from './swarm.ts'
+import type { Marks } from './trace/coverage.ts'
+import { DiscoveryChecks } from './workloads/discovery-checks.ts'
+import { Ledger } from './workloads/ledger.ts'
+import { Operator } from './workloads/operator.ts'
+import { RollingDeploy } from './workloads/rolling-deploy.ts'
+import { StoreClients } from './workloads/store.ts'
+import { Stranger } from './workloads/stranger.ts'
+import { Upgrade } from './workloads/upgrade.ts'
+import type { FaultKind, HostRunKind } from './world/options.ts'
+
+export function createHostWorld(
+  kind: HostRunKind,
+  seed: number,
+  overrides: Overrides,
+  marks: Marks,
+): HostWorld {
+  const random = new Random(`${kind} ${seed}`)
+  const options = drawHostOptions(random.fork('options'), kind, overrides)
+  return new HostWorld({ options, random, marks, faultNamed, createWorkloads })
+}
+
+function createWorkloads(world: HostWorld): [Deployment, ...Workload[]] {
+  const { kind, hasStore, hasLedger, hasUpgrade } = world.options
+  const rows: [boolean, new (world: HostWorld) => Workload][] = [
+    [kind === 'members', Stranger],
+    [kind === 'members', Damage],
+    [kind === 'discovery', DiscoveryChecks],
+    [hasStore, StoreClients],
+    [hasUpgrade, Upgrade],
+    [hasLedger, Ledger],
+    [kind === 'discovery', RollingDeploy],
+  ]
+  const deployment = kind === 'discovery' ? new Platform(world) : new Operator(world)
+  return [deployment, ...rows.filter(([isUsed]) => isUsed).map(([, Kind]) => new Kind(world))]
+}
+
+/** The values from which each kind of run draws. */
+const choices = {
+  members: {
+    safetyMs: 8000,
+    size: [1, 2, 3, 3, 3, 4],
+    ledgerChance: 0,
+    logEntriesMax: [5, 50, 1000],
+    chunkBytesMax: [100, 1000, 64 * 1024],
+    syncMeanMs: [1],
+    breakChance: [0, 0.0005],
+    faultMs: [300, 1000],
+    downMs: [200, 600],
+  },
+  discovery: {
+    safetyMs: 25_000,
+    size: [1, 3, 3, 3, 5],
+    ledgerChance: 0.5,
+    logEntriesMax: [50, 1000],
+    chunkBytesMax: [4096],
+    syncMeanMs: [1],
+    breakChance: [0],
+    faultMs: [2000, 5000],
+    downMs: [300, 1500, 3000],
+  },
+  onDisk: {
+    safetyMs: 10_000,
+    size: [3],
+    ledgerChance: 1,
+    logEntriesMax: [10, 40, 150],
+    chunkBytesMax: [2048],
+    syncMeanMs: [0.5, 3, 10],
+    breakChance: [0.0005, 0.003],
+    faultMs: [400, 800],
+    downMs: [100, 300],
+  },
+} as const
+
+function drawHostOptions(
+  random: Random,
+  kind: HostRunKind,
+  overrides: Pick<Overrides, 'servers' | 'faults'>,
+): HostOptions {
+  const from = choices[kind]
+  const size = overrides.servers ?? random.pick<number>(from.size)
+  const spares = { members: random.integer(1, 2), discovery: 15 + 2 * size, onDisk: 0 }[kind]
+  const hasLedger = random.chance(from.ledgerChance)
+  const hasStore = kind !== 'onDisk' || random.chance(0.3)
+  const product = replicaOptions(hasStore ? storeServerSettings({}) : {})
+  const syncMeanMs = random.pick<number>(from.syncMeanMs)
+  const loss = { keepChance: 0.5, tearChance: 0.2 }
+  return {
+    kind,
+    size,
+    servers: size + spares,
+    safetyMs: from.safetyMs,
+    hasStore,
+    hasLedger,
+    hasUpgrade: hasLedger && (kind === 'discovery' || random.chance(0.5)),
+    raft: {
+      ...product.raft,
+      ...(random.chance(0.6) ? {} : drawVariation(random)),
+      // The limits of the product would take too many entries to reach.
+      ...drawWindow(random.fork('window')),
+      snapshotChunkBytesMax: random.pick<number>(from.chunkBytesMax),
+      appendEntriesBytesMax: random.pick([100, 1000, 64 * 1024]),
+    },
+    service: hasStore ? product.service : { ...product.service, sessions: drawSessions(random) },
+    snapshots: {
+      ...(hasLedger ? {} : { logBytesMin: 1 }),
+      logEntriesMax: random.pick<number>(from.logEntriesMax),
+    },
+    segmentBytes: hasLedger ? 32 * 1024 : 4096,
+    reserveBytes: kind === 'onDisk' ? 64 * 1024 : 0,
+    disk: { syncMinMs: 0.2, syncMeanMs, writeMs: 0.02, loss },
+    delayMeanMs: random.pick([0.2, 2, 10]),
+    breakChance: random.pick<number>(from.breakChance),
+    ...drawFaults(random, kind, overrides.faults),
+    downMs: random.pick<number>(from.downMs),
+    ambushChance: 0,
+  }
+}
+
+/** Draws settings that differ from the defaults of the product. */
+function drawVariation(random: Random): Partial<RaftOptions> {
+  return {
+    campaignsEarly: random.chance(0.7),
+    announceDelayMs: random.pick([0, 2, 20]),
+    ...(random.chance(0.3) ? { adaptiveTimeoutMaxMs: null } : {}),
+  }
+}
+
+/** Draws small limits, so that sessions expire and discard their responses. */
+function drawSessions(random: Random): NonNullable<GivenServiceOptions['sessions']> {
+  return {
+    responsesMax: random.pick([3, 1024]),
+    responsesBytesMax: 8,
+    sessionTimeoutMs: random.pick([400, 60_000]),
+  }
+}
+
+function drawFaults(
+  random: Random,
+  kind: HostRunKind,
+  given: readonly FaultKind[] | null,
+): Pick<HostOptions, 'faults' | 'strikes'> {
+  const strikes = faultNames.flatMap((name) => {
+    const everyMs = faultNamed(name).everyMsOnHosts?.[kind]
+    if (everyMs === undefined || !(given?.includes(name) ?? random.chance(0.85))) return []
+    return [[name, { everyMs, forMs: random.pick<number>(choices[kind].faultMs) }] as const]
+  })
+  return { faults: strikes.map(([name]) => name), strikes: Object.fromEntries(strikes) }
+}

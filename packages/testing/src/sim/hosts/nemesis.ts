@@ -1,0 +1,81 @@
+/** Causes the faults of ../faults/faults.ts in the world of hosts. */
+import type { Milliseconds } from 'kontiki/internal/raft'
+import type { Link, SimNetwork } from '../network/messages.ts'
+import { type CoreFault, Nemesis } from '../world/nemesis.ts'
+import type { FaultKind, HostRunKind } from '../world/options.ts'
+import type { WorldServer } from './server.ts'
+import type { HostWorld } from './world.ts'
+
+/** A row of ../faults/faults.ts. */
+export interface Fault extends CoreFault {
+  /** The kinds of runs of hosts that have the fault, with the mean time between two strikes. */
+  readonly everyMsOnHosts?: Readonly<Partial<Record<HostRunKind, Milliseconds>>>
+  /**
+   * Replaces `strike` and `strikeServer` in runs of hosts. The server is usually running. If the
+   * fault can make a server unreachable, call `server.disturb`.
+   */
+  strikeHost?(nemesis: HostNemesis, server: WorldServer, forMs: Milliseconds): void
+}
+
+export class HostNemesis extends Nemesis<WorldServer> {
+  declare readonly world: HostWorld
+  declare protected readonly faultNamed: (kind: FaultKind) => Fault
+
+  /** Selects a running server if there is one: one time in three the last known leader. */
+  override victim(): WorldServer {
+    const { leader, servers } = this.world
+    const active = servers.filter(({ isActive }) => isActive)
+    if (leader !== null && active.includes(leader) && this.random.chance(1 / 3)) return leader
+    return this.random.pick(active.length > 0 ? active : servers)
+  }
+
+  /** Starts a server again after a random time, even if the faults have ended by then. */
+  override startLater(server: WorldServer): void {
+    const { world } = this
+    world.later(this.around(world.options.downMs), () => world.deployment.restart(server))
+  }
+
+  protected override strikes(): boolean {
+    return true
+  }
+
+  protected override strike(kind: FaultKind, forMs: Milliseconds): void {
+    const { strikeHost, strikeServer, strike } = this.faultNamed(kind)
+    const server = this.victim()
+    if (strikeHost !== undefined) strikeHost(this, server, forMs)
+    else if (strikeServer === undefined) strike?.(this, forMs)
+    else if (server.isActive) {
+      server.disturb(forMs)
+      strikeServer(this, server, forMs)
+    }
+  }
+}
+
+/** Cuts and stalls links by blocking connections. TCP delivers their frames afterwards. */
+export function blockedLinks(
+  world: HostWorld,
+): Pick<SimNetwork, 'cut' | 'mend' | 'clog' | 'unclog'> {
+  const { connections, servers, serverIds } = world
+  const random = world.random.fork('links')
+  const namesOf = ({ from, to }: Link) => [serverIds[from], serverIds[to]] as [string, string]
+  const affected = (links: readonly Link[]): readonly WorldServer[] => {
+    const only = servers.find(({ place }) => {
+      return links.every(({ from, to }) => from === place || to === place)
+    })
+    return only === undefined ? servers : [only]
+  }
+  const cut = (links: readonly Link[]): void => {
+    for (const link of links) connections.block(...namesOf(link))
+    for (const server of affected(links)) server.cuts += 1
+  }
+  const mend = (links: readonly Link[]): void => {
+    const pairs = new Set(links.map((link) => namesOf(link).join()))
+    if (random.chance(0.5)) connections.break((from, to) => pairs.has(`${from},${to}`))
+    for (const link of links) connections.unblock(...namesOf(link))
+    for (const server of affected(links)) {
+      server.cuts -= 1
+      server.disturb()
+    }
+  }
+  return { cut, mend, clog: cut, unclog: mend }
+}

@@ -1,0 +1,25 @@
+/** The options of a run of hosts. ../host-runs.ts draws them from the seed. */
+
+import type { Milliseconds } from 'kontiki/internal/raft'
+import type { GivenServiceOptions, SnapshotOptions } from 'kontiki/internal/replica'
+import type { HostRunKind, RunOptions } from '../world/options.ts'
+
+type Shared = 'faults' | 'strikes' | 'downMs' | 'ambushChance' | 'raft' | 'disk' | 'safetyMs'
+
+export interface HostOptions extends Pick<RunOptions, Shared | 'segmentBytes' | 'reserveBytes'> {
+  readonly kind: HostRunKind
+  /** The number of founders, which is also the setting `size` of discovery. */
+  readonly size: number
+  /** The number of all servers, including those that start later or never. */
+  readonly servers: number
+  readonly hasStore: boolean
+  /** Whether the servers run a state machine on disk. */
+  readonly hasLedger: boolean
+  /** Whether a new version of that state machine is rolled out. */
+  readonly hasUpgrade: boolean
+  readonly service: GivenServiceOptions
+  readonly snapshots: Partial<SnapshotOptions>
+  readonly delayMeanMs: Milliseconds
+  /** The chance that a connection breaks at a frame. */
+  readonly breakChance: number
+}

@@ -1,0 +1,165 @@
+/** A server of the world of hosts. It reports its storage and its entries to Raft's checkers. */
+import type { Random } from 'kontiki/internal/base/random.js'
+import type { HostParts, HostPlan, ServerEvents } from 'kontiki/internal/host'
+import { ownClientOptions } from 'kontiki/internal/library'
+import type { Start } from 'kontiki/internal/member'
+import type { Milliseconds, RaftState, ServerId } from 'kontiki/internal/raft'
+import { storeWith } from 'kontiki/internal/store-api'
+import type { Checkers } from '../checkers/index.ts'
+import type { CrashKind } from '../disk/disk.ts'
+import type { ClusterProcess } from '../time/process.ts'
+import type { Struck } from '../world/nemesis.ts'
+import { openChecked } from './open-data.ts'
+import { type GivenParts, SimHost } from './sim-host.ts'
+import type { HostWorld } from './world.ts'
+
+/** After the end of a fault, the leader must hear a server again within this time. */
+const recoveryMs: Milliseconds = 8000
+
+export class WorldServer extends SimHost implements Struck {
+  readonly place: number
+  /** What the server does if it starts with an empty directory. */
+  startsBy: Start = 'discover'
+  /** The version of the program in its present or last process. */
+  version = 1
+  /** The incarnation of its data directory; 0 before the first start. */
+  incarnation = 0
+  /** Whether the server stays down for good. */
+  isRetired = false
+  /** Whether its files were damaged since the disk was last emptied. */
+  isDamaged = false
+  /** Whether the server has lost data, and must leave the cluster and join again. */
+  mustRejoin = false
+  /**
+   * Whether it runs with an older copy of its data directory. The other servers must reject it, so
+   * the checkers treat it as down. If it is accepted after all, the checkers find that votes and
+   * entries are missing.
+   */
+  isOutdated = false
+  /** The number of partitions that affect the server now. */
+  cuts = 0
+  #disturbedUntil: Milliseconds = 0
+  /** The codes of the warnings of the present process. */
+  readonly #warnings = new Set<string>()
+  readonly #world: HostWorld
+
+  constructor(world: HostWorld, id: ServerId, place: number, name: string = id) {
+    super(world, id, world.random.fork(name), { disk: world.options.disk, clockDriftMax, name })
+    this.place = place
+    this.#world = world
+  }
+
+  override get state(): RaftState | null {
+    return this.isOutdated ? null : super.state
+  }
+
+  /** Null while the checkers must ignore this server. */
+  get checkers(): Checkers | null {
+    return this.isOutdated ? null : this.#world.checkers
+  }
+
+  get isActive(): boolean {
+    return this.isUp && !this.isPaused && !this.isClosing
+  }
+
+  /** Whether a fault explains why the server and the others may not hear each other. */
+  get isDisturbed(): boolean {
+    return !this.isActive || this.cuts > 0 || this.#world.now <= this.#disturbedUntil
+  }
+
+  /** Records a fault that lasts for this time. */
+  disturb(forMs: Milliseconds = 0): void {
+    this.#disturbedUntil = Math.max(this.#disturbedUntil, this.#world.now + forMs + recoveryMs)
+  }
+
+  override start(): void {
+    this.disturb()
+    this.#warnings.clear()
+    try {
+      super.start()
+    } catch (error) {
+      this.#world.stopped(this.id, error as Error)
+    }
+  }
+
+  /** By default the other servers notice the lost connections, even after a power failure. */
+  override crash(kind: CrashKind, isSilent: boolean = false): void {
+    super.crash(kind, isSilent)
+  }
+
+  /** Ends the process, and empties the data directory. */
+  empty(): void {
+    this.crash('kill')
+    this.disk.wipe()
+    this.isDamaged = false
+    this.isOutdated = false
+    this.#world.checkers?.emptied(this.id, this.incarnation)
+    this.#world.tell(`the directory of ${this.id} is emptied`)
+  }
+
+  protected prepare(process: ClusterProcess, random: Random): GivenParts | null {
+    const world = this.#world
+    let plan = this.#plan()
+    for (const workload of world.workloads) plan = workload.plan?.(this, plan) ?? plan
+    const data = openChecked(world, this, (changes) => {
+      return this.openData(process, { ...plan, ...changes }, random)
+    })
+    if (data === null) return null
+    this.incarnation = data.incarnation
+    const digest = (): number | undefined => this.running?.host.member.replica?.digest
+    let parts: GivenParts = {
+      plan,
+      data,
+      servers: new Map([[this.id, this.address]]),
+      emit: this.#emit,
+      observer: {
+        applied: (entry) => this.checkers?.applied(this.id, entry, digest() ?? null),
+        restored: (snapshot) => this.checkers?.restored(this.id, snapshot, digest() ?? 0),
+      },
+    }
+    for (const workload of world.workloads) parts = workload.parts?.(this, parts, process) ?? parts
+    return parts
+  }
+
+  protected override started(): void {
+    this.#world.updateClients()
+    for (const workload of this.#world.workloads) workload.started?.(this)
+  }
+
+  protected override ended(kind: CrashKind): void {
+    for (const workload of this.#world.workloads) workload.ended?.(this, kind)
+  }
+
+  #plan(): HostPlan {
+    const { raft, service, snapshots, segmentBytes, reserveBytes } = this.#world.options
+    return {
+      id: this.id,
+      start: this.startsBy,
+      // Without the id, a server that joins might enter the cluster of a stranger.
+      clusterId: this.startsBy === 'join' ? this.#world.clusterId : '',
+      rebuild: false,
+      machine: storeWith(),
+      client: ownClientOptions(),
+      ...{ raft, service, snapshots, segmentBytes, reserveBytes },
+    }
+  }
+
+  readonly #emit: HostParts['emit'] = (name, event) => {
+    const world = this.#world
+    if (name === 'role') {
+      const { role, term } = event as ServerEvents['role']
+      world.tell(`${this.name} is ${role} in term ${term}`)
+      if (role === 'leader') world.leader = this
+    } else if (name === 'decision') {
+      world.tell(`${this.name} ${(event as ServerEvents['decision']).text}`)
+    } else if (name === 'warning') {
+      const { code, text } = event as ServerEvents['warning']
+      // Repeated refusals would displace all other lines.
+      if (!this.#warnings.has(code)) world.tell(`${this.name} warns: ${code} ${text}`)
+      this.#warnings.add(code)
+      for (const workload of world.workloads) workload.warned?.(this, code, text)
+    }
+  }
+}
+
+const clockDriftMax = 0.01

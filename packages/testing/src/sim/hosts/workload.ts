@@ -1,0 +1,49 @@
+/** The interface between the world of hosts and the workloads that run in it. */
+import type { HostPlan } from 'kontiki/internal/host'
+import type { Message } from 'kontiki/internal/raft'
+import type { CrashKind } from '../disk/disk.ts'
+import type { ClusterProcess } from '../time/process.ts'
+import type { WorldServer } from './server.ts'
+import type { GivenParts } from './sim-host.ts'
+
+/** One activity of a run, with its checks. The world calls its workloads in their order. */
+export interface Workload {
+  // The phases of a run.
+
+  /** Called when the faults begin. */
+  begin?(): void
+  /** Called when the faults end. */
+  heal?(): void
+  /** Describes what must still happen for the cluster to count as recovered; null if nothing. */
+  pending?(): string | null
+  /** Runs a further phase on the recovered cluster, with `world.until` and `world.recover`. */
+  afterRecovery?(): void
+  /** Makes the last checks of a run. */
+  check?(): void
+
+  // The processes of the servers.
+
+  /** Changes the settings of a server, before it opens its data. */
+  plan?(server: WorldServer, plan: HostPlan): HostPlan
+  /** Changes the parts of a server, after it has opened its data. */
+  parts?(server: WorldServer, parts: GivenParts, process: ClusterProcess): GivenParts
+  started?(server: WorldServer): void
+  ended?(server: WorldServer, kind: CrashKind): void
+  warned?(server: WorldServer, code: string, text: string): void
+  /** Whether a server was right to stop with this error. It is then restarted. */
+  excuses?(server: WorldServer, error: Error): boolean
+  /** Called after each event of a server, so it must be fast. */
+  afterTurn?(server: WorldServer): void
+  /** Called for each message of Raft between two servers. */
+  sent?(message: Message): void
+}
+
+/** The workload that starts the servers: an operator, or a platform with discovery. */
+export interface Deployment extends Workload {
+  /** The servers that should be members. */
+  readonly members: readonly WorldServer[]
+  /** Starts the first servers. The faults begin when this returns. */
+  found(): void
+  /** Starts a server again, if it is down and should run. */
+  restart(server: WorldServer): void
+}

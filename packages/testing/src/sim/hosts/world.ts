@@ -1,0 +1,250 @@
+/**
+ * The world of hosts: each server runs the `Host` of `openServer`, with handshakes, cluster ids and
+ * a data directory. Workloads start the servers, use them and check them, while the faults strike.
+ * Then the faults end, and the cluster must recover.
+ */
+import type { Random } from 'kontiki/internal/base/random.js'
+import {
+  ClientCore,
+  type ClientOptions,
+  channelsOver,
+  clientOptions,
+} from 'kontiki/internal/client'
+import { type Milliseconds, makeConfiguration, type ServerId } from 'kontiki/internal/raft'
+import { decodeDatagram } from 'kontiki/internal/wire'
+import { Checkers } from '../checkers/index.ts'
+import { SimConnections } from '../network/connections.ts'
+import { ServerLines } from '../network/server-lines.ts'
+import { ClusterProcess } from '../time/process.ts'
+import type { Marks } from '../trace/coverage.ts'
+import type { Trace } from '../trace/trace.ts'
+import { CheckedSimulation, failureOf } from '../world/failure.ts'
+import type { FaultKind } from '../world/options.ts'
+import type { Director } from '../world/world.ts'
+import { blockedLinks, type Fault, HostNemesis } from './nemesis.ts'
+import type { HostOptions } from './options.ts'
+import { WorldServer } from './server.ts'
+import type { Deployment, Workload } from './workload.ts'
+
+/** The time limit for each goal of a run, such as the recovery. */
+const goalTimeoutMs: Milliseconds = 60_000
+
+const linesMax = 500
+
+interface HostWorldParts {
+  readonly options: HostOptions
+  readonly random: Random
+  readonly marks: Marks
+  readonly faultNamed: (kind: FaultKind) => Fault
+  readonly createWorkloads: (world: HostWorld) => readonly [Deployment, ...Workload[]]
+}
+
+export class HostWorld extends CheckedSimulation {
+  readonly random: Random
+  readonly marks: Marks
+  readonly options: HostOptions
+  readonly connections: SimConnections
+  readonly lines: ServerLines
+  readonly network: ReturnType<typeof blockedLinks>
+  readonly servers: readonly WorldServer[]
+  readonly serverIds: readonly ServerId[]
+  /** The only founder whose disk may lose data while an operator runs the cluster. */
+  readonly frail: WorldServer | null
+  readonly nemesis: HostNemesis
+  readonly deployment: Deployment
+  /** All workloads of the run. The deployment is the first. */
+  readonly workloads: readonly Workload[]
+  /** The last events, one line each. */
+  readonly told: string[] = []
+  readonly trace: Pick<Trace, 'add'> = {
+    add: (_, place, what) => this.tell(place < 0 ? `${what}` : `${this.serverIds[place]}: ${what}`),
+  }
+  director: Director<WorldServer> | null = null
+  /** The server that most recently became leader. */
+  leader: WorldServer | null = null
+  /** Null until the founders are known. */
+  checkers: Checkers | null = null
+  /** Set when all founders of an operator's cluster have this id. */
+  clusterId = ''
+  isHealed = false
+  /** When the present wait for a recovery began. */
+  recoveringSince: Milliseconds = 0
+  #isAbandoned = false
+  readonly #byName: ReadonlyMap<string, WorldServer>
+  readonly #clients: ClientCore[] = []
+
+  constructor({ options, random, marks, faultNamed, createWorkloads }: HostWorldParts) {
+    super()
+    this.random = random
+    this.marks = marks
+    this.options = options
+    const { kind, size, servers, delayMeanMs, breakChance } = options
+    const delayMs = (): number => -delayMeanMs * Math.log(1 - this.connections.random.float())
+    const network = { delayMs, breakChance, halfOpenChance: 0, bufferBytesMax: 2 ** 24 }
+    this.connections = new SimConnections(network, random.fork('connections'), this)
+    this.lines = new ServerLines(this.connections, (from, to, bytes) => this.#sent(from, to, bytes))
+    this.serverIds = Array.from({ length: servers }, (_, place) => `s${place + 1}`)
+    this.servers = this.serverIds.map((id, place) => new WorldServer(this, id, place))
+    this.#byName = new Map(this.servers.map((server) => [server.name, server]))
+    this.frail = kind === 'members' && size >= 3 ? random.pick(this.servers.slice(0, size)) : null
+    this.network = blockedLinks(this)
+    this.nemesis = new HostNemesis(this, faultNamed)
+    const workloads = createWorkloads(this)
+    this.workloads = workloads
+    this.deployment = workloads[0]
+  }
+
+  get running(): WorldServer[] {
+    return this.servers.filter(({ isUp }) => isUp)
+  }
+
+  get isOver(): boolean {
+    return this.failure !== null || this.#isAbandoned
+  }
+
+  server(name: string): WorldServer | undefined {
+    return this.#byName.get(name)
+  }
+
+  /** Returns the workload of this class, if the run has one. */
+  workload<Kind>(kind: new (world: HostWorld) => Kind): Kind | undefined {
+    return this.workloads.find((workload) => workload instanceof kind) as Kind | undefined
+  }
+
+  /** Runs the world from beginning to end. */
+  play(): void {
+    const each = (phase: 'begin' | 'heal' | 'afterRecovery' | 'check'): void => {
+      for (const workload of this.workloads) if (!this.isOver) this.guard(() => workload[phase]?.())
+    }
+    this.guard(() => this.deployment.found())
+    each('begin')
+    this.nemesis.begin()
+    const endsAt = this.now + this.options.safetyMs
+    this.guard(() => this.runUntil(endsAt, () => this.isOver))
+    if (this.isOver) return
+    this.guard(() => this.#heal())
+    each('heal')
+    this.recover('the faults')
+    each('afterRecovery')
+    each('check')
+  }
+
+  /** Runs until `pending` returns null. If that takes too long, the run fails with its text. */
+  until(pending: () => string | null, everyMs: Milliseconds = 20): void {
+    const deadline = this.now + goalTimeoutMs
+    while (!this.isOver) {
+      const goal = pending()
+      if (goal === null) return
+      if (this.now > deadline) this.fail('liveness', `${goal}: ${this.#summary()}`)
+      this.guard(() => this.runUntil(this.now + everyMs, () => this.isOver))
+    }
+  }
+
+  /** Runs until no workload has anything pending. */
+  recover(after: string): void {
+    this.recoveringSince = this.now
+    this.until(() => {
+      for (const workload of this.workloads) {
+        const pending = workload.pending?.() ?? null
+        if (pending !== null) return `after ${after}, ${pending}`
+      }
+      return null
+    }, 100)
+  }
+
+  /** Starts Raft's checkers. Call it before a founder stores its first term. */
+  watch(founders: readonly { readonly id: ServerId; readonly incarnation: number }[]): void {
+    const incarnations = new Map(founders.map(({ id, incarnation }) => [id, incarnation]))
+    const founding = makeConfiguration([...incarnations.keys()], null, [], new Map(), incarnations)
+    this.checkers = new Checkers(this.servers, { founding })
+  }
+
+  /** Ends the run without a failure, in a situation for which the product promises nothing. */
+  abandon(reason: string): void {
+    this.tell(`the run ends: ${reason}`)
+    this.#isAbandoned = true
+    this.checkers = null
+  }
+
+  tell(line: string): void {
+    this.told.push(`${(this.now / 1000).toFixed(3)} s: ${line}`)
+    if (this.told.length > linesMax) this.told.shift()
+  }
+
+  /** Fails the run, unless an error of the disk or a workload explains why the server stopped. */
+  stopped(id: ServerId, error: Error): void {
+    const server = this.server(id) as WorldServer
+    const isExcused = this.workloads.some((workload) => workload.excuses?.(server, error))
+    if (!isExcused && !String(error).includes(': simulated')) {
+      this.failure ??= failureOf(error, this.now, id)
+      return
+    }
+    this.tell(`${id} stops: ${error.message}`)
+    this.later(0, () => {
+      server.crash('kill')
+      this.nemesis.startLater(server)
+    })
+  }
+
+  override afterTurn(name: string): void {
+    const server = this.server(name)
+    if (this.checkers === null || this.failure !== null || server === undefined) return
+    const snapshot = server.running?.parts.data.snapshots.latest
+    this.checkers.snapshotDurable(name, snapshot?.lastIndex ?? 0)
+    this.checkers.afterEvent(name)
+    for (const workload of this.workloads) workload.afterTurn?.(server)
+  }
+
+  /** Creates a client in a process of its own. It always has the addresses of running servers. */
+  createClient(name: string, options: Partial<ClientOptions> = {}): ClientCore {
+    const process = new ClusterProcess(this, name, 1)
+    const client = new ClientCore({
+      openChannel: channelsOver(this.connections.dialer(process)),
+      clock: process,
+      random: this.random.fork(name),
+      servers: [{ address: 'nowhere:1' }],
+      options: clientOptions({ attemptTimeoutMs: 1000, ...options }),
+    })
+    this.#clients.push(client)
+    this.updateClients()
+    return client
+  }
+
+  updateClients(): void {
+    const addresses = this.running.map(({ address }) => address)
+    if (addresses.length > 0) for (const client of this.#clients) client.useServers(addresses)
+  }
+
+  #heal(): void {
+    this.isHealed = true
+    this.tell('all faults end')
+    this.nemesis.stop()
+    this.connections.calm()
+    for (const server of this.servers) {
+      if (server.cuts > 0) server.disturb()
+      server.cuts = 0
+      server.disk.repair()
+      server.unpause()
+      this.deployment.restart(server)
+    }
+  }
+
+  #sent(from: string, to: string, bytes: Uint8Array): void {
+    const checkers = this.server(from)?.checkers ?? null
+    if (checkers === null || this.server(to) === undefined) return
+    const decoded = decodeDatagram(bytes, from, to)
+    if (decoded.kind !== 'message') return
+    checkers.sent(decoded.message)
+    for (const workload of this.workloads) workload.sent?.(decoded.message)
+  }
+
+  #summary(): string {
+    const lines = this.deployment.members.map(({ id, running }) => {
+      if (running === null) return `${id} is down`
+      const { role, term, lastApplied, voters, learners, cluster } = running.host.member.status()
+      const members = `voters ${voters.join(' ')}, learners ${learners.join(' ') || 'none'}`
+      return cluster?.waiting ?? `${id} is ${role} in term ${term}, at ${lastApplied}, ${members}`
+    })
+    return lines.join('; ')
+  }
+}

@@ -1,0 +1,92 @@
+/**
+ * Checks the decisions of discovery: no second cluster is founded that the guide to deploying rules
+ * out, and no voter that works loses its vote.
+ */
+import { cardValidMs } from 'kontiki/internal/discovery'
+import type { Configuration, Milliseconds } from 'kontiki/internal/raft'
+import type { ClusterRecord } from 'kontiki/internal/storage'
+import { Platform } from '../discovery/platform.ts'
+import type { WorldServer } from '../hosts/server.ts'
+import type { GivenParts } from '../hosts/sim-host.ts'
+import type { Workload } from '../hosts/workload.ts'
+import type { HostWorld } from '../hosts/world.ts'
+
+export class DiscoveryChecks implements Workload {
+  readonly #world: HostWorld
+  readonly #startedAt = new Map<WorldServer, Milliseconds>()
+  /** When each instance first met a cluster. */
+  readonly #metAt = new Map<WorldServer, Milliseconds>()
+  #first: { readonly clusterId: string; readonly founder: WorldServer } | null = null
+  #checked: Configuration | null = null
+
+  constructor(world: HostWorld) {
+    this.#world = world
+  }
+
+  get #platform(): Platform {
+    return this.#world.workload(Platform) as Platform
+  }
+
+  parts(server: WorldServer, parts: GivenParts): GivenParts {
+    const { data } = parts
+    const world = this.#world
+    const meets = (): void => void this.#metAt.set(server, this.#metAt.get(server) ?? world.now)
+    this.#startedAt.set(server, world.now)
+    const settle = (record: ClusterRecord): void => {
+      this.#settles(server, record)
+      data.settle(record)
+      meets()
+    }
+    const noteCluster = (): void => {
+      data.noteCluster()
+      meets()
+    }
+    return { ...parts, data: { ...data, settle, noteCluster } }
+  }
+
+  afterTurn(server: WorldServer): void {
+    const { state } = server
+    if (state?.role.kind !== 'leader' || state.configuration === this.#checked) return
+    if (state.configurations.newestIndex < state.role.firstIndexOfTerm) return
+    this.#checked = state.configuration
+    this.#checkChange(server, state.configuration)
+  }
+
+  /** Called before an instance stores to which cluster it belongs. */
+  #settles(server: WorldServer, { clusterId, founders }: ClusterRecord): void {
+    const world = this.#world
+    if (this.#first === null) {
+      this.#first = { clusterId, founder: server }
+      world.watch(founders ?? [])
+    }
+    if (clusterId === this.#first.clusterId) return
+    const longAgo = world.now - 1.5 * cardValidMs
+    const witness = world.running.find((one) => {
+      if (one === server) return this.#metAt.has(one)
+      const hasMet = (this.#metAt.get(one) ?? Infinity) <= longAgo || one === this.#first?.founder
+      const isListed = this.#platform.listed.get(server)?.includes(one.address) === true
+      return hasMet && isListed && (this.#startedAt.get(one) as number) <= longAgo
+    })
+    const founding = `${server.id} founds a second cluster`
+    if (witness === undefined) world.abandon(`${founding}, because its look-up missed the first`)
+    else world.fail('one cluster', `${founding}, but ${witness.id} has met the first`)
+  }
+
+  /** Checks a configuration that a leader has just appended. */
+  #checkChange(leader: WorldServer, { voters, votersOld }: Configuration): void {
+    const world = this.#world
+    const fail = (what: string): void => world.fail('seats are kept', `${leader.id} ${what}`)
+    const { sizeMax, displaced } = this.#platform
+    if (voters.length > sizeMax) fail(`makes ${voters.length} voters`)
+    const removed = world.server(votersOld?.find((id) => !voters.includes(id)) ?? '')
+    // While `size` shrinks, voters that work lose their votes.
+    if (votersOld === null || removed === undefined) return
+    if (votersOld.length > this.#platform.size && voters.length < votersOld.length) return
+    world.marks.hit('voter replaced by its leader')
+    const isDisturbed = removed.isDisturbed || leader.isDisturbed
+    if (!isDisturbed) fail(`takes the vote of ${removed.id}, which works`)
+    if (voters.length < votersOld.length && !displaced.has(removed)) {
+      fail(`removes ${removed.id} without a successor`)
+    }
+  }
+}

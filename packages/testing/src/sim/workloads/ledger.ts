@@ -1,0 +1,157 @@
+/**
+ * A state machine on disk, alone or beside the store, and its clients. Each command must be
+ * executed once, at the same place and with the same version on all servers. In the end, all
+ * members must have all commands, and a snapshot without a copy of their files.
+ */
+import { broken } from 'kontiki/internal/base/assert.js'
+import { concatBytes, noBytes } from 'kontiki/internal/base/bytes.js'
+import type { Random } from 'kontiki/internal/base/random.js'
+import type { ClientCore, RequestResult } from 'kontiki/internal/client'
+import { defineDiskMachine } from 'kontiki/internal/library'
+import { type ByteMachine, featuresOfGuest } from 'kontiki/internal/state-machine'
+import { guestPrefix, storeWith } from 'kontiki/internal/store-api'
+import type { CrashKind } from '../disk/disk.ts'
+import type { WorldServer } from '../hosts/server.ts'
+import type { GivenParts } from '../hosts/sim-host.ts'
+import type { Workload } from '../hosts/workload.ts'
+import type { HostWorld } from '../hosts/world.ts'
+import type { ClusterProcess } from '../time/process.ts'
+import { bytesOfNumber, LedgerFiles, numberIn } from './ledger-files.ts'
+
+/** The name of the state machine beside the store. */
+const guest = 'ledger'
+
+/** The most bytes that the sessions and the features take in a snapshot. */
+const snapshotBaseBytes = 500
+
+/** Returns the version of the ledger that a server uses; 0 if there is none. */
+export function activeVersion(
+  { options: { hasStore } }: HostWorld,
+  { running }: WorldServer,
+): number {
+  const active = running?.parts.plan.machine.features?.active ?? null
+  if (active === null) return 0
+  return (hasStore ? featuresOfGuest(guest, active) : active)?.version ?? 0
+}
+
+export class Ledger implements Workload {
+  readonly #world: HostWorld
+  readonly #random: Random
+  readonly #files: readonly LedgerFiles[]
+  /** The bytes before each request. */
+  readonly #prefix: Uint8Array
+  /** For each executed serial number: its place from 1, and the version that executed it. */
+  readonly #executed = new Map<number, { readonly place: number; readonly version: number }>()
+  #serials = 0
+  #unanswered = 0
+  #acknowledged = 0
+
+  constructor(world: HostWorld) {
+    this.#world = world
+    this.#random = world.random.fork('ledger')
+    this.#files = world.servers.map(({ disk }) => new LedgerFiles(disk))
+    this.#prefix = world.options.hasStore ? guestPrefix(guest) : noBytes
+  }
+
+  parts(server: WorldServer, parts: GivenParts, process: ClusterProcess): GivenParts {
+    const { marks, options } = this.#world
+    const files = this.#filesOf(server)
+    const open = (): never => broken('the simulator opens the files itself')
+    const ledger = defineDiskMachine({ version: server.version, open })
+    const machine = options.hasStore ? storeWith({ [guest]: ledger }) : ledger.create()
+    const [runner] = (machine as ByteMachine).diskRunners?.().values() ?? []
+    const port = files.port({
+      schedule: (delayMs, callback) => process.after(delayMs, callback),
+      added: (serial, version) => this.#added(server, serial, version),
+      restored: () => marks.hit('files on disk installed from a snapshot'),
+    })
+    const { stored } = files
+    runner?.open(port, stored)
+    const snapshotIndex = parts.data.snapshots.latest?.lastIndex ?? 0
+    if (stored.index > snapshotIndex) marks.hit('results on disk replayed')
+    return { ...parts, plan: { ...parts.plan, machine } }
+  }
+
+  ended(server: WorldServer, kind: CrashKind): void {
+    if (kind !== 'power' || this.#filesOf(server).losePower() === 0) return
+    this.#world.marks.hit('batches on disk lost')
+  }
+
+  warned(_: WorldServer, code: string, text: string): void {
+    if (code !== 'DISK_FULL' || !text.includes('state machine')) return
+    this.#world.marks.hit('batch on disk found no space')
+  }
+
+  begin(): void {
+    const world = this.#world
+    const options = { attemptTimeoutMs: 150, backoffMostMs: 100, timeoutMs: 3000 }
+    if (world.options.kind !== 'onDisk') this.#work(world.createClient('d1'), 1500)
+    else for (const name of ['d1', 'd2']) this.#work(world.createClient(name, options), 200)
+  }
+
+  pending(): string | null {
+    if (this.#unanswered > 0) return `${this.#unanswered} requests to the ledger are unanswered`
+    const { deployment, options } = this.#world
+    const { size } = this.#executed
+    for (const server of deployment.members) {
+      const { length } = this.#filesOf(server).lines
+      if (length !== size) return `${server.id} has ${length} of ${size} commands on disk`
+      // The files take more than 4 bytes for each command.
+      const bytes = server.state?.snapshot?.size ?? 0
+      if (options.hasStore || bytes < snapshotBaseBytes + 4 * size) continue
+      return `${server.id} keeps a snapshot of ${bytes} bytes for ${size} commands on disk`
+    }
+    return null
+  }
+
+  #filesOf({ place }: WorldServer): LedgerFiles {
+    return this.#files[place] as LedgerFiles
+  }
+
+  #added(server: WorldServer, serial: number, version: number): void {
+    const place = this.#filesOf(server).lines.length
+    if (place > this.#executed.size && !this.#executed.has(serial)) {
+      this.#executed.set(serial, { place, version })
+      if (version > 1) this.#world.marks.hit('command on disk executed by a new version')
+    }
+    const first = this.#executed.get(serial)
+    if (first?.place === place && first.version === version) return
+    const what = `has executed ${serial} as command ${place} on disk, with version ${version}`
+    this.#world.fail('exactly once', `${server.id} ${what}`)
+  }
+
+  #work(client: ClientCore, pauseMaxMs: number): void {
+    const world = this.#world
+    if (world.isHealed) return
+    for (let count = this.#random.integer(1, 8); count > 0 && this.#unanswered < 40; count--) {
+      this.#ask(client)
+    }
+    world.later(this.#random.between(10, pauseMaxMs), () => this.#work(client, pauseMaxMs))
+  }
+
+  #ask(client: ClientCore): void {
+    const world = this.#world
+    const [serial, before] = [++this.#serials, this.#acknowledged]
+    const isQuery = this.#random.chance(0.2)
+    this.#unanswered += 1
+    const done = (result: RequestResult): void => {
+      this.#unanswered -= 1
+      const place = result.error === null ? this.#placeIn(result.response) : null
+      if (place === null) return
+      this.#acknowledged = Math.max(this.#acknowledged, place)
+      if (isQuery && place < before) world.fail('linearizability', `${place} read after ${before}`)
+      if (isQuery || this.#executed.get(serial)?.place === place) return
+      world.fail('exactly once', `command ${serial} on disk got the result ${place}`)
+    }
+    if (isQuery) client.query(this.#prefix, {}, done)
+    else client.request(concatBytes([this.#prefix, bytesOfNumber(serial)]), {}, done)
+  }
+
+  /** Returns null if the state machine was not active yet. */
+  #placeIn(response: Uint8Array): number | null {
+    const { hasStore } = this.#world.options
+    if (hasStore && response[0] !== this.#prefix[0]) return null
+    const result = response.subarray(hasStore ? 1 : 0)
+    return result.length === 0 ? null : numberIn(result.subarray(1))
+  }
+}

@@ -1,0 +1,82 @@
+/**
+ * Clients of the store, which write, compare and read a few keys until the run ends. Their history
+ * must be linearizable. After the faults, every member must apply a new write.
+ */
+import { utf8Encode } from 'kontiki/internal/base/bytes.js'
+import type { Random } from 'kontiki/internal/base/random.js'
+import type { ClientCore, RequestResult } from 'kontiki/internal/client'
+import type { LogIndex, Milliseconds } from 'kontiki/internal/raft'
+import {
+  decodeStoreResult,
+  encodeStoreRequest,
+  type StoreCommand,
+  type StoreQuery,
+  wholeRange,
+} from 'kontiki/internal/store'
+import type { Workload } from '../hosts/workload.ts'
+import type { HostWorld } from '../hosts/world.ts'
+import { HistoryRecorder } from '../world/client-observers.ts'
+import { SeenStore } from '../world/sim-client.ts'
+
+export class StoreClients implements Workload {
+  readonly #world: HostWorld
+  readonly #random: Random
+  readonly #history = new HistoryRecorder()
+  readonly #seen = new SeenStore()
+  readonly #writes: { readonly askedAt: Milliseconds; readonly index: LogIndex }[] = []
+
+  constructor(world: HostWorld) {
+    this.#world = world
+    this.#random = world.random.fork('store')
+  }
+
+  begin(): void {
+    // Operations without a timeout have known outcomes, which keeps the history easy to check.
+    const options = { timeoutMs: Number.POSITIVE_INFINITY }
+    for (const name of ['c1', 'c2']) this.#work(name, this.#world.createClient(name, options))
+  }
+
+  pending(): string | null {
+    const { deployment, recoveringSince } = this.#world
+    const write = this.#writes.find(({ askedAt }) => askedAt >= recoveringSince)
+    if (write === undefined) return 'no write is acknowledged'
+    const behind = deployment.members.find(({ state }) => (state?.lastApplied ?? 0) < write.index)
+    return behind === undefined ? null : `${behind.id} has not applied entry ${write.index}`
+  }
+
+  check(): void {
+    this.#history.check(this.#world, null)
+    this.#world.marks.hit('history of the store checked on hosts')
+  }
+
+  #work(name: string, client: ClientCore): void {
+    const world = this.#world
+    const askedAt = world.now
+    const where = (): string => `${world.now.toFixed(3)} ms`
+    const request = this.#draw()
+    const recorded = this.#history.call(name, request, where())
+    const done = (result: RequestResult): void => {
+      const answer = result.error === null ? decodeStoreResult(result.response) : null
+      recorded(result, answer, where())
+      if (answer !== null) this.#seen.learn(answer)
+      const isWritten = result.error === null && request.kind !== 'range'
+      if (isWritten) this.#writes.push({ askedAt, index: result.index })
+      const pauseMaxMs = world.options.kind === 'members' ? 150 : 700
+      world.later(this.#random.between(10, pauseMaxMs), () => this.#work(name, client))
+    }
+    if (request.kind === 'range') client.query(encodeStoreRequest(request), {}, done)
+    else client.request(encodeStoreRequest(request), {}, done)
+  }
+
+  #draw(): StoreCommand | StoreQuery {
+    const random = this.#random
+    const key = utf8Encode(`k${random.integer(1, 8)}`)
+    const range = { ...wholeRange, keys: { kind: 'key', key } } as const
+    if (random.chance(0.2)) return range
+    const value = utf8Encode(String(this.#history.calls).padEnd(random.pick([0, 100]), '.'))
+    const put = { kind: 'put', key, value, leaseId: 0n, withPrevious: false } as const
+    if (random.chance(0.7)) return put
+    const conditions = [this.#seen.condition(key, random)]
+    return { kind: 'transaction', conditions, success: [put], failure: [range] }
+  }
+}

@@ -1,0 +1,83 @@
+/**
+ * A rolling upgrade from version 1 to version 2 of the state machine on disk, during the faults.
+ * Version 2 must not become active while a member runs version 1, and must be active in the end.
+ */
+import type { Random } from 'kontiki/internal/base/random.js'
+import type { HostPlan } from 'kontiki/internal/host'
+import { type ServerId, serversOf } from 'kontiki/internal/raft'
+import { ProgramOutdated } from 'kontiki/internal/state-machine'
+import type { WorldServer } from '../hosts/server.ts'
+import type { Workload } from '../hosts/workload.ts'
+import type { HostWorld } from '../hosts/world.ts'
+import { activeVersion } from './ledger.ts'
+
+export class Upgrade implements Workload {
+  readonly #world: HostWorld
+  readonly #random: Random
+  /** The members when the upgrade began; null before. */
+  #firstMembers: readonly ServerId[] | null = null
+  #isActive = false
+
+  constructor(world: HostWorld) {
+    this.#world = world
+    this.#random = world.random.fork('upgrade')
+  }
+
+  begin(): void {
+    const world = this.#world
+    world.later(this.#random.between(0, world.options.safetyMs / 2), () => this.#restartNext())
+  }
+
+  plan(server: WorldServer, plan: HostPlan): HostPlan {
+    if (this.#firstMembers !== null) server.version = 2
+    return plan
+  }
+
+  /** A server that joins with the old program after the activation must stop. */
+  excuses(_: WorldServer, error: Error): boolean {
+    return this.#isActive && error instanceof ProgramOutdated
+  }
+
+  afterTurn(server: WorldServer): void {
+    if (this.#isActive || server.version < 2 || activeVersion(this.#world, server) < 2) return
+    this.#isActive = true
+    const world = this.#world
+    world.marks.hit('new version activated after a rolling upgrade')
+    const old = this.#members().find((id) => {
+      return this.#firstMembers?.includes(id) === true && world.server(id)?.version === 1
+    })
+    if (old === undefined) return
+    world.fail('promises are kept', `version 2 is active, but the member ${old} has version 1`)
+  }
+
+  pending(): string | null {
+    const old = this.#world.deployment.members.find(
+      (server) => activeVersion(this.#world, server) < 2,
+    )
+    return old === undefined ? null : `version 2 is not active on ${old.id}`
+  }
+
+  #members(): readonly ServerId[] {
+    const { checkers } = this.#world
+    return checkers === null ? [] : serversOf(checkers.committedConfiguration())
+  }
+
+  #restartNext(): void {
+    const world = this.#world
+    const { running, deployment } = world
+    // The first activation does not wait for members that are down, so it must come before.
+    if (running.some((server) => activeVersion(this.#world, server) === 1))
+      this.#firstMembers ??= this.#members()
+    const old = running.filter(({ version, isActive }) => version === 1 && isActive)
+    const wait = (): void => world.later(this.#random.between(50, 1000), () => this.#restartNext())
+    if (this.#firstMembers === null || old.length === 0) {
+      wait()
+      return
+    }
+    const server = this.#random.pick(old)
+    server.close(() => {
+      world.later(this.#random.between(0, 300), () => deployment.restart(server))
+      wait()
+    })
+  }
+}
