@@ -53,9 +53,12 @@ const failuresOfUserMax = 10
 const failuresOfAddressMax = 100
 const failuresMs = 60_000
 
-/** Hashes that may wait. One is computed at a time, since the log needs the same threads. */
-const waitingHashesMax = 256
-const waitingHashesOfAddressMax = 32
+/**
+ * Hashes that may wait. One is computed at a time, since the log needs the same threads. After a
+ * restart, all users of a store can log in at once, and they can be behind one proxy.
+ */
+const waitingHashesOfAddressMax = 10_000
+const waitingHashesMax = 5 * waitingHashesOfAddressMax
 
 /** Returns what counts as one address. With IPv6, one machine can use a whole network of /64. */
 function networkOf(address: string): string {
@@ -89,6 +92,37 @@ export interface PasswordSettings {
   readonly onFailedLogin?: (user: string, address: string) => void
 }
 
+/** Runs one task at a time. Networks take turns, so a long queue delays only its own network. */
+class Turns {
+  /** The first network is the next one. */
+  readonly #queues = new Map<string, (() => Promise<void>)[]>()
+  #unfinished = 0
+
+  /** Throws if too many tasks are waiting. */
+  take<Result>(network: string, task: () => Promise<Result>): Promise<Result> {
+    const queue = this.#queues.get(network) ?? []
+    if (queue.length >= waitingHashesOfAddressMax || this.#unfinished >= waitingHashesMax) {
+      throw new StoreError('tooManyLogins')
+    }
+    return new Promise((resolve, reject) => {
+      queue.push(() => Promise.resolve().then(task).then(resolve, reject))
+      this.#queues.set(network, queue)
+      this.#unfinished += 1
+      if (this.#unfinished === 1) void this.#run()
+    })
+  }
+
+  async #run(): Promise<void> {
+    // The loop also visits the networks that are added while it runs.
+    for (const [network, queue] of this.#queues) {
+      await queue.shift()?.()
+      this.#unfinished -= 1
+      this.#queues.delete(network)
+      if (queue.length > 0) this.#queues.set(network, queue)
+    }
+  }
+}
+
 export class Passwords {
   readonly #settings: PasswordSettings
   readonly #access: AccessState
@@ -97,10 +131,7 @@ export class Passwords {
   /** Earlier checks, so that many clients of one user, or repeated attempts, need one hash. */
   readonly #checks = new Map<string, Promise<boolean>>()
   readonly #failures = new Map<string, Failures>()
-  /** The network of each check that waits for its hash. */
-  readonly #waiting: string[] = []
-  #lastHash: Promise<unknown> = Promise.resolve()
-  #waitingHashes = 0
+  readonly #turns = new Turns()
 
   constructor(
     access: AccessState,
@@ -115,7 +146,7 @@ export class Passwords {
   /** Returns what is stored for a new password. */
   async hash(password: string): Promise<string> {
     if (password.length > passwordLengthMax) throw new StoreError('accessLimit')
-    return this.#inTurn(() => {
+    return this.#turns.take('', () => {
       const { otherHashes } = this.#settings
       return otherHashes?.create?.(password) ?? scryptHash(password, randomBytes(saltBytes))
     })
@@ -127,36 +158,31 @@ export class Passwords {
       throw new StoreError('wrongPassword')
     }
     const network = networkOf(address)
-    const ofAddress = this.#failuresOf(network, failuresOfAddressMax)
-    const ofUser = this.#failuresOf(signatureOf(this.#ownKey, network, name), failuresOfUserMax)
+    const ofUser = signatureOf(this.#ownKey, network, name)
+    const requireAttempt = (): Failures[] => [
+      this.#failuresOf(network, failuresOfAddressMax),
+      this.#failuresOf(ofUser, failuresOfUserMax),
+    ]
     const { passwordHash = '', passwordRevision = 0 } = this.#access.users.get(name) ?? {}
     const key = signatureOf(this.#ownKey, name, password, passwordHash)
-    const count = (change: number): void => {
-      for (const failures of [ofAddress, ofUser]) failures.count += change
+    const verify = async (matches: () => Promise<boolean>): Promise<boolean> => {
+      const limits = requireAttempt()
+      if (await matches()) return true
+      for (const failures of limits) failures.count += 1
+      const isWithinLimit = (limits[1] as Failures).count <= failuresOfUserMax
+      if (isWithinLimit) this.#settings.onFailedLogin?.(name, address)
+      return false
     }
     const known = this.#checks.get(key)
-    const check = known ?? this.#waitAs(network, () => this.#matches(password, passwordHash))
-    if (known === undefined) remember(this.#checks, key, check)
-    // A new guess counts while it is checked, so simultaneous ones have the same limit.
-    const pending = known === undefined ? 1 : 0
-    count(pending)
-    check.catch(() => this.#checks.delete(key))
-    const isCorrect = await check
-    count(-pending)
-    if (isCorrect) return { kind: 'user', name, passwordRevision }
-    count(1)
-    if (known === undefined || ofUser.count <= failuresOfUserMax) {
-      this.#settings.onFailedLogin?.(name, address)
+    let check = known && verify(() => known)
+    if (check === undefined) {
+      requireAttempt()
+      // The limits are checked again in the turn, so simultaneous guesses have the same limits.
+      check = this.#turns.take(network, () => verify(() => this.#matches(password, passwordHash)))
+      remember(this.#checks, key, check).catch(() => this.#checks.delete(key))
     }
+    if (await check) return { kind: 'user', name, passwordRevision }
     throw new StoreError('wrongPassword')
-  }
-
-  /** Starts a check. Throws if too many from this network are waiting. */
-  #waitAs(network: string, check: () => Promise<boolean>): Promise<boolean> {
-    const waiting = this.#waiting.filter((other) => other === network).length
-    if (waiting >= waitingHashesOfAddressMax) throw new StoreError('tooManyLogins')
-    this.#waiting.push(network)
-    return check().finally(() => this.#waiting.splice(this.#waiting.indexOf(network), 1))
   }
 
   #failuresOf(key: string, countMax: number): Failures {
@@ -171,23 +197,11 @@ export class Passwords {
 
   /** A user without a hash takes the same time, which then does not reveal the users. */
   async #matches(password: string, stored: string): Promise<boolean> {
-    const computed = await this.#inTurn(() => {
-      const { otherHashes } = this.#settings
-      if (otherHashes?.accepts(stored)) return otherHashes.repeat(password, stored)
-      const [salt = ''] = stored.slice(scryptPrefix.length).split('$')
-      return scryptHash(password, Buffer.from(salt, 'base64url'))
-    })
-    return isSame(computed, stored)
-  }
-
-  #inTurn(compute: () => Promise<string>): Promise<string> {
-    if (this.#waitingHashes >= waitingHashesMax) throw new StoreError('tooManyLogins')
-    this.#waitingHashes += 1
-    const hash = this.#lastHash.then(compute).finally(() => {
-      this.#waitingHashes -= 1
-    })
-    this.#lastHash = hash.catch(() => {})
-    return hash
+    const { otherHashes } = this.#settings
+    if (otherHashes?.accepts(stored))
+      return isSame(await otherHashes.repeat(password, stored), stored)
+    const [salt = ''] = stored.slice(scryptPrefix.length).split('$')
+    return isSame(await scryptHash(password, Buffer.from(salt, 'base64url')), stored)
   }
 }
 
@@ -250,10 +264,26 @@ export class Tokens {
   check(token: string): Principal {
     if (this.#currentKeys.signing === '') throw new StoreError('invalidToken')
     const used = this.#used.get(token) ?? remember(this.#used, token, this.#read(token))
-    const now = this.#date()
-    if (now - used.usedAt > this.ttlMs) throw new StoreError('invalidToken')
-    if (this.#isRenewed) used.usedAt = now
+    if (!this.#use(token, used)) throw new StoreError('invalidToken')
     return used.user
+  }
+
+  /** Counts a use of a token that was checked before. An expired token stays expired. */
+  renew(token: string): void {
+    const used = this.#used.get(token)
+    if (used !== undefined) this.#use(token, used)
+  }
+
+  /** Returns false if the token has expired. */
+  #use(token: string, used: UsedToken): boolean {
+    const now = this.#date()
+    if (now - used.usedAt > this.ttlMs) return false
+    if (!this.#isRenewed || now === used.usedAt) return true
+    used.usedAt = now
+    // A full table loses its first half, which must not have the tokens that are in use.
+    this.#used.delete(token)
+    this.#used.set(token, used)
+    return true
   }
 
   #read(token: string): UsedToken {

@@ -58,13 +58,25 @@ test.each([
   expect([await check('right', same), await check('right', other)]).toEqual(['tooManyLogins', user])
 })
 
-test('a few addresses cannot take all places of waiting hashes', async () => {
+test('the guesses of a few addresses hardly delay a login from another', async () => {
   const { world, check } = counted()
-  const guesses = Array.from({ length: 300 }, (_, at) => check('guess', `${at % 3}`, `${at}`))
+  const guesses = Array.from({ length: 900 }, (_, at) => check('guess', `${at % 3}`, `${at}`))
   expect(await check('right')).toEqual(user)
+  expect(world.hashes).toBeLessThan(8)
   await Promise.all(guesses)
-  expect(world.hashes).toBe(3 * 32 + 1)
-  expect(await check('guess', '0')).toBe('wrongPassword')
+  expect(world.hashes).toBe(3 * 100 + 1)
+})
+
+test('all users of a store can log in at once from one address, and no more', async () => {
+  const names = Array.from({ length: 10_002 }, (_, at) => `${at}`)
+  const users = new Map(
+    names.map((name) => [name, { passwordHash: name, passwordRevision: 1, roles: [] }]),
+  )
+  const otherHashes = { accepts: () => true, repeat: async (password: string) => password }
+  const passwords = new Passwords({ ...state(), users }, { otherHashes })
+  const logins = await Promise.allSettled(names.map((name) => passwords.check(name, name, 'here')))
+  // One login is being checked while the others wait.
+  expect(logins.findIndex(({ status }) => status === 'rejected')).toBe(10_001)
 })
 
 test('many clients with the right password need one hash', async () => {
@@ -87,6 +99,26 @@ test('a token is valid on every member, until it is not used for some time', () 
   for (now of [300_000, 600_000]) expect(other.check(token)).toEqual(user)
   now += 300_001
   expect(() => other.check(token)).toThrow('not valid')
+})
+
+test('a stream keeps its token alive, but does not revive it', () => {
+  let now = 0
+  const tokens = new Tokens(state(), () => now, 1000)
+  const token = tokens.issue(user)
+  tokens.check(token)
+  for (now of [1000, 2000, 3000]) tokens.renew(token)
+  expect(tokens.check(token)).toEqual(user)
+  now += 1001
+  tokens.renew(token)
+  expect(() => tokens.check(token)).toThrow('not valid')
+})
+
+test('a token in use outlasts any number of other logins', () => {
+  let now = 0
+  const tokens = new Tokens(state(), () => now, 1000)
+  const token = tokens.issue(user)
+  for (; now <= 50_500; now++) tokens.check(now % 500 === 0 ? token : tokens.issue(user))
+  expect(tokens.check(token)).toEqual(user)
 })
 
 test('a token that is not renewed expires while it is used', () => {
