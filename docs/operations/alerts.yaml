@@ -106,6 +106,22 @@ groups:
           summary: Server {{ $labels.instance }} often pauses for longer than an election timeout.
           description: Check for swapping and for limits of the CPU.
 
+      - alert: KontikiRepaired
+        expr: kontiki_repairs_total{job=~".*kontiki.*"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: Server {{ $labels.instance }} has found damaged files since its start.
+          description: Its log names the files. Check the disk. A restart of the server ends this alert.
+
+      - alert: KontikiRepairPending
+        expr: kontiki_repair_pending{job=~".*kontiki.*"} == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Server {{ $labels.instance }} has not completed the repair of its files.
+          description: The repair needs a leader among the other servers. See kontiki status.
+
       - alert: KontikiCertificateExpires
         expr: kontiki_certificate_expiry_timestamp_seconds{job=~".*kontiki.*"} - time() < 14 * 86400
         for: 10m

@@ -183,6 +183,8 @@ const causes: Readonly<Record<string, readonly [RegExp, string]>> = {
   KontikiStoreFull: [/store_is_full/, '1+0'],
   KontikiStoreAlmostFull: [/size_in_use|quota/, '1000+0'],
   KontikiProcessPauses: [/pauses_total/, '0+1'],
+  KontikiRepaired: [/repairs_total/, '1+0'],
+  KontikiRepairPending: [/repair_pending/, '1+0'],
   KontikiCertificateExpires: [/expiry/, '86400+0'],
 }
 

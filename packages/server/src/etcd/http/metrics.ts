@@ -136,6 +136,10 @@ function raftGauges(status: ServerStatus): Table {
     kontiki_queries_waiting: ['Queries without an answer.', status.queriesWaiting],
     kontiki_disk_is_full: ['1 if the disk has no space for the log.', status.disk === 'full'],
     kontiki_disk_is_stalled: ['1 if the disk completes no write.', status.disk === 'silent'],
+    kontiki_repair_pending: [
+      '1 while a repair is not complete.',
+      !!status.cluster?.repairs?.pending,
+    ],
     kontiki_peer_lag_entries: [
       'On the leader: entries that a member has not acknowledged.',
       peers.map(({ label, lag }) => [label, lag]),
@@ -175,6 +179,7 @@ function processGauges({ eventLoop }: ServerStatus): Table {
 function counters(member: EtcdBackend, { eventLoop }: ServerStatus): Table {
   const { leaderChanges, failedProposals } = member
   const { puts, deletions } = member.machine.executed
+  const { repairs } = member.server.status().cluster ?? {}
   const { user, system } = process.cpuUsage()
   return {
     etcd_server_leader_changes_seen_total: ['New leaders since the start.', leaderChanges],
@@ -183,6 +188,7 @@ function counters(member: EtcdBackend, { eventLoop }: ServerStatus): Table {
     etcd_mvcc_delete_total: ['Deletions that this member has applied.', deletions],
     process_cpu_seconds_total: ['CPU time of the process.', (user + system) / 1e6],
     kontiki_event_loop_pauses_total: ['Pauses beyond an election timeout.', eventLoop?.pauses ?? 0],
+    kontiki_repairs_total: ['Repairs of files that this process has begun.', repairs?.count ?? 0],
   }
 }
 
