@@ -218,14 +218,15 @@ export function survivorOf(path: string, inspection: Inspection): Survivor {
 
 /**
  * Returns the latest configuration in the log, committed or not; else that of the snapshot; else
- * that of the founding servers.
+ * that of the founding servers. The snapshot of a restored backup has an empty configuration.
  */
 export function configurationIn({ snapshot, cluster, log }: Inspection): Configuration | null {
   const entry = log.value?.entries.findLast(({ kind }: Entry) => kind === 'configuration')
   const bytes = entry?.command ?? snapshot.value?.configuration ?? null
-  if (bytes !== null) return decodeConfiguration(bytes)
+  const stored = bytes === null ? null : decodeConfiguration(bytes)
+  if (bytes !== null && stored?.voters.length !== 0) return stored
   const founders = cluster.value?.founders ?? null
-  if (founders === null) return null
+  if (founders === null) return stored
   const voters = founders.map(({ id }) => id)
   const addresses = new Map(founders.map(({ id, address }) => [id, address]))
   const incarnations = new Map(founders.map(({ id, incarnation }) => [id, incarnation]))
