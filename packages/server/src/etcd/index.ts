@@ -31,7 +31,15 @@ export { serveMonitoring } from './http/monitoring.ts'
 export { isBolt } from './protocol/bbolt.ts'
 export { kindOf, raisedIn } from './services/alarms.ts'
 export { bcryptCosts, bcryptHashes, isBcrypt } from './services/bcrypt.ts'
-export { clusterIdOf, idOf, nameOf, tagOf, wantsVote } from './services/ids.ts'
+export {
+  clusterIdOf,
+  idOf,
+  memberNameProblem,
+  nameOf,
+  readMembers,
+  tagOf,
+  wantsVote,
+} from './services/ids.ts'
 export { operationOf } from './services/key-values.ts'
 export { EtcdSnapshot } from './services/snapshots.ts'
 export { minorVersion, version as etcdVersion } from './services/status.ts'
@@ -40,6 +48,8 @@ export { minorVersion, version as etcdVersion } from './services/status.ts'
 export interface EtcdOptions extends HashChecks {
   /** The URLs at which clients reach this member. Default: the addresses for clients. */
   readonly clientUrls?: readonly string[]
+  /** Where this member reaches its own port for servers. Default: the address of the server. */
+  readonly ownAddress?: string
   /** The paths of Unix sockets for clients. */
   readonly sockets?: readonly string[]
   /** Addresses and sockets for HTTP alone. If there are any, the others serve only gRPC. */
@@ -95,6 +105,8 @@ export interface EtcdSettings extends EtcdOptions {
   readonly calls?: CountedCalls
   /** Receives unexpected errors of the API. */
   readonly onError: (error: unknown) => void
+  /** Receives a line about a request that was carried out only in part. */
+  readonly onWarning?: (line: string) => void
   /** Called when the cluster serves requests, and has stored the URLs for clients. */
   readonly onReady?: (clientUrls: readonly string[]) => void
   /** Clients of gRPC get no answer until then, so that they use other members. */
@@ -206,7 +218,7 @@ function methodsOf(etcd: EtcdBackend, settings: EtcdSettings): Methods {
     ...electionMethods(etcd),
     ...authMethods(etcd),
     ...statusMethods(etcd),
-    ...clusterMethods(etcd, { checksChanges, learnersMax, provesNames }),
+    ...clusterMethods(etcd, { checksChanges, learnersMax, provesNames }, settings.onWarning),
   }
 }
 
@@ -284,6 +296,7 @@ function backendOf(member: RunningStore, settings: EtcdSettings): EtcdBackend {
   const Backend = settings.isDefault ? UnpublishedBackend : EtcdBackend
   const etcd = new Backend(member, settings.tls, settings.operationsMax)
   etcd.certifiesUsers = settings.certifiesUsers ?? true
+  etcd.ownAddress = settings.ownAddress ?? etcd.ownAddress
   etcd.ownQuotaBytes = settings.quotaBytes ?? Infinity
   return etcd
 }

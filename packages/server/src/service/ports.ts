@@ -39,7 +39,8 @@ export async function openPorts(
       readyForEtcd(log, urls.join(','))
       if (settings.etcd !== undefined) notifySystemd(log)
     }
-    const lifecycle = { holdsClients: true, onReady, beforeStop }
+    const onWarning = (line: string): void => log.write('warn', 'etcd', line)
+    const lifecycle = { holdsClients: true, onReady, onWarning, beforeStop }
     await serveEtcd(member, { ...settings.etcd, ...common, ...lifecycle, clients, onError })
   }
   if (metricsListen !== undefined) {

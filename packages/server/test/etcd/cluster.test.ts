@@ -37,6 +37,16 @@ test('a voter that has not started is listed, and does not stop the cluster', as
   await refused(client.changeMember('Remove', ID), 5, 'member not found')
 })
 
+test('a member with several URLs keeps one, and none of them may be taken', async () => {
+  const client = await open()
+  const [own] = await client.members()
+  const ID = await client.addMember(first)
+  const { members } = await client.changeMember('Update', ID, [second, first])
+  expect(members[1]?.peerURLs).toEqual([first])
+  const taken = [second, ...(own?.peerURLs ?? [])]
+  await refused(client.changeMember('Update', ID, taken), 9, 'Peer URLs already exists')
+})
+
 test('of two learners that are added at the same time, one is refused', async () => {
   const client = await open()
   const additions = [first, second].map((url) => client.addMember(url, true))

@@ -82,8 +82,9 @@ export class EtcdBackend {
   readonly #anonymous: Requester
   /** One for each user, so that the puts of its clients share batches. */
   readonly #requesters = new Map<string, Requester>()
-  /** How requests for administration reach the cluster. */
-  readonly admin: AdminSettings
+  /** Where this member reaches its own port for servers. */
+  ownAddress: string
+  readonly #tls: TlsSetting | undefined
   readonly scheme: 'http' | 'https'
   readonly store: RunningStore
   /** How often this member has got to know a new leader. */
@@ -111,7 +112,8 @@ export class EtcdBackend {
 
   constructor(member: RunningStore, tls?: TlsSetting, operationsMax?: number) {
     const { server, machine } = member
-    this.admin = { servers: server.address, tls }
+    this.ownAddress = server.address
+    this.#tls = tls
     this.scheme = tls === undefined ? 'http' : 'https'
     this.server = server
     this.machine = machine
@@ -134,6 +136,12 @@ export class EtcdBackend {
       this.#term = event.term
       this.#headerStart = null
     })
+  }
+
+  /** How requests for administration reach the cluster. The own address may be out of date. */
+  get admin(): AdminSettings {
+    const { configuredAddress = this.ownAddress } = this.server.status()
+    return { servers: [...new Set([this.ownAddress, configuredAddress])], tls: this.#tls }
   }
 
   get leaderId(): string | null {
@@ -297,6 +305,8 @@ export class EtcdBackend {
           // A stream keeps its user when the token expires. It can be older than access control.
           return handle(call, () => {
             if (by === this.#anonymous) by = this.requesterOf(call)
+            // As in etcd, each renewal and each new watch is a use of the token.
+            else this.guard.tokens.renew(tokenOf(call))
             return by
           })
         })

@@ -46,13 +46,22 @@ function refusal(name: keyof typeof refusals): GrpcError {
   return etcdError(code, text)
 }
 
-export function clusterMethods(member: EtcdBackend, rules: MembershipRules): Methods {
+export function clusterMethods(
+  member: EtcdBackend,
+  rules: MembershipRules,
+  warn: (line: string) => void = () => {},
+): Methods {
   member.guard.allow((question) => isOfNewServer(member, question))
   const changed = async (id: bigint, next: NextStep, call: Call, by: Requester) => {
     const members = await change(member, await by.admin('root'), next, call.signal)
     const details = { address: call.remoteAddress, member: BigInt.asUintN(64, id).toString(16) }
     member.guard.onMembers(call.path.replace(/.*\//, ''), by.principal, details)
     return listOf(member, members)
+  }
+  const warnOfUrls = (addresses: Addresses): void => {
+    if (addresses.length === 1) return
+    const kept = knownMembers(member).find(({ address }) => addresses.includes(address))?.address
+    warn(`a member has one peer URL: of ${addresses.join(', ')}, it keeps ${kept}`)
   }
   const answer = (list: Given<'MemberListResponse'>) => encode('MemberListResponse', list)
   return {
@@ -76,8 +85,10 @@ export function clusterMethods(member: EtcdBackend, rules: MembershipRules): Met
           throw etcdError(Status.UNIMPLEMENTED, 'with TLS, add members by kontiki member add')
         }
         const id = tagOf(randomBytes(8).toString('hex'), !request.isLearner)
-        const added = { id, address: addressOf(request.peerURLs), part: 'learner' } as const
-        const list = await changed(idOf(id), addition(added, rules), call, by)
+        const addresses = addressesOf(request.peerURLs)
+        const added = { id, address: addresses[0], part: 'learner' } as const
+        const list = await changed(idOf(id), addition(added, addresses, rules), call, by)
+        warnOfUrls(addresses)
         return encode('MemberAddResponse', { ...list, member: describe(member, added) })
       },
     ),
@@ -90,15 +101,16 @@ export function clusterMethods(member: EtcdBackend, rules: MembershipRules): Met
     '/etcdserverpb.Cluster/MemberUpdate': member.unary(
       'MemberUpdateRequest',
       async (request, call, by) => {
-        return answer(
-          await changed(request.ID, update(request.ID, addressOf(request.peerURLs)), call, by),
-        )
+        const addresses = addressesOf(request.peerURLs)
+        const list = await changed(request.ID, update(request.ID, addresses), call, by)
+        warnOfUrls(addresses)
+        return answer(list)
       },
     ),
     '/etcdserverpb.Cluster/MemberPromote': member.unary(
       'MemberPromoteRequest',
       ({ ID }, call, by) => {
-        return changed(ID, promotion(ID), call, by).then(answer)
+        return changed(ID, promotion(ID, rules), call, by).then(answer)
       },
     ),
   }
@@ -177,22 +189,28 @@ function isLearner({ id, part }: ListedMember): boolean {
   return part === 'learner' && !wantsVote(id)
 }
 
-/** Returns the address in the first URL, because a server has only one. All must be valid. */
-function addressOf(urls: readonly string[]): string {
+type Addresses = readonly [string, ...string[]]
+
+/** Returns the different addresses in peer URLs. All must be valid. */
+function addressesOf(urls: readonly string[]): Addresses {
   const addresses = urls.map((url) => /^https?:\/\/([^/?#@]+)$/.exec(url.trim())?.[1] ?? '')
-  const [first] = addresses
-  if (first !== undefined && addresses.every((one) => hostAndPort(one) !== null)) return first
-  throw refusal('invalidUrls')
+  const [first, ...others] = new Set(addresses)
+  if (first === undefined || addresses.some((one) => hostAndPort(one) === null)) {
+    throw refusal('invalidUrls')
+  }
+  return [first, ...others]
 }
 
 /** Carries out a change. Returns the members after it. */
 async function change(
-  { server, timeoutMs }: EtcdBackend,
+  { server, ownAddress, timeoutMs }: EtcdBackend,
   admin: AdminSettings,
   next: NextStep,
   signal: AbortSignal,
 ): Promise<readonly Member[]> {
-  const servers = [...new Set([server.address, ...Object.values(server.status().addresses)])]
+  const { addresses, configuredAddress = ownAddress } = server.status()
+  const known = Object.values({ ...addresses, [server.id]: configuredAddress })
+  const servers = [...new Set([ownAddress, ...known])]
   try {
     const { members, index } = await takeSteps({ ...admin, servers }, next, { timeoutMs, signal })
     // The client may list the members next.
@@ -210,13 +228,16 @@ async function change(
  * for which it was planned. So the checks also hold for requests that arrive at the same time.
  */
 
-function addition(added: ListedMember, rules: MembershipRules): NextStep {
+function addition(added: ListedMember, addresses: Addresses, rules: MembershipRules): NextStep {
   const { id, address } = added
   return (view): MembershipStep => {
     const known = find(view, idOf(id))
     // Its server may have started already, and changed the id.
     if (known !== undefined && view.isSettled) return { kind: 'done' }
-    if (view.isSettled) checkAddition(view, added, rules)
+    if (view.isSettled) {
+      requireFree(view, id, addresses)
+      checkAddition(view, added, rules)
+    }
     return nextMembershipStep({ kind: 'add', id, address, votes: false }, view, false)
   }
 }
@@ -224,16 +245,22 @@ function addition(added: ListedMember, rules: MembershipRules): NextStep {
 function checkAddition(view: MembersAnswer, added: ListedMember, rules: MembershipRules): void {
   const { members } = view
   const voters = members.filter((one) => !isLearner(one))
-  if (members.some(({ address }) => address === added.address)) throw refusal('urlExists')
   if (isLearner(added) && members.length - voters.length >= rules.learnersMax) {
     throw refusal('tooManyLearners')
   }
-  if (!rules.checksChanges) return
   // A single voter can always get a second one.
-  if (!isLearner(added) && voters.length > 1 && !isMajority([...voters, added], hasStarted)) {
+  if (!rules.checksChanges || voters.length === 1) return
+  if (!isLearner(added) && !isMajority([...voters, added], hasStarted)) {
     throw refusal('tooFewStarted')
   }
-  if (!voters.every((one) => answers(view, one))) throw refusal('unhealthy')
+  // The new member counts as a voter that does not answer, even if it is a learner.
+  const answering = voters.filter((one) => answers(view, one))
+  if (2 * answering.length <= voters.length + 1) throw refusal('unhealthy')
+}
+
+function requireFree({ members }: MembersAnswer, id: string, addresses: Addresses): void {
+  const isTaken = members.some((one) => one.id !== id && addresses.includes(one.address))
+  if (isTaken) throw refusal('urlExists')
 }
 
 function removal(memberId: bigint, rules: MembershipRules): NextStep {
@@ -254,27 +281,32 @@ function checkRemoval(view: MembersAnswer, leaving: Member, rules: MembershipRul
   if (voters.length === 0 || (rules.checksChanges && !isMajority(staying, hasStarted))) {
     throw refusal('tooFewStarted')
   }
-  if (!isMajority(voters, (one) => answers(view, one))) throw refusal('unhealthy')
+  // In etcd, a voter counts before it has started.
+  const counted = rules.checksChanges && answers(view, leaving) ? staying : voters
+  const isHealthy = (group: readonly Member[]) => isMajority(group, (one) => answers(view, one))
+  if (!isHealthy(voters) || !isHealthy(counted)) throw refusal('unhealthy')
 }
 
 /** The server need not answer at the address: operators of etcd move it after the update. */
-function update(memberId: bigint, address: string): NextStep {
+function update(memberId: bigint, addresses: Addresses): NextStep {
   return (view) => {
-    const { id } = required(view, memberId)
-    if (view.members.some((one) => one.id !== id && one.address === address)) {
-      throw refusal('urlExists')
-    }
+    const { id, address: present } = required(view, memberId)
+    requireFree(view, id, addresses)
+    // A member that only gets a further URL stays where it listens.
+    const address = addresses.includes(present) ? present : addresses[0]
     return nextMembershipStep({ kind: 'update', id, address }, view, false)
   }
 }
 
-function promotion(memberId: bigint): NextStep {
+function promotion(memberId: bigint, rules: MembershipRules): NextStep {
   let wasLearner = false
   return (view) => {
     const learner = required(view, memberId)
     wasLearner ||= isLearner(learner)
     if (!wasLearner) throw refusal('notLearner')
     if (learner.catchUp?.isCaughtUp === false) throw refusal('behind')
+    const voters = view.members.filter((one) => one === learner || !isLearner(one))
+    if (rules.checksChanges && !isMajority(voters, hasStarted)) throw refusal('tooFewStarted')
     return nextMembershipStep({ kind: 'promote', id: learner.id }, view, false)
   }
 }

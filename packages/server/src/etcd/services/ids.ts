@@ -1,5 +1,13 @@
 /** Converts the ids of servers and clusters to etcd's ids and names. */
 import { createHash } from 'node:crypto'
+import {
+  addressProblem,
+  isServerName,
+  listedServers,
+  nameBytesMax,
+  quoted,
+  serversMax,
+} from 'kontiki/internal/base/server-address.js'
 
 /** The end of the id of an added or imported server: voter or learner, and etcd's id. */
 const tagPattern = /\.([vl])([0-9a-f]{16})$/
@@ -11,6 +19,22 @@ export function tagOf(hexId: string, votes: boolean): string {
 /** Returns the name of a member. It is empty until its server has started. */
 export function nameOf(serverId: string): string {
   return serverId.replace(tagPattern, '')
+}
+
+/** Returns why a member cannot have this name, or null. Its id must have room for a tag. */
+export function memberNameProblem(name: string): string | null {
+  const tag = tagOf('', true)
+  if (isServerName(name + tag)) return null
+  const rule = `at most ${nameBytesMax - tag.length} bytes, and no space, comma or '='`
+  return `must have names with ${rule}; one is ${quoted(name)}`
+}
+
+/** Parses `id=host:port,…`. etcd allows more names than `--servers` does, such as `etcd/0`. */
+export function readMembers(list: string): { readonly id: string; readonly address: string }[] {
+  const rules = { file: null, serversMax, nameProblem: () => null, addressProblem }
+  return listedServers([list.split(',')], rules).map(({ id, address }) => {
+    return { id: id ?? address, address }
+  })
 }
 
 /** Whether a server was added as a voter. Clients never see it as a learner. */
