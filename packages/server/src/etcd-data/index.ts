@@ -1,9 +1,10 @@
 /** Reads the data directory of a stopped member of etcd, and changes nothing in it. */
 import { createHash } from 'node:crypto'
 import { join } from 'node:path'
+import { firstQuotaBytes } from 'kontiki/internal/store'
 import { openBackupFile, openEtcdSnapshot } from '../commands/backup.ts'
 import { type EtcdMember, lastRaftSnapshot, membersOf } from './members.ts'
-import { replay } from './replay.ts'
+import { alarmTypes, replay } from './replay.ts'
 import { type Position, readWal } from './wal.ts'
 
 export type { EtcdMember } from './members.ts'
@@ -25,12 +26,19 @@ export interface EtcdDirectory {
 }
 
 /** Makes etcd apply its log, and record that in its database. */
-export const catchUp =
-  'start etcd again on all members, write one key, stop the clients, and stop etcd with SIGTERM'
+export const catchUp: string =
+  'start etcd again on all members, write or delete one key, stop the clients, and stop etcd ' +
+  'with SIGTERM'
 
-const corruptAlarm = 2
+export interface ReadSettings {
+  /** The quota of the imported store. A smaller one could make its server compact the history. */
+  readonly quotaBytes?: number | undefined
+  /** etcd's `--max-learners`. etcd has rejected the addition of further learners. */
+  readonly learnersMax?: number | undefined
+  readonly onProgress?: (step: string, doneBytes: number, totalBytes: number) => void
+}
 
-function databaseIn(dataDir: string): string {
+export function databaseIn(dataDir: string): string {
   return join(dataDir, 'member', 'snap', 'db')
 }
 
@@ -49,20 +57,50 @@ export function fingerprintOf(dataDir: string): string {
 }
 
 /** Throws if a file is missing or damaged. */
-export function openEtcdDirectory(dataDir: string, walDir: string): EtcdDirectory {
+export function openEtcdDirectory(
+  dataDir: string,
+  walDir: string,
+  settings: ReadSettings = {},
+): EtcdDirectory {
+  const { quotaBytes = firstQuotaBytes, learnersMax = 1, onProgress = () => {} } = settings
   const file = openBackupFile(databaseIn(dataDir))
+  let pass = { step: "checking etcd's database", bytes: 0, totalBytes: file.size }
+  const count = (bytes: number): void => {
+    pass.bytes += bytes
+    onProgress(pass.step, pass.bytes, pass.totalBytes)
+  }
+  const read = (position: number, length: number): Buffer => {
+    count(length)
+    return file.read(position, length)
+  }
   try {
-    const database = openEtcdSnapshot(file)
-    if (database.alarms().includes(corruptAlarm)) throw new Error('it has the alarm CORRUPT')
+    const database = openEtcdSnapshot({ ...file, read })
+    const isCorrupt = database.alarms().some(({ alarm }) => alarm === alarmTypes.corrupt)
+    if (isCorrupt) throw new Error('it has the alarm CORRUPT')
+    // The file can have many free pages, which are not read.
+    const usedBytes = Math.min(pass.bytes, file.size)
     const { lastIndex: appliedIndex, header } = database
     const snapshot = lastRaftSnapshot(join(dataDir, 'member', 'snap'), appliedIndex)
-    const wal = readWal(walDir, snapshot?.index ?? 0, appliedIndex)
+    const wal = readWal(walDir, snapshot?.index ?? 0, appliedIndex, (bytes, totalBytes) => {
+      onProgress("reading etcd's write-ahead log", bytes, totalBytes)
+    })
     const { clusterId, memberId, last, entries } = wal
+    function* counted(pieces: Iterable<Uint8Array>): Generator<Uint8Array> {
+      pass = { step: 'writing the imported data', bytes: 0, totalBytes: usedBytes }
+      let bytes = 0
+      for (const piece of pieces) {
+        bytes += piece.length
+        // The pieces come from the database, whose reads are counted, or else from memory.
+        count(Math.max(0, bytes - pass.bytes))
+        yield piece
+      }
+    }
     const content = (): Iterable<Uint8Array> => {
+      pass = { step: "loading etcd's database", bytes: 0, totalBytes: usedBytes }
       const later = entries.filter(({ index }) => index > appliedIndex)
       const isComplete = later.length >= last.index - appliedIndex
-      const result = isComplete ? replay(database, later) : 'a snapshot or a gap'
-      if (typeof result !== 'string') return result
+      const result = isComplete ? replay(database, later, quotaBytes) : 'a snapshot or a gap'
+      if (typeof result !== 'string') return counted(result)
       throw new Error(
         `the write-ahead log of etcd in ${walDir} has ${result}, which its database lacks; ` +
           `nothing was imported: ${catchUp}`,
@@ -71,7 +109,7 @@ export function openEtcdDirectory(dataDir: string, walDir: string): EtcdDirector
     return {
       clusterId,
       memberId,
-      members: membersOf(database, snapshot, entries),
+      members: membersOf(database, snapshot, entries, learnersMax),
       last,
       appliedIndex,
       revision: header.revision,

@@ -14,7 +14,8 @@ export type EtcdMember = ReturnType<EtcdSnapshot['members']>[number]
 
 export interface RaftSnapshot {
   readonly index: number
-  readonly members: readonly Pick<EtcdMember, 'id' | 'address' | 'isLearner'>[]
+  /** They have no names. Without the tree of API version 2, they have no addresses either. */
+  readonly members: readonly EtcdMember[]
   /** Whether it has keys of etcd's API version 2. */
   readonly hasOldKeys: boolean
 }
@@ -32,8 +33,7 @@ export function lastRaftSnapshot(directory: string, appliedIndex: number): RaftS
     const root: OldNode | undefined = JSON.parse(`${Buffer.from(snapshot.bytes(1))}` || '{}').Root
     const members = [...voters, ...learners].map((id) => {
       const json = nodeAt(root, `0/members/${id.toString(16)}/raftAttributes`)?.Value ?? '{}'
-      const { address } = EtcdSnapshot.memberIn(id, Buffer.from(json))
-      return { id, address, isLearner: learners.includes(id) }
+      return { ...EtcdSnapshot.memberIn(id, Buffer.from(json)), isLearner: learners.includes(id) }
     })
     return { index, members, hasOldKeys: Object.keys(nodeAt(root, '1')?.Children ?? {}).length > 0 }
   }
@@ -52,53 +52,78 @@ function nodeAt(root: OldNode | undefined, path: string): OldNode | undefined {
 
 const changeTypes = { add: 0, remove: 1, update: 2, addLearner: 3 } as const
 
-/** Returns the members after all entries. */
+interface Change {
+  readonly index: number
+  readonly type: number
+  readonly given: EtcdMember
+}
+
+function changeIn({ index, data }: WalEntry): Change {
+  const fields = new Fields(data)
+  const json = fields.bytes(4).length > 0 ? fields.bytes(4) : Buffer.from('{}')
+  return { index, type: fields.number(2), given: EtcdSnapshot.memberIn(fields.id(3), json) }
+}
+
+/**
+ * Returns the members after all entries. The log also has the changes that etcd has rejected, so
+ * each change is checked as in etcd, against the members at its time.
+ */
 export function membersOf(
   database: Pick<EtcdSnapshot, 'members' | 'lastIndex'>,
   snapshot: RaftSnapshot | null,
   entries: readonly WalEntry[],
+  learnersMax: number,
 ): EtcdMember[] {
-  const described = new Map(database.members().map((member) => [member.id, member]))
-  const ids = new Set(snapshot?.members.map(({ id }) => id) ?? described.keys())
-  for (const member of snapshot?.members ?? []) {
-    const { name = '', address = '' } = described.get(member.id) ?? {}
-    const known = { ...member, name, address: member.address || address }
-    if (known.address !== '') described.set(member.id, known)
-  }
-  for (const { index, data } of entries.filter(({ isOfMembers }) => isOfMembers)) {
-    const change = new Fields(data)
-    const [type, id] = [change.number(2), change.id(3)]
-    const isAfterSnapshot = index > (snapshot?.index ?? 0)
-    if (type === changeTypes.remove) {
-      if (isAfterSnapshot) ids.delete(id)
-      continue
+  const stored = new Map(database.members().map((member) => [member.id, member]))
+  const changes = entries.filter(({ isOfMembers }) => isOfMembers).map(changeIn)
+  const isWhole = changes[0]?.index === 1
+  const first = snapshot?.members ?? (isWhole ? [] : [...stored.values()])
+  const members = new Map(first.map((one) => [one.id, withAddress(one, stored, changes)]))
+  // Without the earlier addresses, a rejected update cannot be recognized, so the database counts.
+  const knowsPast = snapshot === null ? isWhole : first.some(({ address }) => address !== '')
+  const removed = changes.filter(({ type }) => type === changeTypes.remove)
+  const accepted = new Set([...stored.keys(), ...removed.map(({ given }) => given.id)])
+  for (const { index, type, given } of changes) {
+    if (index <= (snapshot?.index ?? 0)) continue
+    const { id } = given
+    const [before, isApplied] = [members.get(id), index <= database.lastIndex]
+    const others = [...members.values()].filter((one) => one !== before)
+    if (type === changeTypes.remove) members.delete(id)
+    else if (type === changeTypes.update) {
+      const isValid = (knowsPast || !isApplied) && !isTaken(given, others)
+      if (before && isValid)
+        members.set(id, { ...given, name: before.name, isLearner: before.isLearner })
+    } else if (given.address === '') {
+      // A promotion is an addition without an address.
+      if (before) members.set(id, { ...before, isLearner: false })
+    } else if (before === undefined) {
+      const isLearner = type === changeTypes.addLearner
+      const hasRoom = !isLearner || others.filter((one) => one.isLearner).length < learnersMax
+      const isValid = accepted.has(id) || (!isApplied && hasRoom && !isTaken(given, others))
+      if (isValid)
+        members.set(id, { ...(knowsPast ? given : (stored.get(id) ?? given)), isLearner })
     }
-    const before = described.get(id)
-    // `etcdctl snapshot restore` of etcd 3.4 describes the members only in the log.
-    if (index > database.lastIndex || (before === undefined ? ids.has(id) : isAfterSnapshot)) {
-      const member = changed(before, EtcdSnapshot.memberIn(id, change.bytes(4)), type)
-      // The log also has the changes that etcd has rejected.
-      const isTaken = [...ids].some((one) => {
-        return one !== id && described.get(one)?.address === member?.address
-      })
-      if (member !== undefined && !isTaken) described.set(id, member)
-    }
-    if (isAfterSnapshot && type !== changeTypes.update && described.has(id)) ids.add(id)
   }
-  return [...ids].map((id) => {
-    const member = described.get(id)
-    if (member === undefined) throw new Error(`the address of member ${id.toString(16)} is missing`)
-    return member
+  return [...members.values()].map((member) => {
+    const { id, name, address } = member
+    if (address === '') throw new Error(`the address of member ${id.toString(16)} is missing`)
+    return { ...member, name: stored.get(id)?.name || name }
   })
 }
 
-function changed(
-  before: EtcdMember | undefined,
-  given: EtcdMember,
-  type: number,
-): EtcdMember | undefined {
-  if (type === changeTypes.update) return before && { ...before, address: given.address }
-  // A promotion is an addition without an address.
-  if (given.address === '') return before && { ...before, isLearner: false }
-  return before ?? { ...given, isLearner: type === changeTypes.addLearner }
+/** `etcdctl snapshot restore` of etcd 3.4 describes the members only in the log. */
+function withAddress(
+  member: EtcdMember,
+  stored: ReadonlyMap<bigint, EtcdMember>,
+  changes: readonly Change[],
+): EtcdMember {
+  const logged = changes.find(({ given }) => given.id === member.id && given.address !== '')?.given
+  const described = stored.get(member.id) ?? logged ?? member
+  const { name } = described
+  return { ...(member.address === '' ? described : member), name, isLearner: member.isLearner }
+}
+
+function isTaken(member: EtcdMember, others: readonly EtcdMember[]): boolean {
+  const addressesOf = ({ address, otherAddresses = [] }: EtcdMember) => [address, ...otherAddresses]
+  return others.flatMap(addressesOf).some((address) => addressesOf(member).includes(address))
 }

@@ -47,6 +47,11 @@ const commonErrors: readonly StoreErrorCode[] = [
   'userEmpty',
 ]
 
+/** The types of etcd's alarms. */
+export const alarmTypes = { noSpace: 1, corrupt: 2 } as const
+
+const alarmActions = { activate: 1, deactivate: 2 } as const
+
 type Database = Pick<EtcdSnapshot, 'header' | 'content' | 'alarms'>
 
 /** A command with its sender, or what an entry has that cannot be applied here. */
@@ -56,28 +61,54 @@ type Step = { readonly command: StoreCommand; readonly by: Principal } | string
 export function replay(
   database: Database,
   entries: readonly WalEntry[],
+  quotaBytes: number,
 ): Iterable<Uint8Array> | string {
-  const steps = entries.flatMap((entry) => stepOf(entry, database) ?? [])
-  if (steps.length === 0) return database.content()
-  if (database.alarms().length > 0) return 'requests during an alarm'
+  const ofSpace = database.alarms().filter(({ alarm }) => alarm === alarmTypes.noSpace)
+  const fullMembers = new Set(ofSpace.map(({ memberID }) => memberID))
+  const steps = entries.flatMap((entry) => {
+    const step = stepOf(entry, database, fullMembers)
+    return step === null || (fullMembers.size > 0 && needsSpace(step)) ? [] : step
+  })
+  if (steps.length === 0) return database.content(quotaBytes)
   const store = new StoreMachine()
   const sessions = new SessionMachine(store)
-  sessions.restore(database.content())
-  const setQuota = (quotaBytes: number) =>
-    store.execute({ kind: 'setQuota', quotaBytes }, 1, clusterMember)
-  setQuota(Number.MAX_SAFE_INTEGER)
+  sessions.restore(database.content(Number.MAX_SAFE_INTEGER))
   for (const step of steps) {
     if (typeof step === 'string') return step
     const result = store.execute(step.command, 1, step.by)
     if (result.kind !== 'error' || commonErrors.includes(result.code)) continue
     return `a request that Kontiki rejects (${result.code})`
   }
-  setQuota(database.header.quotaBytes)
+  store.execute({ kind: 'setQuota', quotaBytes }, 1, clusterMember)
   return sessions.snapshot()
 }
 
+/** Whether etcd rejects a step during the alarm NOSPACE. etcd ignores nested transactions here. */
+function needsSpace(step: Step): boolean {
+  if (typeof step === 'string') return false
+  const { command } = step
+  const parts =
+    command.kind === 'transaction' ? [...command.success, ...command.failure] : [command]
+  return parts.some(({ kind }) => kind === 'put' || kind === 'grantLease')
+}
+
+/** Records which members have the alarm NOSPACE after a request for alarms. */
+function applyAlarm(bytes: Uint8Array, fullMembers: Set<bigint>): Step | null {
+  const { action, alarm, memberID } = decode('AlarmRequest', bytes)
+  const isRaised = action === alarmActions.activate
+  if (alarm === alarmTypes.corrupt && isRaised) return 'the alarm CORRUPT'
+  if (alarm !== alarmTypes.noSpace) return null
+  if (isRaised) fullMembers.add(memberID)
+  if (action === alarmActions.deactivate) fullMembers.delete(memberID)
+  return null
+}
+
 /** Returns null if an entry changes nothing. */
-function stepOf({ isOfMembers, data }: WalEntry, { header: { access } }: Database): Step | null {
+function stepOf(
+  { isOfMembers, data }: WalEntry,
+  { header: { access } }: Database,
+  fullMembers: Set<bigint>,
+): Step | null {
   if (isOfMembers) return null
   const request = new Fields(data)
   const field = request.present.find((one) => one !== fieldOf.id && one !== fieldOf.header)
@@ -85,8 +116,8 @@ function stepOf({ isOfMembers, data }: WalEntry, { header: { access } }: Databas
     return null
   const bytes = request.bytes(field)
   const isEnabled = access?.isEnabled === true
-  // These only read the alarms, or have had their effect.
-  if (field === fieldOf.alarm) return decode('AlarmRequest', bytes).action === 0 ? null : 'an alarm'
+  if (field === fieldOf.alarm) return applyAlarm(bytes, fullMembers)
+  // This request has had its effect.
   if (field === (isEnabled ? fieldOf.enableAccess : fieldOf.disableAccess)) return null
   if (field >= fieldOf.enableAccess) return 'a change of users or roles'
   if (field === fieldOf.compaction) {

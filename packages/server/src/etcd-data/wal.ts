@@ -3,7 +3,7 @@
  * number and the index of its first entry. A file is a series of records, each with eight bytes for
  * its length and padding, and a checksum that continues that of the record before. Zeros follow.
  */
-import { readdirSync, readFileSync } from 'node:fs'
+import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { Fields } from './fields.ts'
 
@@ -34,7 +34,12 @@ const lengthBytes = 8
 const sectorBytes = 512
 
 /** Reads the files that have the entries after `fromIndex`. Throws if one is damaged. */
-export function readWal(directory: string, fromIndex: number, appliedIndex: number): Wal {
+export function readWal(
+  directory: string,
+  fromIndex: number,
+  appliedIndex: number,
+  onRead: (bytes: number, totalBytes: number) => void,
+): Wal {
   const names = readdirSync(directory).filter((name) => /^[\da-f]{16}-[\da-f]{16}\.wal$/.test(name))
   const first = names.sort().findLastIndex((name) => Number(`0x${name.slice(17, 33)}`) <= fromIndex)
   const paths = names.slice(Math.max(0, first)).map((name) => join(directory, name))
@@ -42,7 +47,7 @@ export function readWal(directory: string, fromIndex: number, appliedIndex: numb
   let last: Position = { term: 0, index: 0 }
   let entries: WalEntry[] = []
   let hasOldKeys = false
-  for (const [type, data] of recordsIn(paths)) {
+  for (const [type, data] of recordsIn(paths, onRead)) {
     if (type === recordTypes.identity) identity = data
     else if (type === recordTypes.snapshot) {
       const snapshot = { index: data.number(1), term: data.number(2) }
@@ -70,8 +75,13 @@ function writesOldKey(request: Fields): boolean {
 }
 
 /** Yields the type and the content of each record. A partly written last record is left out. */
-function* recordsIn(paths: readonly string[]): Generator<readonly [number, Fields]> {
+function* recordsIn(
+  paths: readonly string[],
+  onRead: (bytes: number, totalBytes: number) => void,
+): Generator<readonly [number, Fields]> {
   let checksum: number | null = null
+  const totalBytes = paths.reduce((sum, path) => sum + statSync(path).size, 0)
+  let readBytes = 0
   for (const path of paths) {
     const file = readFileSync(path)
     for (let at = 0; at + lengthBytes <= file.length; ) {
@@ -90,7 +100,9 @@ function* recordsIn(paths: readonly string[]): Generator<readonly [number, Field
       }
       yield [type, new Fields(data)]
       at = next
+      onRead(readBytes + at, totalBytes)
     }
+    readBytes += file.length
   }
 }
 

@@ -35,8 +35,9 @@ function put(index: number, key: string, term = 1): WalRecord {
   return request(index, 4, { 1: key, 2: 'x'.repeat(1100) }, term)
 }
 
-function change(index: number, type: number, id: number, address?: string): WalRecord {
-  const member = JSON.stringify({ peerURLs: address && [`https://${address}`] })
+function change(index: number, type: number, id: number, addresses?: string): WalRecord {
+  const peerURLs = addresses?.split(',').map((address) => `https://${address}`)
+  const member = JSON.stringify({ peerURLs })
   return [2, message({ 1: 1, 2: 1, 3: index, 4: message({ 2: type, 3: id, 4: member }) })]
 }
 
@@ -71,7 +72,7 @@ async function open(wal: Buffer, tree = '', firstLearner = 4n): Promise<EtcdDire
   const name = '0000000000000000-0000000000000000'
   writeFileSync(join(snap, `${name}.snap`), message({ 1: crc32c(snapshot, 0), 2: snapshot }))
   writeFileSync(join(folder, `${name}.wal`), wal)
-  const directory = openEtcdDirectory(folder, folder)
+  const directory = openEtcdDirectory(folder, folder, { quotaBytes: 5e9 })
   onTestFinished(() => directory.close())
   return directory
 }
@@ -109,9 +110,38 @@ test('deletions, leases and compactions are applied, and logins are skipped', as
   expect(await storeAfter(wal)).toMatchObject(expected)
 })
 
+test('the store has the quota of the flags, with or without later entries', async () => {
+  for (const index of [10, 11]) {
+    expect(await storeAfter(walOf(put(index, 'a')))).toMatchObject({ quotaBytes: 5e9 })
+  }
+})
+
+test('during the alarm NOSPACE, only requests that need no space are applied', async () => {
+  const alarm = (index: number, action: number, member: number) => {
+    return request(index, 10, { 1: action, 2: member, 3: 1 })
+  }
+  const wal = walOf(
+    put(11, 'deleted'),
+    alarm(12, 1, 1),
+    alarm(13, 1, 2),
+    put(14, 'refused'),
+    request(15, 8, { 1: 60, 2: 7 }),
+    request(16, 6, {
+      3: message({ 2: message({ 1: 'refused too' }) }),
+      2: message({ 3: message({ 1: 'deleted' }) }),
+    }),
+    request(17, 6, { 2: message({ 3: message({ 1: 'deleted' }) }) }),
+    alarm(18, 2, 1),
+    put(19, 'still refused'),
+    alarm(20, 2, 2),
+    put(21, 'kept'),
+  )
+  expect(await storeAfter(wal)).toMatchObject({ keys: ['kept'], revision: 4, leases: 0 })
+})
+
 test.each([
   ['a change of users or roles', request(11, 1100, { 1: 'new' })],
-  ['an alarm', request(11, 10, { 1: 1 })],
+  ['the alarm CORRUPT', request(11, 10, { 1: 1, 3: 2 })],
   ['an unknown request (12)', request(11, 12, {})],
   ['a snapshot or a gap', put(12, 'late')],
   ['a snapshot or a gap', [5, message({ 1: 20, 2: 1 })] as const],
@@ -146,6 +176,38 @@ test('the members are those of Raft, after the changes that etcd accepts', async
     { id: 6n, address: 'h:6', isLearner: false },
     { id: 7n, address: 'h:2', isLearner: true },
   ])
+})
+
+/** Returns the tree of a snapshot in which the members 1 and 2 have these peer URLs. */
+function treeOf(...urls: readonly string[][]): string {
+  const nodes = urls.map((peerURLs, at) => {
+    return [at + 1, { Children: { raftAttributes: { Value: JSON.stringify({ peerURLs }) } } }]
+  })
+  const members = { Children: Object.fromEntries(nodes) }
+  return JSON.stringify({ Root: { Children: { 0: { Children: { members } } } } })
+}
+
+test.each([
+  [
+    'of a member that is removed later',
+    [change(6, 0, 4, 'h:4'), change(7, 2, 2, 'h:4'), change(8, 1, 4)],
+  ],
+  ['that is the second one of a member', [change(7, 2, 2, 'second:1')]],
+  ['beside a free one', [change(11, 2, 2, 'free:1,h:1')]],
+])('an update to a URL %s stays rejected', async (_, changes) => {
+  const tree = treeOf(['http://h:1', 'http://second:1'], ['http://h:2'])
+  const { members } = await open(walOf(...changes), tree)
+  expect(members.map(({ address }) => address)).toEqual(['h:1', 'h:2'])
+})
+
+test('without the earlier URLs of the members, the database decides on an update', async () => {
+  const { members } = await open(walOf(change(7, 2, 2, 'removed:1')))
+  expect(members.map(({ address }) => address)).toEqual(['h:1', 'h:2'])
+})
+
+test('a learner beyond --max-learners stays rejected', async () => {
+  const { members } = await open(walOf(change(11, 3, 6, 'h:6'), change(12, 3, 7, 'h:7')))
+  expect(members.map(({ id }) => id)).toEqual([1n, 2n, 6n])
 })
 
 test('promotions and new addresses count, which the database of etcd 3.5 lacks', async () => {

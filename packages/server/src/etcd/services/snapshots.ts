@@ -69,6 +69,8 @@ export interface StoredMember {
   readonly name: string
   /** The `host:port` of its first peer URL. */
   readonly address: string
+  /** Those of its other peer URLs, if it has any. */
+  readonly otherAddresses?: readonly string[]
   readonly isLearner: boolean
 }
 
@@ -248,18 +250,17 @@ const numberMax = 2 ** 52
 export class EtcdSnapshot {
   /** False for the database of a data directory, which ends with its last page. */
   readonly hasChecksum: boolean
-  /** The SHA-256 of the file. */
-  readonly digest: Buffer
   readonly header: SnapshotHeader
   readonly lastIndex: number
   readonly #file: ReadableFile
+  readonly #checkedDigest: Buffer | null
   readonly #bolt: BoltReader
 
   /** Throws if the file is damaged. */
   constructor(file: ReadableFile) {
     this.hasChecksum = file.size % backupUnit === backupHashBytes
     if (!this.hasChecksum && file.size % backupUnit !== 0) throw damaged(file, 'it is incomplete')
-    this.digest = this.hasChecksum ? checkedDigest(file) : hashOf('', file)
+    this.#checkedDigest = this.hasChecksum ? checkedDigest(file) : null
     this.#file = file
     this.#bolt = new BoltReader(file)
     if (!this.#bolt.has('key')) throw damaged(file, 'it has no bucket for the keys of etcd')
@@ -281,19 +282,21 @@ export class EtcdSnapshot {
     }
   }
 
-  /** Yields the snapshot of a server with this store, and without sessions. */
-  *content(): Generator<Uint8Array> {
-    const empty = new SectionReader(new SessionMachine(new StoreMachine()).snapshot())
-    yield* writeSection(empty.section())
-    yield* writeSection(writeStoreSnapshot(this.header, this.#changes()))
+  /** The SHA-256 of the file. */
+  get digest(): Buffer {
+    return this.#checkedDigest ?? hashOf('', this.#file)
   }
 
-  /** Returns the types of the active alarms. They are not part of `content`. */
-  alarms(): number[] {
-    return Array.from(
-      this.#bolt.items('alarm'),
-      ({ key }) => this.#decode('AlarmMember', key).alarm,
-    )
+  /** Yields the snapshot of a server with this store, and without sessions. */
+  *content(quotaBytes: number = this.header.quotaBytes): Generator<Uint8Array> {
+    const empty = new SectionReader(new SessionMachine(new StoreMachine()).snapshot())
+    yield* writeSection(empty.section())
+    yield* writeSection(writeStoreSnapshot({ ...this.header, quotaBytes }, this.#changes()))
+  }
+
+  /** Returns the active alarms. They are not part of `content`. */
+  alarms(): Message<'AlarmMember'>[] {
+    return Array.from(this.#bolt.items('alarm'), ({ key }) => this.#decode('AlarmMember', key))
   }
 
   /** Before etcd 3.6, this can include members of an earlier cluster that was restored. */
@@ -310,8 +313,10 @@ export class EtcdSnapshot {
   /** Reads the JSON with which etcd describes a member, in its database and in its log. */
   static memberIn(id: bigint, json: Uint8Array): StoredMember {
     const { name = '', peerURLs, isLearner } = JSON.parse(Buffer.from(json).toString())
-    const address = `${peerURLs?.[0] ?? ''}`.replace(/^\w+:\/\//, '')
-    return { id, name: `${name}`, address, isLearner: isLearner === true }
+    const urls: unknown[] = Array.isArray(peerURLs) ? peerURLs : []
+    const [address = '', ...others] = urls.map((url) => `${url}`.replace(/^\w+:\/\//, ''))
+    const member = { id, name: `${name}`, address, isLearner: isLearner === true }
+    return others.length === 0 ? member : { ...member, otherAddresses: others }
   }
 
   #compactRevision(): number {
