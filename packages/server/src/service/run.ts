@@ -12,16 +12,17 @@ import { defaultSnapshotOptions, type GivenSnapshotOptions } from 'kontiki/inter
 import type { ByteServer, RunningStore, StoreMemberSettings } from 'kontiki/internal/store-api'
 import { openStoreMember } from 'kontiki/internal/store-api'
 import { findStoreServer, readServers, requireNames } from '../cli/arguments.ts'
-import { bcryptHashes, type CountedCalls } from '../etcd/index.ts'
+import { bcryptHashes, type CountedCalls, readMembers } from '../etcd/index.ts'
 import { auditAccess, auditSettings } from './audit.ts'
 import { ElectionLines, ServerLog } from './log.ts'
 import { bindable, encryptionProblem, openDefaultPort, openPage, openPorts } from './ports.ts'
+import { EarlyProbes } from './probes.ts'
 import { flagName, type ServeSettings, type SettingName, serveFlags } from './settings.ts'
 import { Shutdown } from './shutdown.ts'
 import { notifySystemd } from './systemd.ts'
 
 /** Codes of library warnings that need no action: a first start, and the end of a problem. */
-const goodNews: readonly string[] = ['WAITING', 'DISK_SPACE']
+const goodNews: readonly string[] = ['WAITING', 'DISK_SPACE', 'MEMBER_BACK']
 
 const adaptiveTimeoutMaxMs = 5000
 
@@ -48,7 +49,10 @@ const engineFlags = [
 ]
 
 /** Starts the server, and resolves when it runs. The process ends on a signal or a failure. */
-export async function serve(flags: ServeSettings): Promise<RunningStore> {
+export async function serve(
+  flags: ServeSettings,
+  probes: EarlyProbes = new EarlyProbes(flags),
+): Promise<RunningStore> {
   let settings = { ...flags, id: flags.id || (flags.discover ? ownName(flags.dataDir) : '') }
   const log = new ServerLog(settings.logFormat, settings.id, settings.logLevel)
   const shutdown = new Shutdown(log, settings)
@@ -59,6 +63,7 @@ export async function serve(flags: ServeSettings): Promise<RunningStore> {
     const { server } = member
     settings = { ...settings, servers: settings.servers || `${server.id}=${server.address}` }
     auditAccess(member.guard, log)
+    await probes.close()
     await openPorts(member, settings, calls, log, shutdown)
     logEventsOf(server, log)
     if (settings.discover !== undefined) void logReady(server, log)
@@ -88,7 +93,7 @@ function locationOf(settings: ServeSettings, log: ServerLog): Partial<StoreMembe
     if (refusal !== null) throw new Error(refusal)
     return { ...discovery, ...given('servers', settings.servers || undefined) }
   }
-  const servers = readServers(settings.servers)
+  const servers = (settings.etcd === undefined ? readServers : readMembers)(settings.servers)
   requireNames(servers)
   const { address } = findStoreServer(servers, id)
   const problem = encryptionProblem(settings, listen ?? address)

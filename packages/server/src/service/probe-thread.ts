@@ -1,0 +1,33 @@
+/** The thread of `EarlyProbes`. It reports that the server is alive, and that it is not ready. */
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
+import { createServer as createTlsServer } from 'node:https'
+import { workerData } from 'node:worker_threads'
+import type { ProbePort } from './probes.ts'
+
+const reason = 'the server is loading its data'
+
+/** The code of gRPC for a call that the client may repeat at another member. */
+const unavailable = 14
+
+function answer({ url = '' }: IncomingMessage, response: ServerResponse): void {
+  const [path = '', query] = url.split('?')
+  const send = (status: number, body: string | object): void => {
+    const isText = typeof body === 'string'
+    const type = isText ? 'text/plain; charset=utf-8' : 'application/json'
+    response.writeHead(status, { 'content-type': type, connection: 'close' })
+    response.end(isText ? `${body}\n` : JSON.stringify(body))
+  }
+  // Before etcd had /livez, this form of /health was the liveness probe of kubeadm.
+  const isLocal = new URLSearchParams(query).get('serializable') === 'true'
+  if (/^\/livez(\/|$)/.test(path)) send(200, 'ok')
+  else if (path === '/health' && isLocal) send(200, { health: 'true', reason: '' })
+  else if (path === '/health') send(503, { health: 'false', reason })
+  else if (path.startsWith('/v3')) send(503, { code: unavailable, message: reason })
+  else send(503, reason)
+}
+
+for (const { host, port, tls } of workerData as readonly ProbePort[]) {
+  const server = tls === undefined ? createServer(answer) : createTlsServer(tls, answer)
+  // If a port is taken, the server reports that when it opens its own ports.
+  server.on('error', () => {}).listen(port, host)
+}

@@ -1,0 +1,59 @@
+/**
+ * Answers the probes of containers while a server is busy with its data, before it has opened its
+ * ports. That work blocks the event loop, so the answers come from another thread.
+ */
+import type { TlsOptions } from 'node:tls'
+import { isDeepStrictEqual } from 'node:util'
+import { Worker } from 'node:worker_threads'
+import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
+import { credentialsOf } from 'kontiki/internal/library'
+import { bindable } from './ports.ts'
+import type { ServeSettings } from './settings.ts'
+
+export interface ProbePort extends HostAndPort {
+  readonly tls: TlsOptions | undefined
+}
+
+export class EarlyProbes {
+  readonly #settings: ServeSettings
+  #thread: Worker | null = null
+  #isClosed = false
+
+  constructor(settings: ServeSettings) {
+    this.#settings = settings
+  }
+
+  /** Starts to answer. Does nothing at a second call, or after `close`. */
+  readonly open = (): void => {
+    if (this.#thread !== null || this.#isClosed) return
+    const workerData = portsOf(this.#settings)
+    this.#thread = new Worker(new URL('./probe-thread.js', import.meta.url), { workerData })
+    // The server can start without these answers.
+    this.#thread.on('error', () => {}).unref()
+  }
+
+  /** Resolves when the ports are free for the server. */
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await this.#thread?.terminate()
+  }
+}
+
+/** Returns the TCP ports at which the server will answer HTTP. */
+function portsOf({
+  etcd = {},
+  etcdListen = '',
+  metricsListen = '',
+  tls,
+}: ServeSettings): ProbePort[] {
+  const parse = (list: string) => list.split(',').flatMap((one) => hostAndPort(bindable(one)) ?? [])
+  const { httpOnly = [], metrics = [], unencrypted = [], clientTls = tls } = etcd
+  const options = credentialsOf(clientTls)?.serverOptions
+  const ofEtcd = [...(httpOnly.length > 0 ? httpOnly : parse(etcdListen)), ...metrics]
+    .filter((place) => typeof place !== 'string')
+    .map((place) => {
+      const isPlain = unencrypted.some((one) => isDeepStrictEqual(one, place))
+      return { ...place, tls: isPlain ? undefined : options }
+    })
+  return [...ofEtcd, ...parse(metricsListen).map((place) => ({ ...place, tls: undefined }))]
+}
