@@ -4,6 +4,7 @@ import { readTextFile, userPath } from 'kontiki/internal/disk'
 import { isMap, isNode, isScalar, LineCounter, parseDocument, YAMLError } from 'yaml'
 import { encodingProblem } from '../cli/arguments.ts'
 import { systemReason } from '../cli/errors.ts'
+import { isInteger } from './flag-table.ts'
 import { belongsTo } from './start.ts'
 import { listOf } from './tls.ts'
 
@@ -39,6 +40,8 @@ const durations = /(notify|keepalive)-interval$|-check-time$/
 export function readEtcdFile(path: string): FileFlag[] {
   const lineCounter = new LineCounter()
   const { document, content } = load(path, lineCounter)
+  // A file may have only comments.
+  if (content === null) return []
   if (!(content instanceof Map) || !isMap(document.contents)) {
     throw new Error(`--config-file ${path} must have lines such as 'name: a'`)
   }
@@ -56,7 +59,10 @@ export function readEtcdFile(path: string): FileFlag[] {
   const flagsOf = (keys: string[], name: string, given: unknown): FileFlag[] => {
     const prefix = keys.length === 0 ? '' : sections.get(name)
     if (prefix === undefined || !(given instanceof Map)) return flagOf(keys, name, given)
-    return [...given].flatMap(([key, one]) => flagsOf([...keys, key], `${prefix}${key}`, one))
+    // As in etcd, names may have capitals.
+    return [...given].flatMap(([key, one]) => {
+      return flagsOf([...keys, key], `${prefix}${key}`.toLowerCase(), one)
+    })
   }
   return flagsOf([], '', content)
 }
@@ -87,6 +93,8 @@ function textOf(
   const text = `${value}`
   if (typeof value === 'number' && durations.test(name)) return `${text}ns`
   if (typeof value === 'string' || written === undefined) return text
+  // The YAML of etcd has octal numbers, such as `010`.
+  if (isInteger(name) && /^0\d+$/.test(written)) return written
   if (name === 'data-dir') return existsSync(text) ? text : written
   if (name !== 'name') return text
   const members = listOf(`${file.get('initial-cluster') ?? ''}`)

@@ -1,5 +1,5 @@
 /** The `--data-dir` of `kontiki-etcd`: what it contains, and which member it belongs to. */
-import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { readTextFile } from 'kontiki/internal/disk'
 import { clusterRecordName } from 'kontiki/internal/storage'
@@ -25,7 +25,11 @@ export function ownDirectoryIn(dataDir: string): string {
 
 /** `backup`: the directory was restored, and has not founded its cluster yet. */
 export function contentOf(dataDir: string): 'nothing' | 'backup' | 'member' {
-  if (!existsSync(join(dataDir, clusterRecordName))) return 'nothing'
+  if (!existsSync(join(dataDir, clusterRecordName))) {
+    // A member that has lost this file must not import etcd's older data again.
+    const names = existsSync(join(dataDir, sourceName)) ? readdirSync(dataDir) : []
+    return names.some((name) => name.endsWith('.snap')) ? 'member' : 'nothing'
+  }
   return textIn(dataDir, clusterRecordName, 'backup') === null ? 'member' : 'backup'
 }
 

@@ -139,7 +139,7 @@ const withoutEffect = words(`
   proxy-write-timeout proxy-read-timeout enable-v2v3
   compaction-batch-limit compaction-sleep-interval downgrade-check-time warning-apply-duration
   warning-unary-request-duration bootstrap-defrag-threshold-megabytes
-  snapshot-catchup-entries peer-local-addr wait-cluster-ready-timeout
+  snapshot-catchup-entries snapshot-catch-up-entries peer-local-addr wait-cluster-ready-timeout
 `)
 
 /** Further flags that need no value. Like all programs in Go, etcd takes one only after `=`. */
@@ -151,6 +151,7 @@ const otherSwitches = words(`
   discovery-insecure-transport discovery-insecure-skip-tls-verify next-cluster-version-compatible
   cluster-active-size cluster-remove-delay cluster-sync-interval config force max-result-buffer
   max-retry-attempts peer-heartbeat-interval peer-election-timeout retry-interval snapshot v vv
+  test.coverprofile test.outputdir
 `)
 
 /** The switches that etcd 3.6 has replaced by `--feature-gates`. */
@@ -193,6 +194,11 @@ export function hasEffect(name: string): boolean {
 
 export function isSwitch(name: string): boolean {
   return rows.get(name)?.[0] === '' || otherSwitches.includes(name)
+}
+
+/** Whether the value of a flag is an integer in etcd. */
+export function isInteger(name: string): boolean {
+  return ['NUMBER', 'MS', 'SECONDS'].includes(rows.get(name)?.[0] ?? '')
 }
 
 /** Returns the value of a flag, its default, or ''. */

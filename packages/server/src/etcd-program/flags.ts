@@ -9,8 +9,16 @@ import { complain, reasonFor, systemReason } from '../cli/errors.ts'
 import { etcdVersion } from '../etcd/index.ts'
 import { version } from '../kontiki.ts'
 import { logTo, ServerLog } from '../service/log.ts'
-import { gatewayUsage, generalFlags, help, isKnown, isSwitch, switchOfGate } from './flag-table.ts'
-import { addressOf, logOutputsFrom, settingsFrom, warnings } from './settings.ts'
+import {
+  gatewayUsage,
+  generalFlags,
+  help,
+  isInteger,
+  isKnown,
+  isSwitch,
+  switchOfGate,
+} from './flag-table.ts'
+import { logOutputsFrom, settingsFrom, warnings } from './settings.ts'
 import { startMember } from './start.ts'
 import { isOn, listOf } from './tls.ts'
 
@@ -37,7 +45,8 @@ export async function main(args: readonly string[]): Promise<void> {
       process.stdout.write(help)
     } else {
       const path = flags.get('config-file')
-      await (path ? startFromFile(path) : start(flags))
+      const unused = unusedInput(args, process.env)
+      await (path ? startFromFile(path, unused) : start(flags, unused))
     }
   } catch (error) {
     fail(error)
@@ -51,17 +60,17 @@ function fail(error: unknown): void {
 }
 
 /** Adds file and line to an error that begins with a flag. */
-async function startFromFile(path: string): Promise<void> {
+async function startFromFile(path: string, unused: readonly string[]): Promise<void> {
   const flags = await flagsInFile(path)
   try {
-    await start(flags)
+    await start(flags, unused)
   } catch (error) {
     const place = flags.places.get(/^--([\w-]+)/.exec(reasonFor(error))?.[1] ?? '')
     throw place === undefined ? error : new Error(`${place}: ${reasonFor(error).slice(2)}`)
   }
 }
 
-async function start(flags: ReadonlyMap<string, string>): Promise<void> {
+async function start(flags: ReadonlyMap<string, string>, unused: readonly string[]): Promise<void> {
   const settings = settingsFrom(flags)
   try {
     logTo(logOutputsFrom(flags))
@@ -69,10 +78,33 @@ async function start(flags: ReadonlyMap<string, string>): Promise<void> {
     throw new Error(`--log-outputs has a file that cannot be written: ${systemReason(error)}`)
   }
   const log = new ServerLog(settings.logFormat, settings.id, settings.logLevel)
-  for (const line of warnings(flags)) log.write('warn', 'flags', line)
-  const [url] = listOf(flags.get('initial-advertise-peer-urls') ?? '')
-  const advertised = url === undefined ? null : addressOf('initial-advertise-peer-urls', url)
-  await startMember(settings, advertised, flags)
+  for (const line of [...unused, ...warnings(flags)]) log.write('warn', 'flags', line)
+  await startMember(settings, flags)
+}
+
+/** Images set the first two, and Kubernetes sets the others for a service with the name `etcd`. */
+const foreignVariables = /^ETCD_(VERSION$|UNSUPPORTED_ARCH$|(\w+_)?(PORT|SERVICE)(_|$))/
+
+/** Returns warnings about flags and variables that are not read. They contain no values. */
+export function unusedInput(args: readonly string[], environment: NodeJS.ProcessEnv): string[] {
+  const [flags, known] = [parse(args), variables(environment)]
+  const all = Object.keys(environment).filter((variable) => {
+    return variable.startsWith('ETCD_') && environment[variable] && !foreignVariables.test(variable)
+  })
+  const line = (problem: string, names: readonly string[]): string[] => {
+    return names.length === 0 ? [] : [`${problem}: ${names.join(', ')}`]
+  }
+  if (flags.get('config-file') || known.get('config-file')) {
+    const others = [...[...flags.keys()].map((name) => `--${name}`), ...all]
+    const isOther = (name: string) => name !== '--config-file' && name !== 'ETCD_CONFIG_FILE'
+    return line('ignored beside a configuration file', others.filter(isOther))
+  }
+  const unknown = all.filter((variable) => !known.has(flagOfVariable(variable)))
+  const replaced = all.filter((variable) => {
+    const name = flagOfVariable(variable)
+    return flags.has(name) && flags.get(name) !== environment[variable]
+  })
+  return [...line('unknown variables', unknown), ...line('replaced by their flags', replaced)]
 }
 
 /** Returns the given flags by their names. */
@@ -100,9 +132,21 @@ function withGates<Flags extends Map<string, string>>(flags: Flags): Flags {
 function plainValue(name: string, given: string): string {
   if (/-(dir|file)$/.test(name)) return userPath(given)
   const value = unquoted(given)
+  if (isInteger(name)) return goInteger(value) ?? value
   if (/-(state|mode|format)$/.test(name)) return value.toLowerCase()
   if (!name.endsWith('-urls') && name !== 'initial-cluster') return value
   return value.replace(/\b(https?|unixs?):\/\//gi, (scheme) => scheme.toLowerCase())
+}
+
+/**
+ * Returns an integer of Go in decimal; null for any other text. In Go and in etcd's YAML, `010` is
+ * 8. A number beyond the safe integers is a way to turn a limit off.
+ */
+function goInteger(text: string): string | null {
+  const [, sign, digits] = /^([+-]?)(\d(?:_?[\da-fox])*)$/i.exec(text) ?? []
+  const value = Number(digits?.replaceAll('_', '').replace(/^0(?=\d)/, '0o'))
+  if (!Number.isInteger(value)) return null
+  return `${(sign === '-' ? -1 : 1) * Math.min(value, Number.MAX_SAFE_INTEGER)}`
 }
 
 function parse(args: readonly string[]): Map<string, string> {
@@ -110,7 +154,7 @@ function parse(args: readonly string[]): Map<string, string> {
   for (let at = 0; at < args.length; at++) {
     const arg = args[at] as string
     if (arg === '--' && at === args.length - 1) break
-    const match = /^--?([a-z][\w-]*)(?:=(.*))?$/s.exec(arg)
+    const match = /^--?([a-z][\w.-]*)(?:=(.*))?$/s.exec(arg)
     if (match === null) throw new UsageError(`'${arg}' is not a flag`)
     const name = presentName(match[1] as string)
     if (!isKnown(name)) throw new UsageError(`unknown flag --${match[1]}`)
@@ -120,7 +164,9 @@ function parse(args: readonly string[]): Map<string, string> {
       value = args[at]
     }
     if (value === undefined) throw new UsageError(`--${name} needs a value`)
-    flags.set(name, value)
+    // As in etcd, several lists of gates are merged. Of any other flag, the last value counts.
+    const earlier = name === 'feature-gates' ? flags.get(name) : undefined
+    flags.set(name, earlier === undefined ? value : `${unquoted(earlier)},${unquoted(value)}`)
   }
   return flags
 }
@@ -130,12 +176,16 @@ function presentName(name: string): string {
   return name.replace(/^experimental-/, '').replace(/^log-output$/, 'log-outputs')
 }
 
+function flagOfVariable(variable: string): string {
+  return presentName(variable.slice('ETCD_'.length).toLowerCase().replaceAll('_', '-'))
+}
+
 /** Returns the flags in the environment. Those of other programs also begin with `ETCD_`. */
 function variables(environment: NodeJS.ProcessEnv): Map<string, string> {
   const flags = new Map<string, string>()
   for (const [variable, value] of Object.entries(environment)) {
     if (!variable.startsWith('ETCD_') || value === undefined || value === '') continue
-    const name = presentName(variable.slice('ETCD_'.length).toLowerCase().replaceAll('_', '-'))
+    const name = flagOfVariable(variable)
     // Images set ETCD_VERSION, which is no request to print the version.
     if (isKnown(name) && !['version', 'help', 'h'].includes(name)) flags.set(name, value)
   }

@@ -14,6 +14,12 @@ export function successorOf(etcdId: bigint): string {
   return randomBytes(8).toString('hex') + tagOf(etcdId.toString(16), true)
 }
 
+/** Returns the warning of a start with the flag. `without` names the members that are left out. */
+export function forcedLine(without: string): string {
+  const advice = 'remove this flag, or each start removes all other members'
+  return `--force-new-cluster continues without ${without}; ${advice}`
+}
+
 /** Changes a directory in place. After a crash it can be repeated. */
 export async function forceNewCluster(
   dataDir: string,
@@ -25,11 +31,13 @@ export async function forceNewCluster(
     const disk = new NodeDisk(dataDir)
     const survivor = survivorOf(dataDir, inspectDirectory(disk, crc32))
     const { serverId, logId, configuration, inspection } = survivor
-    if (configuration === null) throw new Error(`${dataDir} has received no data of its cluster`)
+    if (configuration === null || configuration.voters.length === 0) {
+      const remedy = 'use --force-new-cluster on another member, or restore a snapshot'
+      throw new Error(`${dataDir} has not received the data of its cluster; ${remedy}`)
+    }
     const others = serversOf(configuration).filter((id) => id !== serverId)
     const without = others.map((id) => nameOf(id) || id).join(', ') || 'other members'
-    const line = `--force-new-cluster continues without ${without}; remove this flag`
-    serverLog.write('warn', 'flags', `${line}, or each start removes all other members`)
+    serverLog.write('warn', 'flags', forcedLine(without))
     if (others.length === 0) return
     // This comes first. With the old id, a majority of the others could replace this log.
     const clusterId = successorOf(clusterIdOf(survivor.clusterId ?? ''))

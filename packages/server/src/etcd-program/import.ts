@@ -4,19 +4,19 @@
  * every committed entry (§3.6.1). It creates the cluster from its data, and the others receive that
  * as a snapshot. See docs/decisions/0026-the-newest-member-of-etcd-founds-the-cluster.md.
  */
-import { existsSync, renameSync, rmSync } from 'node:fs'
+import { renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { openClient, type ServerStatus } from 'kontiki'
-import { lockDirectory, NodeDisk, readTextFile } from 'kontiki/internal/disk'
+import { hostAndPort } from 'kontiki/internal/base/server-address.js'
+import { lockDirectory } from 'kontiki/internal/disk'
 import { encodeConfiguration, makeConfiguration } from 'kontiki/internal/raft'
 import { incarnationOfLog } from 'kontiki/internal/storage'
 import { markStore, openStoreMember } from 'kontiki/internal/store-api'
-import { readServers } from '../cli/arguments.ts'
 import { reasonFor } from '../cli/errors.ts'
 import { syncDirectory } from '../commands/backup.ts'
 import { createDirectory, saveSnapshot } from '../commands/new-directory.ts'
-import { idOf, nameOf, tagOf, wantsVote } from '../etcd/index.ts'
+import { idOf, nameOf, readMembers, tagOf, wantsVote } from '../etcd/index.ts'
 import {
   catchUp,
   type EtcdDirectory,
@@ -25,9 +25,13 @@ import {
   openEtcdDirectory,
 } from '../etcd-data/index.ts'
 import type { ServerLog } from '../service/log.ts'
+import type { EarlyProbes } from '../service/probes.ts'
+import { Progress } from '../service/progress.ts'
 import type { ServeSettings } from '../service/settings.ts'
 import { contentOf, importedIn, readPlace, sourceName, writePlace } from './data-directory.ts'
 import { successorOf } from './force-new-cluster.ts'
+import { compareWithSource, recordSource } from './import-source.ts'
+import { listenerFor } from './peer-urls.ts'
 import { refuseBesideEtcd } from './running-etcd.ts'
 
 const lookIntervalMs = 250
@@ -37,6 +41,9 @@ export interface ImportSettings extends ServeSettings {
   readonly walDir: string
   /** Whether this member continues without the others. */
   readonly isForced: boolean
+  /** The addresses of `--listen-peer-urls`. */
+  readonly listeners: readonly string[]
+  readonly probes: EarlyProbes
 }
 
 /** A member of etcd that waits for the import. */
@@ -44,13 +51,13 @@ interface Candidate extends EtcdMember {
   readonly serverId: string
   /** Null for this member, whose directory is written again. */
   readonly incarnation: number | null
-  readonly progress: Progress
+  readonly progress: Position
 }
 
 /** How far a member of etcd has come, in the order of importance. */
 const progressNames = ['etcdTerm', 'etcdIndex', 'etcdApplied', 'etcdRevision'] as const
 
-type Progress = Readonly<Record<(typeof progressNames)[number], number>>
+type Position = Readonly<Record<(typeof progressNames)[number], number>>
 
 /** Resolves when the directory for Kontiki beside etcd's files belongs to a cluster. */
 export async function importEtcd(settings: ImportSettings, log: ServerLog): Promise<void> {
@@ -58,40 +65,55 @@ export async function importEtcd(settings: ImportSettings, log: ServerLog): Prom
   const into = importedIn(dataDir)
   if (contentOf(dataDir) !== 'nothing') throw twoHistories(dataDir, `all other files of ${dataDir}`)
   if (contentOf(into) !== 'nothing') {
-    if (sourceOf(into) !== fingerprintOf(dataDir)) throw twoHistories(dataDir, into)
-    return
+    const source = compareWithSource(dataDir)
+    if (source === 'same') return
+    throw twoHistories(dataDir, into, source)
   }
   // The first process of a container ignores a signal without a handler.
   const stop = (): never => process.exit(0)
   process.on('SIGTERM', stop).on('SIGINT', stop)
   const lock = await lockDirectory(dataDir)
+  const progress = new Progress(log, { onSlow: settings.probes.open })
   try {
     const source = fingerprintOf(dataDir)
-    const etcd = await readDirectory(settings)
+    const etcd = await readDirectory(settings, progress)
     try {
       await takePart(etcd, source, settings, log)
     } finally {
       etcd.close()
     }
   } finally {
+    progress.end()
     lock.release()
     process.off('SIGTERM', stop).off('SIGINT', stop)
   }
 }
 
-function twoHistories(dataDir: string, own: string): Error {
+function twoHistories(
+  dataDir: string,
+  own: string,
+  how: 'changed' | 'replaced' = 'changed',
+): Error {
+  const ofEtcd = join(dataDir, 'member')
+  const problem =
+    how === 'replaced'
+      ? `${ofEtcd} was restored or replaced after its import, and Kontiki may have later changes`
+      : `etcd has run in ${dataDir} after Kontiki, and each may have changes that the other lacks`
   return new Error(
-    `etcd has run in ${dataDir} after Kontiki, and each may have changes that the other lacks; ` +
-      `to import etcd's data, move ${own} away on all members; to continue with Kontiki's, move ` +
-      `${join(dataDir, 'member')} away`,
+    `${problem}; to import etcd's data, move ${own} away on all members; to continue with ` +
+      `Kontiki's, move ${ofEtcd} away`,
   )
 }
 
-async function readDirectory(settings: ImportSettings): Promise<EtcdDirectory> {
-  const { dataDir, walDir, listen = '', tls } = settings
+async function readDirectory(settings: ImportSettings, progress: Progress): Promise<EtcdDirectory> {
+  const { dataDir, walDir, listen = '', tls, etcd: { quotaBytes, learnersMax } = {} } = settings
   await refuseBesideEtcd([{ address: listen }], tls)
   try {
-    return openEtcdDirectory(dataDir, walDir)
+    return openEtcdDirectory(dataDir, walDir, {
+      quotaBytes,
+      learnersMax,
+      onProgress: progress.report,
+    })
   } catch (error) {
     throw new Error(
       `cannot import etcd's data in ${dataDir}: ${reasonFor(error)}; check --wal-dir, or start ` +
@@ -111,15 +133,14 @@ async function takePart(
   if (listed === undefined && !isForced) {
     throw new Error(`the member in ${dataDir} was removed; add it again, with an empty --data-dir`)
   }
-  await refuseBesideEtcd(
-    etcd.members.filter((one) => one === listed || !isForced),
-    tls,
-  )
-  const [advertised] = readServers(settings.servers).filter(({ id }) => id === name)
+  const kept = etcd.members.filter((one) => one === listed || !isForced)
+  checkAddresses(kept, log)
+  await refuseBesideEtcd(kept, tls)
+  const [advertised] = readMembers(settings.servers).filter(({ id }) => id === name)
   const address = listed?.address ?? advertised?.address ?? ''
   const isLearner = listed?.isLearner === true && !isForced
   const into = importedIn(dataDir)
-  const isResumed = sourceOf(into) === source
+  const isResumed = compareWithSource(dataDir) === 'same'
   // The founder may have recorded the id and the directory with which this member has waited.
   const waiting = isResumed && !isForced ? readPlace(into) : null
   const serverId = waiting?.id ?? name + tagOf(etcd.memberId.toString(16), !isLearner)
@@ -135,7 +156,7 @@ async function takePart(
   if (!isForced && etcd.members.length > 1) {
     if (!isResumed) {
       discard(into)
-      prepare(into, own, source)
+      prepare(into, own, dataDir, source)
     }
     members = await waitForOthers(own, etcd, settings, log)
   }
@@ -145,11 +166,24 @@ async function takePart(
   log.write('info', 'import', line)
 }
 
+/** Throws before anything is imported if the new cluster could not use the address of a member. */
+function checkAddresses(members: readonly EtcdMember[], log: ServerLog): void {
+  for (const { id, name, address, otherAddresses } of members) {
+    const member = `the member ${name || id.toString(16)}`
+    if (hostAndPort(address) === null) {
+      const remedy = 'start etcd again, and give it a URL with a port by etcdctl member update'
+      throw new Error(`${member} has the peer address ${address}, which is not usable; ${remedy}`)
+    }
+    if (otherAddresses === undefined) continue
+    log.write('warn', 'import', `${member} keeps only its first peer URL, at ${address}`)
+  }
+}
+
 /** Returns all members if this one is the newest, or null when it has joined the newest. */
 async function waitForOthers(
   own: Candidate,
   etcd: EtcdDirectory,
-  { dataDir, listen, tls }: ImportSettings,
+  { dataDir, listeners, probes, tls }: ImportSettings,
   log: ServerLog,
 ): Promise<Candidate[] | null> {
   const others = etcd.members.filter(({ id }) => id !== own.id)
@@ -159,7 +193,7 @@ async function waitForOthers(
     dataDir: importedIn(dataDir),
     join: true,
     tls,
-    ...(listen !== undefined && { listen }),
+    listen: await listenerFor(own.address, listeners),
   })
   server.on('warning', ({ code, text }) => {
     if (code !== 'WAITING') log.write('warn', 'warning', text, { code })
@@ -183,6 +217,7 @@ async function waitForOthers(
       const line = waitingLine(missing, newest as Candidate)
       if (line !== shown) log.write('info', 'import', line)
       shown = line
+      probes.open()
       await delay(lookIntervalMs)
     }
     return null
@@ -200,7 +235,7 @@ function candidateOf(
   if (status?.cluster?.standing !== 'joining' || idOf(status.id) !== member.id) return null
   if (status.machine.etcdCluster !== etcdCluster) return null
   const incarnation = Number(`0x${status.cluster.incarnation}`)
-  const progress = status.machine as Progress
+  const progress = status.machine as Position
   return { ...member, serverId: status.id, incarnation, progress }
 }
 
@@ -256,7 +291,7 @@ async function found(
       point,
       content,
     )
-    prepare(path, own, source)
+    prepare(path, own, dataDir, source)
     return { clusterId: successorOf(etcd.clusterId), founders: null }
   })
   if (fingerprintOf(dataDir) !== source) throw new Error(`etcd still runs in ${dataDir}; stop it`)
@@ -265,16 +300,10 @@ async function found(
   await syncDirectory(dataDir)
 }
 
-function sourceOf(directory: string): string | null {
-  const path = join(directory, sourceName)
-  return existsSync(path) ? readTextFile(path) : null
-}
-
-function prepare(directory: string, { serverId, address }: Candidate, source: string): void {
-  const disk = new NodeDisk(directory)
-  writePlace(directory, { id: serverId, address })
+function prepare(directory: string, own: Candidate, dataDir: string, source: string): void {
+  writePlace(directory, { id: own.serverId, address: own.address })
   markStore(directory)
-  disk.create(sourceName, Buffer.from(source), source.length)
+  recordSource(directory, dataDir, source)
 }
 
 /** Removes a directory that belongs to no cluster. Without its source, a rest is not used again. */

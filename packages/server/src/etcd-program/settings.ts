@@ -8,10 +8,11 @@ import {
 } from 'kontiki/internal/base/quantities.js'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { formatAddress } from 'kontiki/internal/transport'
-import { bcryptCosts, type EtcdOptions } from '../etcd/index.ts'
+import { type EtcdOptions, memberNameProblem } from '../etcd/index.ts'
 import type { LogLevel } from '../service/log.ts'
 import { bindable, isPublic } from '../service/ports.ts'
 import type { ServeSettings } from '../service/settings.ts'
+import { adjust } from './adjustments.ts'
 import { contentOf, hasData } from './data-directory.ts'
 import {
   discoveryFlags,
@@ -22,9 +23,6 @@ import {
   unsupported,
 } from './flag-table.ts'
 import { isEncrypted, isOff, isOn, listOf, tlsFrom, tlsWarnings } from './tls.ts'
-
-/** A larger request does not fit into a message between the servers. */
-const largestRequestBytes = 15 * 1024 * 1024
 
 /** The largest number of streams in HTTP/2, which is the default of etcd. */
 const noStreamsMax = 2 ** 32 - 1
@@ -44,16 +42,21 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
   if (new Set(listOf(flags.get('listen-peer-urls'))).size > 1) {
     lines.push('the other servers can connect only to one of --listen-peer-urls')
   }
+  if (new Set(listOf(flags.get('initial-advertise-peer-urls'))).size > 1) {
+    lines.push('a member has only one of --initial-advertise-peer-urls')
+  }
+  const lacksCertificate = (url: string) => !isEncrypted(url) || !isOn(flags, 'peer-cert-file')
+  const advertised = listOf(flags.get('initial-advertise-peer-urls'))
+  if (isOn(flags, 'set-member-localaddr') && advertised.some(lacksCertificate)) {
+    lines.push('SetMemberLocalAddr has an effect only with https:// and --peer-cert-file')
+  }
   if (/^jwt/i.test(flagValue(flags, 'auth-token'))) {
     lines.push('tokens are no JWTs, despite --auth-token; a new password of root revokes them')
   }
   if (!isDeepStrictEqual(logOutputsFrom(flags), askedLogOutputs(flags))) {
     lines.push('files are not rotated, so their log goes to standard error')
   }
-  if ((parseSize(flags.get('max-request-bytes') ?? '') ?? 0) > largestRequestBytes) {
-    lines.push(`requests have at most ${largestRequestBytes} bytes, despite --max-request-bytes`)
-  }
-  return lines
+  return [...lines, ...adjust(flags).warnings]
 }
 
 /** Returns where the log goes. A file that etcd would rotate could fill the disk. */
@@ -75,10 +78,10 @@ export function settingsFrom(all: ReadonlyMap<string, string>): ServeSettings {
   const dataDir = flagValue(all, 'data-dir') || `${id}.etcd`
   // As in etcd, existing data determines the cluster.
   const isIgnored = (name: string) => /^(initial-cluster|discovery)/.test(name) && hasData(dataDir)
-  const flags = new Map([...all].filter(([name]) => !isIgnored(name)))
+  const flags = new Map([...adjust(all).flags].filter(([name]) => !isIgnored(name)))
   const given = (name: GeneralFlag): string => flagValue(flags, name)
   checkSwitches(flags)
-  const addresses = (name: GeneralFlag) => listOf(given(name)).map((url) => addressOf(name, url))
+  checkName('name', id)
   const discovery = discoveryFlags.find((name) => isOn(flags, name))
   if (discovery !== undefined && contentOf(dataDir) !== 'backup') {
     throw new Error(`--${discovery} is not supported; list the servers in --initial-cluster`)
@@ -87,8 +90,8 @@ export function settingsFrom(all: ReadonlyMap<string, string>): ServeSettings {
   if (state !== 'new' && state !== 'existing') {
     throw new Error(`--initial-cluster-state must be new or existing; it is '${state}'`)
   }
-  const [ownAddress = ''] = addresses('initial-advertise-peer-urls')
-  const listen = peerListeningAddress(addresses('listen-peer-urls'), ownAddress)
+  const [ownAddress = ''] = addressesOf(flags, 'initial-advertise-peer-urls')
+  const [listen = ''] = peerListeners(flags)
   const clients = placesOf('listen-client-urls', given).filter((one) => typeof one !== 'string')
   const electionTimeoutMs = timeoutOf('election-timeout', given('election-timeout'), 1)
   const heartbeatMs = timeoutOf('heartbeat-interval', given('heartbeat-interval'), 1)
@@ -97,7 +100,7 @@ export function settingsFrom(all: ReadonlyMap<string, string>): ServeSettings {
   }
   return {
     id,
-    servers: serversFrom(given('initial-cluster'), id, ownAddress),
+    servers: serversFrom(flags, id, ownAddress),
     dataDir,
     listen,
     // As in etcd, URLs with http:// ask for that.
@@ -122,13 +125,33 @@ export function settingsFrom(all: ReadonlyMap<string, string>): ServeSettings {
   }
 }
 
-/** Selects one address: the advertised one, or else the only one that other machines reach. */
-function peerListeningAddress(addresses: readonly string[], advertised: string): string {
-  const all = [...new Set(addresses.map(listeningAddress))]
-  if (all.includes(listeningAddress(advertised))) return listeningAddress(advertised)
-  const [only, ...others] = all.length === 1 ? all : all.filter(isPublic)
-  if (only !== undefined && others.length === 0) return only
+function addressesOf(flags: ReadonlyMap<string, string>, name: GeneralFlag): string[] {
+  return listOf(flagValue(flags, name)).map((url) => addressOf(name, url))
+}
+
+/** Returns the addresses of `--initial-advertise-peer-urls`; none if the flag is not given. */
+export function advertisedAddresses(flags: ReadonlyMap<string, string>): string[] {
+  const name = 'initial-advertise-peer-urls'
+  return flags.get(name) ? addressesOf(flags, name) : []
+}
+
+/**
+ * Returns the addresses of `--listen-peer-urls`. The first is the one to use by default: an
+ * advertised one, or else the only one that other hosts reach.
+ */
+export function peerListeners(flags: ReadonlyMap<string, string>): string[] {
+  const all = [...new Set(addressesOf(flags, 'listen-peer-urls').map(listeningAddress))]
+  const advertised = addressesOf(flags, 'initial-advertise-peer-urls').map(listeningAddress)
+  const reached = all.length === 1 ? all : all.filter(isPublic)
+  const only = reached.length === 1 ? reached[0] : undefined
+  const first = advertised.find((address) => all.includes(address)) ?? only
+  if (first !== undefined) return [...new Set([first, ...all])]
   throw new Error('--listen-peer-urls must be one URL; http://0.0.0.0:2380 listens everywhere')
+}
+
+function checkName(flag: GeneralFlag, name: string): void {
+  const problem = memberNameProblem(name)
+  if (problem !== null) throw new Error(`--${flag} ${problem}`)
 }
 
 /** Rejects unsupported flags, and a switch with an effect that is neither on nor off. */
@@ -173,10 +196,10 @@ function clientTlsFrom(
 }
 
 function featuresFrom(flags: ReadonlyMap<string, string>): EtcdOptions {
-  const intervalOf = (name: GeneralFlag) => durationOf(name, flagValue(flags, name)) || Infinity
+  const everyMs = (name: GeneralFlag) => intervalOf(name, flagValue(flags, name)) || Infinity
   const hashCheckMs = Math.min(
-    intervalOf('corrupt-check-time'),
-    isOn(flags, 'compact-hash-check-enabled') ? intervalOf('compact-hash-check-time') : Infinity,
+    everyMs('corrupt-check-time'),
+    isOn(flags, 'compact-hash-check-enabled') ? everyMs('compact-hash-check-time') : Infinity,
   )
   const hasCheckpoints =
     isOn(flags, 'enable-lease-checkpoint') || isOn(flags, 'enable-lease-checkpoint-persist')
@@ -213,10 +236,7 @@ function loginsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings
     : timeoutOf('auth-token-ttl', seconds, 1000)
   const tokens = { authTokenTtl, renewsTokens: !isJwt }
   if (given('bcrypt-cost') === '') return tokens
-  const bcryptCost = numberOf('bcrypt-cost', given('bcrypt-cost'))
-  const { min, max } = bcryptCosts
-  if (bcryptCost >= min && bcryptCost <= max) return { ...tokens, bcryptCost }
-  throw new Error(`--bcrypt-cost must be from ${min} to ${max}; it is ${bcryptCost}`)
+  return { ...tokens, bcryptCost: numberOf('bcrypt-cost', given('bcrypt-cost')) }
 }
 
 function httpFrom(given: (name: GeneralFlag) => string): EtcdOptions {
@@ -240,34 +260,41 @@ function optionsFrom(given: (name: GeneralFlag) => string): EtcdOptions {
   return {
     clientUrls: [...new Set(listOf(given('advertise-client-urls') || given('listen-client-urls')))],
     sockets: placesOf('listen-client-urls', given).filter((one) => typeof one === 'string'),
-    silentMs: durationOf('grpc-keepalive-interval', given('grpc-keepalive-interval')) || Infinity,
+    silentMs: intervalOf('grpc-keepalive-interval', given('grpc-keepalive-interval')) || Infinity,
     ...historyOf(given('auto-compaction-mode'), given('auto-compaction-retention')),
     ...(['', '0'].includes(quota) ? {} : { quotaBytes: bytesOf('quota-backend-bytes', quota) }),
-    progressMs: durationOf(
+    progressMs: intervalOf(
       'watch-progress-notify-interval',
       given('watch-progress-notify-interval'),
     ),
-    requestBytesMax: Math.min(
-      bytesOf('max-request-bytes', given('max-request-bytes')),
-      largestRequestBytes,
-    ),
+    requestBytesMax: bytesOf('max-request-bytes', given('max-request-bytes')),
     checksChanges: !isOff(given('strict-reconfig-check')),
     ...(hasCallsMax && { callsMax: Math.min(numberFrom('max-concurrent-streams'), noStreamsMax) }),
-    learnersMax: given('max-learners') === '0' ? 0 : numberFrom('max-learners'),
-    operationsMax: numberFrom('max-txn-ops'),
+    learnersMax: /^(0|-\d+)$/.test(given('max-learners')) ? 0 : numberFrom('max-learners'),
+    operationsMax: given('max-txn-ops') === '0' ? 0 : numberFrom('max-txn-ops'),
   }
 }
 
-/** Returns all servers as in `--servers` of `kontiki serve`. */
-function serversFrom(cluster: string, id: string, ownAddress: string): string {
+/** Returns each URL of `--initial-cluster` with its name. A member can have several URLs. */
+export function initialMembers(
+  flags: ReadonlyMap<string, string>,
+): { readonly name: string; readonly address: string }[] {
+  return listOf(flags.get('initial-cluster')).flatMap((entry) => {
+    const [name = '', url = ''] = entry.split(/\s*=\s*(.*)/s)
+    // etcdctl also lists the members that have not started, without a name.
+    if (name === '') return []
+    checkName('initial-cluster', name)
+    return { name, address: addressOf('initial-cluster', url) }
+  })
+}
+
+/** Returns all servers as in `--servers` of `kontiki serve`, each with its first address. */
+function serversFrom(flags: ReadonlyMap<string, string>, id: string, ownAddress: string): string {
+  const cluster = flagValue(flags, 'initial-cluster')
   if (cluster === '') return `${id}=${ownAddress}`
   const servers = new Map<string, string>()
-  for (const entry of listOf(cluster)) {
-    const [name = '', url = ''] = entry.split(/=(.*)/s)
-    // etcdctl also lists the members that have not started, without a name.
-    if (name === '') continue
-    // A server can have several URLs. One of them is enough.
-    if (!servers.has(name)) servers.set(name, addressOf('initial-cluster', url))
+  for (const { name, address } of initialMembers(flags)) {
+    if (!servers.has(name)) servers.set(name, address)
   }
   if (!servers.has(id)) {
     throw new Error(`--initial-cluster must contain this server (--name ${id}): ${cluster}`)
@@ -301,7 +328,7 @@ function socketOf(url: string): string | null {
 }
 
 /** Returns the `host:port` of a URL. */
-export function addressOf(flag: string, url: string): string {
+function addressOf(flag: string, url: string): string {
   const address = /^https?:\/\/([^/]+:\d+)\/?$/.exec(url)?.[1]
   if (address !== undefined) return address
   throw new Error(`--${flag} must have URLs such as http://10.0.0.1:2380; one is '${url}'`)
@@ -356,9 +383,15 @@ function historyOf(mode: string, text: string): EtcdOptions {
 
 /** Returns milliseconds. Without `bareUnitMs`, a number other than 0 needs a unit. */
 function durationOf(flag: GeneralFlag, text: string, bareUnitMs = Number.NaN): number {
-  const ms = text === '0' ? 0 : parseDuration(text, bareUnitMs)
+  const ms = /^[+-]?0$/.test(text) ? 0 : parseDuration(text, bareUnitMs)
   if (ms !== null) return ms
   throw new Error(`--${flag} must be a time such as 10s or 1h30m; it is '${text}'`)
+}
+
+/** Returns the milliseconds between repetitions. As in etcd, a negative time counts as 0. */
+function intervalOf(flag: GeneralFlag, text: string): number {
+  const isNegative = text.startsWith('-') && parseDuration(text.slice(1), 0) !== null
+  return isNegative ? 0 : durationOf(flag, text)
 }
 
 /** Returns the milliseconds of a flag that is a whole number in etcd, or of a time with a unit. */

@@ -3,25 +3,24 @@
  * only at the first start. Later, the server's id and address are in a file of the data directory,
  * and the other members are in the log.
  */
-import { lookup } from 'node:dns/promises'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { crc32 } from 'node:zlib'
 import type { MembersAnswer } from 'kontiki'
-import { hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client'
 import { lockDirectory, NodeDisk, readTextFile } from 'kontiki/internal/disk'
 import { type NextStep, takeSteps } from 'kontiki/internal/library'
 import { inspectDirectory, writeIdentity } from 'kontiki/internal/storage'
 import type { RunningStore } from 'kontiki/internal/store-api'
-import { findStoreServer, readServers } from '../cli/arguments.ts'
+import { findStoreServer } from '../cli/arguments.ts'
 import { reasonFor } from '../cli/errors.ts'
 import { formerMembersName } from '../commands/backup.ts'
 import { inspect } from '../commands/inspect.ts'
 import { configurationIn } from '../commands/recover.ts'
-import { nameOf, wantsVote } from '../etcd/index.ts'
+import { nameOf, readMembers, wantsVote } from '../etcd/index.ts'
 import { ServerLog } from '../service/log.ts'
+import { EarlyProbes } from '../service/probes.ts'
 import { serve } from '../service/run.ts'
 import type { ServeSettings } from '../service/settings.ts'
 import {
@@ -34,9 +33,11 @@ import {
   writePlace,
 } from './data-directory.ts'
 import { discoveryFlags } from './flag-table.ts'
-import { forceNewCluster } from './force-new-cluster.ts'
+import { forcedLine, forceNewCluster } from './force-new-cluster.ts'
 import { importEtcd } from './import.ts'
+import { arrivesAt, dialable, findPlace, listenerFor } from './peer-urls.ts'
 import { refuseBesideEtcd } from './running-etcd.ts'
+import { advertisedAddresses, initialMembers, peerListeners } from './settings.ts'
 import { isOn, listOf } from './tls.ts'
 
 type Flags = ReadonlyMap<string, string>
@@ -51,35 +52,36 @@ const voteRetryMs = 1000
 const stopAfterRemovalMs = 2000
 
 /** Runs the server. */
-export async function startMember(
-  given: ServeSettings,
-  advertised: string | null,
-  flags: Flags = new Map(),
-): Promise<void> {
+export async function startMember(given: ServeSettings, flags: Flags): Promise<void> {
   const log = new ServerLog(given.logFormat, given.id, given.logLevel)
   const isForced = isOn(flags, 'force-new-cluster')
+  const probes = new EarlyProbes(given)
+  const listeners = peerListeners(flags)
   if (hasEtcdFiles(given.dataDir)) {
     const walDir = flags.get('wal-dir') || join(given.dataDir, 'member', 'wal')
-    await importEtcd({ ...given, walDir, isForced }, log)
+    await importEtcd({ ...given, walDir, isForced, listeners, probes }, log)
   }
   const dataDir = ownDirectoryIn(given.dataDir)
   const content = contentOf(dataDir)
   const settings = { ...(content === 'backup' ? asFounder(given, flags, log) : given), dataDir }
   const { id: name } = settings
-  const servers = readServers(settings.servers)
+  const servers = readMembers(settings.servers)
   const { address } = findStoreServer(servers, name)
   const others = servers.filter(({ id }) => id !== name)
   let known = readPlace(dataDir)
   if (content === 'member') known ??= await placeInLog(dataDir, address)
   else await refuseBesideEtcd(others, settings.tls)
   if (known === null && settings.join === true) {
-    known = await claimMember(settings, address)
+    known = await claimMember(settings, address, flags)
     await renameBlankLog(dataDir, name, known.id)
     writePlace(dataDir, known)
   }
-  const place = known === null ? { id: name, address } : await moved(known, advertised)
+  const place = known === null ? { id: name, address } : await moved(known, flags, log)
   if (!hasName(place, name)) checkOtherName(place, settings, flags, log)
   if (isForced && content === 'member') await forceNewCluster(dataDir, place.address, log)
+  if (isForced && content === 'nothing') {
+    log.write('warn', 'flags', `--force-new-cluster has no effect: ${dataDir} has no data`)
+  }
   const alone = {
     id: place.id,
     servers: `${place.id}=${place.address}`,
@@ -90,11 +92,16 @@ export async function startMember(
   const onReady = (): void => {
     if (readPlace(dataDir)?.address !== place.address) writePlace(dataDir, place)
   }
-  const own = { ...(known === null ? {} : alone), onReady, stopAfterRemovalMs }
-  const member = await serve({ ...settings, ...own })
+  const listen = await listenerFor(place.address, listeners)
+  // The advertised address may be out of date, but a certificate need not be valid for another.
+  const ownAddress = settings.tls === undefined ? dialable(listen) : place.address
+  const etcd = { ...settings.etcd, ownAddress }
+  const own = { ...(known === null ? {} : alone), listen, etcd, onReady, stopAfterRemovalMs }
+  const member = await serve({ ...settings, ...own }, probes)
   member.server.on('removed', () => writePlace(dataDir, { ...place, isRemoved: true }))
   if (!wantsVote(place.id)) return
-  await takeVote(member, settings, new ServerLog(settings.logFormat, place.id, settings.logLevel))
+  const ofMember = new ServerLog(settings.logFormat, place.id, settings.logLevel)
+  await takeVote(member, { ...settings, etcd }, ofMember)
 }
 
 /**
@@ -103,12 +110,13 @@ export async function startMember(
  * backup, the others of those are founders too.
  */
 function asFounder(settings: ServeSettings, flags: Flags, log: ServerLog): ServeSettings {
-  const listed = readServers(settings.servers).map(({ id, address }) => `${id}=${address}`)
+  const listed = readMembers(settings.servers).map(({ id, address }) => `${id}=${address}`)
   const path = join(settings.dataDir, formerMembersName)
   const former = existsSync(path) ? readTextFile(path).trim().split('\n') : []
   let founders = listed
   if (isOn(flags, 'force-new-cluster')) {
     founders = listed.filter((one) => one.startsWith(`${settings.id}=`))
+    log.write('warn', 'flags', forcedLine('the other members of the backup'))
   } else if (!listed.every((one) => former.includes(one))) {
     const discovery = discoveryFlags.find((name) => isOn(flags, name))
     if (discovery !== undefined)
@@ -129,20 +137,21 @@ async function placeInLog(dataDir: string, listed: string): Promise<OwnPlace | n
   return { id, address: configuration?.addresses.get(id) ?? listed }
 }
 
-/** An advertised address replaces the stored one, unless it is only another name for that. */
-async function moved(place: OwnPlace, advertised: string | null): Promise<OwnPlace> {
-  if (advertised === null || (await isSamePlace(advertised, place.address))) return place
-  return { ...place, address: advertised }
-}
-
-/** Whether two addresses have the same port, and hosts with a common IP address. */
-async function isSamePlace(one: string, other: string): Promise<boolean> {
-  if (one === other) return true
-  const [a, b] = [hostAndPort(one), hostAndPort(other)]
-  if (a === null || b === null || a.port !== b.port) return false
-  const resolve = (host: string) => lookup(host, { all: true }).catch(() => [])
-  const [ofA, ofB] = await Promise.all([resolve(a.host), resolve(b.host)])
-  return ofA.some(({ address }) => ofB.some((found) => found.address === address))
+/**
+ * An advertised address replaces the stored one, unless it is only another name for that. etcd
+ * ignores the flag once it has data, so the flag may also be left over from before a move.
+ */
+async function moved(place: OwnPlace, flags: Flags, log: ServerLog): Promise<OwnPlace> {
+  const advertised = advertisedAddresses(flags)
+  const [address] = advertised
+  if (address === undefined || (await findPlace(advertised, [place.address]))) return place
+  const listeners = peerListeners(flags)
+  const isLeftOver =
+    (await arrivesAt(place.address, listeners)) && !(await arrivesAt(address, listeners))
+  if (!isLeftOver) return { ...place, address }
+  const line = `this member keeps the address ${place.address} of its data`
+  log.write('warn', 'flags', `${line}, despite --initial-advertise-peer-urls`)
+  return place
 }
 
 function hasName({ id }: OwnPlace, name: string): boolean {
@@ -188,12 +197,15 @@ async function renameBlankLog(dataDir: string, name: string, serverId: string): 
   }
 }
 
-/** Gives this server's name to the member that was added with its address. */
+/** Gives this server's name to the member that was added with one of its addresses. */
 async function claimMember(
-  { id: name, servers, tls }: ServeSettings,
+  { id: name, tls }: ServeSettings,
   listed: string,
+  flags: Flags,
 ): Promise<OwnPlace> {
-  const others = readServers(servers).flatMap((one) => (one.id === name ? [] : [one.address]))
+  const urls = initialMembers(flags)
+  const own = urls.flatMap((one) => (one.name === name ? one.address : []))
+  const others = [...new Set(urls.flatMap((one) => (one.name === name ? [] : one.address)))]
   if (others.length === 0) {
     throw new Error('--initial-cluster must contain the other members, to join their cluster')
   }
@@ -202,8 +214,7 @@ async function claimMember(
   }
   try {
     const added = (await step(() => ({ kind: 'done' }))).members.map((one) => one.address)
-    const areSame = await Promise.all(added.map((one) => isSamePlace(one, listed)))
-    const address = added.includes(listed) ? listed : (added[areSame.indexOf(true)] ?? listed)
+    const address = (await findPlace(added, own)) ?? listed
     const scheme = tls ? 'https' : 'http'
     const { members } = await step((view) => namingStep(view, name, address, scheme))
     return { id: members.find((one) => one.address === address)?.id ?? name, address }
@@ -228,8 +239,6 @@ function namingStep(
       `the member at ${address} has started with other data; remove it, and run: ${add}`,
     )
   }
-  // Throws if the name is too long with its tag.
-  readServers(`${name}${own.id}=${address}`)
   const members = view.members.map((one) => (one === own ? { ...one, id: name + one.id } : one))
   const question = {
     kind: 'change',
@@ -245,12 +254,12 @@ function namingStep(
 /** Resolves when the server is a voter, or is removed. After a crash, the next start continues. */
 async function takeVote(
   { server, guard }: RunningStore,
-  { tls }: ServeSettings,
+  { tls, etcd }: ServeSettings,
   log: ServerLog,
 ): Promise<void> {
   const next: NextStep = (view) =>
     nextMembershipStep({ kind: 'promote', id: server.id }, view, false)
-  const cluster = { servers: server.address, tls, login: guard.memberProof }
+  const cluster = { servers: etcd?.ownAddress ?? server.address, tls, login: guard.memberProof }
   while (['joining', 'learner'].includes(server.status().part)) {
     await takeSteps(cluster, next, {}).catch((error) => {
       log.write('warn', 'vote', `this server has no vote yet: ${reasonFor(error)}`)

@@ -169,7 +169,7 @@ function peerRulesOf(flags: Flags): Rules {
   const checksSource = !isOn(flags, 'peer-skip-client-san-verification')
   const localAddress = listOf(flags.get('initial-advertise-peer-urls'))
     .map((url) => /\/\/\[?(.*?)\]?:\d+\/?$/.exec(url)?.[1] ?? '')
-    .find((host) => isIP(host) !== 0)
+    .find((host) => isIP(host) !== 0 && !['0.0.0.0', '::'].includes(host))
   return {
     ...(isOn(flags, 'set-member-localaddr') && { localAddress }),
     ...(certFile !== '' && { dialsWith: { certFile, keyFile } }),

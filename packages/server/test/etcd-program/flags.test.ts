@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { flagsFrom, flagsInFile } from '../../src/etcd-program/flags.ts'
+import { flagsFrom, flagsInFile, unusedInput } from '../../src/etcd-program/flags.ts'
 import { logOutputsFrom, settingsFrom, warnings } from '../../src/etcd-program/settings.ts'
 import { bindable } from '../../src/service/ports.ts'
 
@@ -148,9 +148,60 @@ test.each([
   ['--auth-token jwt,sign-method=RS256,ttl=10s', { authTokenTtl: 10_000, renewsTokens: false }],
   ['--auth-token jwt --auth-token-ttl 9', { authTokenTtl: 300_000, renewsTokens: false }],
   ['--grpc-keepalive-interval 30s', { etcd: { silentMs: 30_000 } }],
+  ['--grpc-keepalive-interval=-1s', { etcd: { silentMs: Infinity } }],
+  ['--watch-progress-notify-interval=-1h --corrupt-check-time +0', { etcd: { progressMs: 0 } }],
+  ['--max-txn-ops 010 --max-learners 0b11', { etcd: { operationsMax: 8, learnersMax: 3 } }],
+  ['--max-txn-ops 0o1_0 --max-learners 1_0', { etcd: { operationsMax: 8, learnersMax: 10 } }],
+  ['--max-txn-ops 0 --max-learners=-1', { etcd: { operationsMax: 0, learnersMax: 0 } }],
+  ['--quota-backend-bytes 9223372036854775807', { etcd: { quotaBytes: 2 ** 53 - 1 } }],
+  ['--name etcd/0@ü#1 --test.outputdir', { servers: 'etcd/0@ü#1=localhost:2380' }],
+  ['--max-txn-ops 1 --max-txn-ops 2', { etcd: { operationsMax: 2 } }],
+  [
+    '--feature-gates InitialCorruptCheck=1,LeaseCheckpoint=0 --feature-gates LeaseCheckpoint=1',
+    { etcd: { checksHashAtStart: true, hasCheckpoints: true } },
+  ],
+  [
+    '--listen-peer-urls http://a:1,http://b:1 --initial-advertise-peer-urls http://c:1,http://b:1',
+    { listen: 'b:1' },
+  ],
   ['--discovery-insecure-transport --discovery-user a -vv --name b', { id: 'b' }],
 ])('%s is read as in etcd', (flags, expected) => {
   expect(settingsOf(flags)).toMatchObject(expected)
+})
+
+test.each([
+  ['--max-txn-ops 1025', { etcd: { operationsMax: 1025 } }, 'at most 10000 conditions'],
+  ['--max-request-bytes 33554432', { etcd: { requestBytesMax: 15 * 2 ** 20 } }, 'at most 15728640'],
+  ['--quota-backend-bytes -1', { etcd: { quotaBytes: 2 ** 53 - 1 } }, 'there is no quota'],
+  ['--bcrypt-cost 0', { bcryptCost: 10 }, 'have the cost 10'],
+  ['--bcrypt-cost 32', { bcryptCost: 10 }, 'have the cost 10'],
+  ['--bcrypt-cost 16', { bcryptCost: 15 }, 'have the cost 15'],
+  ['--watch-progress-notify-interval 720h', { etcd: { progressMs: 24 * 864e5 } }, 'is 24 days'],
+  ['--log-format xml', { logFormat: 'text' }, 'the log is text'],
+  ['--wal-dir /wal', { dataDir: 'default.etcd' }, 'only an import reads it'],
+  [
+    '--auto-compaction-retention 5m --auto-compaction-mode revision',
+    { etcd: { historyRevisions: 3e11 } },
+    'keeps 300000000000 revisions',
+  ],
+])('%s has a warning about what is used', (flags, expected, effect) => {
+  const [name, value] = flags.split(' ')
+  expect(settingsOf(flags)).toMatchObject(expected)
+  const lines = warnings(flagsFrom(flags.split(' '), {}))
+  expect(lines).toEqual([expect.stringMatching(`^${name} ${value}: .*${effect}`)])
+})
+
+test('variables and flags that are not read have a warning, without their values', () => {
+  const foreign = { ETCD_VERSION: '3', ETCD_PORT_2379_TCP: 'a', ETCD_CLIENT_SERVICE_HOST: 'a' }
+  const environment = { ...foreign, ETCD_NAME: 'x', ETCD_DATA_DIR: 'y', ETCD_ROOT_PASSWORD: 'z' }
+  expect(unusedInput(['--name=a', '--data-dir=y'], environment)).toEqual([
+    'unknown variables: ETCD_ROOT_PASSWORD',
+    'replaced by their flags: ETCD_NAME',
+  ])
+  expect(unusedInput(['--config-file=a', '--force-new-cluster'], { ETCD_NAME: 'x' })).toEqual([
+    'ignored beside a configuration file: --force-new-cluster, ETCD_NAME',
+  ])
+  expect(unusedInput([], { ...foreign, ETCD_CONFIG_FILE: 'a' })).toEqual([])
 })
 
 test('a log that etcd would rotate goes to standard error, with a warning', () => {
@@ -172,6 +223,8 @@ describe('an error names the flag', () => {
     ['--auth-token jwt,pub-key=a', '--auth-token without priv-key is not supported'],
     ['--feature-gates LeaseCheckpoint', '--feature-gates must have NAME=true or NAME=false'],
     ['--name', '--name needs a value'],
+    ['--name a=b', '--name must have names with at most 237 bytes, and no space'],
+    ['--initial-cluster default=http://a:1,a\tb=http://b:1', '--initial-cluster must have names'],
     ['start', "'start' is not a flag"],
     ['--listen-client-urls https://a:1', 'https://a:1 needs --cert-file and --key-file, or'],
     ['--listen-client-urls unixs://a --auto-tls --client-cert-auth', 'needs --trusted-ca-file'],
@@ -219,6 +272,13 @@ describe('a configuration file', () => {
   test('may repeat a name, merge a map, and end with a second document', async () => {
     const flags = await flagsOf('x: &x { max-txn-ops: 7 }', '<<: *x', 'name: a', 'name: b', '---')
     expect(settingsFrom(flags)).toMatchObject({ id: 'b', etcd: { operationsMax: 7 } })
+  })
+
+  test('may have capitals in names, octal numbers, or only comments', async () => {
+    const flags = await flagsOf('Name: b', 'max-txn-ops: 010', 'grpc-keepalive-interval: -1')
+    const etcd = { operationsMax: 8, silentMs: Infinity }
+    expect(settingsFrom(flags)).toMatchObject({ id: 'b', etcd })
+    expect(settingsFrom(await flagsOf('# name: b'))).toEqual(settingsOf(''))
   })
 
   test('has the name 01 as written, unless the name 1 is in use', async () => {

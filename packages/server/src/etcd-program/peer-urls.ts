@@ -1,0 +1,54 @@
+/** A member of etcd can have several peer URLs. A server has one address, and listens at one. */
+import { lookup } from 'node:dns/promises'
+import { networkInterfaces } from 'node:os'
+import { hostAndPort } from 'kontiki/internal/base/server-address.js'
+
+async function ipAddressesOf(host: string): Promise<string[]> {
+  return (await lookup(host, { all: true }).catch(() => [])).map(({ address }) => address)
+}
+
+/** Whether two addresses have the same port, and hosts with a common IP address. */
+export async function isSamePlace(one: string, other: string): Promise<boolean> {
+  if (one === other) return true
+  const [a, b] = [hostAndPort(one), hostAndPort(other)]
+  if (a === null || b === null || a.port !== b.port) return false
+  const [ofA, ofB] = await Promise.all([ipAddressesOf(a.host), ipAddressesOf(b.host)])
+  return ofA.some((address) => ofB.includes(address))
+}
+
+/** Returns the first candidate that is one of the addresses, or else another name for one. */
+export async function findPlace(
+  candidates: readonly string[],
+  addresses: readonly string[],
+): Promise<string | undefined> {
+  const exact = candidates.find((one) => addresses.includes(one))
+  if (exact !== undefined) return exact
+  for (const candidate of candidates) {
+    for (const address of addresses) if (await isSamePlace(candidate, address)) return candidate
+  }
+  return undefined
+}
+
+const everyHost = /^(0\.0\.0\.0|\[::\]):/
+
+/** Returns the address at which a server reaches its own listener. */
+export function dialable(listener: string): string {
+  return listener.replace(everyHost, '127.0.0.1:')
+}
+
+/** Whether a connection to an address arrives at one of the listeners, without a proxy. */
+export async function arrivesAt(address: string, listeners: readonly string[]): Promise<boolean> {
+  const local = Object.values(networkInterfaces()).flatMap((all) => all ?? [])
+  const hosts = local.map((one) => (one.family === 'IPv6' ? `[${one.address}]` : one.address))
+  const places = listeners.flatMap((listener) => {
+    if (!everyHost.test(listener)) return listener
+    return hosts.map((host) => listener.replace(everyHost, `${host}:`))
+  })
+  return (await findPlace(places, [address])) !== undefined
+}
+
+/** Returns the listener for the member with this address. By default that is the first one. */
+export async function listenerFor(address: string, listeners: readonly string[]): Promise<string> {
+  const found = listeners.length > 1 ? await findPlace(listeners, [address]) : undefined
+  return found ?? (listeners[0] as string)
+}
