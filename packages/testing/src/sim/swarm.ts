@@ -5,8 +5,10 @@
  */
 
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Milliseconds, RaftOptions } from 'kontiki/internal/raft'
+import { replicaOptions } from 'kontiki/internal/library'
+import { type Milliseconds, type RaftOptions, raftOptions } from 'kontiki/internal/raft'
 import type { SnapshotOptions } from 'kontiki/internal/replica'
+import { storeServerSettings } from 'kontiki/internal/store-api'
 import type { DiskOptions } from './disk/disk.ts'
 import { coreFaultNames, faultNamed } from './faults/faults.ts'
 import type { NetworkOptions } from './network/messages.ts'
@@ -41,6 +43,9 @@ export interface Overrides {
   readonly programs?: boolean | null
 }
 
+/** The options of `openStore`. The runs of the core vary them. */
+const product = raftOptions(replicaOptions(storeServerSettings({})).raft)
+
 /** Draws the strength of a fault that lasts as long as the run; 0 if the run does not have it. */
 type Strength = (kind: FaultKind) => number
 
@@ -58,7 +63,8 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
   const strength: Strength = (kind) => {
     return faults.includes(kind) ? random.pick(faultNamed(kind).strengths ?? []) : 0
   }
-  const electionTimeoutMinMs = random.pick([50, 150, 150, 150, 300, 1000])
+  const usualMs = product.electionTimeoutMinMs
+  const electionTimeoutMinMs = random.pick([50, 150, usualMs, usualMs, 300, 1000])
   const options: RunOptions = {
     servers,
     foreign,
@@ -97,12 +103,21 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
 const firstFaults = coreFaultNames.filter((kind) => faultNamed(kind).isDrawnLast !== true)
 const lastFaults = coreFaultNames.filter((kind) => !firstFaults.includes(kind))
 
-/** Draws the options that the library turns on together with pre-votes. */
+/** Draws the options that need pre-votes. Half of the runs have those of the store. */
 function drawPace(random: Random, electionTimeoutMinMs: Milliseconds): Partial<RaftOptions> {
+  const { tolerateSlowDisks, announceCommits, announceDelayMs, adaptiveTimeoutMaxMs } = product
+  const scale = electionTimeoutMinMs / product.electionTimeoutMinMs
+  const usual = {
+    ...{ tolerateSlowDisks, announceCommits, announceDelayMs },
+    adaptiveTimeoutMaxMs: adaptiveTimeoutMaxMs && adaptiveTimeoutMaxMs * scale,
+  }
+  if (random.chance(0.5)) return usual
   return {
-    tolerateSlowDisks: random.chance(0.7),
-    announceCommits: random.chance(0.5),
-    adaptiveTimeoutMaxMs: random.pick([null, 3 * electionTimeoutMinMs, 10 * electionTimeoutMinMs]),
+    tolerateSlowDisks: random.chance(0.5),
+    announceCommits: random.chance(0.3),
+    announceDelayMs: random.pick([0, 2, 20]),
+    adaptiveTimeoutMaxMs: random.pick([null, null, 3 * electionTimeoutMinMs]),
+    campaignsEarly: random.chance(0.6),
   }
 }
 
@@ -148,7 +163,7 @@ function drawRaft(random: Random, electionTimeoutMinMs: Milliseconds): Partial<R
   return {
     electionTimeoutMinMs,
     electionTimeoutMaxMs: electionTimeoutMinMs * random.pick([1.1, 2, 2, 2, 4]),
-    heartbeatIntervalMs: electionTimeoutMinMs / random.pick([2, 3, 5]),
+    heartbeatIntervalMs: electionTimeoutMinMs / random.pick([2, 3, 4]),
     appendEntriesBytesMax,
     // With dozens of small messages in flight and reordered, hundreds of thousands are rejected and
     // sent again. That tests nothing new, and the run takes a minute.

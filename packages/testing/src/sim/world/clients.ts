@@ -36,7 +36,7 @@ import {
 } from './client-checks.ts'
 import { HistoryRecorder, ServiceObserver, type Serving } from './client-observers.ts'
 import type { SimServer } from './machine.ts'
-import type { Life } from './process.ts'
+import type { ServerProcess } from './process.ts'
 import { addressOf, SimClient } from './sim-client.ts'
 import { RemoteWatcher, SimWatcher, type StoreHost } from './watchers.ts'
 import type { ProposalStatus } from './workload.ts'
@@ -98,7 +98,12 @@ export class Clients {
   }
 
   /** Accepts client connections for a server in this process. */
-  serve(owner: SimServer, life: Life, machine: NumberedMachine, process: SimProcess): void {
+  serve(
+    owner: SimServer,
+    life: ServerProcess,
+    machine: NumberedMachine,
+    process: SimProcess,
+  ): void {
     const { id } = owner
     const host: StoreHost = { owner, life, process, machine }
     this.#hosts.set(id, host)

@@ -18,7 +18,7 @@ import { StorageError } from 'kontiki/internal/storage'
 import type { CheckedServer } from '../checkers/index.ts'
 import type { CrashKind, SimDisk } from '../disk/disk.ts'
 import { SimClock } from '../time/clock.ts'
-import { Life, type StartFailure } from './process.ts'
+import { ServerProcess, type StartFailure } from './process.ts'
 import type { Proposal } from './workload.ts'
 import type { World } from './world.ts'
 
@@ -27,7 +27,7 @@ const eventKinds = ['input', 'call', 'alarm'] as const
 
 interface ServerEvent {
   readonly kind: (typeof eventKinds)[number]
-  readonly take: (life: Life) => void
+  readonly take: (life: ServerProcess) => void
   /** Called if the server is down or paused when the event is due. */
   readonly missed?: () => void
 }
@@ -45,7 +45,7 @@ export class SimServer implements CheckedServer {
   readonly #random: Random
   /** Draws when this server notices closed connections. */
   readonly #closings: Random
-  life: Life | null = null
+  life: ServerProcess | null = null
   /** Number of starts, including failed ones. */
   lives = 0
   isPaused = false
@@ -101,7 +101,7 @@ export class SimServer implements CheckedServer {
   propose(): Proposal {
     const { workload, trace, now } = this.#world
     const proposal = workload.propose()
-    const take = ({ replica }: Life): void => {
+    const take = ({ replica }: ServerProcess): void => {
       trace.add('propose', this.place, proposal.id)
       replica.driver.propose(proposal.id, proposal.command)
     }
@@ -114,7 +114,7 @@ export class SimServer implements CheckedServer {
 
   /** Requests a membership change, without delay. */
   change(change: Omit<ChangeMembership, 'kind' | 'changeId'>): void {
-    const take = (life: Life): void => {
+    const take = (life: ServerProcess): void => {
       // A paused server may get it only after a quorum of the present members was healed.
       if (this.#world.now >= this.#world.options.safetyMs) return
       life.replica.driver.changeMembership({ ...change, changeId: life.nextChangeId++ })
@@ -124,7 +124,8 @@ export class SimServer implements CheckedServer {
 
   /** Requests a leadership transfer, without delay. */
   transfer(to: ServerId | null): void {
-    const take = (life: Life): void => life.replica.driver.transfer(life.nextChangeId++, to)
+    const take = (life: ServerProcess): void =>
+      life.replica.driver.transfer(life.nextChangeId++, to)
     this.at(this.#world.now, { kind: 'input', take })
   }
 
@@ -137,7 +138,7 @@ export class SimServer implements CheckedServer {
     this.at(now + delayMs, { kind: 'input', take: (life) => this.#receive(life, message), missed })
   }
 
-  #receive(life: Life, message: Message): void {
+  #receive(life: ServerProcess, message: Message): void {
     const { identities, marks, trace } = this.#world
     if (identities.admits(this, message)) {
       trace.add('arrive', this.place, message)
@@ -152,7 +153,7 @@ export class SimServer implements CheckedServer {
   loseConnection(from: SimServer): void {
     const { network, options, trace, now } = this.#world
     if (options.raft.preVote !== true || network.isCut(from.place, this.place)) return
-    const take = (life: Life): void => {
+    const take = (life: ServerProcess): void => {
       trace.add('fault', this.place, `loses the connection from ${from.id}`)
       life.disconnected(from.id)
     }
@@ -179,7 +180,7 @@ export class SimServer implements CheckedServer {
     assert(!this.isRetired, 'a retired server stays down')
     this.lives += 1
     this.clock.forget()
-    const life = Life.start(this.#world, this, this.#random.fork(`life ${this.lives}`))
+    const life = ServerProcess.start(this.#world, this, this.#random.fork(`life ${this.lives}`))
     if (typeof life === 'string') {
       if (life === 'retired') this.isRetired = true
       if (life !== 'ended') this.disk.crash('kill')

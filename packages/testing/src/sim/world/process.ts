@@ -25,7 +25,7 @@ import type { World } from './world.ts'
  */
 export type StartFailure = 'ended' | 'refused' | 'retired'
 
-export class Life {
+export class ServerProcess {
   readonly replica: Replica
   readonly state: RaftState
   nextChangeId = 0
@@ -39,7 +39,7 @@ export class Life {
   readonly #promises = new Map<LogIndex, Proposal[]>()
 
   /** Reads the disk and starts the process, unless the disk prevents it. */
-  static start(world: World, owner: SimServer, random: Random): Life | StartFailure {
+  static start(world: World, owner: SimServer, random: Random): ServerProcess | StartFailure {
     const process = processOf(world, owner)
     const disk = new DiskSession(owner.disk, (delayMs, callback) => {
       process.at(world.now + delayMs, callback)
@@ -64,7 +64,7 @@ export class Life {
     }
     const recovered = log.recover()
     if (mayBegin(world, owner, recovered, log.notes)) {
-      return new Life(world, owner, process, random, log, recovered)
+      return new ServerProcess(world, owner, process, random, log, recovered)
     }
     process.isGone = true
     return 'retired'

@@ -24,13 +24,13 @@ import { executeInModel, type StoreHistory, WatchCheck } from '../../linearizabi
 import type { SimProcess } from '../network/connections.ts'
 import { patientClient } from './clients.ts'
 import type { SimServer } from './machine.ts'
-import type { Life } from './process.ts'
+import type { ServerProcess } from './process.ts'
 import type { World } from './world.ts'
 
 /** A running server with its store. */
 export interface StoreHost {
   readonly owner: SimServer
-  readonly life: Life
+  readonly life: ServerProcess
   readonly process: SimProcess
   readonly machine: StoreMachine
 }

@@ -13,7 +13,7 @@ import type { Mark, Marks } from '../trace/coverage.ts'
 import { BrokenPromise } from './failure.ts'
 import type { SimServer } from './machine.ts'
 import type { WorkloadOptions } from './options.ts'
-import type { Life } from './process.ts'
+import type { ServerProcess } from './process.ts'
 
 /**
  * Status of a proposal. `asked`: on its way, or not answered yet. `cut`: removed from the log of
@@ -98,7 +98,7 @@ export class Workload {
     return proposal
   }
 
-  answered(life: Life, answer: ProposalAnswer): void {
+  answered(life: ServerProcess, answer: ProposalAnswer): void {
     const proposal = this.proposals[answer.proposalId] as Proposal
     if (proposal.status !== 'asked') {
       throw new BrokenPromise(`proposal ${proposal.id} is answered twice`)

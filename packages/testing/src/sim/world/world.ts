@@ -30,7 +30,7 @@ import { foundedBy, Identities } from './identities.ts'
 import { hasLostItsSnapshot, mayHaveForgotten, SimServer } from './machine.ts'
 import { TrafficObserver } from './observers.ts'
 import type { RunOptions } from './options.ts'
-import type { Life } from './process.ts'
+import type { ServerProcess } from './process.ts'
 import { Workload } from './workload.ts'
 
 export class World extends CheckedSimulation {
@@ -55,6 +55,7 @@ export class World extends CheckedSimulation {
   /** The server that most recently became leader. */
   leader: SimServer | null = null
   readonly #founding: Configuration
+  readonly #mayEmptyDisks: boolean
   readonly #places: ReadonlyMap<ServerId, number>
 
   constructor(
@@ -66,6 +67,7 @@ export class World extends CheckedSimulation {
     this.random = new Random(seed)
     this.options = draw(this.random.fork('options'))
     const { servers, foreign, founders, network, workload } = this.options
+    this.#mayEmptyDisks = this.options.faults.includes('emptiedDisks')
     this.serverIds = Array.from({ length: servers }, (_, place) => `s${place + 1}`)
     this.#places = new Map(this.serverIds.map((id, place) => [id, place]))
     const now = (): Milliseconds => this.now
@@ -115,13 +117,13 @@ export class World extends CheckedSimulation {
     const { network, shortRequests } = this
     const message = network.isCalm(owner.place, to) ? given : shortRequests.shorten(given)
     this.checkers.sent(message)
-    this.identities.stamp(owner, message)
+    if (this.#mayEmptyDisks) this.identities.stamp(owner, message)
     const isSwallowed = shortRequests.isAnsweredBy(message) && !network.isCut(owner.place, to)
     const fate = isSwallowed ? 'lost' : network.send(owner.place, to, message)
     this.observer.sent(owner, message, fate)
   }
 
-  answered(owner: SimServer, life: Life, answer: Answer): void {
+  answered(owner: SimServer, life: ServerProcess, answer: Answer): void {
     this.trace.add('answer', owner.place, answer)
     if ('changeId' in answer || 'transferId' in answer) {
       this.observer.answered(answer)
