@@ -5,15 +5,17 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 
 const [root, text] = process.argv.slice(2)
-const { overrides, from, to } = JSON.parse(text)
+const { overrides, seeds } = JSON.parse(text)
 const load = (path) => import(pathToFileURL(join(root, 'packages/testing/dist', path)).href)
 const run = overrides.programs
   ? (await load('programs/index.js')).runWithPrograms
   : (await load('sim/run.js')).runSeed
 
 let found = null
-for (let seed = from; seed <= to && found === null; seed++) {
+for (const seed of seeds) {
   const { failure } = await run(seed, overrides)
-  if (failure !== null) found = { seed, broken: failure.broken, detail: failure.detail }
+  if (failure === null) continue
+  found = { seed, broken: failure.broken, detail: failure.detail }
+  break
 }
 process.stdout.write(`${JSON.stringify({ found })}\n`)

@@ -112,6 +112,8 @@ function uproot(mutant, folder) {
 async function runTests(folder, tests) {
   const vitest = join(root, 'node_modules/vitest/vitest.mjs')
   const args = [vitest, 'run', '--bail=1', '--reporter=json', '--silent=true', ...tests]
+  // The other jobs use the other cores, and each worker would import the same files again.
+  args.push('--maxWorkers=1')
   const { stdout } = await new Program([process.execPath, ...args], { cwd: folder }).ended
   return { found: firstFailure(stdout) }
 }
@@ -149,21 +151,27 @@ const firstSeeds = 40
 
 /** Yields the searches for a mutant, in order. */
 function* searches({ name, tests, overrides: given }, folder) {
+  const { by = '', seeds: hint = '' } = known.get(name) ?? {}
   if (tests !== undefined) {
     // The scenarios run without the test runner, whose start takes longer than they do.
     if (tests.includes(plays)) yield runOn(folder, 'play.mjs', {})
     const others = tests.filter((path) => path !== plays)
-    if (others.length > 0) yield runTests(folder, others)
+    const last = by.replace('a test in ', '')
+    const isAmong = others.some((path) => last.startsWith(path))
+    if (isAmong) yield runTests(folder, [last])
+    const rest = others.filter((path) => path !== last)
+    if (rest.length > 0) yield runTests(folder, rest)
     return
   }
   const overrides = wishesOf(given)
-  const { by = '', seeds: hint = '' } = known.get(name) ?? {}
-  if (by.startsWith('the scenario ')) yield runOn(folder, 'play.mjs', {})
-  if (hint !== '')
-    yield runOn(folder, 'hunt.mjs', { overrides, from: Number(hint), to: Number(hint) })
-  yield runOn(folder, 'hunt.mjs', { overrides, from: 1, to: Math.min(firstSeeds, seeds) })
-  yield runOn(folder, 'play.mjs', {})
-  yield runOn(folder, 'hunt.mjs', { overrides, from: firstSeeds + 1, to: seeds })
+  const all = Array.from({ length: seeds }, (_, at) => at + 1)
+  const ordered = [...new Set([...(hint === '' ? [] : [Number(hint)]), ...all])]
+  const isScenario = by.startsWith('the scenario ')
+  if (isScenario) yield runOn(folder, 'play.mjs', {})
+  // One process runs many seeds, because its first seeds are several times slower than later ones.
+  yield runOn(folder, 'hunt.mjs', { overrides, seeds: ordered.slice(0, firstSeeds) })
+  if (!isScenario) yield runOn(folder, 'play.mjs', {})
+  yield runOn(folder, 'hunt.mjs', { overrides, seeds: ordered.slice(firstSeeds) })
 }
 
 function wishesOf(given) {
@@ -194,12 +202,13 @@ function tell(folder, seed, overrides) {
   const servers = overrides.servers == null ? [] : ['--servers', String(overrides.servers)]
   const foreign = overrides.foreign == null ? [] : ['--foreign', String(overrides.foreign)]
   const minutes = ['--minutes', String(overrides.safetyMs / 60_000)]
-  const only = ['members', 'discovery', 'programs'].filter((name) => overrides[name] === true)
-  const options = [...servers, ...foreign, ...minutes, ...only.map((name) => `--${name}`)]
+  const only = ['members', 'discovery', 'onDisk', 'programs'].filter((name) => overrides[name])
+  const flags = only.map((name) => (name === 'onDisk' ? '--on-disk' : `--${name}`))
+  const options = [...servers, ...foreign, ...minutes, ...flags]
   const args = ['bin/kontiki.js', 'sim', '--seed', String(seed), ...options]
   spawnSync(process.execPath, args, { cwd: folder, stdio: ['ignore', 'inherit', 'inherit'] })
-  // Scenarios have no programs, and no discovery.
-  if (overrides.programs === true || overrides.discovery === true) return
+  // Scenarios have no programs, no discovery, and no state machine on disk.
+  if (only.some((name) => name !== 'members')) return
   const job = JSON.stringify({
     seed,
     servers: overrides.servers ?? 3,
