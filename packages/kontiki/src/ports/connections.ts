@@ -23,6 +23,18 @@ export interface Connection {
   readonly certifiedName?: string
 }
 
+/*
+ * Receipts. On a slow link a ping waits behind the data, so its pong would come too late to show
+ * that the connection works. Instead the sender puts pings between its frames, and the receiver
+ * sends pongs unasked while one frame is slowly arriving. Earlier releases accept both.
+ */
+
+/** A ping precedes the frame that completes this much output. */
+export const receiptBytes: number = 32 * 1024
+
+/** A frame is slow if none has been completed for this time. Also the pause between receipts. */
+export const receiptMs = 20
+
 /** The end of a connection at which data is arriving. */
 export type ArrivalPlace = 'here' | 'there'
 

@@ -8,6 +8,7 @@ export type {
   Dialer,
   Listener,
 } from './connections.ts'
+export { receiptBytes, receiptMs } from './connections.ts'
 export type { AsideFile, Disk, DiskFile, ReadableDisk, ReadFile } from './disk.ts'
 export { temporarySuffix } from './disk.ts'
 export type {
@@ -26,7 +27,7 @@ export type {
   Standing,
   Welcome,
 } from './server-connections.ts'
-export { noBoot, refusalCodes } from './server-connections.ts'
+export { noBoot, refusalCodes, serverSilenceMaxMs } from './server-connections.ts'
 export type {
   SnapshotChunk,
   SnapshotReader,

@@ -117,6 +117,9 @@ export interface Refusal {
   readonly text: string
 }
 
+/** A server closes its connection with another one after this time without a sign of life. */
+export const serverSilenceMaxMs: Milliseconds = 3000
+
 /** One end of a connection between servers. */
 export interface ServerConnection extends Connection {
   /** The number of bytes that are waiting to be sent. */

@@ -8,7 +8,13 @@ import type { Socket } from 'node:net'
 import { nextTick } from 'node:process'
 import { assert } from '../base/assert.ts'
 import { ownCopy } from '../base/slab.ts'
-import type { ArrivalPlace, RefusalCode, ServerConnection } from '../ports/index.ts'
+import {
+  type ArrivalPlace,
+  type RefusalCode,
+  receiptBytes,
+  receiptMs,
+  type ServerConnection,
+} from '../ports/index.ts'
 import { ConnectionError, type ConnectionErrorCode, systemCode } from './errors.ts'
 import { type FrameProblem, FrameReader, frameHeaderBytes, SendQueue } from './framing.ts'
 import { type ControlFrame, decodeControlFrame, encodeRefusal, ping, pong } from './handshake.ts'
@@ -39,18 +45,6 @@ export interface SharedByConnections {
   readonly budget: ByteBudget
   readonly turns: Turns
 }
-
-/*
- * Receipts. On a slow link a ping waits behind the data, so its pong would come too late to show
- * that the connection works. Instead the sender puts pings between its frames, and the receiver
- * sends pongs unasked while one frame is slowly arriving. Earlier releases accept both.
- */
-
-/** A ping precedes the frame that completes this much output. */
-const receiptBytes = 32 * 1024
-
-/** A frame is slow if none has been completed for this time. Also the pause between receipts. */
-const receiptMs = 20
 
 export class FramedSocket implements ServerConnection, Swept {
   readonly remote: string

@@ -5,6 +5,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { connect as netConnect, type Socket } from 'node:net'
+import { serverSilenceMaxMs } from '../ports/index.ts'
 import { TransportError } from './errors.ts'
 import { lookup } from './host-names.ts'
 import type { Credentials } from './tls.ts'
@@ -89,7 +90,7 @@ export const defaultServerLimits: ConnectionLimits = {
   // Three unanswered pings. Raft notices a missing peer long before. This timeout makes the server
   // reconnect: TCP itself would keep trying for a quarter of an hour.
   pingAfterMs: 1000,
-  silenceMaxMs: 3000,
+  silenceMaxMs: serverSilenceMaxMs,
   lingerMs: 1000,
   keepAliveMs: 15_000,
 }

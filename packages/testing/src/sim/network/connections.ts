@@ -1,8 +1,8 @@
 /**
  * Simulated TCP connections between processes. Frames arrive in order, each at most once, until the
  * connection ends. If it breaks, frames in flight are lost, and an end may not learn of it
- * (half-open). A blocked link only delays what is sent. Each end's callbacks run in turns of its
- * own process.
+ * (half-open). A blocked link only delays what is sent. A host can have a limited bandwidth.
+ * Each end's callbacks run in turns of its own process.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Random } from 'kontiki/internal/base/random.js'
@@ -13,9 +13,11 @@ import type {
   Dialer,
   Listener,
 } from 'kontiki/internal/ports'
+import { receiptBytes, receiptMs, serverSilenceMaxMs } from 'kontiki/internal/ports'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { CrashKind } from '../disk/disk.ts'
 import type { Simulation } from '../time/simulation.ts'
+import { type Bandwidth, Uplink } from './uplink.ts'
 
 export interface ConnectionOptions {
   /** Returns the network delay. Called for each frame. */
@@ -42,6 +44,7 @@ export class SimConnections {
   options: ConnectionOptions
   readonly #listening = new Map<string, Listening>()
   readonly #streets = new Map<string, Street>()
+  readonly #uplinks = new Map<string, Uplink>()
   /** Connections that still have an open end. */
   readonly #lines = new Set<Line>()
   isCalm = false
@@ -90,6 +93,25 @@ export class SimConnections {
     if (!this.isCalm) this.street(from, to).unblock()
   }
 
+  /** Limits the bandwidth with which a host sends; null removes the limit. */
+  limit(host: string, bandwidth: Bandwidth | null): void {
+    const uplink = this.uplinkOf(host)
+    if (uplink?.isBusy === true) {
+      uplink.bandwidth = { ...uplink.bandwidth, bytesPerMs: bandwidth?.bytesPerMs ?? Infinity }
+    } else if (bandwidth === null) this.#uplinks.delete(host)
+    else this.#uplinks.set(host, new Uplink(this.world, bandwidth))
+  }
+
+  /** Returns null if the host has never had a limit, or has had none since it was last idle. */
+  uplinkOf(host: string): Uplink | null {
+    return this.#uplinks.get(host) ?? null
+  }
+
+  /** Lets one end of a connection between servers close it after a silence, as over TCP. */
+  closeIfSilent(connection: Connection): void {
+    if (connection instanceof LineEnd) connection.watchSilence(0)
+  }
+
   /** Breaks the connections that `chooses` selects by the hosts of their two ends. */
   break(chooses: (dialled: string, listening: string) => boolean): void {
     for (const line of this.#lines) {
@@ -113,7 +135,7 @@ export class SimConnections {
     this.sweep(line)
   }
 
-  /** Ends all delays, blocks and new breaks. Connections that are already broken stay so. */
+  /** Ends all delays, limits, blocks and new breaks. Connections that are already broken stay so. */
   calm(): void {
     this.isCalm = true
     this.options = {
@@ -122,6 +144,7 @@ export class SimConnections {
       breakChance: 0,
       halfOpenChance: 0,
     }
+    for (const host of this.#uplinks.keys()) this.limit(host, null)
     for (const street of this.#streets.values()) {
       while (street.blocks > 0) street.unblock()
     }
@@ -216,7 +239,14 @@ export class SimConnections {
 }
 
 const resetError = new Error('the connection was reset')
+const silentError = Object.assign(new Error('the other end stopped responding'), { code: 'SILENT' })
 const refusedError = new Error('the connection was refused')
+
+/** The interval at which an end looks for signs of life. */
+const sweepMs = 500
+
+/** The bytes that a frame takes on the link in addition to its content. */
+const overheadBytes = 60
 
 /** Stands for the process at the other end until the connection is accepted. */
 const noProcess: SimProcess = { host: '', isGone: false, at: () => {} }
@@ -229,6 +259,7 @@ export interface SimProcess {
   /** Name of its machine. */
   readonly host: string
   readonly isGone: boolean
+  readonly isPaused?: boolean
   /**
    * Schedules a callback in a turn of the process. It does not run if the process has ended by
    * then.
@@ -282,6 +313,10 @@ class LineEnd implements Connection {
   #bytesOnTheirWay = 0
   /** Arrival time of the last traffic sent. Nothing may overtake it. */
   #lastArrival: Milliseconds = 0
+  /** Whether a frame was given up halfway. No later frame may arrive then. */
+  #isCutOff = false
+  #reportedAt: Milliseconds = 0
+  #unconfirmedBytes = 0
 
   constructor(
     network: SimConnections,
@@ -312,9 +347,22 @@ class LineEnd implements Connection {
 
   close(): void {
     if (this.isOver) return
-    this.#dispatch(() => this.#travel(() => this.other.hear()))
-    this.learn(null, 0)
-    this.#end()
+    this.#closeWith(null)
+  }
+
+  /**
+   * Closes the connection when the other end has been silent for too long. Pings are not simulated:
+   * the other end counts as heard while it could send them. A paused process counts no time.
+   */
+  watchSilence(silentMs: Milliseconds): void {
+    this.process.at(this.#network.world.now + sweepMs, () => {
+      if (this.isOver) return
+      const { process, street } = this.other
+      const isAway = process === noProcess || process.isGone || process.isPaused === true
+      if (!isAway && !this.line.isBroken && street.blocks === 0) this.watchSilence(0)
+      else if (silentMs < serverSilenceMaxMs) this.watchSilence(silentMs + sweepMs)
+      else this.#closeWith(silentError)
+    })
   }
 
   /** Marks the connection as open, and sends what was waiting for that. */
@@ -344,6 +392,12 @@ class LineEnd implements Connection {
     if (!this.isOver) this.learn(null, 0)
   }
 
+  #closeWith(error: Error | null): void {
+    this.#dispatch(() => this.#depart(0, () => this.#travel(() => this.other.hear())))
+    this.learn(error, 0)
+    this.#end()
+  }
+
   #dispatch(action: () => void): void {
     if (this.#isOpen) action()
     else this.#early.push(action)
@@ -353,9 +407,52 @@ class LineEnd implements Connection {
     const { line } = this
     // The sender is not notified that the frame is lost.
     if (line.isBroken || this.#network.breaks(line)) return
+    this.#depart(overheadBytes + frame.length, () => {
+      if (this.#isCutOff) return
+      this.#travel(() => {
+        this.#bytesOnTheirWay -= frame.length
+        if (!this.other.isOver) this.other.handlers?.frame(frame)
+      })
+    })
+  }
+
+  /** Calls `left` when this many bytes have passed the uplink of this host. */
+  #depart(bytes: number, left: () => void): void {
+    const uplink = this.#network.uplinkOf(this.process.host)
+    if (uplink === null) {
+      left()
+      return
+    }
+    uplink.send(this, this.street, {
+      bytesLeft: bytes,
+      advanced: () => this.#advanced(),
+      left: () => {
+        this.#unconfirmedBytes += bytes
+        if (this.#unconfirmedBytes >= receiptBytes) this.#travel(() => this.#confirm())
+        this.#unconfirmedBytes %= receiptBytes
+        left()
+      },
+    })
+  }
+
+  /** Reports a part of a frame to both ends, as often as packages/kontiki/src/transport does. */
+  #advanced(): boolean {
+    const { now } = this.#network.world
+    this.#isCutOff ||= this.isOver || this.other.isOver || this.line.isBroken
+    if (this.#isCutOff || now < this.#reportedAt + receiptMs) return !this.#isCutOff
+    this.#reportedAt = now
     this.#travel(() => {
-      this.#bytesOnTheirWay -= frame.length
-      if (!this.other.isOver) this.other.handlers?.frame(frame)
+      if (!this.other.isOver) this.other.handlers?.arriving?.('here')
+      this.#confirm()
+    })
+    return true
+  }
+
+  /** Sends a receipt from the other end to this one. */
+  #confirm(): void {
+    if (this.other.isOver) return
+    this.other.#travel(() => {
+      if (!this.isOver) this.handlers?.arriving?.('there')
     })
   }
 

@@ -1,0 +1,68 @@
+/**
+ * The limited bandwidth with which one host sends. Frames leave in packets. Each queue sends one
+ * packet in turn, so the queues share the bandwidth evenly, as TCP connections do.
+ */
+import type { Simulation } from '../time/simulation.ts'
+
+export interface Bandwidth {
+  readonly bytesPerMs: number
+  /**
+   * Whether all connections to the same host have one queue, as behind a router with a very large
+   * buffer. Otherwise each connection has its own.
+   */
+  readonly hasSharedQueues: boolean
+}
+
+/** A frame that waits for the uplink. */
+export interface Departure {
+  bytesLeft: number
+  /** Called after each packet except the last one. Returns false to discard the rest. */
+  advanced(): boolean
+  /** Called when the whole frame has left. */
+  left(): void
+}
+
+const packetBytes = 1500
+
+export class Uplink {
+  /** Must not change its kind of queues while frames wait, because they could be reordered. */
+  bandwidth: Bandwidth
+  readonly #world: Simulation
+  /** The queues that have frames, in the order of their next turns. */
+  readonly #queues = new Map<object, Departure[]>()
+
+  constructor(world: Simulation, bandwidth: Bandwidth) {
+    this.#world = world
+    this.bandwidth = bandwidth
+  }
+
+  get isBusy(): boolean {
+    return this.#queues.size > 0
+  }
+
+  /** Queues a frame of `connection`, which leads over `path`. */
+  send(connection: object, path: object, departure: Departure): void {
+    const key = this.bandwidth.hasSharedQueues ? path : connection
+    const wasBusy = this.isBusy
+    const queue = this.#queues.get(key)
+    if (queue === undefined) this.#queues.set(key, [departure])
+    else queue.push(departure)
+    if (!wasBusy) this.#sendPacket()
+  }
+
+  #sendPacket(): void {
+    const [first] = this.#queues
+    if (first === undefined) return
+    const [key, queue] = first
+    const departure = queue[0] as Departure
+    const bytes = Math.min(packetBytes, departure.bytesLeft)
+    this.#world.later(bytes / this.bandwidth.bytesPerMs, () => {
+      departure.bytesLeft -= bytes
+      if (departure.bytesLeft === 0) departure.left()
+      if (departure.bytesLeft === 0 || !departure.advanced()) queue.shift()
+      this.#queues.delete(key)
+      if (queue.length > 0) this.#queues.set(key, queue)
+      this.#sendPacket()
+    })
+  }
+}
