@@ -32,8 +32,8 @@ export const mutantsOfMachinesOnDisk = [
   {
     name: 'repeat-in-a-batch',
     file: 'packages/kontiki/src/state-machine/look-ahead.ts',
-    replace: '      session.response(sequenceNum) === null &&\n',
-    by: '',
+    replace: ' ?? this.#session.response(sequenceNum)',
+    by: ' ?? null',
     bug: 'a batch contains the repeat of a command that was executed before',
     tests,
   },

@@ -16,7 +16,7 @@ const sessions = [
     name: 'discarded-repeat-executed',
     file: sessionMachine,
     replace: '    if (sequenceNum < lowest) return discardedResponse\n',
-    by: '    if (sequenceNum < lowest) return this.#execute(entry, request.command)\n',
+    by: '    if (sequenceNum < lowest) return null\n',
     bug: 'a late repeat whose response was discarded is executed again (§6.3)',
     tests: ['packages/kontiki/test/state-machine/sessions.test.ts'],
   },

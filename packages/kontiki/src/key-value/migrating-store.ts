@@ -28,10 +28,18 @@ type Context = Pick<ApplyContext, 'term' | 'index'>
 export class MigratingStore extends StoreMachine {
   /** The state of the key-value machine; null if the state is that of the store. */
   #entries: Map<string, KvEntry> | null = null
+  #beginsAsKeyValue = false
 
   /** Declares that the log begins with the key-value machine. Call it before the first command. */
   beginAsKeyValue(): void {
+    this.#beginsAsKeyValue = true
     this.#entries = new Map()
+  }
+
+  /** Returns to the state before the first entry. */
+  reset(): void {
+    this.restore(new StoreMachine().snapshot())
+    if (this.#beginsAsKeyValue) this.beginAsKeyValue()
   }
 
   /** Whether the keys are not converted yet. The store is empty until they are. */

@@ -11,7 +11,7 @@ import { isOtherDefinition, type MachineKind, machineKinds } from '../host/index
 import { MigratingStore } from '../key-value/index.ts'
 import type { Migration } from '../member/index.ts'
 import type { Disk, ReadableDisk } from '../ports/index.ts'
-import { ActiveFeatures, type Features, type Runnable } from '../state-machine/index.ts'
+import { ActiveFeatures, type Features, type Runnable, Runner } from '../state-machine/index.ts'
 import { clusterRecordName, diskFailed, StorageError } from '../storage/index.ts'
 import { kindOfMachine, storedMachine } from './machine-kind.ts'
 
@@ -49,7 +49,8 @@ export class MachineRecord implements Migration {
     this.#kind = kindOfMachine(machine, stateMachine)
     this.#hasOwnCommands = this.#kind === 'stateMachine' && codecs?.command !== undefined
     this.#known = this.#kind === 'defineMachine' ? machine.features?.known : undefined
-    this.#store = stateMachine instanceof MigratingStore ? stateMachine : null
+    const main = machine instanceof Runner && 'store' in machine ? machine.store : stateMachine
+    this.#store = main instanceof MigratingStore ? main : null
     this.#heading = this.#kind
   }
 

@@ -8,6 +8,7 @@ import {
   CommandRefused,
   type Features,
   jsonCodec,
+  LocalFailure,
   type StateDigest,
   type StateMachine,
   synchronous,
@@ -166,6 +167,19 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     this.#versions.baseline = header?.baseline ?? null
     this.#areFieldsChecked = false
     this.features.restore(features)
+  }
+
+  /** Returns to the state before the first entry. */
+  reset(): void {
+    const state = this.#definition.state()
+    if (state === this.#state && Object(state) === state) {
+      throw new LocalFailure('the state machine cannot be emptied: state() returns no new object')
+    }
+    this.#state = state
+    this.#encoding = null
+    this.#versions.baseline = null
+    this.#areFieldsChecked = false
+    this.features.restore(null)
   }
 
   #finishEncoding(): void {

@@ -135,7 +135,9 @@ export async function openServer(
   warnOfOverridden('machine', others, ['stateMachine'])
   const time = realTime(settings.timeoutMs)
   if (machine instanceof DiskMachine) {
-    const server = await openShared({ ...others, codecs: diskCodecs }, () => machine.create())
+    // `checkMachine` accepts a runner too, which the public type of the setting does not mention.
+    const create = () => machine.create() as unknown as ServerSettings['stateMachine']
+    const server = await openShared({ ...others, codecs: diskCodecs }, create)
     return Object.assign(server, machine.rawCallsOf(server, time))
   }
   const server = await openShared(others, () => machineOf(machine).create())

@@ -7,6 +7,7 @@ import { noBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
 import { KontikiError } from '../base/errors.ts'
 import { isPlainObject } from '../base/realms.ts'
 import type { Steps } from '../base/steps.ts'
+import { Runner } from './runner.ts'
 import {
   type ApplyContext,
   type ByteMachine,
@@ -64,6 +65,7 @@ export function withCodecs<Command, Query, Result, Answer>(
   machine: StateMachine<Command, Query, Result, Answer>,
   codecs: MachineCodecs<Command, Query, Result, Answer>,
 ): ByteMachine {
+  if ('router' in machine && machine.router instanceof Runner) return machine.router as never
   const bytes = machine as Partial<ByteMachine>
   const apply = (bytes: Uint8Array, context: ApplyContext): Uint8Array => {
     const result = machine.apply(decodeCommand(codecs.command, bytes), context)
@@ -81,7 +83,7 @@ export function withCodecs<Command, Query, Result, Answer>(
       encodeResult(codecs.answer, machine.query(codecs.query.decode(bytes)), 'query'),
     snapshot: () => synchronous(machine.snapshot(), 'snapshot'),
     restore: (chunks) => synchronous(machine.restore(chunks), 'restore'),
-    describe: () => ({ ...machine.describe?.(), ...bytes.describeGuests?.() }),
+    describe: () => ({ ...machine.describe?.() }),
     nextSnapshotBytes: () => bytes.nextSnapshotBytes?.() ?? 0,
     ...(machine.features === undefined ? {} : { features: machine.features }),
     ...(machine.digestState === undefined
@@ -105,14 +107,10 @@ function methodsOfBytes(machine: object): Partial<ByteMachine> {
     'applyInSteps',
     'queryInSteps',
     'restoreInSteps',
-    'guests',
-    'snapshotGuests',
-    'restoreGuest',
-    'diskRunners',
-    'diskCallOf',
     'stamped',
     'delayQuery',
-    'queryLater',
+    // A machine of the program can have a method of this name with another meaning.
+    ...('features' in machine ? ['reset'] : []),
   ]
   const methods = names.flatMap((name) => {
     const method: unknown = Reflect.get(machine, name)

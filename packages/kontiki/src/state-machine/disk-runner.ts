@@ -8,7 +8,7 @@
  * docs/decisions/0034-machines-on-disk.md has the reasons.
  */
 
-import { assert, broken } from '../base/assert.ts'
+import { assert } from '../base/assert.ts'
 import { concatBytes, noBytes } from '../base/bytes.ts'
 import { Slab } from '../base/slab.ts'
 import type { Steps } from '../base/steps.ts'
@@ -24,11 +24,11 @@ import type {
   StoredCommands,
 } from './disk-port.ts'
 import { ActiveFeatures, type Features } from './features.ts'
+import { type Answering, Runner } from './runner.ts'
 import { SnapshotError, snapshotPause } from './session-encoding.ts'
 import { textOf } from './session-machine.ts'
 import {
   type ApplyContext,
-  type ByteMachine,
   CommandRefused,
   type DiskCall,
   LocalFailure,
@@ -69,7 +69,7 @@ interface Taking {
 
 const json = jsonCodec()
 
-export class DiskRunner implements ByteMachine {
+export class DiskRunner extends Runner {
   readonly features: ActiveFeatures
   /** Set before the first entry is applied. */
   host!: DiskHost
@@ -92,8 +92,11 @@ export class DiskRunner implements ByteMachine {
   /** The failure of a batch or a restore, which the step that waits for it throws. */
   #failure: LocalFailure | null = null
   #taking: Taking | null = null
+  /** The number of resets. Calls that began before the last one have no effect when they end. */
+  #resets = 0
 
   constructor(version: number, features: readonly string[]) {
+    super()
     const names = [diskFeature, ...features.map((name) => `${diskFeature}.${name}`)]
     this.features = new ActiveFeatures({ version, names: names.sort() })
   }
@@ -102,6 +105,21 @@ export class DiskRunner implements ByteMachine {
   open(port: DiskPort, stored: StoredCommands): void {
     this.#port = port
     this.#found(stored)
+  }
+
+  /** `open` must be called afterwards, with new files. */
+  reset(): void {
+    this.endSnapshot()
+    this.#resets += 1
+    this.#found({ index: 0, results: [] })
+    this.#appliedIndex = 0
+    this.#calls = 0
+    this.#isBlocked = false
+    this.#repeatAt = 0
+    this.#failure = null
+    this.copy = null
+    this.resultBytes = 0
+    this.features.restore(null)
   }
 
   /** Whether the files are exactly as of the last applied entry. A snapshot waits for that. */
@@ -114,11 +132,11 @@ export class DiskRunner implements ByteMachine {
     return this.#storedIndex
   }
 
-  diskRunners(): ReadonlyMap<string, DiskRunner> {
+  override diskRunners(): ReadonlyMap<string, DiskRunner> {
     return new Map([['', this]])
   }
 
-  diskCallOf(command: Uint8Array): DiskCall | null {
+  override diskCallOf(command: Uint8Array): DiskCall | null {
     const isValid = this.features.active !== null && command.length >= stampBytes
     return isValid ? { runner: this, command } : null
   }
@@ -148,14 +166,17 @@ export class DiskRunner implements ByteMachine {
     return concatBytes([resultMark, result])
   }
 
-  queryLater(query: Uint8Array, done: Done<Uint8Array>): boolean {
-    if (this.features.active === null) done({ value: noBytes })
-    else {
+  answering(query: Uint8Array): Answering {
+    return (done) => {
+      if (this.features.active === null) return done({ value: noBytes })
+      const resets = this.#resets
       this.#port.query(query, (ended) => {
-        done('value' in ended ? { value: concatBytes([resultMark, ended.value]) } : ended)
+        if ('value' in ended) return done({ value: concatBytes([resultMark, ended.value]) })
+        const isCurrent = resets === this.#resets
+        if (isCurrent && isDamage(ended.error)) this.host.fail(failure('in a query', ended.error))
+        done(ended)
       })
     }
-    return true
   }
 
   snapshot(): Iterable<Uint8Array> {
@@ -208,18 +229,6 @@ export class DiskRunner implements ByteMachine {
   /** The values of the program's machine for the status. */
   describeFiles(): MachineStats {
     return this.#port.describe()
-  }
-
-  apply(): never {
-    return broken('a machine on disk is applied in steps')
-  }
-
-  query(): never {
-    return broken('a machine on disk answers later')
-  }
-
-  restore(): never {
-    return broken('a machine on disk is restored in steps')
   }
 
   #found({ index, results }: StoredCommands): void {
@@ -323,8 +332,10 @@ export class DiskRunner implements ByteMachine {
 
   /** Counts a call until it ends. */
   #counted<Value>(done: Done<Value>): Done<Value> {
+    const resets = this.#resets
     this.#calls += 1
     return (ended) => {
+      if (resets !== this.#resets) return
       this.#calls -= 1
       done(ended)
       this.host.wake()
@@ -359,5 +370,19 @@ function failure(when: string, cause: unknown): LocalFailure {
 /** Returns the error for files that do not fit the log. */
 export function lostFiles(problem: string): LocalFailure {
   const remedy = 'let this server join again with an empty data directory'
-  return new LocalFailure(`the files of the machine on disk ${problem}; ${remedy}`)
+  const error = new LocalFailure(`the files of the machine on disk ${problem}; ${remedy}`)
+  return Object.assign(error, { code: 'CORRUPT' })
+}
+
+/** Number of nested causes to examine. */
+const causesMax = 8
+
+/** Whether an error, or one of its causes, reports damaged files of a machine on disk. */
+export function isDamage(error: unknown): boolean {
+  let one = error as { readonly code?: unknown; readonly cause?: unknown } | null | undefined
+  for (let depth = 0; one != null && depth < causesMax; depth++) {
+    if (/^(CORRUPT$|SQLITE_CORRUPT|SQLITE_NOTADB$)/.test(String(one.code))) return true
+    one = one.cause as typeof one
+  }
+  return false
 }

@@ -23,7 +23,7 @@ export type {
   StateStream,
   StoredCommands,
 } from './disk-port.ts'
-export { DiskRunner, diskFeature, lostFiles } from './disk-runner.ts'
+export { DiskRunner, diskFeature, isDamage, lostFiles } from './disk-runner.ts'
 export type {
   Activation,
   ActivationHooks,

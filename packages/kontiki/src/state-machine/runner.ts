@@ -57,22 +57,27 @@ export abstract class Runner {
     return 0
   }
 
-  guests(): ReadonlyMap<string, Runnable> {
+  /** Returns the state machines that run beside this one, by their names. */
+  guests(): ReadonlyMap<string, Runner> {
     return new Map()
   }
 
+  /** Returns the snapshots of the guests, as of this call. */
   snapshotGuests(): Iterable<Uint8Array>[] {
     return []
   }
 
+  /** Restores the snapshot of one guest, after `restoreInSteps`. */
   restoreGuest(_section: Iterable<Uint8Array>): Steps<void> {
     throw new SnapshotError('the snapshot goes on after its end')
   }
 
+  /** Returns the state machines on disk by their names: this one as '', or its guests. */
   diskRunners(): ReadonlyMap<string, DiskRunner> {
     return new Map()
   }
 
+  /** Returns the state machine on disk that would execute a command now; null if none would. */
   diskCallOf(_command: Uint8Array): DiskCall | null {
     return null
   }
@@ -96,7 +101,7 @@ class MemoryRunner extends Runner {
     this.features = machine.features
     this.hasStamps = machine.stamped !== undefined
     // Only the store has watches. Its snapshots are too large to be read for a comparison.
-    this.compared = machine.openWatch === undefined && !machine.diskRunners ? machine : null
+    this.compared = machine.openWatch === undefined ? machine : null
     this.describeCommand = machine.describeCommand
   }
 
@@ -140,18 +145,6 @@ class MemoryRunner extends Runner {
 
   override openWatch(query: Uint8Array, ready: () => void): WaitingQuery | null {
     return this.#machine.openWatch?.(query, ready) ?? null
-  }
-
-  override guests(): ReadonlyMap<string, Runnable> {
-    return this.#machine.guests?.() ?? super.guests()
-  }
-
-  override diskRunners(): ReadonlyMap<string, DiskRunner> {
-    return this.#machine.diskRunners?.() ?? super.diskRunners()
-  }
-
-  override diskCallOf(command: Uint8Array): DiskCall | null {
-    return this.#machine.diskCallOf?.(command) ?? null
   }
 
   override nextSnapshotBytes(): number {

@@ -373,11 +373,6 @@ export class SectionReader {
     return !this.#fill()
   }
 
-  /** Throws if there is a further section. */
-  end(): void {
-    if (this.#fill()) throw new SnapshotError('the snapshot goes on after its end')
-  }
-
   #number(): number {
     let value = 0
     for (let factor = 1; ; factor *= 0x80) {

@@ -11,8 +11,9 @@ import { NumberRing } from '../base/number-ring.ts'
 import { checkNames, OptionError } from '../base/options.ts'
 import { finish, type Steps } from '../base/steps.ts'
 import type { Entry, LogIndex, Milliseconds, ServerId } from '../raft/index.ts'
-import { certainCommands } from './look-ahead.ts'
-import type { Runnable } from './runner.ts'
+import type { Done } from './disk-port.ts'
+import { SessionAhead } from './look-ahead.ts'
+import { type Runnable, type Runner, runnerOf } from './runner.ts'
 import {
   type ClientId,
   decodeSessionCommand,
@@ -42,13 +43,15 @@ const discardedResponse: Outcome = { kind: 'sessionExpired', why: 'discarded' }
 /** For so few bytes the built-in CRC-32 is faster than a call to that of Node. */
 const fewBytes = 64
 
+type Request = SessionCommand & { kind: 'request' }
+
 /** Receives an exception of the machine, before the outcome of the entry is available. */
 export type ExceptionListener = (error: unknown, index: LogIndex) => void
 
 export class SessionMachine {
-  /** That of the machine; undefined if all its parts are in memory. */
+  /** Passes a query to a machine on disk, or returns false. Undefined without such machines. */
   readonly queryLater: ByteMachine['queryLater']
-  readonly #machine: ByteMachine
+  readonly #machine: Runner
   readonly #threw: ExceptionListener
   /** Buffer for the input of the digest. */
   readonly #digested = new ByteWriter()
@@ -64,9 +67,9 @@ export class SessionMachine {
 
   /** `checksum` is a CRC-32 for long inputs; that of Node is faster than the built-in one. */
   constructor(given: Runnable, checksum: Checksum = crc32, threw: ExceptionListener = () => {}) {
-    const machine = given as ByteMachine
+    const machine = runnerOf(given)
     this.#machine = machine
-    this.queryLater = machine.diskRunners?.().size ? machine.queryLater?.bind(machine) : undefined
+    this.queryLater = machine.diskRunners().size > 0 ? this.#queryLater.bind(this) : undefined
     this.#threw = threw
     this.#digestOf = (memory, length) => {
       return length <= fewBytes
@@ -125,27 +128,56 @@ export class SessionMachine {
 
   /** Answers a query. An exception of the machine is passed on, and concerns only this client. */
   query(query: Uint8Array): Uint8Array {
-    return this.#machine.query(query)
+    return finish(this.queryInSteps(query, Infinity))
   }
 
-  /** Starts a query in steps. Returns null if the machine answers all queries at once. */
-  queryInSteps(query: Uint8Array, bytesMax: number): Steps<Uint8Array> | null {
-    return this.#machine.queryInSteps?.(query, bytesMax) ?? null
+  /** Starts a query that `queryLater` has not taken. */
+  queryInSteps(query: Uint8Array, bytesMax: number): Steps<Uint8Array> {
+    const answering = this.#machine.answering(query, bytesMax)
+    assert(typeof answering !== 'function', 'a query for a machine on disk goes to queryLater')
+    return answering
+  }
+
+  #queryLater(query: Uint8Array, done: Done<Uint8Array>): boolean {
+    const answering = this.#machine.answering(query, Infinity)
+    if (typeof answering === 'function') answering(done)
+    return typeof answering === 'function'
   }
 
   /** See {@link ByteMachine.delayQuery}. */
   delayQuery(query: Uint8Array): (() => boolean) | null {
-    return this.#machine.delayQuery?.(query) ?? null
+    return this.#machine.delayQuery(query)
   }
 
-  /** Returns the command in progress, which is the first entry, and those that certainly follow. */
-  certainCommands(entries: readonly Entry[]): Iterable<readonly [LogIndex, Uint8Array]> {
-    return certainCommands(entries, this.#sessions, this.#rules, this.#timeMs)
+  /**
+   * Returns the command in progress, which is the first entry, and the following commands that will
+   * certainly be executed. A machine on disk executes them as one batch.
+   */
+  *certainCommands(entries: readonly Entry[]): Generator<readonly [LogIndex, Uint8Array]> {
+    const sessionsAhead = new Map<ClientId, SessionAhead>()
+    let latestMs = this.#timeMs
+    for (const entry of entries) {
+      if (entry.kind === 'command') {
+        yield [entry.index, entry.command]
+        continue
+      }
+      const request = entry.kind === 'session' ? decodeSessionCommand(entry.command) : null
+      if (request?.kind !== 'request') return
+      const session = this.#sessions.get(request.clientId)
+      if (session === undefined) return
+      const ahead = sessionsAhead.get(request.clientId) ?? new SessionAhead(session)
+      sessionsAhead.set(request.clientId, ahead)
+      latestMs = Math.max(latestMs, request.timeMs)
+      const mayExpire = session.lastActiveMs < latestMs - this.#rules.sessionTimeoutMs
+      if (entry !== entries[0] && (mayExpire || this.#admit(ahead, request) !== null)) return
+      ahead.executed(request.sequenceNum, entry.index)
+      yield [entry.index, request.command]
+    }
   }
 
   /** Starts a query that waits. Returns null if the machine has no such queries. */
   openWatch(query: Uint8Array, ready: () => void): WaitingQuery | null {
-    return this.#machine.openWatch?.(query, ready) ?? null
+    return this.#machine.openWatch(query, ready)
   }
 
   /**
@@ -157,7 +189,7 @@ export class SessionMachine {
     assert(!this.isApplying, 'a snapshot is taken between two entries')
     const header = { timeMs: this.#timeMs, digest: this.#digest, rules: this.#rules }
     const parts = [sessionChunks(header, this.#sessions), begun(this.#machine.snapshot())]
-    const guests = this.#machine.snapshotGuests?.() ?? []
+    const guests = this.#machine.snapshotGuests()
     if (origin !== null || guests.length > 0)
       parts.push(origin === null ? [] : [utf8Encode(origin)])
     return sections([...parts, ...guests])
@@ -180,8 +212,7 @@ export class SessionMachine {
     const reader = new SectionReader(chunks)
     const [header, sessions] = readSessions(reader.section())
     const machineChunks = reader.section(read)
-    if (this.#machine.restoreInSteps === undefined) this.#machine.restore(machineChunks)
-    else yield* this.#machine.restoreInSteps(machineChunks)
+    yield* this.#machine.restoreInSteps(machineChunks)
     // Until now, a partly applied command had to hide its changes from queries.
     this.#steps?.return(noBytes)
     this.#steps = null
@@ -189,12 +220,11 @@ export class SessionMachine {
     // Read the chunks that the machine has not read, to detect a truncated snapshot.
     for (const _ of machineChunks);
     const origin = reader.isAtEnd ? null : originIn([...reader.section()], reader.isAtEnd)
-    while (this.#machine.restoreGuest !== undefined && !reader.isAtEnd) {
+    while (!reader.isAtEnd) {
       const section = reader.section()
       yield* this.#machine.restoreGuest(section)
       for (const _ of section);
     }
-    reader.end()
     this.#sessions = sessions
     this.#rules = header.rules
     this.#timeMs = header.timeMs
@@ -268,9 +298,20 @@ export class SessionMachine {
     return session
   }
 
-  #request(entry: Entry, request: SessionCommand & { kind: 'request' }): Outcome | null {
+  #request(entry: Entry, request: Request): Outcome | null {
     const session = this.#active(request.clientId)
     if (session === undefined) return unknownSession
+    const { sequenceNum } = request
+    const outcome = this.#admit(session, request)
+    if (outcome !== null) return outcome
+    const response = this.#execute(entry, request.command)
+    if (response === null) this.#pending = { session, sequenceNum }
+    else session.keep(sequenceNum, response)
+    return response
+  }
+
+  /** Returns null if a request must be executed, and otherwise its outcome. */
+  #admit(session: Session | SessionAhead, request: Request): Outcome | null {
     const { sequenceNum, lowestUnanswered } = request
     if (lowestUnanswered < 1 || lowestUnanswered > sequenceNum) {
       return badRequest('lowestUnanswered is from 1 up to sequenceNum')
@@ -286,21 +327,16 @@ export class SessionMachine {
     // The lowest request is always accepted. Until it is answered, no stored response can be
     // discarded. If later requests had used up the limit, the client would otherwise be overloaded
     // forever.
-    const overload = sequenceNum === lowest ? null : this.#overloadOf(session, request.command)
-    if (overload !== null) return overload
-    const response = this.#execute(entry, request.command)
-    if (response === null) this.#pending = { session, sequenceNum }
-    else session.keep(sequenceNum, response)
-    return response
+    return sequenceNum === lowest ? null : this.#overloadOf(session, request.command)
   }
 
-  #overloadOf(session: Session, command: Uint8Array): Outcome | null {
+  #overloadOf(session: Session | SessionAhead, command: Uint8Array): Outcome | null {
     const { responsesMax, responsesBytesMax } = this.#rules
     if (session.responseCount >= responsesMax) {
       return { kind: 'overloaded', message: `${session.responseCount} requests are unanswered` }
     }
     // A machine on disk has executed its batch before the sizes of the results are known.
-    if (session.responsesBytes >= responsesBytesMax && !this.#machine.diskCallOf?.(command)) {
+    if (session.responsesBytes >= responsesBytesMax && !this.#machine.diskCallOf(command)) {
       return {
         kind: 'overloaded',
         message: `unanswered requests have ${session.responsesBytes} bytes of responses`,
@@ -314,14 +350,14 @@ export class SessionMachine {
     assert(index > 0, 'an executed command is in the log')
     try {
       const context = { index, term, timeMs: this.#timeMs }
-      const steps = this.#steps ?? this.#machine.applyInSteps?.(command, context)
+      const steps = this.#steps ?? this.#machine.applyInSteps(command, context)
       this.#steps = null
-      const step = steps?.next()
-      if (steps !== undefined && step?.done !== true) {
+      const step = steps.next()
+      if (step.done !== true) {
         this.#steps = steps
         return null
       }
-      const response = step?.done === true ? step.value : this.#machine.apply(command, context)
+      const response = step.value
       // Checked by the size of its elements, because a test runner may have its own Uint8Array.
       if (response?.BYTES_PER_ELEMENT !== 1) throw new TypeError('apply returned no bytes')
       return { kind: 'applied', response, index }

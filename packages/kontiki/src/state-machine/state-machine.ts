@@ -117,25 +117,25 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
   /** Estimates the size that a snapshot would have now. It is called often, so it must be fast. */
   nextSnapshotBytes?(): number
 
-  /** Returns the machines that run beside this one, by their names. */
+  /** @deprecated No server calls it. Use the setting `machines` of `openStore`. */
   guests?(): ReadonlyMap<string, ByteMachine>
 
-  /** Returns their snapshots, as of this call. */
+  /** @deprecated No server calls it. Use the setting `machines` of `openStore`. */
   snapshotGuests?(): Iterable<Uint8Array>[]
 
-  /** Returns their values for the status of the server. */
+  /** @deprecated No server calls it. Use the setting `machines` of `openStore`. */
   describeGuests?(): MachineStats
 
-  /** Restores one of these snapshots, after the machine itself. `section` can be read only once. */
+  /** @deprecated No server calls it. Use the setting `machines` of `openStore`. */
   restoreGuest?(section: Iterable<Uint8Array>): Steps<void>
 
   /** Describes a command in a few words, for a page that shows the log. Null if it is invalid. */
   readonly describeCommand?: (command: Uint8Array) => string | null
 
-  /** Returns the machines on disk by their names: this one as '', or its guests. */
+  /** @deprecated No server calls it. Use `defineDiskMachine`. */
   diskRunners?(): ReadonlyMap<string, DiskRunner>
 
-  /** Returns the machine on disk that would execute a command now; null if none would. */
+  /** @deprecated No server calls it. Use `defineDiskMachine`. */
   diskCallOf?(command: Uint8Array): DiskCall | null
 
   /** Returns a client's command as it shall be in the log. */
@@ -147,7 +147,7 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
    */
   delayQuery?(query: Uint8Array): (() => boolean) | null
 
-  /** Begins a query that may be answered later. Returns false if it is left to `query`. */
+  /** @deprecated No server calls it. Use `defineDiskMachine`. */
   queryLater?(query: Uint8Array, done: Done<Uint8Array>): boolean
 }
 

@@ -7,7 +7,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ByteClient, GuardedServer, ServerGuard } from '../library/index.ts'
 import type { Connection } from '../ports/index.ts'
-import type { Entry } from '../raft/index.ts'
+import type { Entry, RaftState } from '../raft/index.ts'
 import { type ClientReplica, failure, type Reply } from '../replica/index.ts'
 import { decodeSessionCommand } from '../state-machine/index.ts'
 import {
@@ -56,6 +56,7 @@ export class StoreGuard implements ServerGuard {
   readonly #exceptions: ((question: AdminQuestion) => boolean)[] = []
   /** Where the search of `hasOldUsers` continues in the log; null once it has ended. */
   #searchedIndex: number | null = 0
+  #searchedState: RaftState | undefined
   #refreshed: Promise<void> | null = null
 
   constructor(server: GuardedServer, access: AccessControl, settings: GuardSettings) {
@@ -105,13 +106,17 @@ export class StoreGuard implements ServerGuard {
    * with its snapshot, or empty if it joins. Access control may be off in that state.
    */
   get hasOldUsers(): boolean {
-    if (this.#searchedIndex === null) return false
     const state = this.#server.member.replica?.state
+    // A member that rebuilds its data begins again with an empty store, and a new replica.
+    if (state !== this.#searchedState) this.#searchedIndex = 0
+    this.#searchedState = state
+    if (this.#searchedIndex === null) return false
     if (state === undefined) return !this.#server.member.isFounding
     const { log, lastApplied, currentTerm, wasMember } = state
     if (!wasMember) return true
     let index = Math.max(this.#searchedIndex, lastApplied + 1)
-    while (log.has(index) && !changesAccess(log.entryAt(index))) index += 1
+    // An entry that is only on disk may change the users, so the search ends there.
+    while (index >= log.tailIndex && log.has(index) && !changesAccess(log.entryAt(index))) index++
     const isCaughtUp = lastApplied > log.baseIndex && log.termAt(lastApplied) === currentTerm
     this.#searchedIndex = log.has(index) || !isCaughtUp ? index : null
     return log.has(index)

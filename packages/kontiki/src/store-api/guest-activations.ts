@@ -3,16 +3,16 @@ import {
   type Activation,
   type ActivationHooks,
   type ActiveFeatures,
-  type ByteMachine,
   type Features,
   featuresOfGuest,
   guestFeatures,
   type InitialStates,
+  type Runner,
 } from '../state-machine/index.ts'
 
 export function hooksForGuests(
   host: ActiveFeatures,
-  machines: ReadonlyMap<string, ByteMachine>,
+  machines: ReadonlyMap<string, Runner>,
 ): ActivationHooks {
   const guests = [...machines].flatMap(([name, { features }]) => {
     return features?.hooks == null ? [] : [{ name, features, hooks: features.hooks }]

@@ -127,7 +127,8 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
           throw new StoreError('compacted')
         } else {
           for (const { entry } of message.changes) {
-            yield itemOf(entry)
+            // A view of the value would keep a large part of the store's memory from being freed.
+            yield itemOf({ ...entry, value: entry.value.slice() })
             // A reader that awaits nothing else would hold the event loop.
             if (++yielded % changesPerTurn === 0) await this.#nextTurn()
           }

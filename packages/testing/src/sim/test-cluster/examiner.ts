@@ -12,17 +12,18 @@ import {
   utf8Decode,
   utf8Encode,
 } from 'kontiki/internal/base/bytes.js'
+import { finish } from 'kontiki/internal/base/steps.js'
 import type { Entry, LogIndex, ServerId } from 'kontiki/internal/raft'
-import type { ByteMachine, Outcome } from 'kontiki/internal/state-machine'
+import type { Outcome, Runner } from 'kontiki/internal/state-machine'
 
 interface ExaminerParts {
   readonly id: ServerId
-  readonly machine: ByteMachine
+  readonly machine: Runner
   /** The name of a machine beside the store. */
   readonly guest?: string
   readonly agreement: Agreement
   /** Creates a new machine of the same kind. */
-  readonly another: () => ByteMachine
+  readonly another: () => Runner
   /** Number of entries between two checks of the snapshot; Infinity disables them. */
   readonly snapshotEveryEntries: number
   readonly problem: (problem: string) => void
@@ -44,9 +45,9 @@ export class Examiner {
 
   constructor(parts: ExaminerParts) {
     this.#parts = parts
-    this.#guests = [...(parts.machine.guests?.() ?? [])].map(([guest, machine]) => {
+    this.#guests = [...parts.machine.guests()].map(([guest, machine]) => {
       // The program of the other server may lack this guest, until it is active.
-      const another = () => parts.another().guests?.().get(guest) as ByteMachine
+      const another = () => parts.another().guests().get(guest) as Runner
       return new Examiner({ ...parts, machine, guest, another })
     })
   }
@@ -75,7 +76,7 @@ export class Examiner {
     for (const one of this.#guests) one.look(index)
     const chunks = [...machine.snapshot()].map((chunk) => chunk.slice())
     const whole = comparable(chunks)
-    agreement.snapshot(id, index, whole, machine.digestState?.(true)?.digest, guest)
+    agreement.snapshot(id, index, whole, machine.compared?.digestState?.(true)?.digest, guest)
     this.#restore(index, chunks, whole)
     const rest = machine.snapshot()[Symbol.iterator]()
     const taken: Uint8Array[] = []
@@ -90,7 +91,7 @@ export class Examiner {
     let again: Uint8Array
     try {
       const machine = another()
-      machine.restore(chunks)
+      finish(machine.restoreInSteps(chunks))
       again = comparable([...machine.snapshot()])
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error)

@@ -29,7 +29,7 @@ import {
   Replica,
   type ServerRole,
 } from 'kontiki/internal/replica'
-import type { ByteMachine } from 'kontiki/internal/state-machine'
+import { type ByteMachine, runnerOf } from 'kontiki/internal/state-machine'
 import { openSegmentedLog, type SegmentedLog } from 'kontiki/internal/storage'
 import { type CrashKind, type Schedule, SimDisk } from '../disk/disk.ts'
 import { DiskSession } from '../disk/session.ts'
@@ -190,9 +190,9 @@ export class TestCluster extends Simulation {
   examine(id: ServerId, machine: ByteMachine): Examiner {
     return new Examiner({
       id,
-      machine,
+      machine: runnerOf(machine),
       agreement: this.#agreement,
-      another: this.options.anotherMachine,
+      another: () => runnerOf(this.options.anotherMachine()),
       snapshotEveryEntries: this.options.snapshotEveryEntries,
       problem: (problem) => this.problem(problem),
     })

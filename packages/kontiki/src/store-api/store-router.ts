@@ -1,0 +1,226 @@
+/**
+ * A store with other machines beside it, its guests. They share its log, its sessions and its
+ * snapshots. A guest and its features are features of the store, so they have no effect until all
+ * members have them: a request for an inactive guest is malformed, as it is for a plain store.
+ */
+import { ByteReader } from '../base/byte-reader.ts'
+import { ByteWriter } from '../base/byte-writer.ts'
+import { concatBytes, noBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
+import type { Steps } from '../base/steps.ts'
+import type { MigratingStore } from '../key-value/index.ts'
+import {
+  type ActiveFeatures,
+  type Answering,
+  type ApplyContext,
+  begun,
+  type DiskCall,
+  DiskRunner,
+  type Features,
+  featuresOfGuest,
+  firstChunkOf,
+  guestFeatures,
+  type MachineStats,
+  type Runnable,
+  Runner,
+  runnerOf,
+  SnapshotError,
+  type WaitingQuery,
+} from '../state-machine/index.ts'
+import {
+  accessFeature,
+  encodeStoreResult,
+  hasPrincipal,
+  type KeyRange,
+  splitPrincipal,
+} from '../store/index.ts'
+import { hooksForGuests } from './guest-activations.ts'
+
+/** Begins the requests and results of guests, where those of the store have their version. */
+export const guestMark = 0x81
+
+/** Returns the bytes before each request for a guest. */
+export function guestPrefix(name: string): Uint8Array {
+  return new ByteWriter().byte(guestMark).text(name).finish()
+}
+
+/** A request for an active guest. */
+interface Routed {
+  readonly guest: Runner
+  readonly request: Uint8Array
+  /** The bytes before the guest's result, or the whole result if `isDenied`. */
+  readonly head: Uint8Array
+  readonly isDenied: boolean
+}
+
+/** Passes each request to the store or to one of its guests. */
+export class StoreRouter extends Runner {
+  readonly store: MigratingStore
+  readonly features: ActiveFeatures
+  override readonly describeCommand: Runner['describeCommand']
+  readonly #store: Runner
+  readonly #guests: ReadonlyMap<string, Runner>
+  /** The features of the store when they were last passed to the guests. */
+  #passed: Features | null = null
+
+  constructor(store: MigratingStore, guests: ReadonlyMap<string, Runnable>) {
+    super()
+    this.store = store
+    this.features = store.features
+    this.describeCommand = store.describeCommand
+    this.#store = runnerOf(store)
+    this.#guests = new Map([...guests].map(([name, guest]) => [name, runnerOf(guest)]))
+    for (const [name, { features }] of guests) {
+      if (features === undefined) continue
+      this.features.add(guestFeatures(name, features.known))
+      features.onSnapshotWanted = () => this.features.onSnapshotWanted()
+    }
+    this.features.hooks = hooksForGuests(this.features, this.#guests)
+  }
+
+  applyInSteps(bytes: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
+    const routed = this.#route(bytes, 'command')
+    if (routed === null) return this.#store.applyInSteps(bytes, context)
+    const { guest, request, head, isDenied } = routed
+    return after(head, isDenied ? null : guest.applyInSteps(request, context))
+  }
+
+  answering(bytes: Uint8Array, bytesMax: number): Answering {
+    const routed = this.#route(bytes, 'query')
+    if (routed === null) return this.#store.answering(bytes, bytesMax)
+    const { guest, request, head, isDenied } = routed
+    const answering = isDenied ? null : guest.answering(request, bytesMax)
+    if (typeof answering !== 'function') return after(head, answering)
+    return (done) => {
+      answering((ended) => {
+        done('value' in ended ? { value: concatBytes([head, ended.value]) } : ended)
+      })
+    }
+  }
+
+  override delayQuery(bytes: Uint8Array): (() => boolean) | null {
+    return this.#store.delayQuery(bytes)
+  }
+
+  override openWatch(bytes: Uint8Array, ready: () => void): WaitingQuery | null {
+    return this.#store.openWatch(bytes, ready)
+  }
+
+  override nextSnapshotBytes(): number {
+    return this.#store.nextSnapshotBytes()
+  }
+
+  snapshot(): Iterable<Uint8Array> {
+    return this.#store.snapshot()
+  }
+
+  restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
+    return this.#store.restoreInSteps(chunks)
+  }
+
+  reset(): void {
+    for (const runner of [...this.#guests.values(), this.#store]) runner.reset()
+  }
+
+  override guests(): ReadonlyMap<string, Runner> {
+    return this.#guests
+  }
+
+  /** Each active guest has a section, which begins with its name. */
+  override snapshotGuests(): Iterable<Uint8Array>[] {
+    const names = [...this.#guests.keys()].sort()
+    return names.flatMap((name) => {
+      const chunks = this.#active(name)?.snapshot()
+      return chunks === undefined ? [] : [named(name, begun(chunks))]
+    })
+  }
+
+  override restoreGuest(section: Iterable<Uint8Array>): Steps<void> {
+    const guest = this.#guests.get(utf8Decode(firstChunkOf(section[Symbol.iterator]())) ?? '')
+    if (guest === undefined) throw new SnapshotError('the snapshot has an unknown machine')
+    return guest.restoreInSteps(section)
+  }
+
+  override diskRunners(): ReadonlyMap<string, DiskRunner> {
+    const runners = new Map<string, DiskRunner>()
+    for (const [name, guest] of this.#guests)
+      if (guest instanceof DiskRunner) runners.set(name, guest)
+    return runners
+  }
+
+  override diskCallOf(bytes: Uint8Array): DiskCall | null {
+    const routed = this.#route(bytes, 'command')
+    if (routed === null || routed.isDenied) return null
+    return routed.guest.diskCallOf(routed.request)
+  }
+
+  /** The guest need not be active yet. */
+  stamped(bytes: Uint8Array): Uint8Array {
+    const [name, request] = addressOf(splitPrincipal(bytes)[1])
+    const guest = this.#guests.get(name)
+    if (guest === undefined) return this.#store.stamped(bytes)
+    const stamped = guest.stamped(request)
+    return concatBytes([bytes.subarray(0, bytes.length - request.length), stamped])
+  }
+
+  /** Adds the values of the guests in memory to those of the store, each after a guest's name. */
+  describe(): MachineStats {
+    const stats = [...this.#guests].flatMap(([name, guest]) => {
+      const values = guest instanceof DiskRunner ? {} : this.#active(name)?.describe()
+      return Object.entries(values ?? {}).map(([key, value]) => [`${name}.${key}`, value])
+    })
+    return { ...this.#store.describe(), ...Object.fromEntries(stats) }
+  }
+
+  #active(name: string): Runner | null {
+    const { active } = this.features
+    if (active !== this.#passed && active !== null) {
+      for (const [one, { features }] of this.#guests) {
+        features?.restore(featuresOfGuest(one, active))
+      }
+      this.#passed = active
+    }
+    const guest = this.#guests.get(name)
+    return guest?.features?.active == null ? null : guest
+  }
+
+  /** Returns null for a request that the store answers itself. */
+  #route(bytes: Uint8Array, use: 'command' | 'query'): Routed | null {
+    const isNamed = hasPrincipal(bytes) && this.features.has(accessFeature)
+    if (!isNamed && bytes[0] !== guestMark) return null
+    const [by, rest] = splitPrincipal(bytes)
+    const [name, request] = addressOf(rest)
+    const guest = this.#active(name)
+    if (guest === null) return null
+    const keys: KeyRange = { kind: 'key', key: utf8Encode(`machines/${name}`) }
+    // A command also returns data, like this deletion.
+    const code = this.store.access.refusalOf(
+      by,
+      use === 'command'
+        ? { kind: 'delete', keys, withPrevious: true }
+        : { kind: 'changes', keys, from: { revision: 0, skip: 0 } },
+    )
+    const sender = use === 'command' ? bytes.subarray(0, bytes.length - rest.length) : noBytes
+    const end = code === null ? marked : encodeStoreResult({ kind: 'error', code })
+    return { guest, request, head: concatBytes([sender, end]), isDenied: code !== null }
+  }
+}
+
+const marked = Uint8Array.of(guestMark)
+
+/** Returns the name of a request's guest, or '', and the rest. */
+function addressOf(bytes: Uint8Array): readonly [string, Uint8Array] {
+  if (bytes[0] !== guestMark) return ['', noBytes]
+  const reader = new ByteReader(bytes.subarray(1))
+  const name = reader.text()
+  return reader.hasFailed ? ['', noBytes] : [name, reader.bytes(reader.remaining)]
+}
+
+/** Puts `head` before the result of a guest. `steps` is null if the request was denied. */
+function* after(head: Uint8Array, steps: Steps<Uint8Array> | null): Steps<Uint8Array> {
+  return steps === null ? head : concatBytes([head, yield* steps])
+}
+
+function* named(name: string, chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
+  yield utf8Encode(name)
+  yield* chunks
+}
