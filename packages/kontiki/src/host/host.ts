@@ -22,7 +22,6 @@ import { withdraw } from './closing.ts'
 import { type AskStatus, leaderComparison } from './comparison.ts'
 import { LocalChannel } from './local-channel.ts'
 import { proposeMigration, snapshotAfterMigration } from './migration.ts'
-import { noticeWarning } from './notices.ts'
 import type { HostParts, HostWorkers } from './parts.ts'
 import { type ReadyCallback, whenReady } from './readiness.ts'
 import { Warnings } from './warnings.ts'
@@ -237,8 +236,7 @@ export class Host {
       noticed: (notice) => {
         observer.noticed?.(notice)
         if (notice.kind === 'removed' || notice.kind === 'added') emit(notice.kind, notice)
-        const warning = noticeWarning(this.id, notice)
-        if (warning !== null) emit('warning', warning)
+        warnings.noticed(notice)
       },
       machineLacksSpace: () => warnings.machineLacksSpace(),
       statesDiffer: (text) => this.warn('DIVERGED', text),

@@ -1,9 +1,10 @@
-/** The warnings of a host about its state machine, and about a cluster without a leader. */
+/** The warnings of a host about its core, its state machine, and a cluster without a leader. */
 import type { ClusterMember } from '../member/index.ts'
-import type { LogIndex, Milliseconds } from '../raft/index.ts'
+import type { LogIndex, Milliseconds, Notice } from '../raft/index.ts'
+import { noticeWarning } from './notices.ts'
 import type { HostParts } from './parts.ts'
 
-/** A warning that each command can cause is repeated at most this often. */
+/** A warning that each command or message can cause is repeated at most this often. */
 const repeatMs = 10_000
 
 /** A server warns when it has had no leader for this time. */
@@ -19,6 +20,13 @@ export class Warnings {
   constructor(parts: HostParts) {
     this.#parts = parts
     this.#leaderExpectedBy = parts.clock.now() + leaderlessMs
+  }
+
+  noticed(notice: Notice): void {
+    const warning = noticeWarning(this.#parts.plan.id, notice)
+    if (warning === null) return
+    const canRepeat = notice.kind === 'machineStalled' || notice.kind === 'contradiction'
+    if (!canRepeat || this.#isDue(warning.code)) this.#warn(warning.code, warning.text)
   }
 
   commandFailed(error: unknown, index: LogIndex): void {

@@ -1,7 +1,7 @@
 /** Servers, clients and administration for any state machine, with promises and real I/O. */
 
 export type { ServerGuard } from '../host/index.ts'
-export { parseSettings } from '../settings/index.ts'
+export { parseSettings, parseValues } from '../settings/index.ts'
 export type {
   AddSettings,
   Admin,

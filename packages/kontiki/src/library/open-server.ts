@@ -10,7 +10,7 @@ import { crc32 } from 'node:zlib'
 import { Host, type ServerGuard } from '../host/index.ts'
 import type { ClusterMember } from '../member/index.ts'
 import type { Storage } from '../ports/index.ts'
-import type { ServerId } from '../raft/index.ts'
+import { raftOptions, type ServerId } from '../raft/index.ts'
 import { clientListener, type ServerStatus } from '../replica/index.ts'
 import { parseSettings } from '../settings/index.ts'
 import { NodeClock, type SharedPlaces, TcpDialer, TcpListener } from '../transport/index.ts'
@@ -41,7 +41,8 @@ import {
 } from './options.ts'
 import { discoveryOf } from './server-discovery.ts'
 import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
-import { openOrAttach, RemoteServer, type Sharing, shareServer } from './sharing.ts'
+import { type Sharing, shareServer } from './directory-holder.ts'
+import { openOrAttach, RemoteServer } from './remote-server.ts'
 import { onAbort } from './signals.ts'
 import { reportOperations, reportServer } from './telemetry.ts'
 import { ThreadPoolWatch } from './thread-pool.ts'
@@ -343,7 +344,7 @@ class TcpServer<Command, Query, Result, Answer>
       servers,
       clock,
       clientClock: new NodeClock(),
-      dialer: TcpDialer.betweenServers({ tls: plan.tls }),
+      dialer: TcpDialer.betweenServers({ tls: plan.tls }, raftOptions(plan.raft).electionTimeoutMaxMs),
       clientDialer: new TcpDialer({ limits: forwardingLimits(plan), tls: plan.tls }),
       discovery: discoveryOf(plan),
       data: { ...data, storage: this.#timed(data.storage) },
