@@ -1,7 +1,7 @@
 // Mutants of machines on disk. list.mjs describes the fields.
 
 const runner = 'packages/kontiki/src/state-machine/disk-runner.ts'
-const tests = ['packages/testing/test/sim/on-disk.slow.test.ts']
+const overrides = { onDisk: true }
 
 /** @type {import('./list.mjs').Mutant[]} */
 export const mutantsOfMachinesOnDisk = [
@@ -11,7 +11,7 @@ export const mutantsOfMachinesOnDisk = [
     replace: '    else this.#sync(taking)\n',
     by: '    else taking.next = { value: null }\n',
     bug: 'a snapshot does not sync the machine on disk: a power failure leaves a gap',
-    tests,
+    overrides,
   },
   {
     name: 'results-forgotten-too-early',
@@ -19,7 +19,7 @@ export const mutantsOfMachinesOnDisk = [
     replace: 'this.#port.sync(this.host.snapshotIndex, done)',
     by: 'this.#port.sync(this.#storedIndex, done)',
     bug: 'results are deleted before the snapshot with their sessions is durable',
-    tests,
+    overrides,
   },
   {
     name: 'files-ahead-of-the-log',
@@ -27,7 +27,7 @@ export const mutantsOfMachinesOnDisk = [
     replace: 'Math.min(commitIndex, durableIndex, index',
     by: 'Math.min(commitIndex, index',
     bug: 'a machine on disk executes entries that a crash removes from its own log',
-    tests,
+    overrides,
   },
   {
     name: 'repeat-in-a-batch',
@@ -35,6 +35,6 @@ export const mutantsOfMachinesOnDisk = [
     replace: ' ?? this.#session.response(sequenceNum)',
     by: ' ?? null',
     bug: 'a batch contains the repeat of a command that was executed before',
-    tests,
+    overrides,
   },
 ]

@@ -13,9 +13,11 @@ import type { Storage } from '../ports/index.ts'
 import { raftOptions, type ServerId } from '../raft/index.ts'
 import { clientListener, type ServerStatus } from '../replica/index.ts'
 import { parseSettings } from '../settings/index.ts'
+import type { Runner, StateMachine } from '../state-machine/index.ts'
 import { NodeClock, type SharedPlaces, TcpDialer, TcpListener } from '../transport/index.ts'
 import { type Data, takePlace } from './data-directory.ts'
 import { hasMachine, type MachineCalls, machineOf, realTime } from './define-machine.ts'
+import { type Sharing, shareServer } from './directory-holder.ts'
 import { ownAddress } from './discovery-options.ts'
 import { DiskMachine, diskCodecs } from './disk-machine.ts'
 import { withDiskStates } from './disk-states.ts'
@@ -39,10 +41,9 @@ import {
   type ServerSettings,
   serverPlan,
 } from './options.ts'
+import { openOrAttach, RemoteServer } from './remote-server.ts'
 import { discoveryOf } from './server-discovery.ts'
 import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
-import { type Sharing, shareServer } from './directory-holder.ts'
-import { openOrAttach, RemoteServer } from './remote-server.ts'
 import { onAbort } from './signals.ts'
 import { reportOperations, reportServer } from './telemetry.ts'
 import { ThreadPoolWatch } from './thread-pool.ts'
@@ -136,9 +137,7 @@ export async function openServer(
   warnOfOverridden('machine', others, ['stateMachine'])
   const time = realTime(settings.timeoutMs)
   if (machine instanceof DiskMachine) {
-    // `checkMachine` accepts a runner too, which the public type of the setting does not mention.
-    const create = () => machine.create() as unknown as ServerSettings['stateMachine']
-    const server = await openShared({ ...others, codecs: diskCodecs }, create)
+    const server = await openShared({ ...others, codecs: diskCodecs }, () => machine.create())
     return Object.assign(server, machine.rawCallsOf(server, time))
   }
   const server = await openShared(others, () => machineOf(machine).create())
@@ -148,7 +147,7 @@ export async function openServer(
 /** Starts a server, or uses that of another process with the same settings. */
 async function openShared(
   settings: Omit<ServerSettings, 'stateMachine'>,
-  create: () => ServerSettings['stateMachine'],
+  create: () => ServerSettings['stateMachine'] | Runner,
 ): Promise<KontikiServer> {
   const opened = await openOrAttach(
     'machine',
@@ -185,15 +184,22 @@ export interface GuardedServer extends Pick<KontikiServer, 'propose' | 'query' |
   warn(code: string, text: string): void
 }
 
+/** Inside the library, the setting `stateMachine` can also be a runner. */
+type RunnerSettings<Command, Query, Result, Answer> = Omit<
+  ServerSettings<Command, Query, Result, Answer>,
+  'stateMachine'
+> & { readonly stateMachine: StateMachine<Command, Query, Result, Answer> | Runner }
+
 /**
  * Starts a server like `openServer`. Without a guard, every client may make every request. With
  * `sharing`, other processes that have the same identity can use the server.
  */
 export async function openGuardedServer<Command, Query, Result, Answer>(
-  settings: ServerSettings<Command, Query, Result, Answer>,
+  given: RunnerSettings<Command, Query, Result, Answer>,
   guardOf?: (server: GuardedServer) => ServerGuard,
   sharing?: Sharing,
 ): Promise<KontikiServer<Command, Query, Result, Answer>> {
+  const settings = given as ServerSettings<Command, Query, Result, Answer>
   const plan = serverPlan(settings)
   settings.signal?.throwIfAborted()
   const place = await takePlace(plan, new MachineRecord(plan.machine, settings), !!sharing)
@@ -344,7 +350,10 @@ class TcpServer<Command, Query, Result, Answer>
       servers,
       clock,
       clientClock: new NodeClock(),
-      dialer: TcpDialer.betweenServers({ tls: plan.tls }, raftOptions(plan.raft).electionTimeoutMaxMs),
+      dialer: TcpDialer.betweenServers(
+        { tls: plan.tls },
+        raftOptions(plan.raft).electionTimeoutMaxMs,
+      ),
       clientDialer: new TcpDialer({ limits: forwardingLimits(plan), tls: plan.tls }),
       discovery: discoveryOf(plan),
       data: { ...data, storage: this.#timed(data.storage) },
