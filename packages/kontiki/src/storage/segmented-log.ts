@@ -23,9 +23,11 @@ import {
 import type { Reconciled, RecoveredLog } from './recovery.ts'
 import { assertKept, type ReplayState } from './replay-state.ts'
 import {
+  type KeptSegment,
   KeptSegments,
   type LogId,
   type OpenSegment,
+  type SegmentHeader,
   SegmentSupply,
   type SegmentSupplyOptions,
 } from './segments.ts'
@@ -44,6 +46,8 @@ export class SegmentedLog implements Storage {
   readonly #encoder: SaveEncoder
   readonly #kept: KeptSegments
   readonly snapshots: SnapshotFiles
+  /** Called if a read of old entries finds a segment damaged or missing. */
+  onDamage: (error: StorageError) => void = () => {}
   #recovered: Recovered | null
   #active: OpenSegment
   /** The sequence number of the next frame. */
@@ -53,6 +57,7 @@ export class SegmentedLog implements Storage {
   #isSealPlanned = false
   #failure: StorageError | null = null
   #isSaving = false
+  #isLeaving = false
   #closed: Done | null = null
   #isReleased = false
 
@@ -107,6 +112,17 @@ export class SegmentedLog implements Storage {
   get isBlank(): boolean {
     const { currentTerm, entries, snapshot } = this.#recovered as Recovered
     return currentTerm === 0 && entries.length === 0 && snapshot === null
+  }
+
+  /** The files of the log at this moment, and the sequence number of the next frame. */
+  get extent(): LogExtent {
+    const { header: active } = this.#active
+    return { kept: this.#kept.all, spare: this.#supply.spare, active, sequence: this.#sequence }
+  }
+
+  /** Makes the next frame begin a new segment, because the present or the next one is damaged. */
+  leaveSegment(): void {
+    this.#isLeaving = true
   }
 
   recover(): Recovered {
@@ -176,18 +192,21 @@ export class SegmentedLog implements Storage {
       this.#fail(this.#failure, done)
       return
     }
+    const isLeaving = this.#isLeaving
+    this.#isLeaving = false
+    if (isLeaving) this.#supply.dropSpare()
     const active = this.#active
     const extent = frameExtent(this.#encoder.body.length - markBytes)
     const isFirst = active.position === sectorBytes
     // One sector stays free for the mark that says that the log continues in the next segment.
-    if (!isFirst && active.position + extent + sectorBytes <= active.header.size) {
+    if (!isLeaving && !isFirst && active.position + extent + sectorBytes <= active.header.size) {
       this.#write(save, null, active, null, done)
       return
     }
     const first = save.first()
     const length = first.length + this.#encoder.body.length - 2 * markBytes
     const bytes = sectorBytes + frameExtent(length) + sectorBytes
-    if (isFirst && bytes <= active.header.size) {
+    if (!isLeaving && isFirst && bytes <= active.header.size) {
       this.#write(save, first, active, null, done)
       return
     }
@@ -342,6 +361,15 @@ interface LogOptions extends SegmentSupplyOptions {
   readonly failed?: (error: StorageError) => void
   /** Left out or null if the log has no `terms.json`. */
   readonly limit?: TermLimit | null
+}
+
+export interface LogExtent {
+  /** The segments with frames, oldest first. */
+  readonly kept: readonly KeptSegment[]
+  /** The next segment, if it is made. */
+  readonly spare: SegmentHeader | null
+  readonly active: SegmentHeader
+  readonly sequence: number
 }
 
 interface LogFiles {

@@ -225,6 +225,17 @@ export class SegmentSupply {
     return this.#isMaking
   }
 
+  /** The header of the next segment, if that segment is made. */
+  get spare(): SegmentHeader | null {
+    return this.#spare?.header ?? null
+  }
+
+  /** Gives up the next segment. `take` makes another file with the same name. */
+  dropSpare(): void {
+    this.#spare?.file.close()
+    this.#spare = null
+  }
+
   /**
    * Returns how many bytes of entries still fit, without the room that is kept for terms and votes.
    */
@@ -270,8 +281,7 @@ export class SegmentSupply {
       return
     }
     // Too small for this save: a larger file of the same name replaces it.
-    spare?.file.close()
-    this.#spare = null
+    this.dropSpare()
     this.#make(number, Math.max(this.#options.segmentBytes, bytes), (error) => {
       if (error === null) {
         this.#handOut(taken)
@@ -286,8 +296,7 @@ export class SegmentSupply {
 
   close(): void {
     assert(!this.#isMaking, 'no segment is being created at close')
-    this.#spare?.file.close()
-    this.#spare = null
+    this.dropSpare()
   }
 
   #handOut(taken: Taken): void {
@@ -344,6 +353,16 @@ export class KeptSegments {
 
   get isRemoving(): boolean {
     return this.#isRemoving
+  }
+
+  /** The oldest first. */
+  get all(): readonly KeptSegment[] {
+    return this.#segments
+  }
+
+  /** Entries through this index were discarded. Their segments may be gone. */
+  get covered(): LogIndex {
+    return this.#covered
   }
 
   /** Notes a durable frame in segment `number`, and adds the segment if the frame is its first. */

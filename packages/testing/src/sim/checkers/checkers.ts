@@ -175,6 +175,11 @@ export class Checkers {
     books.snapshotIndex = Math.max(books.snapshotIndex, lastIndex)
   }
 
+  /** Records that the server's snapshot was damaged. Its log may still hold all entries. */
+  snapshotLost(id: ServerId): void {
+    this.#watched(id).books.snapshotIndex = 0
+  }
+
   /** Checks a server after an event that changed only this server. */
   afterEvent(id: ServerId): void {
     const seen = this.#seen(id)
