@@ -232,7 +232,7 @@ function seedOf(found) {
   return String(found?.seed ?? '')
 }
 
-const lost = mutants.filter((mutant) => lostEdit(mutant) !== undefined)
+const lost = chosen.filter((mutant) => lostEdit(mutant) !== undefined)
 for (const mutant of lost) {
   const { file } = lostEdit(mutant)
   console.error(
