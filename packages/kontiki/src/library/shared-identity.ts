@@ -1,8 +1,10 @@
 /** Decides whether two calls that open one data directory mean the same server. */
 import { createHash } from 'node:crypto'
+import { addressesIn, plainAddress } from '../base/server-address.ts'
 import type { SharedIdentity } from '../link/index.ts'
 import { identifyingSettings } from '../settings/index.ts'
 import { secretsIn } from '../transport/index.ts'
+import { parseServers } from './options.ts'
 
 /** The version of the frames in link/frames.ts. */
 const protocol = '1'
@@ -20,9 +22,34 @@ export function identityOf(machine: 'store' | 'machine', settings: object): Shar
   }
 }
 
+/** For settings with several spellings: returns a value that is equal for all spellings. */
+const canonical: Readonly<Record<string, (value: never) => unknown>> = {
+  servers: (list) =>
+    parseServers('servers', list)
+      .map(({ id, address }) => `${id}=${address}`)
+      .sort(),
+  discover: (list: string | string[]) => [...new Set(addressesIn(String(list).trim()))].sort(),
+  listen: (address) => plainAddress(String(address)),
+  advertise: (address) => plainAddress(String(address)),
+  tls: (files: string | object) =>
+    typeof files === 'string' ? files : Object.entries(files).sort(),
+}
+
+/** The identity keeps the spelling, because workers of earlier releases compare the texts. */
+function isSame(name: string, own: string, other: string | undefined): boolean {
+  // A holder of an earlier release does not know newer settings.
+  if (other === undefined || own === other) return true
+  const convert = canonical[name]
+  if (convert === undefined || own === '' || other === '') return false
+  const [one, two] = [own, other].map((json) => JSON.stringify(convert(JSON.parse(json) as never)))
+  return one === two
+}
+
 /** Returns the name of a setting that differs; null if there is none. */
 export function differenceOf(own: SharedIdentity, other: SharedIdentity): string | null {
-  const name = Object.keys(own.settings).find((one) => own.settings[one] !== other.settings[one])
+  const [name] =
+    Object.entries(own.settings).find(([one, json]) => !isSame(one, json, other.settings[one])) ??
+    []
   const hasNoSecrets = own.secrets.length + other.secrets.length === 0
   const sharesSecret = own.secrets.some((secret) => other.secrets.includes(secret))
   return name ?? (hasNoSecrets || sharesSecret ? null : 'secret')
