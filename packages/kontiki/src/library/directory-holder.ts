@@ -122,7 +122,7 @@ export async function statusIn(dataDir: string): Promise<ServerStatus> {
 
 /** Starts a timer, and returns the function that cancels it. */
 export function later(delayMs: number, callback: () => void): () => void {
-  const timer = setTimeout(callback, delayMs)
+  const timer = setTimeout(callback, Math.min(delayMs, 2 ** 31 - 1))
   return () => clearTimeout(timer)
 }
 

@@ -19,6 +19,7 @@ import {
   type WorkerReport,
 } from '../link/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
+import type { ByteMachine } from '../state-machine/index.ts'
 import { NodeClock } from '../transport/index.ts'
 import { holdersOf, later, linkTo } from './directory-holder.ts'
 import { MemberThread } from './member-thread.ts'
@@ -41,6 +42,8 @@ import { onAbort, withFirstOf } from './signals.ts'
 interface SharedSettings<Value> {
   readonly dataDir?: string
   readonly timeoutMs?: number | undefined
+  readonly discover?: unknown
+  readonly handOverTimeoutMs?: number | undefined
   readonly client?: Partial<ClientOptions>
   readonly codecs?: GivenCodecs<Value, Value, Value, Value>
   readonly signal?: AbortSignal | undefined
@@ -60,15 +63,18 @@ type Open<Opened> = (attempt: Attempt, sharing: Sharing) => Promise<Opened>
 /** The longest pause between two attempts to reach the holder. */
 const retryMs = 100
 
+const defaultHandOverTimeoutMs = 20_000
+
 /**
  * Starts a server, or attaches to the one that runs with the same settings. Only a server that
  * starts at once in this thread needs no {@link RemoteServer}. The settings must be parsed.
+ * `create` returns a new state machine, whose features a worker reports.
  */
 export async function openOrAttach<Opened extends OwnMember, Value>(
   machine: 'store' | 'machine',
   settings: SharedSettings<Value>,
   open: Open<Opened>,
-  _create?: () => object,
+  create: () => object,
 ): Promise<Exclude<Opened, { readonly server: MemberThread }> | RemoteServer<Value, Opened>> {
   const identity = identityOf(machine, settings)
   // This attempt checks the settings, so that a later one does not fail because of them.
@@ -78,13 +84,13 @@ export async function openOrAttach<Opened extends OwnMember, Value>(
   })
   if (first !== null && !(first.server instanceof MemberThread)) return first as never
   const server = new RemoteServer<Value, Opened>(settings)
-  await server.begin(first ?? { settings, identity, open })
+  await server.begin(first ?? { identity, open, machine: create() })
   return server
 }
 
 /** What a worker needs to share the member of a directory. */
 interface Claim<Opened> {
-  readonly settings: Attempt
+  readonly machine: Pick<ByteMachine, 'features'>
   readonly identity: SharedIdentity
   readonly open: Open<Opened>
 }
@@ -123,7 +129,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   /** Resolves when the handle has a server: that of a thread, or that of a directory. */
   async begin(source: Opened | Claim<Opened>): Promise<void> {
     if ('server' in source) return this.#adopt(source)
-    const { signal } = source.settings
+    const { signal } = this.#settings
     const began = new Promise<Error | null>((settle) => {
       this.#began = settle
     })
@@ -205,9 +211,10 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
 
   close(): Promise<void> {
     const problem = `server ${this.id} was closed`
-    this.#closed ??= new Promise<void>((done) => this.#client.close(done, problem)).then(() => {
-      return this.#end(new KontikiError('CLOSED', 'notApplied', problem))
-    })
+    this.#closed ??= new Promise<void>((done) => {
+      const leave = (): void => (this.#attachment === null ? done() : this.#attachment.leave(done))
+      this.#client.close(leave, problem)
+    }).then(() => this.#end(new KontikiError('CLOSED', 'notApplied', problem)))
     return this.#closed
   }
 
@@ -215,11 +222,14 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     return this.close()
   }
 
-  #attachmentOf({ settings, identity, open }: Claim<Opened>): Attachment {
+  #attachmentOf({ machine, identity, open }: Claim<Opened>): Attachment {
+    const { discover, handOverTimeoutMs = defaultHandOverTimeoutMs } = this.#settings
     // The working directory can change before a takeover.
-    const dataDir = resolve(settings.dataDir as string)
+    const dataDir = resolve(this.#settings.dataDir as string)
     return new Attachment({
       startedAt: Date.now(),
+      features: machine.features?.status ?? null,
+      handOverTimeoutMs: discover === undefined ? null : handOverTimeoutMs,
       later,
       // This throws after a deletion of the directory, which must not be founded anew.
       holders: () => holdersOf(dataDir),
@@ -227,8 +237,8 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
         const name = differenceOf(identity, report.identity)
         return name === null ? null : lockedBy(dataDir, pid, `, whose setting ${name} differs`)
       },
-      start: (done) => {
-        const opening = open({ dataDir, signal: this.#ending.signal }, { identity })
+      start: (expected, done) => {
+        const opening = open({ dataDir, signal: this.#ending.signal }, { identity, expected })
         this.#starting = opening.then((own) => this.#adopt(own)).then(() => done(null), done)
       },
       reported: (report, holder) => {

@@ -4,6 +4,7 @@
  */
 import { utf8Decode, utf8Encode } from '../base/bytes.ts'
 import type { ServerStatus } from '../replica/index.ts'
+import type { FeatureStatus, Features } from '../state-machine/index.ts'
 
 /** The first frame of a connection. Each answer begins with a frame of JSON too. */
 export type WorkerRequest =
@@ -18,14 +19,30 @@ export interface AttachRequest {
   readonly kind: 'attach'
   /** Milliseconds since 1970, or 0 for a process that will not take over. */
   readonly startedAt: number
+  /** The features of the worker's program. Workers of earlier releases omit them. */
+  readonly features?: FeatureStatus | null
+  /** The `workerFeatures` of the previous holder, whose other workers are about to attach too. */
+  readonly expected?: Features | null
 }
 
+/** A later frame after `attach`: the worker is closing. Holders of earlier releases ignore it. */
+export interface LeaveRequest {
+  readonly kind: 'leave'
+}
+
+/** Holders of earlier releases omit the optional fields. */
 export interface WorkerReport {
   readonly identity: SharedIdentity
-  /** The number of attached processes that have started later. */
+  /** The number of attached processes that take over before this one. */
   readonly rank: number
   readonly address: string
   readonly status: ServerStatus
+  /** Whether the holder relies on this worker to take over. */
+  readonly isSuccessor?: boolean
+  /** The number of workers on which the holder relies. */
+  readonly successors?: number
+  /** The features that all of these workers have; null if no worker limits the features. */
+  readonly workerFeatures?: Features | null
 }
 
 /** What makes two calls the same server. Limits and timeouts may differ during a reload. */
@@ -38,7 +55,7 @@ export interface SharedIdentity {
   readonly process: string
 }
 
-export function encodeFrame(value: WorkerRequest | WorkerReport | true): Uint8Array {
+export function encodeFrame(value: WorkerRequest | LeaveRequest | WorkerReport | true): Uint8Array {
   return utf8Encode(JSON.stringify(value))
 }
 

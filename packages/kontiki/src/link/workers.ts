@@ -1,10 +1,25 @@
 /** The holder's side of a link: serves the workers, threads and calls that use its member. */
+import { assert } from '../base/assert.ts'
 import type { Cancel, OpenChannel } from '../client/index.ts'
 import type { Connection, ConnectionHandlers, Listener } from '../ports/index.ts'
 import { type ClientReplica, clientListener, type ServerStatus } from '../replica/index.ts'
+import {
+  commonStatus,
+  type FeatureStatus,
+  type Features,
+  includesFeatures,
+} from '../state-machine/index.ts'
 import { decodeFromClient, encodeClientMessage } from '../wire/index.ts'
-import { encodeFrame, parseFrame, type SharedIdentity, type WorkerRequest } from './frames.ts'
+import {
+  type AttachRequest,
+  encodeFrame,
+  type LeaveRequest,
+  parseFrame,
+  type SharedIdentity,
+  type WorkerRequest,
+} from './frames.ts'
 import type { Later } from './host-link.ts'
+import { assumedFeatures, commonFeatures } from './worker-features.ts'
 
 /** What the workers use of a `Host`. */
 export interface SharedHost {
@@ -18,34 +33,50 @@ export interface SharedHost {
 /** How a member is shared. It is plain data, so that a thread can receive it. */
 export interface Sharing {
   readonly identity: SharedIdentity
+  /** After a takeover: the features that all workers of the previous holder have. */
+  readonly expected?: Features | null
 }
 
-type WorkersParts = Sharing & { readonly later: Later }
+interface WorkersParts extends Sharing {
+  readonly later: Later
+}
 
 const reportEveryMs = 1000
+
+/** How long after a takeover the workers of the previous holder still count without attaching. */
+const reattachMs = 5000
 
 export class Workers {
   readonly #host: SharedHost
   readonly #parts: WorkersParts
-  /** The attached processes, and when each has started. */
-  readonly #attached = new Map<Connection, number>()
+  readonly #attached = new Map<Connection, AttachRequest>()
+  /** The features of workers that are about to attach, each with the cancellation of its timer. */
+  readonly #expected = new Map<Features, () => void>()
   readonly #connections = new Set<Connection>()
   #cancelReport = (): void => {}
-  #isReleased = false
+  /** `closing`: the member has kept or given up its seat. `released`: the directory is free. */
+  #state: 'open' | 'closing' | 'released' = 'open'
 
   constructor(host: SharedHost, parts: WorkersParts) {
     this.#host = host
     this.#parts = parts
+    this.#expect(parts.expected)
   }
 
   /** Whether another process will take over when this server closes. */
   get hasSuccessor(): boolean {
-    return [...this.#attached.values()].some((startedAt) => startedAt > 0)
+    return this.#successors(this.#host.member.status().features?.active).length > 0
+  }
+
+  /** Reduces the features of the member to those that all of its workers have. */
+  limit(own: FeatureStatus): FeatureStatus {
+    const programs = this.#programs(own)
+    return programs.length === 0 ? own : commonStatus(own, programs)
   }
 
   readonly accept: Listener = (connection) => {
     let handlers: Partial<ConnectionHandlers> | null = null
-    if (this.#isReleased) connection.close()
+    if (this.#state === 'released') connection.close()
     this.#connections.add(connection)
     return {
       frame: (bytes) => {
@@ -62,21 +93,66 @@ export class Workers {
   /** Sends the status to all attached processes, now and then regularly. */
   report(): void {
     this.#cancelReport()
-    if (this.#attached.size === 0 || this.#isReleased) return
+    if (this.#attached.size === 0 || this.#state !== 'open') return
     this.#cancelReport = this.#parts.later(reportEveryMs, () => this.report())
     const { address, member } = this.#host
-    const common = { identity: this.#parts.identity, address, status: member.status() }
-    const newestFirst = [...this.#attached].sort(([, one], [, other]) => other - one)
-    for (const [rank, [connection]] of newestFirst.entries()) {
-      connection.send(encodeFrame({ ...common, rank }))
+    const status = member.status()
+    const successors = this.#successors(status.features?.active)
+    const common = {
+      identity: this.#parts.identity,
+      address,
+      status,
+      successors: successors.length,
+      workerFeatures: status.features && commonFeatures(this.#programs(status.features)),
     }
+    for (const [connection, worker] of this.#attached) {
+      const isSuccessor = successors.includes(worker)
+      const rank = isSuccessor ? successors.indexOf(worker) : successors.length
+      connection.send(encodeFrame({ ...common, rank, isSuccessor }))
+    }
+  }
+
+  /**
+   * Called when the member closes. The member may have kept its seat for a successor, so from now
+   * on no report lets a worker leave. A worker that closes too takes over, and hands the seat over.
+   */
+  close(): void {
+    assert(this.#state === 'open', 'the member of the workers closes once')
+    this.#state = 'closing'
+    this.#cancelReport()
   }
 
   /** Ends all connections. Call it when the directory is free, because a worker then takes over. */
   release(): void {
-    this.#isReleased = true
-    this.#cancelReport()
+    this.#state = 'released'
+    for (const cancel of [this.#cancelReport, ...this.#expected.values()]) cancel()
     for (const connection of this.#connections) connection.close()
+  }
+
+  /** Returns the workers that are willing and able to take over, the newest first. */
+  #successors(active: Features | null = null): AttachRequest[] {
+    const able = [...this.#attached.values()].filter(({ startedAt, features }) => {
+      return startedAt > 0 && (!active || !features || includesFeatures(features.known, active))
+    })
+    return able.sort((one, other) => other.startedAt - one.startedAt)
+  }
+
+  /** Returns the features of each program that may take over. */
+  #programs(own: FeatureStatus): FeatureStatus[] {
+    const having = (known: Features | null): FeatureStatus[] => (known ? [{ ...own, known }] : [])
+    const attached = this.#successors(own.active).flatMap(({ features }) => {
+      return features ?? having(assumedFeatures(own.active))
+    })
+    const expected = [...this.#expected.keys()].filter((known) => {
+      return own.active === null || includesFeatures(known, own.active)
+    })
+    return [...attached, ...expected.flatMap(having)]
+  }
+
+  #expect(features: Features | null = null): void {
+    if (features === null) return
+    const forget = (): void => void this.#expected.delete(features)
+    this.#expected.set(features, this.#parts.later(reattachMs, forget))
   }
 
   #begin(connection: Connection, request: WorkerRequest): Partial<ConnectionHandlers> {
@@ -88,9 +164,17 @@ export class Workers {
       })
       return { closed: () => waiting.cancel() }
     }
-    this.#attached.set(connection, request.startedAt)
+    this.#attached.set(connection, request)
+    this.#expect(request.expected)
     this.report()
-    return { closed: () => this.#attached.delete(connection) && this.report() }
+    return {
+      frame: (bytes) => {
+        if (parseFrame<LeaveRequest>(bytes).kind !== 'leave') return
+        this.#attached.set(connection, { ...request, startedAt: 0 })
+        this.report()
+      },
+      closed: () => this.#attached.delete(connection) && this.report(),
+    }
   }
 
   /** The sessions belong to the worker, so they outlast the holder. */

@@ -130,19 +130,13 @@ async function openOrShare(
   const { requestBytesMax = 0, client } = settings
   const limits = { requestBytesMax: Math.max(requestBytesMax, defaultRequestBytesMax), ...client }
   const forClient = { ...settings, client: limits, codecs: bytesCodecs, signal: opening }
-  const opened = await openOrAttach<OwnStore, Uint8Array>(
-    'store',
-    forClient,
-    (attempt, sharing) => {
-      const all = { ...settings, signal: opening, ...attempt }
-      if (thread !== true) return openStoreMember(all, {}, sharing)
-      return openThread(
-        packageFile(import.meta.url, './thread-main.js', 'thread: true'),
-        all,
-        sharing,
-      )
-    },
-  )
+  const open = (attempt: object, sharing: Sharing): Promise<OwnStore> => {
+    const all = { ...settings, signal: opening, ...attempt }
+    if (thread !== true) return openStoreMember(all, {}, sharing)
+    const file = packageFile(import.meta.url, './thread-main.js', 'thread: true')
+    return openThread(file, all, sharing)
+  }
+  const opened = await openOrAttach('store', forClient, open, () => storeWith(settings.machines))
   return opened instanceof RemoteServer ? new LinkedConnection(opened) : opened
 }
 

@@ -7,6 +7,9 @@ import type { StoreSettings } from '../../src/index.ts'
 
 export const library = new URL('../../dist/index.js', import.meta.url).href
 export const kontiki = (await import(library)) as typeof import('../../src/index.ts')
+export const storeApi = (await import(
+  new URL('../../dist/store-api/index.js', import.meta.url).href
+)) as typeof import('../../src/store-api/index.ts')
 
 export function directory(): string {
   const path = mkdtempSync(join(tmpdir(), 'kontiki-link-'))

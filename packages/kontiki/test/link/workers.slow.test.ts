@@ -63,7 +63,7 @@ async function place() {
   const servers = { a: `127.0.0.1:${(await freePorts(1))[0]}` }
   // Too long for the address of a socket.
   const dataDir = join(folder, 'd'.repeat(100))
-  return { id: 'a', servers, dataDir, bootstrap: true, timeoutMs: 60_000 }
+  return { id: 'a', servers, dataDir, bootstrap: true, timeoutMs: 60_000, segmentBytes: 1 << 20 }
 }
 
 /** Ends the worker with the member. `paused` is stopped until another one has taken over. */
@@ -159,54 +159,6 @@ test('workers reach the leader through a follower, with a secret and access cont
   }
 })
 
-test('a process with other settings, or beside a service, gets LOCKED', async () => {
-  const [old, next] = ['o', 'n'].map((letter) => letter.repeat(32)) as [string, string]
-  const settings = { ...(await place()), secret: old }
-  const first = await new Worker().open(settings)
-  const others = {
-    id: { id: 'b', servers: { b: settings.servers.a } },
-    servers: { servers: { a: '127.0.0.1:0' } },
-    secret: { secret: next },
-  }
-  for (const [name, other] of Object.entries(others)) {
-    const message = expect.stringContaining(`whose setting ${name} differs`)
-    await expect(openStore({ ...settings, ...other })).rejects.toMatchObject({
-      code: 'LOCKED',
-      pid: first.pid,
-      message,
-    })
-  }
-  await expect(openStore({ ...settings, quotaBytes: -1 })).rejects.toThrow(/quotaBytes/)
-  await (await openStore({ ...settings, secret: [old, next], historyMs: 1000 })).close()
-  await first.run('store.close()')
-  const service = await openStoreMember(settings)
-  onTestFinished(() => service.close())
-  await expect(first.open(settings)).rejects.toMatchObject({ code: 'LOCKED' })
-})
-
-test('a worker that cannot take over reports the error, and its operations fail', async () => {
-  const settings = await place()
-  const first = await new Worker().open(settings)
-  const second = await openStore(settings)
-  const failed = new Promise((resolve) => second.server.on('error', resolve))
-  rmSync(settings.dataDir, { recursive: true })
-  await first.program.kill()
-  expect(await failed).toMatchObject({ code: 'UNUSABLE' })
-  await expect(second.get('k')).rejects.toMatchObject({ code: 'SERVER_FAILED' })
-  await second.close()
-})
-
-test('openServer shares a machine of defineMachine', async () => {
-  const settings = await place()
-  const open = () => new Worker().open(settings, 'machine: counter', 'openServer')
-  const workers = await Promise.all([open(), open(), open()])
-  for (const worker of workers) await worker.run('store.commands.add(1)')
-  await expect(openStore(settings)).rejects.toThrow('whose setting machine differs')
-  await endHolder(workers, settings.dataDir, 'close')
-  for (const worker of workers) await worker.run('store.commands.add(1)')
-  expect(await workers[0]?.run('store.queries.value()')).toBe(5)
-})
-
 test('a machine that a reload adds works in all workers, after the old member', async () => {
   const settings = await place()
   const old = await new Worker().open(settings)
@@ -223,24 +175,19 @@ test('a machine that a reload adds works in all workers, after the old member', 
 test('a module beside the member, such as the console, starts with the takeover', async () => {
   const settings = await place()
   const first = await new Worker().open(settings)
-  const store = await openStore(settings)
+  const [store, closing] = [await openStore(settings), await openStore(settings)]
   onTestFinished(() => store.close())
   const warnings = collectWarnings()
   const module = 'data:text/javascript,export const extend = (member) => member.server.id'
   const extended = memberOf(store)?.extend?.(module, null)
   await waitFor('the warning', () => warnings.some((text) => text.includes('serveConsole')))
+  const rejected = memberOf(closing)
+    ?.extend?.(module, null)
+    .catch((error) => error)
+  await closing.close()
+  expect(await rejected).toMatchObject({ code: 'CLOSED' })
   await first.program.kill()
   expect(await extended).toBe('a')
-})
-
-test('workers with only a directory share one member, and its name', async () => {
-  const { dataDir, timeoutMs } = await place()
-  const workers = await Promise.all([1, 2, 3].map(() => new Worker().open({ dataDir, timeoutMs })))
-  const ids = await Promise.all(workers.map((worker) => worker.run('store.server.id')))
-  await workers[0]?.run(`store.put('k', 1)`)
-  await endHolder(workers, dataDir, 'kill')
-  for (const worker of workers) expect(await worker.run(`(await store.get('k')).value`)).toBe(1)
-  expect(new Set(ids).size).toBe(1)
 })
 
 test('with discovery, a member that another worker takes over keeps its seat', async () => {

@@ -1,0 +1,130 @@
+/** Which calls share a member, and what a takeover does. The calls use the real socket. */
+import { rmSync } from 'node:fs'
+import { expect, onTestFinished, test } from 'vitest'
+import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import type { StoreSettings } from '../../src/index.ts'
+import { alias, directory, kontiki, open, storeApi } from './stores.ts'
+
+function counter(version: number) {
+  return kontiki.defineMachine({
+    version,
+    state: () => ({ value: 0 }),
+    commands: { add: (state) => ++state.value },
+    queries: {},
+  })
+}
+
+/** Returns a function that opens one directory, each time by a path of its own. */
+function workersOf(common: Partial<StoreSettings> = {}) {
+  const dataDir = directory()
+  const openWorker = (more: Partial<StoreSettings> = {}) => {
+    return open({ ...common, ...more, dataDir: alias(dataDir) })
+  }
+  return Object.assign(openWorker, { dataDir })
+}
+
+test('other spellings of the same settings share the member', async () => {
+  const [a, b] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
+  const listed = workersOf({ id: 'a', bootstrap: true })
+  const holder = await listed({ servers: { a, b } })
+  for (const servers of [{ b, a }, `b=${b}, a=${a}`, `a=http://${a}/ b=${b}`]) {
+    await (await listed({ servers })).close()
+  }
+  await expect(listed({ servers: { a: b, b: a } })).rejects.toThrow('setting servers differs')
+  await holder.close()
+
+  const discovering = workersOf({ listen: a })
+  await discovering({ discover: [a, b] })
+  await (await discovering({ discover: `${b}, ${a}` })).close()
+  await expect(discovering({ discover: [a] })).rejects.toThrow('setting discover differs')
+})
+
+test('a call with other settings, or beside a service, gets LOCKED', async () => {
+  const [old, next] = ['o', 'n'].map((letter) => letter.repeat(32)) as [string, string]
+  const settings = { id: 'a', servers: { a: '127.0.0.1:0' }, bootstrap: true, secret: old }
+  const worker = workersOf(settings)
+  const first = await worker()
+  const others = {
+    id: { id: 'b', servers: { b: settings.servers.a } },
+    servers: { servers: { a: '127.0.0.2:0' } },
+    secret: { secret: next },
+  }
+  for (const [name, other] of Object.entries(others)) {
+    const message = expect.stringContaining(`whose setting ${name} differs`)
+    await expect(worker(other)).rejects.toMatchObject({ code: 'LOCKED', pid: process.pid, message })
+  }
+  const { dataDir } = worker
+  const server = kontiki.openServer({ ...settings, dataDir, machine: counter(1) })
+  await expect(server).rejects.toThrow('whose setting machine differs')
+  await expect(worker({ quotaBytes: -1 })).rejects.toThrow(/quotaBytes/)
+  await (await worker({ secret: [old, next], historyMs: 1000 })).close()
+  await first.close()
+  const service = await storeApi.openStoreMember({ ...settings, dataDir, segmentBytes: 1 << 20 })
+  onTestFinished(() => service.close())
+  await expect(worker()).rejects.toMatchObject({ code: 'LOCKED' })
+})
+
+test('a worker that cannot take over reports the error, and its operations fail', async () => {
+  const dataDir = directory()
+  const first = await open({ dataDir })
+  const path = alias(dataDir)
+  const second = await open({ dataDir: path })
+  const failed = new Promise((resolve) => second.server.on('error', resolve))
+  rmSync(path)
+  await first.close()
+  expect(await failed).toMatchObject({ code: 'UNUSABLE' })
+  await expect(second.get('k')).rejects.toMatchObject({ code: 'SERVER_FAILED' })
+  await expect(second.server.ready()).rejects.toMatchObject({ code: 'SERVER_FAILED' })
+})
+
+test('the newest worker takes over under the same name, and only it gets events', async () => {
+  const worker = workersOf()
+  const [first, older] = [await worker(), await worker()]
+  await older.put('k', 1)
+  const newer = await worker()
+  const leaders: string[] = []
+  older.server.on('leader', () => leaders.push('older'))
+  newer.server.on('commit', () => leaders.push('newer'))
+  await first.close()
+  await older.put('k', 2)
+  expect(new Set(leaders)).toEqual(new Set(['newer']))
+  expect([older.server.id, newer.server.status().id]).toEqual([first.server.id, first.server.id])
+})
+
+test('openServer shares a machine of defineMachine', async () => {
+  const dataDir = directory()
+  const openServer = async () => {
+    const place = { dataDir: alias(dataDir), segmentBytes: 1 << 20, timeoutMs: 60_000 }
+    const server = await kontiki.openServer({ ...place, machine: counter(1) })
+    onTestFinished(() => server.close())
+    return server
+  }
+  const [first, second] = [await openServer(), await openServer()]
+  expect([await first.commands.add(), await second.commands.add()]).toEqual([1, 2])
+  await first.close()
+  expect(await second.commands.add()).toBe(3)
+})
+
+test('a new version waits for all workers, also across a takeover', async () => {
+  const worker = workersOf()
+  const openVersion = (version: number) => worker({ machines: { counter: counter(version) } })
+  const add = (store: object) => Reflect.get(store, 'machines').counter.commands.add()
+  const [holder, old] = [await openVersion(1), await openVersion(1)]
+  await add(old)
+  const next = await openVersion(2)
+  const active = () => next.server.status().features?.active?.names.join()
+  await holder.close()
+  // A leader activates features before it executes the first command of its term.
+  for (const store of [next, old, next]) await add(store)
+  expect(active()).toContain('counter@1')
+  await old.close()
+  await waitFor('version 2', () => active()?.includes('counter@2'))
+  expect(await add(next)).toBe(5)
+})
+
+test('a second call cannot start a module beside the member, such as the console', async () => {
+  const worker = workersOf()
+  await worker()
+  const extended = storeApi.memberOf(await worker())?.extend?.('data:text/javascript,', null)
+  await expect(extended).rejects.toThrow('the first openStore of this process')
+})
