@@ -54,10 +54,13 @@ export class ConnectionError extends Error {
   /** The reason, for programs. */
   readonly code: ConnectionErrorCode
   override readonly name = 'ConnectionError'
+  /** The code of the system's error, such as `ECONNREFUSED`; null if the system reported none. */
+  readonly systemCode: string | null
 
-  constructor(code: ConnectionErrorCode, message: string) {
+  constructor(code: ConnectionErrorCode, message: string, systemCode: string | null = null) {
     super(message)
     this.code = code
+    this.systemCode = systemCode
   }
 }
 

@@ -397,7 +397,7 @@ export class FramedSocket implements ServerConnection, Swept {
       ? `cannot connect to ${this.remote}`
       : `lost the connection to ${this.remote}`
     const code = isNew ? 'CONNECT_FAILED' : 'CONNECTION_LOST'
-    this.#error ??= new ConnectionError(code, `${what} (${systemCode(error)})`)
+    this.#error ??= new ConnectionError(code, `${what} (${systemCode(error)})`, systemCode(error))
   }
 
   #closed(): void {

@@ -240,7 +240,9 @@ export class SimConnections {
 
 const resetError = new Error('the connection was reset')
 const silentError = Object.assign(new Error('the other end stopped responding'), { code: 'SILENT' })
-const refusedError = new Error('the connection was refused')
+const refusedError = Object.assign(new Error('the connection was refused'), {
+  systemCode: 'ECONNREFUSED',
+})
 
 /** The interval at which an end looks for signs of life. */
 const sweepMs = 500
