@@ -8,6 +8,7 @@ import type { Configuration } from './configuration.ts'
 import type { ChangeId, ProposalId, ReadId, SaveId, TransferId } from './input.ts'
 import type { Message } from './message.ts'
 import type { Snapshot } from './snapshot.ts'
+import type { ReadEntries } from './stored-entries.ts'
 import type { Entry, LogIndex, ServerId, Term } from './types.ts'
 
 export interface Effects {
@@ -32,6 +33,8 @@ export interface Effects {
   readonly answers: readonly Answer[]
   /** Chunks of snapshots to read, store or discard. Inputs report what was read or stored. */
   readonly chunks: readonly ChunkEffect[]
+  /** Entries to read from the disk. Always empty without `recovered.stored` in the setup. */
+  readonly reads?: readonly ReadEntries[]
   /** The disk may drop the entries through this index, since a durable snapshot covers them. */
   readonly discardPrefix: LogIndex | null
   /** Events for operators and tests. */

@@ -112,12 +112,15 @@ export { defaultOptions, raftOptions } from './options.ts'
 export type { Peer } from './peer.ts'
 export { hasQuorum, majorityOf, reachedByMajority, reachedByQuorum } from './quorum.ts'
 export { Raft } from './raft.ts'
+export { damagedReadIdMin } from './reads.ts'
 export type { Candidate, Follower, Leader, PreCandidate, Role } from './role.ts'
 export { leaderIdOf } from './role.ts'
 export { overtakesEntries, slowestBytesPerMs } from './slow-link.ts'
 export type { Snapshot, SnapshotPoint } from './snapshot.ts'
 export { isSameSnapshot, snapshot } from './snapshot.ts'
 export type { RaftSetup, RaftState } from './state.ts'
+export type { EntriesRead, LogOutline, ReadEntries, TermRun } from './stored-entries.ts'
+export { memoryOf } from './stored-entries.ts'
 export type {
   Entry,
   EntryKind,

@@ -1,6 +1,7 @@
 /** The inputs of the core: everything that can happen to a server. */
 import type { Message } from './message.ts'
 import type { Snapshot } from './snapshot.ts'
+import type { EntriesRead } from './stored-entries.ts'
 import type { LogIndex, Milliseconds, ServerId, Term } from './types.ts'
 
 /** Identifies a client's proposal until it is answered. Chosen by the driver. */
@@ -190,6 +191,7 @@ export type Input =
   | SnapshotTaken
   | ChunkRead
   | ChunkStored
+  | EntriesRead
   | Paused
   | DiskSpace
   | Disconnected

@@ -43,9 +43,9 @@ export interface RaftOptions {
   /** The same limit in bytes, as counted by `sizeOfEntry`. The smaller limit applies. */
   readonly trailingBytesMax: number
   /**
-   * Bytes of log, plus 32 for each entry, up to which a leader keeps the entries that a follower
-   * needs after the snapshot that it is receiving. Above it, the follower may need another
-   * snapshot.
+   * Bytes of log, plus 32 for each entry, up to which a leader keeps entries for a follower that is
+   * catching up. A log on disk may grow to four times the size of the snapshot, if that is more.
+   * Above the limit, the follower may need another snapshot.
    */
   readonly heldBytesMax: number
   /** Bytes of a snapshot in one InstallSnapshot. */

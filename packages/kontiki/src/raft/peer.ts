@@ -80,6 +80,8 @@ export class Peer {
    * peer has them. Null at other times.
    */
   installedAt: Milliseconds | null
+  /** The size of the latest snapshot that the leader began to send it; 0 if there was none. */
+  installBytes: number
   readonly credit: LegacyCredit
   /** Oldest first. `remember` limits its length. */
   readonly #inflight: Inflight[]
@@ -136,6 +138,7 @@ export class Peer {
     this.disconnectedAt = Number.NEGATIVE_INFINITY
     this.install = null
     this.installedAt = null
+    this.installBytes = 0
     this.credit = new LegacyCredit()
     this.#inflight = []
     this.#inflightBytes = 0

@@ -56,6 +56,7 @@ import { becomeFollower, resetElectionTimer, setTerm } from './role.ts'
 import { handleArriving, leaveBlockedLinks, noteDelayedAnswer } from './slow-link.ts'
 import { type SnapshotPoint, snapshotPoint, snapshotTaken } from './snapshot.ts'
 import { initialState, type RaftSetup, type RaftState } from './state.ts'
+import { entriesRead, keepTail } from './tail.ts'
 import {
   advanceTransfer,
   expireTransfer,
@@ -105,6 +106,7 @@ export class Raft {
     lead(state)
     askLeader(state)
     trimLog(state)
+    keepTail(state)
     return takeOutbox(state, takeCommitted(state))
   }
 
@@ -122,7 +124,8 @@ export class Raft {
 
   /** Whether committed entries remain that did not fit into the last batch. */
   get hasMore(): boolean {
-    return this.state.lastApplied < this.state.commitIndex
+    const { lastApplied, commitIndex, log } = this.state
+    return lastApplied < commitIndex && log.isLoaded(lastApplied + 1)
   }
 
   /** The latest time at which `step` must be called with a tick. */
@@ -167,6 +170,9 @@ function dispatch(raft: RaftState, input: Input): void {
       break
     case 'chunkStored':
       chunkStored(raft, input)
+      break
+    case 'entriesRead':
+      entriesRead(raft, input)
       break
     case 'transfer':
       handleTransfer(raft, input)

@@ -244,13 +244,19 @@ function freshRequestId(raft: RaftState): RequestId {
   return raft.lastReadRequestId
 }
 
+/**
+ * A request with this id or a higher one is from a damaged server, and is no proof itself: the
+ * server asks whether a majority works without it. Other ids begin below 2^48.
+ */
+export const damagedReadIdMin: RequestId = 2 ** 49
+
 /** Handles a follower's request on the leader, where it may wait like a client's read. */
 export function handleReadIndexRequest(raft: RaftState, request: ReadIndexRequest): void {
   const { role, id, currentTerm, options } = raft
   const { from, term, requestId } = request
   if (role.kind === 'leader' && term === currentTerm) {
     if (role.reads.isAwaited(from, requestId)) return
-    if (isOwnProof(raft, role, from)) {
+    if (requestId < damagedReadIdMin && isOwnProof(raft, role, from)) {
       grant(raft, { from, id: requestId }, raft.commitIndex)
       return
     }

@@ -201,9 +201,11 @@ function noticeRole(
   notice(raft, { kind: 'roleChanged', role: role.kind, term, leaderId, cause, why })
 }
 
+/** Entries that a restart has left on the disk take no memory, and do not count. */
 function uncommittedBytes(raft: RaftState): number {
   let bytes = 0
-  for (let index = raft.commitIndex + 1; index <= raft.log.lastIndex; index++) {
+  const first = Math.max(raft.commitIndex + 1, raft.log.tailIndex)
+  for (let index = first; index <= raft.log.lastIndex; index++) {
     bytes += raft.log.entryAt(index).command.length
   }
   return bytes

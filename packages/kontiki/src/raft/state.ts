@@ -24,6 +24,7 @@ import { Outbox } from './outbox.ts'
 import { RelayedReads } from './reads.ts'
 import { type Role, resetElectionTimer } from './role.ts'
 import { configurationOf, type Snapshot } from './snapshot.ts'
+import type { LogOutline } from './stored-entries.ts'
 import type { PendingTransfer } from './transfer.ts'
 import type { Entry, LogIndex, Milliseconds, RequestId, ServerId, Term } from './types.ts'
 
@@ -133,6 +134,8 @@ export interface RaftSetup {
     readonly votedFor: ServerId | null
     /** The entries after the snapshot. */
     readonly entries: readonly Entry[]
+    /** Set by a driver that performs `Effects.reads`. The core uses it instead of `entries`. */
+    readonly stored?: LogOutline
     readonly snapshot?: Snapshot | null
     /** An entry that was committed before the start, if one is known. Only reports depend on it. */
     readonly committed?: { readonly index: LogIndex; readonly term: Term } | null
@@ -149,10 +152,11 @@ export function initialState(setup: RaftSetup): RaftState {
   const options = raftOptions(setup.options)
   const covered = recovered.snapshot ?? null
   const coveredIndex = covered?.lastIndex ?? 0
-  const log = new Log(recovered.entries, coveredIndex, covered?.lastTerm)
+  const { stored } = recovered
+  const log = new Log(stored?.tail ?? recovered.entries, coveredIndex, covered?.lastTerm, stored)
   const initial = bootstrapOf(setup)
   const base = covered === null ? initial : configurationOf(covered, initial ?? emptyConfiguration)
-  const configurations = historyOf(base, coveredIndex, recovered.entries)
+  const configurations = historyOf(base, coveredIndex, stored?.configurations ?? recovered.entries)
   assert(log.lastTerm <= recovered.currentTerm, 'no entry has a later term than the server')
   assert(recovered.votedFor === null || recovered.currentTerm > 0, 'no vote is cast in term 0')
   const incarnation = setup.incarnation ?? null

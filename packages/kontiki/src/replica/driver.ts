@@ -9,6 +9,7 @@ import type { Clock, Storage, Transport } from '../ports/index.ts'
 import {
   type Answer,
   type ChangeMembership,
+  type EntriesRead,
   type Entry,
   type Input,
   type LogIndex,
@@ -20,6 +21,7 @@ import {
   type Raft,
   type RaftState,
   type ReadConsistency,
+  type ReadEntries,
   type ReadId,
   type Save,
   type ServerId,
@@ -284,6 +286,9 @@ export class RaftDriver {
     if (this.isStopped) return // An applied entry or an answer closed the server.
     for (const what of effects.answers) if (what.kind === 'readGranted') answer(what)
     this.#snapshots?.perform(effects)
+    for (const first of effects.reads ?? []) {
+      this.#parts.readEntries?.(first, (input) => this.#accept(input))
+    }
     if (raft.hasMore && !this.#isWaiting) this.continueSoon()
   }
 
@@ -404,6 +409,8 @@ export interface RaftDriverParts {
   readonly notice: (notice: Notice) => void
   /** If absent or null, the server takes no snapshots, and its log grows without limit. */
   readonly snapshots?: SnapshotParts | null
+  /** Reads entries that have left the core's memory, and passes the result to `step`. */
+  readonly readEntries?: (first: ReadEntries, step: (input: EntriesRead) => void) => void
   /** Identifies the data directory of a connected server; null if unknown. */
   readonly incarnationOf?: (id: ServerId) => number | null
   /** Called when the server has stopped because the disk failed or an invariant was broken. */

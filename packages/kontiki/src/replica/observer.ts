@@ -159,11 +159,11 @@ export class Observer {
   }
 
   #newEntries({ log }: RaftState): ObservedLog | null {
-    const { epoch, baseIndex, lastIndex } = log
+    const { epoch, tailIndex, lastIndex } = log
     const isSame = epoch === this.#knownLog.epoch
     if (isSame && lastIndex === this.#knownLog.lastIndex) return null
     const known = isSame ? this.#knownLog.lastIndex : 0
-    const after = Math.max(known, baseIndex, lastIndex - observedEntriesMax)
+    const after = Math.max(known, tailIndex - 1, lastIndex - observedEntriesMax)
     const entries = log.slice(after + 1, lastIndex + 1)
     return { after, entries: entries.map((one) => observedEntry(one, this.#parts.describeCommand)) }
   }
