@@ -28,6 +28,7 @@ import {
   type RangeRequest,
   type RangeResult,
   type StoreCommand,
+  type StoreMachine,
   type StoreQuery,
   type StoreResult,
   withArrays,
@@ -35,6 +36,7 @@ import {
 import { StoreError } from './errors.ts'
 import { lockLeaseId } from './internal-keys.ts'
 import { Lease } from './lease.ts'
+import { confirmationMsMax, LocalReads, type ReadingMember } from './local-reads.ts'
 import { PutBatches, type PutCaller } from './put-batches.ts'
 import { type Grant, needsRenewal, SpareLeases } from './spare-leases.ts'
 import { WatchBeginnings } from './watch-beginnings.ts'
@@ -92,6 +94,8 @@ export abstract class StoreConnection {
   readonly operationsMax: number
   /** The default timeout of a request. It also limits calls that make several requests. */
   timeoutMs: number = defaultClientOptions.timeoutMs
+  /** Null unless the store's member runs in this thread. */
+  #localReads: LocalReads | null = null
   readonly #client: ByteClient
   readonly #closed = new AbortController()
   readonly #batches = new PutBatches({
@@ -238,11 +242,38 @@ export abstract class StoreConnection {
   }
 
   async #ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
-    const response = await this.#client.query(encoded(query, this.operationsMax), settings)
-    const result = resultOf(response, 'notApplied')
+    const startedAt = this.#localReads === null ? 0 : this.runtime.now()
+    const own = this.#readLocally(query, settings)
+    let result: StoreResult | null = own === null ? null : await own
+    if (result === null) {
+      const left = own === null ? settings : this.#withTimeLeft(settings, startedAt)
+      const response = await this.#client.query(encoded(query, this.operationsMax), left)
+      result = resultOf(response, 'notApplied')
+    }
     // A member takes its first answer for the present revision, which a stale one may not be.
     if (settings?.consistency !== 'stale' || this.#seenRevision > 0) this.answered(result.revision)
     return result
+  }
+
+  /** From now on, linearizable reads of one key use the store of this member. */
+  readFrom(member: ReadingMember, machine: StoreMachine): void {
+    this.#localReads = new LocalReads(member, machine, (ms, action) =>
+      this.runtime.after(ms, action),
+    )
+  }
+
+  #readLocally(query: StoreQuery, settings: QuerySettings = {}): ReturnType<LocalReads['read']> {
+    const { timeoutMs = this.timeoutMs } = settings
+    const hasTime = typeof timeoutMs === 'number' && timeoutMs > confirmationMsMax
+    return (hasTime && !this.closed.aborted && this.#localReads?.read(query, settings)) || null
+  }
+
+  #withTimeLeft(settings: QuerySettings = {}, startedAt: number): QuerySettings {
+    const { timeoutMs = this.timeoutMs } = settings
+    const waitedMs = this.runtime.now() - startedAt
+    // After a refusal at once, an error still names the timeout that the caller has set.
+    if (waitedMs < confirmationMsMax / 10) return settings
+    return { ...settings, timeoutMs: Math.max(confirmationMsMax, Math.ceil(timeoutMs - waitedMs)) }
   }
 
   async range(query: RangeRequest | PageRequest, settings?: QuerySettings): Promise<RangeResult> {

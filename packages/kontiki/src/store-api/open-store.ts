@@ -267,6 +267,7 @@ export class RunningStore extends LocalConnection {
     this.connectionPlaces = parts.guarded.places
     this.tls = parts.tls
     this.#member = parts.guarded.member
+    this.readFrom(this.#member, machine)
   }
 
   /** The running Raft server; null until the member has a cluster. Read only. */
