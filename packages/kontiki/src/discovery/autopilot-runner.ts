@@ -5,16 +5,22 @@
 import { incarnationOf, type Milliseconds, type ServerId } from '../raft/index.ts'
 import type { Replica } from '../replica/index.ts'
 import { type AdminAnswer, type AdminQuestion, requestOf } from '../wire/index.ts'
-import { type AutopilotInput, nextDecision, readinessFor } from './autopilot.ts'
+import { blockedSteps, nextDecision, readinessFor } from './autopilot.ts'
+import type { AutopilotInput } from './member-health.ts'
 import type { InstanceInfo, Readiness } from './messages.ts'
 
 interface AutopilotRunnerParts {
   readonly now: () => Milliseconds
   readonly instances: () => Pick<AutopilotInput, 'size' | 'replaceAfterMs' | 'running' | 'closed'>
-  /** Asks an instance for its info. Returns whether a question from that time on has ended. */
+  /** Probes an instance. Returns whether a probe from that time on has ended. */
   readonly hasAsked: (address: string, since: Milliseconds) => boolean
   readonly decided: (text: string) => void
+  /** Reports a step that stays impossible, with its reason. */
+  readonly blocked: (text: string) => void
 }
+
+/** A step is reported when it has been impossible for this time. */
+const blockedMaxMs: Milliseconds = 10_000
 
 export class AutopilotRunner {
   readonly #parts: AutopilotRunnerParts
@@ -24,7 +30,10 @@ export class AutopilotRunner {
   /** The next step, and since when it is the next. */
   #next: { readonly text: string | undefined; readonly since: Milliseconds } | null = null
   #isAsking = false
-  #lastRefusal = ''
+  /** Why the last attempt at the next step has failed; null if it has not. */
+  #refusal: string | null = null
+  /** The impossible steps, and when to report each. Infinity after the report. */
+  #blocked = new Map<string, Milliseconds>()
 
   constructor(parts: AutopilotRunnerParts) {
     this.#parts = parts
@@ -38,18 +47,19 @@ export class AutopilotRunner {
     const { text, successor } = decision ?? {}
     if (this.#next === null || text !== this.#next.text) {
       this.#next = { text, since: this.#parts.now() }
+      this.#refusal = null
     }
+    this.#reportBlocked(input)
     if (decision === null) return !input.view.isSettled
     if (successor !== undefined && !this.#parts.hasAsked(successor, this.#next.since)) return true
     this.#isAsking = true
-    ask(leader, decision.question, (answer) => {
+    ask(leader, decision.question, (answer, problem) => {
       this.#isAsking = false
       if (answer?.kind === 'changed' || answer?.kind === 'transferred') {
         this.#parts.decided(decision.text)
-      } else if (answer?.kind === 'refused' && !answer.isTransient) {
-        if (answer.message === this.#lastRefusal) return
-        this.#lastRefusal = answer.message
-        this.#parts.decided(`postpones a step (${decision.text}): ${answer.message}`)
+      } else {
+        const why = answer?.kind === 'refused' ? answer.message : problem
+        this.#refusal = `postpones a step (${decision.text}): ${why}`
       }
     })
     return true
@@ -58,6 +68,18 @@ export class AutopilotRunner {
   readinessFor(info: InstanceInfo, leader: Replica): Readiness | null {
     const input = this.#inputFor(leader)
     return input && readinessFor(info, input)
+  }
+
+  #reportBlocked(input: AutopilotInput): void {
+    const now = this.#parts.now()
+    const texts = this.#refusal === null ? blockedSteps(input) : [this.#refusal]
+    const before = this.#blocked
+    this.#blocked = new Map(texts.map((text) => [text, before.get(text) ?? now + blockedMaxMs]))
+    for (const [text, dueAt] of this.#blocked) {
+      if (now < dueAt) continue
+      this.#blocked.set(text, Number.POSITIVE_INFINITY)
+      this.#parts.blocked(text)
+    }
   }
 
   #inputFor(leader: Replica): AutopilotInput | null {
@@ -70,6 +92,7 @@ export class AutopilotRunner {
     const before = view.term === this.#term ? this.#awaited : null
     const unheard = view.members.filter(({ silentMs }) => silentMs === null)
     this.#awaited = new Map(unheard.map(({ id }) => [id, before?.get(id) ?? now]))
+    if (before === null) this.#blocked.clear()
     this.#term = view.term
     return {
       ...this.#parts.instances(),
@@ -83,10 +106,10 @@ export class AutopilotRunner {
 function ask(
   replica: Replica,
   question: AdminQuestion,
-  done: (answer: AdminAnswer | null) => void,
+  done: (answer: AdminAnswer | null, problem: string) => void,
 ): void {
   replica.handleClient(requestOf('admin', 1, { json: JSON.stringify(question) }), (response) => {
     const isOk = response.kind === 'adminResponse' && response.status === 'ok'
-    done(isOk ? JSON.parse(response.json) : null)
+    done(isOk ? JSON.parse(response.json) : null, response.message)
   })
 }

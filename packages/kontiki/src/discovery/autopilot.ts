@@ -1,65 +1,55 @@
 /**
  * The decisions of a leader about its members, one step at a time. Each depends only on the present
- * members and on the infos of the instances, so the next leader continues where this one ends. A
- * voter loses its seat only if it is gone, so no step reduces the failures that a cluster survives.
+ * members and on the reports of the instances, so the next leader continues where this one ends. A
+ * voter loses its vote only if it is gone, so no step reduces the failures that a cluster survives.
  */
 import { type MembershipGoal, nextMembershipStep } from '../client/index.ts'
-import { type Milliseconds, majorityOf, type ServerId } from '../raft/index.ts'
-import type { AdminQuestion, Member, MembersAnswer } from '../wire/index.ts'
+import { majorityOf, type ServerId } from '../raft/index.ts'
+import type { AdminQuestion, MembersAnswer } from '../wire/index.ts'
+import {
+  type Assessment,
+  type AutopilotInput,
+  assess,
+  holderOf,
+  isOf,
+  isReliable,
+  type MemberHealth,
+  obstacleFor,
+} from './member-health.ts'
 import type { InstanceInfo, Readiness } from './messages.ts'
-
-export interface AutopilotInput {
-  readonly view: MembersAnswer
-  readonly size: number
-  readonly replaceAfterMs: Milliseconds
-  /** The running instances of this cluster, with the leader. */
-  readonly running: readonly InstanceInfo[]
-  /** The last infos of instances that have closed. */
-  readonly closed: readonly InstanceInfo[]
-  /** Returns a member's incarnation in the configuration; null if it has none yet. */
-  readonly incarnationOf: (id: ServerId) => number | null
-  /** Returns for how long this leader has waited for the first answer of a member. */
-  readonly awaitedMs: (id: ServerId) => Milliseconds
-}
 
 export interface Decision {
   readonly question: AdminQuestion
   /** The step and its reason, for the log. */
   readonly text: string
-  /** The address of a learner that takes a seat. It may be closing together with the voter. */
+  /** The address of a learner that takes a vote. It may be closing together with the voter. */
   readonly successor?: string
-}
-
-interface MemberHealth extends Member {
-  readonly isLive: boolean
-  /** It is not live, and the leader has waited long enough to know that. */
-  readonly isSilent: boolean
-  /** A newcomer has its name or its address, and cannot be added beside it. */
-  readonly isInTheWay: boolean
-  /** Why it is given up; null if it is not. */
-  readonly gone: string | null
 }
 
 /** Returns the next step; null if there is nothing to do now. */
 export function nextDecision(input: AutopilotInput): Decision | null {
-  const { view, size } = input
+  const { view } = input
   if (!view.isSettled) return null
-  const { voters, learners, newcomers } = assessMembers(input)
+  const assessment = assess(input)
+  const { size, voters, learners, newcomers } = assessment
   if (voters.filter(({ isLive }) => isLive).length < majorityOf(voters.length)) return null
   const others = voters.length === 1 ? voters : voters.filter(({ id }) => id !== view.leaderId)
-  const lost = others.filter(({ gone }) => gone !== null)
+  // Silent voters go first, because the majority may need a closing voter until then.
+  const lost = others
+    .filter(({ gone }) => gone !== null)
+    .sort((one, other) => Number(one.isLive) - Number(other.isLive))
   const successor = mostAdvanced(learners.filter(({ catchUp }) => catchUp?.isCaughtUp === true))
-  const [vacant] = [...lost].sort((one, other) => Number(one.isLive) - Number(other.isLive))
+  const [vacant] = lost
   if (successor !== undefined && vacant !== undefined && voters.length <= size) {
     const { id, address } = successor
     const exchange = step(view, { kind: 'replace', old: vacant.id, id, address }, vacant.gone)
-    return exchange && { ...exchange, successor: successor.movedTo ?? address }
+    return exchange && { ...exchange, successor: successor.runsAt }
   }
   if (successor !== undefined && voters.length < size) {
     const why = `it has caught up, and ${voters.length} of ${size} seats are taken`
     return step(view, { kind: 'promote', id: successor.id }, why)
   }
-  // Otherwise a voter keeps its seat until it has a successor: it may still return.
+  // Otherwise a voter keeps its vote until it has a successor: it may still return.
   const useless = [
     ...learners.filter(({ gone }) => gone !== null),
     ...lost.filter(({ isInTheWay }) => isInTheWay || voters.length > size),
@@ -69,79 +59,63 @@ export function nextDecision(input: AutopilotInput): Decision | null {
     return step(view, { kind: 'add', id, address, votes: false }, `it runs at ${address}`)
   })
   const addition = additions.find((one) => one !== null) ?? null
-  return removal ?? handOver(view, voters) ?? moves(view, [...voters, ...learners]) ?? addition
+  return removal ?? handOver(view, voters) ?? moves(view, assessment) ?? addition
 }
 
-/** Returns what the leader tells an instance of its cluster. */
+/** Returns the steps that are needed but not possible now, each with its reason. */
+export function blockedSteps(input: AutopilotInput): string[] {
+  const { size, members, voters, learners, newcomers } = assess(input)
+  const additions = newcomers.flatMap((info) => {
+    const obstacle = obstacleFor(info, members)
+    if (obstacle === undefined) return []
+    const what = obstacle.id === info.id ? 'that name' : `the address ${obstacle.address}`
+    return `cannot add ${info.id} at ${info.address}: the member ${obstacle.id} has ${what}`
+  })
+  const changes = members.flatMap(({ id, address, runsAt }) => {
+    const holder = runsAt === address ? undefined : holderOf(runsAt, members)
+    if (holder === undefined) return []
+    return `cannot record ${id} at ${runsAt}: the member ${holder.id} has ${holder.address}`
+  })
+  const candidate = learners.find(({ gone }) => gone === null)
+  const why = candidate ? `${candidate.id} has not caught up` : 'there is no learner'
+  const replacements = voters.flatMap(({ id, gone }) => {
+    return gone === null ? [] : `cannot replace ${id} (${gone}): ${why}`
+  })
+  const promotions = voters.length < size ? [`has ${voters.length} of ${size} voters: ${why}`] : []
+  return [...additions, ...changes, ...replacements, ...promotions]
+}
+
+/** Returns what the leader reports to an instance of its cluster, for that instance's `size`. */
 export function readinessFor(info: InstanceInfo, input: AutopilotInput): Readiness {
-  const { view, size } = input
-  if (!view.isSettled) return { safeIndex: 0, mayLeave: false }
-  const { voters, learners, newcomers } = assessMembers(input)
-  const member = [...voters, ...learners].find((one) => isOf(info, one, input))
-  if (member === undefined) return { safeIndex: 0, mayLeave: true }
+  const { view } = input
+  const unsafe = { safeIndex: 0, mayLeave: false, progress: 0 }
+  if (!view.isSettled) return unsafe
+  const { size: target, members, voters, learners, newcomers } = assess(input)
+  const member = members.find((one) => isOf(info, one, input))
+  if (member === undefined) return { ...unsafe, mayLeave: true }
   if (member.gone !== null) {
     const candidates = learners.filter(({ gone, isSilent }) => gone === null && !isSilent)
-    const hasSuccessor = candidates.length + newcomers.length > 0
+    // A voter that the cluster no longer needs is removed, and the removal may need its vote.
+    const isSurplus = voters.length > target && voters.some(isReliable)
+    const steps = newcomers.length + Number(isSurplus)
+    const progress = candidates.reduce((sum, one) => sum + progressOf(one, view), steps)
     const isLeading = info.id === view.leaderId && handOver(view, voters) !== null
-    return { safeIndex: 0, mayLeave: member.part === 'voter' && !hasSuccessor && !isLeading }
+    return { ...unsafe, progress, mayLeave: member.part === 'voter' && !progress && !isLeading }
   }
+  const size = info.size || input.size
   const stored = voters.filter(isReliable).map(({ matchIndex }) => matchIndex)
   // One or two voters survive no failure, so there it is enough that all are present.
   const needed = Math.max(Math.min(size, 3), Math.min(voters.length, majorityOf(voters.length) + 1))
   const hasVacancy = voters.length < size || voters.some(({ gone }) => gone !== null)
   const isInPlace = member.part === 'voter' || (!hasVacancy && member.catchUp?.isCaughtUp === true)
   const safeIndex = stored.sort((one, other) => other - one)[needed - 1] ?? 0
-  return { safeIndex: isInPlace ? safeIndex : 0, mayLeave: false }
+  return { ...unsafe, safeIndex: isInPlace ? safeIndex : 0 }
 }
 
-function assessMembers(input: AutopilotInput): {
-  voters: MemberHealth[]
-  learners: MemberHealth[]
-  newcomers: InstanceInfo[]
-} {
-  const { view, running } = input
-  const newcomers = running.filter((info) => {
-    return !info.isLeaving && !view.members.some((member) => isOf(info, member, input))
-  })
-  const members = view.members.map((member) => assessMember(member, newcomers, input))
-  return {
-    voters: members.filter(({ part }) => part === 'voter'),
-    learners: members.filter(({ part }) => part === 'learner'),
-    newcomers,
-  }
-}
-
-function assessMember(
-  member: Member,
-  newcomers: readonly InstanceInfo[],
-  input: AutopilotInput,
-): MemberHealth {
-  const { view, running, closed, replaceAfterMs } = input
-  const { id, address } = member
-  const silentMs = member.silentMs ?? input.awaitedMs(id)
-  const isSilent = silentMs > 2 * view.electionTimeoutMaxMs
-  const isLive = member.silentMs !== null && !isSilent
-  const own = running.find((info) => isOf(info, member, input))
-  // A member that answers again has restarted since its last info.
-  const hasClosed = !isLive && closed.some((info) => isOf(info, member, input))
-  const rival = newcomers.find((info) => info.id === id || info.address === address)
-  const isInTheWay = isSilent && own === undefined && rival !== undefined
-  const reasons = [
-    (own?.isLeaving ?? hasClosed) && `${id} has closed`,
-    isInTheWay && `another instance has the ${rival.id === id ? 'name' : 'address'} of ${id}`,
-    isSilent && silentMs >= replaceAfterMs && `${id} is silent for ${replaceAfterMs / 1000} s`,
-  ]
-  const gone = reasons.find((reason) => reason !== false) ?? null
-  return { ...member, isLive, isSilent, isInTheWay, gone }
-}
-
-/** Whether the info is that of the member, with the data directory that the cluster expects. */
-function isOf({ id, incarnation }: InstanceInfo, member: Member, input: AutopilotInput): boolean {
-  return id === member.id && (input.incarnationOf(id) ?? incarnation) === incarnation
-}
-
-function isReliable({ isLive, gone }: MemberHealth): boolean {
-  return isLive && gone === null
+/** Returns a positive number that changes while a learner catches up, and not afterwards. */
+function progressOf({ catchUp, matchIndex }: MemberHealth, view: MembersAnswer): number {
+  if (catchUp?.isCaughtUp === true) return 1
+  return 2 + matchIndex + (catchUp?.snapshot?.sentBytes ?? 0) + (view.preparedBytes ?? 0)
 }
 
 function mostAdvanced(members: readonly MemberHealth[]): MemberHealth | undefined {
@@ -156,22 +130,17 @@ function handOver({ leaderId }: MembersAnswer, voters: readonly MemberHealth[]):
   return { question: { kind: 'transfer', to: target.id }, text }
 }
 
-/** Records all new addresses in one step, because members can have exchanged them. */
-function moves(view: MembersAnswer, members: readonly MemberHealth[]): Decision | null {
-  const moved = members.filter((member) => member.movedTo !== null && isReliable(member))
-  const addresses = members.map((member) => {
-    return [
-      member.id,
-      moved.includes(member) ? (member.movedTo as string) : member.address,
-    ] as const
+/** Records all new addresses that are free in one step, because members can have exchanged them. */
+function moves(view: MembersAnswer, { members, voters, learners }: Assessment): Decision | null {
+  const moved = members.filter(({ address, runsAt }) => {
+    return runsAt !== address && holderOf(runsAt, members) === undefined
   })
+  const addresses = members.map((one) => [one.id, moved.includes(one) ? one.runsAt : one.address])
   const isUnique = new Set(addresses.map(([, address]) => address)).size === members.length
   if (moved.length === 0 || !isUnique) return null
-  const idsOf = (part: Member['part']): ServerId[] => {
-    return members.filter((member) => member.part === part).map(({ id }) => id)
-  }
-  const same = { voters: idsOf('voter'), learners: idsOf('learner'), force: false }
-  const places = moved.map(({ id, movedTo }) => `${id} at ${movedTo}`)
+  const idsOf = (some: readonly MemberHealth[]): ServerId[] => some.map(({ id }) => id)
+  const same = { voters: idsOf(voters), learners: idsOf(learners), force: false }
+  const places = moved.map(({ id, runsAt }) => `${id} at ${runsAt}`)
   return {
     question: {
       kind: 'change',

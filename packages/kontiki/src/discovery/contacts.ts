@@ -1,6 +1,6 @@
 /**
- * The connections of an instance to the addresses that it asks, and the latest news from each. One
- * question is in progress for each address.
+ * The connections of an instance to the addresses that it probes, and the latest response from
+ * each. At most one probe is in progress for each address.
  */
 import type { Channel, OpenChannel } from '../client/index.ts'
 import type { Milliseconds } from '../raft/index.ts'
@@ -10,14 +10,17 @@ import {
   addressesMax,
   encodeProbe,
   type InstanceInfo,
+  type Probe,
   type ProbeResponse,
   parseProbeResponse,
+  type Reachability,
 } from './messages.ts'
+import { isSameProcess, isTwin } from './twins.ts'
 
-/** An instance is remembered for this time after it has asked or answered. */
+/** An address is remembered for this time after a look-up has last linked it to this instance. */
 const rememberedMs: Milliseconds = 30_000
 
-/** After this time a question is given up, and a connection without questions is closed. */
+/** After this time a probe is given up, and a connection without probes is closed. */
 const probeTimeoutMs: Milliseconds = 3000
 
 /** Any client can name addresses, so there must be a limit. */
@@ -28,16 +31,19 @@ const never = Number.NEGATIVE_INFINITY
 export class Contact {
   readonly address: string
   answer: ProbeResponse | null = null
-  /** When the question of `answer` was sent. */
+  /** When the probe that got `answer` was sent. */
   answeredAt: Milliseconds = never
-  /** When the info of `answer` last arrived, in an answer or in a question. */
+  /** When the description in `answer` last arrived, in a response or in a probe. */
   confirmedAt: Milliseconds = never
-  /** When a question last had this address in its info. */
+  /** When a probe last named this address as that of its sender. */
   calledAt: Milliseconds = never
+  /** When the own look-up last listed a running instance here, or that instance's listed this one. */
+  listedAt: Milliseconds = never
   askedAt: Milliseconds = never
   isAsked = false
   /** A server that does not use discovery has answered. */
   isPlain = false
+  /** Why the last probe has failed; null if it has not. */
   problem: string | null = null
   refusedSince: Milliseconds | null = null
   channel: Channel | null = null
@@ -51,6 +57,8 @@ interface ContactParts {
   readonly openChannel: OpenChannel
   readonly now: () => Milliseconds
   readonly ownInfo: () => InstanceInfo
+  /** Whether the last look-up has listed an address. */
+  readonly isListed: (address: string) => boolean
   readonly answered: (address: string, answer: ProbeResponse) => void
 }
 
@@ -66,9 +74,12 @@ export class Contacts {
     return [...this.#contacts.values()]
   }
 
-  /** The addresses of the instances that have recently asked or answered. */
+  /**
+   * The addresses of instances that the own look-up has recently listed, or whose look-ups have
+   * listed this instance. Probes alone do not count: two instances would remember each other for ever.
+   */
   get remembered(): string[] {
-    return this.all.filter((one) => this.#isRemembered(one)).map(({ address }) => address)
+    return this.all.filter(({ listedAt }) => this.#isRecent(listedAt)).map(({ address }) => address)
   }
 
   at(address: string): Contact | undefined {
@@ -76,30 +87,43 @@ export class Contacts {
   }
 
   probeResult(address: string): ProbeResult {
-    const { answer, answeredAt, askedAt, problem, refusedSince } =
+    const { answer, answeredAt, askedAt, listedAt, problem, refusedSince } =
       this.at(address) ?? new Contact(address)
     const now = this.#parts.now()
-    const info = now - answeredAt <= probeValidMs ? (answer?.info ?? null) : null
     const isRefused = refusedSince !== null && now - askedAt <= probeValidMs
-    return { address, info, problem, refusedMs: isRefused ? now - refusedSince : 0 }
+    return {
+      address,
+      info: now - answeredAt <= probeValidMs ? (answer?.info ?? null) : null,
+      problem,
+      refusedMs: isRefused ? now - refusedSince : 0,
+      pendingMs: answer === null && problem === null ? now - askedAt : null,
+      isListed: this.#parts.isListed(address),
+      isRemembered: this.#isRecent(listedAt),
+    }
   }
 
-  /** Handles the info in a question. Returns whether an answer has had the same info. */
-  called(info: InstanceInfo): boolean {
+  /** Handles a probe. Returns whether a response has described its sender in the same way. */
+  called({ info, isListed }: Probe): boolean {
     if (this.#contacts.size >= callersMax && !this.#contacts.has(info.address)) return false
     const contact = this.#contactAt(info.address)
     contact.calledAt = this.#parts.now()
-    const isKnown =
-      contact.answer !== null && encodeProbe(contact.answer.info) === encodeProbe(info)
+    if (isListed) contact.listedAt = contact.calledAt
+    const isKnown = JSON.stringify(contact.answer?.info) === JSON.stringify(info)
     if (isKnown) contact.confirmedAt = contact.calledAt
-    else {
-      contact.refusedSince = null
-      this.ask(info.address, 0)
-    }
+    else contact.refusedSince = null
+    if (!isKnown || contact.problem !== null) this.ask(info.address, 0)
     return isKnown
   }
 
-  /** Asks an address, unless that was done within `everyMs`. */
+  /** Returns the result of the last probe of an instance's address; null if there is none yet. */
+  reachability(info: InstanceInfo): Reachability | null {
+    const { address } = info
+    const { answer = null, problem = null } = this.at(address) ?? {}
+    if (problem !== null) return { address, isReached: false }
+    return answer && { address, isReached: isSameProcess(answer.info, info) }
+  }
+
+  /** Probes an address, unless that was done within `everyMs`. */
   ask(address: string, everyMs: Milliseconds): void {
     const contact = this.#contactAt(address)
     const now = this.#parts.now()
@@ -107,26 +131,27 @@ export class Contacts {
     contact.askedAt = now
     contact.isAsked = true
     contact.channel ??= this.#open(contact)
-    contact.channel.send(requestOf('admin', 1, { json: encodeProbe(this.#parts.ownInfo()) }))
+    const probe = { info: this.#parts.ownInfo(), isListed: this.#parts.isListed(address) }
+    contact.channel.send(requestOf('admin', 1, { json: encodeProbe(probe) }))
   }
 
-  /** Asks an address once from that time on. Returns whether that question has ended. */
+  /** Probes an address once from that time on. Returns whether that probe has ended. */
   hasAsked(address: string, since: Milliseconds): boolean {
     const contact = this.#contactAt(address)
     if (contact.askedAt < since) this.ask(address, 0)
     return !contact.isAsked
   }
 
-  /** Ends late questions and unused connections, and forgets addresses, except those to keep. */
+  /** Ends late probes and unused connections, and forgets addresses, except those to keep. */
   sweep(isKept: (info: InstanceInfo) => boolean): void {
     const now = this.#parts.now()
     for (const contact of this.all) {
-      if (now - contact.askedAt < probeTimeoutMs) continue
+      const { askedAt, calledAt, confirmedAt, answer } = contact
+      if (now - askedAt < probeTimeoutMs) continue
       if (contact.isAsked) this.#failed(contact, `no answer within ${probeTimeoutMs / 1000} s`)
       this.#hangUp(contact)
-      const isNeeded = contact.answer !== null && isKept(contact.answer.info)
-      const isOld = now - contact.askedAt > rememberedMs && !this.#isRemembered(contact)
-      if (isOld && !isNeeded) this.#contacts.delete(contact.address)
+      if (this.#isRecent(Math.max(askedAt, calledAt, confirmedAt))) continue
+      if (answer === null || !isKept(answer.info)) this.#contacts.delete(contact.address)
     }
   }
 
@@ -134,8 +159,8 @@ export class Contacts {
     for (const contact of this.all) this.#hangUp(contact)
   }
 
-  #isRemembered({ calledAt, confirmedAt }: Contact): boolean {
-    return this.#parts.now() - Math.max(calledAt, confirmedAt) <= rememberedMs
+  #isRecent(time: Milliseconds): boolean {
+    return this.#parts.now() - time <= rememberedMs
   }
 
   #contactAt(address: string): Contact {
@@ -151,7 +176,9 @@ export class Contacts {
       message: (message) => contact.channel === channel && this.#heard(contact, message),
       nonsense: () => contact.channel === channel && this.#failed(contact, 'an invalid answer'),
       closed: (error) => {
-        if (contact.channel === channel) this.#failed(contact, error?.message ?? 'it has hung up')
+        if (contact.channel !== channel) return
+        const { systemCode } = (error ?? {}) as { systemCode?: unknown }
+        this.#failed(contact, error?.message ?? 'it has hung up', systemCode === 'ECONNREFUSED')
       },
     })
     return channel
@@ -171,12 +198,24 @@ export class Contacts {
     contact.answer = answer
     contact.answeredAt = contact.askedAt
     contact.confirmedAt = this.#parts.now()
+    if (this.#parts.isListed(contact.address)) contact.listedAt = contact.confirmedAt
+    this.#forgetClosed(answer.info)
     this.#parts.answered(contact.address, answer)
   }
 
-  #failed(contact: Contact, problem: string): void {
+  /** A member that has restarted at another address no longer counts as closed at its old one. */
+  #forgetClosed(info: InstanceInfo): void {
+    if (info.isLeaving) return
+    for (const contact of this.all) {
+      const last = contact.answer?.info
+      if (last?.isLeaving !== true || last.isHeld) continue
+      // Earlier releases have no `startId`.
+      if (isTwin(last, info) || isSameProcess(last, info)) contact.answer = null
+    }
+  }
+
+  #failed(contact: Contact, problem: string, isRefused = false): void {
     contact.problem = problem
-    const isRefused = /ECONNREFUSED|connection was refused/.test(problem)
     contact.refusedSince = isRefused ? (contact.refusedSince ?? this.#parts.now()) : null
     this.#hangUp(contact)
   }

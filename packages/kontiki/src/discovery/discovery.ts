@@ -1,36 +1,70 @@
 /**
- * Runs discovery for one server. Without a leader, it asks all addresses that it can find. With
- * one, it asks only that leader, and so reports itself. The leader decides about the members from
- * these reports, and looks for other clusters.
+ * Runs discovery for one server. Without a leader, the server probes all addresses that it can
+ * find. With a leader, it probes only that leader, and so reports itself. The leader decides about
+ * the members from these reports, and looks for other clusters.
  */
+import { KontikiError } from '../base/errors.ts'
 import type { OpenChannel } from '../client/index.ts'
 import { type ClusterMember, clusterIdOf } from '../member/index.ts'
-import { incarnationOf, type LogIndex, leaderIdOf, type Milliseconds } from '../raft/index.ts'
+import {
+  incarnationOf,
+  type LogIndex,
+  leaderIdOf,
+  type Milliseconds,
+  type RaftState,
+  serversOf,
+} from '../raft/index.ts'
 import type { ClientReplica, ClusterStatus, Replica, Reply } from '../replica/index.ts'
 import { responseTo } from '../wire/index.ts'
 import { AutopilotRunner } from './autopilot-runner.ts'
+import { compareNames } from './cluster-names.ts'
 import { Contacts } from './contacts.ts'
-import { nextFoundingStep, noLeader, probeValidMs } from './founding.ts'
+import { type FoundingInput, nextFoundingStep, noLeader, probeValidMs } from './founding.ts'
+import { defaultHandOverTimeoutMs, Leaving } from './leaving.ts'
 import {
   addressesMax,
+  type ClusterNames,
+  type DirectoryState,
   encodeProbeResponse,
   type InstanceInfo,
+  type Probe,
   type ProbeResponse,
   parseProbe,
   type Readiness,
 } from './messages.ts'
+import { OwnAddress } from './own-address.ts'
+import { AddressSearch } from './search.ts'
+import {
+  isOnlyVoter,
+  isSameProcess,
+  isTwin,
+  type TwinSearch,
+  twinSearchFor,
+  whyCopy,
+  whyHeld,
+} from './twins.ts'
 
 export interface DiscoveryPlan {
   /** The number of voters. */
   readonly size: number
   /** A member that is silent for this time is given up. */
   readonly replaceAfterMs: Milliseconds
+  /** The longest time that `leave` waits. */
+  readonly handOverTimeoutMs?: Milliseconds
   /** Calls `done` once and later, with the addresses of instances or with the problem. */
   readonly lookUp: (done: (found: readonly string[] | Error) => void) => void
+  /** Returns the names of the cluster, which a look-up can change. Default: no names. */
+  readonly names?: () => ClusterNames
+  /**
+   * Returns the addresses that this instance may report for itself, the most likely first. They
+   * have the port of `current`. Default: the address never changes.
+   */
+  readonly ownAddresses?: (listed: readonly string[], current: string) => readonly string[]
 }
 
 /** All access to the environment goes through these ports and functions. */
 export interface DiscoveryParts extends DiscoveryPlan {
+  /** A member that has not been started yet. */
   readonly member: ClusterMember
   readonly openChannel: OpenChannel
   readonly now: () => Milliseconds
@@ -45,6 +79,9 @@ export interface DiscoveryParts extends DiscoveryPlan {
 /** The pause between two turns: while something is in progress, and otherwise. */
 const [busyMs, idleMs] = [50, 250]
 
+/** A wait of a caller makes the turns quick for this time. */
+const busyWaitMs = 4000
+
 /** How often a member reports to its leader. One that misses three reports is not running. */
 const reportMs = 1000
 export const runningMs: Milliseconds = 3 * reportMs
@@ -52,29 +89,31 @@ export const runningMs: Milliseconds = 3 * reportMs
 /** How often the addresses are looked up: without a leader, and by the leader. */
 const [searchMs, scanMs] = [1000, 5000]
 
-/** How long a closing member waits: for a learner to take its seat, or only to tell the leader. */
-const [handOverMs, notifyMs] = [4000, 1000]
-
 /** A reason to wait is logged when it has lasted for this time. */
 const logAfterMs = 2000
 
 /** As many decisions as fit on a screen. */
 const decisionsMax = 32
 
+const never = Number.NEGATIVE_INFINITY
+
 export class Discovery {
   readonly #parts: DiscoveryParts
   readonly #member: ClusterMember
+  readonly #search: AddressSearch
   readonly #contacts: Contacts
+  readonly #ownAddress: OwnAddress
   readonly #autopilot: AutopilotRunner
   readonly #startedAt: Milliseconds
-  #listed: readonly string[] = []
-  #lookUpProblem: string | null = 'its first look-up has not ended'
-  #lookedUpAt = Number.NEGATIVE_INFINITY
-  #isLookingUp = false
-  #waiting = { why: 'it has just started', since: 0, isLogged: true }
-  /** The last readiness from the leader, and when it was asked for. */
+  readonly #startId: number
+  /** Not null while the member is held, to look for twins. */
+  #twinSearch: TwinSearch | null = null
+  /** The instance has a copied directory. It only answers probes until it is closed. */
+  #hasSteppedAside = false
+  #waiting = { line: '', since: 0, isLogged: true }
+  /** The last report of the leader, and when it was requested. */
   #readiness: (Readiness & { readonly at: Milliseconds }) | null = null
-  #leavingSince: Milliseconds | null = null
+  #leaving: Leaving | null = null
   /** The conditions that callers wait for. Each returns true when it has ended its wait. */
   readonly #waits = new Set<() => boolean>()
   #waitBeganAt: Milliseconds = 0
@@ -86,25 +125,49 @@ export class Discovery {
   #isClosed = false
 
   constructor(parts: DiscoveryParts) {
-    const { member, openChannel, now, size, replaceAfterMs } = parts
+    const { member, openChannel, now, lookUp, size, replaceAfterMs } = parts
     this.#parts = parts
     this.#member = member
     this.#startedAt = now()
+    this.#startId = member.presence.start?.startId ?? 1
+    this.#waiting.line = this.#looking('it has just started')
+    member.hold()
+    const found = (): void => this.#ownAddress.lookedUp(this.#search.listed)
+    this.#search = new AddressSearch({ now, lookUp, found })
     this.#contacts = new Contacts({
       openChannel,
       now,
       ownInfo: () => this.#info,
+      isListed: (address) => this.#search.listed.includes(address),
       answered: (address, answer) => this.#answered(address, answer),
+    })
+    const current = (): string => member.presence.address
+    this.#ownAddress = new OwnAddress({
+      now,
+      current,
+      candidates: () => parts.ownAddresses?.(this.#search.listed, current()) ?? [],
+      moveTo: (address, why) => {
+        member.moveTo(address)
+        this.#decided(`takes ${address} as its own address: ${why}`)
+      },
     })
     this.#autopilot = new AutopilotRunner({
       now,
       instances: () => ({ size, replaceAfterMs, ...this.#instances() }),
       hasAsked: (address, since) => this.#contacts.hasAsked(address, since),
       decided: (text) => this.#decided(text),
+      blocked: (text) => {
+        this.#decided(text)
+        parts.warn('WAITING', `the leader ${member.id} ${text}`)
+      },
     })
   }
 
+  /** Must be called after the member's `start`. */
   start(): void {
+    const own = { info: this.#info, directory: this.#directory }
+    this.#twinSearch = twinSearchFor(own, this.#state?.configuration ?? null)
+    if (this.#twinSearch === null) this.#member.resume()
     this.#turnAfter(0)
   }
 
@@ -116,14 +179,14 @@ export class Discovery {
     this.#waits.clear()
   }
 
-  /** Answers the questions of instances, and passes all other requests on. */
+  /** Answers the probes of instances, and passes all other requests on. */
   before(next: ClientReplica): ClientReplica {
     return {
       id: next.id,
       handleClient: (request, reply) => {
-        const info = request.kind === 'adminRequest' ? parseProbe(request.json) : null
-        if (info === null || this.#isClosed) next.handleClient(request, reply)
-        else reply(responseTo(request, { json: encodeProbeResponse(this.#answerTo(info)) }))
+        const probe = request.kind === 'adminRequest' ? parseProbe(request.json) : null
+        if (probe === null || this.#isClosed) next.handleClient(request, reply)
+        else reply(responseTo(request, { json: encodeProbeResponse(this.#answerTo(probe)) }))
       },
       connectionEnded: (reply: Reply) => next.connectionEnded?.(reply),
     }
@@ -135,10 +198,10 @@ export class Discovery {
    */
   whenSafe(index: LogIndex, done: (isSafe: boolean) => void): () => void {
     const isSafe = (): boolean => {
-      // During the change from fixed lists to discovery, the leader may have no readiness.
+      // During the change from fixed lists to discovery, the leader may not answer probes.
       const isPlain = this.#contacts.at(this.#leaderAddress ?? '')?.isPlain === true
-      const isStored = isPlain || (this.#readiness?.safeIndex ?? 0) >= index
-      return isStored && (this.#member.replica?.lastApplied ?? 0) >= index
+      const isStored = (this.#readiness?.safeIndex ?? 0) >= index && !this.#lacksVoters
+      return (isPlain || isStored) && (this.#member.replica?.lastApplied ?? 0) >= index
     }
     return this.#wait(isSafe, () => {
       this.#wasReady ||= !this.#isClosed
@@ -146,60 +209,90 @@ export class Discovery {
     })
   }
 
-  /** Tells the leader that this member closes. Calls back when it has no reason to wait longer. */
+  /**
+   * Notifies the leader that this member closes. Calls back when the member has no reason to wait
+   * longer, when the hand-over of its vote has stalled, or after `handOverTimeoutMs`.
+   */
   leave(done: () => void): void {
-    const since = this.#parts.now()
-    this.#leavingSince = since
+    const { now, handOverTimeoutMs = defaultHandOverTimeoutMs } = this.#parts
+    const isUninformed = this.#readiness === null && now() - this.#startedAt < runningMs
+    const leaving = new Leaving(now(), handOverTimeoutMs, isUninformed)
+    this.#leaving = leaving
     this.#wait(() => {
-      const configuration = this.#member.replica?.state.configuration
-      if (configuration === undefined) return true
-      if (this.#readiness?.mayLeave === true && this.#readiness.at >= since) return true
-      const { learners, votersOld } = configuration
-      const limitMs = learners.length > 0 || votersOld !== null ? handOverMs : notifyMs
-      return this.#parts.now() - since >= limitMs
+      if (this.#state === null || this.#hasSteppedAside) return true
+      const isNew = this.#readiness !== null && this.#readiness.at >= leaving.since
+      return leaving.isOver(now(), this.#state, isNew ? this.#readiness : null)
     }, done)
   }
 
   /** Adds what discovery knows to the status of the member. */
   described(status: ClusterStatus): ClusterStatus {
     const now = this.#parts.now()
+    const isWaiting = this.#isHeld || !(this.#wasAdded || this.#isBeingRepaired)
     return {
       ...status,
-      waiting: this.#isListed ? status.waiting : this.#waitingLine,
+      waiting: isWaiting ? this.#waiting.line : status.waiting,
       refusals: [...status.refusals, ...this.#otherClusters.values()],
+      discovers: true,
       size: this.#parts.size,
       wasReady: this.#wasReady,
       decisions: this.#decisions.map(({ at, text }) => ({ agoMs: Math.round(now - at), text })),
     }
   }
 
-  /** Whether a leader has ever added this server. */
-  get #isListed(): boolean {
-    return this.#member.replica?.state.wasMember === true
+  get #state(): RaftState | null {
+    return this.#member.replica?.state ?? null
   }
 
-  get #waitingLine(): string {
-    return `server ${this.#member.id} looks for a cluster: ${this.#waiting.why}`
+  /** Whether a leader has ever added this server. */
+  get #wasAdded(): boolean {
+    return this.#state?.wasMember === true
+  }
+
+  get #isBeingRepaired(): boolean {
+    return this.#state === null && this.#member.clusterId !== null
+  }
+
+  get #isHeld(): boolean {
+    return this.#twinSearch !== null || this.#hasSteppedAside
+  }
+
+  /** A leader of an earlier release reports readiness for its own `size`, which may be smaller. */
+  get #lacksVoters(): boolean {
+    return (this.#state?.configuration.voters.length ?? 0) < Math.min(this.#parts.size, 3)
   }
 
   get #info(): InstanceInfo {
-    const { isOld, ...presence } = this.#member.presence
+    const { isOld, start: _, ...presence } = this.#member.presence
     return {
       ...presence,
+      // Instances of earlier releases would otherwise take the copy for the member.
+      ...(this.#hasSteppedAside && { clusterId: '', founders: null }),
+      ...(this.#parts.names?.() ?? { clusterName: '', dnsName: '' }),
+      startId: this.#startId,
+      size: this.#parts.size,
       isLeader: this.#leading !== null,
-      isLeaving: isOld || this.#leavingSince !== null,
+      isLeaving: isOld || this.#leaving !== null || this.#hasSteppedAside,
+      isHeld: this.#isHeld,
     }
+  }
+
+  get #directory(): DirectoryState {
+    const starts = this.#member.presence.start?.start ?? 1
+    if (this.#state === null) return { starts, members: 0, lastIndex: 0, committedIndex: 0 }
+    const { configuration, configurations, commitIndex, log } = this.#state
+    const committedIndex = Math.max(commitIndex, configurations.committedIndex(commitIndex))
+    const members = serversOf(configuration).length
+    return { starts, members, lastIndex: log.lastIndex, committedIndex }
   }
 
   /** The replica, if it leads. */
   get #leading(): Replica | null {
-    const { replica } = this.#member
-    return replica?.state.role.kind === 'leader' ? replica : null
+    return this.#state?.role.kind === 'leader' ? this.#member.replica : null
   }
 
   get #leaderAddress(): string | null {
-    const state = this.#member.replica?.state
-    const leaderId = state === undefined ? null : leaderIdOf(state)
+    const leaderId = this.#state && leaderIdOf(this.#state)
     return (leaderId && this.#member.addressOf(leaderId)) || null
   }
 
@@ -226,154 +319,235 @@ export class Discovery {
       return isLeaving && leader?.state.configuration.addresses.has(id) === true
     })
     this.#reportOtherClusters()
-    let isBusy = this.#waits.size > 0 && this.#parts.now() - this.#waitBeganAt < handOverMs
-    if (leader !== null) isBusy = this.#lead(leader) || isBusy
-    else if (this.#member.clusterId !== null) this.#follow(isBusy ? busyMs : reportMs)
-    else this.#enter()
+    const isAwaited = this.#waits.size > 0 && this.#parts.now() - this.#waitBeganAt < busyWaitMs
+    let isBusy = isAwaited || this.#leaving !== null
+    if (this.#hasSteppedAside) isBusy = false
+    else if (leader !== null) isBusy = this.#lead(leader) || isBusy
+    else if (this.#twinSearch === null && this.#member.clusterId !== null) {
+      this.#follow(isBusy ? busyMs : reportMs)
+    } else {
+      isBusy = true
+      if (this.#twinSearch === null) this.#enter()
+      else this.#lookForTwins(this.#twinSearch)
+    }
     for (const isOver of [...this.#waits]) if (isOver()) this.#waits.delete(isOver)
-    this.#turnAfter(isBusy || this.#member.clusterId === null ? busyMs : idleMs)
+    this.#turnAfter(isBusy ? busyMs : idleMs)
+  }
+
+  #lookForTwins(search: TwinSearch): void {
+    const why = whyHeld({ ...this.#survey(), search, hasLookedUp: this.#search.hasLookedUp })
+    if (why !== null) {
+      this.#waitFor(this.#looking(`it must rule out that its data directory is a copy, but ${why}`))
+      return
+    }
+    this.#twinSearch = null
+    this.#member.resume()
+  }
+
+  /** A member that has already taken part cannot be held again, so it stops. */
+  #giveWay(why: string): void {
+    const line =
+      `server ${this.#member.id} takes no part: ${why}; start it with an empty directory, and ` +
+      'keep data directories out of images'
+    if (this.#twinSearch === null && this.#member.clusterId !== null) {
+      this.#member.fail(new KontikiError('DIRECTORY_COPIED', 'notApplied', line))
+      return
+    }
+    this.#hasSteppedAside = true
+    this.#waiting.line = line
+    this.#parts.warn('DIRECTORY_COPIED', line)
   }
 
   #enter(): void {
-    const { size, now, hash } = this.#parts
-    const probes = this.#search(probeValidMs / 4).map((one) => this.#contacts.probeResult(one))
-    const known = { own: this.#info, size, lookUpProblem: this.#lookUpProblem, probes }
-    const entry = nextFoundingStep({ ...known, uptimeMs: now() - this.#startedAt })
-    if (entry.kind === 'wait') {
-      this.#waitFor(entry.why)
-    } else if (entry.kind === 'found') {
-      const { founders } = entry
-      const clusterId = clusterIdOf(founders, hash)
+    const input = this.#survey()
+    const step = nextFoundingStep(input)
+    if (step.kind === 'wait') {
+      this.#waitFor(this.#looking(step.why))
+    } else if (step.kind === 'found') {
+      const { founders } = step
+      const clusterId = clusterIdOf(founders, this.#parts.hash)
       this.#member.enter({ clusterId, founders }, false)
       this.#decided(`founds cluster ${clusterId} of ${founders.map(({ id }) => id).join(', ')}`)
-      for (const { address, info } of probes) if (info !== null) this.#contacts.ask(address, 0)
+      for (const { address, info } of input.probes) if (info) this.#contacts.ask(address, 0)
     } else {
-      const { record, through } = entry
+      const { record, through } = step
       this.#member.enter(record, through.isMigrated)
       this.#decided(`joins cluster ${record.clusterId}: ${through.id} belongs to it`)
       this.#contacts.ask(through.address, 0)
     }
   }
 
-  #waitFor(why: string): void {
+  #looking(why: string): string {
+    return `server ${this.#member.id} looks for a cluster: ${why}`
+  }
+
+  /** Logs a reason to wait once it has lasted. Null ends the wait. */
+  #waitFor(line: string | null): void {
     const now = this.#parts.now()
-    if (why !== this.#waiting.why) this.#waiting = { why, since: now, isLogged: false }
+    if (line === null) this.#waiting = { line: '', since: now, isLogged: true }
+    else if (line !== this.#waiting.line) this.#waiting = { line, since: now, isLogged: false }
     if (this.#waiting.isLogged || now - this.#waiting.since < logAfterMs) return
     this.#waiting.isLogged = true
-    this.#parts.warn('WAITING', this.#waitingLine)
+    this.#parts.warn('WAITING', this.#waiting.line)
   }
 
   #follow(everyMs: Milliseconds): void {
     const leaders = this.#instances().running.filter(({ isLeader }) => isLeader)
     // A server that was removed hears of no leader through Raft.
     for (const address of [this.#leaderAddress, ...leaders.map((info) => info.address)]) {
-      if (address !== null) this.#contacts.ask(address, everyMs)
+      if (address === null) continue
+      this.#contacts.ask(address, everyMs)
+      // The leader reports the twins of this instance.
+      const { others = [], info } = this.#contacts.at(address)?.answer ?? {}
+      if (info?.isLeader) for (const other of others) this.#contacts.ask(other, reportMs)
     }
-    const heardAt = this.#readiness?.at ?? Number.NEGATIVE_INFINITY
-    if (this.#parts.now() - heardAt > runningMs) this.#search(searchMs)
-    if (this.#isListed || this.#leavingSince !== null) return
-    const { address } = this.#member.presence
-    const isHeard = Number.isFinite(this.#member.replica?.state.leaderContactAt)
-    const next = isHeard ? 'sends it the data' : `has not added it yet at ${address}`
-    this.#waitFor(leaders.length > 0 ? `${leaders[0]?.id} leads, and ${next}` : noLeader)
+    const heardAt = this.#readiness?.at ?? never
+    if (this.#parts.now() - heardAt > runningMs) this.#probeAll(searchMs)
+    // The full name of the cluster is known only after a look-up.
+    else if (this.#search.problem !== null) this.#search.lookUpEvery(scanMs)
+    if (this.#leaving === null) this.#waitFor(this.#whyFollowerWaits(leaders[0]))
+  }
+
+  #whyFollowerWaits(leader: InstanceInfo | undefined): string | null {
+    const { id, address } = this.#member.presence
+    const { leaderContactAt = never, configuration } = this.#state ?? {}
+    if (this.#isBeingRepaired) return null
+    if (!this.#wasAdded) {
+      const isHeard = Number.isFinite(leaderContactAt)
+      const next = isHeard ? 'sends it the data' : `has not added it yet at ${address}`
+      return this.#looking(leader ? `${leader.id} leads, and ${next}` : noLeader)
+    }
+    if (leader?.size === 0 && this.#lacksVoters) {
+      const why = `${leader.id} leads with an earlier release, and its own size decides`
+      return `server ${id} is not ready with ${configuration?.voters.length} voter(s): ${why}`
+    }
+    const heardAt = Math.max(leaderContactAt, this.#readiness?.at ?? never, this.#startedAt)
+    if (leader !== undefined || this.#parts.now() - heardAt <= runningMs) return null
+    return (
+      `server ${id} has no leader: a majority of the voters ${configuration?.voters.join(', ')} ` +
+      'must run and reach each other; if that majority has lost its disks, recover the cluster'
+    )
   }
 
   #lead(leader: Replica): boolean {
-    const now = this.#parts.now()
-    this.#lookUpEvery(scanMs)
-    for (const address of this.#listed) {
-      const confirmedAt = this.#contacts.at(address)?.confirmedAt ?? Number.NEGATIVE_INFINITY
-      const isOwn = address === this.#member.presence.address
-      if (!isOwn && now - confirmedAt > runningMs) this.#contacts.ask(address, scanMs)
+    const own = this.#info
+    this.#waitFor(null)
+    this.#search.lookUpEvery(scanMs)
+    for (const address of this.#search.listed) {
+      if (address !== own.address) this.#contacts.ask(address, scanMs)
     }
-    const readiness = this.#autopilot.readinessFor(this.#info, leader)
-    if (readiness !== null) this.#readiness = { ...readiness, at: now }
+    const readiness = this.#autopilot.readinessFor(own, leader)
+    if (readiness !== null) this.#readiness = { ...readiness, at: this.#parts.now() }
     return this.#autopilot.runStep(leader)
   }
 
-  /** Asks each address at which an instance may run, and returns these addresses. */
-  #search(everyMs: Milliseconds): string[] {
-    this.#lookUpEvery(searchMs)
-    const now = this.#parts.now()
-    const named = this.#contacts.all.flatMap(({ answer, answeredAt }) => {
-      const isRecent = answer !== null && now - answeredAt <= runningMs
-      return isRecent ? [answer.info.address, ...answer.others] : []
-    })
-    const members = this.#member.replica?.state.configuration.addresses.values() ?? []
-    const addresses = new Set([...this.#listed, ...members, ...this.#contacts.remembered, ...named])
-    addresses.delete(this.#member.presence.address)
+  /** Probes each address at which an instance may run, and returns these addresses. */
+  #probeAll(everyMs: Milliseconds): string[] {
+    this.#search.lookUpEvery(searchMs)
+    const members = this.#state?.configuration.addresses.values() ?? []
+    const addresses = this.#search.addresses(this.#info, members, this.#contacts)
     for (const address of addresses) this.#contacts.ask(address, everyMs)
-    return [...addresses]
+    return addresses
   }
 
-  #lookUpEvery(everyMs: Milliseconds): void {
-    if (this.#isLookingUp || this.#parts.now() - this.#lookedUpAt < everyMs) return
-    this.#isLookingUp = true
-    this.#lookedUpAt = this.#parts.now()
-    this.#parts.lookUp((found) => {
-      this.#isLookingUp = false
-      if (found instanceof Error) this.#lookUpProblem = found.message
-      else if (found.length === 0) this.#lookUpProblem = 'discover gives no address'
-      else {
-        this.#lookUpProblem = null
-        this.#listed = found
-      }
-    })
+  /** Probes all addresses often enough that their responses count, and returns the results. */
+  #survey(): FoundingInput {
+    const probes = this.#probeAll(probeValidMs / 4).map((one) => this.#contacts.probeResult(one))
+    const { size, now } = this.#parts
+    const uptimeMs = now() - this.#startedAt
+    return { own: this.#info, size, uptimeMs, lookUpProblem: this.#search.problem, probes }
   }
 
-  #answerTo(info: InstanceInfo): ProbeResponse {
-    const isKnown = this.#contacts.called(info)
+  #answerTo(probe: Probe): ProbeResponse {
+    const { info } = probe
     const own = this.#info
+    const response = { info: own, directory: this.#directory, readiness: null, reachability: null }
+    if (isSameProcess(own, info) || this.#hasSteppedAside) return { ...response, others: [] }
+    const isKnown = this.#contacts.called(probe)
+    if (isKnown) this.#locate(info)
     const leader = isKnown && info.clusterId === own.clusterId ? this.#leading : null
-    const readiness = leader && this.#autopilot.readinessFor(info, leader)
     const leaderAddress = this.#leaderAddress
-    const others = leaderAddress === null ? this.#contacts.remembered : [leaderAddress]
-    return { info: own, others: others.slice(0, addressesMax), readiness }
+    const twins = this.#confirmed(runningMs).filter((one) => isTwin(one, info) && !one.isLeaving)
+    const others =
+      leaderAddress === null
+        ? this.#contacts.remembered
+        : [leaderAddress, ...twins.map(({ address }) => address)]
+    return {
+      ...response,
+      others: others.slice(0, addressesMax),
+      readiness: leader && this.#autopilot.readinessFor(info, leader),
+      reachability: this.#contacts.reachability(info),
+    }
   }
 
-  #answered(address: string, { info, readiness }: ProbeResponse): void {
-    const member = this.#member
-    if (info.hasMetCluster) member.noteCluster()
-    if (info.clusterId !== member.clusterId || info.address !== address) return
+  #answered(address: string, answer: ProbeResponse): void {
+    const { info, readiness, reachability } = answer
+    const own = this.#info
+    if (isSameProcess(own, info) || this.#hasSteppedAside) return
+    const configuration = this.#state?.configuration
+    const isHeldVoter = own.isHeld && configuration !== undefined && isOnlyVoter(own, configuration)
+    const why = whyCopy({ info: own, directory: this.#directory }, answer, isHeldVoter)
+    if (why !== null) {
+      this.#giveWay(why)
+      return
+    }
+    const isFellowMember = info.clusterId !== '' && info.clusterId === own.clusterId
+    if (!isFellowMember && compareNames(own, info) === 'other') return
+    if (info.hasMetCluster) this.#member.noteCluster()
+    if (reachability !== null) this.#ownAddress.reported(reachability)
+    if (!isFellowMember || info.address !== address) return
     const at = this.#contacts.at(address)?.answeredAt ?? 0
     if (readiness !== null) this.#readiness = { ...readiness, at }
-    const configuration = member.replica?.state.configuration
-    if (configuration?.addresses.has(info.id) !== true) return
-    const expected = incarnationOf(configuration, info.id) ?? info.incarnation
-    if (expected === info.incarnation) member.foundAt(info.id, address)
+    this.#locate(info)
   }
 
-  /** Returns the infos of this cluster that were confirmed at their own addresses, newest first. */
+  /** Lets the member use the address at which another member has answered. */
+  #locate({ id, incarnation, address, clusterId, isHeld }: InstanceInfo): void {
+    const configuration = this.#state?.configuration
+    if (isHeld || clusterId !== this.#member.clusterId || !configuration?.addresses.has(id)) return
+    const expected = incarnationOf(configuration, id) ?? incarnation
+    if (expected === incarnation) this.#member.foundAt(id, address)
+  }
+
+  /** Returns the instances that were confirmed at their own addresses, the latest first. */
+  #confirmed(withinMs: Milliseconds): InstanceInfo[] {
+    const now = this.#parts.now()
+    return this.#contacts.all
+      .filter(({ answer, confirmedAt }) => answer !== null && now - confirmedAt <= withinMs)
+      .sort((one, other) => other.confirmedAt - one.confirmedAt)
+      .flatMap(({ address, answer }) => (answer?.info.address === address ? answer.info : []))
+  }
+
+  /** Returns the latest report from each data directory of this cluster. */
   #instances(): { running: InstanceInfo[]; closed: InstanceInfo[] } {
     const own = this.#info
-    const now = this.#parts.now()
-    const running = [own]
-    const closed: InstanceInfo[] = []
-    const contacts = this.#contacts.all.filter(({ answer }) => answer !== null)
-    contacts.sort((one, other) => other.confirmedAt - one.confirmedAt)
-    for (const { address, answer, confirmedAt } of contacts) {
-      const { info } = answer as ProbeResponse
-      if (info.clusterId !== own.clusterId || info.address !== address) continue
-      if (now - confirmedAt <= runningMs) running.push(info)
-      else if (info.isLeaving) closed.push(info)
+    const recent = new Set([own, ...this.#confirmed(runningMs)])
+    const latest = new Map([[own.incarnation, own]])
+    for (const info of this.#confirmed(Number.POSITIVE_INFINITY)) {
+      if (info.clusterId !== own.clusterId || info.isHeld || latest.has(info.incarnation)) continue
+      latest.set(info.incarnation, info)
     }
-    return { running, closed }
+    return {
+      running: [...latest.values()].filter((info) => recent.has(info)),
+      closed: [...latest.values()].filter((info) => !recent.has(info) && info.isLeaving),
+    }
   }
 
   #reportOtherClusters(): void {
-    const { clusterId } = this.#member
-    if (clusterId === null) return
+    const own = this.#info
+    if (own.clusterId === '' || own.isHeld) return
     const before = this.#otherClusters
     this.#otherClusters = new Map()
-    const now = this.#parts.now()
-    for (const { address, answer, confirmedAt } of this.#contacts.all) {
-      const other = now - confirmedAt <= 2 * scanMs ? (answer?.info.clusterId ?? '') : ''
-      if (other === '' || other === clusterId || this.#otherClusters.has(other)) continue
+    for (const info of this.#confirmed(2 * scanMs)) {
+      const { address, clusterId, isHeld } = info
+      if (clusterId === '' || clusterId === own.clusterId || isHeld) continue
+      if (this.#otherClusters.has(clusterId) || compareNames(own, info) === 'other') continue
       const line =
-        `the instance at ${address} belongs to cluster ${other}, and this one to ${clusterId}; ` +
-        'they share no data; stop all instances of one cluster, and empty their directories'
-      this.#otherClusters.set(other, line)
-      if (!before.has(other)) this.#parts.warn('SECOND_CLUSTER', line)
+        `the instance at ${address} belongs to cluster ${clusterId}, and this one to ` +
+        `${own.clusterId}; they share no data; stop all instances of one cluster, and empty ` +
+        'their directories'
+      this.#otherClusters.set(clusterId, line)
+      if (!before.has(clusterId)) this.#parts.warn('SECOND_CLUSTER', line)
     }
   }
 

@@ -5,16 +5,17 @@
  */
 import type { Milliseconds } from '../raft/index.ts'
 import type { ClusterRecord, Founder } from '../storage/index.ts'
+import { compareWithCluster, shownName } from './cluster-names.ts'
 import type { InstanceInfo } from './messages.ts'
 
-/** An answer counts for this time after its question was sent. */
+/** A response counts for this time after its probe was sent. */
 export const probeValidMs: Milliseconds = 1000
 
 /**
  * An instance founds nothing in this time after its start. Its earlier process may have answered an
- * instance that it has now forgotten, and that answer must have expired.
+ * instance that it has now forgotten, and that response must have expired.
  */
-const listeningMs: Milliseconds = 1.5 * probeValidMs
+export const listeningMs: Milliseconds = 1.5 * probeValidMs
 
 /** An address at which no program has listened for this time is out of date, or not used yet. */
 const refusedMaxMs: Milliseconds = 5000
@@ -23,15 +24,21 @@ export const noLeader: string =
   'a cluster exists, but no leader of it answers; if a majority of its voters is lost, recover ' +
   'it, or stop all instances and empty their directories'
 
-/** The latest news from one address. */
+/** The latest result of probing one address. */
 export interface ProbeResult {
   readonly address: string
-  /** Null without an answer that still counts. */
+  /** Null without a response that still counts. */
   readonly info: InstanceInfo | null
-  /** Why the last question had no answer; null if that is not known. */
+  /** Why the last probe has failed; null if it has not. */
   readonly problem: string | null
-  /** For how long its machine has refused all connections; 0 if it does not. */
+  /** For how long the host has refused all connections; 0 if it does not. */
   readonly refusedMs: Milliseconds
+  /** For how long the first probe has been in progress; null once a probe has ended. */
+  readonly pendingMs: Milliseconds | null
+  /** The own look-up lists the address. */
+  readonly isListed: boolean
+  /** See `Contacts.remembered`. */
+  readonly isRemembered: boolean
 }
 
 export interface FoundingInput {
@@ -40,7 +47,7 @@ export interface FoundingInput {
   readonly uptimeMs: Milliseconds
   /** Why the last look-up gave no addresses; null if it gave some. */
   readonly lookUpProblem: string | null
-  /** One for each address that was looked up, that has asked, or that another instance named. */
+  /** One for each address that is listed or remembered, or that another instance has reported. */
   readonly probes: readonly ProbeResult[]
 }
 
@@ -51,34 +58,55 @@ export type FoundingStep =
 
 export function nextFoundingStep(input: FoundingInput): FoundingStep {
   const { own, probes } = input
-  const infos = probes.flatMap(({ info }) => info ?? [])
-  const cofounder = infos.find(({ founders }) => founders?.some((one) => isSame(one, own)))
+  const all = probes.flatMap(({ info }) => info ?? [])
+  const cofounder = all.find(({ founders }) => founders?.some((one) => isSame(one, own)))
   if (cofounder !== undefined) {
     const { clusterId, founders } = cofounder
     return { kind: 'join', record: { clusterId, founders }, through: cofounder }
   }
+  const infos = all.filter((info) => compareWithCluster(own, info, all) !== 'other')
   // A follower that joined later cannot tell this instance that it is one of the founders.
   const leaders = infos.filter(({ isLeader }) => isLeader)
-  const [leader] = leaders
+  const named = leaders.filter((info) => compareWithCluster(own, info, all) === 'same')
+  const [leader, ...others] = named.length > 0 ? named : leaders
   if (leader === undefined) return withoutLeader(input, infos)
-  const rival = leaders.find(({ clusterId }) => clusterId !== leader.clusterId)
+  const rival = others.find(({ clusterId }) => clusterId !== leader.clusterId)
   if (rival !== undefined) {
     return wait(`${leader.address} and ${rival.address} lead different clusters; stop one cluster`)
   }
+  // Without a name, only a second leader can show that the first one is at a stale address.
+  const pending = probes.find(({ pendingMs }) => pendingMs !== null && pendingMs < probeValidMs)
+  if (named.length === 0 && pending !== undefined) return wait(`${pending.address} is being probed`)
   return { kind: 'join', record: { clusterId: leader.clusterId, founders: null }, through: leader }
 }
 
-function withoutLeader(input: FoundingInput, infos: readonly InstanceInfo[]): FoundingStep {
-  const { own, probes, lookUpProblem, uptimeMs } = input
-  if ([own, ...infos].some(({ hasMetCluster }) => hasMetCluster)) return wait(noLeader)
-  if (lookUpProblem !== null) return wait(lookUpProblem)
+/** Returns why an instance may have been overlooked; null if all addresses are accounted for. */
+export function missingAnswer(
+  input: Pick<FoundingInput, 'lookUpProblem' | 'probes'>,
+): string | null {
+  const { lookUpProblem, probes } = input
+  if (lookUpProblem !== null) return lookUpProblem
   const silent = probes.find(({ info, refusedMs }) => info === null && refusedMs < refusedMaxMs)
-  if (silent !== undefined) {
-    const { address, problem } = silent
+  if (silent === undefined) return null
+  const { address, problem } = silent
+  return `${address} may belong to one, and has not answered${problem ? `: ${problem}` : ''}`
+}
+
+/** `infos` lacks the instances with another name for their cluster. */
+function withoutLeader(input: FoundingInput, infos: readonly InstanceInfo[]): FoundingStep {
+  const { own, probes, uptimeMs } = input
+  // The address may be stale. It may also be that of this cluster, before a change of its name.
+  const foreign = probes.find(({ info, isListed }) => isListed && info && !infos.includes(info))
+  if (foreign?.info) {
+    const [ours, theirs] = [shownName(own), shownName(foreign.info)]
     return wait(
-      `${address} may belong to one, and has not answered${problem ? `: ${problem}` : ''}`,
+      `${foreign.address} belongs to the cluster named ${theirs}, and this instance to ${ours}; ` +
+        `if both names mean the same cluster, set clusterName to ${theirs}`,
     )
   }
+  if ([own, ...infos].some(({ hasMetCluster }) => hasMetCluster)) return wait(noLeader)
+  const missing = missingAnswer(input)
+  if (missing !== null) return wait(missing)
   const unreachable = infos.find((one) => {
     const there = probes.find(({ address }) => address === one.address)?.info
     return !isSame(one, own) && !(there && isSame(there, one))
@@ -87,16 +115,18 @@ function withoutLeader(input: FoundingInput, infos: readonly InstanceInfo[]): Fo
     const { id, address } = unreachable
     return wait(`${id} does not answer at its own address ${address}; set advertise there`)
   }
-  const entry = amongNewcomers(input, infos)
-  return entry.kind === 'found' && uptimeMs < listeningMs ? wait('it has just started') : entry
+  const step = amongNewcomers(input, infos)
+  return step.kind === 'found' && uptimeMs < listeningMs ? wait('it has just started') : step
 }
 
 function amongNewcomers(
   { own, size }: FoundingInput,
   infos: readonly InstanceInfo[],
 ): FoundingStep {
-  const byIncarnation = new Map([...infos, own].map((info) => [info.incarnation, info]))
-  const all = [...byIncarnation.values()]
+  const byProcess = new Map(
+    [...infos, own].map((one) => [`${one.incarnation} ${one.startId}`, one]),
+  )
+  const all = [...byProcess.values()]
     .filter(({ isLeaving }) => !isLeaving)
     .sort((one, other) => one.incarnation - other.incarnation)
   const twin = all.find((one, at) => all.findIndex(({ id }) => id === one.id) !== at)

@@ -2,4 +2,6 @@
 export type { DiscoveryParts, DiscoveryPlan } from './discovery.ts'
 export { Discovery, runningMs } from './discovery.ts'
 export { probeValidMs, probeValidMs as cardValidMs } from './founding.ts'
+export { defaultHandOverTimeoutMs } from './leaving.ts'
 export { addressesMax } from './messages.ts'
+export { noAddress } from './search.ts'

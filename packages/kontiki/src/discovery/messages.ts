@@ -1,7 +1,7 @@
 /**
- * The one question that instances ask each other, as JSON inside AdminRequest and AdminResponse.
- * Any client could send a question, so the info in it is only a reason to ask back. Instances act
- * on the infos in answers.
+ * The probe that instances send to each other, as JSON inside AdminRequest and AdminResponse. Any
+ * client could send a probe, so the description of its sender is only a reason to probe back.
+ * Instances act on responses. Fields that earlier releases do not send get a default here.
  */
 import { hostAndPort, isName, isServerName, serversMax } from '../base/server-address.ts'
 import type { LogIndex, ServerId } from '../raft/index.ts'
@@ -10,81 +10,161 @@ import type { Founder } from '../storage/index.ts'
 /** Each server can have an address for IPv4 and one for IPv6. */
 export const addressesMax: number = 2 * serversMax
 
+/** The names that an instance has for its cluster. A name that it lacks is ''. */
+export interface ClusterNames {
+  /** The setting `clusterName`. */
+  readonly clusterName: string
+  /** The full DNS name in the setting `discover`. */
+  readonly dnsName: string
+}
+
 /** What an instance reports about itself. */
-export interface InstanceInfo {
+export interface InstanceInfo extends ClusterNames {
   readonly id: ServerId
   readonly incarnation: number
+  /** Tells two processes with copies of one directory apart; 0 from an earlier release. */
+  readonly startId: number
   readonly address: string
-  /** '' until it has founded or joined a cluster. */
+  /** '' until the instance has founded or joined a cluster. */
   readonly clusterId: string
-  /** The founders of its cluster, if it is one of them. */
+  /** The founders of its cluster, if the instance is one of them. */
   readonly founders: readonly Founder[] | null
-  /** It has a cluster, or has evidence that there is one. */
+  /** The instance has a cluster, or has evidence that there is one. */
   readonly hasMetCluster: boolean
   /** See `ServerIdentity.isMigrated`. */
   readonly isMigrated: boolean
   readonly isLeader: boolean
-  /** It is closing, or cannot take part any more. */
+  /** The instance is closing, or cannot take part any more. */
   readonly isLeaving: boolean
+  /** The instance takes no part: it is looking for twins, or has found one. See twins.ts. */
+  readonly isHeld: boolean
+  /** Its setting `size`; 0 from an earlier release. */
+  readonly size: number
 }
 
-/** What the leader tells one instance. */
+/** The state of an instance's data directory. All numbers are 0 from an earlier release. */
+export interface DirectoryState {
+  /** How often the directory was opened. */
+  readonly starts: number
+  /** The number of members in its newest configuration. */
+  readonly members: number
+  readonly lastIndex: LogIndex
+  /** An index that is certainly committed. */
+  readonly committedIndex: LogIndex
+}
+
+/** What the leader reports to one instance. */
 export interface Readiness {
   /** Up to this entry, the cluster can lose any member and continue; 0 if it cannot. */
   readonly safeIndex: LogIndex
   /** The instance is closing, and has no reason to wait. */
   readonly mayLeave: boolean
+  /** For a closing voter: changes while successors catch up; 0 if its vote cannot be handed over. */
+  readonly progress: number
+}
+
+/** Whether the responder reaches the sender of a probe at the address that the sender reports. */
+export interface Reachability {
+  readonly address: string
+  readonly isReached: boolean
+}
+
+export interface Probe {
+  readonly info: InstanceInfo
+  /** The sender's look-up lists the address to which the probe was sent. */
+  readonly isListed: boolean
 }
 
 export interface ProbeResponse {
   readonly info: InstanceInfo
+  readonly directory: DirectoryState
   /** The addresses of further instances. */
   readonly others: readonly string[]
-  /** Null unless the leader of the asking instance answers. */
+  /** Null unless the responder is the sender's leader. */
   readonly readiness: Readiness | null
+  /** Null while the responder has not tried the sender's address. */
+  readonly reachability: Reachability | null
 }
 
-const questionStart = '{"kind":"discover",'
+const probeStart = '{"kind":"discover",'
 
-export function encodeProbe(info: InstanceInfo): string {
-  return JSON.stringify({ kind: 'discover', card: info })
+export function encodeProbe({ info, isListed }: Probe): string {
+  return JSON.stringify({ kind: 'discover', card: info, isListed })
 }
 
-/** Returns the info in a question; null for any other request. */
-export function parseProbe(json: string): InstanceInfo | null {
-  const info = json.startsWith(questionStart) ? fieldsIn(json).card : null
-  return isInstanceInfo(info) ? info : null
+/** Returns null for any other request. */
+export function parseProbe(json: string): Probe | null {
+  const { card, isListed } = json.startsWith(probeStart) ? fieldsIn(json) : fieldsOf(null)
+  const info = parseInfo(card)
+  return info && { info, isListed: isListed !== false }
 }
 
-export function encodeProbeResponse({ info, others, readiness }: ProbeResponse): string {
-  return JSON.stringify({ card: info, others, outlook: readiness })
+export function encodeProbeResponse({ info, readiness, ...rest }: ProbeResponse): string {
+  return JSON.stringify({ card: info, outlook: readiness, ...rest })
 }
 
-/** Returns null if the text is no valid answer. */
+/** Returns null if the text is no valid response. */
 export function parseProbeResponse(json: string): ProbeResponse | null {
-  const { card: info, others, outlook: readiness } = fieldsIn(json)
-  if (!isInstanceInfo(info) || !isListOf(others, isAddress)) return null
-  if (readiness === null) return { info, others, readiness }
-  const { safeIndex, mayLeave } = fieldsOf(readiness)
-  if (typeof safeIndex !== 'number' || typeof mayLeave !== 'boolean') return null
-  return { info, others, readiness: { safeIndex, mayLeave } }
+  const { card, directory, others, outlook, reachability } = fieldsIn(json)
+  const info = parseInfo(card)
+  const readiness = parseReadiness(outlook)
+  if (info === null || !isListOf(others, isAddress)) return null
+  if (readiness === null && outlook !== null) return null
+  const { starts, members, lastIndex, committedIndex } = fieldsOf(directory)
+  const { address, isReached } = fieldsOf(reachability)
+  return {
+    info,
+    directory: {
+      starts: count(starts),
+      members: count(members),
+      lastIndex: count(lastIndex),
+      committedIndex: count(committedIndex),
+    },
+    others,
+    readiness,
+    reachability: isAddress(address) ? { address, isReached: isReached === true } : null,
+  }
 }
 
-function isInstanceInfo(value: unknown): value is InstanceInfo {
-  const { clusterId, founders, hasMetCluster, isMigrated, isLeader, isLeaving } = fieldsOf(value)
-  return (
-    isInstance(value) &&
-    typeof clusterId === 'string' &&
-    isName(clusterId) &&
-    (founders === null || isListOf(founders, isInstance)) &&
-    [hasMetCluster, isMigrated, isLeader, isLeaving].every((one) => typeof one === 'boolean')
-  )
+function parseReadiness(value: unknown): Readiness | null {
+  const { safeIndex, mayLeave, progress } = fieldsOf(value)
+  if (typeof safeIndex !== 'number' || typeof mayLeave !== 'boolean') return null
+  return { safeIndex, mayLeave, progress: count(progress) }
+}
+
+function parseInfo(value: unknown): InstanceInfo | null {
+  const fields = fieldsOf(value)
+  const { clusterId, founders, hasMetCluster, isMigrated, isLeader, isLeaving } = fields
+  const { clusterName = '', dnsName = '' } = fields
+  if (!isInstance(value) || typeof clusterId !== 'string' || !isName(clusterId)) return null
+  if (founders !== null && !isListOf(founders, isInstance)) return null
+  if (!isFlag(hasMetCluster) || !isFlag(isMigrated) || !isFlag(isLeader)) return null
+  if (!isFlag(isLeaving) || !isNameOrEmpty(clusterName) || !isNameOrEmpty(dnsName)) return null
+  const { id, incarnation, address } = value
+  return {
+    ...{ id, incarnation, address, clusterId, founders, clusterName, dnsName },
+    ...{ hasMetCluster, isMigrated, isLeader, isLeaving, isHeld: fields.isHeld === true },
+    startId: count(fields.startId),
+    size: count(fields.size),
+  }
 }
 
 function isInstance(value: unknown): value is Founder {
   const { id, incarnation, address } = fieldsOf(value)
-  const isIncarnation = Number.isSafeInteger(incarnation) && Number(incarnation) > 0
-  return typeof id === 'string' && isServerName(id) && isIncarnation && isAddress(address)
+  return typeof id === 'string' && isServerName(id) && count(incarnation) > 0 && isAddress(address)
+}
+
+/** Returns 0 for anything but a positive whole number. */
+function count(value: unknown): number {
+  return Number.isSafeInteger(value) ? Math.max(0, value as number) : 0
+}
+
+function isFlag(value: unknown): value is boolean {
+  return typeof value === 'boolean'
+}
+
+function isNameOrEmpty(value: unknown): value is string {
+  return typeof value === 'string' && (value === '' || isServerName(value))
 }
 
 function isAddress(value: unknown): value is string {

@@ -4,7 +4,7 @@ import { OptionError } from '../base/options.ts'
 import { ClientCore, type ClientParts, type GivenServer } from '../client/index.ts'
 import { userPath } from '../disk/index.ts'
 import { NodeClock } from '../transport/index.ts'
-import { channelsThrough, Holder, ownMember } from './directory-holder.ts'
+import { channelsAt, ownMember } from './directory-holder.ts'
 import { addressSource, type DiscoverSetting } from './look-up.ts'
 import { makeRandom, parseServers, type ServerList } from './options.ts'
 
@@ -54,7 +54,7 @@ export class LocatedCluster {
    */
   core(parts: Omit<ClientParts, 'servers' | 'clock' | 'random'>): ClientCore {
     const dataDir = this.#dataDir
-    const open = dataDir === null ? parts.openChannel : channelsThrough(() => Holder.at(dataDir))
+    const open = dataDir === null ? parts.openChannel : channelsAt(dataDir)
     const common = { ...parts, openChannel: open, clock: new NodeClock(), random: makeRandom() }
     const source = this.#source
     if (source === null) return new ClientCore({ ...common, servers: this.listed })

@@ -13,9 +13,11 @@ import {
   addressProblem,
   type HostAndPort,
   hostAndPort,
+  isServerName,
+  nameBytesMax,
   plainAddress,
 } from '../base/server-address.ts'
-import { type DiscoveryPlan, runningMs } from '../discovery/index.ts'
+import { type DiscoveryPlan, defaultHandOverTimeoutMs, runningMs } from '../discovery/index.ts'
 import { directoryProblem, ReadOnlyDisk } from '../disk/index.ts'
 import { identityName, storedName } from '../storage/index.ts'
 import { formatAddress } from '../transport/index.ts'
@@ -37,12 +39,25 @@ export interface DiscoverySettings {
   readonly advertise?: string | undefined
   /** With `discover`: a member that is silent for this time is replaced. Default: 10 s. */
   readonly replaceAfterMs?: number | undefined
+  /**
+   * With `discover`: the name of the cluster. A new instance never joins a cluster of another name.
+   * Default: the full DNS name in `discover`; none for a list or a function.
+   */
+  readonly clusterName?: string | undefined
+  /**
+   * With `discover`: the longest time that `close` waits while the leader gives this instance's
+   * vote to a learner. Default: 20 s.
+   */
+  readonly handOverTimeoutMs?: number | undefined
   /** Allows `discover` beyond loopback without `secret` or `tls`. Anybody can then join. */
   readonly insecure?: boolean | undefined
 }
 
 /** The checked settings of discovery. */
-export interface DiscoverySetup extends Omit<DiscoveryPlan, 'lookUp'> {
+export interface DiscoverySetup extends Pick<DiscoveryPlan, 'size' | 'replaceAfterMs'> {
+  readonly handOverTimeoutMs: number
+  /** '' if it is not set. */
+  readonly clusterName: string
   readonly source: AddressSource
   readonly listen: HostAndPort
   readonly advertise: string | null
@@ -58,8 +73,7 @@ interface Given extends DiscoverySettings {
   readonly clusterId?: unknown
 }
 
-/** The address of a server without a port. The domain is reserved, and never has records. */
-export const noAddress = 'alone.invalid:1'
+export { noAddress } from '../discovery/index.ts'
 
 const sizeMax = 9
 
@@ -71,10 +85,19 @@ export function isAlone({ id, servers, discover, listen, bootstrap, join }: Give
 /** Returns null without `discover`. `isProtected`: strangers cannot connect. */
 export function discoverySetup(settings: Given, isProtected: boolean): DiscoverySetup | null {
   const { discover, size = 3, replaceAfterMs = 10_000, insecure } = settings
+  const { clusterName, handOverTimeoutMs = defaultHandOverTimeoutMs } = settings
   checkSwitch('insecure', insecure)
+  if (handOverTimeoutMs !== Infinity) checkNumber('handOverTimeoutMs', handOverTimeoutMs, 0)
+  if (
+    clusterName !== undefined &&
+    !(typeof clusterName === 'string' && isServerName(clusterName))
+  ) {
+    const rule = `1 to ${nameBytesMax} bytes without spaces, commas and '='`
+    throw new OptionError('clusterName', `must have ${rule}; it is ${shown(clusterName)}`)
+  }
   if (discover === undefined) {
     // A variable that is not set must not turn each instance into a cluster of its own.
-    refuseAny(settings, ['size', 'advertise', 'replaceAfterMs'], 'needs discover')
+    refuseAny(settings, ['size', 'advertise', 'replaceAfterMs', 'clusterName'], 'needs discover')
     if (isProtected && 'discover' in settings && isAlone(settings)) {
       const remedy = 'give it a value, or leave it out for a server that is alone'
       throw new OptionError('discover', `must not be undefined with secret or tls; ${remedy}`)
@@ -101,7 +124,8 @@ export function discoverySetup(settings: Given, isProtected: boolean): Discovery
     const problem = `every machine that reaches port ${listen.port} could join and read all data`
     throw new OptionError('discover', `needs secret, tls or insecure, because ${problem}`)
   }
-  return { source, size, replaceAfterMs, listen, advertise }
+  const timeouts = { replaceAfterMs, handOverTimeoutMs }
+  return { source, size, ...timeouts, clusterName: clusterName ?? '', listen, advertise }
 }
 
 function refuseAny(settings: Given, names: readonly (keyof Given)[], problem: string): void {
@@ -142,38 +166,65 @@ export function ownName(dataDir: string | null): string {
   return `${machine}-${randomBytes(4).toString('hex')}`
 }
 
-/** Returns the address at which the others reach this instance. Its port may still be 0. */
-export async function ownAddress({ listen, advertise, source }: DiscoverySetup): Promise<string> {
-  if (advertise !== null) return advertise
-  if (!isWildcard(listen.host)) return formatAddress(listen.host, listen.port)
-  const found = await source.lookUp().catch(() => [])
-  const hosts = found.map((address) => hostAndPort(address)?.host ?? '')
+/** Returns what discovery needs of the settings. */
+export function discoveryPlan(setup: DiscoverySetup): DiscoveryPlan {
+  const { source, size, replaceAfterMs, handOverTimeoutMs, clusterName } = setup
+  return {
+    size,
+    replaceAfterMs,
+    handOverTimeoutMs,
+    lookUp: (done) => void source.lookUp().then(done, done),
+    names: () => ({ clusterName, dnsName: source.dnsName() }),
+    ownAddresses: (listed, current) => {
+      if (fixedAddress(setup) !== null) return []
+      const { port } = hostAndPort(current) as HostAndPort
+      return ownHosts(setup, listed).map((host) => formatAddress(host, port))
+    },
+  }
+}
+
+/** Returns the first guess at the address of this instance. Its port may still be 0. */
+export async function ownAddress(setup: DiscoverySetup): Promise<string> {
+  const fixed = fixedAddress(setup)
+  if (fixed !== null) return fixed
+  const [host = '127.0.0.1'] = ownHosts(setup, await setup.source.lookUp().catch(() => []))
+  return formatAddress(host, setup.listen.port)
+}
+
+function fixedAddress({ listen, advertise }: DiscoverySetup): string | null {
+  return advertise ?? (isWildcard(listen.host) ? null : formatAddress(listen.host, listen.port))
+}
+
+function ownHosts({ listen }: DiscoverySetup, listed: readonly string[]): string[] {
+  const hosts = listed.map((address) => hostAndPort(address)?.host ?? '')
   const all = Object.values(networkInterfaces()).flatMap((some) => some ?? [])
   const usable = all.filter(({ family, scopeid }) => {
     return family === 'IPv4' || (listen.host !== '0.0.0.0' && !scopeid)
   })
-  return formatAddress(nearestHost(usable, hosts), listen.port)
+  return rankHosts(usable, hosts)
 }
 
 /**
- * Selects the interface that is among the hosts, or in a network with one of them. Otherwise it
- * selects the first that leads to other machines.
+ * Orders the addresses of the interfaces: first those among the hosts, then those in a network with
+ * one of the hosts, then those of the same IP version, then the rest. Loopback addresses are left
+ * out unless one of the hosts is on loopback.
  */
-export function nearestHost(
+export function rankHosts(
   interfaces: readonly Pick<NetworkInterfaceInfo, 'address' | 'cidr' | 'internal'>[],
   hosts: readonly string[],
-): string {
+): string[] {
   const ips = hosts.map((host) => (host === 'localhost' ? '127.0.0.1' : host)).filter(isIP)
   const familyOf = (ip: string) => (isIP(ip) === 6 ? 'ipv6' : 'ipv4')
   const external = interfaces.filter(({ internal }) => !internal)
-  const nearest =
-    interfaces.find(({ address }) => ips.includes(address)) ??
-    interfaces.find(({ address, cidr }) => {
+  const ranked = [
+    ...interfaces.filter(({ address }) => ips.includes(address)),
+    ...interfaces.filter(({ address, cidr }) => {
       const network = new BlockList()
       network.addSubnet(address, Number(cidr?.split('/')[1] ?? 32), familyOf(address))
       return ips.some((ip) => network.check(ip, familyOf(ip)))
-    }) ??
-    external.find(({ address }) => familyOf(address) === familyOf(ips[0] ?? '')) ??
-    external[0]
-  return nearest?.address ?? '127.0.0.1'
+    }),
+    ...external.filter(({ address }) => familyOf(address) === familyOf(ips[0] ?? '')),
+    ...external,
+  ]
+  return [...new Set(ranked.map(({ address }) => address))]
 }

@@ -1,5 +1,4 @@
 /** Turns the setting `discover` into a function that returns the addresses of the instances. */
-import dns, { type LookupAddress } from 'node:dns'
 import { isIP } from 'node:net'
 import { OptionError, shown } from '../base/options.ts'
 import {
@@ -10,7 +9,7 @@ import {
   quoted,
 } from '../base/server-address.ts'
 import { addressesMax } from '../discovery/index.ts'
-import { formatAddress, lookup, systemCode } from '../transport/index.ts'
+import { resolveTarget } from './look-up-dns.ts'
 
 /**
  * Where the instances of a cluster are:
@@ -30,6 +29,8 @@ export interface AddressSource {
   readonly name: string
   /** The port that all instances have; null if it is not known. */
   readonly port: number | null
+  /** Returns the DNS name, in full once a look-up has completed it; '' for a list or function. */
+  dnsName(): string
   /** Rejects with a one-line error, at the latest after five seconds. */
   lookUp(): Promise<readonly string[]>
 }
@@ -80,7 +81,7 @@ function limited(name: string, port: number | null, find: () => unknown): Addres
       clearTimeout(timer)
     }
   }
-  return { name, port, lookUp }
+  return { name, port, lookUp, dnsName: () => '' }
 }
 
 function dnsSource(url: string): AddressSource {
@@ -93,51 +94,19 @@ function dnsSource(url: string): AddressSource {
   if (server && isIP(hostAndPort(server)?.host ?? server) === 0) {
     throw refusal(`the name server ${quoted(server)} is no IP address`)
   }
-  return limited(url, port, async () => {
-    const resolver = new dns.promises.Resolver({ timeout: 1000, tries: 2 })
-    resolver.setServers(server ? [server] : dns.getServers())
-    const targets = port === null ? await records(resolver.resolveSrv(name)) : [{ name, port }]
-    const found = targets.map(async (target) => {
-      const hosts = await hostsOf(target.name, resolver, !server)
-      return hosts.map((host) => formatAddress(host, target.port))
-    })
-    return (await Promise.all(found)).flat()
+  // Hosts with the same search domains get the same full name, however they abbreviate it.
+  let dnsName = clusterNameOf(name)
+  const source = limited(url, port, async () => {
+    const { addresses, fullName } = await resolveTarget({ server, name, port })
+    if (fullName !== null) dnsName = clusterNameOf(fullName)
+    return addresses
   })
+  return { ...source, dnsName: () => dnsName }
 }
 
-/**
- * Asks the name server directly, which needs no thread of Node's pool. Only the system's resolver
- * knows the hosts file and the search domains, so it is asked if there is no record.
- */
-async function hostsOf(
-  name: string,
-  resolver: dns.promises.Resolver,
-  asksSystem: boolean,
-): Promise<string[]> {
-  if (isIP(name) !== 0) return [name]
-  const questions = name === 'localhost' ? [] : [resolver.resolve4(name), resolver.resolve6(name)]
-  const answers = await Promise.allSettled(questions.map(records))
-  const hosts = answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []))
-  if (hosts.length > 0) return hosts
-  if (asksSystem) return records(systemHosts(name))
-  const failure = answers.find((answer) => answer.status === 'rejected')
-  if (failure !== undefined) throw failure.reason
-  return []
-}
-
-function systemHosts(name: string): Promise<string[]> {
-  return new Promise((resolve, reject) => {
-    lookup(name, { all: true }, (error, found) => {
-      if (error) reject(error)
-      else resolve((found as LookupAddress[]).map(({ address }) => address))
-    })
-  })
-}
-
-/** A name without records is an answer. A name server that fails is none. */
-function records<Item>(answer: Promise<Item[]>): Promise<Item[]> {
-  return answer.catch((error: unknown) => {
-    if (['ENOTFOUND', 'ENODATA'].includes(systemCode(error))) return []
-    throw error
-  })
+/** Removes what differs between spellings: the case, a final dot, and the prefix of SRV records. */
+function clusterNameOf(name: string): string {
+  const plain = name.toLowerCase().replace(/^_[\w-]+\._tcp\.(?=.)|\.$/g, '')
+  // Such an address is that of one instance, and others may list another one.
+  return isIP(plain) !== 0 || plain === 'localhost' ? '' : plain
 }

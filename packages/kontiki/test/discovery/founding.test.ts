@@ -6,18 +6,8 @@ import {
   type ProbeResult,
 } from '../../src/discovery/founding.ts'
 import type { InstanceInfo } from '../../src/discovery/messages.ts'
+import { info, seen, silent } from './instance-info.ts'
 
-function info(incarnation: number, changes: Partial<InstanceInfo> = {}): InstanceInfo {
-  const state = { hasMetCluster: false, isMigrated: false, isLeader: false, isLeaving: false }
-  const place = { id: `i${incarnation}`, incarnation, address: `host${incarnation}:1` }
-  return { ...place, clusterId: '', founders: null, ...state, ...changes }
-}
-
-function seen(one: InstanceInfo): ProbeResult {
-  return { address: one.address, info: one, problem: null, refusedMs: 0 }
-}
-
-const silent: ProbeResult = { address: 'other:1', info: null, problem: null, refusedMs: 0 }
 const member = { clusterId: 'first', hasMetCluster: true }
 
 /** Returns the entry of instance 2, which sees 3 and 4, and these further addresses. */

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { startNameServer } from '../../../../test/harness/name-server.ts'
 import { openClient, openStore, type StoreSettings } from '../../src/index.ts'
-import { nearestHost } from '../../src/library/discovery-options.ts'
+import { rankHosts } from '../../src/library/discovery-options.ts'
 import { addressSource } from '../../src/library/look-up.ts'
 import { Instances } from './instances.ts'
 
@@ -69,6 +69,8 @@ test('the own address is the one in the network of the others', () => {
     { address: '10.0.1.5', cidr: '10.0.1.5/24', internal: false },
     { address: 'fd00::5', cidr: 'fd00::5/112', internal: false },
   ]
+  const nearestHost = (...given: Parameters<typeof rankHosts>) => rankHosts(...given)[0]
+  expect(rankHosts(interfaces, ['10.0.1.9'])).toEqual(['10.0.1.5', '172.17.0.2', 'fd00::5'])
   expect(nearestHost(interfaces, ['172.17.0.9', '10.0.1.5'])).toBe('10.0.1.5')
   expect(nearestHost(interfaces, ['10.0.1.9'])).toBe('10.0.1.5')
   expect(nearestHost(interfaces, ['fd00:1::9'])).toBe('fd00::5')

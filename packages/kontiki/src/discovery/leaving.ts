@@ -1,0 +1,47 @@
+/** Decides how long a closing member waits for the leader to give its vote to a learner. */
+import { leaderIdOf, type Milliseconds, type RaftState, serversOf } from '../raft/index.ts'
+import type { Readiness } from './messages.ts'
+
+/** Kubernetes kills a pod 30 s after SIGTERM, and the program needs some of that time too. */
+export const defaultHandOverTimeoutMs: Milliseconds = 20_000
+
+/** A hand-over that has made no progress for this time is given up. */
+const stalledMs: Milliseconds = 4000
+
+/** Without a possible successor, a member waits this long to notify the leader. */
+const notifyMs: Milliseconds = 1000
+
+export class Leaving {
+  readonly since: Milliseconds
+  readonly #timeoutMs: Milliseconds
+  /** The member has only just started, so its log may lack the newest learners. */
+  readonly #isUninformed: boolean
+  #progress = ''
+  #progressAt: Milliseconds
+
+  constructor(now: Milliseconds, timeoutMs: Milliseconds, isUninformed: boolean) {
+    this.since = now
+    this.#progressAt = now
+    this.#timeoutMs = timeoutMs
+    this.#isUninformed = isUninformed
+  }
+
+  /** `readiness` is the leader's latest report since the closing began. */
+  isOver(now: Milliseconds, state: RaftState, readiness: Readiness | null): boolean {
+    if (readiness?.mayLeave === true || now - this.since >= this.#timeoutMs) return true
+    const { configuration, configurations, commitIndex } = state
+    const isJoint = configuration.votersOld !== null
+    const successors = readiness?.progress ?? 0
+    const progress = [configurations.newestIndex, successors, isJoint && commitIndex]
+    // Elections without a winner are no progress.
+    const leaderId = leaderIdOf(state)
+    if (leaderId !== null && `${leaderId} ${progress}` !== this.#progress) {
+      this.#progress = `${leaderId} ${progress}`
+      this.#progressAt = now
+    }
+    const isUnknown =
+      this.#isUninformed && readiness === null && serversOf(configuration).length > 1
+    const isPossible = isJoint || configuration.learners.length > 0 || successors > 0 || isUnknown
+    return now - this.#progressAt >= (isPossible ? stalledMs : notifyMs)
+  }
+}

@@ -1,0 +1,116 @@
+/** Combines the leader's view of its members with what the instances report about themselves. */
+import type { Milliseconds, ServerId } from '../raft/index.ts'
+import type { Member, MembersAnswer } from '../wire/index.ts'
+import type { InstanceInfo } from './messages.ts'
+
+export interface AutopilotInput {
+  readonly view: MembersAnswer
+  /** The leader's own setting. */
+  readonly size: number
+  readonly replaceAfterMs: Milliseconds
+  /** The running instances of this cluster, with the leader. No two have the same directory. */
+  readonly running: readonly InstanceInfo[]
+  /** The last reports of instances that have closed. */
+  readonly closed: readonly InstanceInfo[]
+  /** Returns a member's incarnation in the configuration; null if it has none yet. */
+  readonly incarnationOf: (id: ServerId) => number | null
+  /** Returns for how long this leader has waited for the first answer of a member. */
+  readonly awaitedMs: (id: ServerId) => Milliseconds
+}
+
+export interface MemberHealth extends Member {
+  readonly isLive: boolean
+  /** The member is not live, and the leader has waited long enough to know that. */
+  readonly isSilent: boolean
+  /** Where the member runs. If that is not known, it is the recorded address. */
+  readonly runsAt: string
+  /** The member is silent, and a newcomer cannot be added until it is removed. */
+  readonly isInTheWay: boolean
+  /** Why the member is given up; null if it is not. */
+  readonly gone: string | null
+}
+
+export interface Assessment {
+  /** The number of voters that the leader aims at. */
+  readonly size: number
+  readonly members: readonly MemberHealth[]
+  readonly voters: readonly MemberHealth[]
+  readonly learners: readonly MemberHealth[]
+  /** The running instances that are not members, and are not closing. */
+  readonly newcomers: readonly InstanceInfo[]
+}
+
+export function assess(input: AutopilotInput): Assessment {
+  const { view, running } = input
+  const staying = running.filter(({ isLeaving }) => !isLeaving)
+  const newcomers = staying.filter((info) => !view.members.some((one) => isOf(info, one, input)))
+  const each = view.members.map((member) => assessMember(member, input))
+  const members = each.map((member) => {
+    const rival = newcomers.find((info) => obstacleFor(info, each) === member)
+    const isRunning = running.some((info) => isOf(info, member, input))
+    if (rival === undefined || isRunning || !member.isSilent) return member
+    const what = rival.id === member.id ? 'name' : 'address'
+    const taken = `another instance has the ${what} of ${member.id}`
+    const hasClosed = input.closed.some((info) => isOf(info, member, input))
+    return { ...member, isInTheWay: true, gone: hasClosed ? member.gone : taken }
+  })
+  // The largest setting counts. Otherwise new instances with a larger one would never be ready.
+  const sizes = staying.map(({ size }) => size || input.size)
+  return {
+    size: sizes.length > 0 ? Math.max(...sizes) : input.size,
+    members,
+    voters: members.filter(({ part }) => part === 'voter'),
+    learners: members.filter(({ part }) => part === 'learner'),
+    newcomers,
+  }
+}
+
+function assessMember(member: Member, input: AutopilotInput): MemberHealth {
+  const { view, running, closed, replaceAfterMs } = input
+  const { id, address, movedTo } = member
+  const silentMs = member.silentMs ?? input.awaitedMs(id)
+  const isSilent = silentMs > 2 * view.electionTimeoutMaxMs
+  const isLive = member.silentMs !== null && !isSilent
+  const own = running.find((info) => isOf(info, member, input))
+  // A member that answers again has restarted since its last report.
+  const hasClosed = !isLive && closed.some((info) => isOf(info, member, input))
+  const reasons = [
+    (own?.isLeaving ?? hasClosed) && `${id} has closed`,
+    isSilent && silentMs >= replaceAfterMs && `${id} is silent for ${replaceAfterMs / 1000} s`,
+  ]
+  const gone = reasons.find((reason) => reason !== false) ?? null
+  const runsAt = (isLive ? movedTo : null) ?? own?.address ?? address
+  return { ...member, isLive, isSilent, runsAt, isInTheWay: false, gone }
+}
+
+/** Returns the member because of which a newcomer cannot be added; undefined if there is none. */
+export function obstacleFor(
+  { id, address }: InstanceInfo,
+  members: readonly MemberHealth[],
+): MemberHealth | undefined {
+  return members.find((member) => member.id === id) ?? holderOf(address, members)
+}
+
+/**
+ * Returns the member that keeps an address from being recorded for another. A member that has moved
+ * releases its recorded address as soon as its new one can be recorded, so the search follows it.
+ */
+export function holderOf(
+  address: string,
+  members: readonly MemberHealth[],
+): MemberHealth | undefined {
+  const holder = members.find((member) => member.address === address)
+  if (holder === undefined || holder.runsAt === address) return holder
+  const others = members.filter((member) => member !== holder)
+  return holderOf(holder.runsAt, others)
+}
+
+/** Whether the instance is the member, with the data directory that the cluster expects. */
+export function isOf(info: InstanceInfo, member: Member, input: AutopilotInput): boolean {
+  const { id, incarnation } = info
+  return id === member.id && (input.incarnationOf(id) ?? incarnation) === incarnation
+}
+
+export function isReliable({ isLive, gone }: MemberHealth): boolean {
+  return isLive && gone === null
+}

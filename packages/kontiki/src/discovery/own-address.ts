@@ -1,0 +1,66 @@
+/**
+ * Chooses the address that an instance reports for itself, if its settings leave that open. The
+ * first choice is a guess. The instance keeps an address once other instances reach it there, and
+ * tries its next address if they cannot.
+ */
+import type { Milliseconds } from '../raft/index.ts'
+import type { Reachability } from './messages.ts'
+
+/** An address is given up if it has only failed for this time. That is more than one probe. */
+const failingMaxMs: Milliseconds = 4000
+
+interface OwnAddressParts {
+  readonly now: () => Milliseconds
+  readonly current: () => string
+  /** Returns the addresses of this host, the most likely first. */
+  readonly candidates: () => readonly string[]
+  readonly moveTo: (address: string, why: string) => void
+}
+
+export class OwnAddress {
+  readonly #parts: OwnAddressParts
+  /** The most likely address after the last look-up. */
+  #best: string | null = null
+  #wasListed = false
+  #wasReached = false
+  #failingSince: Milliseconds | null = null
+
+  constructor(parts: OwnAddressParts) {
+    this.#parts = parts
+  }
+
+  /** Takes a better address if a look-up shows one, as it does when a name gets its records. */
+  lookedUp(listed: readonly string[]): void {
+    const [best] = this.#parts.candidates()
+    if (best === undefined) return
+    const isListed = listed.includes(best)
+    this.#wasListed ||= listed.includes(this.#parts.current())
+    const isBetter = !this.#wasListed && (isListed || !this.#wasReached)
+    // An address that was given up must not return with each look-up.
+    if (isBetter && best !== this.#best) {
+      this.#move(best, isListed ? 'discover lists it' : 'it is nearest to the listed addresses')
+      this.#wasListed = isListed
+    }
+    this.#best = best
+  }
+
+  /** Handles the report of another instance. */
+  reported({ address, isReached }: Reachability): void {
+    if (address !== this.#parts.current()) return
+    const now = this.#parts.now()
+    this.#wasReached ||= isReached
+    this.#failingSince = isReached ? null : (this.#failingSince ?? now)
+    if (this.#failingSince === null || now - this.#failingSince < failingMaxMs) return
+    const candidates = this.#parts.candidates()
+    const next = candidates[(candidates.indexOf(address) + 1) % candidates.length]
+    if (next !== undefined) this.#move(next, `the others do not reach it at ${address}`)
+  }
+
+  #move(address: string, why: string): void {
+    if (address === this.#parts.current()) return
+    this.#wasListed = false
+    this.#wasReached = false
+    this.#failingSince = null
+    this.#parts.moveTo(address, why)
+  }
+}

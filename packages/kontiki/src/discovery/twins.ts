@@ -1,0 +1,120 @@
+/**
+ * Twins are running instances whose data directories are copies of one directory. They have the
+ * same name and incarnation, so Raft would take them for one member. An instance whose directory
+ * may be a copy is therefore held: it takes no part in its cluster until it has looked for twins.
+ * docs/decisions/0043-copies-names-and-addresses.md has the reasons and the limits.
+ */
+import { type Configuration, type Milliseconds, serversOf } from '../raft/index.ts'
+import { compareNames } from './cluster-names.ts'
+import { type FoundingInput, listeningMs, missingAnswer, type ProbeResult } from './founding.ts'
+import type { InstanceInfo, ProbeResponse } from './messages.ts'
+
+type Instance = Pick<ProbeResponse, 'info' | 'directory'>
+
+/**
+ * How thoroughly an instance looks for twins.
+ *
+ * - `complete`: every listed address must answer, as before a cluster is founded.
+ * - `once`: one look-up and one probe of each address must have ended.
+ * - `brief`: like `once`, but for at most {@link briefMs}.
+ */
+export type TwinSearch = 'complete' | 'once' | 'brief'
+
+/** A member of a larger cluster has peers that refuse a copy, so its restart must stay quick. */
+const briefMs: Milliseconds = 1000
+
+/** Returns the search that an instance needs at its start; null if it needs none. */
+export function twinSearchFor(
+  { info, directory }: Instance,
+  configuration: Configuration | null,
+): TwinSearch | null {
+  if (directory.starts <= 1) return null
+  if (configuration === null) return 'brief'
+  const hasMoved = configuration.addresses.get(info.id) !== info.address
+  if (!isOnlyVoter(info, configuration)) return hasMoved ? 'brief' : null
+  return hasMoved && serversOf(configuration).length === 1 ? 'complete' : 'once'
+}
+
+/** Whether the instance could elect itself and serve without any other. */
+export function isOnlyVoter({ id }: InstanceInfo, { voters, votersOld }: Configuration): boolean {
+  return voters.join() === id && votersOld === null
+}
+
+export interface TwinSearchInput extends Omit<FoundingInput, 'size'> {
+  readonly search: TwinSearch
+  readonly hasLookedUp: boolean
+}
+
+/** Returns why a held instance must keep looking; null if it may take part. */
+export function whyHeld(input: TwinSearchInput): string | null {
+  const { own, search, uptimeMs, hasLookedUp, probes } = input
+  if (search === 'brief' && uptimeMs >= briefMs) return null
+  if (!hasLookedUp) return 'its first look-up has not ended'
+  const pending = probes.find(({ pendingMs }) => pendingMs !== null)
+  if (pending !== undefined) return `${pending.address} has not answered yet`
+  if (search === 'brief') return null
+  const rival = probes.find((probe) => isRival(own, probe, search))
+  if (rival !== undefined) {
+    return (
+      `${rival.address} belongs to a running cluster, of which this data directory knows ` +
+      'nothing; to join that cluster, start with an empty directory'
+    )
+  }
+  if (search === 'once') return null
+  // A learner may name the only voter's former address for ever.
+  const required = probes.filter(({ isListed, isRemembered }) => isListed || isRemembered)
+  const missing = missingAnswer({ ...input, probes: required })
+  return missing ?? (uptimeMs < listeningMs ? 'it has just started' : null)
+}
+
+/** Whether an instance shows that the only voter of a directory would serve as a second cluster. */
+function isRival(own: InstanceInfo, { info }: ProbeResult, search: TwinSearch): boolean {
+  if (info === null || info.isHeld || info.clusterId === '') return false
+  if (info.clusterId === own.clusterId) return info.isLeader
+  return search === 'complete' && compareNames(own, info) !== 'other'
+}
+
+export function isTwin(one: InstanceInfo, other: InstanceInfo): boolean {
+  return one.id === other.id && one.incarnation === other.incarnation && !isSameProcess(one, other)
+}
+
+export function isSameProcess(one: InstanceInfo, other: InstanceInfo): boolean {
+  return one.incarnation === other.incarnation && one.startId === other.startId
+}
+
+/**
+ * Returns why a response shows that this instance must not continue; null if it does not.
+ * `isHeldVoter`: this instance is held, and is the only voter of its configuration.
+ */
+export function whyCopy(own: Instance, other: Instance, isHeldVoter: boolean): string | null {
+  const { id, address, clusterId } = other.info
+  if (isTwin(own.info, other.info)) {
+    if (outranks(own, other)) return null
+    return `the instance at ${address} also runs as ${id}, on a copy of the same data directory`
+  }
+  // An only voter has stored every committed entry, unless its directory is an older copy.
+  const isBehind = other.directory.committedIndex > own.directory.lastIndex
+  if (!isHeldVoter || clusterId !== own.info.clusterId || !isBehind) return null
+  return `its data directory is an old copy, and ${id} at ${address} has later entries`
+}
+
+/** Both twins compute the same order, so at most one of them continues. */
+function outranks(one: Instance, other: Instance): boolean {
+  const theirs = rank(other)
+  const differences = rank(one).map((value, at) => value - (theirs[at] as number))
+  return (differences.find((difference) => difference !== 0) ?? 0) > 0
+}
+
+function rank({ info, directory }: Instance): number[] {
+  const isServing = !info.isHeld && info.clusterId !== ''
+  return [
+    // An earlier release does not look for twins, and never gives way.
+    Number(info.startId === 0),
+    Number(isServing),
+    Number(!(info.isHeld && info.isLeaving)),
+    directory.members,
+    // A log that is in use keeps growing. The peers accept the twin with more starts.
+    isServing ? directory.starts : directory.lastIndex,
+    info.startId,
+  ]
+}
