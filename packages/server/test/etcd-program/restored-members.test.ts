@@ -1,0 +1,15 @@
+/** The members of a restored cluster, which `--force-new-cluster` and `kontiki recover` read. */
+import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/raft'
+import type { Inspection } from 'kontiki/internal/storage'
+import { expect, test } from 'vitest'
+import { configurationIn } from '../../src/commands/recover.ts'
+
+test('the founders are the voters, because the restored snapshot names none', () => {
+  const founders = ['a', 'b'].map((id) => ({ id, address: `${id}:1`, incarnation: 1 }))
+  const inspection = {
+    snapshot: { value: { configuration: encodeConfiguration(emptyConfiguration) } },
+    cluster: { value: { clusterId: '1', founders } },
+    log: { value: null },
+  }
+  expect(configurationIn(inspection as unknown as Inspection)?.voters).toEqual(['a', 'b'])
+})
