@@ -1,6 +1,12 @@
 /** The entry `kontiki/sim`: the simulator, and the parts of it that version 0.1 exported. */
 import * as sim from '../sim/index.ts'
 import { Marks } from './marks.ts'
+import {
+  asDiscoveryWorld,
+  asMembersWorld,
+  type DiscoveryWorld,
+  type MembersWorld,
+} from './worlds.ts'
 
 export type {
   ConnectionOptions,
@@ -75,6 +81,8 @@ export interface RunOptions extends sim.RunOptions {
 export interface RunResult extends sim.RunResult {
   /** @deprecated Use `overrides`. Set by `runSeed`. */
   readonly wishes?: Wishes
+  readonly members: MembersWorld | null
+  readonly discovery?: DiscoveryWorld | null
 }
 
 /** Runs the simulation of a seed. */
@@ -84,7 +92,9 @@ export function runSeed(
   const result = sim.runSeed(...args)
   const marks = new Marks()
   marks.add(result.marks)
-  return { ...result, marks, wishes: result.overrides }
+  const members = result.members && asMembersWorld(result.members)
+  const discovery = result.discovery ? asDiscoveryWorld(result.discovery) : null
+  return { ...result, members, discovery, marks, wishes: result.overrides }
 }
 
 /** The name of an invariant. `'durable is durable'` is a former name, which no run reports. */

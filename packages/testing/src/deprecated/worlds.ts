@@ -1,0 +1,54 @@
+/** The properties that `RunResult.members` and `RunResult.discovery` had as separate worlds. */
+import type { ServerId } from 'kontiki/internal/raft'
+import { Damage, type HostWorld, Operator, Platform, type WorldServer } from '../sim/index.ts'
+
+/** @deprecated Use `options` and `workloads`. */
+interface FormerWorld extends HostWorld, Pick<HostWorld['options'], 'raft' | 'snapshots'> {
+  /** Fails the run if a command is reported at two indexes. */
+  executed(serial: number, index: number): void
+}
+
+export interface MembersWorld extends FormerWorld {
+  readonly operator: Operator
+  readonly isFounded: boolean
+  addressesFor(server: WorldServer): ReadonlyMap<ServerId, string>
+  restart(server: WorldServer): void
+  start(server: WorldServer): void
+  damage(server: WorldServer): void
+}
+
+export interface DiscoveryWorld
+  extends FormerWorld,
+    Pick<Platform, 'size' | 'replaceAfterMs' | 'names'> {
+  readonly instances: readonly WorldServer[]
+}
+
+function asFormerWorld(world: HostWorld): FormerWorld {
+  const { raft, snapshots } = world.options
+  const indexes = new Map<number, number>()
+  const executed = (serial: number, index: number): void => {
+    const before = indexes.get(serial) ?? index
+    indexes.set(serial, before)
+    if (before === index) return
+    world.fail('exactly once', `command ${serial} is executed at ${before} and at ${index}`)
+  }
+  return Object.assign(world, { raft, snapshots, executed })
+}
+
+export function asMembersWorld(world: HostWorld): MembersWorld {
+  const operator = world.workload(Operator) as Operator
+  return Object.assign(asFormerWorld(world), {
+    operator,
+    isFounded: world.clusterId !== '',
+    addressesFor: (server: WorldServer) => operator.addressesFor(server),
+    restart: (server: WorldServer) => world.nemesis.crash(server, 'kill', 'kills'),
+    start: (server: WorldServer) => operator.restart(server),
+    damage: (server: WorldServer) => world.workload(Damage)?.flipBits(server),
+  })
+}
+
+export function asDiscoveryWorld(world: HostWorld): DiscoveryWorld {
+  const { size, replaceAfterMs, names } = world.workload(Platform) as Platform
+  const instances = world.servers
+  return Object.assign(asFormerWorld(world), { size, replaceAfterMs, names, instances })
+}
