@@ -421,6 +421,10 @@ export class Records {
       this.#move(position)
       yield
     }
+  }
+
+  /** See {@link Slabs.collect}. */
+  collect(): void {
     this.#slabs.collect()
   }
 
@@ -554,12 +558,14 @@ function isSparse(block: Block, compactRevision: number): boolean {
 }
 
 function* capturedEntries(
-  blocks: readonly Block[],
+  blocks: Block[],
   usedInLast: number,
   compactRevision: number,
 ): Generator<KeyValue> {
-  for (const [number, block] of blocks.entries()) {
-    const used = number === blocks.length - 1 ? usedInLast : block.used
+  // Each block leaves the list when its turn comes, so that its memory can be freed afterwards.
+  blocks.reverse()
+  for (let block = blocks.pop(); block !== undefined; block = blocks.pop()) {
+    const used = blocks.length === 0 ? usedInLast : block.used
     for (let place = 0; place < used; place += block.unitsAt(place)) {
       if (!block.isCompactedAt(place, compactRevision)) yield block.entryAt(place)
     }

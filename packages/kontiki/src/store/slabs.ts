@@ -25,12 +25,16 @@ export interface Part {
 /** The engine starts a collection when it sees this much new memory outside of its heap. */
 const collectionBytes = 128 * 1024 * 1024
 
+/** A collection is repeated, because a snapshot or a reader can keep a slab for a while. */
+const collectionTicks = [1, 4, 16, 64, 256]
+
 export class Slabs {
   readonly #slabUnits: number
   /** The slab from which new blocks are taken. */
   #open: Slab | null = null
   #heldUnits = 0
-  #hasGarbage = false
+  /** Calls of `collect` since a slab was released. */
+  #ticks = Number.POSITIVE_INFINITY
 
   constructor(units: number) {
     this.#slabUnits = units
@@ -64,7 +68,7 @@ export class Slabs {
   release({ slab }: Part, units: number): void {
     slab.held -= units
     this.#heldUnits -= units
-    if (slab.held === 0 && slab.memory.byteLength === 8 * slabUnits) this.#hasGarbage = true
+    if (slab.held === 0 && slab.memory.byteLength === 8 * slabUnits) this.#ticks = 0
   }
 
   /** Whether an eighth of the part's slab is released, so that its other blocks should move. */
@@ -74,11 +78,11 @@ export class Slabs {
 
   /**
    * Makes the engine collect the released slabs, which it would keep as long as the server is idle.
-   * The buffer that causes the collection is never touched, and so takes no memory.
+   * Call it regularly. The buffer that causes a collection is never touched, and takes no memory.
    */
   collect(): void {
-    if (this.#hasGarbage) void new ArrayBuffer(collectionBytes)
-    this.#hasGarbage = false
+    this.#ticks += 1
+    if (collectionTicks.includes(this.#ticks)) void new ArrayBuffer(collectionBytes)
   }
 }
 

@@ -352,6 +352,11 @@ export class StoreMachine implements ByteMachine {
     return space.reclaimAll(() => (space === this.#space ? this.#compactRevision : -1))
   }
 
+  /** Returns freed memory to the system. Call it four times a second, between defragmentations. */
+  collect(): void {
+    this.#space.records.collect()
+  }
+
   /** A query for changes waits until there are some. Any other does not wait. */
   openWatch(bytes: Uint8Array, ready: () => void): WaitingQuery {
     const [by, rest] = splitPrincipal(bytes)

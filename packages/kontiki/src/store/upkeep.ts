@@ -90,6 +90,7 @@ export class StoreUpkeep {
         freedRevision = compactRevision
         steps = this.#machine.defragment()
       }
+      if (steps === null) this.#machine.collect()
       const end = host.now() + freeingMs
       for (let step = 0; steps !== null && step < freeingStepsMax && host.now() < end; step++) {
         if (steps.next().done === true) steps = null
