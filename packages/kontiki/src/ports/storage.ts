@@ -5,7 +5,27 @@
  * an event loop, one event after the other. And frequent operations should not create a promise for
  * each batch. See docs/decisions/0002-callbacks-at-the-ports.md.
  */
-import type { Entry, LogIndex, ServerId, Snapshot, Term } from '../raft/index.ts'
+import type {
+  Entry,
+  LogIndex,
+  LogOutline,
+  ReadEntries,
+  ServerId,
+  Snapshot,
+  Term,
+} from '../raft/index.ts'
+
+/** A log that can be read while the server runs, so that only its tail has to be in memory. */
+export interface StoredLog extends LogOutline {
+  /**
+   * Reads a durable entry and some of the entries after it. Calls `done` afterwards, never during
+   * this call. Without an error, `entries` is empty only if the entry was discarded.
+   */
+  readonly read: (
+    first: ReadEntries,
+    done: (error: Error | null, entries: readonly Entry[]) => void,
+  ) => void
+}
 
 /** The durable state from before the start, whether the server was stopped or crashed. */
 export interface Recovered {
@@ -13,6 +33,11 @@ export interface Recovered {
   readonly votedFor: ServerId | null
   /** Contiguous, from the first entry after the snapshot; from index 1 if there is no snapshot. */
   readonly entries: readonly Entry[]
+  /**
+   * Set if the storage can read its entries later. Use it instead of `entries`, which is then a
+   * getter that loads the whole log into memory, and works only until the first save.
+   */
+  readonly stored?: StoredLog
   /** The snapshot that replaces all earlier entries; omitted or null if there is none. */
   readonly snapshot?: Snapshot | null
   /**

@@ -22,6 +22,7 @@ import {
   sectorBytes,
 } from './format.ts'
 import { ReplayState } from './replay-state.ts'
+import { ReplayedEntries } from './replayed-entries.ts'
 import {
   endOfJunk,
   firstNonZero,
@@ -34,8 +35,10 @@ import {
 } from './segments.ts'
 
 export interface RecoveredLog {
-  /** The entries after the state's base, without a gap. */
+  /** The last entries, without a gap. Without a limit, all entries after the state's base. */
   readonly entries: readonly Entry[]
+  /** All entries after the state's base that hold a configuration. */
+  readonly configurations: readonly Entry[]
   /** Every segment that holds frames, oldest first. */
   readonly kept: readonly KeptSegment[]
   readonly state: ReplayState
@@ -54,18 +57,22 @@ export interface RecoveredLog {
   readonly notes: readonly string[]
 }
 
-/** Replays the segments with these numbers. Throws `StorageError` on damage. */
+/**
+ * Replays the segments with these numbers, and keeps the last entries that fit into `tailBytes`.
+ * Throws `StorageError` on damage.
+ */
 export function recoverLog(
   disk: ReadableDisk,
   numbers: readonly number[],
   logId: LogId,
   checksum: Checksum,
+  tailBytes: number = Number.POSITIVE_INFINITY,
 ): RecoveredLog {
   const read = (at: number): Segment | null => {
     const number = numbers[at]
     return number === undefined ? null : readSegment(disk, number, logId, checksum)
   }
-  const replay = new Replay(disk.path, checksum)
+  const replay = new Replay(disk.path, checksum, tailBytes)
   let at = 0
   let segment = read(0) as Segment
   let next = read(1)
@@ -80,7 +87,8 @@ export function recoverLog(
   const { position, sequence, lastFrameAt } = replay
   const tail = examineTail(disk.path, segment, position, sequence, next, checksum)
   return {
-    entries: replay.entries,
+    entries: replay.entries.tail,
+    configurations: replay.entries.configurations,
     kept: replay.kept,
     state: replay.state,
     removedThrough: replay.removedThrough,
@@ -117,7 +125,7 @@ class Replay {
   readonly state: ReplayState = new ReplayState()
   readonly #path: string
   readonly #checksum: Checksum
-  readonly entries: Entry[] = []
+  readonly entries: ReplayedEntries
   readonly kept: KeptSegment[] = []
   sequence = 1
   hasFrames = false
@@ -128,7 +136,8 @@ class Replay {
   position: number = sectorBytes
   lastFrameAt = 0
 
-  constructor(path: string, checksum: Checksum) {
+  constructor(path: string, checksum: Checksum, tailBytes: number) {
+    this.entries = new ReplayedEntries(tailBytes)
     this.#path = path
     this.#checksum = checksum
   }
@@ -156,7 +165,7 @@ class Replay {
     this.lastFrameAt = 0
     for (;;) {
       const length = this.#frameAt(segment, this.position)
-      if (length === null) return
+      if (length === null) break
       if (this.lastFrameAt === 0) {
         this.kept.push({ number: segment.header.number, startIndex: this.state.lastIndex })
       }
@@ -166,6 +175,7 @@ class Replay {
       this.position += frameExtent(length)
       this.sequence++
     }
+    this.entries.shorten()
   }
 
   /** Returns the length of the next frame if it stands whole at `position`, otherwise null. */
@@ -196,7 +206,7 @@ class Replay {
     switch (record.kind) {
       case 'entry': {
         const { index, term } = record.entry
-        this.entries.push(record.entry)
+        this.entries.append(record.entry)
         return state.append(index, term)
       }
       case 'hardState':
@@ -224,20 +234,18 @@ class Replay {
    */
   #truncate(from: LogIndex): string | null {
     const { state } = this
+    this.entries.truncate(from)
     if (from >= 1 && from <= state.baseIndex && state.baseIndex <= this.removedThrough) {
-      this.entries.length = 0
       state.truncateBelowBase(from)
       return null
     }
-    const left = Math.max(0, from - 1 - state.baseIndex)
-    this.entries.length = Math.min(this.entries.length, left)
     return state.truncateFrom(from)
   }
 
   /** Replaces the log by a snapshot. Nothing before counts, even if the old log went further. */
   #replace({ lastIndex, lastTerm }: { lastIndex: LogIndex; lastTerm: Term }): string | null {
     const { state } = this
-    this.entries.length = 0
+    this.entries.truncate(0)
     for (const segment of this.kept) segment.startIndex = 0
     if (this.removedThrough > 0) state.begin(0, 0)
     this.removedThrough = 0
@@ -468,7 +476,7 @@ export function reconcile(path: string, log: RecoveredLog, snapshot: Snapshot | 
   }
   const { lastIndex, lastTerm } = snapshot
   if (state.termAt(lastIndex) === lastTerm) {
-    const rest = entries.slice(lastIndex - baseIndex)
+    const rest = entries.filter(({ index }) => index > lastIndex)
     const recovered = { currentTerm, votedFor, entries: rest, snapshot }
     return { recovered, replacedBy: null }
   }

@@ -5,7 +5,7 @@
  * here.
  */
 import { assert } from '../base/assert.ts'
-import type { LogIndex, ServerId, Term } from '../raft/index.ts'
+import type { LogIndex, ServerId, Term, TermRun } from '../raft/index.ts'
 
 /**
  * Applies changes and checks them. A change returns null, or what is wrong with it. After an error,
@@ -39,6 +39,15 @@ export class ReplayState {
     if (index < this.#baseIndex || index > this.lastIndex) return null
     const run = this.#runStarts.findLastIndex((start) => start <= index)
     return run === -1 ? this.#baseTerm : (this.#runTerms[run] as Term)
+  }
+
+  /** Returns the terms of the entries after `after` and through `through`. */
+  termsBetween(after: LogIndex, through: LogIndex): TermRun[] {
+    return this.#runTerms.flatMap((term, run) => {
+      const lastIndex = Math.min((this.#runStarts[run + 1] ?? Infinity) - 1, through)
+      const isEmpty = lastIndex <= after || lastIndex < (this.#runStarts[run] as LogIndex)
+      return isEmpty ? [] : [{ lastIndex, term }]
+    })
   }
 
   /** Empties the log, which now begins after this entry. */

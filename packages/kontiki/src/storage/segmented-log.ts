@@ -5,10 +5,11 @@
  */
 import { assert } from '../base/assert.ts'
 import type { Checksum } from '../base/crc32.ts'
-import type { Disk, Recovered, SaveBatch, Storage } from '../ports/index.ts'
-import type { LogIndex, Snapshot } from '../raft/index.ts'
+import type { Disk, Recovered, SaveBatch, Storage, StoredLog } from '../ports/index.ts'
+import type { Entry, LogIndex, Snapshot } from '../raft/index.ts'
 import type { TermLimit } from './directory-files.ts'
 import { LogSpace, type Reserve } from './disk-full.ts'
+import { EntryReader } from './entry-reader.ts'
 import { diskFailed, isFull, StorageError } from './errors.ts'
 import {
   encodeFrame,
@@ -97,7 +98,13 @@ export class SegmentedLog implements Storage {
     snapshots.whenQuiet = whenQuiet
     snapshots.makeRoom = () => this.space.makeRoom()
     snapshots.lacking = () => this.space.lacking()
-    this.#recovered = recovered
+    const damaged = (error: StorageError): void => this.onDamage(error)
+    const reader = new EntryReader({ ...options, disk, kept: this.#kept, damaged })
+    const { tailBytes } = options
+    this.#recovered =
+      tailBytes === undefined
+        ? recovered
+        : withStoredLog(recovered, replacedBy === null ? log : null, tailBytes, reader)
     this.#sequence = log.sequence
     // Opening has sealed the existing frames.
     this.#sealed = log.sequence
@@ -110,8 +117,9 @@ export class SegmentedLog implements Storage {
 
   /** True if nothing was ever saved. Read it before calling `recover`. */
   get isBlank(): boolean {
-    const { currentTerm, entries, snapshot } = this.#recovered as Recovered
-    return currentTerm === 0 && entries.length === 0 && snapshot === null
+    // Every entry has a term above 0.
+    const { currentTerm, snapshot } = this.#recovered as Recovered
+    return currentTerm === 0 && snapshot === null
   }
 
   /** The files of the log at this moment, and the sequence number of the next frame. */
@@ -361,6 +369,7 @@ interface LogOptions extends SegmentSupplyOptions {
   readonly failed?: (error: StorageError) => void
   /** Left out or null if the log has no `terms.json`. */
   readonly limit?: TermLimit | null
+  readonly tailBytes?: number | undefined
 }
 
 export interface LogExtent {
@@ -376,6 +385,37 @@ interface LogFiles {
   readonly active: OpenSegment
   readonly spare: OpenSegment | null
   readonly reserve: Reserve
+}
+
+/**
+ * Describes a log of which only the tail was kept in `recovered`. `log` is null if the snapshot has
+ * replaced all entries.
+ */
+function withStoredLog(
+  recovered: Recovered,
+  log: RecoveredLog | null,
+  tailBytes: number,
+  reader: EntryReader,
+): Recovered {
+  const { entries: tail, snapshot } = recovered
+  const covered = snapshot?.lastIndex ?? 0
+  const tailIndex = tail[0]?.index ?? (log?.state.lastIndex ?? covered) + 1
+  const stored: StoredLog = {
+    tailBytes,
+    tail,
+    terms: log?.state.termsBetween(covered, tailIndex - 1) ?? [],
+    configurations: log?.configurations.filter(({ index }) => index > covered) ?? [],
+    read: (first, done) => reader.read(first, done),
+  }
+  let all: readonly Entry[] | undefined
+  return {
+    ...recovered,
+    stored,
+    get entries() {
+      all ??= reader.readRuns(covered + 1, stored.terms).concat(tail)
+      return all
+    },
+  }
 }
 
 /*

@@ -98,23 +98,35 @@ export function readSegment(
   } catch (error) {
     throw diskFailed(disk.path, 'read', name, null, error)
   }
+  return checkSegment(disk.path, number, bytes, logId, checksum)
+}
+
+/** Checks the header of a segment that was read. Throws if the header is damaged. */
+export function checkSegment(
+  path: string,
+  number: number,
+  bytes: Uint8Array,
+  logId: LogId | null,
+  checksum: Checksum,
+): Segment {
+  const name = segmentName(number)
   const view = viewOf(bytes)
-  if (bytes.length < sectorBytes) throw corrupt(disk.path, name, 0, 'the file is cut short')
+  if (bytes.length < sectorBytes) throw corrupt(path, name, 0, 'the file is cut short')
   const sum = checksum(bytes.subarray(0, sectorBytes - 4), 0)
   if (magic.some((byte, i) => bytes[i] !== byte) || view.getUint32(sectorBytes - 4, true) !== sum) {
-    throw corrupt(disk.path, name, 0, 'the header is damaged')
+    throw corrupt(path, name, 0, 'the header is damaged')
   }
-  requireFormat(disk.path, name, view.getUint32(8, true))
+  requireFormat(path, name, view.getUint32(8, true))
   const header = decodeHeader(view)
   if (header.number !== number) {
-    throw corrupt(disk.path, name, 16, `the file was made as number ${header.number}`)
+    throw corrupt(path, name, 16, `the file was made as number ${header.number}`)
   }
   if (header.size !== bytes.length) {
     const at = Math.min(header.size, bytes.length)
-    throw corrupt(disk.path, name, at, `${bytes.length} bytes long, made with ${header.size}`)
+    throw corrupt(path, name, at, `${bytes.length} bytes long, made with ${header.size}`)
   }
   if (logId !== null && header.logId !== logId) {
-    throw corrupt(disk.path, name, 32, `the file belongs to another log, ${header.logId}`)
+    throw corrupt(path, name, 32, `the file belongs to another log, ${header.logId}`)
   }
   return { name, header, bytes, view }
 }
@@ -312,14 +324,15 @@ export class SegmentSupply {
     const header = { number, logId, salt: random.uint32(), size }
     const name = segmentName(number)
     this.#isMaking = true
-    this.#disk.createLater(name, encodeHeader(header, checksum), size, (cause, file) => {
+    const created = (cause: Error | null, file: DiskFile | null): void => {
       this.#isMaking = false
       if (file !== null) this.#spare = { name, header, file }
       made(cause === null ? null : diskFailed(this.#disk.path, 'make', name, null, cause))
       const whenMade = this.#whenMade
       this.#whenMade = null
       whenMade?.()
-    })
+    }
+    this.#disk.createLater(name, encodeHeader(header, checksum), size, created)
   }
 }
 

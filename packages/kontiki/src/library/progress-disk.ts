@@ -1,0 +1,67 @@
+/**
+ * A data directory that reports how far a start has read it. A start reads synchronously, before
+ * the caller has a server to listen to. So the reports go to a diagnostics channel of Node.
+ */
+import { channel } from 'node:diagnostics_channel'
+import { NodeDisk } from '../disk/index.ts'
+import type { AsideFile, ReadFile } from '../ports/index.ts'
+import { defaultSegmentBytes } from '../storage/index.ts'
+
+/** Receives `{ step, doneBytes, totalBytes }`. */
+const progress = channel('kontiki:start')
+
+export class ProgressDisk extends NodeDisk {
+  /** The segments at the first read of one, oldest first. */
+  #segments: string[] | null = null
+  #checkedSnapshot: string | null = null
+
+  override read(name: string): Uint8Array {
+    if (progress.hasSubscribers && name.endsWith('.log')) {
+      this.#segments ??= this.list()
+        .filter((one) => one.endsWith('.log'))
+        .sort()
+      // The sizes of the other segments are not known yet.
+      const doneBytes = Math.max(0, this.#segments.indexOf(name)) * defaultSegmentBytes
+      const totalBytes = this.#segments.length * defaultSegmentBytes
+      progress.publish({ step: 'checking the log', doneBytes, totalBytes })
+    }
+    return super.read(name)
+  }
+
+  /** Reports how much of a received snapshot was read back. No other such file is read. */
+  override createAside(aside: string): AsideFile {
+    const file = super.createAside(aside)
+    if (!progress.hasSubscribers) return file
+    let totalBytes = 0
+    return {
+      write: (bytes, position, done) => {
+        totalBytes = Math.max(totalBytes, position)
+        file.write(bytes, position, done)
+      },
+      read: (position, length) => {
+        progress.publish({ step: 'loading the snapshot', doneBytes: position, totalBytes })
+        return file.read(position, length)
+      },
+      sync: (done) => file.sync(done),
+      publish: (name, done) => file.publish(name, done),
+      close: () => file.close(),
+    }
+  }
+
+  override openToRead(name: string): ReadFile {
+    const file = super.openToRead(name)
+    if (!progress.hasSubscribers || !name.endsWith('.snap')) return file
+    const step = name === this.#checkedSnapshot ? 'loading the snapshot' : 'checking the snapshot'
+    this.#checkedSnapshot = name
+    return {
+      size: file.size,
+      readNow: (position, length) => {
+        // A running member reads only the header in this way, to check it.
+        if (position > 512) progress.publish({ step, doneBytes: position, totalBytes: file.size })
+        return file.readNow(position, length)
+      },
+      read: (position, length, done) => file.read(position, length, done),
+      close: () => file.close(),
+    }
+  }
+}
