@@ -224,8 +224,8 @@ export const mutantsOfSnapshots = [
   {
     name: 'log-held-without-a-limit',
     file: 'packages/kontiki/src/raft/trimming.ts',
-    replace: ' && bytesOf(log) <= raft.options.heldBytesMax',
-    by: ' && bytesOf(log) >= 0',
+    replace: 'return bytesOf(log) <= options.heldBytesMax',
+    by: 'return bytesOf(log) >= 0',
     bug: 'the log of a leader grows for as long as a follower takes to restore a snapshot',
     tests: ['packages/kontiki/test/raft/snapshots.test.ts'],
   },

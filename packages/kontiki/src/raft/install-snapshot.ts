@@ -84,6 +84,7 @@ export function install(raft: RaftState, peer: Peer): void {
 function begin({ snapshot, now, options }: RaftState, peer: Peer): Install {
   assert(snapshot !== null, 'a snapshot covers the entries that the log lacks')
   peer.installedAt = null
+  peer.installBytes = snapshot.size
   return {
     snapshot,
     offset: 0,

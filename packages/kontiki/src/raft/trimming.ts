@@ -5,26 +5,35 @@
 import { assert } from '../base/assert.ts'
 import { patienceTimeouts } from './install-snapshot.ts'
 import type { Log } from './log.ts'
+import type { Peer } from './peer.ts'
 import type { Leader } from './role.ts'
 import type { RaftState } from './state.ts'
 import type { LogIndex } from './types.ts'
 
-/** Returns roughly how much memory the log takes. An entry takes more than its command. */
-function bytesOf({ bytes, lastIndex, baseIndex }: Log): number {
-  return bytes + 32 * (lastIndex - baseIndex)
+/** A log on disk is held until it is this many times as large as a follower's snapshot. */
+const heldSnapshots = 4
+
+/** A follower that needs no snapshot counts as down after this many longest election timeouts. */
+const silentTimeouts = 4
+
+/** Returns roughly the size of the log. An entry takes more than its command. */
+function bytesOf({ bytes, stored, lastIndex, baseIndex }: Log): number {
+  return bytes + (stored?.bytes ?? 0) + 32 * (lastIndex - baseIndex)
 }
 
 /**
  * Drops entries that the snapshot covers and that are durable, except for a trailing window. A
- * leader keeps more of them for followers that are being sent a snapshot, up to `heldBytesMax`.
+ * leader keeps more of them for followers that are catching up.
  */
 export function trimLog(raft: RaftState): void {
   const { log, role } = raft
+  // No follower can get an entry that the disk has lost. It needs the snapshot instead.
+  const coveredIndex = raft.snapshot?.lastIndex ?? 0
+  const hasGap = log.stored !== null && log.stored.lostIndex <= coveredIndex
+  if (hasGap) raft.trimTo = coveredIndex
   if (raft.trimTo <= log.baseIndex) return
   let index = Math.min(raft.trimTo, raft.durableIndex)
-  if (role.kind === 'leader' && bytesOf(log) <= raft.options.heldBytesMax) {
-    index = Math.min(index, heldIndex(raft, role))
-  }
+  if (role.kind === 'leader' && !hasGap) index = Math.min(index, heldIndex(raft, role))
   if (index <= log.baseIndex) return
   assert(index <= (raft.snapshot?.lastIndex ?? 0), 'only covered entries are trimmed')
   log.discardPrefix(index)
@@ -36,9 +45,9 @@ export function trimLog(raft: RaftState): void {
 }
 
 /**
- * Returns the index after which the log is kept for followers that are being sent a snapshot. They
- * need the entries after it, or they would need another snapshot at once. Followers that are down
- * do not count.
+ * Returns the index after which the log is kept for followers. A follower that is being sent a
+ * snapshot needs the entries after that snapshot, or it would need another one at once. Followers
+ * that are down do not count.
  */
 function heldIndex(raft: RaftState, { peers }: Leader): LogIndex {
   let index = Number.POSITIVE_INFINITY
@@ -48,9 +57,33 @@ function heldIndex(raft: RaftState, { peers }: Leader): LogIndex {
     // After a long restore, the last answered request is old although the follower is running.
     const isDown = raft.now >= Math.max(contactAt, installedAt ?? contactAt) + patienceMs
     if (matchIndex >= raft.trimTo || isDown) peer.installedAt = null
-    const needed = install?.snapshot.lastIndex ?? (peer.installedAt === null ? null : matchIndex)
+    if (!mayHold(raft, peer)) continue
+    const isCatchingUp = peer.installedAt !== null || isWorthWaiting(raft, peer)
+    const needed = install?.snapshot.lastIndex ?? (isCatchingUp ? matchIndex : null)
     // If the entries are gone already, the follower needs another snapshot in any case.
     if (needed !== null && needed >= raft.log.baseIndex) index = Math.min(index, needed)
   }
   return index
+}
+
+/**
+ * Whether there is room to hold the log for this follower. A follower that is faster than the
+ * clients' writes falls behind by less than its snapshot while it receives that snapshot. A slower
+ * follower never catches up, and must not fill the leader's disk.
+ */
+function mayHold({ log, snapshot, options, diskIsFull }: RaftState, peer: Peer): boolean {
+  if (log.stored === null) return bytesOf(log) <= options.heldBytesMax
+  const snapshotBytes = Math.max(snapshot?.size ?? 0, peer.installBytes)
+  const bytesMax = Math.max(options.heldBytesMax, heldSnapshots * snapshotBytes)
+  return !diskIsFull && bytesOf(log) <= bytesMax
+}
+
+/**
+ * Whether a follower that lags behind shall get entries from the disk instead of a snapshot. If
+ * both fit into the messages that may be on their way, the snapshot is as quick.
+ */
+function isWorthWaiting({ log, snapshot, options, now }: RaftState, peer: Peer): boolean {
+  if (log.stored === null || peer.diskIsFull) return false
+  if (Math.max(snapshot?.size ?? 0, bytesOf(log)) <= options.inflightBytesMax) return false
+  return now < peer.contactAt + silentTimeouts * options.electionTimeoutMaxMs
 }

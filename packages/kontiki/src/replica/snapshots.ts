@@ -483,17 +483,13 @@ class SnapshotTaker {
   }
 }
 
-const largeSnapshotBytes = 64 * 1024 * 1024
-
 /**
  * Returns how far the log grows after a snapshot of this size: to the same size (times
- * `logGrowth`), so that snapshots cost no more writing than the log did. Of a large snapshot only a
- * quarter counts, because such a log would double the memory of the server.
+ * `logGrowth`), so that snapshots cost no more writing than the log did.
  */
 export function logBytesAfter(size: number, options: SnapshotOptions): number {
   const { logBytesMin, logBytesMax, logGrowth } = options
-  const counted = Math.min(size, Math.max(largeSnapshotBytes, size / 4))
-  return Math.min(Math.max(logBytesMin, logGrowth * counted), logBytesMax)
+  return Math.min(Math.max(logBytesMin, logGrowth * size), logBytesMax)
 }
 
 /**
@@ -527,17 +523,16 @@ export interface SnapshotOptions {
   /** Bytes of log below which no snapshot is taken. A start replays so few in a moment. */
   readonly logBytesMin: number
   /**
-   * Bytes of log above which a snapshot is always due, however large the state is, because the log
-   * is held in memory. An entry counts as the length of its command plus 32.
+   * Bytes of log above which a snapshot is always due, however large the state is. An entry counts
+   * as the length of its command plus 32. A limit shortens a restart, and causes more writing.
    */
   readonly logBytesMax: number
   /**
    * Between these two limits, a snapshot is due when the log is this many times as large as the
-   * last snapshot, or as the next one if a store expects that to be larger. A snapshot above 64 MiB
-   * counts as 64 MiB, or as a quarter of its size.
+   * last snapshot, or as the next one if a store expects that to be larger.
    */
   readonly logGrowth: number
-  /** Number of entries above which a snapshot is always due. Even a small entry uses memory. */
+  /** Number of entries above which a snapshot is always due. Set it if commands are slow. */
   readonly logEntriesMax: number
 }
 
@@ -545,9 +540,9 @@ export type GivenSnapshotOptions = Partial<SnapshotOptions>
 
 export const defaultSnapshotOptions: SnapshotOptions = {
   logBytesMin: 4 * 1024 * 1024,
-  logBytesMax: 256 * 1024 * 1024,
+  logBytesMax: Number.MAX_SAFE_INTEGER,
   logGrowth: 1,
-  logEntriesMax: 200_000,
+  logEntriesMax: Number.MAX_SAFE_INTEGER,
 }
 
 /** Returns the defaults, overridden by `given`. Throws OptionError if a value is invalid. */

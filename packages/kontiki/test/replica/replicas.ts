@@ -4,7 +4,7 @@
  */
 import { utf8Decode, utf8Encode } from '../../src/base/bytes.ts'
 import { Random } from '../../src/base/random.ts'
-import type { Clock } from '../../src/ports/index.ts'
+import type { Clock, SnapshotStore, Storage } from '../../src/ports/index.ts'
 import {
   configuration,
   makeConfiguration,
@@ -97,6 +97,11 @@ export interface WorldSetup {
   readonly methods?: (id: ServerId, machine: NoteMachine) => Partial<ByteMachine>
   /** Without them, no server takes snapshots. */
   readonly snapshots?: GivenSnapshotOptions
+  /** Opens a storage for a server that starts, to be used instead of its memory. */
+  readonly open?: (
+    id: ServerId,
+    soon: (callback: () => void) => void,
+  ) => Storage & { readonly snapshots: SnapshotStore }
   /** The start and the rate of each clock. */
   readonly clocks?: readonly (readonly [start: number, rate: number])[]
 }
@@ -148,12 +153,13 @@ export class ReplicaWorld {
       stopped: (error) => errors.push(error),
     }
     const addresses = new Map(ids.map((member) => [member, `${member}.example:4001`]))
+    const used = setup.open?.(id, (callback) => clock.soon(callback)) ?? storage
     const replica = new Replica({
       id,
       configuration: makeConfiguration(configuration(ids).voters, null, [], addresses),
       machine,
       clock,
-      storage,
+      storage: used,
       transport: { send: (to, bytes) => this.#send(id, to, bytes) },
       random: new Random(id),
       raft: { verify: true, ...setup.raft },
@@ -163,7 +169,7 @@ export class ReplicaWorld {
         : { digestEveryEntries: setup.digestEveryEntries }),
       ...(setup.snapshots === undefined
         ? {}
-        : { snapshots: { store: storage.snapshots, options: setup.snapshots } }),
+        : { snapshots: { store: used.snapshots, options: setup.snapshots } }),
       events: handlers,
     })
     replica.start()

@@ -112,9 +112,9 @@ describe('a snapshot is taken', () => {
     for (const server of world.all) expect(covered(server)).toBeGreaterThan(0)
   })
 
-  test('earlier for a large state, whose log would need much memory', () => {
+  test('when the log is as large as the state, however large that is', () => {
     const after = (size: number) => logBytesAfter(size * 2 ** 20, defaultSnapshotOptions) / 2 ** 20
-    expect([1, 30, 200, 400, 2000].map(after)).toEqual([4, 30, 64, 100, 256])
+    expect([1, 30, 200, 400, 2000].map(after)).toEqual([4, 30, 200, 400, 2000])
   })
 
   test('in proportion to the state, and at the latest at the maximum length of the log', () => {
