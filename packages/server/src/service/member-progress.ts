@@ -1,0 +1,104 @@
+/** Shows the progress of a member's start, and of the transfers that it sends or receives. */
+import { subscribe } from 'node:diagnostics_channel'
+import type { RaftState } from 'kontiki/internal/raft'
+import type { ServerLog } from './log.ts'
+import { Progress, type ProgressSettings } from './progress.ts'
+
+interface Work {
+  readonly step: string
+  readonly doneBytes: number
+  readonly totalBytes: number
+}
+
+interface Running {
+  readonly state: RaftState
+  readonly lastApplied: number
+}
+
+const lookIntervalMs = 250
+
+export class MemberProgress {
+  readonly #log: Pick<ServerLog, 'write'>
+  readonly #settings: ProgressSettings
+  /** Null while there is no long work. */
+  #progress: Progress | null
+  /** Whether the data directory has reported since the last look. */
+  #isReading = false
+  /** The size of the log at the start. */
+  #logBytes = 0
+  #receivedIndex = 0
+
+  /** Call it before the member opens its directory. `settings.onSlow` is only for that start. */
+  constructor(log: Pick<ServerLog, 'write'>, settings: ProgressSettings = {}) {
+    const { onSlow: _, ...later } = settings
+    this.#log = log
+    this.#settings = later
+    this.#progress = new Progress(log, settings)
+    subscribe('kontiki:start', (message) => {
+      const work = message as Work
+      if (work.step === 'checking the log') this.#logBytes = work.totalBytes
+      this.#isReading = true
+      this.#report(work)
+    })
+  }
+
+  /** Follows the member from now on. */
+  follow(member: { readonly replica: Running | null }): void {
+    this.#end()
+    setInterval(() => this.look(member.replica), lookIntervalMs).unref()
+  }
+
+  look(replica: Running | null): void {
+    const work = replica && (this.#receiving(replica.state) ?? this.#workOf(replica))
+    if (work !== null) this.#report(work)
+    else if (!this.#isReading) this.#end()
+    this.#isReading = false
+  }
+
+  #receiving({ receiving }: RaftState): Work | null {
+    if (receiving === null) return null
+    const { lastIndex, size: totalBytes } = receiving.snapshot
+    if (lastIndex !== this.#receivedIndex) {
+      this.#receivedIndex = lastIndex
+      const line = `the leader sends its snapshot through entry ${lastIndex}`
+      this.#log.write('info', 'import', line, { totalBytes })
+    }
+    return { step: 'receiving the snapshot', doneBytes: receiving.bytesStored, totalBytes }
+  }
+
+  #workOf({ state, lastApplied }: Running): Work | null {
+    const { log, role, commitIndex, now, options } = state
+    /** Entries on disk have no known size, so each counts as an average one. */
+    const inLog = (step: string, index: number): Work => {
+      const totalBytes = this.#logBytes + (log.stored?.bytes ?? 0)
+      const share = (index - log.baseIndex) / (log.lastIndex - log.baseIndex)
+      return { step, doneBytes: Math.floor(share * totalBytes), totalBytes }
+    }
+    const isOnDisk = (index: number): boolean => index > log.baseIndex && index < log.tailIndex
+    if (lastApplied < commitIndex && isOnDisk(lastApplied + 1)) {
+      return inLog('applying the log', lastApplied)
+    }
+    for (const peer of role.kind === 'leader' ? role.peers.values() : []) {
+      const { id, install, matchIndex, contactAt } = peer
+      if (now > contactAt + options.electionTimeoutMaxMs) continue
+      if (install !== null && install.offset > 0) {
+        const step = `sending the snapshot to ${id}`
+        return { step, doneBytes: install.offset, totalBytes: install.snapshot.size }
+      }
+      if (matchIndex > 0 && isOnDisk(matchIndex + 1)) {
+        return inLog(`sending the log to ${id}`, matchIndex)
+      }
+    }
+    return null
+  }
+
+  #report({ step, doneBytes, totalBytes }: Work): void {
+    this.#progress ??= new Progress(this.#log, this.#settings)
+    this.#progress.report(step, doneBytes, totalBytes)
+  }
+
+  #end(): void {
+    this.#progress?.end()
+    this.#progress = null
+  }
+}
