@@ -28,7 +28,8 @@ const benchmarks = {
   storage: './storage.mjs',
   core: './core.mjs',
   store: './store.mjs',
-  size: './size.mjs',
+  counts: './counts.mjs',
+  size: './dist/size.js',
   stalls: './dist/index.js',
   thread: './dist/busy-program.js',
   follower: './dist/follower.js',
@@ -49,10 +50,12 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --rates LIST         operations per second in open loops (1000,5000,20000)
   --payload BYTES      size of a command (256)
   --rounds N           runs of each benchmark, in turn, whose medians are printed (3);
-                       failover, growth, stalls, sim and check run once
+                       failover, growth, size, stalls, sim and check run once
   --seconds S          duration of each measurement (3, after a second of warm-up; etcd: 2)
-  --kinds LIST         kinds of requests in stalls, or workloads of etcd (all)
-  --systems LIST       etcd: the systems to measure (kontiki,etcd)
+  --kinds LIST         kinds of requests in stalls, workloads of etcd, or steps of size
+  --sizes LIST         size: GiB of keys and values in a store (0.4,4)
+  --values LIST        size: bytes of a value (500,5000)
+  --systems LIST       etcd, size: the systems to measure (kontiki,etcd)
   --tls                etcd: TLS with certificates on all connections
   --warm               etcd: run all workloads once before they are measured
   --node FILE          etcd: the binary of Node for Kontiki (this one)
@@ -78,6 +81,8 @@ function readArguments() {
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string' },
     kinds: { type: 'string' },
+    sizes: { type: 'string', default: '0.4,4' },
+    values: { type: 'string', default: '500,5000' },
     systems: { type: 'string', default: 'kontiki,etcd' },
     tls: { type: 'boolean', default: false },
     warm: { type: 'boolean', default: false },
@@ -118,6 +123,8 @@ const settings = {
   rates: values.rates.split(',').map((text) => numberOf('rates', text, 1_000_000)),
   payloadBytes: numberOf('payload', values.payload, 1024 * 1024),
   kinds: values.kinds?.split(','),
+  sizesGiB: values.sizes.split(',').map((text) => numberOf('sizes', text, 16)),
+  valueBytes: values.values.split(',').map((text) => Math.ceil(numberOf('values', text, 2 ** 20))),
   systems: values.systems.split(','),
   hasTls: values.tls,
   isWarm: values.warm,

@@ -2,7 +2,7 @@
 import { fileURLToPath } from 'node:url'
 import { Group } from './load/group.mjs'
 
-const program = fileURLToPath(new URL('./size/process.mjs', import.meta.url))
+const program = fileURLToPath(new URL('./counts/process.mjs', import.meta.url))
 const keys = Number(process.env.KONTIKI_BENCH_KEYS ?? 1_000_000)
 const watchers = 1000
 const leases = 10_000
@@ -20,7 +20,7 @@ export async function run({ payloadBytes, measureMs }) {
     ])),
   ]
   return results.map(([what, unit, value]) => ({
-    what: `size: ${what}`,
+    what: `counts: ${what}`,
     payloadBytes,
     unit,
     value,
