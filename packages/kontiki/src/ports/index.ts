@@ -34,5 +34,5 @@ export type {
   SnapshotStore,
   SnapshotWriter,
 } from './snapshot-store.ts'
-export type { Recovered, SaveBatch, Space, Storage, StoredLog } from './storage.ts'
+export type { Recovered, SaveBatch, Space, Storage } from './storage.ts'
 export type { Lane, Receive, Source, Transport } from './transport.ts'

@@ -16,7 +16,7 @@ import type {
 } from '../raft/index.ts'
 
 /** A log that can be read while the server runs, so that only its tail has to be in memory. */
-export interface StoredLog extends LogOutline {
+interface StoredLog extends LogOutline {
   /**
    * Reads a durable entry and some of the entries after it. Calls `done` afterwards, never during
    * this call. Without an error, `entries` is empty only if the entry was discarded.

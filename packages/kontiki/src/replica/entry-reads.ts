@@ -1,5 +1,5 @@
 /** Reads the entries that have left the core's memory, as the core requests. */
-import type { StoredLog } from '../ports/index.ts'
+import type { Recovered } from '../ports/index.ts'
 import type { EntriesRead, ReadEntries } from '../raft/index.ts'
 import type { RaftDriver } from './driver.ts'
 
@@ -8,7 +8,7 @@ import type { RaftDriver } from './driver.ts'
  * and the followers get that snapshot. Without an entry that is not applied, the server stops.
  */
 export function readEntries(
-  read: StoredLog['read'] | undefined,
+  read: Required<Recovered>['stored']['read'] | undefined,
   driver: RaftDriver,
   first: ReadEntries,
   step: (input: EntriesRead) => void,

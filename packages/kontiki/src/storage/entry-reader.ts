@@ -4,7 +4,7 @@
  * entries that were truncated later. Index and term tell them from the entries of the present log.
  */
 import type { Checksum } from '../base/crc32.ts'
-import type { ReadableDisk, StoredLog } from '../ports/index.ts'
+import type { ReadableDisk } from '../ports/index.ts'
 import type { Entry, LogIndex, ReadEntries, TermRun } from '../raft/index.ts'
 import { corrupt, diskFailed, StorageError } from './errors.ts'
 import {
@@ -35,7 +35,7 @@ interface EntryReaderParts {
   readonly damaged: (error: StorageError) => void
 }
 
-type Done = Parameters<StoredLog['read']>[1]
+type Done = (error: Error | null, entries: readonly Entry[]) => void
 
 export class EntryReader {
   readonly #parts: EntryReaderParts
@@ -44,7 +44,7 @@ export class EntryReader {
     this.#parts = parts
   }
 
-  /** See {@link StoredLog.read}. */
+  /** See `StoredLog.read` in ports/storage.ts. */
   read(first: ReadEntries, done: Done): void {
     const { kept, soon } = this.#parts
     if (first.index <= kept.covered) soon(() => done(null, []))

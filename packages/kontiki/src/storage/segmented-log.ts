@@ -5,7 +5,7 @@
  */
 import { assert } from '../base/assert.ts'
 import type { Checksum } from '../base/crc32.ts'
-import type { Disk, Recovered, SaveBatch, Storage, StoredLog } from '../ports/index.ts'
+import type { Disk, Recovered, SaveBatch, Storage } from '../ports/index.ts'
 import type { Entry, LogIndex, Snapshot } from '../raft/index.ts'
 import type { TermLimit } from './directory-files.ts'
 import { LogSpace, type Reserve } from './disk-full.ts'
@@ -400,7 +400,7 @@ function withStoredLog(
   const { entries: tail, snapshot } = recovered
   const covered = snapshot?.lastIndex ?? 0
   const tailIndex = tail[0]?.index ?? (log?.state.lastIndex ?? covered) + 1
-  const stored: StoredLog = {
+  const stored: Required<Recovered>['stored'] = {
     tailBytes,
     tail,
     terms: log?.state.termsBetween(covered, tailIndex - 1) ?? [],
