@@ -84,7 +84,7 @@ export interface KontikiServer<
   /**
    * Stops the server, and releases its port and its data directory. Operations in progress fail. A
    * leader transfers its leadership first, which takes at most one election timeout. With
-   * `discover`, a voter waits up to four seconds for a learner to take its seat.
+   * `discover`, a voter waits for a learner to take its vote, at most for `handOverTimeoutMs`.
    */
   close(): Promise<void>
   /** Calls `close`, for `await using`. */

@@ -2,17 +2,15 @@
 import { channelsOver } from '../client/index.ts'
 import type { HostDiscovery } from '../host/index.ts'
 import { TcpDialer } from '../transport/index.ts'
+import { discoveryPlan } from './discovery-options.ts'
 import type { ServerPlan } from './options.ts'
 
 /** Returns null without `discover`. */
 export function discoveryOf({ discovery, tls }: ServerPlan): HostDiscovery | null {
   if (discovery === null) return null
-  const { source, size, replaceAfterMs } = discovery
   const dialer = new TcpDialer({ tls })
   return {
-    size,
-    replaceAfterMs,
-    lookUp: (done) => void source.lookUp().then(done, done),
+    ...discoveryPlan(discovery),
     openChannel: channelsOver(dialer, 'it may be starting, or have another secret or certificate'),
   }
 }
