@@ -19,7 +19,6 @@ export type { GuardSettings } from './guard.ts'
 export { certifiedUser, StoreGuard } from './guard.ts'
 export type { LockHolder } from './holder.ts'
 export { decodeHolder, encodeHolder, ownHolder } from './holder.ts'
-export { guestPrefix } from './hosting-store.ts'
 export { isInternal, isTaskKey, lockLeaseId, tasksPrefix } from './internal-keys.ts'
 export type {
   EntriesSettings,
@@ -68,5 +67,6 @@ export {
 export type { PutCaller } from './put-batches.ts'
 export { scheduleOf } from './schedule.ts'
 export { Store } from './store.ts'
+export { guestPrefix, StoreRouter } from './store-router.ts'
 export type { EndedRun, TaskRun, TaskStatus } from './task-status.ts'
 export { decodeTaskStatus, lostRun, taskKeys } from './task-status.ts'

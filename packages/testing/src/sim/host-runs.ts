@@ -19,6 +19,7 @@ import { RollingDeploy } from './workloads/rolling-deploy.ts'
 import { StoreClients } from './workloads/store.ts'
 import { Stranger } from './workloads/stranger.ts'
 import { Upgrade } from './workloads/upgrade.ts'
+import { SharedMembers } from './workloads/workers.ts'
 import type { FaultKind, HostRunKind } from './world/options.ts'
 
 export function createHostWorld(
@@ -40,6 +41,7 @@ function createWorkloads(world: HostWorld): [Deployment, ...Workload[]] {
     [kind === 'discovery', DiscoveryChecks],
     [hasStore, StoreClients],
     [hasUpgrade, Upgrade],
+    [kind === 'discovery', SharedMembers],
     [hasLedger, Ledger],
     [kind === 'discovery', RollingDeploy],
   ]

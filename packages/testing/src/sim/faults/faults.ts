@@ -11,6 +11,7 @@ import type { SimDisk } from '../disk/disk.ts'
 import type { Fault } from '../hosts/nemesis.ts'
 import { bothWays, bridge, fewLinks, oneWay, places } from '../network/topology.ts'
 import { Operator } from '../workloads/operator.ts'
+import { workerFaults } from '../workloads/workers.ts'
 import type { SimServer } from '../world/machine.ts'
 import type { Nemesis, RaftNemesis, Struck } from '../world/nemesis.ts'
 import type { FaultKind } from '../world/options.ts'
@@ -319,6 +320,7 @@ const faults: readonly Fault[] = [
     strikeHost: ({ world }, server) => world.workload(Operator)?.move(server),
   },
   ...platformFaults,
+  ...workerFaults,
 ]
 
 export const faultNames: readonly FaultKind[] = faults.map(({ name }) => name)

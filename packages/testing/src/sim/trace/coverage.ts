@@ -114,6 +114,8 @@ export const markNames = [
   'stranger refused',
   'stranger accepted while the cluster was created',
   // Discovery.
+  'worker took over a member',
+  'closing worker took over a seat',
   'instance restarted at another address',
   'instance replaced by one with an empty disk',
   'voter replaced by its leader',

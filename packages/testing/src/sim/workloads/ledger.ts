@@ -8,7 +8,7 @@ import { concatBytes, noBytes } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore, RequestResult } from 'kontiki/internal/client'
 import { defineDiskMachine } from 'kontiki/internal/library'
-import { type ByteMachine, featuresOfGuest } from 'kontiki/internal/state-machine'
+import { featuresOfGuest, runnerOf } from 'kontiki/internal/state-machine'
 import { guestPrefix, storeWith } from 'kontiki/internal/store-api'
 import type { CrashKind } from '../disk/disk.ts'
 import type { WorldServer } from '../hosts/server.ts'
@@ -59,7 +59,7 @@ export class Ledger implements Workload {
     const open = (): never => broken('the simulator opens the files itself')
     const ledger = defineDiskMachine({ version: server.version, open })
     const machine = options.hasStore ? storeWith({ [guest]: ledger }) : ledger.create()
-    const [runner] = (machine as ByteMachine).diskRunners?.().values() ?? []
+    const [runner] = runnerOf(machine).diskRunners().values()
     const port = files.port({
       schedule: (delayMs, callback) => process.after(delayMs, callback),
       added: (serial, version) => this.#added(server, serial, version),

@@ -1,0 +1,39 @@
+/** The runs in which each simulated server is the `Host` that programs open. */
+import { expect, test } from 'vitest'
+import { type Mark, runSeed, tellStory } from '../../src/sim/index.ts'
+
+/** The run of the core, which comes first, is kept short. */
+const usual = { foreign: null, safetyMs: 100, faults: null }
+
+const together: readonly Mark[] = [
+  'voter replaced by its leader',
+  'all instances replaced in a deploy',
+  'worker took over a member',
+  'history of the store checked on hosts',
+  'results on disk replayed',
+  'new version activated after a rolling upgrade',
+  'command on disk executed by a new version',
+]
+
+test.each([null, 5])(
+  'one seed has discovery, workers, a store, state on disk and an upgrade (servers: %s)',
+  (servers) => {
+    let missed = together
+    for (let seed = 7; seed < 200 && missed.length > 0; seed += 10) {
+      const result = runSeed(seed, { ...usual, servers })
+      if (result.failure !== null) throw new Error(tellStory(result, null))
+      if (servers !== null) expect(result.discovery?.options.size).toBe(servers)
+      missed = together.filter((mark) => result.marks.count(mark) === 0)
+    }
+    expect(missed).toEqual([])
+  },
+)
+
+test('a run of hosts has only the faults that are asked for', () => {
+  const faults = ['restarts', 'partitions']
+  const result = runSeed(1, { ...usual, servers: 3, faults, onDisk: true })
+  expect(result.failure).toBeNull()
+  const struck = Object.keys(result.faults).filter((kind) => result.faults[kind] !== 0)
+  expect(struck.length).toBeGreaterThan(0)
+  expect(faults).toEqual(expect.arrayContaining(struck))
+})
