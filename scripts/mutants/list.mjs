@@ -8,6 +8,7 @@ import { mutantsOfTheCore } from './core.mjs'
 import { mutantsOfDigests } from './digests.mjs'
 import { mutantsOfDiscovery } from './discovery.mjs'
 import { mutantsOfDisks } from './disks.mjs'
+import { mutantsOfEtcd } from './etcd.mjs'
 import { mutantsOfLeadership } from './leadership.mjs'
 import { mutantsOfMembership } from './members.mjs'
 import { mutantsOfMachinesOnDisk } from './on-disk.mjs'
@@ -49,6 +50,7 @@ export const chapters = [
   { title: 'Rolling deploys, the quota and backups:', mutants: mutantsOfOperation },
   { title: 'Users and permissions:', mutants: mutantsOfAccess },
   { title: 'Servers whose states have parted:', mutants: mutantsOfDigests },
+  { title: 'In place of etcd:', mutants: mutantsOfEtcd },
 ]
 
 export const mutants = chapters.flatMap((chapter) => chapter.mutants)

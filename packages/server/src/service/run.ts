@@ -87,7 +87,9 @@ export async function serve(
 /** Returns the options that say where this server and the others are. */
 function locationOf(settings: ServeSettings, log: ServerLog): Partial<StoreMemberSettings> {
   const { id, dataDir, discover, size, advertise, replaceAfterMs, insecure, listen } = settings
-  const discovery = { discover, size, advertise, replaceAfterMs, insecure }
+  const { clusterName, handOverTimeoutMs } = settings
+  const timeouts = { replaceAfterMs, handOverTimeoutMs }
+  const discovery = { discover, size, advertise, clusterName, insecure, ...timeouts }
   if (discover !== undefined) {
     const refusal = encryptionProblem(settings, listen ?? 'its port')
     if (refusal !== null) throw new Error(refusal)
@@ -208,7 +210,7 @@ function logEventsOf(server: ByteServer, log: ServerLog): void {
     if (leaderId !== null) elections.leaderIsKnown()
   })
   server.on('removed', ({ index }) => {
-    const next = server.status().cluster?.size === undefined ? ', and can be stopped' : ''
+    const next = server.status().cluster?.discovers !== true ? ', and can be stopped' : ''
     const line = `this server was removed from the cluster by entry ${index}${next}`
     log.write('info', 'removed', line, { index })
   })

@@ -133,6 +133,21 @@ const rows = {
     otherwise: '10s',
     help: 'a member that is silent for this time is replaced by a learner',
   },
+  clusterName: {
+    flag: '--cluster-name <name>',
+    group: 'Discovery',
+    type: 'word',
+    otherwise: 'the DNS name in --discover',
+    help: 'a new server never joins a cluster of another name',
+  },
+  handOverTimeoutMs: {
+    flag: '--hand-over-timeout <time>',
+    group: 'Discovery',
+    type: 'time',
+    range: ['0s', '1h'],
+    otherwise: '20s',
+    help: 'the longest time that a stopping voter waits for a learner to take its seat',
+  },
 
   bootstrap: {
     flag: '--bootstrap',

@@ -156,7 +156,7 @@ export class EtcdBackend {
     if (this.#isVoter) return false
     const { id, part, cluster } = this.server.status()
     // With discovery, any instance can be a learner, and clients cannot choose.
-    this.#isVoter = part === 'voter' || wantsVote(id) || cluster?.size !== undefined
+    this.#isVoter = part === 'voter' || wantsVote(id) || cluster?.discovers === true
     // A server with a tag was added, even if its log does not contain that yet.
     return !this.#isVoter && (part === 'learner' || (part === 'joining' && nameOf(id) !== id))
   }
