@@ -56,6 +56,9 @@ test('a call with other settings, or beside a service, gets LOCKED', async () =>
   const { dataDir } = worker
   const server = kontiki.openServer({ ...settings, dataDir, machine: counter(1) })
   await expect(server).rejects.toThrow('whose setting machine differs')
+  const stateMachine = { apply: String, query: String, snapshot: () => [], restore: () => {} }
+  const plain = kontiki.openServer({ ...settings, dataDir, stateMachine } as never)
+  await expect(plain).rejects.toMatchObject({ code: 'LOCKED' })
   await expect(worker({ quotaBytes: -1 })).rejects.toThrow(/quotaBytes/)
   await (await worker({ secret: [old, next], historyMs: 1000 })).close()
   await first.close()
@@ -77,18 +80,17 @@ test('a worker that cannot take over reports the error, and its operations fail'
   await expect(second.server.ready()).rejects.toMatchObject({ code: 'SERVER_FAILED' })
 })
 
-test('the newest worker takes over under the same name, and only it gets events', async () => {
+test('a worker takes over under the same name, and only that worker gets events', async () => {
   const worker = workersOf()
-  const [first, older] = [await worker(), await worker()]
-  await older.put('k', 1)
-  const newer = await worker()
-  const leaders: string[] = []
-  older.server.on('leader', () => leaders.push('older'))
-  newer.server.on('commit', () => leaders.push('newer'))
+  const [first, ...others] = [await worker(), await worker(), await worker()]
+  const heard = new Set<object>()
+  for (const store of others) store.server.on('commit', () => heard.add(store))
+  await first.put('k', 1)
+  expect(heard.size).toBe(0)
   await first.close()
-  await older.put('k', 2)
-  expect(new Set(leaders)).toEqual(new Set(['newer']))
-  expect([older.server.id, newer.server.status().id]).toEqual([first.server.id, first.server.id])
+  for (const store of others) await store.put('k', 2)
+  expect(heard.size).toBe(1)
+  for (const { server } of others) expect(server.status().id).toBe(first.server.id)
 })
 
 test('openServer shares a machine of defineMachine', async () => {

@@ -7,7 +7,7 @@ import { runNode } from '../../../../test/harness/running.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { collectWarnings } from '../../../../test/harness/warnings.ts'
 import type { StoreSettings } from '../../src/index.ts'
-import { directory, kontiki, library, open as openStore } from './stores.ts'
+import { directory, kontiki, library, open as openStore, storeApi } from './stores.ts'
 
 function open<Value>(settings: Partial<StoreSettings<Value>> = {}) {
   const place = { id: 'a', servers: { a: '127.0.0.1:0' }, thread: true }
@@ -60,6 +60,44 @@ test('the member works while its program hangs, and ends the lock of that progra
   expect(seen).toEqual([1, 0])
 })
 
+test('a thread that hangs leaves the last status, and reports its pause afterwards', async () => {
+  const store = await open()
+  const warnings: string[] = []
+  store.server.on('warning', ({ code }) => warnings.push(code))
+  await store.put('k', 1)
+  const before = store.server.status()
+  const flags = new Int32Array(new SharedArrayBuffer(8))
+  const hang = '(_, flags) => { Atomics.store(flags, 0, 1); Atomics.wait(flags, 1, 0) }'
+  const module = `data:text/javascript,export const extend = ${hang}`
+  const hung = storeApi.memberOf(store)?.extend?.(module, flags)
+  await waitFor('the hang', () => Atomics.load(flags, 0) === 1)
+  const last = store.server.status()
+  Atomics.store(flags, 1, 1)
+  Atomics.notify(flags, 1)
+  await hung
+  expect([last.role, last.commitIndex >= before.commitIndex]).toEqual(['leader', true])
+  await waitFor('the warning', () => warnings.includes('EVENT_LOOP'))
+})
+
+test('telemetry and signal work, and frequent events need a listener', async () => {
+  const recorded = new Set<string>()
+  const instrument = (name: string) => {
+    const record = () => void recorded.add(name)
+    return { record, add: record, addCallback: () => {}, removeCallback: () => {} }
+  }
+  const meter = new Proxy({}, { get: () => instrument })
+  const started = new Promise<Worker>((resolve) => process.once('worker', resolve))
+  const stop = new AbortController()
+  const store = await open({ telemetry: { meter } as never, signal: stop.signal })
+  const sent = new Set<string>()
+  ;(await started).on('message', ([name]) => sent.add(name))
+  await store.put('k', 1)
+  await waitFor('a save', () => recorded.has('kontiki.server.save.duration'))
+  stop.abort()
+  await new Promise((resolve) => store.server.on('closed', resolve))
+  expect([sent.has('saved'), sent.has('commit')]).toEqual([true, false])
+})
+
 test('a start fails with the error of the thread, and close frees the directory', async () => {
   const dataDir = directory()
   const warnings = collectWarnings()
@@ -77,6 +115,7 @@ test('settings that cannot be passed to a thread are refused by name', async () 
   await expect(open({ raft: { sizeOfEntry: () => 1 } as never })).rejects.toThrow(
     'raft must be plain data, without functions, if thread is true',
   )
+  await expect(open({ discover: () => [] })).rejects.toMatchObject({ option: 'discover' })
   await expect(open({ thread: 3 as never })).rejects.toMatchObject({ option: 'thread' })
   const stop = new AbortController()
   const opening = open({ signal: stop.signal })
