@@ -9,7 +9,7 @@ import {
   type KontikiServer,
 } from 'kontiki'
 import { defaultClientOptions } from 'kontiki/internal/client'
-import { withParsedText } from 'kontiki/internal/library'
+import { parseValues } from 'kontiki/internal/library'
 import { compareMembers, keepComparing } from './comparison.ts'
 import { activationPauseMs } from './database.ts'
 import { DatabaseFile } from './database-file.ts'
@@ -43,7 +43,7 @@ export async function openMember<Server extends ByteServer>(
     else listener(file)
   }
   try {
-    const { timeoutMs } = withParsedText(others)
+    const { timeoutMs } = parseValues(others)
     return { server, route: routeOf(server, definition, timeoutMs, { server, whenOpen }) }
   } catch (error) {
     await server.close()

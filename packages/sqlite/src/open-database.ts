@@ -8,7 +8,7 @@ import {
   openServer,
 } from 'kontiki'
 import { checkNames } from 'kontiki/internal/base/options.js'
-import { withParsedText } from 'kontiki/internal/library'
+import { parseValues } from 'kontiki/internal/library'
 import { Database } from './database.ts'
 import { type DatabaseDefinition, definitionNames } from './definition.ts'
 import { machineOf, openMember, routeOf } from './member.ts'
@@ -60,7 +60,7 @@ export interface DatabaseMember extends DatabaseClient {
  */
 export async function openDatabase(settings: DatabaseSettings): Promise<DatabaseMember> {
   const { thread, ...others } = settings ?? {}
-  const isInThread = withParsedText({ thread }).thread === true
+  const isInThread = parseValues({ thread }).thread === true
   const { server, route } = await (isInThread
     ? openInThread(others)
     : openMember(others, openServer))
@@ -88,7 +88,7 @@ export async function openDatabase(settings: DatabaseSettings): Promise<Database
 export function connectDatabase(settings: DatabaseClientSettings): DatabaseClient {
   const { migrations = [], ...others } = settings ?? {}
   const client = openClient({ ...others, machine: machineOf({ migrations }, (raw) => raw) })
-  const route = routeOf(client, {}, withParsedText(others).timeoutMs)
+  const route = routeOf(client, {}, parseValues(others).timeoutMs)
   return closing(new Database(route, migrations), client)
 }
 

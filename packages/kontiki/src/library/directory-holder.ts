@@ -82,20 +82,15 @@ export function holdersOf(dataDir: string): HostLink[] {
 
 /** Connects a client to any member through the present holder of a directory. */
 export function channelsAt(dataDir: string): OpenChannel {
-  return channelsThrough(() => holderAt(dataDir))
-}
-
-export { channelsThrough }
-export const Holder: { at: typeof holderAt } = { at: holderAt }
-
-/** Without a holder, the connections of the returned link fail, and a client tries again. */
-function holderAt(dataDir: string): HostLink {
+  // Without a holder, the connections of this link fail, and the client tries again.
   const none = socketLink(dataDir, 'lock', 0)
-  try {
-    return holdersOf(dataDir)[0] ?? none
-  } catch {
-    return none
-  }
+  return channelsThrough(() => {
+    try {
+      return holdersOf(dataDir)[0] ?? none
+    } catch {
+      return none
+    }
+  })
 }
 
 /** Resolves with the status of the server that runs in a directory, for an operator's command. */

@@ -7,6 +7,7 @@ import { resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { assert } from '../base/assert.ts'
 import { ClientCore, type ClientOptions, checkTime, KontikiError } from '../client/index.ts'
+import { defaultHandOverTimeoutMs } from '../discovery/index.ts'
 import { DirectoryError, lockedBy } from '../disk/index.ts'
 import {
   Attachment,
@@ -62,8 +63,6 @@ type Open<Opened> = (attempt: Attempt, sharing: Sharing) => Promise<Opened>
 
 /** The longest pause between two attempts to reach the holder. */
 const retryMs = 100
-
-const defaultHandOverTimeoutMs = 20_000
 
 /**
  * Starts a server, or attaches to the one that runs with the same settings. Only a server that

@@ -1,5 +1,5 @@
 /** The ways to share a server with other processes, threads and calls. */
-export { type Sharing, shareServer, statusIn } from './directory-holder.ts'
+export { type Sharing, statusIn } from './directory-holder.ts'
 export { openDiskServer, openDiskThread } from './disk-thread.ts'
 export { MemberThread, openThread } from './member-thread.ts'
 export { openOrAttach, RemoteServer } from './remote-server.ts'

@@ -166,7 +166,9 @@ export class MemberStore<Value = unknown> extends Store<Value> {
   override async ready(settings: QuerySettings = {}): Promise<void> {
     const startedAt = performance.now()
     await super.ready(settings)
-    if (this.server.status().cluster?.discovers !== true) return
+    const { cluster } = this.server.status()
+    // A holder of an earlier release reports only the size.
+    if (!(cluster?.discovers ?? cluster?.size)) return
     const { signal, timeoutMs = Infinity } = settings
     const leftMs = Math.max(1, startedAt + timeoutMs - performance.now())
     await this.server.ready({ timeoutMs: leftMs, ...(signal && { signal }) })

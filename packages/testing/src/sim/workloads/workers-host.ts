@@ -133,9 +133,10 @@ export class SharedHost {
     this.holder = worker
     this.#expected = expected
     if (!server.isRetired) server.start()
-    if (server.isUp) this.#world.marks.hit('worker took over a member' as never)
+    const { marks } = this.#world
+    if (server.isUp) marks.hit('worker took over a member' as never)
     else this.ended('power')
-    if (server.isUp && worker.isLeaving) this.#world.marks.hit('closing worker took over a seat' as never)
+    if (server.isUp && worker.isLeaving) marks.hit('closing worker took over a seat' as never)
     return true
   }
 
