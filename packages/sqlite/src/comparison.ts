@@ -66,6 +66,8 @@ export function keepComparing(
   }
   let position: Position = ['']
   const timer = setInterval(async () => {
+    // After a repair, the new file has its own timers.
+    if (file.isClosed) return clearInterval(timer)
     if (server.status().role !== 'leader') return
     position = (await comparePart(calls, position, '').catch(() => position)) ?? ['']
   }, compareEveryMs).unref()
@@ -102,6 +104,7 @@ function keepAnnouncing(
   }
   const first = announce([]).then(ended)
   const timer = setInterval(() => {
+    if (file.isClosed) return clearInterval(timer)
     if (isRunning) return
     isRunning = true
     check().then(ended, ended)

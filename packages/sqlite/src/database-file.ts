@@ -6,7 +6,7 @@
  * old write-ahead log can never be applied to a new file.
  */
 import { once } from 'node:events'
-import { readdirSync, rmSync, statSync } from 'node:fs'
+import { existsSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { type FileHandle, open, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { type DiskBatch, type DiskState, KontikiError } from 'kontiki'
@@ -49,6 +49,7 @@ type FileSettings = Omit<DatabaseDefinition, 'migrations'>
 interface Generation {
   readonly number: number
   readonly path: string
+  readonly inode: number
   readonly engine: Engine
   readonly helpers: HelperPool
   /** Stays open: closing any descriptor of a file drops all locks that the process has on it. */
@@ -276,6 +277,20 @@ export class DatabaseFile implements DiskState {
     return { sqlite: this.version, fileBytes, walBytes, migrations: this.#migrationCount }
   }
 
+  /** SQLite itself continues with a deleted or emptied file while its cache has the pages. */
+  check(): void {
+    const current = this.#current
+    const found = statSync(current.path, { throwIfNoEntry: false })
+    const hasWal = existsSync(`${current.path}-wal`)
+    if (found?.ino === current.inode && found.size > 0 && hasWal) return
+    const problem = `the database ${current.path} or its write-ahead log was deleted or emptied`
+    throw new KontikiError('CORRUPT', 'unknown', problem)
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed
+  }
+
   async close(): Promise<void> {
     if (this.#isClosed) return
     this.#isClosed = true
@@ -307,11 +322,21 @@ export class DatabaseFile implements DiskState {
   #open(number: number): Generation {
     const path = join(this.#directory, `${number}.sqlite`)
     const warn = (code: string, text: string): void => warnOnce(`KONTIKI_${code}`, text)
-    const engine = new Engine(path, { ...this.#settings, role: 'server', warn })
-    engine.connection.driver.exec(`PRAGMA journal_mode = WAL; ${fileSettings}; ${ownTables}`)
-    engine.connection.refresh()
-    this.#countMigrations(engine)
-    return { number, path, engine, helpers: new HelperPool(path, this.#settings.driver) }
+    let engine: Engine | undefined
+    try {
+      engine = new Engine(path, { ...this.#settings, role: 'server', warn })
+      engine.connection.driver.exec(`PRAGMA journal_mode = WAL; ${fileSettings}; ${ownTables}`)
+      engine.connection.refresh()
+      this.#countMigrations(engine)
+    } catch (error) {
+      engine?.connection.close()
+      // The server recognizes damage by this code, which node:sqlite reports only as a number.
+      const code = codeOf(error)
+      const isDamage = code === 'SQLITE_CORRUPT' || code === 'SQLITE_NOTADB'
+      throw isDamage ? Object.assign(error as Error, { code }) : error
+    }
+    const inode = statSync(path).ino
+    return { number, path, inode, engine, helpers: new HelperPool(path, this.#settings.driver) }
   }
 
   async #replace(): Promise<void> {

@@ -1,5 +1,7 @@
 /** Failures of which a member cannot know whether they are its own, in a real cluster. */
+import { readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { openAdmin } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
@@ -26,7 +28,7 @@ function damage(path: string, x: number): void {
   file.close()
 }
 
-test('damage on all members fails the statement, and damage on one stops that member', async () => {
+test('damage on all members fails a statement, and one damaged file is replaced once', async () => {
   const folder = newFolder()
   const servers = (await freePorts(3)).map((port, at) => `${ids[at]}=127.0.0.1:${port}`).join()
   const stopped: [string, unknown][] = []
@@ -54,8 +56,55 @@ test('damage on all members fails the statement, and damage on one stops that me
   damage(pathOf('c'), 3)
   // The answer is the failure if c leads.
   await a.run(remove).catch((error) => expect(error.outcome).toBe('unknown'))
-  await expect(c.get('SELECT x FROM t WHERE id = 1')).rejects.toThrow()
+  expect(await c.all('SELECT x FROM t WHERE id = 1').catch(() => [])).toEqual([])
+  await waitFor('c is whole', () => c.server.status().cluster?.repairs?.pending === null, 60_000)
+  expect(c.server.status().cluster?.repairs?.latest).toMatch(/differs from that of the majority/)
+  await c.run('INSERT INTO t VALUES (1, 1)')
+  expect(await c.all('SELECT x FROM t')).toEqual([{ x: 1 }])
+  expect(stopped).toEqual([])
+
+  const files = readdirSync(join(folder, 'c/machines/main'))
+  damage(join(folder, 'c/machines/main', files.find((name) => name.endsWith('.sqlite')) ?? ''), 4)
+  await a.run(remove).catch((error) => expect(error.outcome).toBe('unknown'))
   await waitFor('c has stopped', () => stopped.length > 0, 60_000)
   expect(stopped).toEqual([['c', 'DIVERGED']])
   expect(await b.all('SELECT x FROM t')).toEqual([])
 }, 180_000)
+
+test('a file that is overwritten, emptied or removed is replaced from the others', async () => {
+  const folder = newFolder()
+  const servers = (await freePorts(3)).map((port, at) => `${ids[at]}=127.0.0.1:${port}`).join()
+  const open = async (id: string): Promise<DatabaseMember> => {
+    const settings = { id, servers, dataDir: join(folder, id), bootstrap: true, timeoutMs: 60_000 }
+    const member = await openDatabase({ ...settings, migrations: [schema] })
+    onTestFinished(() => member.close())
+    return member
+  }
+  const [a] = await Promise.all([open('a'), open('b')])
+  const pathNow = (): string => {
+    const files = join(folder, 'c/machines/main')
+    return join(files, readdirSync(files).find((name) => name.endsWith('.sqlite')) ?? '')
+  }
+  const overwrite = (path: string) => writeFileSync(path, 'no database', { flag: 'r+' })
+  const cases = [
+    ['stopped', overwrite],
+    ['stopped', truncateSync],
+    ['stopped', rmSync],
+    ['running', truncateSync],
+    ['running', rmSync],
+  ] as const
+  await using admin = openAdmin({ servers })
+  let c = await open('c')
+  for (const [round, [when, strike]] of cases.entries()) {
+    await a.run('UPDATE t SET x = ?', [round])
+    expect(await c.all('SELECT x FROM t')).toEqual([{ x: round }])
+    await admin.takeSnapshot(c.server.address, { timeoutMs: 60_000 })
+    // Each process replaces its files only once.
+    await c.close()
+    if (when === 'stopped') strike(pathNow())
+    c = await open('c')
+    if (when === 'running') strike(pathNow())
+    await waitFor('c is whole', () => c.server.status().cluster?.repairs?.pending === null, 60_000)
+    expect(await c.all('SELECT x FROM t')).toEqual([{ x: round }])
+  }
+}, 300_000)

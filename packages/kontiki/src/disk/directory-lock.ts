@@ -103,10 +103,14 @@ export class DirectoryLock {
   readonly #connections = new Set<net.Socket>()
   #directory = ''
   #answer: (socket: net.Socket) => void = () => {}
+  /** The lock that was taken after the socket of this one was deleted. */
+  #renewed: DirectoryLock | null = null
+  readonly #isShared: boolean
 
   constructor(server: net.Server, socketPath: string | null, isShared = false) {
     this.#server = server.unref()
     this.#socketPath = socketPath
+    this.#isShared = isShared
     if (!isShared) return
     server.off('connection', sendPid).on('connection', (socket) => {
       this.#connections.add(socket.on('error', () => socket.destroy()))
@@ -120,6 +124,24 @@ export class DirectoryLock {
     for (const socket of this.#connections) answer(socket)
   }
 
+  /** Whether the socket was deleted, so that another process can take the directory. */
+  get isLost(): boolean {
+    const path = (this.#renewed ?? this).#socketPath
+    return this.#directory !== '' && path !== null && !fs.existsSync(path)
+  }
+
+  /** Takes a lost lock again. Throws {@link DirectoryError} if another process has taken it. */
+  async renew(): Promise<void> {
+    const directory = this.#directory
+    const lock = await lockDirectory(directory, { isShared: this.#isShared })
+    const before = this.#renewed
+    this.#renewed = lock
+    if (this.#directory === '') return lock.release()
+    lock.answerWith((socket) => this.#answer(socket))
+    before?.release()
+    lockedHere.add(directory)
+  }
+
   /** Records that this process holds the directory, until `release`. */
   heldFor(directory: string): this {
     this.#directory = directory
@@ -128,6 +150,7 @@ export class DirectoryLock {
   }
 
   release(): void {
+    this.#renewed?.release()
     lockedHere.delete(this.#directory)
     this.#directory = ''
     if (this.#socketPath !== null) fs.rmSync(this.#socketPath, { force: true })

@@ -69,6 +69,13 @@ export class NodeDisk implements Disk {
     this.#made = makeDirectory(this.#system, this.#directory, directoryMode)
   }
 
+  /** Makes the directory again if it was deleted. Throws if the directory above it is gone too. */
+  remake(): void {
+    if (isDirectory(this.#system, this.#directory)) return
+    this.#system.mkdirSync(this.#directory, { mode: directoryMode })
+    syncDirectory(this.#system, dirname(this.#directory))
+  }
+
   /** Removes the directories that the constructor has made, as far as they are empty. */
   unmake(): void {
     for (const path of [...this.#made].reverse()) {
@@ -132,8 +139,9 @@ export class NodeDisk implements Disk {
     head: Uint8Array,
     size: number,
     done: (error: Error | null, file: DiskFile | null) => void,
+    mayBeSparse: boolean = false,
   ): void {
-    this.#createAside(name, head, size).then(
+    this.#createAside(name, head, size, mayBeSparse).then(
       (file) => done(null, file),
       (error: Error) => done(error, null),
     )
@@ -155,11 +163,16 @@ export class NodeDisk implements Disk {
     syncDirectory(this.#system, this.#directory)
   }
 
+  rename(from: string, to: string): void {
+    this.#system.renameSync(join(this.#directory, from), join(this.#directory, to))
+    syncDirectory(this.#system, this.#directory)
+  }
+
   removeLater(name: string, done: (error: Error | null) => void): void {
     const { unlink } = this.#system.promises
     this.#changeNames(() => unlink(join(this.#directory, name))).then(
       () => done(null),
-      (error: Error) => done(error),
+      (error: NodeJS.ErrnoException) => done(error.code === 'ENOENT' ? null : error),
     )
   }
 
@@ -191,13 +204,19 @@ export class NodeDisk implements Disk {
     }
   }
 
-  async #createAside(name: string, head: Uint8Array, size: number): Promise<DiskFile> {
+  async #createAside(
+    name: string,
+    head: Uint8Array,
+    size: number,
+    mayBeSparse: boolean,
+  ): Promise<DiskFile> {
+    const isSparse = mayBeSparse && (await freeBytesOf(this.#directory)) > size + ampleBytes
     const system = this.#system
     const aside = join(this.#directory, name + temporarySuffix)
     try {
       const descriptor = await promised<number>((done) => system.open(aside, 'w', fileMode, done))
       try {
-        for (const { bytes, position } of pieces(head, size)) {
+        for (const { bytes, position } of pieces(head, size, isSparse)) {
           await promised((done) => writeAll(system, descriptor, [bytes], position, done))
         }
         await promised((done) => system.fsync(descriptor, done))
@@ -225,13 +244,23 @@ function promised<Value = void>(
   })
 }
 
-/** Returns `head`, then zeros up to `size`, in pieces. */
+/** With this much free space, a new file need not reserve its own. */
+const ampleBytes = 2 * 1024 ** 3
+
+async function freeBytesOf(directory: string): Promise<number> {
+  const stats = await nodeFs.promises.statfs(directory).catch(() => null)
+  return stats === null ? 0 : stats.bavail * stats.bsize
+}
+
+/** Returns `head`, then zeros up to `size`, in pieces. A sparse file gets only the last zero. */
 function* pieces(
   head: Uint8Array,
   size: number,
+  isSparse: boolean = false,
 ): Generator<{ bytes: Uint8Array; position: number }> {
   yield { bytes: head, position: 0 }
-  for (let position = head.length; position < size; position += zeros.length) {
+  const first = isSparse ? Math.max(head.length, size - 1) : head.length
+  for (let position = first; position < size; position += zeros.length) {
     yield { bytes: zeros.subarray(0, Math.min(zeros.length, size - position)), position }
   }
 }

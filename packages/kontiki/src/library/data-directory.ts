@@ -4,6 +4,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { crc32 } from 'node:zlib'
+import { utf8Decode, utf8Encode } from '../base/bytes.ts'
 import {
   DirectoryError,
   type DirectoryLock,
@@ -11,13 +12,21 @@ import {
   exposureOf,
   later,
   lockDirectory,
-  NodeDisk,
+  type NodeDisk,
 } from '../disk/index.ts'
-import { type MemberData, openData } from '../member/index.ts'
-import type { Clock, Storage } from '../ports/index.ts'
-import { incarnationOfLog, MemoryStorage } from '../storage/index.ts'
+import { type DataParts, type MemberData, openData } from '../member/index.ts'
+import type { Clock, Disk } from '../ports/index.ts'
+import {
+  copyNames,
+  incarnationOfLog,
+  isDamage,
+  MemoryStorage,
+  restoreFromCopy,
+  StorageError,
+} from '../storage/index.ts'
 import type { MachineRecord } from './machine-record.ts'
 import { makeRandom, type ServerPlan } from './options.ts'
+import { ProgressDisk } from './progress-disk.ts'
 
 export interface Data extends MemberData {
   readonly machine: MachineRecord
@@ -52,15 +61,14 @@ export async function takePlace(
   const { disk, lock } = await takeDirectory(dataDir, isShared)
   const open: Place['open'] = (clock, failed) => {
     const exposure = exposureOf(dataDir)
-    machine.check(disk)
-    const data = openData(disk, plan, {
-      clock,
-      random: makeRandom(),
-      checksum: crc32,
-      later,
-      failed,
+    const keepLock = keeperOf(disk, lock)
+    const parts = { clock, random: makeRandom(), checksum: crc32, later, failed, keepLock }
+    const data = openData(disk, plan, parts, (files, mended) => {
+      if (plan.rebuild) mendMachineRecord(files, machine, mended)
+      else machine.check(files)
     })
-    const close = (): Promise<void> => closeStorage(data.storage).finally(() => lock.release())
+    ignoreInGit(disk)
+    const close = (): Promise<void> => closeStorage(data).finally(() => lock.release())
     return { ...data, machine, exposure, close }
   }
   const release = (): void => {
@@ -70,13 +78,65 @@ export async function takePlace(
   return { open, release, lock }
 }
 
+/** Returns the function that makes and locks a deleted directory again. */
+function keeperOf(disk: NodeDisk, lock: DirectoryLock): NonNullable<DataParts['keepLock']> {
+  const renew = async (): Promise<void> => {
+    disk.remake()
+    await lock.renew()
+    ignoreInGit(disk)
+  }
+  return (done) => {
+    if (!lock.isLost) return done(null)
+    const failed = (cause: Error): void => {
+      const problem = `the data directory ${disk.path} was deleted, and cannot be made again`
+      done(new StorageError('LOST', `${problem}: ${cause.message}`, null, null, { cause }))
+    }
+    renew().then(() => done(null), failed)
+  }
+}
+
+/** Checks the file `machine`, and restores it from its copy if the check needs that. */
+function mendMachineRecord(disk: Disk, machine: MachineRecord, mended: string[]): void {
+  const names = disk.list()
+  const copy = copyNames.get('machine') as string
+  const restore = (problem: string): void => {
+    restoreFromCopy(disk, 'machine')
+    mended.push(`${disk.path}/machine is ${problem}; it was restored from its copy`)
+  }
+  const hasCopy = names.includes(copy)
+  // Every other kind of state machine can be recognized by its data.
+  const hasJoined = hasCopy && utf8Decode(disk.read(copy))?.startsWith('store, joined') === true
+  if (hasJoined && !names.includes('machine')) restore('missing')
+  try {
+    machine.check(disk)
+  } catch (error) {
+    if (!hasCopy || !isDamage(error) || error.file !== 'machine') throw error
+    restore('damaged')
+    machine.check(disk)
+  }
+}
+
+/** Keeps the directory out of Git, because a copy that is checked out would be a second member. */
+function ignoreInGit(disk: Disk): void {
+  const bytes = utf8Encode('*\n')
+  try {
+    // The data may be in the folder of a project, whose own files must not be ignored.
+    const isTaken = disk
+      .list()
+      .some((name) => ['.gitignore', '.git', 'package.json'].includes(name))
+    if (!isTaken) disk.create('.gitignore', bytes, bytes.length)
+  } catch {
+    // The server works without the file.
+  }
+}
+
 async function takeDirectory(
   path: string,
   isShared: boolean,
 ): Promise<{ disk: NodeDisk; lock: DirectoryLock }> {
   let disk: NodeDisk
   try {
-    disk = new NodeDisk(path)
+    disk = new ProgressDisk(path)
   } catch (error) {
     throw directoryProblem(path, error)
   }
@@ -91,6 +151,7 @@ async function takeDirectory(
 
 function openMemory(clock: Clock, machine: MachineRecord): Data {
   const storage = new MemoryStorage((callback) => clock.soon(callback))
+  const closing: Pick<Data, 'closeStorage'> = { closeStorage: (done) => storage.close(done) }
   return {
     storage,
     snapshots: storage.snapshots,
@@ -104,13 +165,14 @@ function openMemory(clock: Clock, machine: MachineRecord): Data {
     settle: () => {},
     hasMetCluster: false,
     noteCluster: () => {},
-    close: () => closeStorage(storage),
+    ...closing,
+    close: () => closeStorage(closing),
   }
 }
 
-function closeStorage(storage: Storage): Promise<void> {
+function closeStorage(data: Pick<Data, 'closeStorage'>): Promise<void> {
   return new Promise((resolve, reject) => {
-    storage.close((error) => {
+    data.closeStorage((error) => {
       if (error === null) resolve()
       else reject(error)
     })

@@ -27,7 +27,10 @@ export interface DiskMachineDefinition<Calls = DiskCalls> {
   readonly version: number
   /** Names that become active when all members have them: `batch.features`. Never remove one. */
   readonly features?: readonly string[]
-  /** Opens or creates the state in a directory of its own. Called once by each server. */
+  /**
+   * Opens or creates the state in a directory of its own. Each server calls it at its start, and
+   * again with an empty directory after it has closed a damaged state.
+   */
   open(directory: string): MaybePromise<DiskState>
   /**
    * Returns what `store.machines` has for this machine. The default is the first argument. The
@@ -40,7 +43,7 @@ export interface DiskMachineDefinition<Calls = DiskCalls> {
 /** The member on which a machine on disk runs beside the store. */
 export interface DiskMember {
   readonly server: Pick<KontikiServer, 'id' | 'status' | 'on'>
-  /** Passes the result of `open`: at once, or when this process takes over the member. */
+  /** Passes each result of `open`: at once, after a takeover of the member, and after a repair. */
   whenOpen(use: (state: DiskState) => void): void
 }
 
@@ -90,6 +93,12 @@ export interface DiskState {
    * keep the old state and pass the exception on. Any other exception stops this server.
    */
   restore(chunks: AsyncIterable<Uint8Array>): Promise<void>
+  /**
+   * Called about once a second, so it must be quick. If it throws an error with the code `CORRUPT`,
+   * the server replaces the files by the state of the other servers. The same code has that effect
+   * in `open` and in the other methods.
+   */
+  check?(): void
   /** Returns values for the status of the server. */
   describe?(): MachineStats
   /** Closes the files, even if a call is in progress. The directory is locked until this ends. */
@@ -128,10 +137,23 @@ export class DefinedRunner extends DiskRunner {
   readonly definition: DiskMachineDefinition<unknown>
   /** Set before the server starts. */
   state!: DiskState
+  readonly #users: ((state: DiskState) => void)[] = []
 
   constructor(definition: DiskMachineDefinition<unknown>) {
     super(definition.version, definition.features ?? [])
     this.definition = definition
+  }
+
+  /** Must be called with each result of the definition's `open`. */
+  opened(state: DiskState): void {
+    this.state = state
+    for (const use of this.#users) use(state)
+  }
+
+  /** Passes the open state now, and each state that replaces it later. */
+  whenOpen(use: (state: DiskState) => void): void {
+    this.#users.push(use)
+    use(this.state)
   }
 }
 

@@ -1,9 +1,21 @@
 /** Opens the machines on disk of a server, and connects their promises to its callbacks. */
-import { mkdir, mkdtemp, open, rm } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { mkdir, mkdtemp, open, rename, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { bytesCodec, type DiskPort, type Done, type StateStream } from '../state-machine/index.ts'
+import type { MachineFiles } from '../member/index.ts'
+import {
+  bytesCodec,
+  type DiskPort,
+  type Done,
+  isDamage,
+  LocalFailure,
+  type Runner,
+  runnerOf,
+  type StateStream,
+  textOf,
+} from '../state-machine/index.ts'
 import type { Data } from './data-directory.ts'
 import {
   DefinedRunner,
@@ -17,33 +29,114 @@ import { realStamp } from './stamps.ts'
 /** The folder of a data directory in which each machine on disk has its own. */
 export const machinesFolder = 'machines'
 
+/** The folder of the files that the latest repair has set aside. */
+const damagedFolder = `${machinesFolder}.damaged`
+
+/** The folder of the empty files that stand in while a damaged member waits for a leader. */
+const waitingFolder = `${machinesFolder}.waiting`
+
 /** Returns the same data, whose `close` also closes the machines. */
-export async function withDiskStates(data: Data, { machine, dataDir }: ServerPlan): Promise<Data> {
+export async function withDiskStates(data: Data, plan: ServerPlan): Promise<Data> {
+  const { machine, dataDir } = plan
   const root = dataDir === null ? await mkdtemp(join(tmpdir(), 'kontiki-')) : resolve(dataDir)
-  const folder = join(root, machinesFolder)
-  const states: DiskState[] = []
+  const machineFiles = new DiskStates(root, runnerOf(machine))
   const closeStates = async (): Promise<void> => {
-    await Promise.allSettled(states.map(async (state) => state.close()))
+    await machineFiles.close()
     if (dataDir === null) await rm(root, { recursive: true, force: true })
   }
   try {
-    // The files of a log that was discarded may be ahead of the new one.
-    if (data.damage !== null) await rm(folder, { recursive: true, force: true })
-    for (const [name, runner] of machine.diskRunners?.() ?? []) {
+    await machineFiles.open(data.damage !== null, plan.rebuild)
+  } catch (error) {
+    await closeStates()
+    throw error
+  }
+  return { ...data, machineFiles, close: () => closeStates().finally(data.close) }
+}
+
+class DiskStates implements MachineFiles {
+  damage: Error | null = null
+  readonly #root: string
+  readonly #machine: Runner
+  #states: DiskState[] = []
+  /** The end of the latest change of the files. It never rejects. */
+  #changed: Promise<void> = Promise.resolve()
+
+  constructor(root: string, machine: Runner) {
+    this.#root = root
+    this.#machine = machine
+  }
+
+  /** `isWaiting`: the log is damaged. `isRepaired`: damaged files need not stop the start. */
+  async open(isWaiting: boolean, isRepaired: boolean): Promise<void> {
+    await this.#remove(waitingFolder)
+    try {
+      await this.#openIn(isWaiting ? waitingFolder : machinesFolder)
+    } catch (error) {
+      if (isWaiting || !isRepaired || !isDamage(error)) throw error
+      this.damage = new LocalFailure(`the machine on disk is damaged: ${textOf(error)}`, {
+        cause: error,
+      })
+      await this.#closeStates()
+      await this.#openIn(waitingFolder)
+    }
+  }
+
+  check(): void {
+    for (const state of this.#states) state.check?.()
+  }
+
+  suspend(done: (error: Error | null) => void): void {
+    this.#reopen(done, () => this.#openIn(waitingFolder))
+  }
+
+  replace(done: (error: Error | null) => void): void {
+    this.#reopen(done, async () => {
+      const folder = join(this.#root, machinesFolder)
+      if (existsSync(folder)) {
+        await this.#remove(damagedFolder)
+        await rename(folder, join(this.#root, damagedFolder))
+      }
+      await this.#openIn(machinesFolder)
+    })
+  }
+
+  async close(): Promise<void> {
+    await this.#changed
+    await this.#closeStates()
+    await this.#remove(waitingFolder).catch(() => {})
+  }
+
+  #reopen(done: (error: Error | null) => void, open: () => Promise<void>): void {
+    const reopen = async (): Promise<void> => {
+      this.#machine.reset()
+      await this.#closeStates()
+      await this.#remove(waitingFolder)
+      await open()
+    }
+    this.#changed = reopen().then(() => done(null), done)
+  }
+
+  async #openIn(folderName: string): Promise<void> {
+    const folder = join(this.#root, folderName)
+    for (const [name, runner] of this.#machine.diskRunners()) {
       if (!(runner instanceof DefinedRunner)) continue
       const directory = join(folder, name || 'main')
       await makeDurably(folder)
       await makeDurably(directory)
       const state = await runner.definition.open(directory)
-      states.push(state)
-      runner.state = state
+      this.#states.push(state)
       runner.open(portOf(state), await state.stored())
+      runner.opened(state)
     }
-  } catch (error) {
-    await closeStates()
-    throw error
   }
-  return { ...data, close: () => closeStates().finally(data.close) }
+
+  async #closeStates(): Promise<void> {
+    await Promise.allSettled(this.#states.splice(0).map(async (state) => state.close()))
+  }
+
+  #remove(folderName: string): Promise<void> {
+    return rm(join(this.#root, folderName), { recursive: true, force: true })
+  }
 }
 
 async function makeDurably(directory: string): Promise<void> {

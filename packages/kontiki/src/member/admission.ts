@@ -119,10 +119,16 @@ export class StaleCopyDetector {
 
   /**
    * Returns why the server is refused; null if it is accepted. An accepted server is remembered.
+   * `running` is the server that answers at the member's address, if there is one.
    */
-  admit(peer: ServerIdentity): Objection | null {
+  admit(peer: ServerIdentity, running: ServerIdentity | null = null): Objection | null {
     const { serverId, incarnation, boot } = peer
-    if (boot.start === 0) return null
+    // Such a server stores nothing, or waits to be rebuilt. It must not displace a running copy.
+    if (boot.start === 0) {
+      const isOther = running?.incarnation === incarnation && running.boot.startId !== boot.startId
+      if (!isOther || boot.startId === 0) return null
+      return ['OTHER_COPY', `${serverId} already runs with another copy of its data directory`]
+    }
     const seen = this.#seen.get(serverId)
     const before = seen?.incarnation === incarnation ? seen.boot : null
     // The process is still the same, so it cannot have lost what it acknowledged since its start.

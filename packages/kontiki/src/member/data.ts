@@ -6,22 +6,22 @@
 import { noBytes } from '../base/bytes.ts'
 import type { Checksum } from '../base/crc32.ts'
 import { OptionError } from '../base/options.ts'
-import type { Random } from '../base/random.ts'
-import type { Clock, Disk, SnapshotStore, Storage } from '../ports/index.ts'
+import type { Disk, SnapshotStore, Storage } from '../ports/index.ts'
 import {
   type ClusterRecord,
-  countStart,
-  defaultReserveSegments,
-  defaultSegmentBytes,
+  clusterCopyName,
   incarnationOfLog,
   isUnused,
-  openSegmentedLog,
+  MemoryStorage,
+  mendSmallFiles,
+  metClusterName,
   readClusterRecord,
-  type SegmentedLog,
+  SmallFiles,
   type StartRecord,
   StorageError,
   writeClusterRecord,
 } from '../storage/index.ts'
+import { DataDirectory, type DataParts, type DirectoryPlan } from './directory.ts'
 
 /**
  * What a server with an empty data directory does. With `discover`, the caller decides later.
@@ -29,8 +29,17 @@ import {
  */
 export type Start = 'bootstrap' | 'join' | 'discover' | 'alone'
 
-/** An empty file: the server has met a cluster that it should belong to, and never founds one. */
-export const metClusterName = 'met-cluster'
+/** The files of a member's state machines on disk. */
+export interface MachineFiles {
+  /** The damage that kept the files from being opened at the start; null if there was none. */
+  readonly damage: Error | null
+  /** Throws if a state machine finds that its files are gone. */
+  check(): void
+  /** Closes the files, and leaves them as they are. The state machines forget all entries. */
+  suspend(done: (error: Error | null) => void): void
+  /** Sets the files aside, and opens empty ones in their place. */
+  replace(done: (error: Error | null) => void): void
+}
 
 /** The stored data of a server, and the functions to store more. */
 export interface MemberData {
@@ -38,13 +47,21 @@ export interface MemberData {
   readonly snapshots: SnapshotStore
   /** A random number that identifies the data directory. Chosen once, when the log is created. */
   readonly incarnation: number
-  /** The number and id of this start; null if nothing is stored on disk. */
+  /** The number and id of this start; null without a disk. The number is 0 for a damaged log. */
   readonly start: StartRecord | null
   /**
-   * The damage found in the log at this start, if the log is rebuilt from the other servers because
-   * of it.
+   * The damage that kept the log from being opened. `storage` and `snapshots` are then empty
+   * placeholders, and the member waits for a leader before it replaces its log.
    */
   readonly damage: StorageError | null
+  /** Omitted if nothing is stored on disk. */
+  readonly directory?: DataDirectory
+  /** Omitted if the member has no state machine on disk. */
+  readonly machineFiles?: MachineFiles
+  /** Set by {@link withStorage}. */
+  readonly wrapStorage?: (storage: Storage) => Storage
+  /** Closes the storage that is open now, which a repair may have replaced. */
+  closeStorage(done: (error: Error | null) => void): void
   /** The cluster to which the server belongs; null if there is none yet. */
   readonly record: ClusterRecord | null
   /** The backup with which the server founds a new cluster; null if there is none. */
@@ -58,39 +75,35 @@ export interface MemberData {
 }
 
 /** The options that determine how the data is opened. */
-export interface DataPlan {
-  readonly id: string
+export interface DataPlan extends DirectoryPlan {
   /** Null if the server must have data. */
   readonly start: Start | null
   /** The configured id of the cluster; '' if there is none. */
   readonly clusterId: string
-  /** Whether a damaged log is discarded and rebuilt from the other servers. */
-  readonly rebuild: boolean
-  readonly segmentBytes: number | null
-  readonly reserveBytes: number | null
-}
-
-export interface DataParts {
-  readonly clock: Clock
-  readonly random: Random
-  /** Computes a CRC-32. */
-  readonly checksum: Checksum
-  /** See {@link SegmentedLogOptions}. */
-  readonly later?: (callback: () => void) => void
-  /** Called when the log fails outside of a save. */
-  readonly failed: (error: Error) => void
 }
 
 /**
  * Opens or creates the data in `disk`. If this fails in an unused directory, the new files are
- * removed.
+ * removed. `prepare` is called with the disk to use for further small files, after those were
+ * repaired and before the log is opened.
  */
-export function openData(disk: Disk, plan: DataPlan, parts: DataParts): MemberData {
-  if (!isUnused(disk)) return openUsed(disk, plan, parts)
+export function openData(
+  disk: Disk,
+  plan: DataPlan,
+  parts: DataParts,
+  prepare: (disk: Disk, mended: string[]) => void = () => {},
+): MemberData {
+  const files = new SmallFiles(disk)
+  const directory = new DataDirectory(files, plan, parts)
+  if (plan.rebuild) directory.mended.push(...mendSmallFiles(disk, parts.checksum))
+  prepare(files, directory.mended)
+  if (!isUnused(disk)) return openUsed(files, directory, plan, parts)
   requireStart(plan, disk.path)
   const before = disk.list()
   try {
-    return openUsed(disk, plan, parts)
+    // The copy of an earlier log's record must not be restored beside the new log.
+    if (before.includes(clusterCopyName)) disk.remove(clusterCopyName)
+    return openUsed(files, directory, plan, parts)
   } catch (error) {
     for (const name of disk.list()) {
       if (!before.includes(name) && !name.startsWith('lock.')) disk.remove(name)
@@ -99,59 +112,61 @@ export function openData(disk: Disk, plan: DataPlan, parts: DataParts): MemberDa
   }
 }
 
-function openUsed(disk: Disk, plan: DataPlan, parts: DataParts): MemberData {
-  const { clock, random, checksum, later, failed } = parts
-  const segmentBytes = plan.segmentBytes ?? defaultSegmentBytes
-  let damage: StorageError | null = null
-  const log = openSegmentedLog(disk, {
-    // The other members are in the log, and may change.
-    identity: { serverId: plan.id, servers: [] },
-    checksum,
-    random: random.fork('log'),
-    soon: (callback) => clock.soon(callback),
-    ...(later === undefined ? {} : { later }),
-    failed,
-    segmentBytes,
-    reserveBytes: plan.reserveBytes ?? defaultReserveSegments * segmentBytes,
-    boundsTerms: true,
-    rebuild: plan.rebuild,
-    rebuilt: (error) => {
-      damage = error
-    },
-  })
+function openUsed(
+  disk: Disk,
+  directory: DataDirectory,
+  plan: DataPlan,
+  { clock, checksum }: DataParts,
+): MemberData {
+  const opened = directory.open(plan.start === 'alone')
+  const [log, damage] = 'damage' in opened ? [null, opened.damage] : [opened, null]
+  const { logId } = opened
   let record: ClusterRecord | null
   let start: StartRecord
   try {
-    record = recordOf(disk, log, plan, checksum)
-    start = countStart(disk, log.logId, random.uint32(), checksum)
+    record = recordOf(disk, logId, log?.isBlank === true, plan, checksum)
+    start = log === null ? { start: 0, startId: directory.startId } : directory.begin(log)
   } catch (error) {
-    log.close()
+    log?.close()
     throw error
   }
+  const storage = log ?? new MemoryStorage((callback) => clock.soon(callback))
   const backup = record?.backup ?? null
   return {
-    storage: log,
-    snapshots: log.snapshots,
-    incarnation: incarnationOfLog(log.logId),
+    storage,
+    snapshots: storage.snapshots,
+    incarnation: incarnationOfLog(logId),
     start,
     damage,
+    directory,
+    closeStorage: (done) => directory.close(done),
     record: backup === null ? record : null,
     backup,
-    settle: (settled) => writeClusterRecord(disk, log.logId, settled, checksum),
+    settle: (settled) => writeClusterRecord(disk, logId, settled, checksum),
     hasMetCluster: disk.list().includes(metClusterName),
     noteCluster: () => void disk.create(metClusterName, noBytes, 0),
   }
 }
 
+/** Returns the same data, in which `wrap` replaces each storage that is opened, now or later. */
+export function withStorage<Data extends MemberData>(
+  data: Data,
+  wrap: (storage: Storage) => Storage,
+): Data {
+  const wrapStorage = (storage: Storage): Storage => wrap(data.wrapStorage?.(storage) ?? storage)
+  return { ...data, storage: data.damage === null ? wrap(data.storage) : data.storage, wrapStorage }
+}
+
 function recordOf(
   disk: Disk,
-  log: SegmentedLog,
+  logId: string,
+  isBlank: boolean,
   plan: DataPlan,
   checksum: Checksum,
 ): ClusterRecord | null {
-  const record = readClusterRecord(disk, log.logId, checksum)
+  const record = readClusterRecord(disk, logId, checksum)
   if (record === null) {
-    if (!log.isBlank) throw lost(`${disk.path} has a log, but no matching cluster.json`)
+    if (!isBlank) throw lost(`${disk.path} has a log, but no matching cluster.json`)
     requireStart(plan, disk.path)
     return null
   }

@@ -2,10 +2,13 @@
  * A server as a member of its cluster: its data directory, its identity and its connections to
  * peers.
  */
+
+export { metClusterName } from '../storage/index.ts'
 export { clusterIdOf } from './cluster-identity.ts'
 export { continuationOf, revisionIn, snapshotAfter, withRevision } from './continuation.ts'
-export type { DataParts, DataPlan, MemberData, Start } from './data.ts'
-export { metClusterName, openData } from './data.ts'
+export type { DataPlan, MachineFiles, MemberData, Start } from './data.ts'
+export { openData, withStorage } from './data.ts'
+export type { DataParts } from './directory.ts'
 export type { MemberParts, MemberPlan, Migration } from './member.ts'
 export { ClusterMember } from './member.ts'
 export type {

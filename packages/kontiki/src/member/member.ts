@@ -8,13 +8,20 @@ import { isInvitation } from '../base/invitation.ts'
 import { OptionError } from '../base/options.ts'
 import type { Random } from '../base/random.ts'
 import { hostAndPort, isName, nameBytesMax, quoted } from '../base/server-address.ts'
-import type { Clock, Objection, ServerDialer, ServerIdentity } from '../ports/index.ts'
+import {
+  type BootRecord,
+  type Clock,
+  noBoot,
+  type Objection,
+  type ServerDialer,
+  type ServerIdentity,
+  type Transport,
+} from '../ports/index.ts'
 import {
   acknowledgedBy,
   type Configuration,
   emptyConfiguration,
   incarnationOf,
-  isRebuilding,
   makeConfiguration,
   type RaftOptions,
   serversOf,
@@ -41,10 +48,12 @@ import { type ClientRequestMessage, parseAdminQuestion, responseTo } from '../wi
 import { StaleCopyDetector } from './admission.ts'
 import { ClusterIdentity, type PeerPlace } from './cluster-identity.ts'
 import type { DataPlan, MemberData } from './data.ts'
+import type { NewLog } from './directory.ts'
 import { hasValidToken, missingToken, waitsForLog } from './joining.ts'
 import { PeerAddresses } from './peer-addresses.ts'
 import { defaultBackoff, PeerTransport, type RefusedServer } from './peer-transport.ts'
 import { isLossOfOurs, Refusals, secondClusterError } from './refusals.ts'
+import { Repairs } from './repairs.ts'
 import { Skip } from './skip.ts'
 
 /** The options of a member. */
@@ -85,6 +94,8 @@ export interface MemberParts {
   /** Adds to the status of the cluster. */
   readonly described?: (status: ClusterStatus) => ClusterStatus
   readonly events: Partial<ReplicaEvents>
+  /** Makes the cluster append an entry without effect. A failure is ignored. */
+  readonly appendEntry?: () => void
   /** Reports a problem to the operator. */
   readonly warn: (code: string, text: string) => void
   /** Called when the server cannot continue. */
@@ -124,6 +135,12 @@ export class ClusterMember {
   readonly #addresses: PeerAddresses
   readonly #refusals: Refusals
   readonly #skip: Skip
+  readonly #repairs: Repairs
+  /** The peers that have accepted this process with its present count of starts. */
+  readonly #acceptedBy = new Set<string>()
+  /** The members as far as they are known, while a damaged member has no replica. */
+  #lastMembers: Configuration = emptyConfiguration
+  #hasMetOthers: boolean
   readonly #staleCopies = new StaleCopyDetector((id) => {
     return this.#replica === null ? null : acknowledgedBy(this.#replica.state, id)
   })
@@ -140,8 +157,8 @@ export class ClusterMember {
   /** For each member that may have moved: the function that cancels the check of its address. */
   readonly #moveChecks = new Map<string, () => void>()
   /**
-   * The data directory is an older copy, so the server has lost entries or votes that it
-   * acknowledged. It then ignores all messages from other servers, and neither votes nor leads.
+   * The data directory is an older copy that is not repaired, so the server has lost entries or
+   * votes that it acknowledged. It then ignores all messages from other servers.
    */
   #isOld = false
 
@@ -166,19 +183,34 @@ export class ClusterMember {
       this.transport.setAddress(id, address)
     })
     this.transport = this.#makeTransport()
+    this.#hasMetOthers = data.hasMetCluster
+    this.#repairs = new Repairs(parts, {
+      replica: () => this.#replica,
+      send: (to, bytes) => this.transport.send(to, bytes),
+      checked: () => this.#recordIncarnations(),
+      withdraw: (isStopped) => this.#withdraw(isStopped),
+      restart: (log) => this.#restart(log),
+      rejoin: (start, rebuildTerm) => {
+        const replica = this.#replica as Replica
+        replica.rebuildFrom(rebuildTerm)
+        const { lastIndex } = replica.state.log
+        this.#begin({ ...start, term: rebuildTerm, lastIndex, rebuildTerm })
+      },
+    })
   }
 
-  /** Null until the server belongs to a cluster or waits to join one. */
+  /** Null until the server belongs to a cluster or waits to join one, and while it is damaged. */
   get replica(): Replica | null {
     return this.#replica
   }
 
   /** Connects to the other servers, and takes part in the cluster as soon as possible. */
   start(): void {
-    const { record } = this.#parts.data
+    const { record, damage } = this.#parts.data
     // The configuration must be loaded before the first connection, to check the identity of the
     // peers.
-    if (record !== null && !this.#skip.isDue) this.#takePart(record)
+    if (record !== null && damage !== null) this.#startDamaged(record)
+    else if (record !== null && !this.#skip.isDue) this.#takePart(record)
     else if (record === null && this.#parts.plan.start === 'join')
       this.#takePart({ founders: null })
     this.#requireAlone()
@@ -198,9 +230,12 @@ export class ClusterMember {
     // it, a later hello would look like an older copy.
     this.transport.become(this.#identity.own)
     this.transport.start((source, bytes) => {
-      if (source.kind === 'server' && !this.#isOld) this.#replica?.receive(bytes, source.id)
+      if (source.kind !== 'server' || this.#isOld) return
+      if (this.#repairs.isWaiting) this.#repairs.receive(bytes, source.id)
+      else this.#replica?.receive(bytes, source.id)
     })
-    this.#replica?.start()
+    if (this.#parts.data.machineFiles?.damage == null) this.#replica?.start()
+    this.#repairs.start()
     const founded = this.#identity.founded()
     if (founded !== null) this.#foundAlone(founded)
     else if (record !== null && this.#skip.isDue) this.#settle(record)
@@ -208,14 +243,7 @@ export class ClusterMember {
     this.#parts.clock.soon(() => {
       if (this.#isClosed) return
       const { waiting } = this.#identity
-      const { damage } = this.#parts.data
       if (waiting !== null && !this.#discovers) this.#parts.warn('WAITING', waiting)
-      if (damage !== null) {
-        this.#parts.warn(
-          'REBUILD',
-          `discarding the damaged log, to rebuild it from the others: ${damage.message}`,
-        )
-      }
     })
   }
 
@@ -238,7 +266,7 @@ export class ClusterMember {
   }
 
   get presence(): Presence {
-    const { incarnation, isMigrated = false } = this.#identity.own
+    const { incarnation, isMigrated = false, boot } = this.#identity.own
     const clusterId = this.clusterId ?? ''
     return {
       id: this.id,
@@ -249,7 +277,8 @@ export class ClusterMember {
       hasMetCluster: clusterId !== '' || this.#identity.hasMetCluster,
       isMigrated,
       isOld: this.#isOld,
-      start: this.#parts.data.start,
+      start:
+        boot.startId === 0 ? this.#parts.data.start : { start: boot.start, startId: boot.startId },
     }
   }
 
@@ -298,6 +327,7 @@ export class ClusterMember {
   /** Stops the server. The caller then closes the storage. */
   close(): void {
     this.#isClosed = true
+    this.#repairs.close()
     for (const cancel of this.#moveChecks.values()) cancel()
     if (this.#replica === null) this.#parts.clock.cancel()
     this.#replica?.close()
@@ -349,8 +379,17 @@ export class ClusterMember {
           this.#checkJoining(peer, wanted)
         // If this server made the connection, the peer is checked later, when it connects or sends
         // a message.
-        return objection ?? (wanted === null ? null : this.#staleCopies.admit(peer))
+        if (objection !== null || wanted === null) return objection
+        const isAnswering = this.transport.openAddressOf(peer.serverId) !== null
+        const running = isAnswering ? this.transport.connectedAs(peer.serverId) : null
+        return this.#staleCopies.admit(peer, running)
       },
+      lost: (id, problem) => {
+        if (!serversOf(this.#replica?.state.configuration ?? emptyConfiguration).includes(id))
+          return
+        this.#parts.warn('MEMBER_LOST', `member ${id} is unreachable: ${problem}`)
+      },
+      back: (id) => this.#parts.warn('MEMBER_BACK', `member ${id} is reachable again`),
       refused: (refusal, isRepeated) => {
         if (isRepeated) this.#refusals.repeated(refusal.peer, this.#parts.clock.now())
         else this.#refused(refusal)
@@ -363,6 +402,7 @@ export class ClusterMember {
     const { plan, hash, clock } = this.#parts
     const { own } = this.#identity
     const replica = this.#replica
+    if (replica === null && this.#repairs.isWaiting) return null
     // A hello does not show whether this server is one of the founders.
     if (replica === null && this.#discovers) return ['NOT_ADDED', `${this.id} has no cluster yet`]
     if (replica === null || !waitsForLog(replica.state, own, peer, clock.now())) {
@@ -372,15 +412,20 @@ export class ClusterMember {
     return ['NOT_ADDED', `the log of ${this.id} does not list this server ${peer.serverId} yet`]
   }
 
-  #makeReplica(configuration: Configuration, data: MemberData | null): Replica {
+  #makeReplica(configuration: Configuration, data: Omit<NewLog, 'start'> | null): Replica {
     const { plan, clock, events, eventLoop } = this.#parts
     return new Replica({
       id: plan.id,
       configuration,
       machine: plan.machine,
       clock,
-      storage: data ? this.#skip.storage : new MemoryStorage((callback) => clock.soon(callback)),
-      transport: this.transport,
+      storage: data?.storage ?? new MemoryStorage((callback) => clock.soon(callback)),
+      transport: this.#replicaTransport(),
+      committed: data === null ? null : (this.#parts.data.directory?.committed ?? null),
+      successor: {
+        takesOver: (error) => !this.#isClosed && this.#repairs.survives(error),
+        begin: (error) => this.#repairs.replicaStopped(error),
+      },
       random: this.#parts.random.fork('replica'),
       raft: plan.raft,
       service: plan.service,
@@ -397,10 +442,22 @@ export class ClusterMember {
         noticed: (notice) => {
           if (notice.kind === 'configurationAdopted') this.#adopt()
           else if (notice.kind === 'configurationCommitted') this.#learn()
+          else if (notice.kind === 'committedEntriesLost') this.#repairs.lostEntries(notice)
           events.noticed?.(notice)
         },
       },
     })
+  }
+
+  /** Returns the replica's transport, which drops its messages while the member is damaged. */
+  #replicaTransport(): Transport {
+    return {
+      send: (to, bytes, lane) => {
+        if (!this.#repairs.isWaiting) this.transport.send(to, bytes, lane)
+      },
+      onDisconnected: (listener) => this.transport.onDisconnected(listener),
+      onArriving: (listener) => this.transport.onArriving(listener),
+    }
   }
 
   /**
@@ -414,8 +471,24 @@ export class ClusterMember {
     return this.transport.connectedAs(id)?.incarnation || null
   }
 
+  /**
+   * On a leader: records the incarnation of a voter that was promoted while it was not connected.
+   * Without it, the members would not notice if that voter lost its data directory.
+   */
+  #recordIncarnations(): void {
+    const replica = this.#replica
+    if (replica?.state.role.kind !== 'leader') return
+    const { configuration } = replica.state
+    const id = configuration.voters.find((voter) => incarnationOf(configuration, voter) === null)
+    const incarnation = id === undefined ? null : this.#incarnationOf(id)
+    if (id !== undefined && incarnation !== null) replica.admit(id, incarnation)
+  }
+
   #placeOf({ serverId, incarnation }: ServerIdentity): PeerPlace {
-    if (this.#replica === null) return { isExpected: false, isMember: false }
+    if (this.#replica === null) {
+      const isKnown = incarnationOf(this.#lastMembers, serverId) === incarnation
+      return { isExpected: isKnown, isMember: isKnown }
+    }
     const { configurations } = this.#replica.state
     const isExpected = incarnationOf(configurations.newest, serverId) === incarnation
     return { isExpected, isMember: configurations.involves(serverId, incarnation) }
@@ -443,6 +516,7 @@ export class ClusterMember {
 
   #identified(peer: ServerIdentity, address: string, by: 'us' | 'peer'): void {
     const { serverId: id } = peer
+    if (by === 'peer') this.#acceptedBy.add(id)
     const isKnown = this.#parts.servers.has(id) || this.#placeOf(peer).isMember
     // Founders stay at their listed addresses. A hello cannot change them until the cluster exists.
     const isBelieved = isKnown && this.#identity.standing !== 'founding'
@@ -483,6 +557,7 @@ export class ClusterMember {
     const { by, peer, code } = refusal
     // An operator still has to add the server. The server that waits logs this itself.
     if (code === 'NOT_ADDED' || (this.#discovers && passingWithDiscovery.includes(code))) return
+    if (this.#repairsOlderCopy(refusal)) return
     const members = serversOf(this.#replica?.state.configuration ?? emptyConfiguration)
     const isStranger = by === 'us' && !this.#parts.servers.has(peer) && !members.includes(peer)
     const text = this.#refusals.refused(refusal, isStranger, this.#parts.clock.now())
@@ -491,6 +566,18 @@ export class ClusterMember {
     if (this.#isClosed) return
     if (this.#showsCluster(refusal)) this.noteCluster()
     this.#noteFormerCluster(refusal)
+  }
+
+  /**
+   * Begins a repair if a refusal shows that the data directory is an older copy. A peer that has
+   * accepted this process before refuses it only because a second copy has started since. That copy
+   * runs, so it must not be displaced in turn.
+   */
+  #repairsOlderCopy({ by, peer, code, text }: RefusedServer): boolean {
+    const isFirstContact = !this.#acceptedBy.has(peer) && !this.#repairs.isWaiting
+    const isOlder = code === 'DATA_OLD' || (code === 'OTHER_COPY' && isFirstContact)
+    const problem = `its data directory is an older copy, as server ${peer} reports: ${text}`
+    return by === 'peer' && isOlder && !this.#isClosed && this.#repairs.foundOlderCopy(problem)
   }
 
   /**
@@ -571,15 +658,45 @@ export class ClusterMember {
     if (isNew) this.#replica?.start()
   }
 
-  #takePart({ founders }: Pick<ClusterRecord, 'founders'>): void {
-    const replica = this.#makeReplica(firstConfiguration(founders), this.#parts.data)
+  #takePart({ founders }: Pick<ClusterRecord, 'founders'>, newLog?: NewLog): void {
+    const data = newLog ?? { ...this.#parts.data, storage: this.#skip.storage }
+    const replica = this.#makeReplica(firstConfiguration(founders), data)
     this.#replica = replica
     this.#founders = founders
-    const { start } = this.#parts.data
+    const { start } = data
     const { currentTerm: term, log, rebuildTerm } = replica.state
     if (start !== null)
       this.#identity.begins({ ...start, term, lastIndex: log.lastIndex, rebuildTerm })
     this.#adopt()
+  }
+
+  #startDamaged({ founders }: ClusterRecord): void {
+    this.#founders = founders
+    this.#lastMembers = firstConfiguration(founders)
+    this.#identity.begins({ ...noBoot, ...this.#parts.data.start })
+  }
+
+  /** Tells the peers that this server claims no data. They then accept it, whatever it promised. */
+  #withdraw(isReplicaStopped: boolean): void {
+    if (isReplicaStopped) {
+      this.#lastMembers = this.#replica?.state.configuration ?? emptyConfiguration
+      this.#replica = null
+    }
+    this.#begin({ ...noBoot, startId: this.#identity.own.boot.startId })
+  }
+
+  #restart(log: NewLog): void {
+    const storage = this.#parts.data.wrapStorage?.(log.storage) ?? log.storage
+    this.#takePart({ founders: this.#founders }, { ...log, storage })
+    this.#begin(this.#identity.own.boot)
+    this.#replica?.start()
+  }
+
+  /** Connects to the peers again, with a hello that describes other data. */
+  #begin(boot: BootRecord): void {
+    this.#identity.begins(boot)
+    this.#acceptedBy.clear()
+    this.transport.become(this.#identity.own)
   }
 
   /**
@@ -613,6 +730,18 @@ export class ClusterMember {
     }
     this.#warnOf(unusable)
     this.#learn()
+    if (members.size > 0) this.#noteOthers()
+  }
+
+  /** Stores that a lone founder has other members, which can rebuild its log after damage. */
+  #noteOthers(): void {
+    if (this.#hasMetOthers || this.#founders?.length !== 1) return
+    try {
+      this.#parts.data.noteCluster()
+      this.#hasMetOthers = true
+    } catch {
+      // The next configuration or start tries again. Until then, damage stops the start.
+    }
   }
 
   /** Reported in a later turn, because there are no listeners yet during the start. */
@@ -641,18 +770,14 @@ export class ClusterMember {
     }
   }
 
-  get #rebuilding(): string | null {
-    if (this.#replica === null || !isRebuilding(this.#replica.state)) return null
-    return `server ${this.id} is rebuilding its log from the others; it cannot vote until then`
-  }
-
   #clusterStatus(): ClusterStatus {
     const { clusterId, standing, waiting } = this.#identity
     const status = {
       clusterId: clusterId || null,
       incarnation: this.#parts.data.incarnation.toString(16),
       standing,
-      waiting: waiting ?? this.#rebuilding,
+      waiting: waiting ?? this.#repairs.waitingLine,
+      ...this.#repairs.status,
       refusals: [...this.#unusable.values(), ...this.#refusals.lines(this.#parts.clock.now())],
     }
     return this.#parts.described?.(status) ?? status

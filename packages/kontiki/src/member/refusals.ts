@@ -18,6 +18,8 @@ const strangerPeriodMs = 10 * 60_000
 /** A refused server tries again every second. If it has stopped trying, it is no longer listed. */
 const shownMs = 60_000
 
+const repairsItself = 'it gets its data from the others, unless rebuild is off; in that case'
+
 /** Whether the refusal means that this server has lost data that it acknowledged. */
 export function isLossOfOurs({ by, code }: Pick<RefusedServer, 'by' | 'code'>): boolean {
   if (by === 'us') return code === 'OTHER_INCARNATION'
@@ -121,7 +123,7 @@ export class Refusals {
     if (by === 'us' && code === 'DATA_OLD') {
       return (
         `rejected server ${peer}, whose data directory was restored from an older copy: ${text}; ` +
-        joinAgain(peer, 'ADDRESS')
+        `${repairsItself} ${joinAgain(peer, 'ADDRESS')}`
       )
     }
     const lost = by === 'us' ? code === 'DATA_LOST' : code === 'OTHER_INCARNATION'
@@ -173,7 +175,7 @@ export class Refusals {
         : `server ${peer} rejected this server: ${text}`
     return (
       `${what}; stop all copies but one; if only one runs, its directory was restored from an ` +
-      `older copy: ${joinAgain(id, address)}`
+      `older copy: ${repairsItself} ${joinAgain(id, address)}`
     )
   }
 }

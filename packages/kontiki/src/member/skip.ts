@@ -128,7 +128,7 @@ export class Skip {
   #save(point: SnapshotPoint, content: Iterable<Uint8Array>, done: Done): void {
     const { lastIndex, lastTerm, configuration } = point
     const { snapshots, storage } = this.#parts.data
-    const { currentTerm, votedFor } = this.#recovered as Recovered
+    const { currentTerm, votedFor, stored } = this.#recovered as Recovered
     const writer = snapshots.begin('received', { lastIndex, lastTerm, configuration })
     const pieces = content[Symbol.iterator]()
     const then = (step: () => void): Done => {
@@ -137,7 +137,8 @@ export class Skip {
     const replaceLog = (): void => {
       const saved = snapshot(lastIndex, lastTerm, configuration, writer.size, writer.checksum)
       const state = { currentTerm, votedFor, snapshot: saved, entries: [] }
-      this.#recovered = state
+      const emptied = stored && { stored: { ...stored, terms: [], tail: [], configurations: [] } }
+      this.#recovered = { ...state, ...emptied }
       storage.save([{ ...state, truncateFrom: null }], done)
     }
     const write = (): void => {
@@ -161,9 +162,11 @@ export class Skip {
  * Whether a log ends as `kontiki recover` leaves it: a configuration with only this server is the
  * first entry of its term. A leader begins its term with a no-op.
  */
-function isJustRecovered({ entries, snapshot }: Recovered, incarnation: number): boolean {
+function isJustRecovered(recovered: Recovered, incarnation: number): boolean {
+  const { stored, snapshot } = recovered
+  const entries = stored?.tail ?? recovered.entries
   const last = entries.at(-1)
-  const termBefore = entries.at(-2)?.term ?? snapshot?.lastTerm ?? 0
+  const termBefore = (entries.at(-2) ?? stored?.terms.at(-1))?.term ?? snapshot?.lastTerm ?? 0
   if (last?.kind !== 'configuration' || last.term === termBefore) return false
   const configuration = decodeConfiguration(last.command)
   if (configuration === null) return false

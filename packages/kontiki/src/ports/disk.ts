@@ -79,18 +79,24 @@ export interface Disk extends ReadableDisk {
    * and syncs the directory. An existing file of that name is replaced in one step.
    */
   create(name: string, head: Uint8Array, size: number): void
-  /** Like {@link create}, with a callback, and opens the file. `file` is null after an error. */
+  /**
+   * Like {@link create}, with a callback, and opens the file. `file` is null after an error. With
+   * `mayBeSparse`, a disk with much free space need not write the zeros, which reserve the space.
+   */
   createLater(
     name: string,
     head: Uint8Array,
     size: number,
     done: (error: Error | null, file: DiskFile | null) => void,
+    mayBeSparse?: boolean,
   ): void
   /** Writes inside an existing file. The bytes are durable when this returns. */
   overwrite(name: string, bytes: Uint8Array, position: number): void
   /** Deletes a file durably. */
   remove(name: string): void
-  /** Like {@link remove}, with a callback. */
+  /** Renames a file durably. */
+  rename(from: string, to: string): void
+  /** Like {@link remove}, with a callback. A missing file is no error. */
   removeLater(name: string, done: (error: Error | null) => void): void
   /**
    * Creates an empty file with this name, which must have the temporary suffix. Throws on failure.

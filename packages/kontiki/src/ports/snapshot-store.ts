@@ -57,6 +57,11 @@ export interface SnapshotStore {
   begin(purpose: 'own' | 'received', point: SnapshotPoint): SnapshotWriter
   /** Opens the latest snapshot. */
   open(): SnapshotReader
+  /**
+   * Reports a snapshot that cannot be read. Returns whether the server will replace the snapshot.
+   * Otherwise, or if this function is omitted, the server has to stop.
+   */
+  unreadable?(snapshot: Snapshot, error: unknown): boolean
   /** The entries through `index` may be deleted, since the latest snapshot covers them. */
   discardPrefix(index: LogIndex): void
 }

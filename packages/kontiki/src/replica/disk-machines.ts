@@ -91,7 +91,7 @@ export class DiskMachines implements DiskHost {
     const batch: (readonly [LogIndex, Uint8Array])[] = []
     if (last < index) return batch
     let bytes = 0
-    for (const [at, command] of sessions.certainCommands(log.slice(index, last + 1))) {
+    for (const [at, command] of sessions.certainCommands(log.loaded(index, last + 1))) {
       const call = machine.diskCallOf(command)
       if (call?.runner !== runner || bytes > batchBytesMax) break
       batch.push([at, call.command])

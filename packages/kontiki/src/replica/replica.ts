@@ -47,6 +47,7 @@ import { Administration } from './admin-service.ts'
 import { ClientService, type GivenServiceOptions, serviceOptions } from './client-service.ts'
 import { DiskMachines } from './disk-machines.ts'
 import { RaftDriver } from './driver.ts'
+import { readEntries } from './entry-reads.ts'
 import { Observations } from './observer.ts'
 import type { Reply } from './responses.ts'
 import { type GivenSnapshotOptions, type SnapshotParts, snapshotOptions } from './snapshots.ts'
@@ -212,6 +213,11 @@ export class Replica {
     return this.#server.isStopped
   }
 
+  /** Whether a save is not durable yet. */
+  get isSaving(): boolean {
+    return this.#server.pendingSaves > 0
+  }
+
   get isSuspended(): boolean {
     return this.#server.isSuspended
   }
@@ -301,6 +307,17 @@ export class Replica {
     this.#service.forget()
   }
 
+  /** Continues as a follower that does not vote before it has an entry of this new term. */
+  rebuildFrom(rebuildTerm: Term): void {
+    this.#server.suspend()
+    this.#server.resume(rebuildTerm)
+  }
+
+  /** Stops the replica because of an error that was found outside of it. */
+  fail(error: Error): void {
+    this.#server.fail(error)
+  }
+
   /** Continues as a follower, with the same term, vote and log. */
   resume(): void {
     this.#server.resume()
@@ -326,13 +343,16 @@ export class Replica {
   #makeServer(): RaftDriver {
     const { id, configuration, clock, storage, transport, random } = this.#parts
     const incarnation = this.#parts.incarnationOf?.(id) ?? null
+    const recovered = storage.recover()
+    const read = recovered.stored?.read
     const raft = new Raft({
       id,
       configuration,
       options: { sizeOfEntry, ...this.#parts.raft },
       random,
       now: clock.now(),
-      recovered: storage.recover(),
+      // Not a copy with `...`, which would load all entries of the log.
+      recovered: Object.assign(recovered, { committed: this.#parts.committed ?? null }),
       ...(incarnation === null ? {} : { incarnation }),
     })
     const { encode } = new MessageEncoder()
@@ -352,17 +372,29 @@ export class Replica {
       },
       notice: (notice) => this.#notice(notice),
       snapshots: this.#snapshotParts(),
+      readEntries: (first, step) => readEntries(read, this.#server, first, step),
       ...(this.#parts.incarnationOf === undefined
         ? {}
         : { incarnationOf: this.#parts.incarnationOf }),
-      fatal: (error) => {
-        this.#administration.forget()
-        this.#service.forget()
-        this.#service.close()
-        this.#roleChanged('stopped', this.state.currentTerm, null, error.message)
-        this.#events.stopped?.(error)
-      },
+      fatal: (error) => this.#failed(error),
     })
+  }
+
+  #failed(error: Error): void {
+    const { successor } = this.#parts
+    if (successor?.takesOver(error) === true) {
+      // The server continues, so the waiting requests are answered, and their clients try again.
+      this.#administration.close()
+      this.#service.close()
+      successor.begin(error)
+      this.#roleChanged('follower', this.state.currentTerm, null, 'its data is being replaced')
+      return
+    }
+    this.#administration.forget()
+    this.#service.forget()
+    this.#service.close()
+    this.#roleChanged('stopped', this.state.currentTerm, null, error.message)
+    this.#events.stopped?.(error)
   }
 
   #makeDisks(): DiskMachines | null {
@@ -535,6 +567,10 @@ export interface ReplicaParts {
   /** The cluster's identity, if the servers have one. */
   readonly cluster?: () => ClusterStatus
   readonly events?: Partial<ReplicaEvents>
+  /** An entry that was committed before the start, if one is known. Its loss is reported. */
+  readonly committed?: { readonly index: LogIndex; readonly term: Term } | null
+  /** Can replace a replica that has failed by a new one. The event `stopped` is then left out. */
+  readonly successor?: { takesOver(error: Error): boolean; begin(error: Error): void }
 }
 
 /** Storage and options for snapshots, both this server's own and those received from a leader. */

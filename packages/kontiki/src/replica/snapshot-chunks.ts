@@ -24,7 +24,7 @@ interface Receiving {
 export class SnapshotChunks {
   readonly #store: SnapshotStore
   readonly #step: (input: Input) => void
-  /** Called if this server's own snapshot cannot be read. */
+  /** Called if this server's own snapshot cannot be read, and nothing repairs it. */
   readonly #failed: (error: Error) => void
   /**
    * The snapshot being sent to each follower. It stays open after a newer one is taken, until the
@@ -97,11 +97,12 @@ export class SnapshotChunks {
     }
     reader.read(offset, bytesMax, (error, chunk) => {
       if (this.#isClosed) return
-      if (chunk === null) {
-        this.#failed(error ?? new Error('a chunk could not be read'))
-        return
-      }
-      this.#step({ ...said, ...chunk })
+      if (chunk !== null) this.#step({ ...said, ...chunk })
+      else if (this.#store.unreadable?.(snapshot, error) === true) {
+        // The core asks again after a heartbeat, and then for the latest snapshot.
+        if (this.#readers.get(peer) === reader) this.#forget(peer)
+        this.#step({ ...said, data: null, checksum: 0 })
+      } else this.#failed(error ?? new Error('a chunk could not be read'))
     })
   }
 
@@ -111,17 +112,21 @@ export class SnapshotChunks {
     this.#forget(peer)
     const { latest } = this.#store
     if (latest === null || !isSameSnapshot(latest, snapshot) || !this.#offer(peer)) return null
-    const reader = this.#openLatest()
+    const reader = this.#openLatest(latest)
     if (reader !== null) this.#readers.set(peer, reader)
     return reader
   }
 
-  /** Returns null if the process has too many open files. The core retries after a heartbeat. */
-  #openLatest(): SnapshotReader | null {
+  /**
+   * Returns null if the process has too many open files, or if the snapshot will be replaced. The
+   * core retries after a heartbeat.
+   */
+  #openLatest(latest: Snapshot): SnapshotReader | null {
     try {
       return this.#store.open()
     } catch (error) {
       if (error instanceof Error && 'code' in error && error.code === 'FULL') return null
+      if (this.#store.unreadable?.(latest, error) === true) return null
       throw error
     }
   }

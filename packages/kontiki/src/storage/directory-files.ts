@@ -70,6 +70,13 @@ function isLike(value: unknown, example: unknown): boolean {
   return Object.entries(example).every(([name, field]) => isLike(fields[name], field))
 }
 
+/** Returns whether the checksum of an existing file is correct, whatever its format. */
+export function isWholeFile(disk: ReadableDisk, name: string, checksum: Checksum): boolean {
+  const bytes = disk.read(name)
+  const content = contentOf(bytes) as Stored | null
+  return content !== null && bytesEqual(bytes, encodeFile(name, content, checksum))
+}
+
 /** Reads and decodes a file; null if it does not exist. */
 function readFile<Content extends Stored>(
   disk: ReadableDisk,
@@ -118,12 +125,6 @@ export function decodeIdentity(
 ): Identity & { readonly logId: LogId } {
   const example = { format: 0, serverId: '', servers: [''], logId: '' }
   return decodeFile<Identity & Stored>(path, identityName, bytes, checksum, example)
-}
-
-/** Returns the name of the server that a directory belongs to; null if it has none yet. */
-export function storedName(disk: ReadableDisk, checksum: Checksum): ServerId | null {
-  if (!disk.list().includes(identityName)) return null
-  return decodeIdentity(disk.path, disk.read(identityName), checksum).serverId
 }
 
 /**
@@ -256,15 +257,16 @@ const startMargin = 2 ** 20
 
 /**
  * Counts this opening, durably. The first count is 1, also in a directory from an earlier version,
- * which has no count. Throws {@link StorageError}.
+ * which has no count. The count skips to `startMin`. Throws {@link StorageError}.
  */
 export function countStart(
   disk: Disk,
   logId: LogId,
   drawn: number,
   checksum: Checksum,
+  startMin = 1,
 ): StartRecord {
-  const start = (readStartRecord(disk, logId, checksum)?.start ?? 0) + 1
+  const start = Math.max((readStartRecord(disk, logId, checksum)?.start ?? 0) + 1, startMin)
   const record = { start, startId: drawn || 1 }
   const write = (name: string, fields: StartRecord): void => {
     const bytes = encodeFile(name, { format: formatVersion, logId, ...fields }, checksum)
@@ -339,7 +341,7 @@ export interface TermBound {
    * not.
    */
   readonly rebuildTerm: Term
-  /** The log is being discarded: all of its files will be removed, whatever they hold. */
+  /** The log was given up: its segments will be set aside, whatever they hold. */
   readonly isClearing: boolean
 }
 
@@ -393,6 +395,16 @@ export class TermLimit {
     this.#logId = logId
     this.#bound = bound
     this.#checksum = checksum
+  }
+
+  get bound(): TermBound {
+    return this.#bound
+  }
+
+  /** Replaces the bound, durably. No save may be in progress. */
+  replace(bound: TermBound): void {
+    writeTermBound(this.#disk, this.#logId, bound, this.#checksum)
+    this.#bound = bound
   }
 
   isReachedBy(term: Term): boolean {

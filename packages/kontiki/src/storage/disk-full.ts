@@ -7,7 +7,7 @@
 import { assert } from '../base/assert.ts'
 import { noBytes } from '../base/bytes.ts'
 import type { Disk, Space } from '../ports/index.ts'
-import { isFull } from './errors.ts'
+import { isFull, isMissing } from './errors.ts'
 
 interface LogSpaceParts {
   readonly soon: (callback: () => void) => void
@@ -76,6 +76,16 @@ export class LogSpace implements Space {
     }
     this.#waiting = waiting
     this.#parts.reserve.giveUp(() => this.#goOn())
+  }
+
+  /** Makes the reserve again if another program has removed it, or changed its size. */
+  checkReserve(): void {
+    if (this.#isClosed || this.#isFull || this.isBusy || !this.#parts.reserve.isLost()) return
+    this.#isLooking = true
+    this.#parts.reserve.make((isWhole) => {
+      if (!isWhole) this.#set(true)
+      this.#looked(false)
+    })
   }
 
   /** Gives up the reserve for a snapshot, which may allow the log to remove segments. */
@@ -168,6 +178,18 @@ export class Reserve {
   /** True if the reserve should exist, but does not. */
   get isMissing(): boolean {
     return this.#bytes > 0 && this.#state !== 'there'
+  }
+
+  /** Returns true, and counts the reserve as gone, if its file is missing or has another size. */
+  isLost(): boolean {
+    if (this.#state !== 'there') return false
+    try {
+      if (sizeOf(this.#disk) === this.#bytes) return false
+    } catch (error) {
+      if (!isMissing(error)) return false
+    }
+    this.#state = 'gone'
+    return true
   }
 
   /**

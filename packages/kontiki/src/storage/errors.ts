@@ -96,6 +96,33 @@ export function isFull(cause: unknown): boolean {
   return hasCode(cause, 'ENOSPC', 'EDQUOT', 'EFBIG') || lacksDescriptors(cause)
 }
 
+/** Returns true for the error of a damaged or lost file. */
+export function isDamage(error: unknown): error is StorageError {
+  return error instanceof StorageError && (error.code === 'CORRUPT' || error.code === 'LOST')
+}
+
+/** Returns the part of an error's message that names the problem, without the remedy. */
+export function problemOf({ message }: Error): string {
+  return message.split('; ', 1)[0] as string
+}
+
+/** Returns true if a disk call has failed because its file does not exist. */
+export function isMissing(error: unknown): boolean {
+  return hasCode(error instanceof StorageError ? error.cause : error, 'ENOENT')
+}
+
+/**
+ * Returns the damage that a failed read of a file shows. Returns null for a lack of file
+ * descriptors, which says nothing about the file.
+ */
+export function damageOf(path: string, file: string, error: unknown): StorageError | null {
+  if (isDamage(error)) return error
+  if (isMissing(error)) return new StorageError('LOST', `${path}/${file} is missing`, file)
+  const isWrapped = error instanceof StorageError
+  const failure = isWrapped ? error : diskFailed(path, 'read', file, null, error)
+  return failure.code === 'FULL' ? null : failure
+}
+
 function lacksDescriptors(cause: unknown): boolean {
   return hasCode(cause, 'EMFILE', 'ENFILE')
 }

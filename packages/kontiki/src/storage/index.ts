@@ -1,5 +1,14 @@
 /** The parts of stable storage that other folders use. */
-export type { ClusterRecord, Founder, Identity, StartRecord } from './directory-files.ts'
+export type { CommittedEntry } from './committed.ts'
+export { copySegments, readCommitted, writeCommitted } from './committed.ts'
+export type {
+  ClusterRecord,
+  Founder,
+  Identity,
+  StartRecord,
+  TermBound,
+  TermLimit,
+} from './directory-files.ts'
 export {
   clusterRecordName,
   countStart,
@@ -7,16 +16,37 @@ export {
   incarnationOfLog,
   readClusterRecord,
   readStartRecord,
-  storedName,
+  readTermBound,
+  startRecordName,
+  termBoundName,
+  termMargin,
   writeClusterRecord,
   writeIdentity,
 } from './directory-files.ts'
 export { defaultReserveSegments } from './disk-full.ts'
 export type { StorageErrorCode } from './errors.ts'
-export { diskFailed, StorageError } from './errors.ts'
+export { diskFailed, isDamage, isFull, problemOf, StorageError } from './errors.ts'
+export type { RepairNeeds } from './file-repair.ts'
+export { FileRepair } from './file-repair.ts'
 export type { InspectedLog, Inspection } from './inspection.ts'
 export { inspectDirectory, snapshotContent } from './inspection.ts'
 export { MemorySnapshots, MemoryStorage } from './memory.ts'
 export type { SegmentedLogOptions } from './open-log.ts'
-export { defaultSegmentBytes, isUnused, openSegmentedLog } from './open-log.ts'
+export { defaultSegmentBytes, isUnused, knownLogId, openSegmentedLog } from './open-log.ts'
 export type { SegmentedLog } from './segmented-log.ts'
+export {
+  boundOfRebuild,
+  giveUpLog,
+  isLogDamage,
+  setNeedlessAside,
+  setSnapshotsAside,
+} from './set-aside.ts'
+export {
+  clusterCopyName,
+  copyNames,
+  mendSmallFiles,
+  metClusterName,
+  restoreFromCopy,
+  SmallFiles,
+  storedName,
+} from './small-files.ts'

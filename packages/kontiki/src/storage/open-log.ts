@@ -42,6 +42,13 @@ import {
   superfluous,
 } from './segments.ts'
 import {
+  boundOfRebuild,
+  giveUpLog,
+  isLogDamage,
+  replaceLog,
+  setSnapshotsAside,
+} from './set-aside.ts'
+import {
   isSnapshotAside,
   recoverSnapshot,
   SnapshotFiles,
@@ -81,6 +88,11 @@ export interface SegmentedLogOptions {
    * error.
    */
   readonly failed?: (error: StorageError) => void
+  /**
+   * How much memory the newest entries may take. Older entries stay on the disk, and are read when
+   * they are needed. Default: all entries stay in memory.
+   */
+  readonly tailBytes?: number | undefined
   /** Keeps `terms.json`. Without this file, a damaged log cannot be rebuilt. */
   readonly boundsTerms?: boolean
   /**
@@ -89,6 +101,8 @@ export interface SegmentedLogOptions {
    */
   readonly rebuild?: boolean
   readonly rebuilt?: (error: StorageError) => void
+  /** Receives the bound of `terms.json`, which the open log keeps up to date. */
+  readonly bounded?: (limit: TermLimit) => void
 }
 
 export const defaultSegmentBytes: number = 8 * 1024 * 1024
@@ -140,10 +154,13 @@ function open(disk: Disk, options: SegmentedLogOptions, segmentBytes: number): S
   try {
     return openWhole(disk, options, segmentBytes, known)
   } catch (error) {
-    if (!isOfRebuildableFile(error)) throw error
+    if (!isLogDamage(error)) throw error
     if (options.rebuild !== true) throw withRemedy(error)
     options.rebuilt?.(error)
-    return withNewLog(giveUp(disk, logId, known, checksum))
+    const given = boundOfRebuild(known, 0)
+    giveUpLog(disk, logId, given, checksum)
+    setSnapshotsAside(disk)
+    return withNewLog(given)
   }
 }
 
@@ -151,7 +168,10 @@ function open(disk: Disk, options: SegmentedLogOptions, segmentBytes: number): S
  * Returns the log's id from `identity.json`, or null if a first start has not yet written that
  * file.
  */
-function knownLogId(disk: Disk, { identity, checksum }: SegmentedLogOptions): LogId | null {
+export function knownLogId(
+  disk: Disk,
+  { identity, checksum }: Pick<SegmentedLogOptions, 'identity' | 'checksum'>,
+): LogId | null {
   if (!disk.list().includes(identityName)) return null
   return requireIdentity(disk.path, readIdentity(disk), identity, checksum)
 }
@@ -172,7 +192,7 @@ function openWhole(
   }
   const numbers = segmentNumbers(names)
   const logId = findLogId(disk, options, names, numbers)
-  const log = recoverLog(disk, numbers, logId, options.checksum)
+  const log = recoverLog(disk, numbers, logId, options.checksum, options.tailBytes)
   const files = { logId, checksum: options.checksum, soon: options.soon }
   const { snapshot, superseded } = recoverSnapshot(disk, names, files)
   const reconciled = sinceRebuild(reconcile(disk.path, log, snapshot), bound)
@@ -192,6 +212,7 @@ function openWhole(
     return { name, header, file: disk.open(name), position }
   }
   const limit = bound === null ? null : limitOf(disk, logId, bound, reconciled, options.checksum)
+  if (limit !== null) options.bounded?.(limit)
   const { soon, later = soon } = options
   const settings = { ...options, later, segmentBytes, logId, limit }
   return new SegmentedLog(disk, settings, left, reconciled, snapshots, {
@@ -314,57 +335,12 @@ function requireSegmentBytes(bytes: number): void {
   throw new OptionError('segmentBytes', problem)
 }
 
-/*
- * Rebuilding a damaged log. If the operator asks for it, the log is discarded, and an empty one
- * begins in the same directory, which the other servers fill. `terms.json` bounds the terms in
- * which the old log may have voted; without that file, the server has to leave the cluster and join
- * again. The decision is durable before any file is removed, so that after a crash the rest is not
- * mistaken for a log.
- */
-
-/** Returns true for segments and snapshots. Rebuilding keeps all other files. */
-function isOfLog(name: string): boolean {
-  return segmentNumbers([name]).length === 1 || snapshotIndexes([name]).length === 1
-}
-
-/** Returns true for damage that rebuilding repairs: of the log, or of a snapshot. */
-function isOfRebuildableFile(error: unknown): error is StorageError {
-  if (!(error instanceof StorageError) || error.file === null) return false
-  return (error.code === 'CORRUPT' || error.code === 'LOST') && isOfLog(error.file)
-}
-
 /** Returns the same error, with rebuilding as a remedy in its message. */
 function withRemedy(error: StorageError): StorageError {
   const remedy =
-    'or start it once with the option rebuild (kontiki serve --rebuild-from-peers): it discards ' +
-    'its log, copies that of the other servers, and does not vote until then'
+    'or start it with the option rebuild, which is the default: it sets its log aside, copies ' +
+    'that of the other servers, and does not vote until then'
   const { code, message, file, offset } = error
   const options = { cause: error, isRebuildable: true }
   return new StorageError(code, `${message}; ${remedy}`, file, offset, options)
-}
-
-/** Records durably that the old log is discarded. */
-function giveUp(disk: Disk, logId: string, bound: TermBound, checksum: Checksum): TermBound {
-  const rebuildTerm = Math.max(bound.below, bound.rebuildTerm + 1)
-  const given = { rebuildTerm, below: rebuildTerm + termMargin, isClearing: true }
-  writeTermBound(disk, logId, given, checksum)
-  return given
-}
-
-/**
- * Removes the old log and begins the new one. If a crash interrupts this, the next opening repeats
- * it.
- */
-function replaceLog(
-  disk: Disk,
-  header: SegmentHeader,
-  bound: TermBound,
-  checksum: Checksum,
-): TermBound {
-  const names = disk.list()
-  for (const name of names) if (isOfLog(name) || isSnapshotAside(name)) disk.remove(name)
-  disk.create(segmentName(1), encodeHeader(header, checksum), header.size)
-  const begun = { ...bound, isClearing: false }
-  writeTermBound(disk, header.logId, begun, checksum)
-  return begun
 }

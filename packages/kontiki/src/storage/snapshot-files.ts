@@ -21,7 +21,7 @@ import {
   type SnapshotPoint,
   snapshot,
 } from '../raft/index.ts'
-import { corrupt, diskFailed, StorageError } from './errors.ts'
+import { corrupt, damageOf, diskFailed, StorageError } from './errors.ts'
 import { getUint64, sectorBytes, setUint64, viewOf } from './format.ts'
 import { formatVersion, hex32, type LogId, requireFormat } from './segments.ts'
 import { SnapshotFileReader } from './snapshot-reader.ts'
@@ -61,6 +61,8 @@ export class SnapshotFiles implements SnapshotStore {
   makeRoom: () => void = () => {}
   /** Called when there was no room for a snapshot from the leader. */
   lacking: () => void = () => {}
+  /** Called when a snapshot was found damaged; null if nothing repairs it. */
+  onDamage: ((damage: StorageError) => void) | null = null
   /** The number of disk calls that have not ended. */
   #underWay = 0
   #isClosed = false
@@ -92,6 +94,24 @@ export class SnapshotFiles implements SnapshotStore {
     const { checksum, soon } = this.#options
     const name = snapshotName(latest.lastIndex)
     return new SnapshotFileReader(this.#disk.path, name, this.#open(name), latest, checksum, soon)
+  }
+
+  /** Throws if the header or the size of the latest snapshot is wrong. */
+  checkHeader(): void {
+    if (this.#latest === null) return
+    const name = snapshotName(this.#latest.lastIndex)
+    const file = this.#open(name)
+    try {
+      readSnapshotHeader(this.#disk.path, name, file, this.#options.logId, this.#options.checksum)
+    } finally {
+      file.close()
+    }
+  }
+
+  unreadable({ lastIndex }: Snapshot, error: unknown): boolean {
+    const damage = damageOf(this.#disk.path, snapshotName(lastIndex), error)
+    if (damage !== null) this.onDamage?.(damage)
+    return this.onDamage !== null
   }
 
   #open(name: string): ReadFile {

@@ -126,13 +126,13 @@ describe('a flipped bit', () => {
     'starts',
     'starts.json',
     'terms.json',
-  ])('in %s prevents a server from opening', async (end) => {
+  ])('in %s stops the start if rebuild is off', async (end) => {
     const directory = join(cluster.directory, 'c')
     const kept = join(cluster.directory, 'kept')
     cpSync(directory, kept, { recursive: true })
     const name = readdirSync(directory).find((one) => one.endsWith(end)) as string
     flip(directory, { name, at: 40, bit: 3 })
-    await expect(cluster.open('c', settings)).rejects.toMatchObject({
+    await expect(cluster.open('c', { ...settings, rebuild: false })).rejects.toMatchObject({
       message: expect.stringContaining(`${join(basename(directory), name)} at offset`),
     })
     // The others continue without it.

@@ -232,12 +232,12 @@ describe('a server whose directory was emptied', () => {
     await expect(cluster.open('a', brisk)).rejects.toThrow(/identity\.json .*is missing/)
   })
 
-  test('and one that lacks only that record are not opened', async () => {
+  test('and, without rebuild, one that lacks only that record are not opened', async () => {
     const cluster = await start(1)
     await (servers(cluster)[0] as CounterServer).propose({ add: 1 })
     await cluster.close('a')
     rmSync(join(cluster.directory, 'a', 'cluster.json'))
-    await expect(cluster.open('a', brisk)).rejects.toThrow(
+    await expect(cluster.open('a', { ...brisk, rebuild: false })).rejects.toThrow(
       'has a log, but no matching cluster.json',
     )
   })

@@ -74,7 +74,7 @@ async function openBeside(
 const rejoin = /kontiki member remove \w\), start it on an empty directory to join, and add it/
 
 describe('a directory that was restored from an older copy', () => {
-  test('is detected by its promises, and takes no part', async () => {
+  test('is detected by its promises, and takes no part if rebuild is off', async () => {
     const [cluster, leader, follower, third] = await start()
     const { id } = follower
     const copy = copyOf(cluster, id)
@@ -83,7 +83,7 @@ describe('a directory that was restored from an older copy', () => {
     await cluster.close(id)
     putBack(cluster, id, copy)
     const warnings = warningsOf(leader)
-    const back = await cluster.open(id, brisk)
+    const back = await cluster.open(id, { ...brisk, rebuild: false })
     const itself = warningsOf(back)
     await waitFor('both to tell', () => warnings.length > 0 && itself.length > 0)
     // After an election, which a busy machine can cause, the term is named first.
@@ -115,7 +115,7 @@ describe('a directory that was restored from an older copy', () => {
     await cluster.close(id)
     putBack(cluster, id, copy)
     const warnings = warningsOf(leader)
-    const back = await cluster.open(id, brisk)
+    const back = await cluster.open(id, { ...brisk, rebuild: false })
     await waitFor(
       'both to report it',
       () => warnings.length > 0 && identityOf(back).refusals.length > 0,
@@ -124,6 +124,27 @@ describe('a directory that was restored from an older copy', () => {
       /^OTHER_COPY .* has been started with two copies of one data directory/,
     )
     expect(identityOf(back).refusals[0]).toMatch(rejoin)
+  })
+
+  test.each([0, 2])('gets its data again, and votes, after %i further starts', async (starts) => {
+    const [cluster, leader, follower, third] = await start()
+    const { id } = follower
+    const copy = copyOf(cluster, id)
+    for (let i = 0; i < starts; i++) {
+      await cluster.close(id)
+      await cluster.open(id, brisk)
+    }
+    for (let i = 0; i < 5; i++) await leader.propose({ add: 1 })
+    await haveAll(cluster, leader)
+    await cluster.close(id)
+    putBack(cluster, id, copy)
+    const back = await cluster.open(id, brisk)
+    const warnings = warningsOf(back)
+    await waitFor('the repair', () => warnings.some((line) => line.startsWith('REPAIRED')))
+    expect(warnings[0]).toMatch(/^REBUILD .* its data directory is an older copy/)
+    expect(identityOf(back)).toMatchObject({ waiting: null, refusals: [] })
+    await cluster.close(leader.id)
+    expect(await third.propose({ add: 1 })).toBe(7)
   })
 
   test('is accepted as often as it is restored if nothing is missing in it', async () => {

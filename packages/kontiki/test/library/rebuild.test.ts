@@ -1,9 +1,10 @@
-/** A server with a damaged log that is rebuilt by the others in its own directory. */
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+/** A server with damaged files, which repairs them alone or is rebuilt by the others. */
+import { cpSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
 import { value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
+import { directoryHolder } from '../../src/disk/index.ts'
 import { brisk, identityOf, servers, warningsOf } from './identities.ts'
 import { Cluster, type CounterServer } from './servers.ts'
 
@@ -43,8 +44,12 @@ function damage(cluster: Cluster, id: string, end: string): string {
 describe('a server whose log is damaged', () => {
   test.each([
     ['by entries', '.log', {}],
-    ['by a snapshot', '.snap', { snapshots: { logBytesMin: 4000 }, raft: shortLog() }],
-  ])('is rebuilt %s if the option asks for it', async (_, end, more) => {
+    [
+      'by a snapshot',
+      '.snap',
+      { snapshots: { logBytesMin: 4000 }, raft: shortLog(), segmentBytes: 2048 },
+    ],
+  ])('is rebuilt %s, unless the option is off', async (_, end, more) => {
     const [cluster, leader, id] = await start(more, 200)
     const directory = join(cluster.directory, id)
     if (end === '.snap') {
@@ -53,18 +58,18 @@ describe('a server whose log is damaged', () => {
     await cluster.close(id)
     const name = damage(cluster, id, end)
     const all = { ...settings, ...more }
-    await expect(cluster.open(id, all)).rejects.toThrow(
+    await expect(cluster.open(id, { ...all, rebuild: false })).rejects.toThrow(
       new RegExp(`/${name} at offset \\d+: .*with the option rebuild`),
     )
-    const back = await cluster.open(id, { ...all, rebuild: true })
+    const back = await cluster.open(id, all)
     const warnings = [back, leader].map(warningsOf)
     await waitFor('it to be whole', () => {
-      return back.status().commitIndex >= 200 && identityOf(back).waiting === null
+      return back.status().commitIndex >= 200 && identityOf(back).repairs?.pending === null
     })
-    expect(warnings[0]?.[0]).toMatch(
-      new RegExp(`^REBUILD discarding the damaged log, .*/${name} at offset`),
-    )
-    expect(warnings[1]).toEqual([])
+    await waitFor('its report', () => warnings[0]?.some((line) => line.startsWith('REPAIRED')))
+    expect(warnings[0]?.[0]).toMatch(new RegExp(`^REBUILD .*/${name} at offset`))
+    expect(warnings[1]?.filter((line) => !line.startsWith('MEMBER_'))).toEqual([])
+    expect(readdirSync(directory)).toContain(`damaged-${name}`)
     expect(identityOf(back)).toMatchObject({ standing: 'member', refusals: [] })
     // It counts: after another server is closed, every decision and election needs it.
     const other = servers(cluster).find((one) => one !== back && one !== leader) as CounterServer
@@ -82,16 +87,101 @@ describe('a server whose log is damaged', () => {
     damage(cluster, id, '.log')
     await cluster.close(leader.id)
     // Without its vote no leader is elected, so it is not rebuilt: what it has lost may be lost.
-    const back = await cluster.open(id, { ...settings, rebuild: true })
-    const waiting = `server ${id} is rebuilding its log from the others; it cannot vote until then`
-    expect(identityOf(back).waiting).toBe(waiting)
+    const before = contentsOf(cluster, id)
+    const back = await cluster.open(id, settings)
+    expect(identityOf(back).waiting).toMatch(
+      /takes no part until it reaches a leader.*kontiki recover/,
+    )
     await expect(other.propose({ add: 1 }, { timeoutMs: 1500 })).rejects.toThrow()
     expect(back.status()).toMatchObject({ votedFor: null, lastLogIndex: 0 })
+    expect(contentsOf(cluster, id)).toEqual(before)
     await cluster.open(leader.id, settings)
     await waitFor('it to be filled', () => identityOf(back).waiting === null)
     expect(await back.propose({ add: 1 })).toBe(101)
   })
 })
+
+describe('a lone server', () => {
+  async function stopped(more: object): Promise<Cluster> {
+    const cluster = await Cluster.start(1, { ...settings, ...more })
+    opened.push(cluster)
+    const server = await cluster.leader()
+    for (let count = 0; count < 20; count++) await server.propose({ add: 1 })
+    await cluster.close(server.id)
+    return cluster
+  }
+
+  test('changes nothing in a damaged log, and names the way to recover', async () => {
+    const cluster = await stopped({})
+    const [id = ''] = Object.keys(cluster.addresses)
+    damage(cluster, id, '.log')
+    const before = contentsOf(cluster, id)
+    await expect(cluster.open(id, settings)).rejects.toThrow(/no other members .* restore a backup/)
+    expect(contentsOf(cluster, id)).toEqual(before)
+  })
+
+  test.each(['identity.json', 'cluster.json', 'terms.json', 'starts', 'machine', '.snap'])(
+    'starts with all its data after its %s was emptied',
+    async (end) => {
+      const cluster = await stopped({ snapshots: { logEntriesMax: 10 } })
+      const [id = ''] = Object.keys(cluster.addresses)
+      const name = [...contentsOf(cluster, id).keys()].find((one) => one.endsWith(end)) as string
+      writeFileSync(join(cluster.directory, id, name), '')
+      const server = await cluster.open(id, settings)
+      expect(await server.query(value)).toBe(20)
+      expect(identityOf(server).repairs).toMatchObject({ count: 1, pending: null })
+      expect(identityOf(server).repairs?.latest).toContain(name)
+    },
+  )
+
+  test('writes its deleted directory again, and locks it', async () => {
+    const cluster = await stopped({})
+    const [id = ''] = Object.keys(cluster.addresses)
+    const server = await cluster.open(id, settings)
+    const warnings = warningsOf(server)
+    await server.propose({ add: 1 })
+    rmSync(join(cluster.directory, id), { recursive: true })
+    await waitFor('the repair', () => warnings.some((line) => line.startsWith('REPAIRED')))
+    expect(warnings[0]).toMatch(/^DAMAGE .* is missing \(and \d+ more\)/)
+    expect(await directoryHolder(join(cluster.directory, id))).toBe(process.pid)
+    await cluster.close(id)
+    const again = await cluster.open(id, { ...settings, rebuild: false })
+    expect(await again.query(value)).toBe(21)
+  })
+})
+
+test('a server that must drop committed entries reports that, and keeps a copy', async () => {
+  const [cluster, leader, id] = await start({}, 1)
+  const other = servers(cluster).find((one) => one.id !== id && one !== leader) as CounterServer
+  const [directory, image] = [join(cluster.directory, id), join(cluster.directory, 'image')]
+  await cluster.close(id)
+  cpSync(directory, image, { recursive: true })
+  await cluster.open(id, settings)
+  await cluster.close(other.id)
+  expect(await leader.propose({ add: 100 })).toBe(101)
+  for (const one of [id, leader.id]) await cluster.close(one)
+  rmSync(directory, { recursive: true })
+  renameSync(image, directory)
+  // No running server remembers the write, so the older copy is not recognized.
+  const [older] = await Promise.all([id, other.id].map((one) => cluster.open(one, settings)))
+  expect(await older?.propose({ add: 1 })).toBe(2)
+  const warnings = warningsOf(await cluster.open(leader.id, settings))
+  await waitFor(
+    'the report',
+    () => warnings.some((line) => line.startsWith('ENTRIES_LOST')),
+    20_000,
+  )
+  const copies = [...contentsOf(cluster, leader.id)].filter(([name]) => name.startsWith('lost-'))
+  expect(copies.some(([, text]) => text.includes('{"add":100}'))).toBe(true)
+})
+
+function contentsOf(cluster: Cluster, id: string): Map<string, string> {
+  const files = readdirSync(join(cluster.directory, id), { withFileTypes: true })
+  const names = files.filter((file) => file.isFile()).map(({ name }) => name)
+  return new Map(
+    names.map((name) => [name, readFileSync(join(cluster.directory, id, name), 'latin1')]),
+  )
+}
 
 function shortLog(): object {
   return { ...brisk.raft, trailingEntriesMax: 10 }

@@ -51,6 +51,7 @@ function open(id: string, start: 'bootstrap' | 'join') {
       incarnation: 5,
       start: { start: 3, startId: 99 },
       damage: null,
+      closeStorage: (done) => storage.close(done),
       record: null,
       backup: null,
       settle: (record) => void settled.push(record),

@@ -168,6 +168,15 @@ export class FakeDisk implements Disk {
     this.#durable = new Map(this.#visible)
   }
 
+  rename(from: string, to: string): void {
+    const file = this.#file(from)
+    this.#step('rename', to)
+    this.#visible.delete(from)
+    this.#visible.set(to, file)
+    this.#step('sync names', to)
+    this.#durable = new Map(this.#visible)
+  }
+
   removeLater(name: string, done: (error: Error | null) => void): void {
     this.#later(done, () => this.remove(name))
   }

@@ -88,7 +88,9 @@ describe('a damaged log', () => {
     expect(damage?.message).toContain('segment-0000000001.log at offset 512')
     const replaced = { currentTerm: margin, votedFor: null, entries: [], rebuildTerm: margin }
     expect(recovered).toMatchObject(replaced)
-    expect([...disk.contents().keys()].sort()).toEqual([
+    const names = [...disk.contents().keys()].sort()
+    expect(names).toContain('damaged-segment-0000000001.log')
+    expect(names.filter((name) => !name.startsWith('damaged-'))).toEqual([
       'identity.json',
       'segment-0000000001.log',
       'terms.json',

@@ -59,6 +59,7 @@ function serverFindings(
   }
   return [
     ...standing(status),
+    ...repairs(status),
     ...membership(status),
     ...diskFindings(status, view),
     ...standstill(status),
@@ -76,6 +77,21 @@ function standing({ id, cluster }: ServerStatus): Finding[] {
   const { waiting, refusals: refused } = cluster
   const lines = waiting === null ? refused : [waiting, ...refused]
   return lines.map((line) => fault(id, `reports: ${line}`))
+}
+
+/** Reports damage of the server's files. A server that waits for the others reports that itself. */
+function repairs({ id, cluster }: ServerStatus): Finding[] {
+  const { count = 0, pending = null, latest = null } = cluster?.repairs ?? {}
+  if (pending !== null) {
+    return cluster?.waiting?.includes(pending)
+      ? []
+      : [fault(id, `is repairing its data: ${pending}`)]
+  }
+  if (count === 0) return []
+  const advice = count > 1 ? '; check its disk' : ''
+  return [
+    note(id, `has made ${counted(count, 'repair')} since its start, last: ${latest}${advice}`),
+  ]
 }
 
 function membership({ id, part, cluster, voters }: ServerStatus): Finding[] {
@@ -143,6 +159,7 @@ function behind(status: ServerStatus, { leader }: ClusterView): Finding[] {
 function unheard(status: ServerStatus, { leader }: ClusterView): Finding[] {
   const { id, part, leaderId, role, term, leaderContactMs, electionTimeoutMs } = status
   if (leader === null || id === leader.id || part === 'joining' || part === 'removed') return []
+  if (status.cluster?.repairs?.pending != null && leaderId === null) return []
   if (role === 'leader') {
     return [
       note(

@@ -30,6 +30,8 @@ export class SectorFile {
    */
   readonly #forgotten = new Set<number>()
 
+  #isCut = false
+
   /** Creates a file whose content is durable. */
   constructor(bytes: Uint8Array) {
     this.#bytes = bytes
@@ -39,8 +41,8 @@ export class SectorFile {
     return this.#bytes.length
   }
 
-  read(): Uint8Array {
-    return this.#bytes.slice()
+  read(from?: number, to?: number): Uint8Array {
+    return this.#bytes.slice(from, to)
   }
 
   /** Extends the file with zeros that are not durable yet. */
@@ -60,7 +62,7 @@ export class SectorFile {
   /** Changes the content that a process reads. A write cannot extend the file. */
   write(bytes: Uint8Array, position: number): void {
     if (bytes.length === 0) return
-    assert(position + bytes.length <= this.#bytes.length, 'a write stays inside its file')
+    this.#requireInside(position + bytes.length)
     for (let sector = first(position); sector <= last(position, bytes.length); sector++) {
       this.#forgotten.delete(sector)
       const at = sector * sectorBytes
@@ -82,7 +84,7 @@ export class SectorFile {
 
   /** Writes and syncs in one step, as {@link write} and {@link sync}. */
   writeThrough(bytes: Uint8Array, position: number): void {
-    assert(position + bytes.length <= this.#bytes.length, 'a write stays inside its file')
+    this.#requireInside(position + bytes.length)
     this.#bytes.set(bytes, position)
     if (this.#older.size === 0) return
     for (let sector = first(position); sector <= last(position, bytes.length); sector++) {
@@ -120,6 +122,19 @@ export class SectorFile {
     this.#older.clear()
     this.#forgotten.clear()
     return { lost, torn }
+  }
+
+  #requireInside(end: number): void {
+    if (this.#isCut) this.grow(end)
+    assert(end <= this.#bytes.length, 'a write stays inside its file')
+  }
+
+  /** Cuts the file short, durably. A process that has it open can extend it again. */
+  cut(size: number): void {
+    this.#bytes = this.#bytes.slice(0, size)
+    this.#isCut = true
+    this.#older.clear()
+    this.#forgotten.clear()
   }
 
   /** Flips a bit on the disk. */
@@ -250,6 +265,7 @@ export class SimReadFile implements ReadFile {
     const disk = this.#disk
     const finish = (): void => {
       if (disk.isUnreadable) done(disk.error('EIO', 'reading'), null)
+      else if (position + length > this.#file.size) done(new Error('the file ends early'), null)
       else done(null, readAt(this.#file, position, length))
     }
     disk.begin({ schedule: this.#schedule, finish, abandon: () => {} }, disk.writeMs())
@@ -284,5 +300,5 @@ export function writeShare(
 
 function readAt(file: SectorFile, position: number, length: number): Uint8Array {
   if (position + length > file.size) throw new Error('the file ends early')
-  return file.read().slice(position, position + length)
+  return file.read(position, position + length)
 }

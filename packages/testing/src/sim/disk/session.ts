@@ -86,6 +86,19 @@ export class DiskSession implements Disk {
     files.delete(name)
   }
 
+  rename(from: string, to: string): void {
+    const { files, random } = this.#disk
+    const file = this.#file(from)
+    const rename = (): void => {
+      files.delete(from)
+      files.set(to, file)
+    }
+    this.#live(() => {
+      if (random.chance(0.5)) rename()
+    })
+    rename()
+  }
+
   removeLater(name: string, done: Done): void {
     const disk = this.#disk
     const finish = (): void => {
@@ -117,8 +130,8 @@ export class DiskSession implements Disk {
 
   #file(name: string): SectorFile {
     const file = this.#disk.files.get(name)
-    if (file === undefined) throw new Error(`there is no file ${name}`)
-    return file
+    if (file !== undefined) return file
+    throw Object.assign(new Error(`there is no file ${name}`), { code: 'ENOENT' })
   }
 
   /**

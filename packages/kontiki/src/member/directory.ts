@@ -1,0 +1,311 @@
+/**
+ * The data directory of a member while its server runs: opens the log, repairs at the start what
+ * needs no other server, and replaces the log when the member is rebuilt.
+ */
+import type { Checksum } from '../base/crc32.ts'
+import type { Random } from '../base/random.ts'
+import type { Clock, SnapshotStore, Storage } from '../ports/index.ts'
+import type { LogIndex, Term } from '../raft/index.ts'
+import {
+  boundOfRebuild,
+  type ClusterRecord,
+  type CommittedEntry,
+  copySegments,
+  countStart,
+  defaultReserveSegments,
+  defaultSegmentBytes,
+  FileRepair,
+  giveUpLog,
+  inspectDirectory,
+  isDamage,
+  isLogDamage,
+  knownLogId,
+  metClusterName,
+  openSegmentedLog,
+  problemOf,
+  readClusterRecord,
+  readCommitted,
+  readTermBound,
+  type SegmentedLog,
+  type SegmentedLogOptions,
+  type SmallFiles,
+  type StartRecord,
+  StorageError,
+  setNeedlessAside,
+  setSnapshotsAside,
+  startRecordName,
+  type TermBound,
+  type TermLimit,
+  termBoundName,
+  writeCommitted,
+} from '../storage/index.ts'
+
+/** The options that determine how the log is opened. */
+export interface DirectoryPlan {
+  readonly id: string
+  /** Whether a member with damaged or outdated files gets its data from the other servers. */
+  readonly rebuild: boolean
+  readonly segmentBytes: number | null
+  readonly reserveBytes: number | null
+  /** See {@link SegmentedLogOptions}. The simulator chooses a tail of a few entries. */
+  readonly tailBytes?: number | undefined
+}
+
+/** Two segments, so that a follower that is a little behind needs no reads from the disk. */
+const defaultTailBytes = 2 * defaultSegmentBytes
+
+export interface DataParts {
+  readonly clock: Clock
+  readonly random: Random
+  /** Computes a CRC-32. */
+  readonly checksum: Checksum
+  /** See {@link SegmentedLogOptions}. */
+  readonly later?: (callback: () => void) => void
+  /** Called when the log fails outside of a save. */
+  readonly failed: (error: Error) => void
+  /** Makes and locks the directory again if it, or its lock, was deleted. May call back at once. */
+  readonly keepLock?: (done: (error: Error | null) => void) => void
+}
+
+/** A log that has replaced a damaged one. */
+export interface NewLog {
+  readonly storage: Storage
+  readonly snapshots: SnapshotStore
+  readonly start: StartRecord
+}
+
+/** A log that cannot be opened, and that the other servers of its cluster can replace. */
+export interface DamagedLog {
+  readonly damage: StorageError
+  readonly logId: string
+}
+
+type Done = (error: Error | null) => void
+
+export class DataDirectory {
+  /** The damage that was repaired at the start, one line each. */
+  readonly mended: string[] = []
+  /** Tells this process from others that use the directory, or a copy of it. */
+  readonly startId: number
+  readonly keepLock: (done: Done) => void
+  /** An entry that was committed before this start; null if none is known. */
+  readonly committed: CommittedEntry | null
+  /** Checks and repairs the files; null while no log is open. */
+  repair: FileRepair | null = null
+  readonly #disk: SmallFiles
+  readonly #plan: DirectoryPlan
+  readonly #parts: DataParts
+  readonly #options: SegmentedLogOptions
+  #log: SegmentedLog | null = null
+  #logId = ''
+  #limit: TermLimit | null = null
+  #isClosed = false
+  /** The changes of the directory that are in progress beside the log, and what waits for them. */
+  #underWay = 0
+  #whenQuiet: (() => void) | null = null
+  /** The index that the file `committed` has, or will have. */
+  #committedIndex: LogIndex = 0
+
+  constructor(disk: SmallFiles, plan: DirectoryPlan, parts: DataParts) {
+    const { clock, random, checksum, later, failed } = parts
+    const segmentBytes = plan.segmentBytes ?? defaultSegmentBytes
+    this.#disk = disk
+    this.#plan = plan
+    this.#parts = parts
+    this.#options = {
+      // The other members are in the log, and may change.
+      identity: { serverId: plan.id, servers: [] },
+      checksum,
+      random: random.fork('log'),
+      soon: (callback) => clock.soon(callback),
+      ...(later === undefined ? {} : { later }),
+      failed,
+      segmentBytes,
+      reserveBytes: plan.reserveBytes ?? defaultReserveSegments * segmentBytes,
+      tailBytes: plan.tailBytes ?? defaultTailBytes,
+      boundsTerms: true,
+      bounded: (limit) => {
+        this.#limit = limit
+      },
+    }
+    this.committed = readCommitted(disk, checksum)
+    this.startId = random.uint32() || 1
+    this.keepLock = parts.keepLock ?? ((done) => done(null))
+  }
+
+  /**
+   * Opens the log at the start. Throws if it is damaged and no other server can replace it.
+   * `isAlone`: the server has no port.
+   */
+  open(isAlone: boolean): SegmentedLog | DamagedLog {
+    const logId = this.#plan.rebuild ? knownLogId(this.#disk, this.#options) : null
+    const record =
+      logId === null ? null : readClusterRecord(this.#disk, logId, this.#parts.checksum)
+    if (logId === null || record === null || record.backup !== undefined) return this.#open()
+    this.#logId = logId
+    const hasOthers = !isAlone && this.#hasOthers(record)
+    try {
+      this.#mendTermBound(hasOthers)
+      return this.#openMending()
+    } catch (error) {
+      if (!isLogDamage(error) && !(isDamage(error) && error.file === termBoundName)) throw error
+      if (hasOthers) return { damage: error, logId }
+      throw withoutOthers(error)
+    }
+  }
+
+  /** Counts the start, and begins to protect the files. Call it when the open log is accepted. */
+  begin(log: SegmentedLog, startMin = 1): StartRecord {
+    const start = countStart(this.#disk, log.logId, this.startId, this.#parts.checksum, startMin)
+    this.#disk.remember()
+    this.#log = log
+    this.#logId = log.logId
+    this.repair = new FileRepair(this.#disk, log, this.#parts.checksum)
+    return start
+  }
+
+  /**
+   * Sets the log aside, and opens an empty one with a rebuild term of at least `termMin`. `done`
+   * may be called at once. It is not called if the directory is closed meanwhile.
+   */
+  rebuild(termMin: Term, keepsSnapshot: boolean, done: (result: NewLog | Error) => void): void {
+    const replace = (): NewLog | Error => {
+      try {
+        const bound = boundOfRebuild(this.#termBound(), termMin)
+        giveUpLog(this.#disk, this.#logId, bound, this.#parts.checksum)
+        if (!keepsSnapshot) setSnapshotsAside(this.#disk)
+        const log = this.#open()
+        return { storage: log, snapshots: log.snapshots, start: this.#beginAt(log, bound) }
+      } catch (error) {
+        return error as Error
+      }
+    }
+    const ended = this.#began()
+    this.#closeLog(() => {
+      if (!this.#isClosed) done(replace())
+      ended()
+    })
+  }
+
+  /**
+   * Records that the open log is whole, but lacks what was saved after a copy was made. No save may
+   * be in progress. Returns the new rebuild term, which is at least `termMin`.
+   */
+  markOutdated(termMin: Term): { readonly rebuildTerm: Term; readonly start: StartRecord } {
+    const limit = this.#limit as TermLimit
+    const bound = boundOfRebuild(limit.bound, termMin)
+    limit.replace(bound)
+    const start = this.#beginAt(this.#log as SegmentedLog, bound)
+    return { rebuildTerm: bound.rebuildTerm, start }
+  }
+
+  /** The snapshots of the open log; null if no log is open. */
+  get snapshots(): SnapshotStore | null {
+    return this.#log?.snapshots ?? null
+  }
+
+  /** Stores in the background that this entry is committed, unless a write is in progress. */
+  noteCommitted(entry: CommittedEntry): void {
+    if (this.#underWay > 0 || this.#isClosed || entry.index === this.#committedIndex) return
+    this.#committedIndex = entry.index
+    writeCommitted(this.#disk, entry, this.#parts.checksum, this.#began())
+  }
+
+  /** Copies the segments with the entries from `from` on. Returns the copies' paths. */
+  copyEntries(from: LogIndex, term: Term): string {
+    const kept = this.#log?.extent.kept ?? []
+    return `${this.#disk.path}/${copySegments(this.#disk, kept, from, term)}*`
+  }
+
+  /** Closes the open log, if there is one. `done` may be called at once. */
+  close(done: Done): void {
+    this.#isClosed = true
+    this.#closeLog((error) => {
+      if (this.#underWay === 0) done(error)
+      else this.#whenQuiet = () => done(error)
+    })
+  }
+
+  /** Counts a change of the directory until the returned function is called. */
+  #began(): () => void {
+    this.#underWay += 1
+    return () => {
+      if (--this.#underWay === 0) this.#whenQuiet?.()
+    }
+  }
+
+  #closeLog(done: Done): void {
+    const log = this.#log
+    this.repair?.close()
+    this.repair = null
+    this.#log = null
+    if (log === null) done(null)
+    else log.close(done)
+  }
+
+  /**
+   * The other servers refuse a count of starts that they have seen. An older copy does not show how
+   * far the count had come, so the count skips to the rebuild term, which only grows.
+   */
+  #beginAt(log: SegmentedLog, { rebuildTerm }: TermBound): StartRecord {
+    if (log !== this.#log) return this.begin(log, rebuildTerm)
+    return countStart(this.#disk, log.logId, this.startId, this.#parts.checksum, rebuildTerm)
+  }
+
+  #open(): SegmentedLog {
+    return openSegmentedLog(this.#disk, this.#options)
+  }
+
+  #openMending(): SegmentedLog {
+    try {
+      return this.#open()
+    } catch (error) {
+      if (!isLogDamage(error)) throw error
+      if (!setNeedlessAside(this.#disk, this.#logId, this.#parts.checksum)) throw error
+      this.mended.push(`${problemOf(error)}; it was set aside, since other files hold its entries`)
+      return this.#open()
+    }
+  }
+
+  /** A server that founded its cluster alone leaves a mark when it first has other members. */
+  #hasOthers({ founders }: ClusterRecord): boolean {
+    return founders?.length !== 1 || this.#disk.list().includes(metClusterName)
+  }
+
+  /** Returns the content of `terms.json`; null if the file is damaged or missing. */
+  #termBound(): TermBound | null {
+    try {
+      return readTermBound(this.#disk, this.#logId, this.#parts.checksum)
+    } catch (error) {
+      if (isDamage(error)) return null
+      throw error
+    }
+  }
+
+  /**
+   * Lets the opening write a lost `terms.json` again. That file also shows whether the log is being
+   * rebuilt. So this throws unless the log ends with an entry of its current term, which proves
+   * that no rebuild is in progress.
+   */
+  #mendTermBound(hasOthers: boolean): void {
+    const disk = this.#disk
+    const names = disk.list()
+    const exists = names.includes(termBoundName)
+    // The first releases wrote neither file, and neither does a command that makes a directory.
+    if (this.#termBound() !== null || (!exists && !names.includes(startRecordName))) return
+    const problem = `${disk.path}/${termBoundName} is ${exists ? 'damaged' : 'missing'}`
+    const log = inspectDirectory(disk, this.#parts.checksum).log.value
+    const isComplete = log !== null && log.lastTerm > 0 && log.lastTerm === log.currentTerm
+    if (hasOthers && !isComplete) throw new StorageError('LOST', problem, termBoundName)
+    if (exists && log !== null) disk.remove(termBoundName)
+    this.mended.push(`${problem}; it was written again`)
+  }
+}
+
+function withoutOthers(error: StorageError): StorageError {
+  const remedy =
+    'nothing was changed; this server has no other members to get its data from: put an exact ' +
+    'copy of the file back, or restore a backup (kontiki restore)'
+  const { code, file, offset } = error
+  return new StorageError(code, `${problemOf(error)}; ${remedy}`, file, offset, { cause: error })
+}

@@ -1,0 +1,54 @@
+/**
+ * Finds out whether a member that cannot trust its data has reached a working leader. The member
+ * neither votes nor acknowledges anything meanwhile. It only asks for a read index (§6.4), which a
+ * leader grants only after a majority of the other members has confirmed its term. That term
+ * bounds the terms that the member may have forgotten: see
+ * docs/decisions/0010-damaged-logs-are-rebuilt.md.
+ */
+import {
+  type Message,
+  type Milliseconds,
+  readIndexRequest,
+  type ServerId,
+  type Term,
+} from '../raft/index.ts'
+
+interface ProbeParts {
+  readonly id: ServerId
+  /** Random, so that an answer to an earlier process is not taken for the answer to this one. */
+  readonly requestId: number
+  /**
+   * How long a leader must have been heard before it is asked. A leader without a majority steps
+   * down within this time. That matters for leaders of earlier releases, which count the request
+   * itself as part of their proof.
+   */
+  readonly patienceMs: Milliseconds
+  readonly send: (message: Message) => void
+}
+
+export class LeaderProbe {
+  readonly #parts: ProbeParts
+  /** The latest term in which a leader was heard, and when it was heard first. */
+  #term: Term = 0
+  #heardSince: Milliseconds = 0
+
+  constructor(parts: ProbeParts) {
+    this.#parts = parts
+  }
+
+  /** Handles a message. Returns the leader's term if the message is its answer, otherwise null. */
+  receive(message: Message, now: Milliseconds): Term | null {
+    const { id, requestId, patienceMs, send } = this.#parts
+    const { kind, from, term } = message
+    if (kind === 'readIndexResponse') {
+      const isGranted = message.success && message.requestId === requestId
+      return isGranted && term === this.#term ? term : null
+    }
+    if (kind !== 'appendEntriesRequest' && kind !== 'installSnapshotRequest') return null
+    if (term > this.#term) [this.#term, this.#heardSince] = [term, now]
+    if (term === this.#term && now - this.#heardSince >= patienceMs) {
+      send(readIndexRequest(id, from, term, requestId))
+    }
+    return null
+  }
+}

@@ -1,0 +1,353 @@
+/**
+ * Makes a member whole again without an operator, and reports each repair. While the member runs,
+ * its files are checked in the background and written again from memory. If its memory is of no
+ * help, the member goes silent, waits for a leader, and is then rebuilt from the other servers.
+ * docs/decisions/0010-damaged-logs-are-rebuilt.md explains why that is safe.
+ */
+import type { Random } from '../base/random.ts'
+import type { Clock, ServerDialer } from '../ports/index.ts'
+import {
+  damagedReadIdMin,
+  isRebuilding,
+  type Notice,
+  type RaftOptions,
+  raftOptions,
+  type Term,
+  votersOf,
+} from '../raft/index.ts'
+import {
+  type ClusterStatus,
+  DivergenceError,
+  isBelievable,
+  type Replica,
+} from '../replica/index.ts'
+import { isDamage } from '../state-machine/index.ts'
+import { problemOf, type RepairNeeds, type StartRecord, termMargin } from '../storage/index.ts'
+import { decodeFromReplica, MessageEncoder } from '../wire/index.ts'
+import type { MemberData } from './data.ts'
+import type { DataDirectory, NewLog } from './directory.ts'
+import { LeaderProbe } from './leader-probe.ts'
+
+/** The parts that a member shares with its repairs. */
+interface SharedParts {
+  readonly plan: {
+    readonly id: string
+    readonly rebuild: boolean
+    readonly raft: Partial<RaftOptions>
+  }
+  readonly data: MemberData
+  readonly clock: Clock
+  readonly dialer: Pick<ServerDialer, 'later'>
+  readonly random: Random
+  readonly appendEntry?: () => void
+  readonly warn: (code: string, text: string) => void
+  readonly failed: (error: Error) => void
+}
+
+/** What the repairs do to their member. */
+interface RepairedMember {
+  readonly replica: () => Replica | null
+  readonly send: (to: string, bytes: Uint8Array) => void
+  /** Called with each background check. */
+  readonly checked: () => void
+  /** The member stops taking part. `isStopped`: its replica has stopped, and will be replaced. */
+  readonly withdraw: (isStopped: boolean) => void
+  /** The member takes part again, with a new log. */
+  readonly restart: (log: NewLog) => void
+  /** The member takes part again with its outdated log, from a new rebuild term on. */
+  readonly rejoin: (start: StartRecord, rebuildTerm: Term) => void
+}
+
+/** Why a member waits for a leader. An older copy keeps its log, which is whole. */
+interface Waiting {
+  readonly isOlderCopy: boolean
+  readonly problem: string
+  /** Null while files are being closed or opened. */
+  probe: LeaderProbe | null
+}
+
+const checkEveryMs = 1000
+
+/** A repair that still needs a snapshot after this many checks asks for one less often. */
+const eagerChecks = 5
+const lateCheckEvery = 15
+
+export class Repairs {
+  readonly #parts: SharedParts
+  readonly #member: RepairedMember
+  #waiting: Waiting | null = null
+  /** The damage for which the log is being filled again; null if the log is complete. */
+  #rebuiltFor: string | null = null
+  /** The damage that is being repaired from memory, and the number of checks since it was found. */
+  #rewriting: { readonly problem: string; checks: number } | null = null
+  #count = 0
+  #latest: string | null = null
+  #hasReplacedMachines = false
+  #cancelCheck = (): void => {}
+  #isClosed = false
+
+  constructor(parts: SharedParts, member: RepairedMember) {
+    this.#parts = parts
+    this.#member = member
+  }
+
+  /** Whether the member waits for a leader, and must send no message of its replica. */
+  get isWaiting(): boolean {
+    return this.#waiting !== null
+  }
+
+  /** Describes what the member waits for before it votes again; null if it does not wait. */
+  get waitingLine(): string | null {
+    const { id } = this.#parts.plan
+    if (this.#waiting !== null) {
+      return (
+        `server ${id} takes no part until it reaches a leader, from which it gets its data: ` +
+        `${this.#waiting.problem}; if the other members cannot elect a leader, start them, or ` +
+        'run kontiki recover with a whole directory, or restore a backup'
+      )
+    }
+    if (!this.#isRebuilding) return null
+    return `server ${id} is rebuilding its log from the others; it cannot vote until then`
+  }
+
+  /** The part of the cluster's status that describes repairs. */
+  get status(): Pick<ClusterStatus, 'repairs'> {
+    const pending = this.#waiting?.problem ?? this.#rebuiltFor ?? this.#rewriting?.problem ?? null
+    if (this.#count === 0 && pending === null) return {}
+    return { repairs: { count: this.#count, pending, latest: this.#latest } }
+  }
+
+  /** Handles the damage that the start has found, and begins the background checks. */
+  start(): void {
+    const { damage, directory, machineFiles } = this.#parts.data
+    if (directory === undefined) return
+    for (const line of directory.mended) this.#report('DAMAGE', line, line)
+    if (this.#isRebuilding) this.#rebuiltFor = 'the log was damaged before this start'
+    if (damage !== null) this.#wait(problemOf(damage), false).probe = this.#newProbe()
+    else if (machineFiles?.damage != null) this.#member.replica()?.fail(machineFiles.damage)
+    this.#checkLater(directory)
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#cancelCheck()
+    this.#parts.data.directory?.repair?.close()
+    this.#noteCommitted()
+  }
+
+  /** Reports committed entries that the log must drop, and keeps a copy. Call it in that turn. */
+  lostEntries({
+    from,
+    through,
+    leaderId,
+  }: Extract<Notice, { kind: 'committedEntriesLost' }>): void {
+    const term = this.#member.replica()?.state.currentTerm ?? 0
+    let copy: string
+    try {
+      copy = `a copy is in ${this.#parts.data.directory?.copyEntries(from, term)}`
+    } catch (error) {
+      copy = `there is no copy: ${problemOf(error as Error)}`
+    }
+    const cause = `the leader ${leaderId} lacks them, because a member has lost data`
+    this.#warn(
+      'ENTRIES_LOST',
+      `the committed entries ${from} to ${through} are lost: ${cause}; ${copy}`,
+    )
+  }
+
+  /** Handles the report that the directory is an older copy. Returns whether it is repaired. */
+  foundOlderCopy(problem: string): boolean {
+    const { plan, data } = this.#parts
+    if (!plan.rebuild || data.directory === undefined) return false
+    if (this.#waiting !== null) return true
+    this.#wait(problem, true).probe = this.#newProbe()
+    this.#member.withdraw(false)
+    return true
+  }
+
+  /**
+   * Whether the member continues after its replica has stopped with this error. State machines on
+   * disk are replaced only once, because a fault that returns is probably one of the program.
+   */
+  survives(error: Error): boolean {
+    const { plan, data } = this.#parts
+    const state = this.#member.replica()?.state
+    if (!plan.rebuild || data.directory === undefined || state === undefined) return false
+    if (data.machineFiles === undefined) return false
+    const hasOthers = votersOf(state.configuration).some((id) => id !== plan.id)
+    return (
+      hasOthers &&
+      !this.#hasReplacedMachines &&
+      (isDamage(error) || error instanceof DivergenceError)
+    )
+  }
+
+  /** Handles an error for which {@link survives} is true. */
+  replicaStopped(error: Error): void {
+    this.#hasReplacedMachines = true
+    const waiting = this.#wait(
+      problemOf(error).replace(/^server .* has stopped, because /, ''),
+      false,
+    )
+    // Not during the call in which the replica has failed, which may still use the state machine.
+    this.#parts.clock.soon(() => {
+      if (this.#isClosed) return
+      this.#parts.data.machineFiles?.suspend(
+        this.#then(() => {
+          waiting.probe = this.#newProbe()
+        }),
+      )
+    })
+    this.#member.withdraw(true)
+  }
+
+  /** Handles a message from another server while the member waits. */
+  receive(bytes: Uint8Array, from: string): void {
+    const { plan, clock, data } = this.#parts
+    const waiting = this.#waiting
+    const decoded = decodeFromReplica(bytes, from, plan.id)
+    if (decoded.kind !== 'message' || !isBelievable(decoded.message, clock.now())) return
+    const leaderTerm = waiting?.probe?.receive(decoded.message, clock.now()) ?? null
+    if (waiting === null || leaderTerm === null) return
+    // The member may have voted for a candidate of whose term the leader has not heard.
+    const termMin = leaderTerm + termMargin
+    const directory = data.directory as DataDirectory
+    if (waiting.isOlderCopy) this.#then(() => this.#rejoin(directory, waiting, termMin))(null)
+    else this.#rebuild(directory, waiting, termMin)
+  }
+
+  #noteCommitted(): void {
+    const state = this.#member.replica()?.state
+    if (state === undefined || state.commitIndex <= state.committedBeforeStart) return
+    const { commitIndex: index, log } = state
+    this.#parts.data.directory?.noteCommitted({ index, term: log.termAt(index) })
+  }
+
+  get #isRebuilding(): boolean {
+    const replica = this.#member.replica()
+    return replica !== null && isRebuilding(replica.state)
+  }
+
+  #wait(problem: string, isOlderCopy: boolean): Waiting {
+    const waiting = { isOlderCopy, problem, probe: null }
+    this.#waiting = waiting
+    this.#rewriting = null
+    this.#report('REBUILD', problem, this.waitingLine as string)
+    return waiting
+  }
+
+  #newProbe(): LeaderProbe {
+    const { plan, random } = this.#parts
+    const { encode } = new MessageEncoder()
+    return new LeaderProbe({
+      id: plan.id,
+      requestId: damagedReadIdMin + random.uint32(),
+      patienceMs: 2 * raftOptions(plan.raft).electionTimeoutMaxMs,
+      send: (message) => this.#member.send(message.to, encode(message)),
+    })
+  }
+
+  #rejoin(directory: DataDirectory, { problem }: Waiting, termMin: Term): void {
+    const replica = this.#member.replica() as Replica
+    // The messages of a save would be sent in an old term. The probe asks the leader again.
+    if (replica.isSaving) return
+    const ownMin = Math.max(termMin, replica.state.currentTerm + 1)
+    const { start, rebuildTerm } = directory.markOutdated(ownMin)
+    this.#waiting = null
+    this.#rebuiltFor = problem
+    this.#member.rejoin(start, rebuildTerm)
+  }
+
+  #rebuild(directory: DataDirectory, waiting: Waiting, termMin: Term): void {
+    const { machineFiles } = this.#parts.data
+    waiting.probe = null
+    // The files of a state machine may be ahead of any snapshot, and most snapshots omit them.
+    directory.rebuild(termMin, machineFiles === undefined, (log) => {
+      const restart = this.#then(() => {
+        this.#waiting = null
+        this.#rebuiltFor = waiting.problem
+        this.#member.restart(log as NewLog)
+      })
+      if (log instanceof Error || machineFiles === undefined || this.#isClosed) {
+        restart(log instanceof Error ? log : null)
+      } else machineFiles.replace(restart)
+    })
+  }
+
+  /** Returns a callback that runs the next step, or stops the server if either step fails. */
+  #then(step: () => void): (error: Error | null) => void {
+    return (error) => {
+      if (this.#isClosed) return
+      try {
+        if (error !== null) throw error
+        step()
+      } catch (failure) {
+        this.#parts.failed(failure as Error)
+      }
+    }
+  }
+
+  #checkLater(directory: DataDirectory): void {
+    const check = this.#then(() => {
+      if (this.#waiting === null) {
+        this.#noteCommitted()
+        this.#member.checked()
+        this.#check(directory)
+      }
+      if (!this.#isClosed) this.#checkLater(directory)
+    })
+    this.#cancelCheck = this.#parts.dialer.later(checkEveryMs, () => directory.keepLock(check))
+  }
+
+  #check({ repair }: DataDirectory): void {
+    const { problems, needs } = repair?.step() ?? { problems: [], needs: null }
+    const [first] = problems
+    if (first !== undefined) {
+      const more = problems.length - 1
+      const problem = more === 0 ? first : `${first} (and ${more} more)`
+      this.#rewriting = { problem, checks: 0 }
+      this.#report('DAMAGE', problem, `${problem}; the data is written again from memory`)
+    }
+    if (needs !== null) this.#supply(needs)
+    else if (this.#rewriting !== null) {
+      this.#repaired(this.#rewriting.problem)
+      this.#rewriting = null
+    }
+    if (this.#rebuiltFor !== null && !this.#isRebuilding) {
+      this.#repaired(this.#rebuiltFor)
+      this.#rebuiltFor = null
+    }
+    try {
+      this.#parts.data.machineFiles?.check()
+    } catch (error) {
+      this.#member.replica()?.fail(error as Error)
+    }
+  }
+
+  /** Causes the save and the snapshot that a repair from memory needs. Each needs a new entry. */
+  #supply({ save, snapshotThrough }: RepairNeeds): void {
+    const replica = this.#member.replica()
+    const checks = this.#rewriting === null ? 0 : this.#rewriting.checks++
+    if (replica === null || (checks >= eagerChecks && checks % lateCheckEvery !== 0)) return
+    const isBehind = replica.lastApplied < snapshotThrough
+    if (save || isBehind) this.#parts.appendEntry?.()
+    if (snapshotThrough > 0 && !isBehind) replica.takeSnapshot()
+  }
+
+  #repaired(problem: string): void {
+    this.#warn('REPAIRED', `server ${this.#parts.plan.id} is whole again, after: ${problem}`)
+  }
+
+  #report(code: string, problem: string, text: string): void {
+    this.#count += 1
+    this.#latest = problem
+    this.#warn(code, text)
+  }
+
+  /** Warns in a later turn, because there are no listeners yet during the start. */
+  #warn(code: string, text: string): void {
+    this.#parts.clock.soon(() => {
+      if (!this.#isClosed) this.#parts.warn(code, text)
+    })
+  }
+}

@@ -1,0 +1,124 @@
+/**
+ * Repairs the files of a running server from its memory. A small file is written again. A damaged
+ * snapshot is replaced by a new one. The log leaves a damaged segment for a new one, whose first
+ * frame repeats the term and the vote, and the damaged segment is removed once a snapshot covers
+ * its entries. If the server crashes before that, its next start finds the damage.
+ */
+import type { Checksum } from '../base/crc32.ts'
+import type { LogIndex } from '../raft/index.ts'
+import { isFull, problemOf, type StorageError } from './errors.ts'
+import { FileCheck } from './file-check.ts'
+import type { SegmentedLog } from './segmented-log.ts'
+import { segmentNumbers } from './segments.ts'
+import { removeSetAside } from './set-aside.ts'
+import type { SmallFiles } from './small-files.ts'
+import { snapshotIndexes } from './snapshot-files.ts'
+
+/** What a repair needs from the server. */
+export interface RepairNeeds {
+  /** A save, which begins the new segment. */
+  readonly save: boolean
+  /** A snapshot that reaches this index; 0 if none is needed. */
+  readonly snapshotThrough: LogIndex
+}
+
+export class FileRepair {
+  readonly #disk: SmallFiles
+  readonly #log: SegmentedLog
+  readonly #check: FileCheck
+  /** The problems that were found since the last step, one line each. */
+  #problems: string[] = []
+  /** The segments up to this number have to be removed. */
+  #removedThrough = 0
+  /** The log has to continue in a segment after this one. */
+  #left = 0
+  /** The last index of the damaged snapshot; -1 if there is none. */
+  #snapshotIndex: LogIndex = -1
+  /** The small files that wait for space. */
+  #unwritten: readonly string[] = []
+  #wasFull = false
+
+  constructor(disk: SmallFiles, log: SegmentedLog, checksum: Checksum) {
+    const found = (damage: StorageError): void => this.#found(damage)
+    this.#disk = disk
+    this.#log = log
+    this.#check = new FileCheck(disk, log, checksum, found)
+    log.onDamage = found
+    log.snapshots.onDamage = found
+  }
+
+  /**
+   * Checks a part of the files, and repairs what needs no help. Returns the new problems, and what
+   * is still needed: null if all files are whole. Throws if the disk fails.
+   */
+  step(): { readonly problems: readonly string[]; readonly needs: RepairNeeds | null } {
+    const { space } = this.#log
+    this.#check.step()
+    this.#rewriteSmallFiles()
+    space.checkReserve()
+    // The files that a repair has set aside must not keep the server from working.
+    if (space.isFull && !this.#wasFull) removeSetAside(this.#disk)
+    this.#wasFull = space.isFull
+    return { problems: this.#problems.splice(0), needs: this.#advance() }
+  }
+
+  close(): void {
+    this.#check.close()
+  }
+
+  #rewriteSmallFiles(): void {
+    const names = this.#disk.damaged()
+    const news = names.filter((name) => !this.#unwritten.includes(name))
+    this.#problems.push(...news.map((name) => `${this.#disk.path}/${name} is damaged or missing`))
+    this.#unwritten = names.filter((name) => {
+      try {
+        this.#disk.rewrite(name)
+        return false
+      } catch (error) {
+        if (isFull(error)) return true
+        throw error
+      }
+    })
+  }
+
+  #found(damage: StorageError): void {
+    const [number] = segmentNumbers([damage.file ?? ''])
+    const [index] = snapshotIndexes([damage.file ?? ''])
+    const isNews = number === undefined ? this.#noteSnapshot(index) : this.#noteSegment(number)
+    if (isNews) this.#problems.push(problemOf(damage))
+  }
+
+  #noteSnapshot(index: LogIndex | undefined): boolean {
+    if (index === this.#snapshotIndex || index === undefined) return false
+    if (index !== this.#log.snapshots.latest?.lastIndex) return false
+    this.#snapshotIndex = index
+    return true
+  }
+
+  #noteSegment(number: number): boolean {
+    const { kept, active } = this.#log.extent
+    const isKept = kept.some((segment) => segment.number === number)
+    const mustRemove = isKept && number > this.#removedThrough
+    const mustLeave = number >= active.number && this.#left < active.number
+    if (mustRemove) this.#removedThrough = number
+    if (mustLeave) {
+      this.#left = active.number
+      this.#log.leaveSegment()
+    }
+    return mustRemove || mustLeave
+  }
+
+  #advance(): RepairNeeds | null {
+    const { snapshots, extent } = this.#log
+    const { kept } = extent
+    const covered = snapshots.latest?.lastIndex ?? 0
+    const save = this.#left > 0 && (kept.at(-1)?.number ?? 0) <= this.#left
+    const doomed = kept.filter(({ number }) => number <= this.#removedThrough).length
+    // A log may begin after its first segment only if it has a snapshot.
+    const starts = kept.slice(1, doomed + 1).map(({ startIndex }) => Math.max(1, startIndex))
+    const needed = Math.max(covered === this.#snapshotIndex ? covered + 1 : 0, ...starts)
+    if (needed > covered) return { save, snapshotThrough: needed }
+    if (needed > 0) snapshots.discard(needed)
+    return save || doomed > 0 || this.#unwritten.length > 0 ? { save, snapshotThrough: 0 } : null
+  }
+}

@@ -1,0 +1,153 @@
+/**
+ * Sets the files of a damaged log aside: they get a prefix, so that no opening reads them, and stay
+ * for an examination. Only the files of the latest repair are kept. The reasons are in
+ * docs/decisions/0010-damaged-logs-are-rebuilt.md.
+ */
+import type { Checksum } from '../base/crc32.ts'
+import type { Disk, ReadableDisk } from '../ports/index.ts'
+import type { Snapshot, Term } from '../raft/index.ts'
+import { type TermBound, termMargin, writeTermBound } from './directory-files.ts'
+import { reserveName } from './disk-full.ts'
+import { isDamage, isFull, type StorageError } from './errors.ts'
+import { reconcile, recoverLog } from './recovery.ts'
+import {
+  encodeHeader,
+  type LogId,
+  missingSegment,
+  type SegmentHeader,
+  segmentName,
+  segmentNumbers,
+} from './segments.ts'
+import { recoverSnapshot, snapshotIndexes, snapshotName } from './snapshot-files.ts'
+
+const asidePrefix = 'damaged-'
+
+/** Returns true for the names of segments and snapshots. */
+function isOfLog(name: string): boolean {
+  return segmentNumbers([name]).length === 1 || snapshotIndexes([name]).length === 1
+}
+
+/** Returns true for the damage or the loss of a segment or a snapshot. */
+export function isLogDamage(error: unknown): error is StorageError {
+  return isDamage(error) && error.file !== null && isOfLog(error.file)
+}
+
+/** Removes the files that an earlier repair has set aside. */
+export function removeSetAside(disk: Disk): void {
+  for (const name of disk.list()) {
+    if (name.startsWith(asidePrefix) && isOfLog(name.slice(asidePrefix.length))) disk.remove(name)
+  }
+}
+
+function setAside(disk: Disk, names: readonly string[]): void {
+  const existing = disk.list()
+  for (const name of names) {
+    // After a crash during the repair, the name belongs to the empty segment of the new log.
+    if (existing.includes(asidePrefix + name)) disk.remove(name)
+    else disk.rename(name, asidePrefix + name)
+  }
+}
+
+/** Sets all snapshots aside. The oldest is first, so that a crash cannot make it the latest. */
+export function setSnapshotsAside(disk: Disk): void {
+  setAside(disk, snapshotIndexes(disk.list()).reverse().map(snapshotName))
+}
+
+/** Returns the latest snapshot; null if there is none, or if it is damaged. */
+function wholeSnapshot(disk: ReadableDisk, logId: LogId, checksum: Checksum): Snapshot | null {
+  try {
+    return recoverSnapshot(disk, disk.list(), { logId, checksum, soon: () => {} }).snapshot
+  } catch (error) {
+    if (isLogDamage(error)) return null
+    throw error
+  }
+}
+
+/**
+ * Sets damaged files aside if the other files hold everything: old segments that the snapshot
+ * covers, or a snapshot beside a log that begins with the first entry. Otherwise it changes
+ * nothing, and returns false.
+ */
+export function setNeedlessAside(disk: Disk, logId: LogId, checksum: Checksum): boolean {
+  const snapshot = wholeSnapshot(disk, logId, checksum)
+  const all = segmentNumbers(disk.list())
+  for (let numbers = all; numbers.length > 0; ) {
+    const broken = firstBroken(disk, numbers, logId, checksum, snapshot)
+    if (broken === null) {
+      removeSetAside(disk)
+      if (snapshot === null) setSnapshotsAside(disk)
+      setAside(disk, all.slice(0, -numbers.length).map(segmentName))
+      return true
+    }
+    if (snapshot === null || broken < (numbers[0] as number)) break
+    numbers = numbers.filter((number) => number > broken)
+  }
+  return false
+}
+
+/** Returns the number of a damaged or missing segment; null if these segments are a whole log. */
+function firstBroken(
+  disk: ReadableDisk,
+  numbers: readonly number[],
+  logId: LogId,
+  checksum: Checksum,
+  snapshot: Snapshot | null,
+): number | null {
+  const numberOf = (name: string | null): number => segmentNumbers([name ?? ''])[0] ?? 0
+  const missing = missingSegment(numbers, snapshot !== null)
+  if (missing !== null) return numberOf(missing)
+  try {
+    reconcile(disk.path, recoverLog(disk, numbers, logId, checksum, 0), snapshot)
+    return null
+  } catch (error) {
+    if (isLogDamage(error)) return numberOf(error.file)
+    throw error
+  }
+}
+
+/**
+ * Returns the bound for a log that counts again from a new rebuild term. That term is above the
+ * old bound, if the file with the bound is readable, and at least `termMin`.
+ */
+export function boundOfRebuild(before: TermBound | null, termMin: Term): TermBound {
+  const rebuildTerm = Math.max(before?.below ?? 0, termMin)
+  return { rebuildTerm, below: rebuildTerm + termMargin, isClearing: false }
+}
+
+/**
+ * Records durably that the log is given up. The next opening sets its files aside. The decision
+ * comes first, so that after a crash the remaining files are not mistaken for a log.
+ */
+export function giveUpLog(disk: Disk, logId: LogId, bound: TermBound, checksum: Checksum): void {
+  removeSetAside(disk)
+  // This makes room for the new log. The opening makes the reserve again.
+  if (disk.list().includes(reserveName)) disk.remove(reserveName)
+  writeTermBound(disk, logId, { ...bound, isClearing: true }, checksum)
+}
+
+/**
+ * Sets the log aside that was given up, and begins a new one. A whole snapshot stays, because it
+ * covers only committed entries. If a crash interrupts this, the next opening repeats it.
+ */
+export function replaceLog(
+  disk: Disk,
+  header: SegmentHeader,
+  bound: TermBound,
+  checksum: Checksum,
+): TermBound {
+  if (wholeSnapshot(disk, header.logId, checksum) === null) setSnapshotsAside(disk)
+  setAside(disk, segmentNumbers(disk.list()).map(segmentName))
+  const begun = { ...bound, isClearing: false }
+  const begin = (): void => {
+    disk.create(segmentName(1), encodeHeader(header, checksum), header.size)
+    writeTermBound(disk, header.logId, begun, checksum)
+  }
+  try {
+    begin()
+  } catch (error) {
+    if (!isFull(error)) throw error
+    removeSetAside(disk)
+    begin()
+  }
+  return begun
+}

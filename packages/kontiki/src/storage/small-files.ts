@@ -1,0 +1,203 @@
+/**
+ * Protects the small files of a data directory. While the server runs, their contents stay in
+ * memory, and a file that differs is written again. The files that no other server can supply also
+ * have a second copy on the disk, for damage that is found at a start.
+ */
+import { bytesEqual } from '../base/bytes.ts'
+import type { Checksum } from '../base/crc32.ts'
+import type { AsideFile, Disk, DiskFile, ReadableDisk, ReadFile } from '../ports/index.ts'
+import {
+  clusterRecordName,
+  decodeIdentity,
+  identityName,
+  isWholeFile,
+  startCountName,
+  startRecordName,
+  termBoundName,
+} from './directory-files.ts'
+import { isDamage, isFull, isMissing } from './errors.ts'
+import { segmentNumbers } from './segments.ts'
+
+/** An empty file: the server has met other servers of its cluster, and never founds another one. */
+export const metClusterName = 'met-cluster'
+
+export const clusterCopyName = 'cluster.copy'
+
+/** The files that have a second copy, with the name of that copy. */
+export const copyNames: ReadonlyMap<string, string> = new Map([
+  [identityName, 'identity.copy'],
+  [clusterRecordName, clusterCopyName],
+  ['machine', 'machine.copy'],
+])
+
+const smallNames: readonly string[] = [
+  ...[...copyNames].flat(),
+  termBoundName,
+  startCountName,
+  startRecordName,
+  metClusterName,
+  'store',
+]
+
+/** A disk that remembers what the small files should contain. */
+export class SmallFiles implements Disk {
+  readonly path: string
+  readonly #disk: Disk
+  /** The contents by name. A file that is being replaced in the background is left out. */
+  readonly #contents = new Map<string, Uint8Array>()
+
+  constructor(disk: Disk) {
+    this.path = disk.path
+    this.#disk = disk
+  }
+
+  /** Reads the files, and brings their copies up to date. Call it when they were found whole. */
+  remember(): void {
+    const names = this.list().filter((name) => smallNames.includes(name))
+    for (const name of names) this.#contents.set(name, this.read(name))
+    for (const name of names) this.#copy(name)
+  }
+
+  /** Returns the names of the files that are damaged or missing. */
+  damaged(): string[] {
+    return [...this.#contents].filter(([name, bytes]) => this.#differs(name, bytes)).map(([n]) => n)
+  }
+
+  /** Writes a file again from memory. */
+  rewrite(name: string): void {
+    const bytes = this.#contents.get(name)
+    if (bytes !== undefined) this.#disk.create(name, bytes, bytes.length)
+  }
+
+  create(name: string, head: Uint8Array, size: number): void {
+    this.#disk.create(name, head, size)
+    this.#wrote(name, head)
+    this.#copy(name)
+  }
+
+  createLater(...[name, head, size, done, mayBeSparse]: Parameters<Disk['createLater']>): void {
+    this.#contents.delete(name)
+    const created: typeof done = (error, file) => {
+      if (error === null) this.#wrote(name, head)
+      done(error, file)
+    }
+    this.#disk.createLater(name, head, size, created, mayBeSparse)
+  }
+
+  /** A small file is always overwritten as a whole. */
+  overwrite(name: string, bytes: Uint8Array, position: number): void {
+    this.#disk.overwrite(name, bytes, position)
+    this.#wrote(name, bytes)
+  }
+
+  remove(name: string): void {
+    this.#disk.remove(name)
+    this.#contents.delete(name)
+  }
+
+  removeLater(name: string, done: (error: Error | null) => void): void {
+    this.#disk.removeLater(name, done)
+  }
+
+  rename(from: string, to: string): void {
+    this.#disk.rename(from, to)
+  }
+
+  list(): string[] {
+    return this.#disk.list()
+  }
+
+  read(name: string): Uint8Array {
+    return this.#disk.read(name)
+  }
+
+  open(name: string): DiskFile {
+    return this.#disk.open(name)
+  }
+
+  openToRead(name: string): ReadFile {
+    return this.#disk.openToRead(name)
+  }
+
+  createAside(aside: string): AsideFile {
+    return this.#disk.createAside(aside)
+  }
+
+  #wrote(name: string, bytes: Uint8Array): void {
+    if (smallNames.includes(name)) this.#contents.set(name, bytes)
+  }
+
+  #copy(name: string): void {
+    const [copy, bytes] = [copyNames.get(name), this.#contents.get(name)]
+    if (copy === undefined || bytes === undefined) return
+    const before = this.#contents.get(copy)
+    if (before !== undefined && bytesEqual(before, bytes)) return
+    try {
+      this.create(copy, bytes, bytes.length)
+    } catch (error) {
+      if (!isFull(error)) throw error
+      // A server must be able to start on a full disk, but an outdated copy must not stay.
+      if (before !== undefined) this.remove(copy)
+    }
+  }
+
+  /** A read that fails for another reason, such as a lack of descriptors, shows no damage. */
+  #differs(name: string, bytes: Uint8Array): boolean {
+    try {
+      return !bytesEqual(this.read(name), bytes)
+    } catch (error) {
+      return isMissing(error)
+    }
+  }
+}
+
+/** Writes a file again from its copy. */
+export function restoreFromCopy(disk: Disk, name: string): void {
+  const bytes = disk.read(copyNames.get(name) as string)
+  disk.create(name, bytes, bytes.length)
+}
+
+/**
+ * Repairs the small files at a start, as far as that needs no other server. Returns a line for
+ * each repair. `terms.json` is left to the caller, because its repair depends on the log.
+ */
+export function mendSmallFiles(disk: Disk, checksum: Checksum): string[] {
+  const names = disk.list()
+  const isWhole = (name: string): boolean =>
+    names.includes(name) && isWholeFile(disk, name, checksum)
+  const problem = (name: string): string => {
+    return `${disk.path}/${name} is ${names.includes(name) ? 'damaged' : 'missing'}`
+  }
+  const lines: string[] = []
+  // Without any segment and any other small file, the directory was emptied on purpose.
+  const isUsed = segmentNumbers(names).length > 0 || names.includes(termBoundName)
+  for (const name of isUsed ? [identityName, clusterRecordName] : []) {
+    if (isWhole(name) || !isWhole(copyNames.get(name) as string)) continue
+    restoreFromCopy(disk, name)
+    lines.push(`${problem(name)}; it was restored from its copy`)
+  }
+  // Either file continues the count. If the count goes back, the other servers report that.
+  for (const name of [startCountName, startRecordName]) {
+    if (!names.includes(name) || isWhole(name)) continue
+    disk.remove(name)
+    lines.push(`${problem(name)}; it was written again`)
+  }
+  return lines
+}
+
+/** Returns the name of the server that a directory belongs to; null if it has none yet. */
+export function storedName(disk: ReadableDisk, checksum: Checksum): string | null {
+  const names = disk.list()
+  const nameIn = (file: string): string => {
+    return decodeIdentity(disk.path, disk.read(file), checksum).serverId
+  }
+  const copy = copyNames.get(identityName) as string
+  const hasCopy = names.includes(copy) && isWholeFile(disk, copy, checksum)
+  if (!names.includes(identityName)) return hasCopy && names.length > 1 ? nameIn(copy) : null
+  try {
+    return nameIn(identityName)
+  } catch (error) {
+    if (hasCopy && isDamage(error)) return nameIn(copy)
+    throw error
+  }
+}

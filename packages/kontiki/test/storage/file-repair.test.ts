@@ -1,0 +1,82 @@
+/** The background check of an open log, and its repair from memory. */
+import { describe, expect, test } from 'vitest'
+import { entry } from '../../src/raft/index.ts'
+import { FileRepair, openSegmentedLog, SmallFiles } from '../../src/storage/index.ts'
+import { FakeDisk } from './fake-disk.ts'
+import { checksum, identity } from './harness.ts'
+
+/** An open log with five frames in each of its three segments, and an empty segment after them. */
+function running(commandBytes = 100) {
+  const disk = new FakeDisk()
+  const files = new SmallFiles(disk)
+  const options = { identity, checksum, random: disk.random.fork('salts'), soon: disk.soon }
+  const log = openSegmentedLog(files, { ...options, segmentBytes: 7 * 512, boundsTerms: true })
+  log.recover()
+  for (let index = 1; index <= 15; index++) {
+    const entries = [entry(index, 1, 'command', new Uint8Array(commandBytes).fill(index))]
+    log.save([{ currentTerm: 1, votedFor: 's2', truncateFrom: null, entries }], () => {})
+    disk.run()
+  }
+  const repair = new FileRepair(files, log, checksum)
+  /** Returns the problems that are found while all files are read at least once. */
+  const check = (steps = 8): string[] => {
+    return Array.from({ length: steps }).flatMap(() => {
+      const { problems } = repair.step()
+      disk.run()
+      return problems
+    })
+  }
+  const flip = (name: string, at: number): void => {
+    disk.overwrite(name, Uint8Array.of((disk.read(name)[at] as number) ^ 1), at)
+  }
+  return { disk, repair, check, flip }
+}
+
+describe('the background check', () => {
+  test('finds nothing in whole files', () => {
+    const { repair, check } = running()
+    expect(check()).toEqual([])
+    expect(repair.step().needs).toBeNull()
+  })
+
+  test.each([1, 2, 3])('finds a flipped bit anywhere in the frames of segment %i, once', (n) => {
+    const name = `segment-000000000${n}.log`
+    for (let at = 0; at < 6 * 512; at += 23) {
+      const { check, flip } = running()
+      flip(name, at)
+      expect(check(), `at ${at}`).toEqual([expect.stringContaining(name)])
+    }
+  })
+
+  test('finds a flipped bit in a frame that takes several steps to read', () => {
+    const { check, flip } = running(600_000)
+    expect(check(30)).toEqual([])
+    flip('segment-0000000009.log', 590_000)
+    expect(check(40)).toEqual([expect.stringContaining('segment-0000000009.log')])
+  })
+})
+
+describe('a repair', () => {
+  test('keeps a damaged segment until a snapshot covers its entries', () => {
+    const { disk, repair, check, flip } = running()
+    flip('segment-0000000002.log', 600)
+    check()
+    expect(repair.step().needs).toEqual({ save: false, snapshotThrough: 10 })
+    expect(disk.list()).toContain('segment-0000000001.log')
+  })
+
+  test('leaves the present segment before it can be removed', () => {
+    const { disk, repair, check } = running()
+    disk.remove('segment-0000000003.log')
+    expect(check()).toEqual(['/fake/segment-0000000003.log is missing'])
+    expect(repair.step().needs?.save).toBe(true)
+  })
+
+  test('writes a small file again', () => {
+    const { disk, check, flip } = running()
+    const before = disk.read('terms.json')
+    flip('terms.json', 30)
+    expect(check()).toEqual(['/fake/terms.json is damaged or missing'])
+    expect(disk.read('terms.json')).toEqual(before)
+  })
+})
