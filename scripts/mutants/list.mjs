@@ -19,6 +19,7 @@ import { mutantsOfSessions } from './sessions.mjs'
 import { mutantsOfSnapshots } from './snapshots.mjs'
 import { mutantsOfPrograms, mutantsOfTheStore } from './store.mjs'
 import { mutantsOfTls } from './tls.mjs'
+import { mutantsOfWorkers } from './workers.mjs'
 
 /**
  * @typedef {object} Mutant
@@ -51,6 +52,7 @@ export const chapters = [
   { title: 'Users and permissions:', mutants: mutantsOfAccess },
   { title: 'Servers whose states have parted:', mutants: mutantsOfDigests },
   { title: 'In place of etcd:', mutants: mutantsOfEtcd },
+  { title: 'Workers that share a member:', mutants: mutantsOfWorkers },
 ]
 
 export const mutants = chapters.flatMap((chapter) => chapter.mutants)
