@@ -42,6 +42,8 @@ export class Ledger implements Workload {
   readonly #prefix: Uint8Array
   /** For each executed serial number: its place from 1, and the version that executed it. */
   readonly #executed = new Map<number, { readonly place: number; readonly version: number }>()
+  /** Whether an upgrade is part of the run, and its version has not executed a command yet. */
+  #awaitsNewVersion: boolean
   #serials = 0
   #unanswered = 0
   #acknowledged = 0
@@ -49,6 +51,7 @@ export class Ledger implements Workload {
   constructor(world: HostWorld) {
     this.#world = world
     this.#random = world.random.fork('ledger')
+    this.#awaitsNewVersion = world.options.hasUpgrade
     this.#files = world.servers.map(({ disk }) => new LedgerFiles(disk))
     this.#prefix = world.options.hasStore ? guestPrefix(guest) : noBytes
   }
@@ -90,6 +93,7 @@ export class Ledger implements Workload {
   }
 
   pending(): string | null {
+    if (this.#awaitsNewVersion) return 'version 2 has executed no command'
     if (this.#unanswered > 0) return `${this.#unanswered} requests to the ledger are unanswered`
     const { deployment, options } = this.#world
     const { size } = this.#executed
@@ -112,7 +116,10 @@ export class Ledger implements Workload {
     const place = this.#filesOf(server).lines.length
     if (place > this.#executed.size && !this.#executed.has(serial)) {
       this.#executed.set(serial, { place, version })
-      if (version > 1) this.#world.marks.hit('command on disk executed by a new version')
+    }
+    if (version > 1 && this.#awaitsNewVersion) {
+      this.#awaitsNewVersion = false
+      this.#world.marks.hit('command on disk executed by a new version')
     }
     const first = this.#executed.get(serial)
     if (first?.place === place && first.version === version) return
@@ -122,7 +129,7 @@ export class Ledger implements Workload {
 
   #work(client: ClientCore, pauseMaxMs: number): void {
     const world = this.#world
-    if (world.isHealed) return
+    if (world.isHealed && !this.#awaitsNewVersion) return
     for (let count = this.#random.integer(1, 8); count > 0 && this.#unanswered < 40; count--) {
       this.#ask(client)
     }
