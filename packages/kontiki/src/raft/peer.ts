@@ -71,6 +71,8 @@ export class Peer {
   condition: FollowerCondition | null
   /** Since when the peer has been waiting for the entry after `index`: see slow-link.ts. */
   progress: { readonly index: LogIndex; readonly at: Milliseconds }
+  /** Requests before this one may have waited behind data. */
+  delayedBefore: RequestId
   /** When the peer last closed its connection. */
   disconnectedAt: Milliseconds
   /** The snapshot that it is being sent, if it needs entries that the log no longer has. */
@@ -135,6 +137,7 @@ export class Peer {
     this.saveMs = Number.POSITIVE_INFINITY
     this.condition = null
     this.progress = { index: 0, at: now }
+    this.delayedBefore = 0
     this.disconnectedAt = Number.NEGATIVE_INFINITY
     this.install = null
     this.installedAt = null

@@ -270,7 +270,7 @@ function handle(raft: RaftState, message: Message): void {
       break
     case 'appendEntriesResponse':
       if (isStale) break
-      noteDelayedAnswer(raft, message.from)
+      noteDelayedAnswer(raft, message)
       noteCondition(raft, message)
       handleAppendEntriesResponse(raft, message)
       break

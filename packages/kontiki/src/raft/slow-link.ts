@@ -6,12 +6,11 @@
  */
 import { diskPatienceMs } from './disk.ts'
 import type { Arriving } from './input.ts'
-import type { Message } from './message.ts'
+import type { AppendEntriesResponse, Message } from './message.ts'
 import type { Peer } from './peer.ts'
 import { hasQuorum } from './quorum.ts'
 import { becomeFollower, type Leader, resetElectionTimer } from './role.ts'
 import type { RaftState } from './state.ts'
-import type { ServerId } from './types.ts'
 
 /** The slowest link that is supported: 1 Mbit/s, shared by five connections. */
 export const slowestBytesPerMs = 25
@@ -41,7 +40,7 @@ export function handleArriving(raft: RaftState, { peer: id }: Arriving): void {
   if (!raft.options.tolerateSlowDisks) return
   if (role.kind === 'leader') {
     const peer = role.peers.get(id)
-    if (peer === undefined || (peer.install === null && !hasBacklog(raft, peer))) return
+    if (peer === undefined || !isReceivingData(raft, peer)) return
     peer.contactAt = now
     // A chunk that is still arriving is not sent again.
     if (peer.install !== null) peer.install.heardAt = now
@@ -54,12 +53,18 @@ export function handleArriving(raft: RaftState, { peer: id }: Arriving): void {
 }
 
 /**
- * Counts an answer as contact from now, if its request has waited behind entries. Other answers
+ * Counts an answer as contact from now, if its request may have waited behind data. Other answers
  * count from the time of their request (§6.2).
  */
-export function noteDelayedAnswer(raft: RaftState, from: ServerId): void {
+export function noteDelayedAnswer(raft: RaftState, { from, requestId }: AppendEntriesResponse): void {
   const peer = raft.role.kind === 'leader' ? raft.role.peers.get(from) : undefined
-  if (peer !== undefined && hasBacklog(raft, peer)) peer.contactAt = raft.now
+  if (peer === undefined) return
+  if (isReceivingData(raft, peer)) peer.delayedBefore = peer.nextRequestId
+  if (requestId < peer.delayedBefore) peer.contactAt = raft.now
+}
+
+function isReceivingData(raft: RaftState, peer: Peer): boolean {
+  return hasBacklog(raft, peer) || (peer.install !== null && raft.options.tolerateSlowDisks)
 }
 
 /**
