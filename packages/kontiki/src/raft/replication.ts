@@ -101,7 +101,11 @@ function appendEntries(raft: RaftState, peer: Peer): void {
   const bytesMax = peer.diskIsFull
     ? Math.min(appendEntriesBytesMax, fullDiskBytesMax)
     : appendEntriesBytesMax
-  const entries = mayCarry ? raft.log.batch(peer.nextIndex, bytesMax, sizeOfEntry) : noEntries
+  // An empty probe at index 0 would count as a ping. That probe carries the first entry, a no-op.
+  const hasEntries = mayCarry || (!peer.streaming && peer.nextIndex === 1)
+  const entries = hasEntries
+    ? raft.log.batch(peer.nextIndex, mayCarry ? bytesMax : 1, sizeOfEntry)
+    : noEntries
   sendAppendEntries(raft, peer, peer.nextIndex - 1, entries)
   if (peer.streaming) peer.nextIndex += entries.length
   else peer.probing = raft.log.isLoaded(peer.nextIndex)
