@@ -63,7 +63,11 @@ function fail(error: unknown): void {
 async function startFromFile(path: string, unused: readonly string[]): Promise<void> {
   const flags = await flagsInFile(path)
   try {
-    await start(flags, unused)
+    const isEmpty = flags.size === 0
+    await start(
+      flags,
+      isEmpty ? [...unused, `${path} has no settings; the defaults apply`] : unused,
+    )
   } catch (error) {
     const place = flags.places.get(/^--([\w-]+)/.exec(reasonFor(error))?.[1] ?? '')
     throw place === undefined ? error : new Error(`${place}: ${reasonFor(error).slice(2)}`)

@@ -8,6 +8,7 @@ import { save, withLog } from '../commands/new-directory.ts'
 import { survivorOf } from '../commands/recover.ts'
 import { clusterIdOf, nameOf, tagOf } from '../etcd/index.ts'
 import type { ServerLog } from '../service/log.ts'
+import { isLeftOver } from './peer-urls.ts'
 
 /** Returns the id for a new cluster, which etcd's clients see as `etcdId`. */
 export function successorOf(etcdId: bigint): string {
@@ -23,7 +24,8 @@ export function forcedLine(without: string): string {
 /** Changes a directory in place. After a crash it can be repeated. */
 export async function forceNewCluster(
   dataDir: string,
-  address: string,
+  advertised: string,
+  listeners: readonly string[],
   serverLog: ServerLog,
 ): Promise<void> {
   const lock = await lockDirectory(dataDir)
@@ -43,6 +45,8 @@ export async function forceNewCluster(
     const clusterId = successorOf(clusterIdOf(survivor.clusterId ?? ''))
     const founders = inspection.cluster.value?.founders ?? null
     writeClusterRecord(disk, logId, { clusterId, founders }, crc32)
+    const stored = configuration.addresses.get(serverId) ?? advertised
+    const address = (await isLeftOver(advertised, stored, listeners)) ? stored : advertised
     const addresses = new Map([[serverId, address]])
     const incarnations = new Map([[serverId, incarnationOfLog(logId)]])
     const alone = makeConfiguration([serverId], null, [], addresses, incarnations)

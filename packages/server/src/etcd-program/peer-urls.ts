@@ -8,7 +8,7 @@ async function ipAddressesOf(host: string): Promise<string[]> {
 }
 
 /** Whether two addresses have the same port, and hosts with a common IP address. */
-export async function isSamePlace(one: string, other: string): Promise<boolean> {
+async function isSamePlace(one: string, other: string): Promise<boolean> {
   if (one === other) return true
   const [a, b] = [hostAndPort(one), hostAndPort(other)]
   if (a === null || b === null || a.port !== b.port) return false
@@ -37,7 +37,7 @@ export function dialable(listener: string): string {
 }
 
 /** Whether a connection to an address arrives at one of the listeners, without a proxy. */
-export async function arrivesAt(address: string, listeners: readonly string[]): Promise<boolean> {
+async function arrivesAt(address: string, listeners: readonly string[]): Promise<boolean> {
   const local = Object.values(networkInterfaces()).flatMap((all) => all ?? [])
   const hosts = local.map((one) => (one.family === 'IPv6' ? `[${one.address}]` : one.address))
   const places = listeners.flatMap((listener) => {
@@ -45,6 +45,16 @@ export async function arrivesAt(address: string, listeners: readonly string[]): 
     return hosts.map((host) => listener.replace(everyHost, `${host}:`))
   })
   return (await findPlace(places, [address])) !== undefined
+}
+
+/** Whether `address` is left over from before a move: the server listens only at `stored`. */
+export async function isLeftOver(
+  address: string,
+  stored: string,
+  listeners: readonly string[],
+): Promise<boolean> {
+  if (address === stored) return false
+  return (await arrivesAt(stored, listeners)) && !(await arrivesAt(address, listeners))
 }
 
 /** Returns the listener for the member with this address. By default that is the first one. */

@@ -35,7 +35,7 @@ import {
 import { discoveryFlags } from './flag-table.ts'
 import { forcedLine, forceNewCluster } from './force-new-cluster.ts'
 import { importEtcd } from './import.ts'
-import { arrivesAt, dialable, findPlace, listenerFor } from './peer-urls.ts'
+import { dialable, findPlace, isLeftOver, listenerFor } from './peer-urls.ts'
 import { refuseBesideEtcd } from './running-etcd.ts'
 import { advertisedAddresses, initialMembers, peerListeners } from './settings.ts'
 import { isOn, listOf } from './tls.ts'
@@ -78,7 +78,8 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
   }
   const place = known === null ? { id: name, address } : await moved(known, flags, log)
   if (!hasName(place, name)) checkOtherName(place, settings, flags, log)
-  if (isForced && content === 'member') await forceNewCluster(dataDir, place.address, log)
+  if (isForced && content === 'member')
+    await forceNewCluster(dataDir, place.address, listeners, log)
   if (isForced && content === 'nothing') {
     log.write('warn', 'flags', `--force-new-cluster has no effect: ${dataDir} has no data`)
   }
@@ -145,10 +146,8 @@ async function moved(place: OwnPlace, flags: Flags, log: ServerLog): Promise<Own
   const advertised = advertisedAddresses(flags)
   const [address] = advertised
   if (address === undefined || (await findPlace(advertised, [place.address]))) return place
-  const listeners = peerListeners(flags)
-  const isLeftOver =
-    (await arrivesAt(place.address, listeners)) && !(await arrivesAt(address, listeners))
-  if (!isLeftOver) return { ...place, address }
+  if (!(await isLeftOver(address, place.address, peerListeners(flags))))
+    return { ...place, address }
   const line = `this member keeps the address ${place.address} of its data`
   log.write('warn', 'flags', `${line}, despite --initial-advertise-peer-urls`)
   return place

@@ -123,7 +123,7 @@ class Cluster {
   }
 
   async update(): Promise<void> {
-    const moved = this.#members.at(-1) as Machine
+    const moved = this.#first
     const url = `http://127.0.0.1:${(await freePorts(1))[0]}`
     await this.#change('update', { ID: this.#ids.get(moved), peerURLs: [url] })
     await waitFor('the URL at the member', async () => {
