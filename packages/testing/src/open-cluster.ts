@@ -1,6 +1,6 @@
 /**
- * `openCluster`: runs a whole cluster in simulated time, to test a state machine. The servers, the
- * client and the storage are the production code. The clock, the network and the disks are
+ * `openCluster`: runs a whole cluster in simulated time, to test a state machine. The servers, with
+ * the `Host` of `openServer`, the client and the storage are the production code. The clock, the network and the disks are
  * simulated, and all randomness comes from a seed.
  */
 
@@ -33,10 +33,15 @@ import type {
   GivenSnapshotOptions,
   ServerStatus,
 } from 'kontiki/internal/replica'
-import type { StateMachine } from 'kontiki/internal/state-machine'
+import {
+  type ByteMachine,
+  featuresToActivate,
+  type StateMachine,
+} from 'kontiki/internal/state-machine'
 import type { WithMachines } from 'kontiki/internal/store-api'
-import { TestCluster, type TestClusterOptions, Unrest } from './sim/index.ts'
-import { SimulatedHost } from './simulated-host.ts'
+import { TestCluster, type TestClusterOptions } from './sim/index.ts'
+import { RandomFaults } from './sim/test-cluster/random-faults.ts'
+import { SimulatedStamps } from './simulated-stamps.ts'
 import { SimulatedTime } from './simulated-time.ts'
 import {
   type SimulatedMachines,
@@ -117,11 +122,11 @@ export function openCluster(
   if (hasStore(settings)) return openStoreCluster(servers, settings)
   if (!hasMachine(settings)) return new Cluster(servers, settings)
   const { machine, machineOn = () => machine, ...others } = settings
-  const host = new SimulatedHost()
-  const stateMachine = (id: ServerId) => machineOf(machineOn(id)).create(host)
+  const stamps = new SimulatedStamps()
+  const stateMachine = (id: ServerId) => machineOf(machineOn(id)).create(stamps)
   const isDeploy = settings.machineOn !== undefined
   const cluster = new Cluster(servers, { ...others, stateMachine }, isDeploy)
-  cluster.runMachines(host)
+  cluster.supply(stamps)
   const { timeoutMs = clusterTimeoutMs } = settings
   const time = { timeoutMs, now: () => cluster.nowMs, pause: (ms: number) => cluster.run(ms) }
   return Object.assign(cluster, machineOf(machine).callsOf(cluster, time))
@@ -145,8 +150,7 @@ function hasStore(settings: unknown): settings is StoreClusterSettings {
 function openStoreCluster(servers: number, settings: StoreClusterSettings): StoreCluster {
   const store = new StoreSimulation(settings)
   const cluster = new Cluster(servers, store.clusterSettings, store.isDeploy)
-  // A store alone activates its features when they are wanted, and its tests can span many days.
-  cluster.runMachines(store.host, 'machines' in settings ? featuresEveryMs : 1000)
+  cluster.supply(store.stamps)
   return Object.assign(cluster, { connect: cluster.runStore(store) })
 }
 
@@ -159,7 +163,7 @@ class Cluster<Command, Query, Result, Answer>
   readonly #machines = new Map<ServerId, StateMachine<Command, Query, Result, Answer>>()
   readonly #operations: Operations<Command, Query, Result, Answer>
   readonly #time: SimulatedTime
-  readonly #unrest: Unrest | null
+  readonly #faults: RandomFaults | null
   /** Rejects or resolves the pending `run`, `until` and `settle` calls. */
   readonly #waits = new Set<(error: Error) => void>()
   #failure: ClusterError | null = null
@@ -172,17 +176,17 @@ class Cluster<Command, Query, Result, Answer>
   ) {
     const options = testClusterOptions(servers, settings, (id, machine) => {
       this.#machines.set(id, machine)
-      if (machine.features === undefined) return
-      machine.features.onWanted = () => this.#world.later(1, () => this.#activateFeatures())
     })
     this.seed = options.seed
     this.#time = new SimulatedTime(() => this.#step())
-    this.#world = new TestCluster(
-      isDeploy && settings.snapshots === undefined ? { ...options, snapshotsOn } : options,
-    )
+    this.#world = new TestCluster({
+      ...options,
+      ...(isDeploy && { checkEveryMs: featuresEveryMs }),
+      ...(isDeploy && settings.snapshots === undefined && { snapshotsOn }),
+    })
     this.serverIds = this.#world.servers.map(({ id }) => id)
     this.#operations = new Operations(this.#timedCore(), codecsOf(settings.codecs), true)
-    this.#unrest = settings.faults === true ? new Unrest(this.#world) : null
+    this.#faults = settings.faults === true ? new RandomFaults(this.#world) : null
     this.#noticeFailure()
   }
 
@@ -275,13 +279,16 @@ class Cluster<Command, Query, Result, Answer>
 
   async settle(): Promise<void> {
     const { servers } = this.#world
-    this.#unrest?.end()
+    this.#faults?.end()
     this.heal()
     for (const server of servers) {
       if (!server.isUp) this.restart(server.id)
       if (server.isPaused) server.resume()
     }
-    await this.until(() => this.leader !== null && this.#haveSettled())
+    await this.until(() => {
+      const { leader } = this
+      return leader !== null && this.#haveSettled() && !this.#awaitsActivation(leader)
+    })
     for (const server of servers) server.look()
     this.#noticeFailure()
     if (this.#failure !== null) throw this.#failure
@@ -290,7 +297,7 @@ class Cluster<Command, Query, Result, Answer>
   close(): Promise<void> {
     if (!this.#isClosed) {
       this.#isClosed = true
-      this.#unrest?.end()
+      this.#faults?.end()
       this.#world.client.fail('CLOSED', 'the cluster was closed')
       for (const { id } of this.#world.servers) this.#server(id).crash('kill')
       const closed = new KontikiError('CLOSED', 'notApplied', 'the cluster was closed')
@@ -309,25 +316,17 @@ class Cluster<Command, Query, Result, Answer>
     return store.start(this.#world, this.#time, this.#machines)
   }
 
-  /** Gives the state machines their time and random numbers, and activates their features. */
-  runMachines(host: SimulatedHost, everyMs: number = featuresEveryMs): void {
-    host.world = this.#world
-    const look = (): void => {
-      this.#activateFeatures()
-      this.#world.later(everyMs, look)
-    }
-    look()
+  /** Gives the state machines their time and random numbers. */
+  supply(stamps: SimulatedStamps): void {
+    stamps.world = this.#world
   }
 
-  #activateFeatures(): void {
-    const { servers } = this.#world
-    for (const { id, replica, isPaused } of servers) {
-      if (isPaused || !replica?.hasInactiveFeatures) continue
-      const others = servers.filter((other) => other.id !== id)
-      replica.activateFeatures(
-        others.map((other) => (other.isPaused ? null : (other.replica?.status().features ?? null))),
-      )
-    }
+  /** Whether the leader has still to activate features that all servers have. */
+  #awaitsActivation(leaderId: ServerId): boolean {
+    const own = this.#machines.get(leaderId)?.features?.offered
+    if (own === undefined) return false
+    const all = this.serverIds.map((id) => this.status(id)?.features ?? null)
+    return featuresToActivate(own, all) !== null
   }
 
   /** True if every server has applied its whole log, and all logs end at the same index. */
@@ -523,7 +522,7 @@ const clusterTimeoutMs = 30_000
 
 const snapshotEveryEntriesDefault = 16
 
-/** Far more often than in production, because tests are short. */
+/** How often a leader looks for new features in a deploy: tests are shorter than real deploys. */
 const featuresEveryMs = 10
 
 /** Checks the settings. `made` is called with each state machine that a server is started with. */
@@ -558,11 +557,11 @@ function testClusterOptions<Command, Query, Result, Answer>(
     isLossy: faults ?? false,
     makeMachine: (id) => {
       const machine = stateMachine(id)
-      const checked = checkMachine(machine, codecs)
+      const checked = checkMachine(machine, codecs) as ByteMachine
       made(id, machine)
       return checked
     },
-    anotherMachine: () => checkMachine(stateMachine('s1'), codecs),
+    anotherMachine: () => checkMachine(stateMachine('s1'), codecs) as ByteMachine,
     trace: settings.trace ?? null,
   }
 }

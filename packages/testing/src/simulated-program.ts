@@ -5,6 +5,7 @@
 import { EventEmitter } from 'node:events'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore } from 'kontiki/internal/client'
+import type { Host } from 'kontiki/internal/host'
 import {
   bytesCodecs,
   call,
@@ -12,8 +13,8 @@ import {
   type ProposeSettings,
   type QuerySettings,
 } from 'kontiki/internal/library'
-import type { Entry, ServerId, Term } from 'kontiki/internal/raft'
-import type { Replica, ServerRole, ServerStatus } from 'kontiki/internal/replica'
+import type { ServerId } from 'kontiki/internal/raft'
+import type { ServerStatus } from 'kontiki/internal/replica'
 import type { StoreMachine } from 'kontiki/internal/store'
 import {
   LocalConnection,
@@ -24,6 +25,7 @@ import {
   type UpkeepLimits,
   type WatchingClient,
 } from 'kontiki/internal/store-api'
+import type { RunningHost } from './sim/hosts/sim-host.ts'
 import type { CrashKind, ServerProgram, TestCluster, TestServer } from './sim/index.ts'
 import type { SimulatedTime } from './simulated-time.ts'
 
@@ -59,12 +61,13 @@ export class SimulatedProgram implements WatchingClient, StoreRuntime {
   readonly #operations: Operations<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
   readonly #waits = new Set<() => boolean>()
 
-  constructor(world: TestCluster, time: Waits, name: string) {
+  /** A program with a server has the process and the client of that server. */
+  constructor(world: TestCluster, time: Waits, name: string, server?: RunningHost) {
     this.#world = world
     this.#time = time
     this.#random = world.random.fork(`leases of ${name}`)
-    this.process = world.makeProcess(name)
-    const core = world.makeClient(this.process, { requestBytesMax })
+    this.process = server?.process ?? world.makeProcess(name)
+    const core = server?.host.client ?? world.makeClient(this.process, { requestBytesMax })
     this.#core = core
     this.#operations = new Operations(
       {
@@ -175,20 +178,19 @@ export class SimulatedMember extends LocalConnection<EmbeddedServer> {
   }
 }
 
-/** A server with the client and the events that `openServer` adds to it. */
+/** A host with the promises and the listeners that `openServer` adds to it. */
 class EmbeddedServer extends SimulatedProgram implements MemberServer, ServerProgram {
   readonly id: ServerId
-  readonly #server: TestServer
-  readonly #replica: Replica
+  readonly #host: Host
   readonly #time: SimulatedTime
   readonly #events = new EventEmitter()
 
   constructor(world: TestCluster, time: SimulatedTime, server: TestServer) {
+    const running = server.running as RunningHost
     // A member always has a timer. That alone must not let time pass.
-    super(world, { begin: () => {}, end: () => time.interrupt() }, server.id)
+    super(world, { begin: () => {}, end: () => time.interrupt() }, server.id, running)
     this.id = server.id
-    this.#server = server
-    this.#replica = server.replica as Replica
+    this.#host = running.host
     this.#time = time
   }
 
@@ -201,33 +203,16 @@ class EmbeddedServer extends SimulatedProgram implements MemberServer, ServerPro
   }
 
   status(): ServerStatus {
-    return this.#replica.status()
+    return this.#host.member.status()
   }
 
-  roleChanged(role: ServerRole, term: Term, why: string): void {
-    this.#events.emit('role', { role, term, why })
-  }
-
-  leaderChanged(leaderId: ServerId | null, term: Term): void {
-    this.#events.emit('leader', { leaderId, term })
+  readonly emit: ServerProgram['emit'] = (name, event) => {
+    if (name !== 'error') this.#events.emit(name, event)
+    // The event may end a wait of the program, or give one of its watches a change to report.
     this.#time.interrupt()
   }
 
-  applied({ index, term }: Entry): void {
-    this.#events.emit('commit', { index, term })
-    // A watch of the member may have a change to report.
-    this.#time.interrupt()
-  }
-
-  override async close(): Promise<void> {
-    await super.close(`server ${this.id} was closed`)
-    await new Promise<void>((resolve) => {
-      this.#replica.handOver(() => {
-        this.#time.interrupt()
-        resolve()
-      })
-    })
-    this.#events.emit('closed')
-    this.#server.crash('kill')
+  override close(): Promise<void> {
+    return new Promise((resolve) => this.#host.close(resolve))
   }
 }

@@ -8,7 +8,7 @@ import { checkTime } from 'kontiki/internal/client'
 import { bytesCodecs, checkName, DiskMachine, type Machine } from 'kontiki/internal/library'
 import type { ServerId } from 'kontiki/internal/raft'
 import { type Codec, jsonCodec } from 'kontiki/internal/state-machine'
-import { firstQuotaBytes, StoreMachine } from 'kontiki/internal/store'
+import { firstQuotaBytes, type StoreMachine } from 'kontiki/internal/store'
 import type { UpkeepLimits } from 'kontiki/internal/store-api'
 import {
   checkMachines,
@@ -21,8 +21,8 @@ import {
 } from 'kontiki/internal/store-api'
 import type { ClusterSettings, SimulatedCluster, UncheckedClusterSettings } from './open-cluster.ts'
 import type { TestCluster } from './sim/index.ts'
-import { SimulatedHost } from './simulated-host.ts'
 import { SimulatedConnection, SimulatedMember, SimulatedProgram } from './simulated-program.ts'
+import { SimulatedStamps } from './simulated-stamps.ts'
 import type { SimulatedTime } from './simulated-time.ts'
 
 /** The settings of `openCluster` for the store. */
@@ -68,7 +68,7 @@ export interface SimulatedStore<Value = unknown> extends Store<Value> {
 /** What `openStore` adds to the servers of a cluster, and the clients. */
 export class StoreSimulation {
   readonly clusterSettings: ClusterSettings<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
-  readonly host: SimulatedHost = new SimulatedHost()
+  readonly stamps: SimulatedStamps = new SimulatedStamps()
   /** Whether the servers can run different programs. */
   readonly isDeploy: boolean
   readonly #machines: SimulatedMachines | undefined
@@ -98,8 +98,8 @@ export class StoreSimulation {
       ...storeServerSettings(others),
       codecs: bytesCodecs,
       stateMachine: (id) => {
-        const own = checkedMachines(machinesOn(id))
-        return own === undefined ? new StoreMachine() : storeWith(own, this.host)
+        // `checkMachine` also accepts the router of a store with guests.
+        return storeWith(checkedMachines(machinesOn(id)), this.stamps) as StoreMachine
       },
     }
   }
@@ -111,8 +111,9 @@ export class StoreSimulation {
     machines: ReadonlyMap<ServerId, unknown>,
   ): StoreCluster['connect'] {
     world.onStart = (server) => {
-      const machine = machines.get(server.id) as StoreMachine
-      SimulatedMember.start(world, time, server, machine, this.#limits)
+      const machine = machines.get(server.id) as StoreMachine | { readonly store: StoreMachine }
+      const store = 'store' in machine ? machine.store : machine
+      SimulatedMember.start(world, time, server, store, this.#limits)
     }
     for (const server of world.servers) world.onStart(server)
     return (name, values = jsonCodec()) => this.#connect(world, time, name, values)

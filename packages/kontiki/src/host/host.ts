@@ -103,7 +103,8 @@ export class Host {
     if (this.#failure !== null) return
     this.discovery?.start()
     this.#state = 'running'
-    this.#stopChecks = this.#parts.repeat(checkEveryMs, () => this.#check())
+    const everyMs = this.#parts.plan.checkEveryMs ?? checkEveryMs
+    this.#stopChecks = this.#parts.repeat(everyMs, () => this.#check())
   }
 
   readonly acceptClient: Listener = (connection) => {

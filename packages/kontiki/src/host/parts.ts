@@ -11,6 +11,8 @@ import type { ServerEvents } from './events.ts'
 export interface HostPlan extends MemberPlan {
   /** The options of the server's own client. */
   readonly client: ClientOptions
+  /** The interval at which a leader looks for features to activate. Default: one second. */
+  readonly checkEveryMs?: Milliseconds | undefined
 }
 
 /** The parts of discovery that the host cannot supply itself. */

@@ -68,6 +68,7 @@ export class Fleet {
       quotaBytes: firstQuotaBytes,
     }
     const machine = machines.get(server.id) as StoreMachine
+    this.#stage.addOldWorker(server)
     const member = SimulatedMember.start(world, time, server, machine, limits)
     const program = new Program(this.#stage, this.checks, member, member.server)
     this.#programs.set(server.id, program)

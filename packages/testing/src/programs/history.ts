@@ -45,6 +45,8 @@ export class History {
   onChange: (before: KeyLife | undefined, change: RecordedChange) => void = () => {}
   /** The number of restores and recoveries. */
   generation = 0
+  /** True after a restore or a recovery, until the first server has read the old data. */
+  awaitsOldData = false
   readonly #now: () => Milliseconds
   readonly #existing = new Map<string, KeyLife>()
   #revision = 1
@@ -66,8 +68,9 @@ export class History {
     return count
   }
 
-  /** Takes the keys from a server of a new cluster, which has just started with old data. */
+  /** Takes the keys from a server of a new cluster, which has just read the old data. */
   adopt(machine: StoreMachine): void {
+    this.awaitsOldData = false
     this.generation += 1
     this.#revision = machine.watches.revision
     this.compactRevision = machine.watches.compactRevision
@@ -127,6 +130,11 @@ export class RecordedStore extends StoreMachine {
   constructor(history: History) {
     super({ blockUnits: 1024, leafKeys: 8, changesBytes: 64, stepWork: 8 })
     this.#history = history
+  }
+
+  override *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
+    yield* super.restoreInSteps(chunks)
+    if (this.#history.awaitsOldData) this.#history.adopt(this)
   }
 
   override *applyInSteps(bytes: Uint8Array, context: ApplyContext): Steps<Uint8Array> {

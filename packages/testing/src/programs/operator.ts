@@ -9,9 +9,8 @@ import type { SnapshotStore } from 'kontiki/internal/ports'
 import type { SnapshotPoint } from 'kontiki/internal/raft'
 import { jsonCodec } from 'kontiki/internal/state-machine'
 import type { SegmentedLog } from 'kontiki/internal/storage'
-import type { StoreMachine } from 'kontiki/internal/store'
 import { Store } from 'kontiki/internal/store-api'
-import { type TestServer, Unrest } from '../sim/index.ts'
+import { RandomFaults } from '../sim/test-cluster/random-faults.ts'
 import { SimulatedConnection, SimulatedProgram } from '../simulated-program.ts'
 import { taskName } from './intervals.ts'
 import { electionName, isOutage, lockName } from './program.ts'
@@ -57,11 +56,11 @@ export class Operator {
     const { world, random, options } = stage
     await stage.sleep(options.faultsFromMs)
     const quarterMs = (options.durationMs - options.faultsFromMs) / 4
-    const isRestless = random.chance(0.6)
+    const hasFaults = random.chance(0.6)
     const run = async (): Promise<void> => {
-      const unrest = isRestless ? new Unrest(world, options.pace) : null
+      const faults = hasFaults ? new RandomFaults(world, options.pace) : null
       await stage.sleep(quarterMs)
-      unrest?.end()
+      faults?.end()
       world.heal()
       for (const server of this.#stage.servers) {
         if (!server.isUp) server.start()
@@ -124,21 +123,21 @@ export class Operator {
   }
 
   #startAll(what: 'all servers restarted' | 'backup restored' | typeof recovered): void {
-    const { world, marks, history, machines } = this.#stage
+    const { world, marks, history } = this.#stage
     this.#stage.tell(what)
     marks.hit(what)
     if (what !== 'all servers restarted') world.forgetCluster()
+    history.awaitsOldData = what !== 'all servers restarted'
     for (const server of this.#stage.servers) server.start()
-    const machine = machines.get((this.#stage.servers[0] as TestServer).id) as StoreMachine
-    if (what !== 'all servers restarted') history.adopt(machine)
   }
 
   async #restore({ lastIndex, lastTerm, content }: Backup): Promise<void> {
     const backup = { lastIndex, lastTerm, isStore: true, digest: Buffer.alloc(32) }
-    const { write } = restorationOf({ ...backup, content: () => content }, null, this.#dateMs)
+    const found = { ...backup, content: () => content }
+    const { incarnation, write } = restorationOf(found, null, this.#dateMs)
     for (const server of this.#stage.servers) {
-      server.wipe()
-      await this.#withLog(server, (log) => write(log))
+      server.disk.wipe()
+      server.writeRecord(await withLog(server.openLog(incarnation), (log) => write(log)))
     }
     this.#startAll('backup restored')
   }
@@ -146,12 +145,13 @@ export class Operator {
   /** Only one directory is left. It may lack committed entries, and have uncommitted ones. */
   async #recover(): Promise<void> {
     const server = this.#stage.random.pick(this.#stage.servers)
-    const old = await this.#withLog(server, async (log, { entries, currentTerm }) => {
+    const old = await withLog(server.openLog(), async (log, { entries, currentTerm }) => {
       return { snapshot: latestOf(log.snapshots), entries, isStore: true, term: currentTerm + 1 }
     })
-    server.wipe()
+    server.disk.wipe()
     const cluster = { serverId: server.id, address: server.address, bumpRevision: null }
-    await this.#withLog(server, (log) => writeRecoveredState(log, old, cluster, this.#dateMs))
+    await withLog(server.openLog(), (log) => writeRecoveredState(log, old, cluster, this.#dateMs))
+    server.writeRecord({ clusterId: 'recovered', founders: null })
     this.#stage.servers = [server]
     this.#startAll(recovered)
   }
@@ -159,18 +159,16 @@ export class Operator {
   get #dateMs(): number {
     return startDateMs + Math.floor(this.#stage.now)
   }
+}
 
-  /** Opens the log of a server that is down. No simulated time passes until it is closed. */
-  async #withLog<Result>(
-    server: TestServer,
-    use: (log: SegmentedLog, stored: ReturnType<SegmentedLog['recover']>) => Promise<Result>,
-  ): Promise<Result> {
-    const later = (_ms: number, callback: () => void): void => queueMicrotask(callback)
-    const log = server.openLog(later, queueMicrotask, this.#stage.random.fork('tool'))
-    const result = await use(log, log.recover())
-    await new Promise((resolve) => log.close(resolve))
-    return result
-  }
+/** Uses the log of a server that is down, and closes it. */
+async function withLog<Result>(
+  log: SegmentedLog,
+  use: (log: SegmentedLog, stored: ReturnType<SegmentedLog['recover']>) => Promise<Result>,
+): Promise<Result> {
+  const result = await use(log, log.recover())
+  await new Promise((resolve) => log.close(resolve))
+  return result
 }
 
 const recovered = 'cluster recovered from one directory'

@@ -48,7 +48,6 @@ async function play(stage: Stage): Promise<void> {
   const operator = new Operator(stage)
   const check = (): void => {
     fleet.checks.holders.check()
-    stage.activateFeatures()
     stage.world.later(checkEveryMs * stage.options.pace, check)
   }
   check()

@@ -2,7 +2,9 @@
 import { Random } from 'kontiki/internal/base/random.js'
 import { ownClientOptions, replicaOptions } from 'kontiki/internal/library'
 import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
-import { StoreMachine } from 'kontiki/internal/store'
+import type { FeatureStatus } from 'kontiki/internal/state-machine'
+import { firstFeatures, StoreMachine } from 'kontiki/internal/store'
+import { storeServerSettings } from 'kontiki/internal/store-api'
 import {
   type Broken,
   type Failure,
@@ -30,6 +32,8 @@ export interface StageOptions {
   readonly servers: number
   /** The factor of all times. Slow runs reach outages of minutes with as few events as others. */
   readonly pace: number
+  /** Whether servers and clients have the default settings of the store. */
+  readonly hasDefaults: boolean
   readonly durationMs: Milliseconds
   /** Before this time, programs only start and close, and the operator only deletes. */
   readonly faultsFromMs: Milliseconds
@@ -49,6 +53,7 @@ function drawOptions(random: Random, { servers, safetyMs }: Overrides): StageOpt
   return {
     servers: servers ?? random.pick([1, 3, 3, 3, 3, 5]),
     pace,
+    hasDefaults: pace === 1 && random.chance(0.6),
     durationMs,
     faultsFromMs: calmShare * durationMs,
     isLossy: calmShare === 0 && random.chance(0.5),
@@ -58,6 +63,26 @@ function drawOptions(random: Random, { servers, safetyMs }: Overrides): StageOpt
     disaster: random.pick(['restore', 'recover', null, null]),
     featuresFromMs: random.pick([0, 0, 0, 0.5]) * durationMs,
   }
+}
+
+/** Returns the settings that differ from the defaults of the store. */
+function drawSettings(random: Random, { hasDefaults, pace }: StageOptions) {
+  // With the default, the short log of a run would never be trimmed.
+  const trailingEntriesMax = random.pick([16, 1000])
+  if (hasDefaults) return { raft: { trailingEntriesMax }, client: {} }
+  const raft = {
+    trailingEntriesMax,
+    electionTimeoutMinMs: 200 * pace,
+    electionTimeoutMaxMs: 400 * pace,
+    adaptiveTimeoutMaxMs: random.pick([5000 * pace, null]),
+    heartbeatIntervalMs: 100 * pace,
+    announceDelayMs: random.pick([0, 5]),
+    campaignsEarly: random.chance(0.5),
+    applyEntriesMax: random.pick([2, 4096]),
+    appendEntriesBytesMax: random.pick([256, 65_536]),
+  }
+  const backoff = { backoffFirstMs: 100 * pace, backoffMostMs: 500 * pace }
+  return { raft, client: { attemptTimeoutMs: 500 * pace, ...backoff } }
 }
 
 export class Stage {
@@ -88,26 +113,14 @@ export class Stage {
       this.#onFailure = resolve
     })
     this.told.push(`options: ${JSON.stringify(this.options)}`)
-    const { servers, pace, isLossy, timeoutMs } = this.options
-    const raft = {
-      electionTimeoutMinMs: 200 * pace,
-      electionTimeoutMaxMs: 400 * pace,
-      heartbeatIntervalMs: 100 * pace,
-      trailingEntriesMax: this.random.pick([16, 1000]),
-      applyEntriesMax: this.random.pick([2, 4096]),
-      appendEntriesBytesMax: this.random.pick([256, 65_536]),
-    }
+    const { servers, isLossy, timeoutMs } = this.options
     const snapshots = { logEntriesMax: this.random.pick([48, 400]) }
+    const { raft, client } = drawSettings(this.random, this.options)
     this.world = new TestCluster({
       seed,
       servers,
-      ...replicaOptions({ raft, service: { followerReads: false }, snapshots }),
-      client: ownClientOptions({
-        timeoutMs,
-        attemptTimeoutMs: 500 * pace,
-        backoffFirstMs: 100 * pace,
-        backoffMostMs: 500 * pace,
-      }),
+      ...replicaOptions({ ...storeServerSettings({ raft }), snapshots }),
+      client: ownClientOptions({ timeoutMs, ...client }),
       snapshotEveryEntries: Infinity,
       isLossy,
       makeMachine: (id) => {
@@ -160,14 +173,12 @@ export class Stage {
     task.catch((error: Error) => this.fail('promises are kept', String(error), error.stack))
   }
 
-  /** Lets the leader activate the features that all servers have, as a real leader does. */
-  activateFeatures(): void {
-    if (this.now < this.options.featuresFromMs) return
-    for (const { id, replica, isPaused } of this.servers) {
-      if (isPaused || !replica?.hasInactiveFeatures) continue
-      const others = this.servers.filter((other) => other.id !== id)
-      replica.activateFeatures(others.map((other) => other.replica?.status().features ?? null))
+  /** Until `featuresFromMs`, a server has a worker of an earlier release, without new features. */
+  addOldWorker({ running }: TestServer): void {
+    const limit = (own: FeatureStatus): FeatureStatus => {
+      return this.now < this.options.featuresFromMs ? { ...own, known: firstFeatures } : own
     }
+    if (running !== null) running.host.workers = { hasSuccessor: false, limit, close: () => {} }
   }
 
   #step(): void {

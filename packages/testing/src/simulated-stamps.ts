@@ -3,7 +3,7 @@ import { assert } from 'kontiki/internal/base/assert.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import type { TestCluster } from './sim/index.ts'
 
-export class SimulatedHost {
+export class SimulatedStamps {
   /** Set before the first command. The cluster creates its state machines in its constructor. */
   world: TestCluster | null = null
   #random: Random | null = null

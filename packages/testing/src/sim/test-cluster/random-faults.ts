@@ -1,0 +1,77 @@
+/**
+ * Random faults for a test cluster: servers crash and restart, are paused, or are cut off. A
+ * majority is always running, so that commands succeed in the end.
+ */
+import type { Random } from 'kontiki/internal/base/random.js'
+import type { Milliseconds } from 'kontiki/internal/raft'
+import type { TestCluster } from './test-cluster.ts'
+import type { TestServer } from './test-server.ts'
+
+/** Mean time between two faults, about two or three elections. */
+const everyMs = 1500
+
+export class RandomFaults {
+  readonly #cluster: TestCluster
+  readonly #random: Random
+  readonly #pace: number
+  #isOver = false
+
+  /** `pace` is the factor of all times. */
+  constructor(cluster: TestCluster, pace: number = 1) {
+    this.#cluster = cluster
+    this.#pace = pace
+    this.#random = cluster.random.fork('faults')
+    this.#wait()
+  }
+
+  /** Stops causing faults. Servers that are down, paused or cut off stay so. */
+  end(): void {
+    this.#isOver = true
+  }
+
+  #wait(): void {
+    this.#later(-everyMs * Math.log(1 - this.#random.float()), () => {
+      this.#strike()
+      this.#wait()
+    })
+  }
+
+  #strike(): void {
+    const { servers } = this.#cluster
+    const well = servers.filter((server) => server.isUp && !server.isPaused)
+    if (servers.length > 1 && this.#random.chance(0.3)) {
+      this.#part()
+    } else if (2 * (well.length - 1) > servers.length) {
+      const victim = this.#random.pick(well)
+      if (this.#random.chance(0.3)) this.#pause(victim)
+      else this.#crash(victim)
+    }
+  }
+
+  #crash(server: TestServer): void {
+    server.crash(this.#random.chance(0.5) ? 'power' : 'kill')
+    this.#later(this.#random.between(50, 3000), () => {
+      if (!server.isUp) server.start()
+    })
+  }
+
+  #pause(server: TestServer): void {
+    server.pause()
+    this.#later(this.#random.between(50, 3000), () => {
+      if (server.isPaused) server.resume()
+    })
+  }
+
+  #part(): void {
+    const names = this.#random.shuffle(this.#cluster.servers.map(({ id }) => id))
+    const size = this.#random.integer(1, names.length - 1)
+    this.#cluster.partition([names.slice(0, size), names.slice(size)])
+    this.#later(this.#random.between(50, 2000), () => this.#cluster.heal())
+  }
+
+  #later(delayMs: Milliseconds, action: () => void): void {
+    this.#cluster.later(delayMs * this.#pace, () => {
+      if (!this.#isOver) action()
+    })
+  }
+}

@@ -1,0 +1,185 @@
+/** A server of a test cluster: a simulated host whose state machine is examined. */
+import { assert } from 'kontiki/internal/base/assert.js'
+import { crc32 } from 'kontiki/internal/base/crc32.js'
+import type { Random } from 'kontiki/internal/base/random.js'
+import type { HostParts, HostPlan } from 'kontiki/internal/host'
+import type { SnapshotStore } from 'kontiki/internal/ports'
+import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
+import type { Replica } from 'kontiki/internal/replica'
+import {
+  type ClusterRecord,
+  type Founder,
+  incarnationOfLog,
+  openSegmentedLog,
+  type SegmentedLog,
+  writeClusterRecord,
+} from 'kontiki/internal/storage'
+import { requestBytesMax } from 'kontiki/internal/store-api'
+import type { CrashKind } from '../disk/disk.ts'
+import { DiskSession } from '../disk/session.ts'
+import { type GivenParts, SimHost } from '../hosts/sim-host.ts'
+import type { ClusterProcess } from '../time/process.ts'
+import type { Examiner } from './examiner.ts'
+import type { TestCluster } from './test-cluster.ts'
+
+/** The program around a server. It shares the server's process, and so its faults. */
+export interface ServerProgram {
+  readonly emit: HostParts['emit']
+  crash(kind: CrashKind): void
+}
+
+const hostOptions = {
+  /** Real clocks are more accurate. */
+  clockDriftMax: 0.001,
+  disk: {
+    syncMinMs: 0.5,
+    syncMeanMs: 0.5,
+    writeMs: 0.05,
+    loss: { keepChance: 0.5, tearChance: 0.1 },
+  },
+}
+
+/** Small segments, because tests have many small logs. */
+const segmentBytes = 256 * 1024
+
+function soon(callback: () => void): void {
+  void Promise.resolve().then(callback)
+}
+
+export class TestServer extends SimHost {
+  /** Null while the server is down, or if it runs alone. */
+  program: ServerProgram | null = null
+  /** Additional delay of the messages from other servers. */
+  lagMs: Milliseconds = 0
+  readonly #world: TestCluster
+  readonly #random: Random
+  #examiner: Examiner | null = null
+  #logId: SegmentedLog['logId'] | null = null
+
+  constructor(world: TestCluster, id: ServerId, random: Random) {
+    super(world, id, random, hostOptions)
+    this.#world = world
+    this.#random = random.fork('tools')
+  }
+
+  /** Null while the server is down or has no cluster. */
+  get replica(): Replica | null {
+    return this.running?.host.member.replica ?? null
+  }
+
+  /** Null while the server is down. */
+  get snapshots(): SnapshotStore | null {
+    return this.running?.parts.data.snapshots ?? null
+  }
+
+  /** Handles a message from another server. */
+  receive(bytes: Uint8Array, from: ServerId): void {
+    this.running?.process.after(this.lagMs, () => this.replica?.receive(bytes, from))
+  }
+
+  override pause(): void {
+    if (this.isUp) this.#world.tell(`${this.id} is paused`)
+    super.pause()
+  }
+
+  resume(): void {
+    if (this.isUp) this.#world.tell(`${this.id} continues`)
+    this.unpause()
+  }
+
+  /** Compares the server's current state with that of the others. */
+  look(): void {
+    if (this.replica !== null) this.#examiner?.look(this.replica.lastApplied)
+  }
+
+  /** Opens or creates the log for a tool. Its writes take no simulated time. */
+  openLog(incarnation?: number): SegmentedLog {
+    assert(!this.isUp, 'a server whose files a tool opens is down')
+    const log = openSegmentedLog(this.#toolSession(), {
+      identity: { serverId: this.id, servers: [] },
+      incarnation,
+      checksum: crc32,
+      random: this.#random,
+      soon,
+      segmentBytes,
+      reserveBytes: 0,
+      boundsTerms: this.#toolSession().list().includes('terms.json'),
+    })
+    this.#logId = log.logId
+    return log
+  }
+
+  /** Creates an empty log, and returns the server as the founder of a cluster. */
+  createDirectory(): Founder {
+    const log = this.openLog()
+    log.close()
+    this.disk.crash('kill')
+    return { id: this.id, address: this.address, incarnation: incarnationOfLog(log.logId) }
+  }
+
+  /** Stores the cluster to which the log of the last `openLog` belongs. */
+  writeRecord(record: ClusterRecord): void {
+    assert(this.#logId !== null, 'a record is written after its log')
+    writeClusterRecord(this.#toolSession(), this.#logId, record, crc32)
+  }
+
+  protected prepare(process: ClusterProcess, random: Random): GivenParts {
+    const world = this.#world
+    const { id } = this
+    const { machine, ...settings } = this.#plan()
+    const examiner = world.examine(id, machine)
+    this.#examiner = examiner
+    return {
+      plan: { ...settings, machine },
+      servers: world.configuration.addresses,
+      data: this.openData(process, settings, random),
+      clientDialer: world.connections.clientDialer(process),
+      emit: (name, event) => this.program?.emit(name, event),
+      observer: {
+        applied: (entry, outcome) => {
+          examiner.applied(entry, outcome)
+          this.program?.emit('commit', entry)
+        },
+        restored: ({ lastIndex }) => {
+          world.tell(`${id} restores a snapshot through index ${lastIndex}`)
+          examiner.restored()
+        },
+        roleChanged: (role, term) => world.tell(`${id} is ${role} in term ${term}`),
+      },
+    }
+  }
+
+  protected override started(): void {
+    this.#world.onStart(this)
+  }
+
+  protected override ended(kind: CrashKind): void {
+    this.#examiner = null
+    this.program?.crash(kind)
+    this.program = null
+  }
+
+  #plan() {
+    const { id } = this
+    const { raft, service, snapshots, snapshotsOn, client, makeMachine } = this.#world.options
+    return {
+      id,
+      start: 'bootstrap',
+      clusterId: '',
+      rebuild: false,
+      segmentBytes,
+      reserveBytes: 0,
+      checkEveryMs: this.#world.options.checkEveryMs,
+      machine: makeMachine(id),
+      raft,
+      service,
+      snapshots: { ...snapshots, ...snapshotsOn?.(id) },
+      // Only the members of a store send commands through the server's own client.
+      client: { ...client, requestBytesMax },
+    } satisfies HostPlan
+  }
+
+  #toolSession(): DiskSession {
+    return new DiskSession(this.disk, (_delayMs, callback) => soon(callback))
+  }
+}
