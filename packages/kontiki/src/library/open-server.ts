@@ -8,7 +8,7 @@ import { createHash } from 'node:crypto'
 import { inspect } from 'node:util'
 import { crc32 } from 'node:zlib'
 import { Host, type ServerGuard } from '../host/index.ts'
-import type { ClusterMember } from '../member/index.ts'
+import { type ClusterMember, withStorage } from '../member/index.ts'
 import type { Storage } from '../ports/index.ts'
 import { raftOptions, type ServerId } from '../raft/index.ts'
 import { clientListener, type ServerStatus } from '../replica/index.ts'
@@ -356,7 +356,7 @@ class TcpServer<Command, Query, Result, Answer>
       ),
       clientDialer: new TcpDialer({ limits: forwardingLimits(plan), tls: plan.tls }),
       discovery: discoveryOf(plan),
-      data: { ...data, storage: this.#timed(data.storage) },
+      data: withStorage(data, (storage) => this.#timed(storage)),
       migration: data.machine,
       guard: guardOf?.(this),
       random: makeRandom(),
