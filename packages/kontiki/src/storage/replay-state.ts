@@ -43,9 +43,11 @@ export class ReplayState {
 
   /** Returns the terms of the entries after `after` and through `through`. */
   termsBetween(after: LogIndex, through: LogIndex): TermRun[] {
-    return this.#runTerms.flatMap((term, run) => {
-      const lastIndex = Math.min((this.#runStarts[run + 1] ?? Infinity) - 1, through)
-      const isEmpty = lastIndex <= after || lastIndex < (this.#runStarts[run] as LogIndex)
+    // The first entries have no run of their own if they have the term of the base.
+    const starts = [this.#baseIndex + 1, ...this.#runStarts]
+    return [this.#baseTerm, ...this.#runTerms].flatMap((term, run) => {
+      const lastIndex = Math.min((starts[run + 1] ?? Infinity) - 1, through)
+      const isEmpty = lastIndex <= after || lastIndex < (starts[run] as LogIndex)
       return isEmpty ? [] : [{ lastIndex, term }]
     })
   }

@@ -61,7 +61,7 @@ export class MemberProgress {
     if (lastIndex !== this.#receivedIndex) {
       this.#receivedIndex = lastIndex
       const line = `the leader sends its snapshot through entry ${lastIndex}`
-      this.#log.write('info', 'import', line, { totalBytes })
+      this.#log.write('info', 'progress', line, { totalBytes })
     }
     return { step: 'receiving the snapshot', doneBytes: receiving.bytesStored, totalBytes }
   }
