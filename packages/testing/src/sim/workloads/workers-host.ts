@@ -134,9 +134,9 @@ export class SharedHost {
     this.#expected = expected
     if (!server.isRetired) server.start()
     const { marks } = this.#world
-    if (server.isUp) marks.hit('worker took over a member' as never)
+    if (server.isUp) marks.hit('worker took over a member')
     else this.ended('power')
-    if (server.isUp && worker.isLeaving) marks.hit('closing worker took over a seat' as never)
+    if (server.isUp && worker.isLeaving) marks.hit('closing worker took over a seat')
     return true
   }
 
