@@ -39,8 +39,9 @@ export async function openMember<Server extends ByteServer>(
   }
   const server = await open({ ...others, machine: machineOf(definition, (raw) => raw, opened) })
   const whenOpen: DiskMember['whenOpen'] = (listener) => {
-    if (file === undefined) use = listener
-    else listener(file)
+    // A repair replaces the file.
+    use = listener
+    if (file !== undefined) listener(file)
   }
   try {
     const { timeoutMs } = parseValues(others)

@@ -107,7 +107,7 @@ function diskMemberOf(member: Member, name: string): DiskMember {
   const whenOpen: DiskMember['whenOpen'] = (use) => {
     const pass = ({ machine }: Member): void => {
       const runner = machine instanceof HostingStore ? machine.diskRunners().get(name) : undefined
-      if (runner instanceof DefinedRunner) use(runner.state)
+      if (runner instanceof DefinedRunner) runner.whenOpen(use)
     }
     if (server instanceof RemoteServer) server.whenOwn(pass)
     else pass(member)
