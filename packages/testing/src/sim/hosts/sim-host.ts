@@ -78,6 +78,11 @@ export abstract class SimHost {
   /** Called after the end of each process. */
   protected ended(_kind: CrashKind): void {}
 
+  /** Called when the server has failed by itself. */
+  protected failed(error: Error): void {
+    this.#world.stopped(this.id, error)
+  }
+
   /** Null while the server is down or has no cluster. */
   get state(): RaftState | null {
     return this.running?.host.member.replica?.state ?? null
@@ -116,11 +121,11 @@ export abstract class SimHost {
     this.running = running
     const { host } = running
     const listener = world.lines.listener(this.name, host.acceptServer, host.acceptClient)
-    world.connections.listen(host.address, process, listener)
+    world.connections.listen(this.address, process, listener)
     world.tell(`${this.name} starts at ${host.address}`)
     host.start()
     if (host.failure === null) this.started(running)
-    else world.stopped(this.id, host.failure)
+    else this.failed(host.failure)
     world.afterTurn(this.name)
   }
 
@@ -187,7 +192,7 @@ export abstract class SimHost {
       ...given,
       emit: (name, event) => {
         given.emit?.(name, event)
-        if (name === 'error') world.stopped(this.id, event as Error)
+        if (name === 'error') this.failed(event as Error)
         if (name === 'closed') process.soon(() => this.crash('kill'))
       },
     }

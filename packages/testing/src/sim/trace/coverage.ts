@@ -120,6 +120,11 @@ export const markNames = [
   'instance replaced by one with an empty disk',
   'voter replaced by its leader',
   'all instances replaced in a deploy',
+  'size changed in a deploy',
+  'image with a data directory deployed',
+  'copy of a directory gave way to its twin',
+  'instance started with a wrong guess of its address',
+  'lost voter blocked an address through a moved member',
   // Programs that use the store.
   'lock acquired',
   'key of a holder deleted by the operator',

@@ -2,7 +2,7 @@
  * Checks the decisions of discovery: no second cluster is founded that the guide to deploying rules
  * out, and no voter that works loses its vote.
  */
-import { cardValidMs } from 'kontiki/internal/discovery'
+import { probeValidMs } from 'kontiki/internal/discovery'
 import type { Configuration, Milliseconds } from 'kontiki/internal/raft'
 import type { ClusterRecord } from 'kontiki/internal/storage'
 import { Platform } from '../discovery/platform.ts'
@@ -60,7 +60,7 @@ export class DiscoveryChecks implements Workload {
       world.watch(founders ?? [])
     }
     if (clusterId === this.#first.clusterId) return
-    const longAgo = world.now - 1.5 * cardValidMs
+    const longAgo = world.now - 1.5 * probeValidMs
     const witness = world.running.find((one) => {
       if (one === server) return this.#metAt.has(one)
       const hasMet = (this.#metAt.get(one) ?? Infinity) <= longAgo || one === this.#first?.founder
