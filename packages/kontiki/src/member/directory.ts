@@ -295,7 +295,7 @@ export class DataDirectory {
     if (this.#termBound() !== null || (!exists && !names.includes(startRecordName))) return
     const problem = `${disk.path}/${termBoundName} is ${exists ? 'damaged' : 'missing'}`
     const log = inspectDirectory(disk, this.#parts.checksum).log.value
-    const isComplete = log !== null && log.lastTerm > 0 && log.lastTerm === log.currentTerm
+    const isComplete = log !== null && !log.isBlank && log.lastTerm === log.currentTerm
     if (hasOthers && !isComplete) throw new StorageError('LOST', problem, termBoundName)
     if (exists && log !== null) disk.remove(termBoundName)
     this.mended.push(`${problem}; it was written again`)

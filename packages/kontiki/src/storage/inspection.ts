@@ -55,6 +55,8 @@ export interface InspectedLog {
   readonly entries: readonly Entry[]
   readonly lastIndex: LogIndex
   readonly lastTerm: Term
+  /** Whether nothing was saved in the segments. The term is then that of the snapshot, or 0. */
+  readonly isBlank: boolean
   /** The repairs that the next opening will make after an unfinished write. */
   readonly notes: readonly string[]
 }
@@ -179,6 +181,7 @@ function logFrom(disk: ReadableDisk, log: RecoveredLog, snapshot: Part<Snapshot>
     entries,
     lastIndex: last?.index ?? covered?.lastIndex ?? state.lastIndex,
     lastTerm: last?.term ?? covered?.lastTerm ?? state.lastTerm,
+    isBlank: log.kept.length === 0,
     notes,
   }
 }
