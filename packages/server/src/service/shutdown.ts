@@ -2,6 +2,7 @@
 import { fstatSync } from 'node:fs'
 import { isatty } from 'node:tty'
 import { ApplyError } from 'kontiki'
+import { defaultHandOverTimeoutMs } from 'kontiki/internal/discovery'
 import type { ByteServer } from 'kontiki/internal/store-api'
 import { reasonFor } from '../cli/errors.ts'
 import type { ServerLog } from './log.ts'
@@ -59,7 +60,10 @@ export class Shutdown {
     if (this.#server !== null) await Promise.all(this.#drains.map((drain) => drain()))
     // A transfer may take the longest election timeout, which grows after pauses.
     const transferMs = this.#server?.status().electionTimeoutMs[1] ?? 0
-    const timeoutMs = stopTimeoutMs + Math.max(transferMs, 2 * this.#settings.electionTimeoutMs)
+    const { electionTimeoutMs, discover, handOverTimeoutMs } = this.#settings
+    // With discovery, a voter first waits for a learner to take its seat.
+    const seatMs = discover === undefined ? 0 : (handOverTimeoutMs ?? defaultHandOverTimeoutMs)
+    const timeoutMs = stopTimeoutMs + seatMs + Math.max(transferMs, 2 * electionTimeoutMs)
     setTimeout(() => {
       this.failed(new Error(`the disk has not answered for ${timeoutMs / 1000} s`))
     }, timeoutMs)
