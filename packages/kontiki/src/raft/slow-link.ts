@@ -56,7 +56,10 @@ export function handleArriving(raft: RaftState, { peer: id }: Arriving): void {
  * Counts an answer as contact from now, if its request may have waited behind data. Other answers
  * count from the time of their request (§6.2).
  */
-export function noteDelayedAnswer(raft: RaftState, { from, requestId }: AppendEntriesResponse): void {
+export function noteDelayedAnswer(
+  raft: RaftState,
+  { from, requestId }: AppendEntriesResponse,
+): void {
   const peer = raft.role.kind === 'leader' ? raft.role.peers.get(from) : undefined
   if (peer === undefined) return
   if (isReceivingData(raft, peer)) peer.delayedBefore = peer.nextRequestId
