@@ -136,11 +136,9 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> extends Discov
    */
   readonly joinToken?: string | undefined
   /**
-   * Replaces a damaged log by a copy from the other servers. What was left of the damaged log is
-   * deleted. The server takes no part in elections until the copy is complete.
-   *
-   * Without this option, `openServer` rejects if the log is damaged. With an undamaged log the
-   * option has no effect. Still, set it only for the start that needs it.
+   * Whether a server whose files are damaged, or are an older copy, sets them aside and gets its
+   * data from the other servers. The server takes no part in elections until its copy is complete.
+   * With false, `openServer` rejects such a directory. Default: true.
    */
   readonly rebuild?: boolean
   /** @deprecated Use `rebuild`. */
@@ -281,7 +279,7 @@ export function serverPlan<Command, Query, Result, Answer>(
     discovery,
     dataDir,
     joinToken: checkJoinToken(settings.joinToken),
-    rebuild: (settings.rebuild ?? settings.refill) === true,
+    rebuild: (settings.rebuild ?? settings.refill) !== false,
     machine: checkMachine(settings.stateMachine, settings.codecs),
     tls,
     // Discovery adds each server that has the cluster's id, so no second cluster may get that id.

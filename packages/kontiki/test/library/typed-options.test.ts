@@ -14,10 +14,10 @@ function planOf(settings: object) {
 }
 
 test('the former names refill and diskSilenceMaxMs have the effect of the present ones', () => {
-  const { rebuild, raft } = planOf({ refill: true, raft: { diskSilenceMaxMs: 7000 } })
-  expect([rebuild, raftOptions(raft).diskStallTimeoutMs]).toEqual([true, 7000])
+  const { rebuild, raft } = planOf({ refill: false, raft: { diskSilenceMaxMs: 7000 } })
+  expect([rebuild, raftOptions(raft).diskStallTimeoutMs]).toEqual([false, 7000])
   const both = planOf({ raft: { diskSilenceMaxMs: 7000, diskStallTimeoutMs: 900 } })
-  expect([both.rebuild, raftOptions(both.raft).diskStallTimeoutMs]).toEqual([false, 900])
+  expect([both.rebuild, raftOptions(both.raft).diskStallTimeoutMs]).toEqual([true, 900])
 })
 
 test('switches, times, sizes and paths may be text', () => {

@@ -131,7 +131,7 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<RunningSto
       ...given('snapshots', snapshotBounds(settings.snapshotLogBytes)),
       ...given('join', settings.join),
       joinToken: settings.joinToken,
-      ...given('rebuild', settings.rebuildFromPeers),
+      rebuild: settings.refuseDamage !== true,
       ...given('listen', settings.listen && bindable(settings.listen)),
       tls: settings.tls,
       ...given('clusterId', settings.clusterId),

@@ -174,8 +174,14 @@ const rows = {
     alias: '--refill',
     group: 'Starting without data',
     type: 'switch',
-    help: 'with a damaged log: discard it, and copy it from the other servers; for one start only',
-    see: 'docs/operations/runbook.md',
+    help: 'deprecated, because a damaged server copies its data from the others by default',
+  },
+  refuseDamage: {
+    flag: '--refuse-damage',
+    group: 'Starting without data',
+    type: 'switch',
+    help: 'refuse to start with damaged or outdated files, and do not repair them from the others',
+    see: 'docs/operations/data-directories.md',
   },
 
   listen: {
