@@ -80,7 +80,7 @@ export class HostWorld extends CheckedSimulation {
     this.options = options
     const { kind, size, servers, delayMeanMs, breakChance } = options
     const delayMs = (): number => -delayMeanMs * Math.log(1 - this.connections.random.float())
-    const network = { delayMs, breakChance, halfOpenChance: 0, bufferBytesMax: 2 ** 24 }
+    const network = { delayMs, breakChance, halfOpenChance: 0.2, bufferBytesMax: 2 ** 24 }
     this.connections = new SimConnections(network, random.fork('connections'), this)
     this.lines = new ServerLines(this.connections, (from, to, bytes) => this.#sent(from, to, bytes))
     this.serverIds = Array.from({ length: servers }, (_, place) => `s${place + 1}`)

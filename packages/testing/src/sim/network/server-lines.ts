@@ -74,6 +74,7 @@ export class ServerLines {
           } else if (control.kind === 'hello' && handlers === null) greet(control)
           else connection.close()
         },
+        arriving: (where) => handlers?.arriving?.(where),
         closed: (error) => handlers?.closed(error),
       }
     }
@@ -92,6 +93,7 @@ export class ServerLines {
         if (control === undefined) events.frame(bytes)
         else events.answered(control.kind === 'hello' ? null : control)
       },
+      arriving: (where) => events.arriving?.(where),
       closed: (error) => events.closed(line.problem ?? problemOf(error)),
     })
     const line = this.#line(connection, (bytes) => this.#sent(process.host, hello.to, bytes))
@@ -100,6 +102,7 @@ export class ServerLines {
   }
 
   #line(connection: Connection, sent: (bytes: Uint8Array) => void): ServerLine {
+    this.#connections.closeIfSilent(connection)
     return new ServerLine(connection, sent, (control) => {
       const frame = new Uint8Array(0)
       this.#controls.set(frame, control)

@@ -141,6 +141,10 @@ export const markNames = [
   'backup restored',
   'cluster recovered from one directory',
   'state with shared objects restored',
+  // Slow links and stalled leaders.
+  'large write committed over slow links',
+  'leader kept through a pause that closed its connections',
+  'leader with a stalled state machine replaced',
   // Restarts.
   'restart truncated an unfinished write',
   'restart failed on a full disk',

@@ -25,6 +25,8 @@ interface Opener {
 /** The files. They outlive the processes. The result of a command is the length of the list. */
 export class LedgerFiles {
   lines: Line[] = []
+  /** A fault of these files alone: batches find no space, or wait until the fault ends. */
+  trouble: 'full' | 'hung' | null = null
   /** The number of lines after each batch that is not durable, and first of those that are. */
   #ends = [0]
   #forgottenIndex: LogIndex = 0
@@ -63,8 +65,11 @@ export class LedgerFiles {
       else disk.begin({ schedule, finish, abandon }, delayMs)
     }
     const briefMs = (): number => (random.chance(0.5) ? 0 : disk.syncMs())
-    return {
-      apply: ({ commands, version }, done) => {
+    const port: DiskPort = {
+      apply: (batch, done) => {
+        if (this.trouble === 'full') return done({ error: disk.error('ENOSPC', 'in the ledger') })
+        if (this.trouble === 'hung') return schedule(100, () => port.apply(batch, done))
+        const { commands, version } = batch
         const first = commands.slice(0, random.pick([1, 2, 256, 256]))
         call(briefMs(), done, 512, () => {
           const results = first.map(({ index, command }) => {
@@ -101,6 +106,7 @@ export class LedgerFiles {
       describe: () => ({}),
       stamp: () => ({ dateMs: 0, seed: noBytes }),
     }
+    return port
   }
 
   #restore(chunks: Iterable<Uint8Array>, restored: () => void): StoredCommands {

@@ -108,6 +108,27 @@ export class Ledger implements Workload {
     return null
   }
 
+  /** Stalls the leader's files alone. The other members must serve a client before its timeout. */
+  afterRecovery(): void {
+    const world = this.#world
+    const { leader, options, deployment } = world
+    if (options.kind !== 'onDisk' || deployment.members.length < 2 || leader === null) return
+    if (!this.#random.chance(0.3)) return
+    const files = this.#filesOf(leader)
+    files.trouble = this.#random.pick(['full', 'hung'] as const)
+    world.tell(`the ledger of ${leader.id} is ${files.trouble}`)
+    const command = concatBytes([this.#prefix, bytesOfNumber(++this.#serials)])
+    let isAnswered = false
+    world.createClient('d3', { timeoutMs: 20_000 }).request(command, {}, ({ error }) => {
+      isAnswered = true
+      if (error === null) world.marks.hit('leader with a stalled state machine replaced')
+      else world.fail('liveness', `the ledger of ${leader.id} stops all members: ${error.message}`)
+    })
+    world.until(() => (isAnswered ? null : 'a command is unanswered'))
+    files.trouble = null
+    world.recover('a stalled ledger')
+  }
+
   #filesOf({ place }: WorldServer): LedgerFiles {
     return this.#files[place] as LedgerFiles
   }

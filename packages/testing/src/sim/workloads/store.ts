@@ -49,11 +49,16 @@ export class StoreClients implements Workload {
     this.#world.marks.hit('history of the store checked on hosts')
   }
 
-  #work(name: string, client: ClientCore): void {
+  /** Sends a request, and records it in the history. */
+  call(
+    name: string,
+    client: ClientCore,
+    request: StoreCommand | StoreQuery,
+    then: (result: RequestResult) => void,
+  ): void {
     const world = this.#world
     const askedAt = world.now
     const where = (): string => `${world.now.toFixed(3)} ms`
-    const request = this.#draw()
     const recorded = this.#history.call(name, request, where())
     const done = (result: RequestResult): void => {
       const answer = result.error === null ? decodeStoreResult(result.response) : null
@@ -61,11 +66,18 @@ export class StoreClients implements Workload {
       if (answer !== null) this.#seen.learn(answer)
       const isWritten = result.error === null && request.kind !== 'range'
       if (isWritten) this.#writes.push({ askedAt, index: result.index })
-      const pauseMaxMs = world.options.kind === 'members' ? 150 : 700
-      world.later(this.#random.between(10, pauseMaxMs), () => this.#work(name, client))
+      then(result)
     }
     if (request.kind === 'range') client.query(encodeStoreRequest(request), {}, done)
     else client.request(encodeStoreRequest(request), {}, done)
+  }
+
+  #work(name: string, client: ClientCore): void {
+    const world = this.#world
+    const pauseMaxMs = world.options.kind === 'members' ? 150 : 700
+    this.call(name, client, this.#draw(), () => {
+      world.later(this.#random.between(10, pauseMaxMs), () => this.#work(name, client))
+    })
   }
 
   #draw(): StoreCommand | StoreQuery {
