@@ -16,13 +16,13 @@ import {
   RemoteServer,
   realTime,
 } from '../library/index.ts'
-import type { ByteMachine, MachineCodecs } from '../state-machine/index.ts'
+import type { MachineCodecs, Runnable } from '../state-machine/index.ts'
 import { splitPrincipal } from '../store/index.ts'
 import { resultOf, unexpected } from './connection.ts'
 import { StoreError } from './errors.ts'
-import { guestMark, guestPrefix, HostingStore } from './hosting-store.ts'
 import type { Member } from './open-store.ts'
 import { withStateSize } from './state-size.ts'
+import { guestMark, guestPrefix, StoreRouter } from './store-router.ts'
 
 /** Machines beside a store, by their names. */
 export type StoreMachines = Readonly<
@@ -74,14 +74,13 @@ export function checkMachines(machines: StoreMachines | undefined, thread?: bool
 export function storeWith(
   machines: StoreMachines = {},
   host?: Parameters<Machine<unknown, unknown>['create']>[0],
-): MigratingStore {
-  const guests = Object.entries(machines).map(([name, machine]) => {
-    if (machine instanceof DiskMachine) {
-      return [name, machine.create() as unknown as ByteMachine] as const
-    }
-    return [name, withStateSize(checkMachine(machine.create(host), undefined))] as const
+): MigratingStore | StoreRouter {
+  const guests = Object.entries(machines).map(([name, machine]): [string, Runnable] => {
+    if (machine instanceof DiskMachine) return [name, machine.create()]
+    return [name, withStateSize(checkMachine(machine.create(host), undefined))]
   })
-  return guests.length === 0 ? new MigratingStore() : new HostingStore(new Map(guests))
+  const store = new MigratingStore()
+  return guests.length === 0 ? store : new StoreRouter(store, new Map(guests))
 }
 
 /** Adds the calls of the machines to a store. `timeoutMs` is that of its settings. */
@@ -105,8 +104,8 @@ export function withMachines<Target extends object>(
 function diskMemberOf(member: Member, name: string): DiskMember {
   const { server } = member
   const whenOpen: DiskMember['whenOpen'] = (use) => {
-    const pass = ({ machine }: Member): void => {
-      const runner = machine instanceof HostingStore ? machine.diskRunners().get(name) : undefined
+    const pass = ({ disks }: Member): void => {
+      const runner = disks?.get(name)
       if (runner instanceof DefinedRunner) runner.whenOpen(use)
     }
     if (server instanceof RemoteServer) server.whenOwn(pass)

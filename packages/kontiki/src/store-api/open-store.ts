@@ -21,7 +21,7 @@ import {
 } from '../library/index.ts'
 import { readBarrier } from '../replica/index.ts'
 import { parseSettings, parseValues } from '../settings/index.ts'
-import { type Codec, jsonCodec } from '../state-machine/index.ts'
+import { type Codec, type DiskRunner, jsonCodec, runnerOf } from '../state-machine/index.ts'
 import type { ListedResult, Principal, StoreMachine, StoreQuery } from '../store/index.ts'
 import { clientQueryRequest } from '../wire/index.ts'
 import { requestBytesMax as defaultRequestBytesMax, type StoreConnection } from './connection.ts'
@@ -38,6 +38,7 @@ import {
 } from './machines.ts'
 import { containerBytes, defaultQuotaBytes, memoryProblem, quarterOf } from './memory.ts'
 import { Store } from './store.ts'
+import { StoreRouter } from './store-router.ts'
 import { reportStore } from './telemetry.ts'
 
 export { hasStore, markStore } from '../library/index.ts'
@@ -119,7 +120,7 @@ export async function openStore<Value = unknown>(
 
 export type Member = StoreConnection &
   Pick<RunningStore, 'server'> &
-  Partial<Pick<RunningStore, 'extend' | 'machine'>>
+  Partial<Pick<RunningStore, 'extend' | 'machine' | 'disks'>>
 
 /** Starts the member, or uses that of another process with the same settings. */
 async function openOrShare(
@@ -198,7 +199,8 @@ export async function openStoreMember(
   if (historyRevisions !== 0) checkCount('historyRevisions', historyRevisions)
   checkCount('quotaBytes', quotaBytes)
   warnOfOverridden('the store', settings, ['stateMachine', 'codecs'])
-  const machine = storeWith(machines)
+  const stateMachine = storeWith(machines)
+  const machine = stateMachine instanceof StoreRouter ? stateMachine.store : stateMachine
   const tls = tlsOf(settings)
   const serverSettings = {
     ...others,
@@ -206,13 +208,13 @@ export async function openStoreMember(
     secret: undefined,
     ...storeServerSettings(settings, requestMax),
     client: { requestBytesMax: requestMax, ...settings.client },
-    stateMachine: machine,
+    stateMachine,
     codecs: bytesCodecs,
   } as ByteServerSettings
   let parts!: ServerParts
   const guardOf = (guarded: GuardedServer): StoreGuard => {
     const guard = new StoreGuard(guarded, machine.access, guardSettings)
-    parts = { guarded, guard, tls }
+    parts = { guarded, guard, tls, disks: runnerOf(stateMachine).diskRunners() }
     return guard
   }
   const server = await openGuardedServer(serverSettings, guardOf, sharing)
@@ -249,6 +251,7 @@ interface ServerParts {
   readonly guarded: GuardedServer
   readonly guard: StoreGuard
   readonly tls: StoreMemberSettings['tls']
+  readonly disks: ReadonlyMap<string, DiskRunner>
 }
 
 /** A store with a real server: all that `kontiki serve` and etcd's API need of it. */
@@ -260,6 +263,8 @@ export class RunningStore extends LocalConnection {
   readonly connectionPlaces: GuardedServer['places']
   /** The setting with which further clients of this member reach the others. */
   readonly tls: StoreMemberSettings['tls']
+  /** The state machines on disk that run beside the store, by their names. */
+  readonly disks: ServerParts['disks']
   readonly #member: GuardedServer['member']
 
   constructor(server: ByteServer, machine: StoreMachine, limits: UpkeepLimits, parts: ServerParts) {
@@ -268,6 +273,7 @@ export class RunningStore extends LocalConnection {
     this.peers = parts.guarded.member.transport
     this.connectionPlaces = parts.guarded.places
     this.tls = parts.tls
+    this.disks = parts.disks
     this.#member = parts.guarded.member
     this.readFrom(this.#member, machine)
   }
