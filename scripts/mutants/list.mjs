@@ -16,6 +16,7 @@ import { mutantsOfOperation } from './operation.mjs'
 import { mutantsOfReads } from './reads.mjs'
 import { mutantsOfRebuild } from './rebuild.mjs'
 import { mutantsOfSessions } from './sessions.mjs'
+import { mutantsOfSlowness } from './slowness.mjs'
 import { mutantsOfSnapshots } from './snapshots.mjs'
 import { mutantsOfPrograms, mutantsOfTheStore } from './store.mjs'
 import { mutantsOfTls } from './tls.mjs'
@@ -53,6 +54,7 @@ export const chapters = [
   { title: 'Servers whose states have parted:', mutants: mutantsOfDigests },
   { title: 'In place of etcd:', mutants: mutantsOfEtcd },
   { title: 'Workers that share a member:', mutants: mutantsOfWorkers },
+  { title: 'Slow links, and leaders that give way:', mutants: mutantsOfSlowness },
 ]
 
 export const mutants = chapters.flatMap((chapter) => chapter.mutants)
