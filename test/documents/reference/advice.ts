@@ -89,10 +89,9 @@ const sqlError: Advice = {
 }
 
 const storageError: Advice = {
-  'CORRUPT LOST': `A file is damaged or missing; \`file\` and \`offset\` say where. If
-    \`isRebuildable\` is true,
-    [start once with \`rebuild\`](../operations/runbook.md#a-disk-fails-or-hangs). Otherwise
-    [replace the member](../operations/runbook.md#a-server-has-lost-its-directory).`,
+  'CORRUPT LOST': `A file is damaged or missing; \`file\` and \`offset\` say where. A member of a
+    cluster [repairs itself](../operations/data-directories.md#damage-repairs-itself), unless
+    \`rebuild\` is false. The message says what to do if that is impossible.`,
   IDENTITY_MISMATCH: 'The directory belongs to another server. Check `dataDir` and `id`.',
   OTHER_MACHINE: `The directory has the data of
     [another kind of state machine](../operations/identity.md#another-state-machine).`,
@@ -182,7 +181,7 @@ export const processWarnings: Advice = {
 }
 
 export const serverWarnings: Advice = {
-  WAITING: `The server waits for the other initial members, for its discovery, or to be added. The
+  WAITING: `The server waits for the other initial members, for its discovery, or to be added. With \`discover\`, it may also have lost its majority. The
     text says what is missing.`,
   NO_LEADER: `The server has had no leader for 10 seconds.
     [\`kontiki explain\`](../operations/troubleshooting.md) shows why.`,
@@ -190,7 +189,23 @@ export const serverWarnings: Advice = {
     has space again.`,
   DISK_HANGS: `The leader stepped down, because
     [its disk saves nothing](../operations/troubleshooting.md#a-disk-that-hangs).`,
-  REBUILD: 'The server has discarded its damaged log, and gets the data from the other members.',
+  DAMAGE: `A file is damaged or missing, and the member
+    [repairs it](../operations/data-directories.md#damage-repairs-itself). Check the disk if the
+    warning repeats.`,
+  'REBUILD REPAIRED': `The member gets its data from the other members, and does not vote
+    meanwhile; or it is whole again.`,
+  ENTRIES_LOST: `This member has dropped committed entries, because other members have lost data.
+    The text names a file with a copy of the entries.`,
+  CONTRADICTION: `Another member has sent something that Raft rules out, so a member may have lost
+    data. Make a [backup](../operations/backup.md) before you restart this one.`,
+  'MEMBER_LOST MEMBER_BACK': `Another member has been unreachable for two seconds, or is reachable
+    again. Check its process and the network.`,
+  MACHINE_STALLED: `The state machine
+    [does not apply committed entries](../operations/troubleshooting.md#a-leader-that-cannot-serve).
+    Check its disk and its commands.`,
+  DIRECTORY_COPIED: `Two instances run on copies of one data directory, or the directory is an
+    outdated copy. Start this instance with an empty directory, and keep data directories out of
+    images.`,
   DATA_READABLE:
     'Other users of the host can read the data directory. Restrict it with `chmod 700`.',
   OPEN_FILES: 'The [open file limit](limits.md#open-files) allows fewer clients than configured.',
