@@ -15,6 +15,7 @@ import { findStoreServer, readServers, requireNames } from '../cli/arguments.ts'
 import { bcryptHashes, type CountedCalls, readMembers } from '../etcd/index.ts'
 import { auditAccess, auditSettings } from './audit.ts'
 import { ElectionLines, ServerLog } from './log.ts'
+import { MemberProgress } from './member-progress.ts'
 import { bindable, encryptionProblem, openDefaultPort, openPage, openPorts } from './ports.ts'
 import { EarlyProbes } from './probes.ts'
 import { flagName, type ServeSettings, type SettingName, serveFlags } from './settings.ts'
@@ -59,7 +60,9 @@ export async function serve(
   for (const flag of engineFlags) setFlagsFromString(flag)
   try {
     const calls: CountedCalls = new Map()
+    const progress = new MemberProgress(log, { onSlow: probes.open })
     const member = await open(settings, log)
+    progress.follow(member)
     const { server } = member
     settings = { ...settings, servers: settings.servers || `${server.id}=${server.address}` }
     auditAccess(member.guard, log)
