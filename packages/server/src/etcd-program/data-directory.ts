@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, readdirSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { readTextFile } from 'kontiki/internal/disk'
-import { clusterRecordName } from 'kontiki/internal/storage'
+import { clusterRecordName, copyNames } from 'kontiki/internal/storage'
 import { systemReason } from '../cli/errors.ts'
 
 /** The file of an imported directory with the fingerprint of etcd's files. */
@@ -25,8 +25,8 @@ export function ownDirectoryIn(dataDir: string): string {
 
 /** `backup`: the directory was restored, and has not founded its cluster yet. */
 export function contentOf(dataDir: string): 'nothing' | 'backup' | 'member' {
-  if (!existsSync(join(dataDir, clusterRecordName))) {
-    // A member that has lost this file must not import etcd's older data again.
+  if (pathsOf(dataDir, clusterRecordName).length === 0) {
+    // A member that has lost these files must not import etcd's older data again.
     const names = existsSync(join(dataDir, sourceName)) ? readdirSync(dataDir) : []
     return names.some((name) => name.endsWith('.snap')) ? 'member' : 'nothing'
   }
@@ -44,14 +44,21 @@ export function storedIdIn(dataDir: string): string | null {
   return textIn(dataDir, 'identity.json', 'serverId')
 }
 
+/** Returns the paths of a file and of its second copy, as far as they exist. */
+function pathsOf(dataDir: string, file: string): string[] {
+  return [file, copyNames.get(file) ?? file].map((name) => join(dataDir, name)).filter(existsSync)
+}
+
 function textIn(dataDir: string, file: string, field: string): string | null {
-  try {
-    const value: unknown = JSON.parse(readTextFile(join(dataDir, file)))[field]
-    return typeof value === 'string' ? value : null
-  } catch {
-    // The server reports a damaged file when it opens the directory.
-    return null
+  for (const path of pathsOf(dataDir, file)) {
+    try {
+      const value: unknown = JSON.parse(readTextFile(path))[field]
+      return typeof value === 'string' ? value : null
+    } catch {
+      // The server repairs or reports a damaged file when it opens the directory.
+    }
   }
+  return null
 }
 
 /** The id of a server in the configuration of Raft, and where the other servers reach it. */

@@ -3,7 +3,12 @@ import { randomBytes } from 'node:crypto'
 import { crc32 } from 'node:zlib'
 import { lockDirectory, NodeDisk } from 'kontiki/internal/disk'
 import { encodeConfiguration, entry, makeConfiguration, serversOf } from 'kontiki/internal/raft'
-import { incarnationOfLog, inspectDirectory, writeClusterRecord } from 'kontiki/internal/storage'
+import {
+  incarnationOfLog,
+  inspectDirectory,
+  mendSmallFiles,
+  writeClusterRecord,
+} from 'kontiki/internal/storage'
 import { save, withLog } from '../commands/new-directory.ts'
 import { survivorOf } from '../commands/recover.ts'
 import { clusterIdOf, nameOf, tagOf } from '../etcd/index.ts'
@@ -31,6 +36,7 @@ export async function forceNewCluster(
   const lock = await lockDirectory(dataDir)
   try {
     const disk = new NodeDisk(dataDir)
+    for (const line of mendSmallFiles(disk, crc32)) serverLog.write('warn', 'warning', line)
     const survivor = survivorOf(dataDir, inspectDirectory(disk, crc32))
     const { serverId, logId, configuration, inspection } = survivor
     if (configuration === null || configuration.voters.length === 0) {

@@ -61,6 +61,12 @@ test.each([
   expect(compareWithSource(dataDir)).toBe(expected)
 })
 
+test('the copy of cluster.json shows that a directory is that of a member', () => {
+  const into = importedIn(restoredDirectory())
+  writeFileSync(join(into, 'cluster.copy'), '{}')
+  expect(contentOf(into)).toBe('member')
+})
+
 test('an imported directory without its cluster.json is not imported again', () => {
   const dataDir = restoredDirectory()
   const into = importedIn(dataDir)
