@@ -1,0 +1,171 @@
+/**
+ * Links with little bandwidth, and silent connections. Some hosts have a slow link while the other
+ * faults strike. On the recovered cluster, further phases check that slowness alone causes no
+ * election: neither a large write on slow links, nor a pause below the election timeout.
+ */
+import { utf8Encode } from 'kontiki/internal/base/bytes.js'
+import type { Random } from 'kontiki/internal/base/random.js'
+import type { ClientCore } from 'kontiki/internal/client'
+import type { Message, Milliseconds, ServerId, Term } from 'kontiki/internal/raft'
+import { type StoreCommand, type StoreQuery, wholeRange } from 'kontiki/internal/store'
+import type { WorldServer } from '../hosts/server.ts'
+import type { Workload } from '../hosts/workload.ts'
+import type { HostWorld } from '../hosts/world.ts'
+import type { Bandwidth } from '../network/uplink.ts'
+import { StoreClients } from '../workloads/store.ts'
+
+/** 1, 2 and 8 Mbit/s. */
+const speeds = [125, 250, 1000]
+
+/** The least size of the large value. All other commands are far smaller. */
+const largeBytesMin = 100_000
+
+/** The time for round trips and disks, in addition to the time that the bytes need. */
+const slackMs: Milliseconds = 1000
+
+export class SlowLinks implements Workload {
+  readonly #world: HostWorld
+  readonly #random: Random
+  /** How often the large entry was sent to each follower. */
+  readonly #copies = new Map<ServerId, number>()
+  #calls = 0
+
+  constructor(world: HostWorld) {
+    this.#world = world
+    this.#random = world.random.fork('slow links')
+  }
+
+  begin(): void {
+    const { servers, connections } = this.#world
+    for (const { name } of servers) {
+      if (this.#random.chance(0.2)) connections.limit(name, this.#drawBandwidth())
+    }
+  }
+
+  sent(message: Message): void {
+    if (message.kind !== 'appendEntriesRequest') return
+    if (message.entries.every(({ command }) => command.length < largeBytesMin)) return
+    this.#copies.set(message.to, (this.#copies.get(message.to) ?? 0) + 1)
+  }
+
+  afterRecovery(): void {
+    if (this.#world.deployment.members.length < 2) return
+    if (this.#random.chance(0.4)) this.#writeLargeValue()
+    else if (this.#random.chance(0.25)) this.#pauseLeader()
+  }
+
+  #drawBandwidth(): Bandwidth {
+    return { bytesPerMs: this.#random.pick(speeds), hasSharedQueues: this.#random.chance(0.5) }
+  }
+
+  #writeLargeValue(): void {
+    const world = this.#world
+    const options = { attemptTimeoutMs: 500, timeoutMs: Number.POSITIVE_INFINITY }
+    const [writer, reader] = [world.createClient('w', options), world.createClient('r', options)]
+    const { leader, followers, term } = this.#settle()
+    // Afterwards both clients know the leader.
+    for (const client of [writer, reader]) this.#await('a small write', client, put(1))
+    const bandwidth = this.#drawBandwidth()
+    const hosts = ['w', leader.name, ...followers.map(({ name }) => name)]
+    for (const host of hosts) world.connections.limit(host, bandwidth)
+    const bytes = largeBytesMin + Math.round(bandwidth.bytesPerMs * this.#random.between(0, 400))
+    const absent = followers.length > 1 && this.#random.chance(0.4) ? followers[0] : undefined
+    absent?.crash('kill')
+    world.tell(`a value of ${bytes} bytes is written over ${JSON.stringify(bandwidth)}`)
+
+    const copyMs = bytes / bandwidth.bytesPerMs
+    const written = this.#timed(writer, put(bytes))
+    world.until(() => (this.#copies.size > 0 ? null : 'a large write does not reach the leader'))
+    if (!bandwidth.hasSharedQueues) {
+      this.#limit(
+        'a read beside a large write',
+        this.#await('a read', reader, smallRead),
+        slackMs / 2,
+      )
+    }
+    world.until(() => (written() === null ? 'a large write is not acknowledged' : null))
+    this.#limit('a large write', written() ?? 0, 1.5 * hosts.length * copyMs + slackMs)
+    absent?.start()
+    world.recover('a large write on slow links')
+
+    const copies = Math.max(...this.#copies.values())
+    if (copies > 3) world.fail('liveness', `a follower was sent a large entry ${copies} times`)
+    this.#requireTerm(term, 'slow links')
+    for (const host of hosts) world.connections.limit(host, null)
+    world.marks.hit('large write committed over slow links')
+  }
+
+  /** Pauses the leader for so long that its followers close their silent connections. */
+  #pauseLeader(): void {
+    const world = this.#world
+    if (world.options.raft.adaptiveTimeoutMaxMs == null) return
+    // These pauses lengthen the election timeouts.
+    for (let count = 0; count < 3; count++) this.#pause(world.deployment.members, 2000)
+    const { leader, followers, term } = this.#settle()
+    const timeouts = followers.map(({ state }) => state?.options.electionTimeoutMinMs ?? 0)
+    const forMs = 0.85 * Math.min(...timeouts)
+    if (forMs < 4000) return
+    this.#pause([leader], forMs)
+    this.#requireTerm(term, `a pause of ${Math.round(forMs)} ms, below the election timeout,`)
+    world.marks.hit('leader kept through a pause that closed its connections')
+  }
+
+  #pause(servers: readonly WorldServer[], forMs: Milliseconds): void {
+    const world = this.#world
+    for (const server of servers) {
+      server.disturb(forMs)
+      server.pause()
+    }
+    world.run(world.now + forMs)
+    for (const server of servers) server.unpause()
+    world.run(world.now + 500)
+  }
+
+  /** Waits until all members follow one leader. */
+  #settle(): { leader: WorldServer; followers: WorldServer[]; term: Term } {
+    const world = this.#world
+    const { members } = world.deployment
+    const follows = ({ state }: WorldServer): boolean =>
+      state?.role.kind === 'follower' && state.role.leaderId === world.leader?.id
+    const isSettled = (): boolean => members.filter(follows).length === members.length - 1
+    world.until(() => (isSettled() ? null : 'the members follow no common leader'))
+    const leader = world.leader as WorldServer
+    return { leader, followers: members.filter(follows), term: leader.state?.currentTerm ?? 0 }
+  }
+
+  /** Begins a call. The returned function returns its duration, or null until it has succeeded. */
+  #timed(client: ClientCore, request: StoreCommand | StoreQuery): () => Milliseconds | null {
+    const world = this.#world
+    const began = world.now
+    let durationMs: Milliseconds | null = null
+    world.workload(StoreClients)?.call(`link${++this.#calls}`, client, request, ({ error }) => {
+      if (error === null) durationMs = world.now - began
+      else world.fail('liveness', `a call on a healthy cluster failed: ${error.message}`)
+    })
+    return () => durationMs
+  }
+
+  #await(what: string, client: ClientCore, request: StoreCommand | StoreQuery): Milliseconds {
+    const durationMs = this.#timed(client, request)
+    this.#world.until(() => (durationMs() === null ? `${what} is not answered` : null))
+    return durationMs() ?? 0
+  }
+
+  #limit(what: string, ms: Milliseconds, limitMs: Milliseconds): void {
+    if (ms <= limitMs) return
+    this.#world.fail('liveness', `${what} took ${Math.round(ms)} ms, above ${Math.round(limitMs)}`)
+  }
+
+  #requireTerm(term: Term, cause: string): void {
+    const { deployment } = this.#world
+    if (deployment.members.every(({ state }) => (state?.currentTerm ?? 0) <= term)) return
+    this.#world.fail('liveness', `${cause} caused an election after term ${term}`)
+  }
+}
+
+function put(bytes: number): StoreCommand {
+  const [key, value] = [utf8Encode('large'), new Uint8Array(bytes)]
+  return { kind: 'put', key, value, leaseId: 0n, withPrevious: false }
+}
+
+const smallRead: StoreQuery = { ...wholeRange, keys: { kind: 'key', key: utf8Encode('k1') } }
