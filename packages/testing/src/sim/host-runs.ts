@@ -10,7 +10,7 @@ import { faultNamed, faultNames } from './faults/faults.ts'
 import type { HostOptions } from './hosts/options.ts'
 import type { Deployment, Workload } from './hosts/workload.ts'
 import { HostWorld } from './hosts/world.ts'
-import { drawWindow, type Overrides } from './swarm.ts'
+import { drawTail, drawWindow, type Overrides } from './swarm.ts'
 import type { Marks } from './trace/coverage.ts'
 import { DiscoveryChecks } from './workloads/discovery-checks.ts'
 import { Ledger } from './workloads/ledger.ts'
@@ -128,6 +128,7 @@ function drawHostOptions(
     ...drawFaults(random, kind, overrides.faults),
     downMs: random.pick<number>(from.downMs),
     ambushChance: 0,
+    tailBytes: drawTail(random),
   }
 }
 

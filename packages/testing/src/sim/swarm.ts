@@ -87,6 +87,7 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
     downMs: logarithmic(random, 0.3, 20) * electionTimeoutMinMs,
     founders: faults.includes('churn') ? random.integer(1, servers) : servers,
     ambushChance: strength('ambushes'),
+    tailBytes: drawTail(random),
   }
   if (!timing.preVote && overrides.faults === null) return options
   const isDrawn = overrides.faults === null && faults.length > 0
@@ -175,6 +176,11 @@ function drawRaft(random: Random, electionTimeoutMinMs: Milliseconds): Partial<R
     ...drawWindow(random.fork('window')),
     verify: random.chance(0.5),
   }
+}
+
+/** Draws the memory for the log's tail: mostly none, or enough for a few entries. */
+export function drawTail(random: Random): number {
+  return random.fork('tail').pick([0, 500, 1000, 1000, 5000, 16 * 1024 * 1024])
 }
 
 /** Draws how much of a trimmed log is kept, and the size of snapshot chunks. */

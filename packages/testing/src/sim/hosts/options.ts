@@ -6,7 +6,8 @@ import type { HostRunKind, RunOptions } from '../world/options.ts'
 
 type Shared = 'faults' | 'strikes' | 'downMs' | 'ambushChance' | 'raft' | 'disk' | 'safetyMs'
 
-export interface HostOptions extends Pick<RunOptions, Shared | 'segmentBytes' | 'reserveBytes'> {
+export interface HostOptions
+  extends Pick<RunOptions, Shared | 'segmentBytes' | 'reserveBytes' | 'tailBytes'> {
   readonly kind: HostRunKind
   /** The number of founders, which is also the setting `size` of discovery. */
   readonly size: number

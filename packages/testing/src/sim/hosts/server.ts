@@ -131,7 +131,7 @@ export class WorldServer extends SimHost implements Struck {
   }
 
   #plan(): HostPlan {
-    const { raft, service, snapshots, segmentBytes, reserveBytes } = this.#world.options
+    const { raft, service, snapshots, segmentBytes, reserveBytes, tailBytes } = this.#world.options
     return {
       id: this.id,
       start: this.startsBy,
@@ -140,7 +140,7 @@ export class WorldServer extends SimHost implements Struck {
       rebuild: false,
       machine: storeWith(),
       client: ownClientOptions(),
-      ...{ raft, service, snapshots, segmentBytes, reserveBytes },
+      ...{ raft, service, snapshots, segmentBytes, reserveBytes, tailBytes },
     }
   }
 

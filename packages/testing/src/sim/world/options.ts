@@ -37,6 +37,8 @@ export interface RunOptions {
   readonly safetyMs: Milliseconds
   readonly raft: Partial<RaftOptions>
   readonly segmentBytes: number
+  /** The memory for the newest entries; older ones are read from the disk. Default: no limit. */
+  readonly tailBytes?: number | undefined
   /** Disk space that each server reserves for the case that its disk is full. */
   readonly reserveBytes: number
   /** When servers take snapshots; null if they take none. */

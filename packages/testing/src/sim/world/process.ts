@@ -50,6 +50,7 @@ export class ServerProcess {
       random: random.fork('storage'),
       soon: (callback: () => void) => process.soon(callback),
       segmentBytes: world.options.segmentBytes,
+      tailBytes: world.options.tailBytes,
       reserveBytes: world.options.reserveBytes,
       boundsTerms: true,
     }
