@@ -107,6 +107,15 @@ export interface SnapshotTaken {
   readonly snapshot: Snapshot
 }
 
+/**
+ * The entries through `index` were committed before this server restarted, as the files of its
+ * state machine show. Only a leader uses this, because its log certainly has the same entries.
+ */
+export interface Committed {
+  readonly kind: 'committed'
+  readonly index: LogIndex
+}
+
 /** The result of a `readChunk`. */
 export interface ChunkRead {
   readonly kind: 'chunkRead'
@@ -189,6 +198,7 @@ export type Input =
   | Transfer
   | Saved
   | SnapshotTaken
+  | Committed
   | ChunkRead
   | ChunkStored
   | EntriesRead

@@ -47,6 +47,7 @@ import {
 import {
   announceCommit,
   clientRequest,
+  commitThrough,
   handleAppendEntriesResponse,
   heartbeat,
   replicate,
@@ -164,6 +165,9 @@ function dispatch(raft: RaftState, input: Input): void {
       break
     case 'snapshotTaken':
       snapshotTaken(raft, input.snapshot)
+      break
+    case 'committed':
+      commitThrough(raft, input.index)
       break
     case 'chunkRead':
       chunkRead(raft, input)

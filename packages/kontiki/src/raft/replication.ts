@@ -290,6 +290,13 @@ export function advanceCommitIndex(raft: RaftState): void {
   )
   if (index <= raft.commitIndex) return
   if (raft.log.termAt(index) !== raft.currentTerm) return
+  commitThrough(raft, index)
+}
+
+/** Raises a leader's commitIndex to an entry that is known to be committed. */
+export function commitThrough(raft: RaftState, index: LogIndex): void {
+  const { role } = raft
+  if (role.kind !== 'leader' || index <= raft.commitIndex || index > raft.log.lastIndex) return
   for (let i = Math.max(raft.commitIndex + 1, raft.log.tailIndex); i <= index; i++) {
     role.uncommittedBytes -= raft.log.entryAt(i).command.length
   }

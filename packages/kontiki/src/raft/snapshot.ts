@@ -79,7 +79,8 @@ export function snapshotPoint({ lastApplied, log, configurations }: RaftState): 
 
 /** Records a durable snapshot of this server's state, unless a later one has been installed. */
 export function snapshotTaken(raft: RaftState, taken: Snapshot): void {
-  if (taken.lastIndex <= (raft.snapshot?.lastIndex ?? 0)) return
+  // A snapshot with the files of a state machine can replace one of the same index without them.
+  if (taken.lastIndex < (raft.snapshot?.lastIndex ?? 1)) return
   assert(taken.lastIndex <= raft.lastApplied, 'a snapshot covers only applied entries')
   assert(raft.log.matches(taken.lastIndex, taken.lastTerm), 'it ends with an entry of the log')
   raft.snapshot = taken

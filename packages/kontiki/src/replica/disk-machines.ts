@@ -47,6 +47,8 @@ export class DiskMachines implements DiskHost {
   #isWaiting = false
   /** The last index of the latest snapshot that was begun or restored, if it is full; or 0. */
   #fullIndex: LogIndex = 0
+  /** The latest snapshot when that one was begun. It is not full, even if it has the same index. */
+  #replaced: Snapshot | null = null
   /** The snapshot that is being restored. */
   #restoring: Snapshot | null = null
   /** Until this time, somebody waits for a full snapshot. */
@@ -128,6 +130,7 @@ export class DiskMachines implements DiskHost {
 
   foundFiles(): void {
     this.#fullIndex = this.#restoring?.lastIndex ?? 0
+    this.#replaced = null
   }
 
   /** Whether the latest snapshot can be sent to `peer`, or a backup. If not, one is taken. */
@@ -138,6 +141,31 @@ export class DiskMachines implements DiskHost {
     const isAway = known !== undefined && now > known.provenContactAt + options.electionTimeoutMaxMs
     if (!isAway && known?.diskIsFull !== true) this.#wantedUntil = now + this.#patienceMs
     return false
+  }
+
+  /*
+   * A leader may need the follower that waits for a full snapshot to commit anything. So that
+   * snapshot must not depend on a new commit.
+   */
+
+  /** Whether a full snapshot is wanted, and may have the index of the latest one. */
+  get repeatsIndex(): boolean {
+    const { log } = this.#parts.state()
+    return (
+      this.#isWanted &&
+      !this.#isFull &&
+      this.snapshotIndex > 0 &&
+      log.lastIndex > this.snapshotIndex
+    )
+  }
+
+  /** The last entry in the files, if a full snapshot waits for a restarted leader to apply it. */
+  get unknownCommitIndex(): LogIndex | null {
+    if (!this.#isWanted) return null
+    const { role, commitIndex, log } = this.#parts.state()
+    const { storedIndex } = this
+    const isUnknown = storedIndex > commitIndex && storedIndex <= log.lastIndex
+    return role.kind === 'leader' && isUnknown ? storedIndex : null
   }
 
   /** Whether no snapshot may begin now. */
@@ -166,6 +194,7 @@ export class DiskMachines implements DiskHost {
   beginSnapshot(index: LogIndex): void {
     this.wantsFiles = this.#isWanted
     this.#fullIndex = this.wantsFiles ? index : 0
+    this.#replaced = this.#parts.store?.latest ?? null
     this.#isTaking = true
   }
 
@@ -215,7 +244,8 @@ export class DiskMachines implements DiskHost {
   }
 
   get #isFull(): boolean {
-    return this.#fullIndex > 0 && this.#fullIndex === this.snapshotIndex
+    const latest = this.#parts.store?.latest ?? null
+    return this.#fullIndex > 0 && this.#fullIndex === latest?.lastIndex && latest !== this.#replaced
   }
 
   /** Longer than the pauses after which the core and a backup ask for a snapshot again. */

@@ -151,6 +151,8 @@ export class Snapshots {
     this.#chunks.closeUnneeded(this.#driver.raft.state)
     this.#downloads.closeUnneeded()
     if (discardPrefix !== null) this.#parts.store.discardPrefix(discardPrefix)
+    const committed = this.#parts.disks?.unknownCommitIndex ?? null
+    if (committed !== null) this.#driver.step({ kind: 'committed', index: committed })
     if (this.#waiting.length > 0) for (const step of this.#waiting.splice(0)) step()
     if (this.#taker.isDue || this.#parts.disks?.takeDue() === true) this.take()
     else if (this.#postponed > 0) this.take(this.#postponed)
@@ -175,8 +177,10 @@ export class Snapshots {
     const { raft } = this.#driver
     const covered = this.#parts.store.latest?.lastIndex ?? 0
     const point = raft.snapshotPoint
-    if (this.#taker.isTaking || Math.min(point.lastIndex, to) <= covered) return
-    if (point.lastIndex <= (raft.state.snapshot?.lastIndex ?? 0)) return
+    // Without a majority there is no new entry, so a full snapshot may repeat the last index.
+    const newEntriesMin = disks?.repeatsIndex === true ? 0 : 1
+    if (this.#taker.isTaking || Math.min(point.lastIndex, to) < covered + newEntriesMin) return
+    if (point.lastIndex < (raft.state.snapshot?.lastIndex ?? 0) + newEntriesMin) return
     this.#taker.take(point)
   }
 
@@ -373,7 +377,7 @@ class SnapshotTaker {
   /** Starts a snapshot of the present state. */
   take(point: SnapshotPoint): void {
     assert(this.#taking === null, 'one snapshot is taken at a time')
-    assert(point.lastIndex > this.#coveredIndex, 'a snapshot covers more than the one before')
+    assert(point.lastIndex >= this.#coveredIndex, 'a snapshot covers what the one before did')
     const { store, source } = this.#parts
     // Reset even if the attempt fails, for example on a full disk. The log is then kept, and the
     // next attempt follows after the same growth. So attempts never cost more than the log, and

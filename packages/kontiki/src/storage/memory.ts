@@ -160,7 +160,7 @@ export class MemorySnapshots implements SnapshotStore {
   }
 
   #publish(held: Held): void {
-    if (held.snapshot.lastIndex > (this.latest?.lastIndex ?? 0)) this.#held = held
+    if (held.snapshot.lastIndex >= (this.latest?.lastIndex ?? 0)) this.#held = held
   }
 }
 

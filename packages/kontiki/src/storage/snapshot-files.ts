@@ -196,11 +196,12 @@ export class SnapshotFiles implements SnapshotStore {
 
   #published(snapshot: Snapshot): void {
     const before = this.#latest
-    const isLater = before === null || snapshot.lastIndex > before.lastIndex
+    const isLater = before === null || snapshot.lastIndex >= before.lastIndex
     if (isLater) this.#latest = snapshot
     const old = isLater ? before : snapshot
+    // A snapshot with the same index has replaced the file of the old one.
+    if (old === null || before?.lastIndex === snapshot.lastIndex) return
     // A file that cannot be removed now is removed at the next start.
-    if (old === null) return
     this.#began()
     this.#disk.removeLater(snapshotName(old.lastIndex), () => this.#ended())
   }
