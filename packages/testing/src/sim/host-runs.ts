@@ -6,6 +6,7 @@ import type { GivenServiceOptions } from 'kontiki/internal/replica'
 import { storeServerSettings } from 'kontiki/internal/store-api'
 import { Platform } from './discovery/platform.ts'
 import { Damage } from './faults/damage.ts'
+import { SelfRepair } from './faults/damage-repair.ts'
 import { faultNamed, faultNames } from './faults/faults.ts'
 import type { HostOptions } from './hosts/options.ts'
 import type { Deployment, Workload } from './hosts/workload.ts'
@@ -38,6 +39,7 @@ function createWorkloads(world: HostWorld): [Deployment, ...Workload[]] {
   const rows: [boolean, new (world: HostWorld) => Workload][] = [
     [kind === 'members', Stranger],
     [kind === 'members', Damage],
+    [true, SelfRepair],
     [kind === 'discovery', DiscoveryChecks],
     [hasStore, StoreClients],
     [hasUpgrade, Upgrade],

@@ -16,6 +16,7 @@ import type { SimServer } from '../world/machine.ts'
 import type { Nemesis, RaftNemesis, Struck } from '../world/nemesis.ts'
 import type { FaultKind } from '../world/options.ts'
 import { Damage } from './damage.ts'
+import { repairFaults, SelfRepair } from './damage-repair.ts'
 import { changeMembers, emptyDirectory, transferLeadership } from './membership.ts'
 
 type WithDisk = Struck & { readonly disk: SimDisk }
@@ -209,8 +210,8 @@ const faults: readonly Fault[] = [
   {
     name: 'bitFlips',
     description: 'a bit on a disk flips',
-    everyMsOnHosts: { members: 3500 },
-    strikeHost: ({ world }) => world.workload(Damage)?.flipBits(),
+    everyMsOnHosts: { members: 3500, onDisk: 9000 },
+    strikeHost: ({ world }) => world.workload(SelfRepair)?.strike('bitFlips', 'flipped'),
     strike: (nemesis: RaftNemesis) => {
       const server = damagedServer(nemesis)
       if (server === null) return
@@ -220,6 +221,7 @@ const faults: readonly Fault[] = [
       }
     },
   },
+  ...repairFaults,
   {
     name: 'lostDisks',
     description: 'a server loses its disk with all data',

@@ -9,7 +9,7 @@ import type { Checkers } from '../checkers/index.ts'
 import type { CrashKind } from '../disk/disk.ts'
 import type { ClusterProcess } from '../time/process.ts'
 import type { Struck } from '../world/nemesis.ts'
-import { openChecked } from './open-data.ts'
+import { withCheckers } from './open-data.ts'
 import { type GivenParts, SimHost } from './sim-host.ts'
 import type { HostWorld } from './world.ts'
 
@@ -101,10 +101,7 @@ export class WorldServer extends SimHost implements Struck {
     const world = this.#world
     let plan = this.#plan()
     for (const workload of world.workloads) plan = workload.plan?.(this, plan) ?? plan
-    const data = openChecked(world, this, (changes) => {
-      return this.openData(process, { ...plan, ...changes }, random)
-    })
-    if (data === null) return null
+    const data = withCheckers(world, this, this.openData(process, plan, random))
     this.incarnation = data.incarnation
     const digest = (): number | undefined => this.running?.host.member.replica?.digest
     let parts: GivenParts = {
@@ -137,7 +134,7 @@ export class WorldServer extends SimHost implements Struck {
       start: this.startsBy,
       // Without the id, a server that joins might enter the cluster of a stranger.
       clusterId: this.startsBy === 'join' ? this.#world.clusterId : '',
-      rebuild: false,
+      rebuild: true,
       machine: storeWith(),
       client: ownClientOptions(),
       ...{ raft, service, snapshots, segmentBytes, reserveBytes, tailBytes },

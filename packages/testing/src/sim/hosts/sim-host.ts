@@ -188,7 +188,7 @@ export abstract class SimHost {
       discovery: null,
       defer: (callback) => process.after(0, callback),
       repeat: (everyMs, callback) => repeat(process, everyMs, callback),
-      release: (done) => given.data.storage.close(() => done()),
+      release: (done) => given.data.closeStorage(() => done()),
       ...given,
       emit: (name, event) => {
         given.emit?.(name, event)

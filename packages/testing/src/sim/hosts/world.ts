@@ -189,7 +189,7 @@ export class HostWorld extends CheckedSimulation {
   override afterTurn(name: string): void {
     const server = this.server(name)
     if (this.checkers === null || this.failure !== null || server === undefined) return
-    const snapshot = server.running?.parts.data.snapshots.latest
+    const snapshot = server.running?.parts.data.directory?.snapshots?.latest
     this.checkers.snapshotDurable(name, snapshot?.lastIndex ?? 0)
     this.checkers.afterEvent(name)
     for (const workload of this.workloads) workload.afterTurn?.(server)

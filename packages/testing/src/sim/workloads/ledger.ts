@@ -8,7 +8,8 @@ import { concatBytes, noBytes } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore, RequestResult } from 'kontiki/internal/client'
 import { defineDiskMachine } from 'kontiki/internal/library'
-import { featuresOfGuest, runnerOf } from 'kontiki/internal/state-machine'
+import type { MachineFiles } from 'kontiki/internal/member'
+import { featuresOfGuest, isDamage, lostFiles, runnerOf } from 'kontiki/internal/state-machine'
 import { guestPrefix, storeWith } from 'kontiki/internal/store-api'
 import type { CrashKind } from '../disk/disk.ts'
 import type { WorldServer } from '../hosts/server.ts'
@@ -37,7 +38,9 @@ export function activeVersion(
 export class Ledger implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
-  readonly #files: readonly LedgerFiles[]
+  readonly #files: LedgerFiles[]
+  /** For each server: the number of the last process that has replaced its files. */
+  readonly #replacedIn = new Map<WorldServer, number>()
   /** The bytes before each request. */
   readonly #prefix: Uint8Array
   /** For each executed serial number: its place from 1, and the version that executed it. */
@@ -63,16 +66,61 @@ export class Ledger implements Workload {
     const ledger = defineDiskMachine({ version: server.version, open })
     const machine = options.hasStore ? storeWith({ [guest]: ledger }) : ledger.create()
     const [runner] = runnerOf(machine).diskRunners().values()
-    const port = files.port({
-      schedule: (delayMs, callback) => process.after(delayMs, callback),
-      added: (serial, version) => this.#added(server, serial, version),
-      restored: () => marks.hit('files on disk installed from a snapshot'),
-    })
-    const { stored } = files
-    runner?.open(port, stored)
+    const openFiles = (own: LedgerFiles): void => {
+      const port = own.port({
+        schedule: (delayMs, callback) => process.after(delayMs, callback),
+        added: (serial, version) => this.#added(server, own, serial, version),
+        restored: () => marks.hit('files on disk installed from a snapshot'),
+      })
+      runner?.open(port, own.stored)
+    }
+    openFiles(files)
     const snapshotIndex = parts.data.snapshots.latest?.lastIndex ?? 0
-    if (stored.index > snapshotIndex) marks.hit('results on disk replayed')
-    return { ...parts, plan: { ...parts.plan, machine } }
+    if (files.stored.index > snapshotIndex) marks.hit('results on disk replayed')
+    const machineFiles = this.#machineFiles(server, process, (own) => {
+      runnerOf(machine).reset()
+      openFiles(own)
+    })
+    return { ...parts, plan: { ...parts.plan, machine }, data: { ...parts.data, machineFiles } }
+  }
+
+  /** Deletes a server's files. A running process still has them open. */
+  loseFiles(server: WorldServer): void {
+    server.isDamaged = true
+    this.#files[server.place] = new LedgerFiles(server.disk)
+  }
+
+  /** A process replaces its files only once. */
+  excuses(server: WorldServer, error: Error): boolean {
+    return isDamage(error) && this.#replacedIn.get(server) === server.lives
+  }
+
+  #machineFiles(
+    server: WorldServer,
+    process: ClusterProcess,
+    reopen: (files: LedgerFiles) => void,
+  ): MachineFiles {
+    let opened = this.#filesOf(server)
+    return {
+      damage: null,
+      check: () => {
+        if (opened !== this.#filesOf(server)) throw lostFiles('were deleted')
+      },
+      suspend: (done) => {
+        this.#replacedIn.set(server, server.lives)
+        this.#world.marks.hit('files on disk replaced after damage')
+        reopen(new LedgerFiles(server.disk))
+        process.after(server.disk.syncMs(), () => done(null))
+      },
+      replace: (done) => {
+        process.after(server.disk.syncMs(), () => {
+          this.loseFiles(server)
+          opened = this.#filesOf(server)
+          reopen(opened)
+          done(null)
+        })
+      },
+    }
   }
 
   ended(server: WorldServer, kind: CrashKind): void {
@@ -133,8 +181,8 @@ export class Ledger implements Workload {
     return this.#files[place] as LedgerFiles
   }
 
-  #added(server: WorldServer, serial: number, version: number): void {
-    const place = this.#filesOf(server).lines.length
+  #added(server: WorldServer, files: LedgerFiles, serial: number, version: number): void {
+    const place = files.lines.length
     if (place > this.#executed.size && !this.#executed.has(serial)) {
       this.#executed.set(serial, { place, version })
     }

@@ -1,0 +1,58 @@
+/** Damages single files of a simulated data directory, in ways that a server can notice. */
+import { crc32 } from 'kontiki/internal/base/crc32.js'
+import type { Random } from 'kontiki/internal/base/random.js'
+import { type Inspection, inspectDirectory } from 'kontiki/internal/storage'
+import type { SimDisk } from '../disk/disk.ts'
+import { type SectorFile, sectorBytes } from '../disk/files.ts'
+import { DiskSession } from '../disk/session.ts'
+
+export type FileDamage = 'flipped' | 'cut' | 'lost'
+
+export const logFiles: RegExp = /^(segment-\d+\.log|snapshot-\d+\.snap)$/
+
+/** The second copies are left out, because a server that loses both copies needs an operator. */
+export const smallFiles: RegExp = /^(identity\.json|cluster\.json|terms\.json|starts)$/
+
+/** Damages one of the files with such a name. Returns what has happened; null if there is none. */
+export function damageFile(
+  disk: SimDisk,
+  names: RegExp,
+  how: FileDamage,
+  random: Random,
+): string | null {
+  const found = [...disk.files].filter(([name, { size }]) => names.test(name) && size > 0)
+  if (found.length === 0) return null
+  const [name, file] = random.pick(found)
+  if (how === 'lost') disk.files.delete(name)
+  else if (how === 'cut') file.cut(random.pick([0, random.integer(0, file.size - 1)]))
+  else {
+    const end = name.endsWith('.log') ? Math.min(provenBytes(file), file.size) : file.size
+    file.flipBit(random.integer(0, end - 1), random.integer(0, 7))
+  }
+  return `${name} is ${how}`
+}
+
+/**
+ * Returns the size of a segment without its last two frames. Only a later write proves that a frame
+ * was durable, and a crash may still undo the last write.
+ */
+function provenBytes(segment: SectorFile): number {
+  const starts = [sectorBytes, sectorBytes]
+  for (let at = sectorBytes; at < segment.size; at += sectorBytes) {
+    if (String.fromCharCode(...segment.read(at, at + 5)) === 'KTKM\x01') starts.push(at)
+  }
+  return starts.at(-2) as number
+}
+
+/** Reads a directory without changing it. */
+export function inspectDisk(disk: SimDisk): Inspection {
+  return inspectDirectory(new DiskSession(disk, () => {}), crc32)
+}
+
+/** Describes the first damaged or missing file of a directory; null if all are whole. */
+export function damageOn(disk: SimDisk): string | null {
+  const { segments: _, ...parts } = inspectDisk(disk)
+  const problem = Object.values(parts).find((part) => part.problem !== null)?.problem
+  const isLacking = [parts.identity, parts.cluster, parts.terms].some(({ value }) => value === null)
+  return problem?.message ?? (isLacking ? 'a small file is missing' : null)
+}

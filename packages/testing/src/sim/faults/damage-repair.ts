@@ -1,0 +1,249 @@
+/**
+ * Damage that the servers must repair without an operator. During the faults, the files of a
+ * minority are flipped, cut and lost, while their servers run or are down. After the recovery, one
+ * of three further things happens: an older copy of a directory starts, a running server's
+ * directory is deleted, or a majority is damaged. The other servers keep only in memory what a
+ * server has acknowledged, so they could not recognize an older copy during the faults.
+ */
+import { bytesEqual } from 'kontiki/internal/base/bytes.js'
+import type { Random } from 'kontiki/internal/base/random.js'
+import { isRebuilding, type LogIndex, type RaftState, type Term } from 'kontiki/internal/raft'
+import type { Fault } from '../hosts/nemesis.ts'
+import { WorldServer } from '../hosts/server.ts'
+import type { Workload } from '../hosts/workload.ts'
+import type { HostWorld } from '../hosts/world.ts'
+import { Ledger } from '../workloads/ledger.ts'
+import { Operator } from '../workloads/operator.ts'
+import {
+  damageFile,
+  damageOn,
+  type FileDamage,
+  inspectDisk,
+  logFiles,
+  smallFiles,
+} from './damage-files.ts'
+
+export const repairFaults: readonly Fault[] = [
+  {
+    name: 'cutFiles',
+    description: 'a file of a data directory is cut short',
+    everyMsOnHosts: { members: 6000, onDisk: 9000 },
+    strikeHost: ({ world }) => world.workload(SelfRepair)?.strike('cutFiles', 'cut'),
+  },
+  {
+    name: 'lostFiles',
+    description: 'a file of a data directory, or of a state machine on disk, is deleted',
+    everyMsOnHosts: { members: 6000, onDisk: 6000 },
+    strikeHost: ({ world }) => world.workload(SelfRepair)?.strike('lostFiles', 'lost'),
+  },
+]
+
+/** Longer than a damaged server waits before it asks a leader, and than a leader stays alone. */
+const majorityDownMs = 4000
+
+export class SelfRepair implements Workload {
+  readonly #world: HostWorld
+  readonly #random: Random
+  /** The highest rebuild term of each data directory, by its incarnation. */
+  readonly #rebuildTerms = new Map<number, Term>()
+  /** The number of restarts still to come while a damaged log is rebuilt. */
+  #restartsToCome = 0
+
+  constructor(world: HostWorld) {
+    this.#world = world
+    this.#random = world.random.fork('repair')
+  }
+
+  /** A server that may lose data now: the others are a majority, and no change is under way. */
+  get #victim(): WorldServer | null {
+    const { frail, servers, options } = this.#world
+    const operator = this.#world.workload(Operator)
+    if (operator === undefined) return null
+    const { wanted, isBusy } = operator
+    // The members of a cluster with a ledger never change, so any minority may be damaged.
+    const minority = servers.slice(0, Math.floor((options.size - 1) / 2))
+    const isFixed = options.kind === 'onDisk' && minority.length > 0
+    const server = isFixed ? this.#random.pick(minority) : frail
+    if (server === null || server.mustRejoin || isBusy || wanted.size < 3) return null
+    return wanted.has(server.id) && server.disk.files.has('cluster.copy') ? server : null
+  }
+
+  /** Damages a file of a server, which is killed first in half of the cases. */
+  strike(fault: string, how: FileDamage, server: WorldServer | null = this.#victim): void {
+    if (server === null) return
+    const isRestarted = server.isUp && this.#random.chance(0.5)
+    if (isRestarted) server.crash('kill')
+    const ledger = this.#world.workload(Ledger)
+    if (ledger !== undefined && how === 'lost' && this.#random.chance(0.6)) {
+      ledger.loseFiles(server)
+      this.#world.nemesis.note(fault, server.place, 'the files of its ledger are lost')
+    } else {
+      const names = this.#random.pick([logFiles, logFiles, smallFiles])
+      this.#world.nemesis.note(fault, server.place, this.#damage(server, names, how))
+    }
+    this.#restartsToCome = this.#random.integer(0, 3)
+    server.disturb()
+    if (isRestarted) server.start()
+  }
+
+  afterTurn(server: WorldServer): void {
+    if (server.isOutdated) this.#watchOlderCopy(server)
+    const { state, incarnation } = server
+    if (state === null) return
+    const known = Math.max(this.#rebuildTerms.get(incarnation) ?? 0, state.rebuildTerm)
+    if (known === 0) return
+    this.#rebuildTerms.set(incarnation, known)
+    if (state.log.lastTerm < known && !isRebuilding(state)) {
+      this.#world.fail('durable data is kept', `${server.id} may vote before its log is rebuilt`)
+    }
+    if (this.#restartsToCome > 0 && isRebuilding(state)) this.#interrupt(server, state)
+  }
+
+  warned(_: WorldServer, code: string, text: string): void {
+    if (code === 'DAMAGE' && text.endsWith('from memory')) {
+      this.#world.marks.hit('damaged file written again from memory')
+    }
+  }
+
+  pending(): string | null {
+    for (const server of this.#world.deployment.members) {
+      if (server.isOutdated) return `${server.id} still runs with an older copy`
+      if (!server.isDamaged) continue
+      const cluster = server.running?.host.member.status().cluster
+      const problem = cluster?.repairs?.pending ?? damageOn(server.disk)
+      if (problem !== null) return `${server.id} is not whole: ${problem}`
+    }
+    return null
+  }
+
+  afterRecovery(): void {
+    const server = this.#victim
+    if (server === null) return
+    this.#restartsToCome = 0
+    const hasClients = this.#world.options.kind === 'members'
+    const choice = this.#random.integer(hasClients ? 0 : 3, 4)
+    if (choice < 3) this.#startOlderCopy(server)
+    else if (choice === 3) this.#damageMajority()
+    else {
+      this.#world.tell(`the directory of ${server.id} is deleted while it runs`)
+      server.isDamaged = true
+      server.disk.wipe()
+      this.#world.recover(`the deletion of the directory of ${server.id}`)
+      // The checkers compare what the restart finds with what the server has acknowledged.
+      server.crash('kill')
+      server.start()
+    }
+    this.#world.recover(`the loss of data on ${server.id}`)
+  }
+
+  #damage(server: WorldServer, names: RegExp, how: FileDamage): string {
+    server.isDamaged = true
+    return damageFile(server.disk, names, how, this.#random) ?? 'no file is damaged'
+  }
+
+  /** Restarts a server whose log is not complete yet, sometimes without its `terms.json`. */
+  #interrupt(server: WorldServer, { log }: RaftState): void {
+    if (log.lastIndex === 0 && this.#random.chance(0.9)) return
+    this.#restartsToCome -= 1
+    this.#world.later(this.#random.between(0, 10), () => {
+      if (!server.isUp || server.mustRejoin) return
+      this.#world.marks.hit('server restarted while its log was rebuilt')
+      server.crash(this.#random.pick(['kill', 'power'] as const))
+      if (this.#random.chance(0.3)) this.#world.tell(this.#damage(server, /^terms\.json$/, 'lost'))
+      server.start()
+    })
+  }
+
+  #startOlderCopy(server: WorldServer): void {
+    const world = this.#world
+    const lastIndex = server.state?.log.lastIndex ?? 0
+    const copy = server.disk.copy()
+    world.tell(`the directory of ${server.id} is copied, with entries through ${lastIndex}`)
+    // A rebuild takes the server beyond the bound on terms that the copy has.
+    if (this.#random.chance(0.5) || server.state?.role.kind === 'leader') {
+      server.crash('kill')
+      this.#breakLog(server)
+      server.start()
+      world.recover(`the damage on ${server.id}`)
+    }
+    // The other servers do not remember what a leader has written itself.
+    const isKnown = (): boolean => world.leader === server || this.#acknowledged(server) > lastIndex
+    world.until(() => (isKnown() ? null : `${server.id} acknowledges nothing new`))
+    if (world.isOver || world.leader === server) return
+    const isBeside = this.#random.chance(0.3)
+    const second = isBeside ? new WorldServer(world, server.id, server.place, 'copy') : server
+    second.crash('kill')
+    second.disk.putBack(copy)
+    second.startsBy = server.startsBy
+    second.isOutdated = second.isDamaged = true
+    second.start()
+    if (!isBeside) {
+      world.marks.hit('older copy of a data directory put back')
+      return
+    }
+    world.marks.hit('two copies of a data directory ran at once')
+    world.run(world.now + this.#random.between(100, 2000))
+    second.crash('kill')
+  }
+
+  /** Lets the checkers see a server again once it knows that its directory is an older copy. */
+  #watchOlderCopy(server: WorldServer): void {
+    const replica = server.running?.host.member.replica ?? null
+    const { checkers } = this.#world
+    if (replica === null || checkers === null || !isRebuilding(replica.state)) return
+    const { rebuildTerm, log } = replica.state
+    const { log: saved, snapshot } = inspectDisk(server.disk)
+    const kept = { entries: saved.value?.entries ?? [], snapshot: snapshot.value }
+    const terms = { currentTerm: rebuildTerm, votedFor: null, rebuildTerm }
+    if (!checkers.startsNewLog(server.id, { ...kept, ...terms })) {
+      this.#world.fail('durable data is kept', `${server.id} is rebuilt in an earlier term`)
+    }
+    server.isOutdated = false
+    const { lastApplied: lastIndex, digest } = replica
+    if (lastIndex === 0) return
+    const point = { lastIndex, lastTerm: log.termAt(lastIndex) }
+    checkers.restored(server.id, point as Parameters<typeof checkers.restored>[1], digest)
+  }
+
+  /** Damages a majority, which must change no file. Then the operator puts exact copies back. */
+  #damageMajority(): void {
+    const world = this.#world
+    const members = this.#random.shuffle(world.deployment.members)
+    const majority = members.slice(0, Math.ceil(members.length / 2))
+    for (const server of majority) server.crash('kill')
+    const whole = majority.map(({ disk }) => disk.copy())
+    for (const server of majority) this.#breakLog(server)
+    const broken = majority.map(({ disk }) => disk.copy())
+    for (const server of majority) server.start()
+    world.run(world.now + majorityDownMs)
+    for (const [at, server] of majority.entries()) {
+      const waiting = server.running?.host.member.status().cluster?.waiting ?? ''
+      const isKept = [...(broken[at] ?? [])].every(([name, bytes]) => {
+        const file = server.disk.files.get(name)
+        return file !== undefined && bytesEqual(file.read(), bytes)
+      })
+      if (!isKept || !waiting.includes('kontiki recover')) {
+        world.fail('durable data is kept', `${server.id} is rebuilt, though no majority is whole`)
+      }
+      server.crash('kill')
+      server.disk.putBack(whole[at] ?? new Map())
+    }
+    world.marks.hit('damaged majority changed nothing')
+    if (!world.isOver) for (const server of majority) server.start()
+  }
+
+  /** Damages the header of every segment, so that only a rebuild helps. */
+  #breakLog(server: WorldServer): void {
+    this.#world.tell(`all segments of ${server.id} are damaged`)
+    server.isDamaged = true
+    for (const [name, file] of server.disk.files)
+      if (/^segment.*log$/.test(name)) file.flipBit(0, 0)
+  }
+
+  /** Returns the last committed entry that a leader knows the server to have. */
+  #acknowledged({ id }: WorldServer): LogIndex {
+    const state = this.#world.leader?.state
+    if (state?.role.kind !== 'leader') return 0
+    return Math.min(state.role.peers.get(id)?.matchIndex ?? 0, state.commitIndex)
+  }
+}
