@@ -25,6 +25,9 @@ const kontikiError: Advice = {
   COMMAND_FAILED: 'Correct the state machine, and do not repeat the command.',
   DISK_FULL: 'Reads still work. [Free some space](../operations/runbook.md#a-disk-is-full).',
   BUNDLED: '',
+  DIRECTORY_COPIED: `Start this instance with an empty directory, and keep data directories out
+    of images.`,
+  CORRUPT: 'See [damaged files](../operations/data-directories.md#damage-repairs-itself).',
   NO_DRIVER: `The SQLite driver is missing or too old. Use Node 24.12 or later, or run \`npm
     install better-sqlite3@12\`.`,
   BAD_ANSWER: 'Give the client the same state machine and codecs as the servers.',
