@@ -15,6 +15,7 @@ import { mutantsOfMachinesOnDisk } from './on-disk.mjs'
 import { mutantsOfOperation } from './operation.mjs'
 import { mutantsOfReads } from './reads.mjs'
 import { mutantsOfRebuild } from './rebuild.mjs'
+import { mutantsOfRepair } from './repair.mjs'
 import { mutantsOfSessions } from './sessions.mjs'
 import { mutantsOfSlowness } from './slowness.mjs'
 import { mutantsOfSnapshots } from './snapshots.mjs'
@@ -55,6 +56,7 @@ export const chapters = [
   { title: 'In place of etcd:', mutants: mutantsOfEtcd },
   { title: 'Workers that share a member:', mutants: mutantsOfWorkers },
   { title: 'Slow links, and leaders that give way:', mutants: mutantsOfSlowness },
+  { title: 'Members that repair themselves:', mutants: mutantsOfRepair },
 ]
 
 export const mutants = chapters.flatMap((chapter) => chapter.mutants)
