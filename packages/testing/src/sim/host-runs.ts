@@ -8,6 +8,7 @@ import { Platform } from './discovery/platform.ts'
 import { Damage } from './faults/damage.ts'
 import { SelfRepair } from './faults/damage-repair.ts'
 import { faultNamed, faultNames } from './faults/faults.ts'
+import { SlowLinks } from './faults/links.ts'
 import type { HostOptions } from './hosts/options.ts'
 import type { Deployment, Workload } from './hosts/workload.ts'
 import { HostWorld } from './hosts/world.ts'
@@ -46,6 +47,7 @@ function createWorkloads(world: HostWorld): [Deployment, ...Workload[]] {
     [kind === 'discovery', SharedMembers],
     [hasLedger, Ledger],
     [kind === 'discovery', RollingDeploy],
+    [kind === 'members', SlowLinks],
   ]
   const deployment = kind === 'discovery' ? new Platform(world) : new Operator(world)
   return [deployment, ...rows.filter(([isUsed]) => isUsed).map(([, Kind]) => new Kind(world))]
