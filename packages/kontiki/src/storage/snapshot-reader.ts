@@ -108,8 +108,11 @@ export class SnapshotFileReader implements SnapshotReader {
   }
 }
 
+/** The blocks of one read. Fewer and larger pieces are faster to allocate and to decode. */
+const blocksPerRead = 8
+
 /**
- * Reads the whole content of a snapshot, block by block, and checks each block. Throws if one is
+ * Reads the whole content of a snapshot, a few blocks at a time, and checks each block. Throws if one is
  * damaged. `read` returns bytes of the file `name` in the directory `path`.
  */
 export function* readBlocks(
@@ -120,19 +123,27 @@ export function* readBlocks(
   read: (position: number, length: number) => Uint8Array,
 ): Iterable<Uint8Array> {
   let sum = 0
-  for (let block = 0; block * blockBytes < size; block++) {
-    const length = Math.min(blockBytes, size - block * blockBytes)
-    const position = blockPosition(configuration.length, block)
+  for (let first = 0; first * blockBytes < size; first += blocksPerRead) {
+    const length = Math.min(blocksPerRead * blockBytes, size - first * blockBytes)
+    const blocks = Math.ceil(length / blockBytes)
+    const position = blockPosition(configuration.length, first)
     let bytes: Uint8Array
     try {
-      bytes = read(position, length + blockChecksumBytes)
+      bytes = read(position, length + blocks * blockChecksumBytes)
     } catch (error) {
       throw diskFailed(path, 'read', name, position, error)
     }
-    const content = bytes.subarray(0, length)
-    sum = checksum(content, sum)
-    if (viewOf(bytes).getUint32(length, true) !== sum) throw damaged(path, name, position, block)
-    yield content
+    for (let block = 0; block < blocks; block++) {
+      const start = block * (blockBytes + blockChecksumBytes)
+      const end = start + Math.min(blockBytes, length - block * blockBytes)
+      sum = checksum(bytes.subarray(start, end), sum)
+      if (viewOf(bytes).getUint32(end, true) !== sum) {
+        throw damaged(path, name, position + start, first + block)
+      }
+      // The content moves over the checksums before it.
+      bytes.copyWithin(block * blockBytes, start, end)
+    }
+    yield bytes.subarray(0, length)
   }
   if (sum !== wanted) throw damaged(path, name, blockPosition(configuration.length, 0), 0)
 }
