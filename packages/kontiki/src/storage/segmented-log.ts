@@ -268,6 +268,7 @@ export class SegmentedLog implements Storage {
         return
       }
       segment.position += extent
+      this.#supply.wrote(extent)
       this.#sequence = sequence + 1
       this.#wrote(save, segment.header.number)
       if (left !== null) this.#marks.leave(left, sequence)

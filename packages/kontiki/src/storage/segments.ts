@@ -201,6 +201,12 @@ export interface SegmentSupplyOptions {
  */
 const shareForTerms = 1 / 4
 
+/**
+ * Zeros make a small save faster, because the file system need not allocate blocks for it. From
+ * this size of the frames on, that gain is less than the cost of writing each byte twice.
+ */
+const largeFrameBytes = 32 * 1024
+
 /** What the supply calls when the disk is full: see disk-full.ts. */
 interface SupplySpace {
   lacking(): void
@@ -225,6 +231,8 @@ export class SegmentSupply {
    */
   #hasFailed = false
   #whenMade: (() => void) | null = null
+  /** The average size of the latest frames. */
+  #frameBytes = 0
 
   constructor(disk: Disk, options: SegmentSupplyOptions, spare: Made | null, space: SupplySpace) {
     this.#space = space
@@ -255,6 +263,11 @@ export class SegmentSupply {
     const spareBytes = this.#spare?.header.size ?? 0
     const left = header.size - position + spareBytes - 2 * sectorBytes
     return Math.max(0, left - header.size * shareForTerms)
+  }
+
+  /** Records the size of a frame that was written. */
+  wrote(frameBytes: number): void {
+    this.#frameBytes += (frameBytes - this.#frameBytes) / 16
   }
 
   /** Makes segment `number` in the background, unless it exists, is being made, or has failed. */
@@ -332,7 +345,8 @@ export class SegmentSupply {
       this.#whenMade = null
       whenMade?.()
     }
-    this.#disk.createLater(name, encodeHeader(header, checksum), size, created)
+    const mayBeSparse = this.#frameBytes >= largeFrameBytes
+    this.#disk.createLater(name, encodeHeader(header, checksum), size, created, mayBeSparse)
   }
 }
 
