@@ -1,0 +1,120 @@
+// Mutants of the log whose older entries are only on disk: what leaves memory, what is read back,
+// and how long a leader holds the log.
+
+const replicas = ['packages/kontiki/test/replica/log-on-disk.test.ts']
+const reader = ['packages/kontiki/test/storage/entry-reader.test.ts']
+const memory = ['packages/kontiki/test/store/memory.test.ts']
+
+/** @type {import('./list.mjs').Mutant[]} */
+export const mutantsOfLogOnDisk = [
+  {
+    name: 'released-before-durable',
+    file: 'packages/kontiki/src/raft/tail.ts',
+    replace: 'Math.min(durableIndex, isBacklog',
+    by: 'Math.min(durableIndex + 1000, isBacklog',
+    bug: 'an entry leaves memory before the disk has it',
+  },
+  {
+    name: 'log-stays-in-memory',
+    file: 'packages/kontiki/src/raft/tail.ts',
+    replace: '  if (bytes <= tailBytes) return\n',
+    by: '  if (bytes <= tailBytes + 1e9) return\n',
+    bug: 'no entry leaves memory',
+    tests: replicas,
+  },
+  {
+    name: 'pages-stay-in-memory',
+    file: 'packages/kontiki/src/raft/tail.ts',
+    replace: '  if (stored.pages.length > 0) stored.pages',
+    by: '  if (stored.pages.length > 1e9) stored.pages',
+    bug: 'entries that were read back stay in memory',
+    tests: replicas,
+  },
+  {
+    name: 'truncated-entries-in-a-page',
+    file: 'packages/kontiki/src/raft/tail.ts',
+    replace: ' || !log.matches(one.index, one.term))',
+    by: ')',
+    bug: 'entries of an old segment are applied although later ones have replaced them',
+    tests: replicas,
+  },
+  {
+    name: 'entry-read-by-index-alone',
+    file: 'packages/kontiki/src/storage/entry-reader.ts',
+    replace: '(index === first.index && term === first.term)',
+    by: '(index === first.index && term > 0)',
+    bug: 'a read returns a truncated entry instead of its replacement',
+    tests: reader,
+  },
+  {
+    name: 'terms-on-disk-survive-truncation',
+    file: 'packages/kontiki/src/raft/log.ts',
+    replace: '      this.stored?.truncateAfter(from - 1, this.termAt(from - 1))\n',
+    by: '',
+    bug: 'replaced entries keep the terms of the entries that a restart left on disk',
+    tests: replicas,
+  },
+  {
+    name: 'configuration-on-disk-forgotten',
+    file: 'packages/kontiki/src/raft/state.ts',
+    replace: 'stored?.configurations ?? recovered.entries',
+    by: 'stored?.tail ?? recovered.entries',
+    bug: 'a restart misses the configurations before the tail',
+  },
+  {
+    name: 'lost-entry-keeps-the-log',
+    file: 'packages/kontiki/src/raft/trimming.ts',
+    replace: "  if (role.kind === 'leader' && !hasGap) index",
+    by: "  if (role.kind === 'leader') index",
+    bug: 'a follower waits for ever for an entry that the disk of the leader has lost',
+    tests: replicas,
+  },
+  {
+    name: 'log-not-held-for-a-lagging-follower',
+    file: 'packages/kontiki/src/raft/trimming.ts',
+    replace: 'peer.installedAt !== null || isWorthWaiting(raft, peer)',
+    by: 'peer.installedAt !== null || (isWorthWaiting(raft, peer) && matchIndex < 0)',
+    bug: 'a follower that is catching up from the log is sent the whole state',
+    tests: replicas,
+  },
+  {
+    name: 'log-held-for-a-dead-follower',
+    file: 'packages/kontiki/src/raft/trimming.ts',
+    replace: 'const silentTimeouts = 4',
+    by: 'const silentTimeouts = 4e9',
+    bug: 'a follower that is down keeps the log from being trimmed',
+    tests: replicas,
+  },
+  {
+    name: 'log-held-on-a-full-disk',
+    file: 'packages/kontiki/src/raft/trimming.ts',
+    replace: '  return !diskIsFull && bytesOf(log) <= bytesMax',
+    by: '  return diskIsFull || bytesOf(log) <= bytesMax',
+    bug: 'a slow follower keeps the disk of the leader full',
+    tests: replicas,
+  },
+  {
+    name: 'log-held-only-as-in-memory',
+    file: 'packages/kontiki/src/raft/trimming.ts',
+    replace: 'const heldSnapshots = 4',
+    by: 'const heldSnapshots = 0',
+    bug: 'a new member of a large cluster needs one snapshot after the other',
+    tests: replicas,
+  },
+  {
+    name: 'sparse-slabs-are-kept',
+    file: 'packages/kontiki/src/store/key-space.ts',
+    replace: '    yield* this.records.returnMemory()\n',
+    by: '',
+    bug: 'a few old keys keep the memory of a compacted history',
+    tests: memory,
+  },
+  {
+    name: 'compaction-by-the-old-quota',
+    file: 'packages/kontiki/src/store/upkeep.ts',
+    replace: 'tick(nowMs, { ...stats, quotaBytes })',
+    by: 'tick(nowMs, stats)',
+    bug: 'a restored store loses its history before its quota is raised',
+    tests: memory,
+  },
+]
