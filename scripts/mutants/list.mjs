@@ -10,6 +10,7 @@ import { mutantsOfDiscovery } from './discovery.mjs'
 import { mutantsOfDisks } from './disks.mjs'
 import { mutantsOfEtcd } from './etcd.mjs'
 import { mutantsOfLeadership } from './leadership.mjs'
+import { mutantsOfLogOnDisk } from './log-on-disk.mjs'
 import { mutantsOfMembership } from './members.mjs'
 import { mutantsOfMachinesOnDisk } from './on-disk.mjs'
 import { mutantsOfOperation } from './operation.mjs'
@@ -57,6 +58,7 @@ export const chapters = [
   { title: 'Workers that share a member:', mutants: mutantsOfWorkers },
   { title: 'Slow links, and leaders that give way:', mutants: mutantsOfSlowness },
   { title: 'Members that repair themselves:', mutants: mutantsOfRepair },
+  { title: 'The log on disk, and the memory of a store:', mutants: mutantsOfLogOnDisk },
 ]
 
 export const mutants = chapters.flatMap((chapter) => chapter.mutants)
