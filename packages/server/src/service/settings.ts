@@ -330,7 +330,7 @@ const rows = {
     group: 'Storage',
     type: 'size',
     range: ['4KiB', '1GiB'],
-    otherwise: '256MiB',
+    otherwise: 'the size of the state',
     help: 'take a snapshot at the latest when the log has grown by this size',
     details: `With the flag, at most a quarter of this size then stays in the log. A small store
       takes snapshots earlier, from 4 MiB.`,
