@@ -9,6 +9,9 @@ export class NameService {
   /** The addresses of the running instances, after each change. */
   readonly #history: { readonly at: Milliseconds; readonly addresses: readonly string[] }[] = []
   #faults: { readonly ageMaxMs: Milliseconds; readonly omits: number; readonly fails: number }
+  /** Addresses that are listed although no instance of the cluster has them, and until when. */
+  readonly #stale = new Map<string, Milliseconds>()
+  #frozen = { at: 0, until: 0 }
 
   constructor(world: Simulation, random: Random) {
     this.#world = world
@@ -24,7 +27,18 @@ export class NameService {
     this.#history.push({ at: this.#world.now, addresses })
   }
 
+  addStale(address: string, forMs: Milliseconds): void {
+    this.#stale.set(address, this.#world.now + forMs)
+  }
+
+  /** Keeps answering with the present addresses for a while. */
+  freeze(forMs: Milliseconds): void {
+    this.#frozen = { at: this.#world.now, until: this.#world.now + forMs }
+  }
+
   heal(): void {
+    this.#stale.clear()
+    this.freeze(0)
     this.#faults = { ageMaxMs: 0, omits: 0, fails: 0 }
   }
 
@@ -32,8 +46,10 @@ export class NameService {
     const { ageMaxMs, omits, fails } = this.#faults
     const random = this.#random
     if (random.chance(fails)) return new Error('the name server has failed')
-    const then = this.#world.now - random.float() * ageMaxMs
+    const { now } = this.#world
+    const then = (now < this.#frozen.until ? this.#frozen.at : now) - random.float() * ageMaxMs
     const known = this.#history.findLast(({ at }) => at <= then)?.addresses ?? []
-    return known.filter(() => !random.chance(omits))
+    const stale = [...this.#stale].flatMap(([address, until]) => (now < until ? address : []))
+    return [...stale, ...known].filter(() => !random.chance(omits))
   }
 }

@@ -1,0 +1,88 @@
+/** Starts instances on copies of data directories, and checks that at most one twin takes part. */
+import type { Random } from 'kontiki/internal/base/random.js'
+import type { Workload } from '../hosts/workload.ts'
+import type { HostWorld } from '../hosts/world.ts'
+import { Platform } from './platform.ts'
+import { Outsider } from './platform-outsider.ts'
+
+export class CopiedDirectories implements Workload {
+  readonly #world: HostWorld
+  readonly #random: Random
+  /** The instances of a second service, whose image contains the directory of a laptop. */
+  #pods: Outsider[] = []
+
+  constructor(world: HostWorld) {
+    this.#world = world
+    this.#random = world.random.fork('copies')
+  }
+
+  begin(): void {
+    if (!this.#random.chance(0.3)) return
+    const common = { id: 'laptop', size: 3, dnsName: 'image.test' }
+    const laptop = new Outsider(this.#world, { ...common, name: 'laptop', lookUp: null })
+    laptop.start()
+    this.#world.later(1000, () => laptop.close(() => this.#deployImage(laptop, common)))
+  }
+
+  pending(): string | null {
+    const leaders = this.#pods.filter(({ hasLed }) => hasLed)
+    const names = leaders.map(({ name }) => name).join(' and ')
+    if (leaders.length > 1)
+      this.#world.fail('one cluster', `${names} serve copies of one directory`)
+    const undecided = this.#pods.find(({ hasLed, hasGivenWay }) => !hasLed && !hasGivenWay)
+    if (undecided !== undefined) return `${undecided.name} neither serves nor gives way`
+    return this.#pods.length > 0 && leaders.length === 0 ? 'all twins have given way' : null
+  }
+
+  /** Clones the volume of a running member, and starts a second instance on it. */
+  afterRecovery(): void {
+    const world = this.#world
+    const platform = world.workload(Platform) as Platform
+    for (const pod of this.#pods.splice(0)) pod.crash('kill')
+    if (!this.#random.chance(0.3)) return
+    const original = this.#random.pick(platform.members)
+    // The copy has only the store, and cannot open the files of other state machines.
+    if (world.options.hasLedger || !original.isActive) return
+    const lookUp = (): readonly string[] | Error => platform.names.answer()
+    const settings = { id: original.id, name: 'clone', size: platform.size, dnsName: '', lookUp }
+    const clone = new Outsider(world, settings)
+    clone.disk.putBack(original.disk.copy())
+    clone.start()
+    platform.names.addStale(clone.address, 6000)
+    world.until(() => {
+      const isHeard = (clone.state?.commitIndex ?? 0) > (original.state?.commitIndex ?? 0)
+      if (clone.hasLed || isHeard) world.fail('one cluster', `a copy of ${original.id} takes part`)
+      return clone.hasGivenWay ? null : `the copy of ${original.id} does not give way`
+    })
+    world.marks.hit('copy of a directory gave way to its twin')
+    // The original must keep its place while the copy still answers probes.
+    const endsAt = world.now + 5000
+    world.until(() => (world.now < endsAt ? 'the copy runs' : null))
+    clone.crash('kill')
+    world.recover('a copy of a directory')
+  }
+
+  #deployImage(laptop: Outsider, common: { id: string; size: number; dnsName: string }): void {
+    const world = this.#world
+    const random = this.#random
+    const listedAt = world.now + random.pick([0, 4000])
+    const lookUp = (): string[] => (world.now < listedAt ? [] : pods.map(({ address }) => address))
+    const pods = ['pod1', 'pod2', 'pod3'].map((name) => {
+      return new Outsider(world, { ...common, name, lookUp })
+    })
+    const withinMs = random.pick([0, 2000, 9000])
+    for (const pod of pods) {
+      pod.disk.putBack(laptop.disk.copy())
+      world.later(random.between(0, withinMs), () => pod.start())
+    }
+    if (random.chance(0.5)) {
+      const links = [['pod1', 'pod2'] as const, ['pod2', 'pod1'] as const]
+      for (const [from, to] of links) world.connections.block(from, to)
+      world.later(random.between(0, 10_000), () => {
+        for (const [from, to] of links) world.connections.unblock(from, to)
+      })
+    }
+    this.#pods = pods
+    world.marks.hit('image with a data directory deployed')
+  }
+}

@@ -1,0 +1,145 @@
+/**
+ * The names and addresses of a platform: a second environment with the same secret, names that are
+ * late or change, addresses that are reused, and hosts with a second network.
+ */
+import type { Random } from 'kontiki/internal/base/random.js'
+import type { Milliseconds } from 'kontiki/internal/raft'
+import type { ClusterRecord } from 'kontiki/internal/storage'
+import type { Fault } from '../hosts/nemesis.ts'
+import type { WorldServer } from '../hosts/server.ts'
+import type { GivenParts } from '../hosts/sim-host.ts'
+import type { Workload } from '../hosts/workload.ts'
+import type { HostWorld } from '../hosts/world.ts'
+import { Platform } from './platform.ts'
+import { Outsider } from './platform-outsider.ts'
+
+export const nameFaults: readonly Fault[] = [
+  {
+    name: 'rotations',
+    description:
+      'instances restart together, and a platform gives them the addresses of each other',
+    everyMsOnHosts: { discovery: 9000 },
+    strikeHost: ({ world }) => world.workload(NamesAndAddresses)?.rotate(),
+  },
+  {
+    name: 'staleNames',
+    description: 'the name of a cluster lists an instance of another environment',
+    everyMsOnHosts: { discovery: 9000 },
+    strikeHost: ({ world }, _, forMs) => world.workload(NamesAndAddresses)?.listNeighbor(forMs),
+  },
+  {
+    name: 'lateNames',
+    description: 'the name of a cluster keeps its old records for a while',
+    everyMsOnHosts: { discovery: 15_000 },
+    strikeHost: (nemesis, _, forMs) => {
+      nemesis.note('lateNames', -1, 'the name service is late')
+      nemesis.world.workload(Platform)?.names.freeze(2 * forMs)
+    },
+  },
+]
+
+/** Like that of a bridge of Docker, this address is on each host, and leads to no other. */
+const localAddress = '172.17.0.1:1'
+
+export class NamesAndAddresses implements Workload {
+  readonly #world: HostWorld
+  readonly #random: Random
+  /** The names for the instances that start from now on. */
+  #names = { clusterName: '', dnsName: 'shop.test' }
+  /** The only instance of another environment. */
+  #neighbor: Outsider | null = null
+
+  constructor(world: HostWorld) {
+    this.#world = world
+    this.#random = world.random.fork('names and addresses')
+  }
+
+  get #platform(): Platform {
+    return this.#world.workload(Platform) as Platform
+  }
+
+  begin(): void {
+    const world = this.#world
+    if (this.#random.chance(0.3)) {
+      // As the guide advises, the cluster keeps its name when its DNS name changes.
+      world.later(this.#random.between(0, world.options.safetyMs), () => {
+        this.#names = { clusterName: 'shop.test', dnsName: 'store.test' }
+      })
+    }
+    if (!world.options.faults.includes('staleNames')) return
+    const lookUp = (): string[] => {
+      // The neighbor's name is stale too, once the neighbor has its cluster.
+      const isStale = neighbor.hasLed && !world.isHealed && this.#random.chance(0.5)
+      return [neighbor, ...(isStale ? world.running : [])].map(({ address }) => address)
+    }
+    const settings = { id: 'preview', name: 'preview', size: 1, dnsName: 'preview.test', lookUp }
+    const neighbor: Outsider = new Outsider(world, settings)
+    neighbor.start()
+    this.#neighbor = neighbor
+  }
+
+  parts(server: WorldServer, parts: GivenParts): GivenParts {
+    const { data, discovery } = parts
+    if (!discovery) return parts
+    const settle = (record: ClusterRecord): void => {
+      if (record.clusterId === this.#neighbor?.running?.host.member.clusterId) {
+        this.#world.fail('one cluster', `${server.id} joins the cluster of another environment`)
+      }
+      data.settle(record)
+    }
+    const { address } = server
+    const guessesWrong = !this.#world.isHealed && this.#random.chance(0.15)
+    const ownAddresses = (listed: readonly string[]): string[] => {
+      return listed.includes(address) ? [address, localAddress] : [localAddress, address]
+    }
+    if (guessesWrong) {
+      for (const other of [server, ...this.#world.running]) other.disturb(10_000)
+      this.#world.marks.hit('instance started with a wrong guess of its address')
+    }
+    const names = this.#names
+    return {
+      ...parts,
+      data: { ...data, settle },
+      servers: new Map([[server.id, guessesWrong ? localAddress : address]]),
+      discovery: { ...discovery, names: () => names, ...(guessesWrong && { ownAddresses }) },
+    }
+  }
+
+  afterRecovery(): void {
+    this.#neighbor?.crash('kill')
+  }
+
+  listNeighbor(forMs: Milliseconds): void {
+    if (this.#neighbor === null) return
+    this.#world.nemesis.note('staleNames', -1, 'the name lists another environment')
+    this.#platform.names.addStale(this.#neighbor.address, 2 * forMs)
+  }
+
+  /** If the cluster can lose a disk, a new instance takes the place of one of the old ones. */
+  rotate(): void {
+    const platform = this.#platform
+    const active = this.#world.running.filter(({ isActive }) => isActive)
+    const servers = active.filter(() => this.#random.chance(0.7))
+    const [first] = servers
+    if (first === undefined || servers.length < 2) return
+    const losesDisk = platform.mayDestroy() && platform.spares > 0 && this.#random.chance(0.7)
+    this.#world.nemesis.note('rotations', -1, `${servers.map(({ id }) => id)} exchange addresses`)
+    const addresses = [...servers.slice(1), first].map(({ address }) => address)
+    if (losesDisk) platform.destroy(first, 'kill')
+    for (const server of servers) {
+      server.crash('kill')
+      // A member that is not heard in time may be removed to make room for the new instance.
+      platform.displaced.add(server)
+    }
+    for (const [at, server] of servers.entries()) {
+      const address = addresses[at] as string
+      if (server.isRetired) {
+        platform.add(address)
+        this.#world.marks.hit('lost voter blocked an address through a moved member')
+      } else {
+        platform.move(server, address)
+        server.start()
+      }
+    }
+  }
+}

@@ -1,0 +1,73 @@
+/**
+ * An instance that shares the network and the secret of the simulated cluster, but must never be a
+ * member: an instance of another environment, or one on a copied directory. Raft's checkers ignore it.
+ */
+import type { Random } from 'kontiki/internal/base/random.js'
+import { channelsOver } from 'kontiki/internal/client'
+import { noAddress } from 'kontiki/internal/discovery'
+import type { HostParts, HostPlan, ServerEvents } from 'kontiki/internal/host'
+import { ownClientOptions } from 'kontiki/internal/library'
+import type { ServerId } from 'kontiki/internal/raft'
+import { storeWith } from 'kontiki/internal/store-api'
+import { type GivenParts, SimHost } from '../hosts/sim-host.ts'
+import type { HostWorld } from '../hosts/world.ts'
+import type { ClusterProcess } from '../time/process.ts'
+
+export interface OutsiderSettings {
+  readonly id: ServerId
+  /** Its name in the network. */
+  readonly name: string
+  readonly size: number
+  readonly dnsName: string
+  /** Null for an instance without `discover`, which runs alone. */
+  readonly lookUp: (() => readonly string[] | Error) | null
+}
+
+export class Outsider extends SimHost {
+  /** Whether the instance has ever led a cluster. */
+  hasLed = false
+  /** Whether the instance has reported that its directory is a copy. */
+  hasGivenWay = false
+  readonly #world: HostWorld
+  readonly #settings: OutsiderSettings
+
+  constructor(world: HostWorld, settings: OutsiderSettings) {
+    const { id, name, lookUp } = settings
+    super(world, id, world.random.fork(name), { disk: world.options.disk, clockDriftMax: 0, name })
+    if (lookUp === null) this.address = noAddress
+    this.#world = world
+    this.#settings = settings
+  }
+
+  protected prepare(process: ClusterProcess, random: Random): GivenParts {
+    const { size, dnsName, lookUp } = this.#settings
+    const { raft, service, snapshots, segmentBytes, reserveBytes } = this.#world.options
+    const plan: HostPlan = {
+      ...{ id: this.id, start: lookUp ? 'discover' : 'alone', clusterId: '', rebuild: false },
+      ...{ machine: storeWith(), client: ownClientOptions() },
+      ...{ raft, service, snapshots, segmentBytes, reserveBytes },
+    }
+    const discovery: HostParts['discovery'] = lookUp && {
+      size,
+      replaceAfterMs: 3000,
+      lookUp: (done) => process.after(random.pick([1, 10, 500]), () => done(lookUp())),
+      names: () => ({ clusterName: '', dnsName }),
+      openChannel: channelsOver(this.#world.connections.dialer(process)),
+    }
+    const data = this.openData(process, plan, random)
+    return { plan, data, discovery, servers: new Map([[this.id, this.address]]), emit: this.#emit }
+  }
+
+  protected override failed(error: Error): void {
+    if ((error as { code?: string }).code === 'DIRECTORY_COPIED') this.hasGivenWay = true
+    else this.#world.fail('one cluster', `${this.name} stops: ${error.message}`)
+  }
+
+  readonly #emit: HostParts['emit'] = (name, event) => {
+    if (name === 'role') this.hasLed ||= (event as ServerEvents['role']).role === 'leader'
+    if (name !== 'warning') return
+    const { code, text } = event as ServerEvents['warning']
+    this.hasGivenWay ||= code === 'DIRECTORY_COPIED'
+    this.#world.tell(`${this.name} warns: ${code} ${text}`)
+  }
+}
