@@ -155,9 +155,11 @@ function isWildcard(host: string): boolean {
 
 /** Returns the name in a data directory. For a new one, it makes a unique name. */
 export function ownName(dataDir: string | null): string {
-  if (dataDir !== null && existsSync(join(dataDir, identityName))) {
+  const files = [identityName, 'identity.copy']
+  if (dataDir !== null && files.some((name) => existsSync(join(dataDir, name)))) {
     try {
-      return storedName(new ReadOnlyDisk(dataDir), crc32) as string
+      const name = storedName(new ReadOnlyDisk(dataDir), crc32)
+      if (name !== null) return name
     } catch (error) {
       throw (error as { syscall?: string }).syscall ? directoryProblem(dataDir, error) : error
     }
