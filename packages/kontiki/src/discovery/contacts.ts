@@ -37,7 +37,7 @@ export class Contact {
   confirmedAt: Milliseconds = never
   /** When a probe last named this address as that of its sender. */
   calledAt: Milliseconds = never
-  /** When the own look-up last listed a running instance here, or that instance's listed this one. */
+  /** When a look-up of either instance last listed the other, while both were running. */
   listedAt: Milliseconds = never
   askedAt: Milliseconds = never
   isAsked = false
@@ -76,7 +76,8 @@ export class Contacts {
 
   /**
    * The addresses of instances that the own look-up has recently listed, or whose look-ups have
-   * listed this instance. Probes alone do not count: two instances would remember each other for ever.
+   * listed this instance. Probes alone do not count: two instances would remember each other for
+   * ever.
    */
   get remembered(): string[] {
     return this.all.filter(({ listedAt }) => this.#isRecent(listedAt)).map(({ address }) => address)

@@ -1,7 +1,7 @@
 /** Instances that find each other, found or join a cluster, and replace members that are gone. */
 export type { DiscoveryParts, DiscoveryPlan } from './discovery.ts'
 export { Discovery, runningMs } from './discovery.ts'
-export { probeValidMs, probeValidMs as cardValidMs } from './founding.ts'
+export { probeValidMs } from './founding.ts'
 export { defaultHandOverTimeoutMs } from './leaving.ts'
 export { addressesMax } from './messages.ts'
 export { noAddress } from './search.ts'

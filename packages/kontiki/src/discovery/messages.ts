@@ -59,7 +59,7 @@ export interface Readiness {
   readonly safeIndex: LogIndex
   /** The instance is closing, and has no reason to wait. */
   readonly mayLeave: boolean
-  /** For a closing voter: changes while successors catch up; 0 if its vote cannot be handed over. */
+  /** For a closing voter: changes while successors catch up; 0 if no hand-over is possible. */
   readonly progress: number
 }
 

@@ -42,7 +42,8 @@ export class AddressSearch {
         this.problem = found.message
         return
       }
-      this.listed = found
+      // Name servers rotate their records. A reason to wait is logged only if its text is stable.
+      this.listed = [...found].sort()
       this.problem = found.length === 0 ? 'discover gives no address' : null
       if (found.length > 0) this.#parts.found()
     })

@@ -77,7 +77,7 @@ async function findHosts(
   }
   const [fromServers, fromSystem] = await Promise.all([inTime(direct), inTime(system)])
   if (fromSystem.found.length === 0) return fromServers.found.length > 0 ? fromServers : system
-  // The system's answer may come from a cache. Docker puts only the own address into the hosts file.
+  // The system's answer may come from a cache. Docker's hosts file has only the own address.
   const agrees = fromServers.found.some((host) => fromSystem.found.includes(host))
   const found = [...new Set([...(agrees ? fromServers.found : []), ...fromSystem.found])]
   return { found, fullName: agrees ? fromServers.fullName : null }

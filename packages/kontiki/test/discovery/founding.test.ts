@@ -53,3 +53,43 @@ test('it joins through a leader, and as a founder only with its own directory', 
   const others = [info(1), info(7, { id: 'i2' })]
   expect(stepWith(through(others))).toMatchObject({ kind: 'join', record: { founders: null } })
 })
+
+const shop = { dnsName: 'shop.test' }
+const leaderOf = (clusterId: string, names: Partial<InstanceInfo>, incarnation = 5) => {
+  return seen(info(incarnation, { ...member, clusterId, isLeader: true, ...names }))
+}
+
+test.each<[Partial<InstanceInfo>, Partial<InstanceInfo>, string]>([
+  [shop, shop, 'join'],
+  [shop, {}, 'join'],
+  [{}, shop, 'join'],
+  [shop, { dnsName: 'preview.test' }, 'wait'],
+  [{ clusterName: 'shop.test', dnsName: 'store.test' }, shop, 'join'],
+  [{ ...shop, clusterName: 'one' }, shop, 'join'],
+  [{ ...shop, clusterName: 'one' }, { ...shop, clusterName: 'two' }, 'wait'],
+])('with the names %j, beside a leader with %j: %s', (ours, theirs, kind) => {
+  expect(stepWith([leaderOf('first', theirs)], { own: info(2, ours) }).kind).toBe(kind)
+})
+
+test('a cluster of another name prevents the founding only while the look-up lists it', () => {
+  const preview = leaderOf('other', { dnsName: 'preview.test' })
+  const own = info(2, shop)
+  expect(stepWith([preview], { own })).toEqual({
+    kind: 'wait',
+    why: expect.stringContaining('set clusterName to preview.test'),
+  })
+  expect(stepWith([{ ...preview, isListed: false }], { own }).kind).toBe('found')
+})
+
+test('one member with the new name is enough to join a cluster that is being renamed', () => {
+  const renamed = seen(info(6, { ...member, ...shop }))
+  const step = stepWith([leaderOf('first', { dnsName: 'old.test' }), renamed], {
+    own: info(2, shop),
+  })
+  expect(step).toMatchObject({ kind: 'join', record: { clusterId: 'first' } })
+})
+
+test('a leader with the own name is preferred to one without a name', () => {
+  const step = stepWith([leaderOf('other', {}), leaderOf('first', shop, 6)], { own: info(2, shop) })
+  expect(step).toMatchObject({ kind: 'join', record: { clusterId: 'first' } })
+})

@@ -1,5 +1,5 @@
 /** Situations that need real servers with discovery. test/discovery has those with processes. */
-import { rmSync } from 'node:fs'
+import { cpSync, rmSync } from 'node:fs'
 import { expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { connectStore, type MemberStore, openAdmin, openStore } from '../../src/index.ts'
@@ -132,4 +132,40 @@ test('a cluster with a list of servers changes to discovery, one server at a tim
     await instances.ready(store.server.id, { listen: store.server.address })
   }
   expect(await valueIn(((await instances.ready('d')) as Three)[0])).toBe('v')
+})
+
+test('of three copies of a directory that ran alone, one serves and two step aside', async () => {
+  const instances = new Instances()
+  const laptop = await openStore({ dataDir: instances.path('image'), segmentBytes: 64 * 1024 })
+  await laptop.put('k', 'v')
+  await laptop.close()
+  for (const letter of 'abc')
+    cpSync(instances.path('image'), instances.path(letter), { recursive: true })
+  const copies = await Promise.all([...'abc'].map((letter) => instances.open(letter)))
+  const aside = () =>
+    copies.filter(({ server }) => server.status().cluster?.waiting?.includes('takes no part'))
+  await waitFor('two copies to step aside', () => aside().length === 2)
+  await instances.hears(/^DIRECTORY_COPIED .* on a copy of the same data directory/)
+  const serving = copies.find((store) => !aside().includes(store)) as MemberStore
+  expect(await valueIn(serving)).toBe('v')
+  for (const store of aside())
+    await expect(store.put('k', 'w', { timeoutMs: 300 })).rejects.toThrow()
+  for (const store of await instances.ready('de')) expect(await valueIn(store)).toBe('v')
+})
+
+test('each remaining instance logs a lost majority', async () => {
+  const instances = new Instances()
+  const [a, b] = (await instances.ready('abc')) as Three
+  await instances.close(a, b)
+  await instances.hears(/^WAITING server \S+ has no leader: a majority of the voters /)
+})
+
+test('a running instance that an operator removes joins again', async () => {
+  const instances = new Instances()
+  await instances.ready('a', { size: 1 })
+  const [{ server }] = (await instances.ready('b', { size: 1 })) as Three
+  await using admin = openAdmin({ discover: instances.discover })
+  instances.told.length = 0
+  await admin.removeServer(server.id)
+  await instances.hears(new RegExp(`^adds ${server.id} as a learner`))
 })

@@ -4,6 +4,7 @@ import { startNameServer } from '../../../../test/harness/name-server.ts'
 import { openClient, openStore, type StoreSettings } from '../../src/index.ts'
 import { rankHosts } from '../../src/library/discovery-options.ts'
 import { addressSource } from '../../src/library/look-up.ts'
+import { searchNames } from '../../src/library/look-up-dns.ts'
 import { Instances } from './instances.ts'
 
 test('a store with only a directory is alone, has no port, and keeps its name', async () => {
@@ -33,6 +34,9 @@ test.each<[Partial<StoreSettings>, string]>([
   [{ ...local, clusterId: 'x' }, 'clusterId must not be set together with discover'],
   [{ ...local, advertise: '0.0.0.0:1' }, 'advertise must be the address of one machine'],
   [{ ...local, replaceAfterMs: 10 }, 'replaceAfterMs must be a number from 3000 up'],
+  [{ clusterName: 'shop' }, 'clusterName needs discover'],
+  [{ ...local, clusterName: '' }, 'clusterName must have 1 to 255 bytes'],
+  [{ ...local, handOverTimeoutMs: -1 }, 'handOverTimeoutMs must be'],
   [{ ...local, discover: '' }, 'or a function that returns one; it is empty'],
   [{ ...local, discover: 'app.test' }, 'app.test: an address has the form host:port'],
   [{ ...local, discover: 'dns://app.test:70000' }, "it is 'dns://app.test:70000'"],
@@ -76,4 +80,27 @@ test('the own address is the one in the network of the others', () => {
   expect(nearestHost(interfaces, ['fd00:1::9'])).toBe('fd00::5')
   expect(nearestHost(interfaces, ['localhost'])).toBe('127.0.0.1')
   expect(nearestHost(interfaces, [])).toBe('172.17.0.2')
+})
+
+const kubernetes = 'search dev.svc.local svc.local\noptions timeout:1 ndots:5\n'
+
+test.each<[string, string, NodeJS.ProcessEnv, string]>([
+  ['app.dev', kubernetes, {}, 'app.dev.dev.svc.local app.dev.svc.local app.dev'],
+  ['app.dev', kubernetes, { RES_OPTIONS: 'ndots:1', LOCALDOMAIN: 'x' }, 'app.dev app.dev.x'],
+  ['app.dev.', kubernetes, {}, 'app.dev.'],
+  ['app', 'search one\r\n# search two\r\ndomain\tthree\r\n', {}, 'app.three app'],
+  ['app', 'search .\n', {}, 'app'],
+  ['app', '', {}, 'app.site.test app'],
+])('%s is completed as resolv.conf %j and %j define', (name, config, env, names) => {
+  expect(searchNames(name, config, env, 'host.site.test').join(' ')).toBe(names)
+})
+
+test.each([
+  ['dns://App.Test.:7101', 'app.test'],
+  ['dns://10.0.0.2:53/app.test:7102', 'app.test'],
+  ['dns://_kontiki._tcp.app.test', 'app.test'],
+  ['dns://10.0.0.1:7101', ''],
+  ['10.0.0.1:7101,10.0.0.2:7101', ''],
+])('the default name of the cluster at %s is %j', (discover, name) => {
+  expect(addressSource(discover).dnsName()).toBe(name)
 })

@@ -1,0 +1,73 @@
+/** Which instances look for twins, how long they are held, and which twin continues. */
+import { expect, test } from 'vitest'
+import type { ProbeResult } from '../../src/discovery/founding.ts'
+import type { DirectoryState, InstanceInfo } from '../../src/discovery/messages.ts'
+import { type TwinSearch, twinSearchFor, whyCopy, whyHeld } from '../../src/discovery/twins.ts'
+import { makeConfiguration } from '../../src/raft/index.ts'
+import { info, seen, silent } from './instance-info.ts'
+
+const member = { clusterId: 'first', hasMetCluster: true }
+
+function instance(changes: Partial<InstanceInfo> = {}, directory: Partial<DirectoryState> = {}) {
+  const usual = { starts: 2, members: 1, lastIndex: 10, committedIndex: 0 }
+  return { info: info(1, { ...member, ...changes }), directory: { ...usual, ...directory } }
+}
+
+test.each<[TwinSearch | null, string[], string[], string]>([
+  ['complete', ['i1'], [], 'alone.invalid:1'],
+  ['once', ['i1'], [], 'host1:1'],
+  ['once', ['i1'], ['i2'], 'former:1'],
+  ['brief', ['i1', 'i2', 'i3'], [], 'former:1'],
+  [null, ['i1', 'i2', 'i3'], [], 'host1:1'],
+])(
+  'the search is %s with voters %j, learners %j and the address %s',
+  (search, voters, learners, address) => {
+    const configuration = makeConfiguration(voters, null, learners, new Map([['i1', address]]))
+    expect(twinSearchFor(instance(), configuration)).toBe(search)
+  },
+)
+
+test.each<[TwinSearch, ProbeResult, string | null]>([
+  ['complete', silent, 'has not answered'],
+  ['complete', { ...silent, refusedMs: 5000 }, null],
+  ['complete', { ...silent, isListed: false }, null],
+  ['complete', seen(info(2, { clusterId: 'second' })), 'belongs to a running cluster'],
+  ['complete', seen(info(2, { clusterId: 'second', dnsName: 'preview.test' })), null],
+  ['once', silent, null],
+  ['once', { ...silent, pendingMs: 2000 }, 'has not answered yet'],
+  ['once', seen(info(2, { ...member, isLeader: true })), 'belongs to a running cluster'],
+  ['brief', { ...silent, pendingMs: 2000 }, null],
+])('a %s search, case %#', (search, probe, why) => {
+  const own = instance({ isHeld: true, dnsName: 'shop.test' }).info
+  const input = { own, search, uptimeMs: 2000, hasLookedUp: true, lookUpProblem: null }
+  expect(whyHeld({ ...input, probes: [probe] })).toEqual(why && expect.stringContaining(why))
+})
+
+test('of any two twins exactly one continues, and never a held one beside one that serves', () => {
+  const states = [{}, { isHeld: true }, { isHeld: true, isLeaving: true }, { clusterId: '' }]
+  const directories = [{}, { starts: 3 }, { members: 3 }, { lastIndex: 20 }]
+  const twins = (startId: number) => {
+    return states.flatMap((state) => directories.map((one) => instance({ ...state, startId }, one)))
+  }
+  for (const one of twins(1)) {
+    for (const other of twins(2)) {
+      const continues = whyCopy(one, other, false) === null
+      expect(whyCopy(other, one, false) === null).toBe(!continues)
+      if (one.info.isHeld && !other.info.isHeld && other.info.clusterId)
+        expect(continues).toBe(false)
+    }
+  }
+})
+
+test('a twin gives way to one of an earlier release, which never would', () => {
+  const old = instance({ startId: 0 }, { starts: 0, members: 0, lastIndex: 0 })
+  expect(whyCopy(instance(), old, false)).toContain('on a copy of the same data directory')
+})
+
+test('an only voter gives way if its cluster has committed entries that it lacks', () => {
+  const later = (committedIndex: number) =>
+    instance({ id: 'i2', incarnation: 2 }, { committedIndex })
+  expect(whyCopy(instance(), later(11), true)).toContain('is an old copy')
+  expect(whyCopy(instance(), later(10), true)).toBeNull()
+  expect(whyCopy(instance(), later(11), false)).toBeNull()
+})
