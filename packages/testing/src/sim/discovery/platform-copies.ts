@@ -34,12 +34,42 @@ export class CopiedDirectories implements Workload {
     return this.#pods.length > 0 && leaders.length === 0 ? 'all twins have given way' : null
   }
 
-  /** Clones the volume of a running member, and starts a second instance on it. */
   afterRecovery(): void {
-    const world = this.#world
-    const platform = world.workload(Platform) as Platform
+    const platform = this.#world.workload(Platform) as Platform
     for (const pod of this.#pods.splice(0)) pod.crash('kill')
-    if (!this.#random.chance(0.3)) return
+    if (this.#random.chance(0.3)) this.#clone(platform)
+    if (this.#random.chance(0.3) && !this.#world.isOver) this.#restore(platform)
+  }
+
+  /** Restarts a follower on an older snapshot of its volume, which the member must repair. */
+  #restore(platform: Platform): void {
+    const world = this.#world
+    const { leader } = world
+    const server = this.#random.pick(platform.members)
+    if (platform.size < 3 || world.options.hasLedger || server === leader || !server.isActive)
+      return
+    const lastIndex = server.state?.log.lastIndex ?? 0
+    const copy = server.disk.copy()
+    // Only the leader knows what the member has acknowledged since, and only for its own term.
+    world.until(() => {
+      const role = leader?.state?.role
+      if (role?.kind !== 'leader' || (role.peers.get(server.id)?.matchIndex ?? 0) > lastIndex)
+        return null
+      return `${server.id} acknowledges nothing new`
+    })
+    if (world.isOver || leader?.state?.role.kind !== 'leader') return
+    server.crash('kill')
+    server.disk.putBack(copy)
+    server.isOutdated = true
+    server.isDamaged = true
+    world.tell(`the directory of ${server.id} is restored, with entries through ${lastIndex}`)
+    platform.restart(server)
+    world.recover('the restoration of a directory')
+  }
+
+  /** Clones the volume of a running member, and starts a second instance on it. */
+  #clone(platform: Platform): void {
+    const world = this.#world
     const original = this.#random.pick(platform.members)
     // The copy has only the store, and cannot open the files of other state machines.
     if (world.options.hasLedger || !original.isActive) return

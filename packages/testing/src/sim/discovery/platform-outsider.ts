@@ -1,6 +1,7 @@
 /**
  * An instance that shares the network and the secret of the simulated cluster, but must never be a
- * member: an instance of another environment, or one on a copied directory. Raft's checkers ignore it.
+ * member: an instance of another environment, or one on a copied directory. Raft's checkers
+ * ignore it.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import { channelsOver } from 'kontiki/internal/client'
