@@ -12,6 +12,7 @@ import {
   type ClientCore,
   checkTime,
   clientOptions,
+  defaultClientOptions,
   KontikiError,
   type MembershipGoal,
   type MembershipStep,
@@ -172,7 +173,7 @@ const lookIntervalMs = 20
  * ```
  */
 export function openAdmin(settings: AdminSettings): Admin {
-  return new TcpAdmin(settings)
+  return adminOverTcp(settings)
 }
 
 /** Carries out a membership change whose steps the caller plans. Returns the resulting members. */
@@ -181,7 +182,7 @@ export async function takeSteps(
   next: NextStep,
   settings: GuideSettings,
 ): Promise<MembersAnswer> {
-  const admin = new TcpAdmin(cluster)
+  const admin = adminOverTcp(cluster)
   try {
     return await admin.guide(next, settings)
   } finally {
@@ -189,21 +190,31 @@ export async function takeSteps(
   }
 }
 
-class TcpAdmin implements Admin {
+function adminOverTcp(given: AdminSettings): ClusterAdmin {
+  const settings = parseSettings('openAdmin', given)
+  const core = new LocatedCluster(settings).core({
+    openChannel: channelsOf(tlsOf(settings), settings.login),
+    options: clientOptions({ attemptTimeoutMs }),
+  })
+  return new ClusterAdmin(core, { now: () => performance.now(), pause: sleep }, settings.signal)
+}
+
+/** The clock of an administrator: real or simulated. */
+interface AdminTime {
+  now(): number
+  pause(ms: number): Promise<void>
+}
+
+export class ClusterAdmin implements Admin {
   readonly #core: ClientCore
-  readonly #timeoutMs: number
+  readonly #time: AdminTime
+  readonly #timeoutMs = defaultClientOptions.timeoutMs
   #closed: Promise<void> | null = null
   readonly #forgetSignal: () => void = () => {}
 
-  constructor(given: AdminSettings) {
-    const settings = parseSettings('openAdmin', given)
-    const { signal } = settings
-    const options = clientOptions({ attemptTimeoutMs })
-    this.#timeoutMs = options.timeoutMs
-    this.#core = new LocatedCluster(settings).core({
-      openChannel: channelsOf(tlsOf(settings), settings.login),
-      options,
-    })
+  constructor(core: ClientCore, time: AdminTime, signal?: AbortSignal) {
+    this.#core = core
+    this.#time = time
     this.#forgetSignal = onAbort(signal, () => void this.close())
   }
 
@@ -284,10 +295,10 @@ class TcpAdmin implements Admin {
       operationOptions,
     )
     checkTime('timeoutMs', timeoutMs)
-    const deadline = performance.now() + timeoutMs
+    const deadline = this.#time.now() + timeoutMs
     let to: LogIndex | null = null
     for (;;) {
-      const left = Math.max(1, deadline - performance.now())
+      const left = Math.max(1, deadline - this.#time.now())
       const answer: SnapshotAnswer = await ask(this.#core, { kind: 'snapshot', to }, ['snapshot'], {
         timeoutMs: Math.min(left, this.#timeoutMs),
         signal,
@@ -299,9 +310,9 @@ class TcpAdmin implements Admin {
         const problem = `${answer.id} cannot take a snapshot: ${answer.failure}`
         throw new KontikiError('REFUSED', 'notApplied', problem)
       }
-      if (performance.now() >= deadline) throw tooSlow(answer, wanted, timeoutMs)
+      if (this.#time.now() >= deadline) throw tooSlow(answer, wanted, timeoutMs)
       to = wanted
-      await sleep(lookIntervalMs)
+      await this.#time.pause(lookIntervalMs)
     }
   }
 
@@ -346,7 +357,7 @@ class TcpAdmin implements Admin {
       const given = settings[name]
       if (given !== undefined) checkTime(name, given)
     }
-    return guide(this.#core, next, settings)
+    return new Guide(this.#core, this.#time, next, settings).run()
   }
 }
 
@@ -480,25 +491,24 @@ const stallTimeoutDefaultMs = 30_000
 export type NextStep = (view: MembersAnswer) => MembershipStep | Promise<MembershipStep>
 
 /** Takes steps until the goal is reached, and returns the resulting members. */
-function guide(core: ClientCore, next: NextStep, settings: GuideSettings): Promise<MembersAnswer> {
-  return new Guide(core, next, settings).run()
-}
-
 class Guide {
   readonly #core: ClientCore
+  readonly #time: AdminTime
   readonly #next: NextStep
   readonly #settings: GuideSettings
   readonly #deadline: number
   /** The last line of progress. A different line counts as progress. */
   #line = ''
-  #progressAt = performance.now()
+  #progressAt: number
   #hasAsked = false
 
-  constructor(core: ClientCore, next: NextStep, settings: GuideSettings) {
+  constructor(core: ClientCore, time: AdminTime, next: NextStep, settings: GuideSettings) {
+    this.#time = time
+    this.#progressAt = time.now()
     this.#core = core
     this.#next = next
     this.#settings = settings
-    this.#deadline = performance.now() + (settings.timeoutMs ?? Number.POSITIVE_INFINITY)
+    this.#deadline = this.#time.now() + (settings.timeoutMs ?? Number.POSITIVE_INFINITY)
   }
 
   async run(): Promise<MembersAnswer> {
@@ -511,7 +521,7 @@ class Guide {
       } catch (error) {
         this.#goOnAfter(error)
       }
-      await sleep(membershipGuideLookIntervalMs)
+      await this.#time.pause(membershipGuideLookIntervalMs)
     }
   }
 
@@ -538,7 +548,7 @@ class Guide {
     this.#hasAsked = true
     const answer = await this.#ask(question, ['changed', 'transferred', 'refused'])
     if (answer.kind !== 'refused') {
-      this.#progressAt = performance.now()
+      this.#progressAt = this.#time.now()
       return
     }
     if (!answer.isTransient) throw this.#failure('REFUSED', `${what}: ${answer.message}`)
@@ -549,7 +559,7 @@ class Guide {
     question: Parameters<typeof ask>[1],
     wanted: readonly Kind[],
   ): ReturnType<typeof ask<Kind>> {
-    const left = Math.max(1, this.#deadline - performance.now())
+    const left = Math.max(1, this.#deadline - this.#time.now())
     const timeoutMs = Math.min(left, askTimeoutMs)
     return ask(this.#core, question, wanted, { timeoutMs, signal: this.#settings.signal })
   }
@@ -569,12 +579,12 @@ class Guide {
   #tell(line: string): void {
     if (line === this.#line) return
     this.#line = line
-    this.#progressAt = performance.now()
+    this.#progressAt = this.#time.now()
     this.#settings.onProgress?.(line)
   }
 
   #checkTime(why: string): void {
-    const now = performance.now()
+    const now = this.#time.now()
     const { stallTimeoutMs = stallTimeoutDefaultMs, timeoutMs } = this.#settings
     if (now >= this.#deadline) {
       throw this.#failure('TIMEOUT', `not done within ${timeoutMs} ms: ${why}`)

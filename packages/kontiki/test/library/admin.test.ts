@@ -1,20 +1,24 @@
-/** Adding, removing and replacing servers, over TCP and with logs on disk. */
+/** Adding, removing and replacing servers, in simulated time. */
 import { describe, expect, test } from 'vitest'
 import { value } from '../../../../test/harness/machines.ts'
-import { waitFor } from '../../../../test/harness/waiting.ts'
-import { adminOf, brisk, failureOf, join, parts, start } from './administration.ts'
-import { type CounterServer, steady } from './servers.ts'
+import { failureOf, parts } from './administration.ts'
+import type { CounterServer } from './servers.ts'
+import { Cluster } from './simulated.ts'
+
+function join(cluster: Cluster, id: string): Promise<CounterServer> {
+  return cluster.open(id, { servers: { [id]: cluster.addresses[id] as string }, join: true })
+}
 
 describe('a server that joins', () => {
   test('waits, catches up, and gets a vote in the end', async () => {
-    const three = await start(3, 4)
+    const three = await Cluster.start(4, {}, 3)
     const client = three.client()
     for (let i = 0; i < 30; i++) await client.propose({ add: 1 })
     const d = await join(three, 'd')
     expect(d.status()).toMatchObject({ part: 'joining', role: 'follower', term: 0 })
     const reported: string[] = []
     const onProgress = (line: string): number => reported.push(line)
-    const admin = adminOf(three)
+    const admin = three.admin()
     const address = three.addresses.d as string
     const view = await admin.addServer('d', address, { onProgress })
     expect(parts(view)).toEqual(['a voter', 'b voter', 'c voter', 'd voter'])
@@ -30,21 +34,21 @@ describe('a server that joins', () => {
   })
 
   test('stays a learner without a vote, until it is promoted', async () => {
-    const three = await start(3, 4)
+    const three = await Cluster.start(4, {}, 3)
     const d = await join(three, 'd')
-    const admin = adminOf(three)
+    const admin = three.admin()
     const address = three.addresses.d as string
     expect(parts(await admin.addServer('d', address, { votes: false }))).toContain('d learner')
     await three.client().propose({ add: 7 })
-    await waitFor('the learner to have it', () => three.machines.get('d')?.value === 7)
+    await three.waitFor('the learner to have it', () => three.machines.get('d')?.value === 7)
     expect(d.status().part).toBe('learner')
     expect(parts(await admin.promoteServer('d'))).toContain('d voter')
   })
 
   test('has the same part after a restart', async () => {
-    const three = await start(3, 4)
+    const three = await Cluster.start(4, {}, 3)
     await join(three, 'd')
-    const admin = adminOf(three)
+    const admin = three.admin()
     await admin.addServer('d', three.addresses.d as string)
     await three.client().propose({ add: 5 })
     await three.close('d')
@@ -54,25 +58,25 @@ describe('a server that joins', () => {
   })
 
   test('is found by servers that started before it, after their restart', async () => {
-    const three = await start(3, 4)
+    const three = await Cluster.start(4, {}, 3)
     await join(three, 'd')
-    const admin = adminOf(three)
+    const admin = three.admin()
     await admin.addServer('d', three.addresses.d as string)
     await admin.removeServer('c')
     await three.client().propose({ add: 5 })
     for (const id of ['a', 'b', 'c', 'd']) await three.close(id)
     // The settings of these two name c and not d. Those of d name no other server.
     const { a = '', b = '', c = '' } = three.addresses
-    for (const id of ['a', 'b']) await three.open(id, { servers: { a, b, c }, raft: brisk })
+    for (const id of ['a', 'b']) await three.open(id, { servers: { a, b, c } })
     const d = await join(three, 'd')
     await three.client().propose({ add: 1 })
-    await waitFor('d to follow', () => three.machines.get('d')?.value === 6)
+    await three.waitFor('d to follow', () => three.machines.get('d')?.value === 6)
     expect(await d.query(value)).toBe(6)
   })
 
   test('and does not answer is reported with its address', async () => {
-    const three = await start(3, 4)
-    const admin = adminOf(three)
+    const three = await Cluster.start(4, {}, 3)
+    const admin = three.admin()
     const address = three.addresses.d as string
     const settings = { stallTimeoutMs: 300 }
     const error = await failureOf(admin.addServer('d', address, settings))
@@ -88,15 +92,15 @@ describe('a server that joins', () => {
 
 describe('a server that is removed', () => {
   test('is informed, and does not disturb the others', async () => {
-    const three = await start(3, 3, steady)
+    const three = await Cluster.start(3)
     const client = three.client()
     const leader = await three.leader()
     const gone = [...three.running.values()].find((server) => server !== leader) as CounterServer
     const reported: number[] = []
     gone.on('removed', ({ index }) => reported.push(index))
-    const view = await adminOf(three).removeServer(gone.id)
+    const view = await three.admin().removeServer(gone.id)
     expect(view.members.map(({ id }) => id)).not.toContain(gone.id)
-    await waitFor('it to be told', () => reported.length > 0)
+    await three.waitFor('it to be told', () => reported.length > 0)
     expect(reported).toEqual([view.index])
     expect(gone.status()).toMatchObject({ part: 'removed', role: 'follower' })
     // After a restart it knows it, too, and does not become candidate.
@@ -108,20 +112,20 @@ describe('a server that is removed', () => {
     const { term } = leader.status()
     await client.propose({ add: 1 })
     expect(leader.status()).toMatchObject({ term, role: 'leader' })
-    expect(parts(await adminOf(three).removeServer(gone.id))).toEqual(parts(view))
+    expect(parts(await three.admin().removeServer(gone.id))).toEqual(parts(view))
     // A mistyped name should be detected.
-    const error = await failureOf(adminOf(three).removeServer(gone.id, { known: true }))
+    const error = await failureOf(three.admin().removeServer(gone.id, { known: true }))
     expect(error.message).toContain(`${gone.id} is not a member: the members are `)
     // It may ask for pre-votes, since it cannot know that its removal was committed (§4.2.2).
     expect(roles).not.toContain('candidate')
   })
 
   test('while it leads transfers its leadership first', async () => {
-    const three = await start(3, 3, steady)
+    const three = await Cluster.start(3)
     const leader = await three.leader()
     const reported: string[] = []
     const onProgress = (line: string): number => reported.push(line)
-    const view = await adminOf(three).removeServer(leader.id, { onProgress })
+    const view = await three.admin().removeServer(leader.id, { onProgress })
     expect(view.leaderId).not.toBe(leader.id)
     const steps = reported.filter((line) => /^(has|removes)/.test(line))
     expect(steps[0]).toBe(`has ${leader.id} hand over the leadership`)
@@ -130,13 +134,13 @@ describe('a server that is removed', () => {
   })
 
   test('stays if the remaining servers could not decide anything', async () => {
-    const three = await start(3, 3)
+    const three = await Cluster.start(3)
     const leader = await three.leader()
     const [dead, alive] = ['a', 'b', 'c'].filter((id) => id !== leader.id) as [string, string]
     await three.client().propose({ add: 1 })
     await three.close(dead)
-    const admin = adminOf(three)
-    await waitFor('its silence to be long enough', async () => {
+    const admin = three.admin()
+    await three.waitFor('its silence to be long enough', async () => {
       const { members, electionTimeoutMaxMs } = await admin.members()
       return (members.find(({ id }) => id === dead)?.silentMs ?? 0) > electionTimeoutMaxMs
     })
@@ -154,7 +158,7 @@ describe('a server that is removed', () => {
 
 describe('replaceServer', () => {
   test('replaces all servers of a cluster, one after the other, while clients write', async () => {
-    const six = await start(3, 6)
+    const six = await Cluster.start(6, {}, 3)
     const client = six.client()
     let isOver = false
     let sum = 0
@@ -162,7 +166,7 @@ describe('replaceServer', () => {
       for (; !isOver; sum++) await client.propose({ add: 1 })
       return client.propose({ add: 0 })
     })()
-    const admin = adminOf(six)
+    const admin = six.admin()
     for (const [old, id] of [
       ['a', 'd'],
       ['b', 'e'],
@@ -174,7 +178,7 @@ describe('replaceServer', () => {
     }
     expect(parts(await admin.members())).toEqual(['d voter', 'e voter', 'f voter'])
     const before = sum
-    await waitFor('writes at the new servers', () => sum > before + 10)
+    await six.waitFor('writes at the new servers', () => sum > before + 10)
     isOver = true
     // Each write was answered, and was executed once.
     expect(await writing).toBe(sum)
@@ -182,26 +186,26 @@ describe('replaceServer', () => {
   })
 
   test('replaces a dead server by a running one', async () => {
-    const three = await start(3, 4)
+    const three = await Cluster.start(4, {}, 3)
     const client = three.client()
     await client.propose({ add: 3 })
     const leader = await three.leader()
     await three.close(leader.id)
     await join(three, 'd')
     const address = three.addresses.d as string
-    const view = await adminOf(three).replaceServer(leader.id, 'd', address)
+    const view = await three.admin().replaceServer(leader.id, 'd', address)
     const stay = ['a', 'b', 'c', 'd'].filter((id) => id !== leader.id)
     expect(parts(view)).toEqual(stay.map((id) => `${id} voter`))
     expect(await client.propose({ add: 1 })).toBe(4)
     // The request is fulfilled already: the server that is gone is not needed.
-    expect(await adminOf(three).replaceServer(leader.id, 'd', address)).toMatchObject({
+    expect(await three.admin().replaceServer(leader.id, 'd', address)).toMatchObject({
       index: view.index,
     })
   })
 
   test('refuses invalid requests, and changes nothing', async () => {
-    const three = await start(3, 4)
-    const admin = adminOf(three)
+    const three = await Cluster.start(4, {}, 3)
+    const admin = three.admin()
     const before = await admin.members()
     const free = three.addresses.d as string
     const taken = three.addresses.b as string

@@ -1,19 +1,21 @@
-/** Transfers of leadership, and snapshots on request, over TCP and with logs on disk. */
-import { describe, expect, test } from 'vitest'
-import { waitFor } from '../../../../test/harness/waiting.ts'
-import { adminOf, failureOf, start } from './administration.ts'
-import { type CounterServer, steady } from './servers.ts'
+/** Transfers of leadership, and snapshots on request, in simulated time. */
+import { describe, expect, onTestFinished, test } from 'vitest'
+import { freePorts } from '../../../../test/harness/waiting.ts'
+import { openAdmin } from '../../src/index.ts'
+import { failureOf } from './administration.ts'
+import type { CounterServer } from './servers.ts'
+import { Cluster } from './simulated.ts'
 
 describe('takeSnapshot', () => {
   test('leaves everything in a durable snapshot on the requested server', async () => {
-    const three = await start(3, 3, steady)
+    const three = await Cluster.start(3)
     const client = three.client()
     for (let i = 0; i < 20; i++) await client.propose({ add: 1 })
     const leader = await three.leader()
     const asked = [...three.running.values()].find((server) => server !== leader) as CounterServer
     expect(asked.status().snapshotIndex).toBe(0)
-    const admin = adminOf(three)
-    await waitFor('it to have all', () => three.machines.get(asked.id)?.value === 20)
+    const admin = three.admin()
+    await three.waitFor('it to have all', () => three.machines.get(asked.id)?.value === 20)
     const { lastApplied } = asked.status()
     const taken = await admin.takeSnapshot(asked.address)
     expect(taken).toMatchObject({ kind: 'snapshot', id: asked.id })
@@ -27,17 +29,19 @@ describe('takeSnapshot', () => {
   })
 
   test('reports the address if no server answers there', async () => {
-    const three = await start(1, 2)
-    const nowhere = three.addresses.b as string
-    const error = await failureOf(adminOf(three).takeSnapshot(nowhere, { timeoutMs: 400 }))
+    // The address is in the error of the real connection, so this test uses TCP.
+    const nowhere = `127.0.0.1:${(await freePorts(1))[0]}`
+    const admin = openAdmin({ servers: nowhere })
+    onTestFinished(() => admin.close())
+    const error = await failureOf(admin.takeSnapshot(nowhere, { timeoutMs: 400 }))
     expect(error.message).toContain(nowhere)
   })
 })
 
 describe('leadership', () => {
   test('passes to the requested server', async () => {
-    const three = await start(3, 3)
-    const admin = adminOf(three)
+    const three = await Cluster.start(3)
+    const admin = three.admin()
     const first = await three.leader()
     const other = ['a', 'b', 'c'].find((id) => id !== first.id) as string
     expect(await admin.transferLeadership(other)).toMatchObject({ leaderId: other })
@@ -46,7 +50,7 @@ describe('leadership', () => {
   })
 
   test('passes on without an election timeout when the leader is closed', async () => {
-    const three = await start(3, 3, steady)
+    const three = await Cluster.start(3)
     const client = three.client()
     await client.propose({ add: 1 })
     const leader = await three.leader()
@@ -62,7 +66,7 @@ describe('leadership', () => {
   })
 
   test('does not prevent a leader without followers from closing', async () => {
-    const three = await start(3, 3)
+    const three = await Cluster.start(3)
     const leader = await three.leader()
     for (const id of ['a', 'b', 'c']) if (id !== leader.id) await three.close(id)
     await three.close(leader.id)
@@ -70,11 +74,11 @@ describe('leadership', () => {
   })
 
   test('an operation is aborted by its signal', async () => {
-    const three = await start(3, 4)
+    const three = await Cluster.start(4, {}, 3)
     const controller = new AbortController()
     const settings = { signal: controller.signal, onProgress: () => controller.abort('enough') }
     const error = await failureOf(
-      adminOf(three).addServer('d', three.addresses.d as string, settings),
+      three.admin().addServer('d', three.addresses.d as string, settings),
     )
     expect(error).toMatchObject({ code: 'ABORTED', cause: 'enough' })
   })

@@ -2,36 +2,28 @@
  * A cluster that one server has bootstrapped alone, and what happens when that server loses its
  * data.
  */
-import { existsSync } from 'node:fs'
-import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { beforeEach, expect, test } from 'vitest'
 import { value } from '../../../../test/harness/machines.ts'
-import { waitFor } from '../../../../test/harness/waiting.ts'
-import { openAdmin } from '../../src/index.ts'
 import { secondClusterError } from '../../src/member/refusals.ts'
 import { makeConfiguration } from '../../src/raft/index.ts'
-import { brisk, empty, identityOf, warningsOf } from './identities.ts'
-import { Cluster, type CounterServer } from './servers.ts'
+import { identityOf, warningsOf } from './identities.ts'
+import type { CounterServer } from './servers.ts'
+import { Cluster } from './simulated.ts'
 
 let cluster: Cluster
 beforeEach(async () => {
-  cluster = await Cluster.start(3, brisk, 1)
+  cluster = await Cluster.start(3, {}, 1)
 })
-afterEach(() => cluster.end())
 
 /** The same settings with which it bootstrapped the cluster. */
 const openAlone = (): Promise<CounterServer> =>
-  cluster.open('a', { ...brisk, servers: { a: cluster.addresses.a as string } })
+  cluster.open('a', { servers: { a: cluster.addresses.a as string } })
 
 async function joinBoth(): Promise<[CounterServer, CounterServer]> {
-  const b = await cluster.open('b', { ...brisk, join: true })
-  const c = await cluster.open('c', { ...brisk, join: true })
-  const admin = openAdmin({ servers: cluster.addresses })
-  try {
-    for (const id of ['b', 'c']) await admin.addServer(id, cluster.addresses[id] as string)
-  } finally {
-    await admin.close()
-  }
+  const b = await cluster.open('b', { join: true })
+  const c = await cluster.open('c', { join: true })
+  const admin = cluster.admin()
+  for (const id of ['b', 'c']) await admin.addServer(id, cluster.addresses[id] as string)
   return [b, c]
 }
 
@@ -51,12 +43,12 @@ const lost = (what: string): RegExp =>
 test('the first server creates no second cluster while the others are up', async () => {
   const first = cluster.running.get('a') as CounterServer
   const warnings = warningsOf(first)
-  await waitFor('it to be told', () => warnings.length > 0)
+  await cluster.waitFor('it to be told', () => warnings.length > 0)
   expect(warnings[0]).toMatch(/^WAITING bootstrapping a new cluster: a; checking first /)
   expect(await first.propose({ add: 1 })).toBe(1)
   const [b] = await joinBoth()
   await cluster.close('a')
-  empty(cluster, 'a')
+  cluster.diskOf('a').wipe()
   // Each further start, as by a supervisor, has the same result.
   for (let i = 0; i < 2; i++) {
     const again = await openAlone()
@@ -68,7 +60,7 @@ test('the first server creates no second cluster while the others are up', async
     )
     expect(await answer).toMatch(/server a has failed: server [bc] of cluster/)
     await again.close()
-    expect(existsSync(join(cluster.directory, 'a', 'cluster.json'))).toBe(false)
+    expect(cluster.diskOf('a').copy().has('cluster.json')).toBe(false)
   }
   expect(await b.propose({ add: 1 })).toBe(2)
 })
@@ -78,24 +70,24 @@ test('if they are down, it creates a second one, and warns when one of them conn
   const [before] = await joinBoth()
   const { clusterId } = identityOf(before)
   for (const id of ['a', 'b', 'c']) await cluster.close(id)
-  empty(cluster, 'a')
+  cluster.diskOf('a').wipe()
   const again = await openAlone()
   const warnings = warningsOf(again)
   expect(await again.propose({ add: 100 })).toBe(100)
   const second = identityOf(again).clusterId
   expect(second).not.toBe(clusterId)
-  const b = await cluster.open('b', brisk)
+  const b = await cluster.open('b')
   const warning = lost(
     `this server continues as cluster ${second}, which is separate from the other`,
   )
   const isAboutClusters = (line: string): boolean => line.startsWith('SECOND_CLUSTER ')
-  await waitFor('the warning', () => warnings.some(isAboutClusters))
+  await cluster.waitFor('the warning', () => warnings.some(isAboutClusters))
   expect(warnings.find(isAboutClusters)?.replace('SECOND_CLUSTER ', '')).toMatch(warning)
   // A claim from the network does not stop it.
   expect(await again.propose({ add: 1 })).toBe(101)
   await again.close()
   // The first cluster is unchanged, and needs only its second server.
-  await cluster.open('c', brisk)
+  await cluster.open('c')
   expect(await b.query(value)).toBe(1)
 })
 

@@ -16,7 +16,7 @@ import {
 export type CounterServer = KontikiServer<CounterCommand, { what: 'value' }, number, number>
 export type CounterClient = Client<CounterCommand, { what: 'value' }, number, number>
 type CounterClientSettings = ClientSettings<CounterCommand, { what: 'value' }, number, number>
-type Settings = ServerSettings<CounterCommand, { what: 'value' }, number, number>
+export type Settings = ServerSettings<CounterCommand, { what: 'value' }, number, number>
 
 const names = ['a', 'b', 'c', 'd', 'e', 'f']
 
