@@ -174,7 +174,8 @@ export function warnOfOverridden(what: string, settings: object, names: readonly
 }
 
 /** What a guard sees of its server, which has not started yet when the guard is made. */
-export interface GuardedServer extends Pick<KontikiServer, 'propose' | 'query' | 'status'> {
+export interface GuardedServer
+  extends Pick<KontikiServer, 'propose' | 'query' | 'status' | 'on' | 'off'> {
   readonly member: ClusterMember
   /** The places for connections, which the other ports of the server share. */
   readonly places: SharedPlaces

@@ -103,6 +103,7 @@ export class DiskRunner extends Runner {
 
   /** Must be called before the server starts. */
   open(port: DiskPort, stored: StoredCommands): void {
+    assert(this.#appliedIndex === 0 && this.#calls === 0, 'files are opened before the first entry')
     this.#port = port
     this.#found(stored)
   }

@@ -4,7 +4,6 @@
  * sender, and the store checks them. All other requests are checked here.
  */
 
-import { setTimeout as delay } from 'node:timers/promises'
 import type { ByteClient, GuardedServer, ServerGuard } from '../library/index.ts'
 import type { Connection } from '../ports/index.ts'
 import type { Entry, RaftState } from '../raft/index.ts'
@@ -33,6 +32,7 @@ import {
 import { asMember } from './as-member.ts'
 import { StoreError } from './errors.ts'
 import { type PasswordSettings, Passwords, Tokens } from './logins.ts'
+import { nextCommit } from './next-commit.ts'
 
 /** The settings of access control that only a program with etcd's API has. */
 export interface GuardSettings extends PasswordSettings {
@@ -44,8 +44,16 @@ export interface GuardSettings extends PasswordSettings {
   readonly onMembers?: (action: string, by: Principal, details: Record<string, string>) => void
 }
 
-/** How long a login waits for the newest users. It must also work without a majority. */
+/** How long a login waits for the newest users. A login must also work without a majority. */
 const refreshMs = 250
+
+/** A login that waits must not keep the process of a closed server alive. */
+const backgroundTimers = {
+  after(ms: number, action: () => void): () => void {
+    const timer = setTimeout(action, ms).unref()
+    return () => clearTimeout(timer)
+  },
+}
 
 export class StoreGuard implements ServerGuard {
   readonly access: AccessControl
@@ -89,13 +97,14 @@ export class StoreGuard implements ServerGuard {
   async hasUsersOf(accessRevision: number, timeoutMs: number): Promise<boolean> {
     const deadline = performance.now() + timeoutMs
     while (this.access.revision < accessRevision) {
-      if (performance.now() > deadline) return false
-      await delay(1, undefined, { ref: false })
+      const leftMs = deadline - performance.now()
+      if (leftMs <= 0) return false
+      await nextCommit(this.#server, backgroundTimers, leftMs)
     }
     return true
   }
 
-  /** A listed server may have been removed. It must not learn a new proof. */
+  /** Only current members get the proof: a server in the settings may have been removed. */
   readonly memberProof = (address: string): string => {
     const { memberProof } = this.tokens
     return memberProof !== '' && this.#server.member.isMemberAt(address) ? memberProof : ''
@@ -224,7 +233,7 @@ class GuardedConnection implements ClientReplica {
   #refusalOf(request: ClientRequestMessage, question: AdminQuestion | null): Failure | null {
     const { access } = this.#guard
     const { principal } = this.#sender
-    // The entries that enable access control, or revoke the role root, may be among those.
+    // The entries that the leader has not applied yet may enable access control, or revoke root.
     if (question?.kind === 'change' && this.#server.leadsWithOldState) return notCurrent
     if (readsOwnData(request, question) && this.#guard.hasOldUsers) return notCurrent
     if (principal.kind === 'member') return null
@@ -239,7 +248,10 @@ class GuardedConnection implements ClientReplica {
     return failure('denied', (this.#loginError ?? new StoreError(code)).message)
   }
 
-  /** Users are named even before access control is enabled, so that their requests outlast that. */
+  /**
+   * Passes a request on, with the name of its user. The name is added even while access control is
+   * off, because access control may be enabled before the request is applied.
+   */
   #pass(request: ClientRequestMessage, reply: Reply): void {
     const { member } = this.#server
     const sender = this.#sender

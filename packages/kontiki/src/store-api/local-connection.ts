@@ -18,6 +18,7 @@ import {
 import { asMember } from './as-member.ts'
 import { StoreConnection, type StoreRuntime } from './connection.ts'
 import { StoreError } from './errors.ts'
+import { nextCommit } from './next-commit.ts'
 
 export type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 
@@ -30,7 +31,7 @@ export interface UpkeepLimits {
   readonly historyMs: number
   readonly historyRevisions: number
   readonly quotaBytes: number
-  /** Another quota that the store keeps if it has it. */
+  /** If the store has this quota already, it keeps it instead of changing to `quotaBytes`. */
   readonly keptQuotaBytes?: number
 }
 
@@ -95,7 +96,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     return Math.max(this.machine.watches.revision, this.seenRevision)
   }
 
-  /** Before the first answer, the state of this server can be from long before its start. */
+  /** Asks the cluster until its first answer, because a restarted server may still replay its log. */
   override nextRevision(signal?: AbortSignal): number | Promise<number> {
     return this.seenRevision === 0 ? super.nextRevision(signal) : this.revision + 1
   }
@@ -150,9 +151,10 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
   }
 
   /**
-   * Obtains the first answer as early as possible, so that watches miss no change of other clients.
-   * A term in which this server has voted is newer than its start. So the state at the first entry
-   * of that term, which is no command, is as good as an answer, and no change can overtake it.
+   * Learns the cluster's current revision as early as possible, because a new watch begins there,
+   * and would miss the changes that other clients make until then. It asks the leader. It also
+   * takes the revision at the first entry of a term in which this server has voted since its start:
+   * that entry is no command, and all changes after the start come later in the log.
    */
   #findPresent(startTerm: Term): void {
     const { server } = this
@@ -178,10 +180,6 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     return new Promise((resolve) => this.soon(resolve))
   }
 
-  #delay(ms: number): Promise<void> {
-    return new Promise((resolve) => this.runtime.after(ms, resolve))
-  }
-
   /** Waits until this server has applied the command too, and returns the result from there. */
   override async largeResult(index: LogIndex): Promise<ListedResult> {
     let deadline = this.runtime.now() + largeResultMs
@@ -189,9 +187,11 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
       const result = this.machine.largeResult(index)
       if (result !== null) return result
       this.closed.throwIfAborted()
+      // A long command in progress is no sign that this server is cut off.
       if (this.machine.isExecuting) deadline = this.runtime.now() + largeResultMs
-      if (this.runtime.now() > deadline) return super.largeResult(index)
-      await this.#delay(1)
+      const leftMs = deadline - this.runtime.now()
+      if (leftMs < 1) return super.largeResult(index)
+      await nextCommit(this.server, this.runtime, leftMs, this.closed)
     }
   }
 }

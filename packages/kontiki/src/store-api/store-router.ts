@@ -3,6 +3,7 @@
  * snapshots. A guest and its features are features of the store, so they have no effect until all
  * members have them: a request for an inactive guest is malformed, as it is for a plain store.
  */
+import { assert } from '../base/assert.ts'
 import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import { concatBytes, noBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
@@ -64,6 +65,7 @@ export class StoreRouter extends Runner {
 
   constructor(store: MigratingStore, guests: ReadonlyMap<string, Runnable>) {
     super()
+    assert(!guests.has(''), 'the empty name stands for the store')
     this.store = store
     this.features = store.features
     this.describeCommand = store.describeCommand

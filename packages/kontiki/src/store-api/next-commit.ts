@@ -1,0 +1,24 @@
+/** Waits for the next entry that a server applies. */
+import { type KontikiServer, onAbort } from '../library/index.ts'
+import { type StoreRuntime, timerMsMax } from './connection.ts'
+
+/** Resolves when the server has applied an entry, the time is over, or the signal is aborted. */
+export function nextCommit(
+  server: Pick<KontikiServer, 'on' | 'off'>,
+  runtime: Pick<StoreRuntime, 'after'>,
+  timeoutMs: number,
+  signal?: AbortSignal,
+): Promise<void> {
+  return new Promise<void>((resolve) => {
+    signal?.throwIfAborted()
+    const end = (): void => {
+      server.off('commit', end)
+      cancelTimer()
+      forgetSignal()
+      resolve()
+    }
+    const cancelTimer = runtime.after(Math.min(timeoutMs, timerMsMax), end)
+    const forgetSignal = onAbort(signal, end)
+    server.on('commit', end)
+  })
+}
