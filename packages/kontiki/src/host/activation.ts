@@ -1,4 +1,7 @@
-/** Activates new features of the state machine (docs/decisions/0014). */
+/**
+ * Activates new features of the state machine.
+ * docs/decisions/0014-new-features-are-activated-by-the-log.md has the reasons.
+ */
 import type { ClusterMember } from '../member/index.ts'
 import type { FeatureStatus } from '../state-machine/index.ts'
 import type { AskStatus } from './comparison.ts'

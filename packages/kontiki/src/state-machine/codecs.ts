@@ -7,7 +7,6 @@ import { noBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
 import { KontikiError } from '../base/errors.ts'
 import { isPlainObject } from '../base/realms.ts'
 import type { Steps } from '../base/steps.ts'
-import { Runner } from './runner.ts'
 import {
   type ApplyContext,
   type ByteMachine,
@@ -65,7 +64,6 @@ export function withCodecs<Command, Query, Result, Answer>(
   machine: StateMachine<Command, Query, Result, Answer>,
   codecs: MachineCodecs<Command, Query, Result, Answer>,
 ): ByteMachine {
-  if ('router' in machine && machine.router instanceof Runner) return machine.router as never
   const bytes = machine as Partial<ByteMachine>
   const apply = (bytes: Uint8Array, context: ApplyContext): Uint8Array => {
     const result = machine.apply(decodeCommand(codecs.command, bytes), context)

@@ -84,7 +84,6 @@ export abstract class Runner {
 }
 
 export function runnerOf(machine: Runnable): Runner {
-  if ('router' in machine && machine.router instanceof Runner) return machine.router
   return machine instanceof Runner ? machine : new MemoryRunner(machine)
 }
 

@@ -96,7 +96,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     return Math.max(this.machine.watches.revision, this.seenRevision)
   }
 
-  /** Asks the cluster until its first answer, because a restarted server may still replay its log. */
+  /** Before the first answer it asks the cluster: this server may still replay its log. */
   override nextRevision(signal?: AbortSignal): number | Promise<number> {
     return this.seenRevision === 0 ? super.nextRevision(signal) : this.revision + 1
   }

@@ -143,6 +143,7 @@ class Server extends SimHost {
 
   open(plan: ServerPlan): CounterServer {
     this.#plan = plan
+    this.address = plan.servers.get(plan.id) as string
     this.#events = new Events()
     this.start()
     const host = this.running?.host as Host

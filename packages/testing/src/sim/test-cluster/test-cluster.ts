@@ -1,7 +1,7 @@
 /**
- * A cluster for testing state machines: servers with the real `Host` and a real client in simulated time. Its
- * owner runs it event by event. Unlike the simulator, it is not meant to find bugs in Raft, and its
- * faults happen only on request.
+ * A cluster for testing state machines: servers with the real `Host` and a real client, in
+ * simulated time. Its owner runs it event by event. Unlike the simulator, it is not meant to find
+ * bugs in Raft, and its faults happen only on request.
  */
 import { Random } from 'kontiki/internal/base/random.js'
 import { ClientCore, type ClientOptions, channelsOver } from 'kontiki/internal/client'

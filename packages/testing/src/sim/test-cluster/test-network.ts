@@ -1,4 +1,4 @@
-/** The connections of a test cluster. They end after a silence, as real ones do. */
+/** The connections of a test cluster: clients detect dead servers, and servers can lag. */
 import type { Dialer, Listener, ServerListener } from 'kontiki/internal/ports'
 import type { ServerId } from 'kontiki/internal/raft'
 import { SimConnections, type SimProcess } from '../network/connections.ts'
@@ -9,25 +9,13 @@ import type { TestServer } from './test-server.ts'
 const silenceMaxMs = 15_000
 
 export class TestConnections extends SimConnections {
-  /** Returns the dialer for connections between servers. */
-  override dialer(process: SimProcess): Dialer {
-    const dialer = super.dialer(process)
-    return {
-      connect: (address, events) => {
-        const connection = dialer.connect(address, events)
-        this.closeIfSilent(connection)
-        return connection
-      },
-    }
-  }
-
   /**
    * Real clients detect a dead server with pings, and watches depend on that. Simulated connections
    * have no pings, so they end after the same time of silence, and the client connects again.
    */
   clientDialer(process: SimProcess): Dialer {
     const { world } = this
-    const dialer = super.dialer(process)
+    const dialer = this.dialer(process)
     return {
       connect: (address, events) => {
         let endsAt = world.now + silenceMaxMs
