@@ -1,6 +1,6 @@
 /**
- * `openCluster`: runs a whole cluster in simulated time, to test a state machine. The servers, with
- * the `Host` of `openServer`, the client and the storage are the production code. The clock, the network and the disks are
+ * `openCluster`: runs a whole cluster in simulated time, to test a state machine. The servers, the
+ * client and the storage are the production code. The clock, the network and the disks are
  * simulated, and all randomness comes from a seed.
  */
 
@@ -39,8 +39,7 @@ import {
   type StateMachine,
 } from 'kontiki/internal/state-machine'
 import type { WithMachines } from 'kontiki/internal/store-api'
-import { TestCluster, type TestClusterOptions } from './sim/index.ts'
-import { RandomFaults } from './sim/test-cluster/random-faults.ts'
+import { Unrest as RandomFaults, TestCluster, type TestClusterOptions } from './sim/index.ts'
 import { SimulatedStamps } from './simulated-stamps.ts'
 import { SimulatedTime } from './simulated-time.ts'
 import {

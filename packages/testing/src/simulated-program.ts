@@ -25,8 +25,7 @@ import {
   type UpkeepLimits,
   type WatchingClient,
 } from 'kontiki/internal/store-api'
-import type { RunningHost } from './sim/hosts/sim-host.ts'
-import type { CrashKind, ServerProgram, TestCluster, TestServer } from './sim/index.ts'
+import type { CrashKind, RunningHost, ServerProgram, TestCluster, TestServer } from './sim/index.ts'
 import type { SimulatedTime } from './simulated-time.ts'
 
 type Waits = Pick<SimulatedTime, 'begin' | 'end'>

@@ -122,7 +122,10 @@ test('the record can be changed for a machine that reads the data of another kin
   const open = () => openServer({ ...settings, raft: quick, stateMachine })
   await expect(open()).rejects.toThrow(`write the word stateMachine into ${record}`)
   writeFileSync(record, 'statemachine')
-  await expect(open()).rejects.toThrow(`${record} names no known kind of state machine`)
+  const withoutRepair = openServer({ ...settings, stateMachine, rebuild: false })
+  await expect(withoutRepair).rejects.toThrow(`${record} names no known kind of state machine`)
+  // By default, the damaged record is restored from its copy.
+  await expect(open()).rejects.toThrow(`write the word stateMachine into ${record}`)
   writeFileSync(record, 'stateMachine')
   const server = await open()
   onTestFinished(() => server.close())
