@@ -1,0 +1,30 @@
+/** A follower whose state machine has stalled sends its clients to the leader. */
+import { expect, test } from 'vitest'
+import { noBytes } from '../../src/base/bytes.ts'
+import { requestOf } from '../../src/wire/index.ts'
+import { ReplicaWorld, resultOf, type TestServer } from './replicas.ts'
+
+test('queries and watches are refused from the stall until the follower has caught up', () => {
+  const world = new ReplicaWorld({ raft: { preVote: true, tolerateSlowDisks: true } })
+  const [leader, follower] = world.electAmong() as [TestServer, TestServer]
+  world.run(100)
+  // The follower counts as behind until it has applied two further entries.
+  const { state } = follower.replica
+  const index = state.lastApplied + 1
+  Object.assign(state, {
+    applyBacklog: { goalIndex: index + 1, since: state.now, successorMs: Infinity },
+  })
+  const refusal = 'notLeader (the state machine of this server has stalled)'
+  const ask = () => {
+    const asked = [world.query(follower), world.query(follower, '', 'stale')]
+    asked.push(world.ask(follower, requestOf('watch', world.nextRequestId(), { query: noBytes })))
+    world.run(100)
+    return asked.map((one) => resultOf(one)?.startsWith(refusal))
+  }
+  expect(ask()).toEqual([false, false, false])
+  world.run(2000)
+  expect(ask()).toEqual([true, true, true])
+  for (const text of ['x', 'y']) world.request(leader, text)
+  world.run(100)
+  expect(ask()).toEqual([false, false, false])
+})
