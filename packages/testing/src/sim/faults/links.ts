@@ -159,6 +159,8 @@ export class SlowLinks implements Workload {
   #requireTerm(term: Term, cause: string): void {
     const { deployment } = this.#world
     if (deployment.members.every(({ state }) => (state?.currentTerm ?? 0) <= term)) return
+    // A member that an earlier fault has damaged begins its rebuild with a new term.
+    if (deployment.members.some(({ state }) => (state?.rebuildTerm ?? 0) > term)) return
     this.#world.fail('liveness', `${cause} caused an election after term ${term}`)
   }
 }
