@@ -1,8 +1,13 @@
 /** The thread of `EarlyProbes`. It reports that the server is alive, and that it is not ready. */
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { createServer as createTlsServer } from 'node:https'
+import type { TlsOptions } from 'node:tls'
 import { workerData } from 'node:worker_threads'
-import type { ProbePort } from './probes.ts'
+import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
+
+export interface ProbePort extends HostAndPort {
+  readonly tls: TlsOptions | undefined
+}
 
 const reason = 'the server is loading its data'
 

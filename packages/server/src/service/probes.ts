@@ -2,17 +2,13 @@
  * Answers the probes of containers while a server is busy with its data, before it has opened its
  * ports. That work blocks the event loop, so the answers come from another thread.
  */
-import type { TlsOptions } from 'node:tls'
 import { isDeepStrictEqual } from 'node:util'
 import { Worker } from 'node:worker_threads'
-import { type HostAndPort, hostAndPort } from 'kontiki/internal/base/server-address.js'
+import { hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { credentialsOf } from 'kontiki/internal/library'
 import { bindable } from './ports.ts'
+import type { ProbePort } from './probe-thread.ts'
 import type { ServeSettings } from './settings.ts'
-
-export interface ProbePort extends HostAndPort {
-  readonly tls: TlsOptions | undefined
-}
 
 export class EarlyProbes {
   readonly #settings: ServeSettings
@@ -27,7 +23,8 @@ export class EarlyProbes {
   readonly open = (): void => {
     if (this.#thread !== null || this.#isClosed) return
     const workerData = portsOf(this.#settings)
-    this.#thread = new Worker(new URL('./probe-thread.js', import.meta.url), { workerData })
+    const program = new URL('./probe-thread.js', import.meta.url)
+    this.#thread = new Worker(program, { workerData })
     // The server can start without these answers.
     this.#thread.on('error', () => {}).unref()
   }
