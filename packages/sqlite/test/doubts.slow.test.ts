@@ -33,9 +33,10 @@ test('damage on all members fails a statement, and one damaged file is replaced 
   const servers = (await freePorts(3)).map((port, at) => `${ids[at]}=127.0.0.1:${port}`).join()
   const stopped: [string, unknown][] = []
   const members: DatabaseMember[] = []
+  const raft = { trailingEntriesMax: 0 }
   for (const id of ids) {
     const settings = { id, servers, dataDir: join(folder, id), bootstrap: true, timeoutMs: 60_000 }
-    const member = await openDatabase({ ...settings, migrations: [schema] })
+    const member = await openDatabase({ ...settings, raft, migrations: [schema] })
     onTestFinished(() => member.close())
     member.server.on('error', (error) => stopped.push([id, (error as { code?: string }).code]))
     members.push(member)
@@ -53,6 +54,9 @@ test('damage on all members fails a statement, and one damaged file is replaced 
   for (const member of members) expect(await member.all('SELECT x FROM t')).toEqual([{ x: 2 }])
   expect(stopped).toEqual([])
 
+  // The damage above is in no entry, so the new file of c must come from a snapshot.
+  await using admin = openAdmin({ servers })
+  for (const { server } of members) await admin.takeSnapshot(server.address, { timeoutMs: 60_000 })
   damage(pathOf('c'), 3)
   // The answer is the failure if c leads.
   await a.run(remove).catch((error) => expect(error.outcome).toBe('unknown'))

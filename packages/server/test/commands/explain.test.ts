@@ -169,6 +169,18 @@ describe('a server with a problem', () => {
     ])
   })
 
+  test('is reported while it repairs its data, and afterwards', () => {
+    const member = { clusterId: 'x', incarnation: 'ab', standing: 'member' as const, refusals: [] }
+    const latest = 'data/terms.json is missing'
+    const repairing = (count: number, pending: string | null) => {
+      return of({ cluster: { ...member, waiting: null, repairs: { count, pending, latest } } })
+    }
+    expect(repairing(1, latest)).toEqual([`! c is repairing its data: ${latest}`])
+    expect(repairing(2, null)).toEqual([
+      `  c has made 2 repairs since its start, last: ${latest}; check its disk`,
+    ])
+  })
+
   test('is reported if everything waits for its disk', () => {
     expect(of({ savesPending: 3, lastLogIndex: 500, durableIndex: 200 })).toEqual([
       '! c waits for its disk: 300 entries are not durable, in 3 writes',

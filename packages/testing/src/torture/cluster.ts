@@ -9,6 +9,7 @@ import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import { openClient, type ServerStatus } from 'kontiki'
 import { freePorts, Program } from '../process/index.ts'
+import { damageSomeFile } from './damage.ts'
 import type { TortureFault } from './faults.ts'
 import type { FolderRun } from './folder-test.ts'
 import { LinkProxy, Network } from './network.ts'
@@ -139,6 +140,18 @@ export class TortureCluster {
     if (this.#isClosed || process === null || process.isRunning) return
     this.note(`${this.idAt(place)} starts`)
     await process.start()
+  }
+
+  /** Whether the server is a voter, and the other voters can elect a leader without it. */
+  canBeRebuilt(place: number): boolean {
+    const status = this.#place(place).occupant?.status
+    return status?.part === 'voter' && status.voters.length >= 3
+  }
+
+  /** Damages a file of the server at the place. */
+  damage(place: number): void {
+    const process = this.#place(place).occupant
+    if (process !== null) this.note(`${process.id}: ${damageSomeFile(process.dataDir)}`)
   }
 
   pause(place: number): void {
@@ -310,12 +323,13 @@ class Place {
 }
 
 /**
- * Returns the size of all files in a directory. Files that disappear in the meantime count as 0.
+ * Returns the size of all files in a directory. Files that disappear in the meantime count as 0,
+ * and so do those that a repair has set aside.
  */
 function directoryBytes(path: string): number {
   let sum = 0
   try {
-    for (const name of readdirSync(path)) {
+    for (const name of readdirSync(path).filter((one) => !one.startsWith('damaged-'))) {
       sum += statSync(join(path, name), { throwIfNoEntry: false })?.size ?? 0
     }
   } catch {

@@ -19,7 +19,7 @@ import {
 
 /** The names of the faults. */
 export type TortureFaultKind =
-  | ('kill' | 'blackout' | 'pause')
+  | ('kill' | 'blackout' | 'pause' | 'rot' | 'damage')
   | ('partition' | 'isolate' | 'deafen' | 'mute' | 'seclude' | 'unanswer' | 'reset' | 'slow')
 
 /** The place of a server, or the server that is the leader when the fault begins. */
@@ -52,6 +52,12 @@ const killed: Pick<FaultType, 'begin' | 'end'> = {
   end: (target, place) => target.start(place),
 }
 
+/** Only the server at the first place is damaged, so that a majority always has its data. */
+const frail: Pick<FaultType, 'draw' | 'hits'> = {
+  draw: () => [0],
+  hits: (target, place) => target.isUp(place) && target.canBeRebuilt(place),
+}
+
 const isTaken = (target: TortureCluster, place: number): boolean => target.idAt(place) !== null
 
 const faultTypes: Readonly<Record<TortureFaultKind, FaultType>> = {
@@ -65,6 +71,17 @@ const faultTypes: Readonly<Record<TortureFaultKind, FaultType>> = {
     hits: (target, place) => target.isUp(place) && !target.isPaused(place),
     begin: (target, place) => target.pause(place),
     end: (target, place) => target.resume(place),
+  },
+  /** Flips a bit in a file of a running server, empties the file, or removes it. */
+  rot: { ...frail, mostMs: 0, begin: (target, place) => target.damage(place) },
+  /** Kills a server, damages one of its files in the same way, and restarts it. */
+  damage: {
+    ...killed,
+    ...frail,
+    begin: async (target, place) => {
+      await target.kill(place)
+      target.damage(place)
+    },
   },
   /** Blocks all traffic between the two sides. Clients reach both. */
   partition: { draw: side, hits: isTaken, breaks: (ids) => partition(new Set(ids)) },
