@@ -20,6 +20,7 @@ import {
   isDamage,
   isLogDamage,
   knownLogId,
+  mendSmallFiles,
   metClusterName,
   openSegmentedLog,
   problemOf,
@@ -171,6 +172,7 @@ export class DataDirectory {
   rebuild(termMin: Term, keepsSnapshot: boolean, done: (result: NewLog | Error) => void): void {
     const replace = (): NewLog | Error => {
       try {
+        this.#mendSmallFiles()
         const bound = boundOfRebuild(this.#termBound(), termMin)
         giveUpLog(this.#disk, this.#logId, bound, this.#parts.checksum)
         if (!keepsSnapshot) setSnapshotsAside(this.#disk)
@@ -192,6 +194,7 @@ export class DataDirectory {
    * be in progress. Returns the new rebuild term, which is at least `termMin`.
    */
   markOutdated(termMin: Term): { readonly rebuildTerm: Term; readonly start: StartRecord } {
+    this.#mendSmallFiles()
     const limit = this.#limit as TermLimit
     const bound = boundOfRebuild(limit.bound, termMin)
     limit.replace(bound)
@@ -250,6 +253,12 @@ export class DataDirectory {
   #beginAt(log: SegmentedLog, { rebuildTerm }: TermBound): StartRecord {
     if (log !== this.#log) return this.begin(log, rebuildTerm)
     return countStart(this.#disk, log.logId, this.startId, this.#parts.checksum, rebuildTerm)
+  }
+
+  /** The background check pauses while a member waits for a leader. */
+  #mendSmallFiles(): void {
+    for (const name of this.#disk.damaged()) this.#disk.rewrite(name)
+    mendSmallFiles(this.#disk, this.#parts.checksum)
   }
 
   #open(): SegmentedLog {

@@ -21,8 +21,14 @@ import {
   isBelievable,
   type Replica,
 } from '../replica/index.ts'
-import { isDamage } from '../state-machine/index.ts'
-import { problemOf, type RepairNeeds, type StartRecord, termMargin } from '../storage/index.ts'
+import { isDamage, type Runnable, runnerOf } from '../state-machine/index.ts'
+import {
+  isLogDamage,
+  problemOf,
+  type RepairNeeds,
+  type StartRecord,
+  termMargin,
+} from '../storage/index.ts'
 import { decodeFromReplica, MessageEncoder } from '../wire/index.ts'
 import type { MemberData } from './data.ts'
 import type { DataDirectory, NewLog } from './directory.ts'
@@ -33,6 +39,7 @@ interface SharedParts {
   readonly plan: {
     readonly id: string
     readonly rebuild: boolean
+    readonly machine: Runnable
     readonly raft: Partial<RaftOptions>
   }
   readonly data: MemberData
@@ -166,25 +173,23 @@ export class Repairs {
   }
 
   /**
-   * Whether the member continues after its replica has stopped with this error. State machines on
-   * disk are replaced only once, because a fault that returns is probably one of the program.
+   * Whether the member continues after its replica has stopped with this error: its log has lost an
+   * entry that was not applied yet, or a state machine on disk is damaged. State machines are
+   * replaced only once, because a fault that returns is probably one of the program.
    */
   survives(error: Error): boolean {
     const { plan, data } = this.#parts
     const state = this.#member.replica()?.state
     if (!plan.rebuild || data.directory === undefined || state === undefined) return false
-    if (data.machineFiles === undefined) return false
-    const hasOthers = votersOf(state.configuration).some((id) => id !== plan.id)
-    return (
-      hasOthers &&
-      !this.#hasReplacedMachines &&
-      (isDamage(error) || error instanceof DivergenceError)
-    )
+    if (votersOf(state.configuration).every((id) => id === plan.id)) return false
+    if (isLogDamage(error)) return true
+    if (data.machineFiles === undefined || this.#hasReplacedMachines) return false
+    return isDamage(error) || error instanceof DivergenceError
   }
 
   /** Handles an error for which {@link survives} is true. */
   replicaStopped(error: Error): void {
-    this.#hasReplacedMachines = true
+    this.#hasReplacedMachines ||= !isLogDamage(error)
     const waiting = this.#wait(
       problemOf(error).replace(/^server .* has stopped, because /, ''),
       false,
@@ -192,13 +197,28 @@ export class Repairs {
     // Not during the call in which the replica has failed, which may still use the state machine.
     this.#parts.clock.soon(() => {
       if (this.#isClosed) return
-      this.#parts.data.machineFiles?.suspend(
-        this.#then(() => {
-          waiting.probe = this.#newProbe()
-        }),
-      )
+      const probe = this.#then(() => {
+        waiting.probe = this.#newProbe()
+      })
+      // If a state machine cannot be reset, the server stops, and its next start is rebuilt.
+      this.#resetMachines((failure) => probe(failure && error))
     })
     this.#member.withdraw(true)
+  }
+
+  #resetMachines(done: (error: Error | null) => void): void {
+    const { data, plan } = this.#parts
+    if (data.machineFiles !== undefined) {
+      data.machineFiles.suspend(done)
+      return
+    }
+    try {
+      runnerOf(plan.machine).reset()
+    } catch (error) {
+      done(error as Error)
+      return
+    }
+    done(null)
   }
 
   /** Handles a message from another server while the member waits. */

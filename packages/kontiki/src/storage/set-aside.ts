@@ -8,7 +8,7 @@ import type { Disk, ReadableDisk } from '../ports/index.ts'
 import type { Snapshot, Term } from '../raft/index.ts'
 import { type TermBound, termMargin, writeTermBound } from './directory-files.ts'
 import { reserveName } from './disk-full.ts'
-import { isDamage, isFull, type StorageError } from './errors.ts'
+import { isDamage, isFull, isMissing, StorageError } from './errors.ts'
 import { reconcile, recoverLog } from './recovery.ts'
 import {
   encodeHeader,
@@ -29,7 +29,8 @@ function isOfLog(name: string): boolean {
 
 /** Returns true for the damage or the loss of a segment or a snapshot. */
 export function isLogDamage(error: unknown): error is StorageError {
-  return isDamage(error) && error.file !== null && isOfLog(error.file)
+  if (!(error instanceof StorageError) || !isOfLog(error.file ?? '')) return false
+  return isMissing(error) || isDamage(error)
 }
 
 /** Removes the files that an earlier repair has set aside. */

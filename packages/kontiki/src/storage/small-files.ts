@@ -170,7 +170,8 @@ export function mendSmallFiles(disk: Disk, checksum: Checksum): string[] {
   }
   const lines: string[] = []
   // Without any segment and any other small file, the directory was emptied on purpose.
-  const isUsed = segmentNumbers(names).length > 0 || names.includes(termBoundName)
+  const marks = [termBoundName, startCountName, startRecordName]
+  const isUsed = segmentNumbers(names).length > 0 || marks.some((name) => names.includes(name))
   for (const name of isUsed ? [identityName, clusterRecordName] : []) {
     if (isWhole(name) || !isWhole(copyNames.get(name) as string)) continue
     restoreFromCopy(disk, name)
