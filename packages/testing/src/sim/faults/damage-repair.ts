@@ -41,11 +41,16 @@ export const repairFaults: readonly Fault[] = [
 /** Longer than a damaged server waits before it asks a leader, and than a leader stays alone. */
 const majorityDownMs = 4000
 
+/** Within this time, a restarted server has contacted all members. */
+const reconnectingMs = 1500
+
 export class SelfRepair implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   /** The highest rebuild term of each data directory, by its incarnation. */
   readonly #rebuildTerms = new Map<number, Term>()
+  /** The rebuild term of each running core, as of its previous turn. */
+  readonly #seenRebuildTerms = new WeakMap<RaftState, Term>()
   /** The number of restarts still to come while a damaged log is rebuilt. */
   #restartsToCome = 0
 
@@ -87,9 +92,10 @@ export class SelfRepair implements Workload {
   }
 
   afterTurn(server: WorldServer): void {
-    if (server.isOutdated) this.#watchOlderCopy(server)
+    if (server.isOutdated || this.#hasRejoined(server)) this.#watchOlderCopy(server)
     const { state, incarnation } = server
     if (state === null) return
+    this.#seenRebuildTerms.set(state, state.rebuildTerm)
     const known = Math.max(this.#rebuildTerms.get(incarnation) ?? 0, state.rebuildTerm)
     if (known === 0) return
     this.#rebuildTerms.set(incarnation, known)
@@ -184,6 +190,16 @@ export class SelfRepair implements Workload {
     world.marks.hit('two copies of a data directory ran at once')
     world.run(world.now + this.#random.between(100, 2000))
     second.crash('kill')
+    // Members that have accepted the copy refuse the original, which is repaired after a restart.
+    server.crash('kill')
+    server.isDamaged = true
+    server.start()
+    world.run(world.now + reconnectingMs)
+  }
+
+  /** Whether a running server has just begun a rebuild with the log that it has. */
+  #hasRejoined({ state }: WorldServer): boolean {
+    return state !== null && state.rebuildTerm > (this.#seenRebuildTerms.get(state) ?? Infinity)
   }
 
   /** Lets the checkers see a server again once it knows that its directory is an older copy. */
@@ -198,6 +214,7 @@ export class SelfRepair implements Workload {
     if (!checkers.startsNewLog(server.id, { ...kept, ...terms })) {
       this.#world.fail('durable data is kept', `${server.id} is rebuilt in an earlier term`)
     }
+    if (!server.isOutdated) return
     server.isOutdated = false
     const { lastApplied: lastIndex, digest } = replica
     if (lastIndex === 0) return
