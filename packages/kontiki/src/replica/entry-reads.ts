@@ -5,7 +5,8 @@ import type { RaftDriver } from './driver.ts'
 
 /**
  * Performs one read. If the disk has lost an entry that is applied, a snapshot replaces the entry,
- * and the followers get that snapshot. Without an entry that is not applied, the server stops.
+ * and the followers get that snapshot. If the entry is not applied, the replica stops, and its
+ * member gets the data from the other servers.
  */
 export function readEntries(
   read: Required<Recovered>['stored']['read'] | undefined,

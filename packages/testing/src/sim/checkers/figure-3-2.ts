@@ -455,7 +455,7 @@ export class Seen {
 
   /**
    * Returns how the log has changed since the last look; null if it has not. Entries through
-   * `coveredIndex` have left the server's memory and may be different objects, so they are compared by
+   * `coveredIndex` may have left the server's memory and be other objects. They are compared by
    * index and term (log matching).
    */
   look(log: LogView, coveredIndex: LogIndex = 0): LogChange | null {
