@@ -1,6 +1,7 @@
 /** The lines of the server's log, and the list of their events. */
 import { readFileSync } from 'node:fs'
 import { hostname } from 'node:os'
+import { stripVTControlCharacters } from 'node:util'
 import { expect, test, vi } from 'vitest'
 import {
   type LogEvent,
@@ -34,7 +35,8 @@ test('JSON has the fields of pino, and those of the event', () => {
 })
 
 test('auto writes text only to a terminal', () => {
-  expect(written('auto', { isTTY: true })).toMatch(/^\d{4}-\S+Z warn {2}full\n$/)
+  const visible = stripVTControlCharacters(written('auto', { isTTY: true }))
+  expect(visible).toMatch(/^\d{4}-\S+Z warn {2}full\n$/)
   expect(written('auto')).toMatch(/^\{"level":40,/)
 })
 
