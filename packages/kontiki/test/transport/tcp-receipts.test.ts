@@ -36,7 +36,7 @@ test('a client that has never sent a ping receives only its answer', async () =>
   expect(Buffer.concat(raw.received)).toEqual(framed('ok'))
 })
 
-test('a sender asks for receipts before a large frame, and reports progress both ways', async () => {
+test('a sender asks for receipts before a large frame, and reports all progress', async () => {
   const server = createServer()
   await once(server.listen(0, host), 'listening')
   atEnd(() => void server.close())

@@ -102,12 +102,12 @@ export class SimConnections {
     else this.#uplinks.set(host, new Uplink(this.world, bandwidth))
   }
 
-  /** Returns null if the host has never had a limit, or has had none since it was last idle. */
+  /** Returns null if the host has no limit. */
   uplinkOf(host: string): Uplink | null {
     return this.#uplinks.get(host) ?? null
   }
 
-  /** Lets one end of a connection between servers close it after a silence, as over TCP. */
+  /** Lets one end of a connection between servers close it after a silence. */
   closeIfSilent(connection: Connection): void {
     if (connection instanceof LineEnd) connection.watchSilence(0)
   }
@@ -135,7 +135,7 @@ export class SimConnections {
     this.sweep(line)
   }
 
-  /** Ends all delays, limits, blocks and new breaks. Connections that are already broken stay so. */
+  /** Ends all delays, limits, blocks and new breaks. Broken connections stay broken. */
   calm(): void {
     this.isCalm = true
     this.options = {
