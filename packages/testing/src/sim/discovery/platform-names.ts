@@ -107,6 +107,10 @@ export class NamesAndAddresses implements Workload {
 
   afterRecovery(): void {
     this.#neighbor?.crash('kill')
+    // During the faults, later restarts at new addresses often undo a rotation.
+    if (!this.#world.options.faults.includes('rotations') || this.#random.chance(0.6)) return
+    this.rotate()
+    this.#world.recover('a rotation of addresses')
   }
 
   listNeighbor(forMs: Milliseconds): void {
