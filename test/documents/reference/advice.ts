@@ -184,8 +184,8 @@ export const processWarnings: Advice = {
 }
 
 export const serverWarnings: Advice = {
-  WAITING: `The server waits for the other initial members, for its discovery, or to be added. With \`discover\`, it may also have lost its majority. The
-    text says what is missing.`,
+  WAITING: `The server waits for the other initial members, for its discovery, or to be added.
+    With \`discover\`, it may also have lost its majority. The text says what is missing.`,
   NO_LEADER: `The server has had no leader for 10 seconds.
     [\`kontiki explain\`](../operations/troubleshooting.md) shows why.`,
   'DISK_FULL DISK_SPACE': `[The disk is full](../operations/troubleshooting.md#a-full-disk), or

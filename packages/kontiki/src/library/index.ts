@@ -95,7 +95,6 @@ export {
   credentialsOf,
   ownClientOptions,
   replicaOptions,
-  serverSettingNames,
   tlsFilesIn,
   tlsOf,
 } from './options.ts'
@@ -106,5 +105,4 @@ export * from './sharing.ts'
 export { onAbort, withFirstOf } from './signals.ts'
 export type { Telemetry } from './telemetry.ts'
 export { checkTelemetry, OperationReporter, reportServer } from './telemetry.ts'
-export { withParsedText } from './text-options.ts'
 export { knownOptions, pick, quoted, warnOfIgnored, warnOnce } from './warnings.ts'

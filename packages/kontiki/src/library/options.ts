@@ -39,7 +39,6 @@ import {
   serviceOptions,
   snapshotOptions,
 } from '../replica/index.ts'
-import { parseSettings, settingNames } from '../settings/index.ts'
 import { type ByteMachine, Runner, type StateMachine, withCodecs } from '../state-machine/index.ts'
 import {
   type ConnectionLimits,
@@ -251,13 +250,12 @@ export const raftDefaults: Partial<RaftOptions> = {
 const windowMax = 16 * 1024
 
 /**
- * Checks the settings of `openServer` and fills in the defaults. Throws an {@link OptionError} if a
- * setting is invalid.
+ * Checks the parsed settings of `openServer`, and fills in the defaults. Throws an
+ * {@link OptionError} if a setting is invalid.
  */
 export function serverPlan<Command, Query, Result, Answer>(
-  given: ServerSettings<Command, Query, Result, Answer>,
+  settings: ServerSettings<Command, Query, Result, Answer>,
 ): ServerPlan {
-  const settings = parseSettings('openServer', given)
   const isListed = settings.discover === undefined && !isAlone(settings)
   const listed = isListed ? listedPlace(settings) : null
   const dataDir = checkStorage(settings.dataDir, settings.storage)
@@ -470,9 +468,6 @@ function checkMessages(raft: RaftOptions): void {
     throw new OptionError(name, problem)
   }
 }
-
-/** The names of all settings of `openServer`. */
-export const serverSettingNames: readonly string[] = settingNames('openServer')
 
 /**
  * Checks that each group of options is an object. This needs the original settings: after merging

@@ -1,3 +1,3 @@
 /** The settings of servers and clients: their table, and the parsers of their values. */
 export type { Opener } from './table.ts'
-export { identifyingSettings, parseSettings, parseValues, settingNames } from './table.ts'
+export { identifyingSettings, parseSettings, parseValues } from './table.ts'

@@ -87,7 +87,7 @@ const partsOf: Readonly<Record<Opener, readonly Part[]>> = {
 export const identifyingSettings: readonly string[] = namesWhere((row) => row.identifies === true)
 
 /** Returns the names of the settings that a function accepts. */
-export function settingNames(opener: Opener): string[] {
+function settingNames(opener: Opener): string[] {
   return namesWhere((row) => row.of.some((part) => partsOf[opener].includes(part)))
 }
 

@@ -1,4 +1,5 @@
 /** What programs can rely on in all errors and warnings, and in options that are undefined. */
+
 import { getEventListeners } from 'node:events'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Counter } from '../../../../test/harness/machines.ts'
@@ -7,6 +8,7 @@ import { collectWarnings } from '../../../../test/harness/warnings.ts'
 import * as kontiki from '../../src/index.ts'
 import { replicaOptions, serverPlan } from '../../src/library/options.ts'
 import { ServerEmitter } from '../../src/library/server-events.ts'
+import { parseSettings } from '../../src/settings/index.ts'
 
 const { KontikiError, OptionError, StoreError, openAdmin, openClient, openServer } = kontiki
 
@@ -65,7 +67,9 @@ test('an option that is undefined has its default', () => {
   for (const group of ['raft', 'client', 'snapshots', 'service'] as const) {
     const names = [...Object.keys(plan[group]), ...(group === 'service' ? ['followerReads'] : [])]
     const unset = Object.fromEntries(names.map((name) => [name, undefined]))
-    expect(serverPlan({ ...settings, [group]: unset })[group]).toStrictEqual(plan[group])
+    expect(
+      serverPlan(parseSettings('openServer', { ...settings, [group]: unset }))[group],
+    ).toStrictEqual(plan[group])
   }
   expect(replicaOptions({ raft: { preVote: undefined as never } }).raft.preVote).toBe(true)
 })

@@ -1,16 +1,18 @@
 /** Settings of a server that are given as text, or under a former name. */
+
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { connectStore, openClient } from '../../src/index.ts'
 import { serverPlan } from '../../src/library/options.ts'
 import { raftOptions } from '../../src/raft/index.ts'
+import { parseSettings } from '../../src/settings/index.ts'
 
 const stateMachine = { apply() {}, query() {}, snapshot() {}, restore() {} }
 
 function planOf(settings: object) {
   const usual = { id: 'a', servers: 'a=127.0.0.1:1', dataDir: 'data', stateMachine }
-  return serverPlan({ ...usual, ...settings } as never)
+  return serverPlan(parseSettings('openServer', { ...usual, ...settings } as never))
 }
 
 test('the former names refill and diskSilenceMaxMs have the effect of the present ones', () => {

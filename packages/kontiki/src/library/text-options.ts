@@ -1,1 +1,0 @@
-export { parseValues as withParsedText } from '../settings/index.ts'
