@@ -329,8 +329,8 @@ const ofPrograms = { programs: true }
 
 const withoutGuard = {
   file: storeApi('lock-acquisition'),
-  replace: '      void guard(this.#connection, queue, place, lease)\n',
-  by: '',
+  replace: 'void guard(this.#connection, queue, place, lease)',
+  by: ';',
 }
 
 /** @type {import('./list.mjs').Mutant[]} */
@@ -354,10 +354,18 @@ export const mutantsOfPrograms = [
   {
     name: 'lost-lock-resolves',
     file: storeApi('locks'),
-    replace: 'if (await held.wasKept()) return result',
+    replace: 'if (seemsKept && !held.wasGoneAtRelease()) return result',
     by: 'if (true) return result',
     bug: '`lock` resolves although its key was deleted during the action',
     overrides: ofPrograms,
+  },
+  {
+    name: 'read-shares-an-earlier-index',
+    file: storeApi('local-reads'),
+    replace: '        this.#next = null\n        this.#askForIndex(resolve)',
+    by: '        this.#askForIndex((isCurrent) => { this.#next = null; resolve(isCurrent) })',
+    bug: 'a read joins a request for a read index that has already left, and misses a write',
+    tests: ['packages/kontiki/test/store-api/local-reads.test.ts'],
   },
   {
     name: 'list-waits-for-one-name',
@@ -451,7 +459,7 @@ export const mutantsOfPrograms = [
   {
     name: 'close-keeps-leases',
     file: storeApi('connection'),
-    replace: 'if (this.#leases.size > 0) {',
+    replace: 'if (this.#leases.size + spares.length > 0) {',
     by: 'if (false) {',
     bug: 'a lock stays taken for its time to live after its holder has closed the store',
     overrides: ofPrograms,

@@ -169,7 +169,9 @@ export class SimulatedMember extends LocalConnection<EmbeddedServer> {
   ): SimulatedMember {
     const program = new EmbeddedServer(world, time, server)
     server.program = program
-    return new SimulatedMember(program, machine, limits, program)
+    const member = new SimulatedMember(program, machine, limits, program)
+    member.readFrom((server.running as RunningHost).host.member, machine)
+    return member
   }
 
   override soon(send: () => void): void {

@@ -313,7 +313,7 @@ describe('the lease of a released lock', () => {
     expect(await keyWhileHeld(ada, 'd')).not.toBe(lease)
   })
 
-  test('is renewed first if it is old, so that a holder survives a pause below its ttl', async () => {
+  test('is renewed if it is old, so that a holder survives a pause below its ttl', async () => {
     const { cluster, ada, bob } = open()
     await ada.lock('first', () => {})
     await ada.sleep(8000)
