@@ -5,6 +5,9 @@ import type { RaftOptions } from 'kontiki/internal/raft'
 import type { GivenServiceOptions } from 'kontiki/internal/replica'
 import { storeServerSettings } from 'kontiki/internal/store-api'
 import { Platform } from './discovery/platform.ts'
+import { CopiedDirectories } from './discovery/platform-copies.ts'
+import { NamesAndAddresses } from './discovery/platform-names.ts'
+import { Resize } from './discovery/platform-resize.ts'
 import { Damage } from './faults/damage.ts'
 import { SelfRepair } from './faults/damage-repair.ts'
 import { faultNamed, faultNames } from './faults/faults.ts'
@@ -42,10 +45,13 @@ function createWorkloads(world: HostWorld): [Deployment, ...Workload[]] {
     [kind === 'members', Damage],
     [true, SelfRepair],
     [kind === 'discovery', DiscoveryChecks],
+    [kind === 'discovery', NamesAndAddresses],
+    [kind === 'discovery', CopiedDirectories],
     [hasStore, StoreClients],
     [hasUpgrade, Upgrade],
     [kind === 'discovery', SharedMembers],
     [hasLedger, Ledger],
+    [kind === 'discovery', Resize],
     [kind === 'discovery', RollingDeploy],
     [kind === 'members', SlowLinks],
   ]

@@ -7,6 +7,7 @@
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import { platformFaults } from '../discovery/platform.ts'
+import { nameFaults } from '../discovery/platform-names.ts'
 import type { SimDisk } from '../disk/disk.ts'
 import type { Fault } from '../hosts/nemesis.ts'
 import { bothWays, bridge, fewLinks, oneWay, places } from '../network/topology.ts'
@@ -322,6 +323,7 @@ const faults: readonly Fault[] = [
     strikeHost: ({ world }, server) => world.workload(Operator)?.move(server),
   },
   ...platformFaults,
+  ...nameFaults,
   ...workerFaults,
 ]
 
