@@ -142,9 +142,11 @@ describe('a snapshot does not trim the log', () => {
 
   test('until the disk is full', () => {
     const { world, leader, isTrimmed } = lag()
+    // Otherwise it would pass the leadership on, and trim its log as a follower.
+    world.cutOff.add(leader.id)
     Object.assign(leader.replica.state, { diskIsFull: true })
-    world.run(timeoutMs / 3)
-    expect(isTrimmed()).toBe(true)
+    world.run(timeoutMs / 5)
+    expect([leader.replica.state.role.kind, isTrimmed()]).toEqual(['leader', true])
   })
 })
 
