@@ -79,9 +79,10 @@ export class DiscoveryChecks implements Workload {
     const { sizeMax, displaced } = this.#platform
     if (voters.length > sizeMax) fail(`makes ${voters.length} voters`)
     const removed = world.server(votersOld?.find((id) => !voters.includes(id)) ?? '')
-    // While `size` shrinks, voters that work lose their votes.
     if (votersOld === null || removed === undefined) return
-    if (votersOld.length > this.#platform.size && voters.length < votersOld.length) return
+    // During a change of `size`, a leader removes the voters beyond its own setting.
+    const size = leader.running?.parts.discovery?.size ?? sizeMax
+    if (votersOld.length > size && voters.length < votersOld.length) return
     world.marks.hit('voter replaced by its leader')
     const isDisturbed = removed.isDisturbed || leader.isDisturbed
     if (!isDisturbed) fail(`takes the vote of ${removed.id}, which works`)
