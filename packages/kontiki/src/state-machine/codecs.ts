@@ -105,6 +105,9 @@ function methodsOfBytes(machine: object): Partial<ByteMachine> {
     'applyInSteps',
     'queryInSteps',
     'restoreInSteps',
+    'snapshotGuests',
+    'restoreGuest',
+    'queryLater',
     'stamped',
     'delayQuery',
     // A machine of the program can have a method of this name with another meaning.

@@ -3,8 +3,8 @@
  * `ByteMachine`, `DiskRunner` runs a state machine on disk, and a router combines several runners.
  */
 import { assert } from '../base/assert.ts'
-import type { Steps } from '../base/steps.ts'
-import type { Done } from './disk-port.ts'
+import { finish, type Steps } from '../base/steps.ts'
+import type { Done, Ended } from './disk-port.ts'
 import type { DiskRunner } from './disk-runner.ts'
 import type { ActiveFeatures } from './features.ts'
 import { SnapshotError } from './session-encoding.ts'
@@ -118,7 +118,20 @@ class MemoryRunner extends Runner {
 
   answering(query: Uint8Array, bytesMax: number): Answering {
     const machine = this.#machine
-    return machine.queryInSteps?.(query, bytesMax) ?? oneStep(() => machine.query(query))
+    const steps = (): Steps<Uint8Array> => {
+      return machine.queryInSteps?.(query, bytesMax) ?? oneStep(() => machine.query(query))
+    }
+    if (machine.queryLater === undefined) return steps()
+    return (done) => {
+      let ended: Ended<Uint8Array>
+      try {
+        if (machine.queryLater?.(query, done) === true) return
+        ended = { value: finish(steps()) }
+      } catch (error) {
+        ended = { error }
+      }
+      done(ended)
+    }
   }
 
   snapshot(): Iterable<Uint8Array> {
@@ -149,6 +162,14 @@ class MemoryRunner extends Runner {
 
   override nextSnapshotBytes(): number {
     return this.#machine.nextSnapshotBytes?.() ?? 0
+  }
+
+  override snapshotGuests(): Iterable<Uint8Array>[] {
+    return this.#machine.snapshotGuests?.() ?? []
+  }
+
+  override restoreGuest(section: Iterable<Uint8Array>): Steps<void> {
+    return this.#machine.restoreGuest?.(section) ?? super.restoreGuest(section)
   }
 }
 

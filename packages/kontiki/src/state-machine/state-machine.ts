@@ -120,13 +120,13 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
   /** @deprecated No server calls it. Use the setting `machines` of `openStore`. */
   guests?(): ReadonlyMap<string, ByteMachine>
 
-  /** @deprecated No server calls it. Use the setting `machines` of `openStore`. */
+  /** @deprecated Use the setting `machines` of `openStore`. */
   snapshotGuests?(): Iterable<Uint8Array>[]
 
   /** @deprecated No server calls it. Use the setting `machines` of `openStore`. */
   describeGuests?(): MachineStats
 
-  /** @deprecated No server calls it. Use the setting `machines` of `openStore`. */
+  /** @deprecated Use the setting `machines` of `openStore`. */
   restoreGuest?(section: Iterable<Uint8Array>): Steps<void>
 
   /** Describes a command in a few words, for a page that shows the log. Null if it is invalid. */
@@ -147,7 +147,7 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
    */
   delayQuery?(query: Uint8Array): (() => boolean) | null
 
-  /** @deprecated No server calls it. Use `defineDiskMachine`. */
+  /** @deprecated Use `defineDiskMachine`. */
   queryLater?(query: Uint8Array, done: Done<Uint8Array>): boolean
 }
 
