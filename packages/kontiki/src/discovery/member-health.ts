@@ -56,10 +56,14 @@ export function assess(input: AutopilotInput): Assessment {
   })
   // The largest setting counts. Otherwise new instances with a larger one would never be ready.
   const sizes = staying.map(({ size }) => size || input.size)
+  const voters = members.filter(({ part }) => part === 'voter')
+  // A new leader must not take a voter for surplus before all members have reported their settings.
+  const hasReported = (member: Member): boolean => running.some((one) => isOf(one, member, input))
+  if (members.some((one) => !one.isSilent && !hasReported(one))) sizes.push(voters.length)
   return {
     size: sizes.length > 0 ? Math.max(...sizes) : input.size,
     members,
-    voters: members.filter(({ part }) => part === 'voter'),
+    voters,
     learners: members.filter(({ part }) => part === 'learner'),
     newcomers,
   }

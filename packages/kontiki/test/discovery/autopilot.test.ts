@@ -230,3 +230,9 @@ test('a closing voter waits for its removal if the cluster shrinks', () => {
   model.settle()
   expect(readinessFor(closing, model.input).mayLeave).toBe(true)
 })
+
+test('a new leader removes no voter as surplus before all members have reported their size', () => {
+  const running = [info(1), info(2, { isLeaving: true }), info(3), info(4, { size: 5 })]
+  const { input } = new Model(3, recorded(4), running)
+  expect(nextDecision({ ...input, running: running.slice(0, 3) })).toBeNull()
+})
