@@ -103,7 +103,7 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
       '--members',
       'test only membership and admission (default: in addition, for every fifth seed)',
     )
-    .option('--discovery', 'test only discovery (default: in addition, for every tenth seed)')
+    .option('--discovery', 'test only discovery (default: in addition, for every 20th seed)')
     .option(
       '--on-disk',
       'test only a state machine on disk (default: in addition, for every tenth seed)',

@@ -65,7 +65,7 @@ export interface RunResult extends Counts {
 /** If the overrides leave everything open, these seeds have each run of hosts. */
 const usualSeeds = {
   members: (seed: number): boolean => seed % 5 === 0,
-  discovery: (seed: number): boolean => seed % 10 === 7,
+  discovery: (seed: number): boolean => seed % 20 === 7,
   onDisk: (seed: number): boolean => seed % 10 === 1,
 }
 

@@ -1,6 +1,7 @@
 /** The runs in which each simulated server is the `Host` that programs open. */
 import { expect, test } from 'vitest'
-import { type Mark, runSeed, tellStory } from '../../src/sim/index.ts'
+import { createHostWorld } from '../../src/sim/host-runs.ts'
+import { type Mark, Marks, runSeed, tellStory } from '../../src/sim/index.ts'
 
 /** The run of the core, which comes first, is kept short. */
 const usual = { foreign: null, safetyMs: 100, faults: null }
@@ -19,7 +20,9 @@ test.each([null, 5])(
   'one seed has discovery, workers, a store, state on disk and an upgrade (servers: %s)',
   (servers) => {
     let missed = together
-    for (let seed = 7; seed < 200 && missed.length > 0; seed += 10) {
+    for (let seed = 7; seed < 600 && missed.length > 0; seed += 20) {
+      const { options } = createHostWorld('discovery', seed, { ...usual, servers }, new Marks())
+      if (!options.hasUpgrade) continue
       const result = runSeed(seed, { ...usual, servers })
       if (result.failure !== null) throw new Error(tellStory(result, null))
       if (servers !== null) expect(result.discovery?.options.size).toBe(servers)
