@@ -39,7 +39,7 @@ import {
   type StateMachine,
 } from 'kontiki/internal/state-machine'
 import type { WithMachines } from 'kontiki/internal/store-api'
-import { Unrest as RandomFaults, TestCluster, type TestClusterOptions } from './sim/index.ts'
+import { RandomFaults, TestCluster, type TestClusterOptions } from './sim/index.ts'
 import { SimulatedStamps } from './simulated-stamps.ts'
 import { SimulatedTime } from './simulated-time.ts'
 import {

@@ -19,7 +19,16 @@ import {
   nextMembershipStep,
 } from '../client/index.ts'
 import type { LogIndex, ServerId } from '../raft/index.ts'
-import { parseSettings } from '../settings/index.ts'
+import {
+  channelsOf,
+  checkName,
+  type LoginSetting,
+  parseAddress,
+  parseSettings,
+  type SecretSetting,
+  type TlsSetting,
+  tlsOf,
+} from '../settings/index.ts'
 import type { AdminAnswer, AdminQuestion, MembersAnswer, SnapshotAnswer } from '../wire/index.ts'
 import { type BackupSettings, takeBackup } from './backup.ts'
 import { type ClusterLocation, LocatedCluster } from './discovering-client.ts'
@@ -30,15 +39,6 @@ import {
   type OperationSettings,
   operationOptions,
 } from './operations.ts'
-import {
-  channelsOf,
-  checkName,
-  type LoginSetting,
-  parseAddress,
-  type SecretSetting,
-  type TlsSetting,
-  tlsOf,
-} from './options.ts'
 import { onAbort } from './signals.ts'
 import { knownOptions } from './warnings.ts'
 

@@ -3,10 +3,11 @@ import { resolve } from 'node:path'
 import { OptionError } from '../base/options.ts'
 import { ClientCore, type ClientParts, type GivenServer } from '../client/index.ts'
 import { userPath } from '../disk/index.ts'
+import { parseServers, type ServerList } from '../settings/index.ts'
 import { NodeClock } from '../transport/index.ts'
 import { channelsAt, ownMember } from './directory-holder.ts'
 import { addressSource, type DiscoverSetting } from './look-up.ts'
-import { makeRandom, parseServers, type ServerList } from './options.ts'
+import { makeRandom } from './options.ts'
 
 /** Where a client finds its cluster. One of these settings is needed. */
 export interface ClusterLocation {

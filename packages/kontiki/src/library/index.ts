@@ -1,7 +1,21 @@
 /** Servers, clients and administration for any state machine, with promises and real I/O. */
 
 export type { ServerGuard } from '../host/index.ts'
-export { parseSettings, parseValues } from '../settings/index.ts'
+export type {
+  Login,
+  LoginSetting,
+  SecretSetting,
+  ServerList,
+  TlsSetting,
+} from '../settings/index.ts'
+export {
+  checkName,
+  credentialsOf,
+  parseSettings,
+  parseValues,
+  tlsFilesIn,
+  tlsOf,
+} from '../settings/index.ts'
 export type {
   AddSettings,
   Admin,
@@ -79,25 +93,8 @@ export {
   queryOptions,
   rejectionFor,
 } from './operations.ts'
-export type {
-  DiskServerSettings,
-  Login,
-  LoginSetting,
-  MachineServerSettings,
-  SecretSetting,
-  ServerList,
-  ServerSettings,
-  TlsSetting,
-} from './options.ts'
-export {
-  checkMachine,
-  checkName,
-  credentialsOf,
-  ownClientOptions,
-  replicaOptions,
-  tlsFilesIn,
-  tlsOf,
-} from './options.ts'
+export type { DiskServerSettings, MachineServerSettings, ServerSettings } from './options.ts'
+export { checkMachine, ownClientOptions, replicaOptions } from './options.ts'
 export { packageFile } from './package-file.ts'
 export type { Listener, ServerEvents } from './server-events.ts'
 export { ServerEmitter } from './server-events.ts'

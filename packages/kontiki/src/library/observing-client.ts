@@ -1,18 +1,18 @@
 /** A client that asks servers what they do, for a page that shows a running cluster. */
 import { ClientCore, clientOptions } from '../client/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
+import {
+  channelsOf,
+  type LoginSetting,
+  parseServers,
+  type ServerList,
+  type TlsSetting,
+} from '../settings/index.ts'
 import { NodeClock } from '../transport/index.ts'
 import type { ObservedAnswer } from '../wire/index.ts'
 import { ask } from './admin.ts'
 import { call } from './operations.ts'
-import {
-  channelsOf,
-  type LoginSetting,
-  makeRandom,
-  parseServers,
-  type ServerList,
-  type TlsSetting,
-} from './options.ts'
+import { makeRandom } from './options.ts'
 
 /** A server that has not answered by then counts as unreachable. */
 const timeoutMs = 1000

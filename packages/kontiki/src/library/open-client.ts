@@ -13,7 +13,15 @@ import {
   KontikiError,
 } from '../client/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
-import { parseSettings } from '../settings/index.ts'
+import {
+  channelsOf,
+  checkName,
+  type Login,
+  parseSettings,
+  type SecretSetting,
+  type TlsSetting,
+  tlsOf,
+} from '../settings/index.ts'
 import {
   hasMachine,
   type Machine,
@@ -35,14 +43,6 @@ import {
   type ProposeSettings,
   type QuerySettings,
 } from './operations.ts'
-import {
-  channelsOf,
-  checkName,
-  type Login,
-  type SecretSetting,
-  type TlsSetting,
-  tlsOf,
-} from './options.ts'
 import { onAbort } from './signals.ts'
 import { checkTelemetry, reportOperations, type Telemetry } from './telemetry.ts'
 import { knownOptions } from './warnings.ts'

@@ -1,35 +1,15 @@
 /**
- * The settings of `openServer`, and the parsers for server names and addresses. Settings are
- * checked once, before any file or port is opened.
+ * The settings of `openServer`, and the plan that follows from them. Settings are checked before
+ * any file or port is opened.
  */
+
 import { randomBytes } from 'node:crypto'
 import { isIP } from 'node:net'
-import { resolve } from 'node:path'
 import { isJoinToken, joinTokenBytes } from '../base/invitation.ts'
 import { checkCount, checkNames, OptionError, withoutUndefined } from '../base/options.ts'
 import { Random } from '../base/random.ts'
-import {
-  addressesIn,
-  addressProblem,
-  type HostAndPort,
-  hostAndPort,
-  isServerName,
-  listedServers,
-  nameBytesMax,
-  plainAddress,
-  quoted,
-  ServerListError,
-} from '../base/server-address.ts'
-import {
-  type ClientOptions,
-  channelsOver,
-  clientOptions,
-  type GivenServer,
-  type OpenChannel,
-  withMemberProof,
-  withPassword,
-} from '../client/index.ts'
-import { userPath } from '../disk/index.ts'
+import type { HostAndPort } from '../base/server-address.ts'
+import { type ClientOptions, clientOptions } from '../client/index.ts'
 import type { MemberPlan, Start } from '../member/index.ts'
 import { defaultOptions, type RaftOptions, raftOptions } from '../raft/index.ts'
 import {
@@ -39,14 +19,21 @@ import {
   serviceOptions,
   snapshotOptions,
 } from '../replica/index.ts'
+import {
+  checkName,
+  credentialsOf,
+  parseAddress,
+  parseNamedServers,
+  type SecretSetting,
+  type ServerList,
+  type TlsSetting,
+  tlsOf,
+} from '../settings/index.ts'
 import { type ByteMachine, Runner, type StateMachine, withCodecs } from '../state-machine/index.ts'
 import {
   type ConnectionLimits,
-  Credentials,
+  type Credentials,
   defaultTcpListenerOptions,
-  secretTls,
-  TcpDialer,
-  type TlsFiles,
 } from '../transport/index.ts'
 import { clientMessageBytesMax, clientPayloadBytesMax, forwardedBytesMax } from '../wire/index.ts'
 import type { Machine } from './define-machine.ts'
@@ -364,79 +351,6 @@ export function ownClientOptions(given: Partial<ClientOptions> = {}): ClientOpti
   )
 }
 
-/**
- * The files for TLS, or a directory with `ca.crt`, `tls.crt` and `tls.key`, as `kontiki certs`
- * creates it. New connections use the files as they are then, so a renewal needs no restart.
- * A client of `kontiki serve --auto-tls` uses `'unverified'`, which accepts any server.
- */
-export type TlsSetting = string | TlsFiles
-
-/**
- * A random text of at least 32 characters, which all servers and clients share. During a change
- * there are two, in an array or with a comma between them: the first is used, and both are
- * accepted.
- */
-export type SecretSetting = string | readonly string[]
-
-/** Returns the setting `tls`, or the one that follows from the setting `secret`. */
-export function tlsOf(settings: {
-  readonly tls?: TlsSetting | undefined
-  readonly secret?: SecretSetting | undefined
-}): TlsSetting | undefined {
-  if (settings.secret === undefined) return settings.tls
-  if (settings.tls === undefined) return secretTls(settings.secret)
-  throw new OptionError('secret', 'must not be set together with tls')
-}
-
-/** Returns the paths of the files for TLS in a directory. */
-export function tlsFilesIn(directory: string): TlsFiles {
-  const path = (name: string): string => resolve(userPath(directory), name)
-  return { caFile: path('ca.crt'), certFile: path('tls.crt'), keyFile: path('tls.key') }
-}
-
-/** Reads the files for TLS, of a server or else of a client. Returns null without TLS. */
-export function credentialsOf(
-  tls: TlsSetting | undefined,
-  serverId: string | null = null,
-): Credentials | null {
-  if (tls === undefined) return null
-  if (tls === 'unverified' && serverId === null) {
-    const rules = { options: {}, checksServers: false }
-    return new Credentials({ caFile: '', certFile: '', keyFile: '', rules }, null)
-  }
-  const files = (typeof tls === 'string' && tls !== '' ? tlsFilesIn(tls) : tls) as TlsFiles
-  const names = ['caFile', 'certFile', 'keyFile'] as const
-  if (names.some((name) => typeof files?.[name] !== 'string')) {
-    throw new OptionError('tls', `must be a directory, or have the paths ${names.join(', ')}`)
-  }
-  const { rules: _, ...paths } = files
-  checkNames('tls', paths, names)
-  return new Credentials(files, serverId)
-}
-
-/** A user of a store with access control. */
-export interface Login {
-  readonly user: string
-  readonly password: string
-}
-
-/** How a client identifies itself. The function is for servers, and returns their proof. */
-export type LoginSetting = Login | ((address: string) => string)
-
-/** Returns how a client with these settings connects to servers. */
-export function channelsOf(tls?: TlsSetting, login?: LoginSetting): OpenChannel {
-  const credentials = credentialsOf(tls)
-  const hint =
-    credentials === null ? 'it may require TLS' : "it may not trust the client's certificate"
-  const open = channelsOver(new TcpDialer({ tls: credentials }), hint)
-  if (login === undefined) return open
-  if (typeof login === 'function') return withMemberProof(open, login)
-  if (typeof login?.user !== 'string' || login.user === '' || typeof login.password !== 'string') {
-    throw new OptionError('login', 'must have the texts user and password')
-  }
-  return withPassword(open, { user: login.user, password: login.password })
-}
-
 /** Returns limits for connections of clients, over which servers pass their longest commands. */
 export function forwardingLimits({ client }: ServerPlan): Partial<ConnectionLimits> {
   const moreBytes = client.requestBytesMax - clientPayloadBytesMax
@@ -540,71 +454,6 @@ export function checkMachine<Command, Query, Result, Answer>(
     }
   }
   return withCodecs(machine, codecsOf(codecs))
-}
-
-/*
- * Names, addresses and lists of servers. Errors name the option.
- */
-
-/**
- * A list of servers: `'a=host:1,b=host:2'`, `['host:1', 'host:2']` or `{ a: 'host:1', b: 'host:2'
- * }`.
- */
-export type ServerList = string | readonly string[] | Readonly<Record<string, string>>
-
-/**
- * Splits `host:port` or `[address]:port`. Port 0 is accepted; callers that need a fixed port reject
- * it.
- */
-export function parseAddress(option: string, address: unknown): HostAndPort {
-  const parts = typeof address === 'string' ? hostAndPort(address, 0) : null
-  if (parts !== null) return parts
-  throw new OptionError(option, `must be an address; ${addressProblem(String(address))}`)
-}
-
-/** Parses a list of servers, and keeps its order. A server without a name has the id null. */
-export function parseServers(option: string, list: unknown): GivenServer[] {
-  try {
-    return listedServers([entriesOf(list)], {
-      file: null,
-      serversMax: Number.POSITIVE_INFINITY,
-      nameProblem: (name) => (isServerName(name) ? null : `servers ${nameRule(name)}`),
-      addressProblem: (address) => (hostAndPort(address, 0) ? null : addressProblem(address)),
-    })
-  } catch (error) {
-    if (!(error instanceof ServerListError)) throw error
-    throw new OptionError(option, `must be a list such as a=host:1,b=host:2; ${error.message}`)
-  }
-}
-
-function entriesOf(list: unknown): string[] {
-  if (typeof list === 'string') return addressesIn(list)
-  if (Array.isArray(list)) return list.map(String).map(plainAddress)
-  if (typeof list !== 'object' || list === null) {
-    throw new ServerListError(`it is ${String(list)}`)
-  }
-  return Object.entries(list).map(([id, address]) => `${id}=${plainAddress(String(address))}`)
-}
-
-/** Parses a list of servers in which each must have a name. */
-function parseNamedServers(option: string, list: unknown): Map<string, string> {
-  return new Map(
-    parseServers(option, list).map(({ id, address }) => {
-      if (id !== null && id !== undefined) return [id, address]
-      throw new OptionError(option, `must name each server, as in a=${address}`)
-    }),
-  )
-}
-
-/** Returns the name if it is a valid server name. Throws an {@link OptionError} otherwise. */
-export function checkName(option: string, name: unknown): string {
-  if (typeof name === 'string' && isServerName(name)) return name
-  throw new OptionError(option, `must ${nameRule(name)}`)
-}
-
-function nameRule(name: unknown): string {
-  const rule = `have names of 1 to ${nameBytesMax} bytes without spaces, commas and '='`
-  return `${rule}; ${quoted(String(name))} is none`
 }
 
 /* Random numbers that differ between processes and between starts. */

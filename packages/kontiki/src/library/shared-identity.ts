@@ -2,9 +2,8 @@
 import { createHash } from 'node:crypto'
 import { addressesIn, plainAddress } from '../base/server-address.ts'
 import type { SharedIdentity } from '../link/index.ts'
-import { identifyingSettings } from '../settings/index.ts'
+import { identifyingSettings, parseServers } from '../settings/index.ts'
 import { secretsIn } from '../transport/index.ts'
-import { parseServers } from './options.ts'
 
 /** The version of the frames in link/frames.ts. */
 const protocol = '1'

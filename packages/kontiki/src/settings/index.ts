@@ -1,3 +1,8 @@
 /** The settings of servers and clients: their table, and the parsers of their values. */
+
+export type { Login, LoginSetting, SecretSetting, TlsSetting } from './credentials.ts'
+export { channelsOf, credentialsOf, tlsFilesIn, tlsOf } from './credentials.ts'
+export type { ServerList } from './servers.ts'
+export { checkName, parseAddress, parseNamedServers, parseServers } from './servers.ts'
 export type { Opener } from './table.ts'
 export { identifyingSettings, parseSettings, parseValues } from './table.ts'

@@ -18,7 +18,7 @@ import {
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
-import { channelsOf } from '../../../kontiki/src/library/options.ts'
+import { channelsOf } from '../../../kontiki/src/settings/index.ts'
 import {
   openStoreMember,
   type StoreMemberSettings,
