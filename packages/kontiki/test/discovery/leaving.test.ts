@@ -11,7 +11,7 @@ function waitedMs(
   isUninformed = false,
 ) {
   const state = {
-    configuration: makeConfiguration(['a', 'b', 'c'], null, learners),
+    configuration: makeConfiguration(['a', 'b', 'c'], null, learners, new Map()),
     configurations: { newestIndex: 1 },
     role: { kind: 'follower', leaderId: 'b' },
   } as RaftState
