@@ -80,7 +80,7 @@ export const mutantsOfSnapshots = [
   {
     name: 'older-snapshot-takes-the-place-of-a-later',
     file: 'packages/kontiki/src/storage/snapshot-files.ts',
-    replace: '    const isLater = before === null || snapshot.lastIndex > before.lastIndex\n',
+    replace: '    const isLater = before === null || snapshot.lastIndex >= before.lastIndex\n',
     by: '    const isLater = before === null || snapshot.lastIndex !== before.lastIndex\n',
     bug: 'an older snapshot that is finished later replaces a newer one (etcd 18055)',
     tests: ['packages/kontiki/test/storage/snapshots.test.ts'],
