@@ -234,7 +234,7 @@ function withSameLength(random, bytes, other) {
 
 /** Replaces the contents of a file, with correct checksums. */
 function withForgedFile(random, files) {
-  const name = random.pick([...files.keys()].filter((one) => one !== 'reserve'))
+  const name = random.pick([...files.keys()].filter((one) => !/^reserve$|\.copy$/.test(one)))
   const bytes = files.get(name)
   const forged = name.endsWith('.json') ? forgedJson(random, bytes) : forgedSectors(random, bytes)
   return new Map(files).set(name, forged)

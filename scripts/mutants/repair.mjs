@@ -3,6 +3,7 @@
 
 const members = { members: true, servers: 3 }
 const onDisk = { onDisk: true }
+const selfRepair = ['packages/kontiki/test/library/self-repair.test.ts']
 
 /** @type {import('./list.mjs').Mutant[]} */
 export const mutantsOfRepair = [
@@ -77,5 +78,21 @@ export const mutantsOfRepair = [
     by: 'termMin, true,',
     bug: 'the empty files of a state machine are continued from a snapshot that omits them',
     overrides: onDisk,
+  },
+  {
+    name: 'leader-asked-at-once',
+    file: 'packages/kontiki/src/member/leader-probe.ts',
+    replace: 'now - this.#heardSince >= patienceMs',
+    by: 'now - this.#heardSince >= 0 * patienceMs',
+    bug: 'a damaged server trusts a leader of an earlier release that has lost its majority',
+    tests: selfRepair,
+  },
+  {
+    name: 'older-copy-forgotten',
+    file: 'packages/kontiki/src/member/directory.ts',
+    replace: '      this.#requireCurrent()\n',
+    by: "      if (logId === '') this.#requireCurrent()\n",
+    bug: 'an older copy votes again after it and the other servers have restarted',
+    tests: selfRepair,
   },
 ]

@@ -73,6 +73,14 @@ test('damage on all members fails a statement, and one damaged file is replaced 
   await waitFor('c has stopped', () => stopped.length > 0, 60_000)
   expect(stopped).toEqual([['c', 'DIVERGED']])
   expect(await b.all('SELECT x FROM t')).toEqual([])
+
+  // A supervisor's restart brings no further replacement.
+  await c.close()
+  const restarted = await openDatabase({ id: 'c', servers, dataDir: join(folder, 'c') })
+  onTestFinished(() => restarted.close())
+  restarted.server.on('error', (error) => stopped.push(['c', (error as { code?: string }).code]))
+  await waitFor('c has stopped again', () => a.run(remove).then(() => stopped.length > 1), 30_000)
+  expect(stopped[1]).toEqual(['c', 'DIVERGED'])
 }, 180_000)
 
 test('a file that is overwritten, emptied or removed is replaced from the others', async () => {

@@ -2,26 +2,33 @@
  * The data directory of a member while its server runs: opens the log, repairs at the start what
  * needs no other server, and replaces the log when the member is rebuilt.
  */
+import { noBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
 import type { Checksum } from '../base/crc32.ts'
 import type { Random } from '../base/random.ts'
 import type { Clock, SnapshotStore, Storage } from '../ports/index.ts'
-import type { LogIndex, Term } from '../raft/index.ts'
+import type { LogIndex, Milliseconds, Term } from '../raft/index.ts'
 import {
   boundOfRebuild,
   type ClusterRecord,
   type CommittedEntry,
+  clusterCopyName,
   copySegments,
   countStart,
+  decodeIdentity,
   defaultReserveSegments,
   defaultSegmentBytes,
+  divergedName,
   FileRepair,
   giveUpLog,
+  identityName,
   inspectDirectory,
   isDamage,
-  isLogDamage,
+  isUnreadable,
+  isUnusableLog,
   knownLogId,
   mendSmallFiles,
   metClusterName,
+  olderCopyName,
   openSegmentedLog,
   problemOf,
   readClusterRecord,
@@ -81,6 +88,8 @@ export interface DamagedLog {
   readonly logId: string
 }
 
+const rebuildRemedy = 'start the server with the option rebuild, to get its data from the others'
+
 type Done = (error: Error | null) => void
 
 export class DataDirectory {
@@ -88,7 +97,6 @@ export class DataDirectory {
   readonly mended: string[] = []
   /** Tells this process from others that use the directory, or a copy of it. */
   readonly startId: number
-  readonly keepLock: (done: Done) => void
   /** An entry that was committed before this start; null if none is known. */
   readonly committed: CommittedEntry | null
   /** Checks and repairs the files; null while no log is open. */
@@ -131,7 +139,6 @@ export class DataDirectory {
     }
     this.committed = readCommitted(disk, checksum)
     this.startId = random.uint32() || 1
-    this.keepLock = parts.keepLock ?? ((done) => done(null))
   }
 
   /**
@@ -139,20 +146,53 @@ export class DataDirectory {
    * `isAlone`: the server has no port.
    */
   open(isAlone: boolean): SegmentedLog | DamagedLog {
-    const logId = this.#plan.rebuild ? knownLogId(this.#disk, this.#options) : null
+    const { rebuild } = this.#plan
+    const logId = knownLogId(this.#disk, this.#options)
     const record =
       logId === null ? null : readClusterRecord(this.#disk, logId, this.#parts.checksum)
     if (logId === null || record === null || record.backup !== undefined) return this.#open()
     this.#logId = logId
     const hasOthers = !isAlone && this.#hasOthers(record)
     try {
+      this.#requireCurrent()
       this.#mendTermBound(hasOthers)
-      return this.#openMending()
+      return rebuild ? this.#openMending() : this.#open()
     } catch (error) {
-      if (!isLogDamage(error) && !(isDamage(error) && error.file === termBoundName)) throw error
-      if (hasOthers) return { damage: error, logId }
-      throw withoutOthers(error)
+      const isOfMarks = isDamage(error) && [termBoundName, olderCopyName].includes(error.file ?? '')
+      if (!rebuild || !(isOfMarks || isUnusableLog(error))) throw error
+      if (hasOthers) return { damage: error as StorageError, logId }
+      throw withoutOthers(error as StorageError)
     }
+  }
+
+  /**
+   * Makes and locks the directory again if it was deleted. Fails if the path now leads to the
+   * directory of another server, which a repair would destroy. `done` may be called at once.
+   */
+  keepLock(done: Done): void {
+    const foreign = this.#foreignDirectory()
+    if (foreign !== null || this.#parts.keepLock === undefined) done(foreign)
+    else this.#parts.keepLock(done)
+  }
+
+  /** Stores that the directory is an older copy, so that a restart does not forget that. */
+  noteOlderCopy(): void {
+    try {
+      this.#disk.create(olderCopyName, noBytes, 0)
+    } catch {
+      // This process still takes no part, and the next one is probably refused again.
+    }
+  }
+
+  /** When state machines that had diverged were last replaced; NaN if never. */
+  get divergedAt(): Milliseconds {
+    if (!this.#disk.list().includes(divergedName)) return Number.NaN
+    return Number.parseInt(utf8Decode(this.#disk.read(divergedName)) ?? '', 10)
+  }
+
+  noteDivergence(): void {
+    const bytes = utf8Encode(`${Math.floor(this.#parts.clock.now())}\n`)
+    this.#disk.create(divergedName, bytes, bytes.length)
   }
 
   /** Counts the start, and begins to protect the files. Call it when the open log is accepted. */
@@ -175,7 +215,9 @@ export class DataDirectory {
         this.#mendSmallFiles()
         const bound = boundOfRebuild(this.#termBound(), termMin)
         giveUpLog(this.#disk, this.#logId, bound, this.#parts.checksum)
-        if (!keepsSnapshot) setSnapshotsAside(this.#disk)
+        // An older copy that was the only voter may have a snapshot of entries of its own.
+        if (!keepsSnapshot || this.#isOlderCopy) setSnapshotsAside(this.#disk)
+        if (this.#isOlderCopy) this.#disk.remove(olderCopyName)
         const log = this.#open()
         return { storage: log, snapshots: log.snapshots, start: this.#beginAt(log, bound) }
       } catch (error) {
@@ -198,6 +240,7 @@ export class DataDirectory {
     const limit = this.#limit as TermLimit
     const bound = boundOfRebuild(limit.bound, termMin)
     limit.replace(bound)
+    if (this.#isOlderCopy) this.#disk.remove(olderCopyName)
     const start = this.#beginAt(this.#log as SegmentedLog, bound)
     return { rebuildTerm: bound.rebuildTerm, start }
   }
@@ -210,6 +253,7 @@ export class DataDirectory {
   /** Stores in the background that this entry is committed, unless a write is in progress. */
   noteCommitted(entry: CommittedEntry): void {
     if (this.#underWay > 0 || this.#isClosed || entry.index === this.#committedIndex) return
+    if (this.#foreignDirectory() !== null) return
     this.#committedIndex = entry.index
     writeCommitted(this.#disk, entry, this.#parts.checksum, this.#began())
   }
@@ -257,8 +301,34 @@ export class DataDirectory {
 
   /** The background check pauses while a member waits for a leader. */
   #mendSmallFiles(): void {
+    const foreign = this.#foreignDirectory()
+    if (foreign !== null) throw foreign
     for (const name of this.#disk.damaged()) this.#disk.rewrite(name)
     mendSmallFiles(this.#disk, this.#parts.checksum)
+  }
+
+  /** Returns an error if `identity.json` is whole, and belongs to another log; otherwise null. */
+  #foreignDirectory(): StorageError | null {
+    const { path } = this.#disk
+    try {
+      const { logId } = decodeIdentity(path, this.#disk.read(identityName), this.#parts.checksum)
+      if (logId === this.#logId) return null
+    } catch {
+      return null
+    }
+    const problem = `${path} was replaced by another data directory while the server ran`
+    const remedy = 'put its own directory back, and start it again'
+    return new StorageError('IDENTITY_MISMATCH', `${problem}; ${remedy}`, identityName)
+  }
+
+  get #isOlderCopy(): boolean {
+    return this.#disk.list().includes(olderCopyName)
+  }
+
+  #requireCurrent(): void {
+    if (!this.#isOlderCopy) return
+    const problem = `${this.#disk.path}/${olderCopyName} marks the directory as an older copy`
+    throw new StorageError('LOST', `${problem}; ${rebuildRemedy}`, olderCopyName)
   }
 
   #open(): SegmentedLog {
@@ -269,7 +339,7 @@ export class DataDirectory {
     try {
       return this.#open()
     } catch (error) {
-      if (!isLogDamage(error)) throw error
+      if (!isUnusableLog(error)) throw error
       if (!setNeedlessAside(this.#disk, this.#logId, this.#parts.checksum)) throw error
       this.mended.push(`${problemOf(error)}; it was set aside, since other files hold its entries`)
       return this.#open()
@@ -278,7 +348,7 @@ export class DataDirectory {
 
   /** A server that founded its cluster alone leaves a mark when it first has other members. */
   #hasOthers({ founders }: ClusterRecord): boolean {
-    return founders?.length !== 1 || this.#disk.list().includes(metClusterName)
+    return founders?.length !== 1 || this.#isOlderCopy || this.#disk.list().includes(metClusterName)
   }
 
   /** Returns the content of `terms.json`; null if the file is damaged or missing. */
@@ -286,7 +356,7 @@ export class DataDirectory {
     try {
       return readTermBound(this.#disk, this.#logId, this.#parts.checksum)
     } catch (error) {
-      if (isDamage(error)) return null
+      if (isDamage(error) || isUnreadable(error)) return null
       throw error
     }
   }
@@ -300,12 +370,16 @@ export class DataDirectory {
     const disk = this.#disk
     const names = disk.list()
     const exists = names.includes(termBoundName)
-    // The first releases wrote neither file, and neither does a command that makes a directory.
-    if (this.#termBound() !== null || (!exists && !names.includes(startRecordName))) return
+    // Neither the first releases nor a command that makes a directory write any of these files.
+    const hadBound = exists || names.includes(startRecordName) || names.includes(clusterCopyName)
+    // Without `rebuild`, the opening refuses a damaged file.
+    if (!hadBound || (exists && !this.#plan.rebuild) || this.#termBound() !== null) return
     const problem = `${disk.path}/${termBoundName} is ${exists ? 'damaged' : 'missing'}`
     const log = inspectDirectory(disk, this.#parts.checksum).log.value
     const isComplete = log !== null && !log.isBlank && log.lastTerm === log.currentTerm
-    if (hasOthers && !isComplete) throw new StorageError('LOST', problem, termBoundName)
+    if (hasOthers && !isComplete) {
+      throw new StorageError('LOST', `${problem}; ${rebuildRemedy}`, termBoundName)
+    }
     if (exists && log !== null) disk.remove(termBoundName)
     this.mended.push(`${problem}; it was written again`)
   }

@@ -554,6 +554,7 @@ export class ClusterMember {
   }
 
   #refused(refusal: RefusedServer): void {
+    if (this.#isHeld) return
     const { by, peer, code } = refusal
     // An operator still has to add the server. The server that waits logs this itself.
     if (code === 'NOT_ADDED' || (this.#discovers && passingWithDiscovery.includes(code))) return

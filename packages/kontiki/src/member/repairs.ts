@@ -27,6 +27,7 @@ import {
   problemOf,
   type RepairNeeds,
   type StartRecord,
+  StorageError,
   termMargin,
 } from '../storage/index.ts'
 import { decodeFromReplica, MessageEncoder } from '../wire/index.ts'
@@ -75,6 +76,8 @@ interface Waiting {
 
 const checkEveryMs = 1000
 
+const divergenceMemoryMs = 24 * 60 * 60 * 1000
+
 /** A repair that still needs a snapshot after this many checks asks for one less often. */
 const eagerChecks = 5
 const lateCheckEvery = 15
@@ -90,6 +93,8 @@ export class Repairs {
   #count = 0
   #latest: string | null = null
   #hasReplacedMachines = false
+  /** Whether the member waits because its state has diverged. */
+  #hasDiverged = false
   #cancelCheck = (): void => {}
   #isClosed = false
 
@@ -162,11 +167,22 @@ export class Repairs {
     )
   }
 
-  /** Handles the report that the directory is an older copy. Returns whether it is repaired. */
+  /** Handles the report that the directory is an older copy. Returns false if nothing is done. */
   foundOlderCopy(problem: string): boolean {
     const { plan, data } = this.#parts
-    if (!plan.rebuild || data.directory === undefined) return false
+    if (data.directory === undefined) return false
     if (this.#waiting !== null) return true
+    if (plan.rebuild) data.directory.noteOlderCopy()
+    if (this.#isOnlyVoter) {
+      // It commits without the others, so neither its log nor its state can be kept.
+      const remedy = plan.rebuild
+        ? 'start it again, and it gets its data from the others'
+        : 'let it join again with an empty directory'
+      const text = `server ${plan.id} stops: ${problem}; it was the only voter then; ${remedy}`
+      this.#parts.failed(new StorageError('LOST', text))
+      return true
+    }
+    if (!plan.rebuild) return false
     this.#wait(problem, true).probe = this.#newProbe()
     this.#member.withdraw(false)
     return true
@@ -175,16 +191,20 @@ export class Repairs {
   /**
    * Whether the member continues after its replica has stopped with this error: its log has lost an
    * entry that was not applied yet, or a state machine on disk is damaged. State machines are
-   * replaced only once, because a fault that returns is probably one of the program.
+   * replaced only once by a process, because a fault that returns is probably one of the program.
+   * After a divergence that also holds across restarts, for a day.
    */
   survives(error: Error): boolean {
     const { plan, data } = this.#parts
     const state = this.#member.replica()?.state
     if (!plan.rebuild || data.directory === undefined || state === undefined) return false
-    if (votersOf(state.configuration).every((id) => id === plan.id)) return false
+    // A log that is being rebuilt may not list the other members yet.
+    const hasOthers = votersOf(state.configuration).some((id) => id !== plan.id)
+    if (!hasOthers && !isRebuilding(state)) return false
     if (isLogDamage(error)) return true
     if (data.machineFiles === undefined || this.#hasReplacedMachines) return false
-    return isDamage(error) || error instanceof DivergenceError
+    if (!(error instanceof DivergenceError)) return isDamage(error)
+    return !(this.#parts.clock.now() - data.directory.divergedAt < divergenceMemoryMs)
   }
 
   /** Handles an error for which {@link survives} is true. */
@@ -194,6 +214,7 @@ export class Repairs {
       problemOf(error).replace(/^server .* has stopped, because /, ''),
       false,
     )
+    this.#hasDiverged = error instanceof DivergenceError
     // Not during the call in which the replica has failed, which may still use the state machine.
     this.#parts.clock.soon(() => {
       if (this.#isClosed) return
@@ -243,6 +264,13 @@ export class Repairs {
     this.#parts.data.directory?.noteCommitted({ index, term: log.termAt(index) })
   }
 
+  /** A rebuilding founder may be the only voter of its log so far, but it does not campaign. */
+  get #isOnlyVoter(): boolean {
+    const state = this.#member.replica()?.state
+    if (state === undefined || isRebuilding(state)) return false
+    return votersOf(state.configuration).join() === this.#parts.plan.id
+  }
+
   get #isRebuilding(): boolean {
     const replica = this.#member.replica()
     return replica !== null && isRebuilding(replica.state)
@@ -284,6 +312,8 @@ export class Repairs {
     // The files of a state machine may be ahead of any snapshot, and most snapshots omit them.
     directory.rebuild(termMin, machineFiles === undefined, (log) => {
       const restart = this.#then(() => {
+        if (this.#hasDiverged) directory.noteDivergence()
+        this.#hasDiverged = false
         this.#waiting = null
         this.#rebuiltFor = waiting.problem
         this.#member.restart(log as NewLog)

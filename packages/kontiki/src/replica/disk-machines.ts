@@ -5,12 +5,13 @@
  * Only such a full snapshot can be sent to a follower or become a backup, so one is taken on
  * demand. It is soon replaced by a small one, because a server reads its snapshot at each start.
  */
-import type { SnapshotStore } from '../ports/index.ts'
+import type { SaveBatch, SnapshotStore, Storage } from '../ports/index.ts'
 import type { LogIndex, Milliseconds, RaftState, ServerId, Snapshot } from '../raft/index.ts'
 import {
   type DiskHost,
   type DiskRunner,
   encodeSessionCommand,
+  lostFiles,
   type MachineStats,
   type Runner,
   type SessionMachine,
@@ -28,6 +29,8 @@ interface DiskParts {
   readonly lacksSpace: () => void
   readonly fail: (error: Error) => void
 }
+
+const lostHistory = 'have entries that the leader lacks'
 
 const batchCommandsMax = 256
 
@@ -110,6 +113,30 @@ export class DiskMachines implements DiskHost {
   /** The last command that any files contain. */
   get storedIndex(): LogIndex {
     return Math.max(...this.#runners.map((runner) => runner.storedIndex))
+  }
+
+  /**
+   * Returns a storage that fails instead of dropping entries that the files contain. That happens
+   * only if other members have lost committed entries, and the files must then be replaced.
+   */
+  guarded(storage: Storage, soon: (callback: () => void) => void): Storage {
+    const dropsStored = ({ snapshot, truncateFrom }: SaveBatch): boolean => {
+      return (snapshot?.lastIndex ?? truncateFrom ?? Infinity) <= this.storedIndex
+    }
+    return {
+      space: storage.space ?? null,
+      recover: () => storage.recover(),
+      close: (closed) => storage.close(closed),
+      save: (batches, done) => {
+        if (batches.some(dropsStored)) soon(() => done(lostFiles(lostHistory)))
+        else storage.save(batches, done)
+      },
+    }
+  }
+
+  /** Must be called when the core reports the loss of committed entries. */
+  lostEntries(from: LogIndex): void {
+    if (from <= this.storedIndex) this.fail(lostFiles(lostHistory))
   }
 
   /* Snapshots. */

@@ -359,7 +359,7 @@ export class Replica {
     return new RaftDriver({
       raft,
       clock,
-      storage,
+      storage: this.#disks?.guarded(storage, (callback) => clock.soon(callback)) ?? storage,
       transport,
       encode: (message) => {
         this.#observations.observer?.sent(message)
@@ -509,6 +509,7 @@ export class Replica {
     this.#events.noticed?.(notice)
     this.#recent.add(notice, this.#parts.clock.now())
     this.#observations.observer?.look()
+    if (notice.kind === 'committedEntriesLost') this.#disks?.lostEntries(notice.from)
     if (notice.kind !== 'roleChanged') return
     const { role, term, leaderId, why } = notice
     this.#roleChanged(role, term, leaderId, why)

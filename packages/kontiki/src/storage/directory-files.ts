@@ -8,7 +8,7 @@ import { bytesEqual, utf8Decode, utf8Encode } from '../base/bytes.ts'
 import type { Checksum } from '../base/crc32.ts'
 import type { Disk, ReadableDisk } from '../ports/index.ts'
 import type { ServerId, Term } from '../raft/index.ts'
-import { corrupt, diskFailed, StorageError } from './errors.ts'
+import { corrupt, diskFailed, isUnreadable, StorageError } from './errors.ts'
 import { sectorBytes } from './format.ts'
 import { formatVersion, hex32, type LogId, requireFormat } from './segments.ts'
 
@@ -72,9 +72,14 @@ function isLike(value: unknown, example: unknown): boolean {
 
 /** Returns whether the checksum of an existing file is correct, whatever its format. */
 export function isWholeFile(disk: ReadableDisk, name: string, checksum: Checksum): boolean {
-  const bytes = disk.read(name)
-  const content = contentOf(bytes) as Stored | null
-  return content !== null && bytesEqual(bytes, encodeFile(name, content, checksum))
+  try {
+    const bytes = disk.read(name)
+    const content = contentOf(bytes) as Stored | null
+    return content !== null && bytesEqual(bytes, encodeFile(name, content, checksum))
+  } catch (error) {
+    if (isUnreadable(error)) return false
+    throw error
+  }
 }
 
 /** Reads and decodes a file; null if it does not exist. */

@@ -111,6 +111,12 @@ export function isMissing(error: unknown): boolean {
   return hasCode(error instanceof StorageError ? error.cause : error, 'ENOENT')
 }
 
+/** Returns true if the disk has failed to read a file, as it does for a bad sector. */
+export function isUnreadable(error: unknown): boolean {
+  if (!(error instanceof StorageError)) return hasCode(error, 'EIO')
+  return error.message.startsWith('cannot read ') && hasCode(error.cause, 'EIO')
+}
+
 /**
  * Returns the damage that a failed read of a file shows. Returns null for a lack of file
  * descriptors, which says nothing about the file.

@@ -60,7 +60,8 @@ export class FileCheck {
       this.#attempt(segmentName(number), () => this.#open(number).file.close())
     }
     const { snapshots } = this.#log
-    const index = snapshots.latest?.lastIndex
+    // A snapshot with the same index replaces the file a moment before it becomes the latest.
+    const index = snapshots.isBusy ? undefined : snapshots.latest?.lastIndex
     if (index !== undefined) this.#attempt(snapshotName(index), () => snapshots.checkHeader())
     if (this.#pass !== null) this.#read(this.#pass, piecesInStep)
     else if (this.#restLeft > 0) this.#restLeft -= 1
@@ -203,7 +204,8 @@ export class FileCheck {
         reader.close()
       }
     } catch (error) {
-      this.#failed(snapshotName(latest.lastIndex), error)
+      const isReplaced = snapshots.isBusy || snapshots.latest !== latest
+      if (!isReplaced) this.#failed(snapshotName(latest.lastIndex), error)
     }
   }
 }

@@ -12,6 +12,7 @@ export type {
 export {
   clusterRecordName,
   countStart,
+  decodeIdentity,
   identityName,
   incarnationOfLog,
   readClusterRecord,
@@ -25,7 +26,7 @@ export {
 } from './directory-files.ts'
 export { defaultReserveSegments } from './disk-full.ts'
 export type { StorageErrorCode } from './errors.ts'
-export { diskFailed, isDamage, isFull, problemOf, StorageError } from './errors.ts'
+export { diskFailed, isDamage, isFull, isUnreadable, problemOf, StorageError } from './errors.ts'
 export type { RepairNeeds } from './file-repair.ts'
 export { FileRepair } from './file-repair.ts'
 export type { InspectedLog, Inspection } from './inspection.ts'
@@ -38,14 +39,17 @@ export {
   boundOfRebuild,
   giveUpLog,
   isLogDamage,
+  isUnusableLog,
   setNeedlessAside,
   setSnapshotsAside,
 } from './set-aside.ts'
 export {
   clusterCopyName,
   copyNames,
+  divergedName,
   mendSmallFiles,
   metClusterName,
+  olderCopyName,
   restoreFromCopy,
   SmallFiles,
   storedName,

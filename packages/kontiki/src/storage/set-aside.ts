@@ -8,7 +8,7 @@ import type { Disk, ReadableDisk } from '../ports/index.ts'
 import type { Snapshot, Term } from '../raft/index.ts'
 import { type TermBound, termMargin, writeTermBound } from './directory-files.ts'
 import { reserveName } from './disk-full.ts'
-import { isDamage, isFull, isMissing, StorageError } from './errors.ts'
+import { isDamage, isFull, isMissing, isUnreadable, StorageError } from './errors.ts'
 import { reconcile, recoverLog } from './recovery.ts'
 import {
   encodeHeader,
@@ -31,6 +31,12 @@ function isOfLog(name: string): boolean {
 export function isLogDamage(error: unknown): error is StorageError {
   if (!(error instanceof StorageError) || !isOfLog(error.file ?? '')) return false
   return isMissing(error) || isDamage(error)
+}
+
+/** Does the same for a start, at which a file that cannot be read counts as damaged too. */
+export function isUnusableLog(error: unknown): error is StorageError {
+  const isOfLogFile = error instanceof StorageError && isOfLog(error.file ?? '')
+  return (isOfLogFile && isUnreadable(error)) || isLogDamage(error)
 }
 
 /** Removes the files that an earlier repair has set aside. */
@@ -59,7 +65,7 @@ function wholeSnapshot(disk: ReadableDisk, logId: LogId, checksum: Checksum): Sn
   try {
     return recoverSnapshot(disk, disk.list(), { logId, checksum, soon: () => {} }).snapshot
   } catch (error) {
-    if (isLogDamage(error)) return null
+    if (isUnusableLog(error)) return null
     throw error
   }
 }
@@ -101,7 +107,7 @@ function firstBroken(
     reconcile(disk.path, recoverLog(disk, numbers, logId, checksum, 0), snapshot)
     return null
   } catch (error) {
-    if (isLogDamage(error)) return numberOf(error.file)
+    if (isUnusableLog(error)) return numberOf(error.file)
     throw error
   }
 }

@@ -15,11 +15,17 @@ import {
   startRecordName,
   termBoundName,
 } from './directory-files.ts'
-import { isDamage, isFull, isMissing } from './errors.ts'
+import { isDamage, isFull, isMissing, isUnreadable } from './errors.ts'
 import { segmentNumbers } from './segments.ts'
 
 /** An empty file: the server has met other servers of its cluster, and never founds another one. */
 export const metClusterName = 'met-cluster'
+
+/** An empty file: another server has reported that the directory is an older copy. */
+export const olderCopyName = 'older-copy'
+
+/** When state machines that had diverged were last replaced, in milliseconds as text. */
+export const divergedName = 'diverged'
 
 export const clusterCopyName = 'cluster.copy'
 
@@ -36,6 +42,8 @@ const smallNames: readonly string[] = [
   startCountName,
   startRecordName,
   metClusterName,
+  olderCopyName,
+  divergedName,
   'store',
 ]
 
@@ -54,7 +62,11 @@ export class SmallFiles implements Disk {
   /** Reads the files, and brings their copies up to date. Call it when they were found whole. */
   remember(): void {
     const names = this.list().filter((name) => smallNames.includes(name))
-    for (const name of names) this.#contents.set(name, this.read(name))
+    for (const name of names) {
+      // A copy that cannot be read is written again below.
+      const isLostCopy = name.endsWith('.copy') && this.#isUnreadable(name)
+      if (!isLostCopy) this.#contents.set(name, this.read(name))
+    }
     for (const name of names) this.#copy(name)
   }
 
@@ -141,12 +153,21 @@ export class SmallFiles implements Disk {
     }
   }
 
+  #isUnreadable(name: string): boolean {
+    try {
+      this.read(name)
+      return false
+    } catch (error) {
+      return isUnreadable(error)
+    }
+  }
+
   /** A read that fails for another reason, such as a lack of descriptors, shows no damage. */
   #differs(name: string, bytes: Uint8Array): boolean {
     try {
       return !bytesEqual(this.read(name), bytes)
     } catch (error) {
-      return isMissing(error)
+      return isMissing(error) || isUnreadable(error)
     }
   }
 }
@@ -177,6 +198,8 @@ export function mendSmallFiles(disk: Disk, checksum: Checksum): string[] {
     restoreFromCopy(disk, name)
     lines.push(`${problem(name)}; it was restored from its copy`)
   }
+  // The start fails without an identity, and then changes nothing.
+  if (lines.length === 0 && !isWhole(identityName)) return lines
   // Either file continues the count. If the count goes back, the other servers report that.
   for (const name of [startCountName, startRecordName]) {
     if (!names.includes(name) || isWhole(name)) continue

@@ -1,9 +1,19 @@
 /** Machines on disk in real servers. The simulator tests them under crashes and failing disks. */
-import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import {
+  cpSync,
+  existsSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
+import { crc32 } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { bytesOf, Notebook, textOf } from '../../../../test/harness/notebook.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
+import { NodeDisk } from '../../src/disk/index.ts'
 import {
   connectStore,
   type DiskServerSettings,
@@ -12,6 +22,12 @@ import {
   openClient,
   openServer,
 } from '../../src/index.ts'
+import {
+  boundOfRebuild,
+  decodeIdentity,
+  giveUpLog,
+  setSnapshotsAside,
+} from '../../src/storage/index.ts'
 import { Places } from './places.ts'
 
 /** Returns the machine, and the function that returns the files that it has opened last. */
@@ -165,6 +181,56 @@ test('a server with a damaged log is rebuilt with new files', async () => {
   writeFileSync(join(folder, snapshot), 'damaged')
   await a.add('two')
   expect(await (await open(places, 'c', { rebuild: true })).all()).toBe('one,two')
+})
+
+test('a server that has joined continues a rebuild that ended before its new files', async () => {
+  const places = await Places.of('a', 'b', 'c')
+  const a = await open(places, 'a', { servers: places.only('a') })
+  const joining = (id: string) => ({ servers: places.only(id), bootstrap: false, join: true })
+  await a.add('one')
+  const [b, c] = [await open(places, 'b', joining('b')), await open(places, 'c', joining('c'))]
+  for (const { server } of [b, c]) await places.admin().addServer(server.id, server.address)
+  await c.all()
+  await c.server.close()
+  const disk = new NodeDisk(join(places.folder, 'c'))
+  const { logId } = decodeIdentity(disk.path, disk.read('identity.json'), crc32)
+  giveUpLog(disk, logId, boundOfRebuild(null, 2 ** 20), crc32)
+  setSnapshotsAside(disk)
+  const again = await open(places, 'c', joining('c'))
+  await waitFor('the repair', () => again.server.status().cluster?.repairs?.pending === null)
+  expect(await again.all()).toBe('one')
+})
+
+test('files with entries that the cluster has lost are replaced', async () => {
+  const places = await Places.of('a', 'b', 'c')
+  const [a, b, c] = await Promise.all([open(places, 'a'), open(places, 'b'), open(places, 'c')])
+  await a.add('one')
+  await Promise.all([b.all(), c.all()])
+  await places.admin().transferLeadership('a')
+  const [directory, image] = [join(places.folder, 'b'), join(places.folder, 'image')]
+  await Promise.all([b.server.close(), c.server.close()])
+  cpSync(directory, image, { recursive: true })
+  const witness = await open(places, 'b')
+  await a.add('lost')
+  await a.all()
+  await witness.server.close()
+  await a.server.close()
+  // Without this hint, only the files show what was committed.
+  rmSync(join(places.folder, 'a', 'committed'))
+  rmSync(directory, { recursive: true })
+  renameSync(image, directory)
+  const [older] = await Promise.all([open(places, 'b'), open(places, 'c')])
+  // The terms of the lost entries must be over, so that the logs conflict.
+  for (const id of ['b', 'c', 'b', 'c', 'b']) await places.admin().transferLeadership(id)
+  await older.add('two')
+  const again = await open(places, 'a')
+  await waitFor(
+    'the repair',
+    () => again.server.status().cluster?.repairs?.pending === null,
+    30_000,
+  )
+  expect(again.server.status().cluster?.repairs?.latest).toContain('that the leader lacks')
+  expect(await again.all()).toBe('one,two')
 })
 
 test('without a data directory, the files are temporary', async () => {

@@ -1,5 +1,6 @@
 /** The background check of an open log, and its repair from memory. */
 import { describe, expect, test } from 'vitest'
+import { noBytes } from '../../src/base/bytes.ts'
 import { entry } from '../../src/raft/index.ts'
 import { FileRepair, openSegmentedLog, SmallFiles } from '../../src/storage/index.ts'
 import { FakeDisk } from './fake-disk.ts'
@@ -29,7 +30,7 @@ function running(commandBytes = 100) {
   const flip = (name: string, at: number): void => {
     disk.overwrite(name, Uint8Array.of((disk.read(name)[at] as number) ^ 1), at)
   }
-  return { disk, repair, check, flip }
+  return { disk, log, repair, check, flip }
 }
 
 describe('the background check', () => {
@@ -54,6 +55,22 @@ describe('the background check', () => {
     flip('segment-0000000009.log', 590_000)
     expect(check(40)).toEqual([expect.stringContaining('segment-0000000009.log')])
   })
+})
+
+test('a snapshot that replaces one with the same index is no damage', () => {
+  const { disk, log, repair } = running()
+  const problems: string[] = []
+  for (const size of [10, 20]) {
+    const writer = log.snapshots.begin('own', { lastIndex: 3, lastTerm: 1, configuration: noBytes })
+    writer.append(new Uint8Array(size).fill(1), () => writer.finish(() => writer.publish(() => {})))
+    // The check runs between the renaming of the file and the end of that call.
+    disk.fate = ({ what }) => {
+      if (what === 'sync names') problems.push(...repair.step().problems)
+    }
+    disk.run()
+  }
+  expect(log.snapshots.latest?.size).toBe(20)
+  expect([...problems, ...repair.step().problems]).toEqual([])
 })
 
 describe('a repair', () => {

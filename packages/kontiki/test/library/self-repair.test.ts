@@ -1,0 +1,133 @@
+/** Repairs in which a wrong step would lose data, in simulated time. */
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { value } from '../../../../test/harness/machines.ts'
+import { DiskSession } from '../../../testing/src/sim/disk/session.ts'
+import { LeaderProbe } from '../../src/member/leader-probe.ts'
+import { appendEntriesRequest, type Message } from '../../src/raft/index.ts'
+import { identityOf } from './identities.ts'
+import type { CounterServer } from './servers.ts'
+import { Cluster } from './simulated.ts'
+
+function errorOf(server: CounterServer): Promise<Error> {
+  return new Promise((resolve) => server.on('error', resolve))
+}
+
+function whole(cluster: Cluster, server: CounterServer): Promise<boolean> {
+  return cluster.waitFor('the repair', () => identityOf(server).repairs?.pending === null)
+}
+
+/** Three servers that all have one command. Server a leads. */
+async function start(): Promise<[Cluster, CounterServer]> {
+  const cluster = await Cluster.start(3)
+  const a = cluster.running.get('a') as CounterServer
+  await a.propose({ add: 1 })
+  await cluster.admin().transferLeadership('a')
+  await cluster.sleep(500)
+  return [cluster, a]
+}
+
+test('an older copy in which the server was the only voter stops, and keeps no fork', async () => {
+  const cluster = await Cluster.start(3, {}, 1)
+  const disk = cluster.diskOf('a')
+  const first = cluster.running.get('a') as CounterServer
+  await first.propose({ add: 1 })
+  const image = disk.copy()
+  for (const id of ['b', 'c']) {
+    await cluster.open(id, { join: true })
+    await cluster.admin().addServer(id, cluster.addresses[id] as string)
+  }
+  await first.propose({ add: 10 })
+  await cluster.close('a')
+  disk.putBack(image)
+  const error = await errorOf(await cluster.open('a'))
+  expect(error).toMatchObject({ code: 'LOST', message: expect.stringContaining('the only voter') })
+  await cluster.sleep(1000)
+  const again = await cluster.open('a')
+  expect(again.status().lastLogIndex).toBe(0)
+  await whole(cluster, again)
+  expect(await again.query(value)).toBe(11)
+})
+
+test('an older copy still does not vote after all servers have restarted', async () => {
+  const [cluster, a] = await start()
+  const image = cluster.diskOf('b').copy()
+  await cluster.close('c')
+  await a.propose({ add: 10 })
+  await cluster.close('b')
+  cluster.diskOf('b').putBack(image)
+  const refused = await cluster.open('b')
+  await cluster.waitFor('the refusal', () => identityOf(refused).waiting)
+  for (const id of ['b', 'a']) await cluster.close(id)
+  await expect(cluster.open('b', { rebuild: false })).rejects.toThrow('older copy')
+  const [b, c] = [await cluster.open('b'), await cluster.open('c')]
+  await expect(c.query(value, { timeoutMs: 10_000 })).rejects.toThrow()
+  await cluster.open('a')
+  await whole(cluster, b)
+  expect(await b.query(value)).toBe(11)
+})
+
+test('a rebuild is not forgotten with terms.json, whatever happens to starts.json', async () => {
+  const [cluster, a] = await start()
+  const { files } = cluster.diskOf('b')
+  await cluster.close('b')
+  files.delete('segment-0000000001.log')
+  const b = await cluster.open('b')
+  await cluster.waitFor('the new log', () => identityOf(b).waiting?.includes('is rebuilding'))
+  for (const id of ['b', a.id]) await cluster.close(id)
+  files.delete('terms.json')
+  files.delete('starts.json')
+  await expect(cluster.open('b', { rebuild: false })).rejects.toThrow('terms.json is missing')
+  expect(identityOf(await cluster.open('b')).waiting).toMatch(/terms\.json is missing/)
+})
+
+test("a running server does not overwrite another server's directory", async () => {
+  const [cluster] = await start()
+  await cluster.close('c')
+  const other = cluster.diskOf('c').copy()
+  const stopped = errorOf(cluster.running.get('b') as CounterServer)
+  cluster.diskOf('b').putBack(other)
+  expect(await stopped).toMatchObject({ code: 'IDENTITY_MISMATCH' })
+  await cluster.sleep(2000)
+  expect(cluster.diskOf('b').copy()).toEqual(other)
+})
+
+test.each(['segment-0000000001.log', 'identity.json', 'identity.copy', 'terms.json', 'starts'])(
+  'a server starts, and has its data, although %s has a bad sector',
+  async (name) => {
+    const [cluster, a] = await start()
+    await cluster.close('b')
+    const bad = cluster.diskOf('b').files.get(name)
+    const { read } = DiskSession.prototype
+    const spy = vi.spyOn(DiskSession.prototype, 'read')
+    onTestFinished(() => spy.mockRestore())
+    spy.mockImplementation(function (this: DiskSession, one: string) {
+      const disk = cluster.diskOf('b')
+      if (this.path === disk.path && disk.files.get(one) === bad) throw disk.error('EIO', 'reading')
+      return read.call(this, one)
+    })
+    const b = await cluster.open('b')
+    await a.propose({ add: 1 })
+    await cluster.waitFor('its vote', () => identityOf(b).waiting === null)
+    expect(await b.query(value)).toBe(2)
+    expect(cluster.diskOf('b').files.get(name)).not.toBe(bad)
+  },
+)
+
+test('a leader is asked only after it has kept its term for a while', () => {
+  const sent: Message[] = []
+  const probe = new LeaderProbe({
+    id: 'b',
+    requestId: 7,
+    patienceMs: 800,
+    send: (m) => sent.push(m),
+  })
+  const hear = (term: number, now: number) => {
+    probe.receive(appendEntriesRequest('a', 'b', term, 0, 0, [], 0, 1), now)
+  }
+  hear(1, 1000)
+  hear(2, 1700)
+  hear(2, 2400)
+  expect(sent).toEqual([])
+  hear(2, 2500)
+  expect(sent).toMatchObject([{ kind: 'readIndexRequest', to: 'a', term: 2 }])
+})
