@@ -4,6 +4,8 @@ services:
   kontiki:
     build: { context: .., dockerfile: deploy/Dockerfile }
     restart: unless-stopped
+    # A voter waits up to 20 seconds for a learner to take its seat.
+    stop_grace_period: 30s
     deploy: { replicas: 3 }
     # Each container has its own volume, which the image declares.
     environment:

@@ -95,6 +95,7 @@ export class Contacts {
     return {
       address,
       info: now - answeredAt <= probeValidMs ? (answer?.info ?? null) : null,
+      members: answer?.directory.members ?? 0,
       problem,
       refusedMs: isRefused ? now - refusedSince : 0,
       pendingMs: answer === null && problem === null ? now - askedAt : null,

@@ -29,6 +29,8 @@ export interface ProbeResult {
   readonly address: string
   /** Null without a response that still counts. */
   readonly info: InstanceInfo | null
+  /** The number of members in the instance's directory; 0 without a response. */
+  readonly members: number
   /** Why the last probe has failed; null if it has not. */
   readonly problem: string | null
   /** For how long the host has refused all connections; 0 if it does not. */

@@ -68,9 +68,12 @@ export function whyHeld(input: TwinSearchInput): string | null {
 }
 
 /** Whether an instance shows that the only voter of a directory would serve as a second cluster. */
-function isRival(own: InstanceInfo, { info }: ProbeResult, search: TwinSearch): boolean {
-  if (info === null || info.isHeld || info.clusterId === '') return false
-  if (info.clusterId === own.clusterId) return info.isLeader
+function isRival(own: InstanceInfo, { info, members }: ProbeResult, search: TwinSearch): boolean {
+  if (info === null || info.clusterId === '') return false
+  if (info.clusterId === own.clusterId) return info.isLeader && !info.isHeld
+  // A held instance may serve a moment later. Of those that have only run alone, one goes first.
+  const givesWay = info.isLeaving || (members === 1 && info.incarnation > own.incarnation)
+  if (info.isHeld && givesWay) return false
   return search === 'complete' && compareNames(own, info) !== 'other'
 }
 
@@ -113,8 +116,8 @@ function rank({ info, directory }: Instance): number[] {
     Number(isServing),
     Number(!(info.isHeld && info.isLeaving)),
     directory.members,
-    // A log that is in use keeps growing. The peers accept the twin with more starts.
-    isServing ? directory.starts : directory.lastIndex,
+    // Peers accept the twin with more starts. Without peers, the longer log has more to lose.
+    isServing && directory.members > 1 ? directory.starts : directory.lastIndex,
     info.startId,
   ]
 }

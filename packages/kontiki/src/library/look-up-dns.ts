@@ -39,7 +39,11 @@ export async function resolveTarget({ server, name, port }: DnsTarget): Promise<
     // The target '.' means that the service is not available (RFC 2782).
     const targets = found.filter((target) => target.name !== '' && target.name !== '.')
     const addresses = targets.map(async (target) => {
-      const direct = await queryHosts(target.name, resolver)
+      const direct = await queryHosts(target.name, resolver).catch((error) => {
+        // The system's resolver may still have the name, for example in the hosts file.
+        if (server) throw error
+        return []
+      })
       const hosts = direct.length > 0 || server ? direct : await systemHosts(target.name)
       return hosts.map((host) => formatAddress(host, target.port))
     })

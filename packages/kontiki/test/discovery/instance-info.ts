@@ -14,9 +14,9 @@ export function info(incarnation: number, changes: Partial<InstanceInfo> = {}): 
 
 export const silent: ProbeResult = {
   ...{ address: 'other:1', info: null, problem: null, refusedMs: 0, pendingMs: null },
-  ...{ isListed: true, isRemembered: false },
+  ...{ isListed: true, isRemembered: false, members: 0 },
 }
 
-export function seen(one: InstanceInfo): ProbeResult {
-  return { ...silent, address: one.address, info: one }
+export function seen(one: InstanceInfo, members = 1): ProbeResult {
+  return { ...silent, address: one.address, info: one, members }
 }

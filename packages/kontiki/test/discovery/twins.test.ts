@@ -33,6 +33,9 @@ test.each<[TwinSearch, ProbeResult, string | null]>([
   ['complete', { ...silent, isListed: false }, null],
   ['complete', seen(info(2, { clusterId: 'second' })), 'belongs to a running cluster'],
   ['complete', seen(info(2, { clusterId: 'second', dnsName: 'preview.test' })), null],
+  ['complete', seen(info(2, { clusterId: 'second', isHeld: true })), null],
+  ['complete', seen(info(0, { clusterId: 'second', isHeld: true })), 'belongs to a running'],
+  ['complete', seen(info(2, { clusterId: 'second', isHeld: true }), 3), 'belongs to a running'],
   ['once', silent, null],
   ['once', { ...silent, pendingMs: 2000 }, 'has not answered yet'],
   ['once', seen(info(2, { ...member, isLeader: true })), 'belongs to a running cluster'],
@@ -57,6 +60,13 @@ test('of any two twins exactly one continues, and never a held one beside one th
         expect(continues).toBe(false)
     }
   }
+})
+
+test('of two only members that serve, the one with the longer log continues', () => {
+  const original = instance({ startId: 1 }, { starts: 2, lastIndex: 500 })
+  const clone = instance({ startId: 2 }, { starts: 3, lastIndex: 12 })
+  expect(whyCopy(original, clone, false)).toBeNull()
+  expect(whyCopy(clone, original, false)).not.toBeNull()
 })
 
 test('a twin gives way to one of an earlier release, which never would', () => {
