@@ -37,7 +37,7 @@ export const mutantsOfRepair = [
     replace: 'this.#parts.checksum, rebuildTerm)',
     by: 'this.#parts.checksum, 0 * rebuildTerm)',
     bug: 'a repaired older copy is refused again and again for its count of starts',
-    tests: ['packages/kontiki/test/library/older-copies.test.ts'],
+    tests: selfRepair,
   },
   {
     name: 'older-copy-votes-at-once',

@@ -118,7 +118,7 @@ export class FileRepair {
     const starts = kept.slice(1, doomed + 1).map(({ startIndex }) => Math.max(1, startIndex))
     const needed = Math.max(covered === this.#snapshotIndex ? covered + 1 : 0, ...starts)
     if (needed > covered) return { save, snapshotThrough: needed }
-    if (needed > 0) snapshots.discard(needed)
+    if (needed > 0) snapshots.discardPrefix(needed)
     return save || doomed > 0 || this.#unwritten.length > 0 ? { save, snapshotThrough: 0 } : null
   }
 }

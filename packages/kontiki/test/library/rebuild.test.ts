@@ -32,9 +32,8 @@ async function start(more: object, commands: number): Promise<[Cluster, CounterS
 /** Flips a bit within the data of a file. */
 function damage(cluster: Cluster, id: string, end: string): string {
   const directory = join(cluster.directory, id)
-  const name = readdirSync(directory)
-    .sort()
-    .find((one) => one.endsWith(end)) as string
+  const names = readdirSync(directory).filter((one) => one.endsWith(end))
+  const name = names.sort().at(end === '.snap' ? -1 : 0) as string
   const bytes = readFileSync(join(directory, name))
   bytes[560] = (bytes[560] as number) ^ 4
   writeFileSync(join(directory, name), bytes)
@@ -53,7 +52,11 @@ describe('a server whose log is damaged', () => {
     const [cluster, leader, id] = await start(more, 200)
     const directory = join(cluster.directory, id)
     if (end === '.snap') {
-      await waitFor('a snapshot', () => readdirSync(directory).some((name) => name.endsWith(end)))
+      // A log that still begins with the first entry would need no rebuild.
+      await waitFor('a trimmed log', async () => {
+        await leader.propose({ add: 0 })
+        return !readdirSync(directory).includes('segment-0000000001.log')
+      })
     }
     await cluster.close(id)
     const name = damage(cluster, id, end)

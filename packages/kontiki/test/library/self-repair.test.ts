@@ -66,6 +66,21 @@ test('an older copy still does not vote after all servers have restarted', async
   expect(await b.query(value)).toBe(11)
 })
 
+test('an older copy needs one repair, however often the original has started since', async () => {
+  const [cluster] = await start()
+  const image = cluster.diskOf('b').copy()
+  for (let starts = 0; starts < 5; starts++) {
+    await cluster.close('b')
+    await (await cluster.open('b')).propose({ add: 1 })
+  }
+  await cluster.close('b')
+  cluster.diskOf('b').putBack(image)
+  const b = await cluster.open('b')
+  await whole(cluster, b)
+  await cluster.sleep(5000)
+  expect(identityOf(b).repairs).toMatchObject({ count: 1, pending: null })
+})
+
 test('a rebuild is not forgotten with terms.json, whatever happens to starts.json', async () => {
   const [cluster, a] = await start()
   const { files } = cluster.diskOf('b')
