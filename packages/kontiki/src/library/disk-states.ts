@@ -73,9 +73,9 @@ class DiskStates implements MachineFiles {
       await this.#openIn(isWaiting ? waitingFolder : machinesFolder)
     } catch (error) {
       if (isWaiting || !isRepaired || !isDamage(error)) throw error
-      this.damage = new LocalFailure(`the machine on disk is damaged: ${textOf(error)}`, {
-        cause: error,
-      })
+      const problem = `the files in ${join(this.#root, machinesFolder)} are damaged`
+      const remedy = 'without other members, put exact copies back, or restore a backup'
+      this.damage = new LocalFailure(`${problem}: ${textOf(error)}; ${remedy}`, { cause: error })
       await this.#closeStates()
       await this.#openIn(waitingFolder)
     }

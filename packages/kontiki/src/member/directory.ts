@@ -20,6 +20,7 @@ import {
   divergedName,
   FileRepair,
   giveUpLog,
+  type InspectedLog,
   identityName,
   inspectDirectory,
   isDamage,
@@ -213,7 +214,10 @@ export class DataDirectory {
     const replace = (): NewLog | Error => {
       try {
         this.#mendSmallFiles()
-        const bound = boundOfRebuild(this.#termBound(), termMin)
+        const before = this.#termBound()
+        // The log may show the term of an earlier rebuild, of which the leader has not heard.
+        const saved = before === null ? this.#readableLog()?.currentTerm : 0
+        const bound = boundOfRebuild(before, Math.max(termMin, (saved ?? 0) + 1))
         giveUpLog(this.#disk, this.#logId, bound, this.#parts.checksum)
         // An older copy that was the only voter may have a snapshot of entries of its own.
         if (!keepsSnapshot || this.#isOlderCopy) setSnapshotsAside(this.#disk)
@@ -321,6 +325,10 @@ export class DataDirectory {
     return new StorageError('IDENTITY_MISMATCH', `${problem}; ${remedy}`, identityName)
   }
 
+  #readableLog(): InspectedLog | null {
+    return inspectDirectory(this.#disk, this.#parts.checksum).log.value
+  }
+
   get #isOlderCopy(): boolean {
     return this.#disk.list().includes(olderCopyName)
   }
@@ -375,7 +383,7 @@ export class DataDirectory {
     // Without `rebuild`, the opening refuses a damaged file.
     if (!hadBound || (exists && !this.#plan.rebuild) || this.#termBound() !== null) return
     const problem = `${disk.path}/${termBoundName} is ${exists ? 'damaged' : 'missing'}`
-    const log = inspectDirectory(disk, this.#parts.checksum).log.value
+    const log = this.#readableLog()
     const isComplete = log !== null && !log.isBlank && log.lastTerm === log.currentTerm
     if (hasOthers && !isComplete) {
       throw new StorageError('LOST', `${problem}; ${rebuildRemedy}`, termBoundName)

@@ -318,10 +318,12 @@ export class ClusterMember {
     }
   }
 
-  /** See {@link Replica.handOver}. */
+  /** Prepares the member for closing: see {@link Repairs.finish} and {@link Replica.handOver}. */
   handOver(done: () => void): void {
-    if (this.#replica === null) done()
-    else this.#replica.handOver(done)
+    this.#repairs.finish(() => {
+      if (this.#replica === null) done()
+      else this.#replica.handOver(done)
+    })
   }
 
   /** Stops the server. The caller then closes the storage. */

@@ -76,6 +76,10 @@ interface Waiting {
 
 const checkEveryMs = 1000
 
+/** A closing server waits about ten seconds for a repair. */
+const closingAttemptsMax = 200
+const closingPauseMs = 50
+
 const divergenceMemoryMs = 24 * 60 * 60 * 1000
 
 /** A repair that still needs a snapshot after this many checks asks for one less often. */
@@ -114,8 +118,9 @@ export class Repairs {
     if (this.#waiting !== null) {
       return (
         `server ${id} takes no part until it reaches a leader, from which it gets its data: ` +
-        `${this.#waiting.problem}; if the other members cannot elect a leader, start them, or ` +
-        'run kontiki recover with a whole directory, or restore a backup'
+        `${this.#waiting.problem}; if the other members cannot elect a leader, start them, and ` +
+        'restart those that wait like this one; if that does not help, run kontiki recover with ' +
+        'a whole directory, or restore a backup'
       )
     }
     if (!this.#isRebuilding) return null
@@ -138,6 +143,33 @@ export class Repairs {
     if (damage !== null) this.#wait(problemOf(damage), false).probe = this.#newProbe()
     else if (machineFiles?.damage != null) this.#member.replica()?.fail(machineFiles.damage)
     this.#checkLater(directory)
+  }
+
+  /**
+   * Checks the files once more before the member closes. The only voter also waits for the end of a
+   * repair, because no other member has its data. `done` may be called at once.
+   */
+  finish(done: () => void, attemptsLeft: number = closingAttemptsMax): void {
+    const { data, dialer, warn } = this.#parts
+    const { directory } = data
+    const giveUp = (problem: string): void => {
+      warn('DAMAGE', `the server closes with files that are not repaired: ${problem}`)
+      done()
+    }
+    const check = (error: Error | null): void => {
+      try {
+        if (error !== null) throw error
+        if (!this.#isClosed) this.#checkFiles(directory as DataDirectory)
+      } catch (failure) {
+        giveUp(problemOf(failure as Error))
+        return
+      }
+      if (this.#isClosed || this.#rewriting === null || !this.#isOnlyVoter) done()
+      else if (attemptsLeft === 0) giveUp(this.#rewriting.problem)
+      else dialer.later(closingPauseMs, () => this.finish(done, attemptsLeft - 1))
+    }
+    if (directory === undefined || this.#isClosed || this.#waiting !== null) done()
+    else directory.keepLock(check)
   }
 
   close(): void {
@@ -342,14 +374,15 @@ export class Repairs {
       if (this.#waiting === null) {
         this.#noteCommitted()
         this.#member.checked()
-        this.#check(directory)
+        this.#checkFiles(directory)
+        this.#checkMachines()
       }
       if (!this.#isClosed) this.#checkLater(directory)
     })
     this.#cancelCheck = this.#parts.dialer.later(checkEveryMs, () => directory.keepLock(check))
   }
 
-  #check({ repair }: DataDirectory): void {
+  #checkFiles({ repair }: DataDirectory): void {
     const { problems, needs } = repair?.step() ?? { problems: [], needs: null }
     const [first] = problems
     if (first !== undefined) {
@@ -367,6 +400,9 @@ export class Repairs {
       this.#repaired(this.#rebuiltFor)
       this.#rebuiltFor = null
     }
+  }
+
+  #checkMachines(): void {
     try {
       this.#parts.data.machineFiles?.check()
     } catch (error) {
@@ -380,7 +416,7 @@ export class Repairs {
     const checks = this.#rewriting === null ? 0 : this.#rewriting.checks++
     if (replica === null || (checks >= eagerChecks && checks % lateCheckEvery !== 0)) return
     const isBehind = replica.lastApplied < snapshotThrough
-    if (save || isBehind) this.#parts.appendEntry?.()
+    if ((save || isBehind) && !replica.appendEntry()) this.#parts.appendEntry?.()
     if (snapshotThrough > 0 && !isBehind) replica.takeSnapshot()
   }
 

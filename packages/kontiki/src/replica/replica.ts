@@ -313,6 +313,15 @@ export class Replica {
     this.#server.resume(rebuildTerm)
   }
 
+  /** Proposes an entry without effect. Returns false if this server does not lead. */
+  appendEntry(): boolean {
+    if (this.state.role.kind !== 'leader') return false
+    const { timeMs } = this.#machine
+    const command = encodeSessionCommand({ kind: 'close', timeMs, clientId: 0 })
+    this.#server.propose(this.#nextId(), command, 'session')
+    return true
+  }
+
   /** Stops the replica because of an error that was found outside of it. */
   fail(error: Error): void {
     this.#server.fail(error)

@@ -3,12 +3,14 @@
  * for an examination. Only the files of the latest repair are kept. The reasons are in
  * docs/decisions/0010-damaged-logs-are-rebuilt.md.
  */
+import { concatBytes } from '../base/bytes.ts'
 import type { Checksum } from '../base/crc32.ts'
 import type { Disk, ReadableDisk } from '../ports/index.ts'
 import type { Snapshot, Term } from '../raft/index.ts'
 import { type TermBound, termMargin, writeTermBound } from './directory-files.ts'
 import { reserveName } from './disk-full.ts'
 import { isDamage, isFull, isMissing, isUnreadable, StorageError } from './errors.ts'
+import { encodeFrame, markBytes, RecordBuffer } from './format.ts'
 import { reconcile, recoverLog } from './recovery.ts'
 import {
   encodeHeader,
@@ -142,11 +144,17 @@ export function replaceLog(
   bound: TermBound,
   checksum: Checksum,
 ): TermBound {
-  if (wholeSnapshot(disk, header.logId, checksum) === null) setSnapshotsAside(disk)
+  const snapshot = wholeSnapshot(disk, header.logId, checksum)
+  if (snapshot === null) setSnapshotsAside(disk)
+  const frame = firstFrame(header, bound.rebuildTerm, snapshot, checksum)
   setAside(disk, segmentNumbers(disk.list()).map(segmentName))
   const begun = { ...bound, isClearing: false }
   const begin = (): void => {
-    disk.create(segmentName(1), encodeHeader(header, checksum), header.size)
+    disk.create(
+      segmentName(1),
+      concatBytes([encodeHeader(header, checksum), ...frame]),
+      header.size,
+    )
     writeTermBound(disk, header.logId, begun, checksum)
   }
   try {
@@ -157,4 +165,21 @@ export function replaceLog(
     begin()
   }
   return begun
+}
+
+/**
+ * Returns a frame with the rebuild term and the kept snapshot. Without it, the new log would not
+ * show that `terms.json` or the snapshot was lost before the first save.
+ */
+function firstFrame(
+  { salt }: SegmentHeader,
+  rebuildTerm: Term,
+  snapshot: Snapshot | null,
+  checksum: Checksum,
+): Uint8Array[] {
+  const records = new RecordBuffer(markBytes)
+  records.start(0, 0)
+  records.hardState(rebuildTerm, null)
+  if (snapshot !== null) records.replace(snapshot.lastIndex, snapshot.lastTerm)
+  return encodeFrame(null, records, 1, salt, checksum)
 }

@@ -81,6 +81,16 @@ test('an older copy needs one repair, however often the original has started sin
   expect(identityOf(b).repairs).toMatchObject({ count: 1, pending: null })
 })
 
+test('a lone server whose directory was just deleted writes it again when it closes', async () => {
+  const cluster = await Cluster.start(1)
+  const a = cluster.running.get('a') as CounterServer
+  await a.propose({ add: 1 })
+  cluster.diskOf('a').wipe()
+  await a.propose({ add: 10 })
+  await cluster.close('a')
+  expect(await (await cluster.open('a')).query(value)).toBe(11)
+})
+
 test('a rebuild is not forgotten with terms.json, whatever happens to starts.json', async () => {
   const [cluster, a] = await start()
   const { files } = cluster.diskOf('b')

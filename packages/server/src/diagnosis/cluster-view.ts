@@ -38,7 +38,8 @@ export function viewOf(reports: readonly ServerReport[]): ClusterView {
   const term = highest(statuses.map((status) => status.term))
   const commitIndex = highest(statuses.map((status) => status.commitIndex))
   const leader = statuses.find((status) => status.role === 'leader' && status.term === term)
-  const knowing = leader ?? statuses.find((status) => status.commitIndex === commitIndex)
+  const latest = statuses.filter((status) => status.commitIndex === commitIndex)
+  const knowing = leader ?? latest.find(({ voters }) => voters.length > 0) ?? latest[0]
   return {
     servers: reports.map(({ id, address, status, error }) => ({
       id: status?.id ?? id ?? address,

@@ -243,6 +243,12 @@ export function leaderFindings(view: ClusterView): Finding[] {
   if (refused !== null) return [fault(null, refused)]
   const statuses = servers.flatMap(({ status }) => (status === null ? [] : [status]))
   if (statuses.length === 0) return [fault(null, 'there is no leader: no server answers')]
+  const damaged = statuses.filter(({ cluster }) => cluster?.repairs?.pending && cluster.waiting)
+  const known = view.voters.length > 0 ? view.voters.length : statuses.length
+  if (damaged.length > 0 && known - damaged.length < majorityOf(known)) {
+    const names = damaged.map(({ id }) => id).join(', ')
+    return [fault(null, `there is no leader: too many voters have damaged data: ${names}`)]
+  }
   const groups = view.votersOld === null ? [view.voters] : [view.voters, view.votersOld]
   const missing = groups.flatMap((group) => missingIn(view, group))
   if (missing.length > 0) return missing

@@ -37,6 +37,16 @@ test('a server that has no cluster yet is explained', () => {
   )
 })
 
+test('a damaged majority is named as the reason why there is no leader', () => {
+  const repairs = { count: 1, pending: 'a file is missing', latest: null }
+  const member = { clusterId: 'x', incarnation: 'ab', standing: 'member' as const, refusals: [] }
+  const cluster = { ...member, waiting: 'it waits for a leader', repairs }
+  const damaged = (id: string) => answering(status(id, { voters: [], leaderId: null, cluster }))
+  expect(findingsOf(damaged('a'), damaged('b'), answering(status('c', asking)))[0]).toBe(
+    '! there is no leader: too many voters have damaged data: a, b',
+  )
+})
+
 describe('the disks', () => {
   const full = { disk: 'full' } as const
 
