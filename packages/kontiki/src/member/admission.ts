@@ -100,6 +100,8 @@ function differs<Value extends string | number>(one: Value, other: Value): boole
 const serversMax = 1024
 
 interface Seen {
+  /** No other incarnation has been accepted, so all answers of this server came from this one. */
+  readonly isOnly: boolean
   readonly incarnation: number
   readonly boot: BootRecord
 }
@@ -135,13 +137,18 @@ export class StaleCopyDetector {
     const isSame = before?.start === boot.start && before.startId === boot.startId
     if (isSame) return null
     const objection = copied(serverId, boot, before) ?? this.#outdated(peer)
-    if (objection === null) this.#remember(serverId, { incarnation, boot })
+    const isOnly = seen === undefined || (before !== null && seen.isOnly)
+    if (objection === null) this.#remember(serverId, { incarnation, boot, isOnly })
     return objection
   }
 
   #outdated({ serverId, incarnation, boot }: ServerIdentity): Objection | null {
     const acknowledged = this.#acknowledgedBy(serverId)
-    if (acknowledged === null || acknowledged.incarnation !== incarnation) return null
+    if (acknowledged === null) return null
+    // The configuration need not have the incarnation of a learner.
+    const seen = this.#seen.get(serverId)
+    const sender = acknowledged.incarnation ?? (seen?.isOnly === true ? seen.incarnation : null)
+    if (sender !== incarnation) return null
     const missing = missingAcknowledgements(acknowledged, boot)
     return missing === null ? null : ['DATA_OLD', `${serverId} has promised ${missing}`]
   }
