@@ -100,7 +100,10 @@ function withoutLeader(input: FoundingInput, infos: readonly InstanceInfo[]): Fo
   // The address may be stale. It may also be that of this cluster, before a change of its name.
   const foreign = probes.find(({ info, isListed }) => isListed && info && !infos.includes(info))
   if (foreign?.info) {
-    const [ours, theirs] = [shownName(own), shownName(foreign.info)]
+    // A member without a name belongs to the cluster that its fellow members have named.
+    const fellows = probes.flatMap(({ info }) => info ?? [])
+    const named = fellows.find((one) => one.clusterId === foreign.info?.clusterId && shownName(one))
+    const [ours, theirs] = [shownName(own), shownName(named ?? foreign.info)]
     return wait(
       `${foreign.address} belongs to the cluster named ${theirs}, and this instance to ${ours}; ` +
         `if both names mean the same cluster, set clusterName to ${theirs}`,
