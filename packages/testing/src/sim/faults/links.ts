@@ -85,7 +85,8 @@ export class SlowLinks implements Workload {
     }
     world.until(() => (written() === null ? 'a large write is not acknowledged' : null))
     this.#limit('a large write', written() ?? 0, 1.5 * hosts.length * copyMs + slackMs)
-    absent?.start()
+    // A restart that a fault has planned may have started it already.
+    if (absent?.isUp === false) absent.start()
     world.recover('a large write on slow links')
 
     const copies = Math.max(...this.#copies.values())

@@ -27,6 +27,7 @@ function checkDamaged(world: HostWorld, { id, checkers }: WorldServer, recovered
     world.marks.hit('damaged log rebuilt by the cluster')
     return
   }
-  if (recovered.snapshot == null) checkers.snapshotLost(id)
+  // The log must have all entries after the snapshot that is left, which may be an older one.
+  checkers.snapshotLost(id)
   checkers.restarted(id, recovered)
 }

@@ -109,7 +109,7 @@ export class WorldServer extends SimHost implements Struck {
       data,
       servers: new Map([[this.id, this.address]]),
       emit: this.#emit,
-      clientDialer: this.#dialerWithPings(process),
+      clientDialer: world.dialerWithPings(process),
       observer: {
         applied: (entry) => this.checkers?.applied(this.id, entry, digest() ?? null),
         restored: (snapshot) => this.checkers?.restored(this.id, snapshot, digest() ?? 0),
@@ -126,18 +126,6 @@ export class WorldServer extends SimHost implements Struck {
 
   protected override ended(kind: CrashKind): void {
     for (const workload of this.#world.workloads) workload.ended?.(this, kind)
-  }
-
-  /** Without pings, the own client would keep a half-open connection to a member for good. */
-  #dialerWithPings(process: ClusterProcess): HostParts['clientDialer'] {
-    const { connections } = this.#world
-    return {
-      connect: (address, events) => {
-        const connection = connections.dialer(process).connect(address, events)
-        connections.closeIfSilent(connection)
-        return connection
-      },
-    }
   }
 
   #plan(): HostPlan {

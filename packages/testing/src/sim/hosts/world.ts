@@ -199,7 +199,7 @@ export class HostWorld extends CheckedSimulation {
   createClient(name: string, options: Partial<ClientOptions> = {}): ClientCore {
     const process = new ClusterProcess(this, name, 1)
     const client = new ClientCore({
-      openChannel: channelsOver(this.connections.dialer(process)),
+      openChannel: channelsOver(this.dialerWithPings(process)),
       clock: process,
       random: this.random.fork(name),
       servers: [{ address: 'nowhere:1' }],
@@ -208,6 +208,18 @@ export class HostWorld extends CheckedSimulation {
     this.#clients.push(client)
     this.updateClients()
     return client
+  }
+
+  /** Without pings, a client would keep a half-open connection to a member for good. */
+  dialerWithPings(process: ClusterProcess): ReturnType<SimConnections['dialer']> {
+    const { connections } = this
+    return {
+      connect: (address, events) => {
+        const connection = connections.dialer(process).connect(address, events)
+        connections.closeIfSilent(connection)
+        return connection
+      },
+    }
   }
 
   updateClients(): void {
