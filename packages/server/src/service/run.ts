@@ -66,9 +66,10 @@ export async function serve(
     const { server } = member
     settings = { ...settings, servers: settings.servers || `${server.id}=${server.address}` }
     auditAccess(member.guard, log)
+    // The server is running, and can be elected or warn during the next two steps.
+    logEventsOf(server, log)
     await probes.close()
     await openPorts(member, settings, calls, log, shutdown)
-    logEventsOf(server, log)
     if (settings.discover !== undefined) void logReady(server, log)
     shutdown.runs(server)
     log.write('info', 'listening', listeningLine(settings, server), {
