@@ -95,7 +95,7 @@ test('a rolling deploy runs a migration once, and activates a procedure at its e
   await expect(changed).rejects.toMatchObject({ code: 'MIGRATION_CHANGED' })
 })
 
-test('a server whose content differs stops, and another SQLite gives a warning', async () => {
+test('a server whose content differs is repaired, and another SQLite gives a warning', async () => {
   const { folder, openAll } = await places()
   const [a, b, c] = await openAll()
   await c.run(insert, [1, 'Ada'])
@@ -108,13 +108,16 @@ test('a server whose content differs stops, and another SQLite gives a warning',
   const file = openDriver(join(folder, 'c/machines/main/1.sqlite'))
   file.exec("UPDATE seats SET name = 'Eve'")
   file.close()
-  // The server can stop before it has reported its checksum.
-  await expect(a.compare({ timeoutMs: 10_000 })).rejects.toThrow(
-    /contents: a, b; c$|checksum of c:/,
-  )
-  await waitFor('c stops without further writes', () => errors.length > 0, 60_000)
-  await expect(c.get('SELECT 1')).rejects.toThrow()
-  expect(await b.get('SELECT name FROM seats')).toEqual({ name: 'Ada' })
+  // The server may report its wrong checksum, none, or that of its new file.
+  await a.compare({ timeoutMs: 10_000 }).catch((error) => {
+    expect(error.message).toMatch(/contents: a, b; c$|checksum of c:/)
+  })
+  const repairs = () => c.server.status().cluster?.repairs
+  await waitFor('c is repaired without further writes', () => repairs()?.pending === null, 60_000)
+  expect(repairs()?.latest).toMatch(/differs from that of the majority/)
+  for (const db of [b, c]) expect(await db.get('SELECT name FROM seats')).toEqual({ name: 'Ada' })
+  await a.compare()
+  expect(errors).toEqual([])
 })
 
 test('a comparison waits for a member that needs a snapshot', async () => {
