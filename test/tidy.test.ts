@@ -8,6 +8,7 @@ import * as rules from './tidy/code-rules.ts'
 import { documentPaths, linkViolations, pathViolations, ruleViolations } from './tidy/documents.ts'
 import { packageFile, packages, sourceFolders } from './tidy/folders.ts'
 import {
+  browserViolations,
   circleViolations,
   deadFileViolations,
   deprecatedViolations,
@@ -38,6 +39,10 @@ describe('imports', () => {
 
   test('lead to declared dependencies, and into other folders through index.ts', () => {
     expectTidy(source, importViolations)
+  })
+
+  test('of the page do not lead to Node', () => {
+    expect(browserViolations(source)).toEqual([])
   })
 
   test('of deprecated code are only in the public entries', () => {

@@ -65,7 +65,9 @@ function isDeclared(target: string, folder: string): boolean {
 
 function bypassesIndex(path: string): boolean {
   const folder = folderOf(path)
-  return exists(`${folder}/index.ts`) && !folder.endsWith('/src') && !path.endsWith('/index.ts')
+  // `portable.ts` lists the part of a folder that runs in a browser.
+  const isEntry = /\/(index|portable)\.ts$/.test(path)
+  return exists(`${folder}/index.ts`) && !folder.endsWith('/src') && !isEntry
 }
 
 /** Checks that a test imports no tests of another package. */
@@ -177,6 +179,22 @@ export function entries(programs: readonly Code[]): string[] {
     return [...sources].map(([, path]) => `${folder}/${path}`)
   })
   return [...publicEntries, ...loaded, ...scripts]
+}
+
+/** Reports the imports of Node's modules that a browser would load with the page. */
+export function browserViolations(codes: readonly Code[]): Violation[] {
+  const byPath = new Map(codes.map((code) => [code.path, code]))
+  const reached = new Set(codes.filter(({ path }) => path.startsWith('packages/page/src/')))
+  const violations: Violation[] = []
+  for (const code of reached) {
+    for (const { node, target } of importsOf(code)) {
+      if (/^(import|export) type /.test(node.getText())) continue
+      if (target.startsWith('node:')) violations.push(`${code.at(node)} is loaded by the page`)
+      const next = byPath.get(resolve(code, target) ?? '')
+      if (next !== undefined) reached.add(next)
+    }
+  }
+  return violations
 }
 
 /** Reports source files that no entry reaches. */

@@ -15,7 +15,7 @@ import {
   Seen,
   StateMachineSafety,
   VoteLedger,
-} from '@kontiki/testing/internal/sim'
+} from '@kontiki/testing/internal/sim/portable'
 import type { Entry, ServerId } from 'kontiki/internal/raft'
 import type { AlpoState, Message } from '../alpo/index.ts'
 

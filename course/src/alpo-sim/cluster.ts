@@ -3,7 +3,7 @@
  * is written to the transcript and the scenario continues, so that it can show the consequences. A
  * violation that no `expect` names fails the scenario at its end.
  */
-import type { Breach, InvariantError } from '@kontiki/testing/internal/sim'
+import type { Breach, InvariantError } from '@kontiki/testing/internal/sim/portable'
 import {
   type Actions,
   addProtocol,
@@ -21,7 +21,7 @@ import {
   setupOf,
   type Tasks,
   unobserved,
-} from '@kontiki/testing/internal/sim'
+} from '@kontiki/testing/internal/sim/portable'
 import { assert } from 'kontiki/internal/base/assert.js'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'

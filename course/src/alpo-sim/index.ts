@@ -1,6 +1,5 @@
 /** Simulates ALPO, and runs scenarios on it; see course/alpo.md. */
 
-export type { AlpoCluster } from './cluster.ts'
-export { addAlpo, openAlpoCluster } from './cluster.ts'
+export * from './portable.ts'
 export type { AlpoFinding, AlpoResult, BreachKind, UnknownBreach } from './run.ts'
 export { AlpoSurvey, alpoFaults, expectedBreaches, knownBreaches, runAlpoSeed } from './run.ts'

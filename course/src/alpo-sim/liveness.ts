@@ -4,7 +4,7 @@
  * must elect a leader that commits a new entry. If they do not, the report explains it from the
  * logs.
  */
-import { among } from '@kontiki/testing/internal/sim'
+import { among } from '@kontiki/testing/internal/sim/portable'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
 import { type AlpoState, isCompleteEnough } from '../alpo/index.ts'

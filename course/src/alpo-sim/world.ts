@@ -10,14 +10,14 @@ import type {
   RunOptions,
   SimClock,
   Struck,
-} from '@kontiki/testing/internal/sim'
+} from '@kontiki/testing/internal/sim/portable'
 import {
   ClusterProcess,
   SimNetwork,
   Simulation,
   Trace,
   traceLine,
-} from '@kontiki/testing/internal/sim'
+} from '@kontiki/testing/internal/sim/portable'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import type { Entry, Milliseconds, ServerId } from 'kontiki/internal/raft'

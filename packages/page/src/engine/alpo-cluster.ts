@@ -8,8 +8,8 @@ import {
   isRequest,
   type Message,
 } from '@kontiki/course/internal/alpo'
-import { type AlpoCluster, openAlpoCluster } from '@kontiki/course/internal/alpo-sim'
-import type { SetupCommand } from '@kontiki/testing/internal/sim'
+import { type AlpoCluster, openAlpoCluster } from '@kontiki/course/internal/alpo-sim/portable'
+import type { SetupCommand } from '@kontiki/testing/internal/sim/portable'
 import type { Entry } from 'kontiki/internal/raft'
 import { entryView, keptView, stoppedView } from './raft-cluster.ts'
 import type { EntryView, PeerView, ServerView } from './recording.ts'

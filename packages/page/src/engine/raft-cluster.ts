@@ -1,12 +1,12 @@
 /** The simulated cluster of Raft, and the description of its servers and messages as plain data. */
 
-import type { SetupCommand } from '@kontiki/testing/internal/sim'
+import type { SetupCommand } from '@kontiki/testing/internal/sim/portable'
 import {
   ScenarioCluster,
   type ScenarioServer,
   setupOf,
   unobserved,
-} from '@kontiki/testing/internal/sim'
+} from '@kontiki/testing/internal/sim/portable'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
 import type { Recovered } from 'kontiki/internal/ports'
 import {

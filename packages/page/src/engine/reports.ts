@@ -2,7 +2,7 @@
  * Makes a recording of real servers from what they report. Reports arrive in the order of their
  * times. A message is one flight, which its sender and its receiver have reported.
  */
-import type { ActionCommand } from '@kontiki/testing/internal/sim'
+import type { ActionCommand } from '@kontiki/testing/internal/sim/portable'
 import type { Observation, ObservedMessage } from 'kontiki/internal/replica'
 import {
   type Flight,

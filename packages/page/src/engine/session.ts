@@ -8,14 +8,14 @@
  * line, or the first action of the user, the cluster runs by itself.
  */
 
-import type { Carried, Datagram, SetupCommand } from '@kontiki/testing/internal/sim'
+import type { Carried, Datagram, SetupCommand } from '@kontiki/testing/internal/sim/portable'
 import {
   type ActionCommand,
   type Command,
   isSetup,
   parseScenario,
   type Step,
-} from '@kontiki/testing/internal/sim'
+} from '@kontiki/testing/internal/sim/portable'
 import { Random } from 'kontiki/internal/base/random.js'
 import { AlpoSubject } from './alpo-cluster.ts'
 import { Guarantees } from './guarantees.ts'

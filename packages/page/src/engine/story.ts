@@ -3,7 +3,7 @@
  * the rule that each of them follows from. Events without a meaning of their own, such as
  * heartbeats, add nothing.
  */
-import type { ActionCommand } from '@kontiki/testing/internal/sim'
+import type { ActionCommand } from '@kontiki/testing/internal/sim/portable'
 
 import { counted } from 'kontiki/internal/base/counted.js'
 import type { Message } from 'kontiki/internal/raft'

@@ -8,7 +8,7 @@ import type {
   ManualNetwork,
   PlayServer,
   Transcript,
-} from '@kontiki/testing/internal/sim'
+} from '@kontiki/testing/internal/sim/portable'
 import type { ServerView } from './recording.ts'
 import type { StoryMessage } from './story.ts'
 

@@ -1,80 +1,14 @@
 /** The simulator; see docs/internals/simulation.md. `simulation.ts` publishes a part of it. */
 
-export {
-  CommittedLedger,
-  checkLeaderAppendOnly,
-  checkLogMatching,
-  ElectionSafety,
-  KnownEntries,
-  LeaderCompleteness,
-  Seen,
-  StateMachineSafety,
-  VoteLedger,
-} from './checkers/figure-3-2.ts'
-export type { Invariant } from './checkers/index.ts'
-export { InvariantError } from './checkers/index.ts'
-export type { Breach } from './checkers/invariant-error.ts'
-export { Platform } from './discovery/platform.ts'
-export type { CrashKind } from './disk/disk.ts'
-export type { Exploration, Scope } from './explore/index.ts'
-export { defaultScope, explore } from './explore/index.ts'
 export { Damage } from './faults/damage.ts'
 export { faultNamed, faultNames, isFaultKind } from './faults/faults.ts'
 export type { WorldServer } from './hosts/server.ts'
-export type { GivenParts, HostSimulation, RunningHost } from './hosts/sim-host.ts'
-export { SimHost } from './hosts/sim-host.ts'
 export type { HostWorld } from './hosts/world.ts'
-export type {
-  ConnectionOptions,
-  SimProcess,
-} from './network/connections.ts'
-export { SimConnections } from './network/connections.ts'
-export type { NetworkOptions } from './network/messages.ts'
-export { faultless, SimNetwork } from './network/messages.ts'
-export { ServerLines } from './network/server-lines.ts'
-export { among, bothWays, oneAndRest, oneWay } from './network/topology.ts'
-export { messageIn } from './network/wire-format.ts'
+export * from './portable.ts'
 export type { RunResult, SummaryCounts } from './run.ts'
 export { runSeed, Summary } from './run.ts'
-export { ScenarioCluster } from './scenario/cluster.ts'
-export type {
-  Command,
-  Expectation,
-  ExpectedField,
-  MessageSort,
-  SetupCommand,
-  Sight,
-} from './scenario/commands.ts'
-export { formatTerms } from './scenario/commands.ts'
-export { parseScenario, runScenario, ScenarioError } from './scenario/index.ts'
-export type { Actions, LogOutline, PlayServer } from './scenario/manual-cluster.ts'
-export { ManualCluster, Tasks } from './scenario/manual-cluster.ts'
-export type { Carried, Datagram } from './scenario/network.ts'
-export { ManualNetwork } from './scenario/network.ts'
-export type { ActionCommand } from './scenario/run.ts'
-export { addProtocol, isSetup, setupOf } from './scenario/run.ts'
-export type { Block, Scenario, Step } from './scenario/scenario.ts'
-export { impossible } from './scenario/scenario.ts'
-export { ManualClock, ScenarioServer } from './scenario/server.ts'
-export { Transcript, unobserved } from './scenario/transcript.ts'
-export { defaultHunt, hunt, writeScenario } from './shrink/index.ts'
 export { addedRuns, replayCommand, tellStory } from './story.ts'
 export type { Overrides } from './swarm.ts'
 export { drawOptions } from './swarm.ts'
-export { RandomFaults } from './test-cluster/random-faults.ts'
 export type { ServerProgram, TestClusterOptions, TestServer } from './test-cluster/test-cluster.ts'
 export { TestCluster, Unrest } from './test-cluster/test-cluster.ts'
-export { SimClock } from './time/clock.ts'
-export { ClusterProcess } from './time/process.ts'
-export { Simulation } from './time/simulation.ts'
-export type { Mark } from './trace/coverage.ts'
-export { Marks, markNames } from './trace/coverage.ts'
-export type { TraceEvent } from './trace/trace.ts'
-export { Trace, traceHeading, traceLine } from './trace/trace.ts'
-export { Operator } from './workloads/operator.ts'
-export type { Broken, Failure } from './world/failure.ts'
-export type { Struck } from './world/nemesis.ts'
-export { Nemesis } from './world/nemesis.ts'
-export type { FaultKind, RunOptions, WorkloadKind } from './world/options.ts'
-export { SeenStore } from './world/sim-client.ts'
-export type { Director } from './world/world.ts'
