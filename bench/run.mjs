@@ -22,6 +22,7 @@ const benchmarks = {
   kv: './kv.mjs',
   tls: './tls.mjs',
   etcd: './dist/etcd.js',
+  redis: './dist/redis.js',
   course: './course.mjs',
   open: './open.mjs',
   growth: './growth.mjs',
@@ -51,13 +52,14 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --payload BYTES      size of a command (256)
   --rounds N           runs of each benchmark, in turn, whose medians are printed (3);
                        failover, growth, size, stalls, sim and check run once
-  --seconds S          duration of each measurement (3, after a second of warm-up; etcd: 2)
+  --seconds S          duration of each measurement (3, after a second of warm-up;
+                       etcd: 2; redis: 1.5)
   --kinds LIST         kinds of requests in stalls, workloads of etcd, or steps of size
   --sizes LIST         size: GiB of keys and values in a store (0.4,4)
   --values LIST        size: bytes of a value (500,5000)
   --systems LIST       etcd, size: the systems to measure (kontiki,etcd)
   --tls                etcd: TLS with certificates on all connections
-  --warm               etcd: run all workloads once before they are measured
+  --warm               no effect: etcd measures new and warm servers
   --node FILE          etcd: the binary of Node for Kontiki (this one)
   --json FILE          write all results to this file
   --compare FILE       compare the results with those of a file that --json has written`
@@ -127,7 +129,6 @@ const settings = {
   valueBytes: values.values.split(',').map((text) => Math.ceil(numberOf('values', text, 2 ** 20))),
   systems: values.systems.split(','),
   hasTls: values.tls,
-  isWarm: values.warm,
   node: values.node,
   warmUpMs: 1000,
   measureMs: values.seconds && numberOf('seconds', values.seconds, 3600) * 1000,

@@ -10,8 +10,9 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { waitFor } from '@kontiki/testing/internal/process'
 import { makeDirectory } from '../load/group.mjs'
-import { columns, figure } from '../load/table.mjs'
+import { columns, figure, median } from '../load/table.mjs'
 import { buildDriver, LineProcess } from '../peers/line-process.mjs'
+import { measureBareExchange } from './bare-exchange.ts'
 import { EtcdServers, kontikiOn, packages, tlsFilesOf } from './etcd-servers.ts'
 
 export const about =
@@ -25,6 +26,8 @@ interface Workload {
   readonly inFlight?: number
   readonly payloadBytes?: number
   readonly perSecond?: number
+  /** The figure is the 99th percentile of the latency, and not the throughput. */
+  readonly isDelay?: true
 }
 
 const workloads: Readonly<Record<string, Workload>> = {
@@ -39,8 +42,9 @@ const workloads: Readonly<Record<string, Workload>> = {
   'page-4': { ask: 'page', inFlight: 4 },
   'lease-32': { ask: 'lease', inFlight: 32, payloadBytes: 256 },
   'lock-8': { ask: 'lock', inFlight: 8 },
-  'watch-8': { ask: 'watch', inFlight: 8, payloadBytes: 256 },
-  rate: { ask: 'put', perSecond: 1000, payloadBytes: 256 },
+  'watch-8': { ask: 'events', inFlight: 8, payloadBytes: 256 },
+  'watch-delay': { ask: 'watch', inFlight: 8, payloadBytes: 256, isDelay: true },
+  rate: { ask: 'put', perSecond: 1000, payloadBytes: 256, isDelay: true },
 }
 
 export const kindNames = ['idle', ...Object.keys(workloads), 'restart']
@@ -49,7 +53,6 @@ interface Settings {
   readonly kinds?: readonly string[]
   readonly systems: readonly string[]
   readonly hasTls: boolean
-  readonly isWarm: boolean
   readonly node?: string
   readonly measureMs: number
 }
@@ -97,13 +100,17 @@ export async function run(settings: Settings): Promise<Row[]> {
   } finally {
     if (certificates) rmSync(certificates, { recursive: true })
   }
+  if ((settings.kinds ?? kindNames).includes('put-1')) {
+    const value = await measureBareExchange(settings.measureMs)
+    rows.push(Object.assign({ what: 'bare put-1', unit: '/s', value }, { isPrinted: true }))
+  }
   return rows
 }
 
-function describe(system: string, [program = '']: string[], { hasTls, isWarm }: Settings): string {
+function describe(system: string, [program = '']: string[], { hasTls }: Settings): string {
   const [version] = execFileSync(program, ['--version'], { encoding: 'utf8' }).split('\n')
   const what = system === 'kontiki' ? `Kontiki on Node ${version}` : version
-  return `${what}, ${hasTls ? 'with' : 'without'} TLS, ${isWarm ? 'warm' : 'new'} clusters`
+  return `${what}, ${hasTls ? 'with' : 'without'} TLS`
 }
 
 function makeCertificates(): string {
@@ -117,7 +124,7 @@ function makeCertificates(): string {
 async function* measureAll(
   cluster: EtcdServers,
   client: LineProcess,
-  { kinds = kindNames, isWarm, measureMs }: Settings,
+  { kinds = kindNames, measureMs }: Settings,
 ): AsyncGenerator<Row> {
   const ready = async (): Promise<void> => {
     for (const endpoint of cluster.endpoints) await waitFor(endpoint, () => isOpen(endpoint))
@@ -127,16 +134,18 @@ async function* measureAll(
   const emptyMiB = cluster.residentMiB / cluster.servers.length
   await client.ask('fill')
   const selected = Object.entries(workloads).filter(([name]) => kinds.includes(name))
-  for (const [, { ask, ...load }] of isWarm ? selected : []) {
-    await client.ask(ask, { ...load, measureMs })
+  // The first pass shows new servers, and warms them up for the second.
+  for (const [name, { ask, isDelay, ...load }] of selected) {
+    const { ran, failed, seconds } = await client.ask<Measured>(ask, { ...load, measureMs })
+    if (!isDelay) yield { what: `${name}: new`, unit: '/s', value: ran / seconds, failed }
   }
-  for (const [name, { ask, ...load }] of selected) {
+  for (const [name, { ask, isDelay, ...load }] of selected) {
     const before = cluster.cpuUs
     const measured = await client.ask<Measured>(ask, { ...load, measureMs })
     const { ran, failed, problem, seconds, p99Ms } = measured
     if (problem !== undefined) console.error(`${name}: ${problem}`)
     const cpuUs = (cluster.cpuUs - before) / ran
-    if (load.perSecond) yield { what: `${name}: 99th percentile`, unit: 'ms', value: p99Ms, failed }
+    if (isDelay) yield { what: `${name}: 99th percentile`, unit: 'ms', value: p99Ms, failed }
     else {
       yield { what: name, unit: '/s', value: ran / seconds, failed }
       yield { what: `${name}: CPU`, unit: 'us', value: cpuUs }
@@ -181,14 +190,29 @@ export function report(figures: readonly Row[]): string {
   }
   const cells = (values: number[]): string[] => values.map((value) => figure(value || null))
   const loops = names.filter((name) => name in workloads)
-  const meanOf = (suffix: string): number => {
-    return loops.reduce((mean, name) => mean * pairOf(name + suffix)[2] ** (1 / loops.length), 1)
+  const summary = (name: string, of: (ratios: number[]) => number): string[] => {
+    const [warm, fresh, cpu] = ['', ': new', ': CPU'].map((suffix) => {
+      return figure(of(loops.map((loop) => pairOf(loop + suffix)[2])) || null)
+    }) as [string, string, string]
+    return [name, '', '', warm, fresh, '', '', cpu]
   }
-  const head = ['workload', 'Kontiki /s', 'etcd /s', 'ratio', 'Kontiki CPU us', 'etcd us', 'ratio']
-  const speeds = columns(head, [
-    ...loops.map((name) => [name, ...cells([...pairOf(name), ...pairOf(`${name}: CPU`)])]),
-    ['geometric mean', '', '', ...cells([meanOf('')]), '', '', ...cells([meanOf(': CPU')])],
-  ])
+  const rates = ['Kontiki /s', 'etcd /s', 'ratio', 'when new']
+  const speeds = columns(
+    ['workload', ...rates, 'Kontiki CPU us', 'etcd us', 'ratio'],
+    [
+      ...loops.map((name) => {
+        const [, , whenNew] = pairOf(`${name}: new`)
+        return [name, ...cells([...pairOf(name), whenNew, ...pairOf(`${name}: CPU`)])]
+      }),
+      summary(
+        'geometric mean',
+        (ratios) => ratios.reduce((a, b) => a * b, 1) ** (1 / ratios.length),
+      ),
+      summary('median', (ratios) => median(ratios) ?? NaN),
+    ],
+  )
+  const bare = figures.find(({ what }) => what === 'bare put-1')?.value
+  const share = bare && figure(pairOf('put-1')[0] / bare || null)
   const others = rows.filter(({ unit }) => unit !== '/s' && unit !== 'us')
   const lines = names.flatMap((name) => {
     const unit = others.find(({ what }) => what.endsWith(` ${name}`))?.unit
@@ -196,6 +220,7 @@ export function report(figures: readonly Row[]): string {
   })
   return [
     loops.length === 0 ? '' : `\n${speeds}`,
+    bare ? `\nbare exchange: ${figure(bare)} puts /s; Kontiki's put-1 is ${share} of that\n` : '',
     lines.length === 0 ? '' : `\n${columns(['less is better', 'Kontiki', 'etcd', 'ratio'], lines)}`,
     ...rows.map(({ what, failed }) => (failed ? `${what}: ${failed} operations failed\n` : '')),
   ].join('')

@@ -89,6 +89,7 @@ func measure(client *clientv3.Client, q question) map[string]interface{} {
 		time.Sleep(time.Until(began))
 		results.add(began, run(0, number))
 	})
+	undelivered.Wait()
 	seconds, ran := time.Since(start).Seconds(), len(results.latenciesMs)
 	answer := map[string]interface{}{"ran": ran, "failed": results.failed, "seconds": seconds}
 	if results.failed > 0 {

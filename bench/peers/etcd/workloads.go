@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand"
 	"sync"
+	"sync/atomic"
 
 	"go.etcd.io/etcd/clientv3"
 	"go.etcd.io/etcd/clientv3/concurrency"
@@ -17,6 +18,8 @@ const (
 	objectBytes = 2048
 	pageObjects = 500
 	watchers    = 200
+	// So many puts may be ahead of the watchers.
+	putsAhead = 1000
 )
 
 // Runs the operation with this number for one of the workers.
@@ -32,6 +35,7 @@ var workloads = map[string]func(context.Context, *clientv3.Client, question) ope
 	"lease":  leases,
 	"lock":   locks,
 	"watch":  watches,
+	"events": events,
 }
 
 func objectKey(number int) string {
@@ -161,6 +165,37 @@ func watches(ctx context.Context, client *clientv3.Client, q question) operation
 		_, err := client.Put(ctx, fmt.Sprintf("/watched/%c", 'a'+worker), value)
 		check(err)
 		missing[worker].Wait()
+		return nil
+	}
+}
+
+// The puts whose events have not all arrived. A measurement ends when there is none.
+var undelivered sync.WaitGroup
+
+// A put that does not wait for its events, so that their delay does not limit the rate.
+func events(ctx context.Context, client *clientv3.Client, q question) operation {
+	value := valueOf(q.PayloadBytes)
+	ahead := make(chan struct{}, putsAhead)
+	var received int64
+	for watcher := 0; watcher < watchers; watcher++ {
+		messages := client.Watch(ctx, "/events/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+		<-messages
+		go func() {
+			for message := range messages {
+				count := int64(len(message.Events))
+				total := atomic.AddInt64(&received, count)
+				for puts := total/watchers - (total-count)/watchers; puts > 0; puts-- {
+					<-ahead
+					undelivered.Done()
+				}
+			}
+		}()
+	}
+	return func(worker, _ int) error {
+		undelivered.Add(1)
+		ahead <- struct{}{}
+		_, err := client.Put(ctx, fmt.Sprintf("/events/%c", 'a'+worker), value)
+		check(err)
 		return nil
 	}
 }

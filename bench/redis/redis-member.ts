@@ -1,0 +1,35 @@
+/** One of three programs with `openStore`. It runs a workload when it is asked to. */
+import { join } from 'node:path'
+import { type MemberStore, openStore } from 'kontiki'
+import { answerParent } from '../load/group.mjs'
+import { type Calls, fill, type Load, measure } from './workloads.ts'
+
+interface Given {
+  readonly number: number
+  readonly ports: readonly number[]
+  readonly directory: string
+}
+
+const { number, ports, directory } = JSON.parse(process.argv[2] as string) as Given
+let store: MemberStore
+
+const calls: Calls = {
+  put: (key, value) => store.put(key, value),
+  putWithTtl: (key, value) => store.put(key, value, { ttl: '1m' }),
+  get: (key) => store.get(key),
+  staleGet: (key) => store.get(key, { consistency: 'stale' }),
+  increment: (key) => store.increment(key),
+  lock: (name) => store.lock(name, () => {}),
+}
+
+answerParent({
+  async start(): Promise<void> {
+    const servers = ports.map((port, at) => `s${at}=127.0.0.1:${port}`).join()
+    const id = `s${number}`
+    store = await openStore({ id, servers, dataDir: join(directory, id), bootstrap: true })
+    await store.ready()
+  },
+  follows: (): boolean => store.server.status().role === 'follower',
+  fill: () => fill(calls),
+  measure: (load: Load) => measure(calls, load),
+})

@@ -1,0 +1,84 @@
+/** Valkey or Redis with two replicas, which syncs each write and waits for one replica. */
+import { spawnSync } from 'node:child_process'
+import { mkdirSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process'
+import { Redis } from 'ioredis'
+import { makeDirectory } from '../load/group.mjs'
+import { MissingPeer } from '../peers/line-process.mjs'
+import type { Calls } from './workloads.ts'
+
+/** Deletes a lock only if the caller still holds it, as Redis's manual recommends. */
+const unlock = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end"
+
+/** Returns the name and the version of the installed server. */
+export function findServer(): { program: string; version: string } {
+  for (const program of ['valkey-server', 'redis-server']) {
+    const { status, stdout } = spawnSync(program, ['--version'], { encoding: 'utf8' })
+    if (status === 0) return { program, version: stdout.replace(/ sha=.*/s, '') }
+  }
+  throw new MissingPeer(
+    'it needs valkey-server or redis-server in PATH; on Debian: apt-get install redis-server',
+  )
+}
+
+/** Starts the three servers, runs an action with their calls, and stops them. */
+export async function withValkey(action: (calls: Calls) => Promise<void>): Promise<void> {
+  const { program } = findServer()
+  const directory = makeDirectory('valkey')
+  const ports = await freePorts(3)
+  const servers = ports.map((port, at) => {
+    const cwd = join(directory, String(at))
+    mkdirSync(cwd)
+    const durable = ['--appendonly', 'yes', '--appendfsync', 'always', '--save', '']
+    const source = at === 0 ? [] : ['--replicaof', '127.0.0.1', String(ports[0])]
+    const place = ['--bind', '127.0.0.1', '--port', String(port), '--repl-diskless-sync-delay', '0']
+    return new Program([program, ...place, ...durable, ...source], { cwd })
+  })
+  const clients: Redis[] = []
+  const connect = (at: number): Redis => {
+    // The first attempts fail while the server starts.
+    clients.push(new Redis(ports[at] as number, '127.0.0.1').on('error', () => {}))
+    return clients.at(-1) as Redis
+  }
+  const primary = connect(0)
+  try {
+    await waitFor('two replicas are online', async () => {
+      return (await primary.info('replication')).match(/state=online/g)?.length === 2
+    })
+    await action(callsOf(connect, (await primary.script('LOAD', unlock)) as string))
+  } finally {
+    for (const client of clients) client.disconnect()
+    await Promise.all(servers.map((server) => server.kill()))
+    rmSync(directory, { recursive: true, force: true })
+  }
+}
+
+function callsOf(connect: (server: number) => Redis, unlockHash: string): Calls {
+  const [primary, replica] = [connect(0), connect(1)]
+  const idle: Redis[] = []
+  /** `WAIT` blocks its connection, so each concurrent write has a connection of its own. */
+  const replicated = async (write: (client: Redis) => Promise<unknown>): Promise<unknown> => {
+    const client = idle.pop() ?? connect(0)
+    // `WAITAOF` would measure the timer with which a replica reports its syncs.
+    const [result, replicas] = await Promise.all([write(client), client.wait(1, 5000)])
+    idle.push(client)
+    if (replicas === 0) throw new Error('no replica has confirmed the write')
+    return result
+  }
+  const parse = (text: string | null): unknown => JSON.parse(text ?? 'null')
+  let holders = 0
+  return {
+    put: (key, value) => replicated((to) => to.set(key, JSON.stringify(value))),
+    putWithTtl: (key, value) => replicated((to) => to.set(key, JSON.stringify(value), 'EX', 60)),
+    get: (key) => primary.get(key).then(parse),
+    staleGet: (key) => replica.get(key).then(parse),
+    increment: (key) => replicated((to) => to.incr(key)),
+    async lock(name) {
+      const holder = String(++holders)
+      const taken = await replicated((to) => to.set(name, holder, 'EX', 10, 'NX'))
+      if (taken === null) throw new Error(`the lock ${name} is busy`)
+      await replicated((to) => to.evalsha(unlockHash, 1, name, holder))
+    },
+  }
+}
