@@ -179,7 +179,7 @@ async function idlePercent(cluster: EtcdServers, ms: number): Promise<number> {
   return (cluster.cpuUs - before) / cluster.servers.length / ms / 10
 }
 
-/** Returns the table of the medians of all rounds. A ratio is Kontiki's figure divided by etcd's. */
+/** Returns the medians of all rounds as a table. A ratio is Kontiki's figure divided by etcd's. */
 export function report(figures: readonly Row[]): string {
   const rows = figures.filter(({ what }) => /^(kontiki|etcd) /.test(what))
   const names = [...new Set(rows.map(({ what }) => what.replace(/^\S+ /, '')))]

@@ -92,5 +92,6 @@ export function report(figures: readonly Row[]): string {
     ],
   )
   const failures = figures.filter(({ what, failed }) => /^(store|redis) /.test(what) && failed)
-  return `\n${table}${failures.map(({ what, failed }) => `${what}: ${failed} calls failed\n`).join('')}`
+  const notes = failures.map(({ what, failed }) => `${what}: ${failed} calls failed\n`)
+  return `\n${table}${notes.join('')}`
 }

@@ -112,8 +112,8 @@ export class SnapshotFileReader implements SnapshotReader {
 const blocksPerRead = 8
 
 /**
- * Reads the whole content of a snapshot, a few blocks at a time, and checks each block. Throws if one is
- * damaged. `read` returns bytes of the file `name` in the directory `path`.
+ * Reads the whole content of a snapshot, a few blocks at a time, and checks each block. Throws if
+ * one is damaged. `read` returns bytes of the file `name` in the directory `path`.
  */
 export function* readBlocks(
   path: string,
