@@ -187,7 +187,7 @@ export class DatabaseFile implements DiskState {
     }
     const failed = (error: unknown): Uint8Array => {
       if (error instanceof SqlError) return encodeError(error)
-      throw error
+      throw withSystemCode(error)
     }
     try {
       const table = this.read(decodeQuery(bytes), resultBytesMax)
@@ -330,10 +330,7 @@ export class DatabaseFile implements DiskState {
       this.#countMigrations(engine)
     } catch (error) {
       engine?.connection.close()
-      // The server recognizes damage by this code, which node:sqlite reports only as a number.
-      const code = codeOf(error)
-      const isDamage = code === 'SQLITE_CORRUPT' || code === 'SQLITE_NOTADB'
-      throw isDamage ? Object.assign(error as Error, { code }) : error
+      throw withSystemCode(error)
     }
     const inode = statSync(path).ino
     return { number, path, inode, engine, helpers: new HelperPool(path, this.#settings.driver) }

@@ -19,8 +19,14 @@ export class JobQueue {
   }
 }
 
-/** The server waits for space after an error with the code of the system. */
+/**
+ * Gives an error the code by which the server knows what to do: it waits for space, or replaces a
+ * damaged file. `node:sqlite` reports SQLite's codes only as numbers.
+ */
 export function withSystemCode(error: unknown): unknown {
-  if (codeOf(error) !== 'SQLITE_FULL') return error
+  const code = codeOf(error)
+  const isDamage = code === 'SQLITE_CORRUPT' || code === 'SQLITE_NOTADB'
+  if (isDamage) return Object.assign(error as Error, { code })
+  if (code !== 'SQLITE_FULL') return error
   return Object.assign(new Error('the disk of the database is full'), { code: 'ENOSPC' })
 }
