@@ -154,7 +154,8 @@ async function writeCommonJs() {
           'import.meta.url',
           `new URL(${path}, require('node:url').pathToFileURL(__filename)).href`,
         )
-        .replace(/^import (\{.*\}) from 'node:process'/m, `const $1 = ${outside}.process`)
+        .replace(/^import (\{.*\}) from 'node:process'/m, 'const $1 = realProcess')
+        .replaceAll('process.nextTick(', 'realProcess.nextTick(')
     },
   }
   const { build } = await import('rolldown')
@@ -170,7 +171,7 @@ async function writeCommonJs() {
       format: 'cjs',
       entryFileNames: '[name].cjs',
       chunkFileNames: 'part-[hash].cjs',
-      intro: `const { queueMicrotask } = ${outside};`,
+      intro: `const { queueMicrotask, process: realProcess } = ${outside};`,
       dynamicImportInCjs: false,
       keepNames: true,
       comments: false,
