@@ -13,11 +13,13 @@ import { listOf } from './tls.ts'
 const connectTimeoutMs = 3000
 
 /** Starts the gateway. `args` are the words after `gateway`. */
-export async function startGateway(args: readonly string[]): Promise<Server> {
+export async function startGateway(
+  args: readonly string[],
+  log: Pick<ServerLog, 'write'> = new ServerLog('text', 'gateway', 'info'),
+): Promise<Server> {
   const values = flagsIn(args)
   const members = values.endpoints.flatMap(listOf).map((one) => placeOf('endpoints', one))
   if (members.length === 0) throw new Error('--endpoints needs at least one member')
-  const log = new ServerLog('text', 'gateway', 'info')
   let connections = 0
   const server = createServer({ noDelay: true, allowHalfOpen: true }, async (client) => {
     client.on('error', () => {})

@@ -9,7 +9,8 @@ test('each connection reaches a member that runs', async () => {
   onTestFinished(() => server.close())
   const [own = 0, absent] = await freePorts(2)
   const endpoints = `--endpoints=127.0.0.1:${absent},http://127.0.0.1:${port}`
-  const gateway = await startGateway([endpoints, 'start', '--listen-addr', `127.0.0.1:${own}`])
+  const args = [endpoints, 'start', '--listen-addr', `127.0.0.1:${own}`]
+  const gateway = await startGateway(args, { write: () => {} })
   onTestFinished(() => void gateway.close())
   for (const key of ['a', 'b', 'c']) {
     const client = new EtcdClient(own)
