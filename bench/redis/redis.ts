@@ -19,7 +19,6 @@ const levels = [1, 64]
 
 interface Settings {
   readonly kinds?: readonly string[]
-  readonly warmUpMs: number
   readonly measureMs: number
 }
 
@@ -32,18 +31,22 @@ interface Row {
 
 let rounds = 0
 
-export async function run({ kinds = kindNames, ...times }: Settings): Promise<Row[]> {
+export async function run({ kinds = kindNames, measureMs }: Settings): Promise<Row[]> {
   const { version } = findServer()
   if (rounds === 0) console.log(`Kontiki on Node ${process.version}; ${version}`)
   const rows: Row[] = []
   const measureAll = async (system: string, one: (load: Load) => Promise<Measured>) => {
-    for (const kind of kinds) {
-      // Many calls at once come first, because Node compiles the code sooner then.
-      for (const inFlight of levels.toReversed()) {
-        const { warmUpMs, measureMs } = times
-        const { perSecond: value, failed } = await one({ kind, inFlight, warmUpMs, measureMs })
-        const row = { what: `${system} ${kind}-${inFlight}`, unit: '/s', isPrinted: true }
-        rows.push({ ...row, value, failed })
+    // Many calls at once come first, because Node compiles the code sooner then.
+    const loads = kinds.flatMap((kind) =>
+      levels.toReversed().map((inFlight) => ({ kind, inFlight })),
+    )
+    // The first pass shows new servers, and warms them up for the second.
+    for (const pass of [': new', '']) {
+      for (const load of loads) {
+        const { perSecond: value, failed } = await one({ ...load, warmUpMs: 0, measureMs })
+        const what = `${system} ${load.kind}-${load.inFlight}${pass}`
+        const row = { what, unit: '/s', isPrinted: true, value, failed }
+        rows.push(row)
       }
     }
   }
@@ -72,23 +75,28 @@ export async function run({ kinds = kindNames, ...times }: Settings): Promise<Ro
 /** Returns the table of the medians of all rounds. The summary leaves out the stale reads. */
 export function report(figures: readonly Row[]): string {
   const rateOf = (what: string) => figures.find((row) => row.what === what)?.value ?? Number.NaN
-  const lines = kindNames
+  const ratioOf = (name: string): number => rateOf(`store ${name}`) / rateOf(`redis ${name}`)
+  const names = kindNames
     .flatMap((kind) => levels.map((inFlight) => `${kind}-${inFlight}`))
-    .map((name) => ({ name, ours: rateOf(`store ${name}`), theirs: rateOf(`redis ${name}`) }))
-    .filter(({ ours }) => !Number.isNaN(ours))
-  if (lines.length === 0) return ''
-  const counted = lines.filter(({ name }) => !name.startsWith('stale'))
-  const ratios = counted.map(({ ours, theirs }) => ours / theirs)
-  const mean = ratios.reduce((product, ratio) => product * ratio ** (1 / ratios.length), 1)
+    .filter((name) => !Number.isNaN(ratioOf(name)))
+  if (names.length === 0) return ''
+  const counted = names.filter((name) => !name.startsWith('stale'))
+  const summary = (name: string, of: (ratios: number[]) => number | null): string[] => {
+    const values = ['', ': new'].map((pass) => of(counted.map((one) => ratioOf(one + pass))))
+    return [`${name}, without stale`, '', '', ...values.map(figure)]
+  }
   const table = columns(
-    ['workload', 'Kontiki /s', 'Redis /s', 'ratio'],
+    ['workload', 'Kontiki /s', 'Redis /s', 'ratio', 'when new'],
     [
-      ...lines.map(({ name, ours, theirs }) => [
-        name,
-        ...[ours, theirs, ours / theirs].map(figure),
-      ]),
-      ['geometric mean, without stale', '', '', figure(ratios.length > 0 ? mean : null)],
-      ['median, without stale', '', '', figure(median(ratios))],
+      ...names.map((name) => {
+        const rates = [rateOf(`store ${name}`), rateOf(`redis ${name}`)]
+        return [name, ...[...rates, ratioOf(name), ratioOf(`${name}: new`)].map(figure)]
+      }),
+      summary(
+        'geometric mean',
+        (all) => all.reduce((a, b) => a * b, 1) ** (1 / all.length) || null,
+      ),
+      summary('median', median),
     ],
   )
   const failures = figures.filter(({ what, failed }) => /^(store|redis) /.test(what) && failed)
