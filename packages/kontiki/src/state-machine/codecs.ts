@@ -233,24 +233,39 @@ export function codecFor<T>(
 
 function codecWith<T>(rules: JsonRules, check = (value: unknown) => value as T): Codec<T> {
   const parsed = { ...rules, isStrict: false }
-  return {
+  const decodeText = (text: string): T => {
+    if (text === '') return check(undefined)
+    const value = parse(text)
+    checkJson(value, 'the value', 0, parsed)
+    return check(value)
+  }
+  const codec: Codec<T> = {
     encode: (value) => {
       if (value === undefined) return noBytes
       checkJson(value, 'the value', 0, rules)
       return utf8Encode(JSON.stringify(value))
     },
     decode: (bytes) => {
-      if (bytes.length === 0) return check(undefined)
-      const value = parse(bytes)
-      checkJson(value, 'the value', 0, parsed)
-      return check(value)
+      const text = utf8Decode(bytes)
+      if (text === null) throw new JsonError('the bytes are no UTF-8')
+      return decodeText(text)
     },
   }
+  textDecoders.set(codec, decodeText)
+  return codec
 }
 
-function parse(bytes: Uint8Array): unknown {
-  const text = utf8Decode(bytes)
-  if (text === null) throw new JsonError('the bytes are no UTF-8')
+const textDecoders = new WeakMap<object, (text: string) => unknown>()
+
+/**
+ * For a JSON codec, returns its `decode` for bytes that the caller has turned into text. The
+ * platform decodes UTF-8 several times faster than this folder can.
+ */
+export function textDecoderOf<T>(codec: Codec<T>): ((text: string) => T) | undefined {
+  return textDecoders.get(codec) as ((text: string) => T) | undefined
+}
+
+function parse(text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {

@@ -9,6 +9,7 @@ export {
   jsonDepthMax,
   synchronous,
   textCodec,
+  textDecoderOf,
   withCodecs,
 } from './codecs.ts'
 export type { LineSink } from './command-log.ts'

@@ -1,6 +1,7 @@
 /** Decodes the store's keys and values for a program, and reports values that are not valid. */
+import { isUtf8 } from 'node:buffer'
 import { quoted, warnOnce } from '../library/index.ts'
-import { type Codec, JsonError } from '../state-machine/index.ts'
+import { type Codec, JsonError, textDecoderOf } from '../state-machine/index.ts'
 import type { KeyValue } from '../store/index.ts'
 import { textOf } from './connection.ts'
 
@@ -28,6 +29,8 @@ export function decodeValue<Value>(
   value: Uint8Array,
 ): Value {
   try {
+    const decodeText = textDecoderOf(values)
+    if (decodeText !== undefined && isUtf8(value)) return decodeText(textOf(value))
     // The bytes are part of a larger block, which a decoded value must not keep in memory.
     return values.decode(new Uint8Array(value))
   } catch (error) {

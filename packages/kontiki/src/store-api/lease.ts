@@ -11,6 +11,9 @@ interface LeaseActions {
   ended?(): void
 }
 
+/** The reason of each signal after `close`. A new error would cost every lock a stack trace. */
+const closedByOwner = new StoreError('leaseNotFound')
+
 /**
  * A lease, returned by `store.lease`. It is renewed until it is closed. Keys that were put with it
  * are deleted when it ends.
@@ -59,7 +62,7 @@ export class Lease {
 
   /** Ends the lease and deletes its keys. If the cluster cannot be reached, it ends by itself. */
   async close(): Promise<void> {
-    this.#stop(new StoreError('leaseNotFound'))
+    this.#stop(closedByOwner)
     this.#revoked ??= this.#actions
       .revoke()
       .catch(() => {})

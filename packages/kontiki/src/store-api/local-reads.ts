@@ -3,6 +3,7 @@
  * read index (§6.4), and no key or value crosses the network. A member that cannot confirm its
  * state in time leaves the read to the leader.
  */
+import { Slab } from '../base/slab.ts'
 import type { QuerySettings } from '../library/index.ts'
 import type { ClusterMember } from '../member/index.ts'
 import { readBarrier } from '../replica/index.ts'
@@ -21,6 +22,9 @@ import { clientQueryRequest } from '../wire/index.ts'
 export const confirmationMsMax = 200
 
 const barrier = clientQueryRequest(1, 'linearizable', readBarrier)
+
+/** Memory for the keys and values of answers, which their callers soon decode. */
+const copies = new Slab()
 
 export type ReadingMember = Pick<ClusterMember, 'handleClient' | 'replica'>
 type After = (ms: number, action: () => void) => () => void
@@ -103,7 +107,7 @@ export class LocalReads {
     this.#member.replica?.countRead()
     // The program may change the bytes that it receives, and these are the store's own.
     const entries = result.entries.map((entry) => {
-      return { ...entry, key: new Uint8Array(entry.key), value: new Uint8Array(entry.value) }
+      return { ...entry, key: copies.copy(entry.key), value: copies.copy(entry.value) }
     })
     return { ...result, entries }
   }

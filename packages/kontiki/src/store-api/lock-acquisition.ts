@@ -136,10 +136,11 @@ class Attempt {
     const release = sharesLease ? () => this.#release() : undefined
     const lease = await connection.lease(ttl, this.#settings(signal), { confirm, release })
     try {
-      await withFirstOf([lease.signal, signal], async (ended) => {
+      const queueUp = async (ended: AbortSignal): Promise<void> => {
         await this.#enter(lease, ended)
         if (this.#waiting.size > 0) await this.#waitForTurns(ended)
-      })
+      }
+      await (signal ? withFirstOf([lease.signal, signal], queueUp) : queueUp(lease.signal))
       if (!lease.isValid) throw new StoreError('leaseNotFound')
       return this.#holding(lease)
     } catch (error) {
