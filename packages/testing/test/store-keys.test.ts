@@ -1,4 +1,5 @@
 /** Keys that expire, counters and updates in a simulated cluster, with outages and deploys. */
+import { bytesCodec } from 'kontiki'
 import { expiryFeature, type StoreMachine } from 'kontiki/internal/store'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { openCluster, type SimulatedCluster } from '../src/index.ts'
@@ -112,17 +113,53 @@ test('no call sees a key after its milliseconds, between two ticks of the leader
   }
 })
 
-test('a counter gets its ttl when it is created, and each increment is one entry', async () => {
+test('a counter gets its ttl when it is created, and concurrent increments are one entry', async () => {
   const { cluster, status, ada, bob } = open()
   const count = (store = ada) => store.increment('requests', 1, { ttl: '10s' })
   await count()
   await cluster.run(6000)
   const before = status()?.commitIndex ?? 0
   const counts = await Promise.all(Array.from({ length: 20 }, () => count()))
-  expect(status()?.commitIndex).toBe(before + 20)
-  expect(counts.sort((a, b) => a - b)).toEqual(counts.map((_, at) => at + 2))
+  expect(status()?.commitIndex).toBe(before + 1)
+  expect(counts).toEqual(counts.map((_, at) => at + 2))
   await cluster.run(4000)
   expect(await count(bob)).toBe(1)
+})
+
+test('increments that share a command keep their order, their settings and their limits', async () => {
+  const { cluster, ada } = open()
+  await ada.increment('activates the feature')
+  const results = await Promise.all([
+    ada.increment('n', 2),
+    ada.increment('n', 3),
+    ada.increment('n', -1),
+    ada.put('n', 100).then(() => 'put'),
+    ada.increment('n'),
+    ada.increment('other'),
+    ada.increment('n', 1, { signal: AbortSignal.abort() }).catch((error) => error.code),
+    ada.increment('n'),
+    ada.delete('n').then(({ deleted }) => deleted),
+    ada.increment('n', 1, { ttl: 1 }),
+  ])
+  expect(results).toEqual([2, 5, 4, 'put', 101, 1, 'ABORTED', 102, 1, 1])
+  await cluster.run(2000)
+  expect(await ada.get('n')).toBeNull()
+
+  const most = Number.MAX_SAFE_INTEGER
+  const add = (by: number) => ada.increment('large', by).catch((error) => error.code)
+  await ada.put('large', most - 2)
+  expect(await Promise.all([1, 1, 1].map(add))).toEqual([most - 1, most, 'unsafeSum'])
+  expect(await Promise.all([1, -1].map(add))).toEqual(['unsafeSum', most - 1])
+  expect(await Promise.all([1 - most, -most].map(add))).toEqual([0, -most])
+})
+
+test('a JSON value keeps its characters, and one that is not UTF-8 is refused', async () => {
+  const { cluster } = open()
+  const store = cluster.connect('eve')
+  await store.put('text', '\ufeffä€😀')
+  expect((await store.get('text'))?.value).toBe('\ufeffä€😀')
+  await store.typed('', bytesCodec).put('text', Uint8Array.of(0x22, 0xe4, 0x22))
+  await expect(store.get('text')).rejects.toThrow('no UTF-8')
 })
 
 test('ttl and increment use leases and updates until the last member has the feature', async () => {

@@ -18,6 +18,7 @@ import {
   decodeStoreResult,
   defaultOperationsMax,
   encodeStoreRequest,
+  type IncrementRequest,
   type KeyRange,
   type KeyValue,
   type ListedResult,
@@ -34,6 +35,7 @@ import {
   withArrays,
 } from '../store/index.ts'
 import { StoreError } from './errors.ts'
+import { IncrementBatches } from './increment-batches.ts'
 import { lockLeaseId } from './internal-keys.ts'
 import { Lease } from './lease.ts'
 import { confirmationMsMax, LocalReads, type ReadingMember } from './local-reads.ts'
@@ -109,6 +111,13 @@ export abstract class StoreConnection {
         this.answered(outcome)
         caller.resolve(outcome)
       } else caller.reject(new StoreError(outcome))
+    },
+  })
+  readonly #increments = new IncrementBatches({
+    soon: (send) => this.soon(send),
+    propose: async (command, settings) => {
+      const result = await this.propose(command, settings)
+      return result.kind === 'sum' ? result.sum : unexpected(result)
     },
   })
   protected readonly beginnings: WatchBeginnings = new WatchBeginnings()
@@ -209,7 +218,7 @@ export abstract class StoreConnection {
   /** Sends bytes to the machines beside the store, in their order with other commands. */
   readonly bytes: ByteClient = {
     propose: (command, settings) => {
-      this.#batches.send()
+      this.#sendBatches()
       return this.#client.propose(command, settings)
     },
     query: (query, settings) => this.#client.query(query, settings),
@@ -227,7 +236,7 @@ export abstract class StoreConnection {
     settings: ProposeSettings | undefined,
     ofLarge: (result: ListedResult) => Large | Promise<Large>,
   ): Promise<StoreResult | Large> {
-    this.#batches.send()
+    this.#sendBatches()
     const proposed = this.#client.propose(encoded(command, this.operationsMax), settings)
     const answered = proposed.then<StoreResult | Large>((response) => {
       const result = resultOf(response, 'unknown')
@@ -235,6 +244,12 @@ export abstract class StoreConnection {
       return result.kind === 'large' ? this.largeResult(result.index).then(ofLarge) : result
     })
     return this.beginnings.follow(answered)
+  }
+
+  /** At most one of the two batches is open, because each call sends the other kind first. */
+  #sendBatches(): void {
+    this.#batches.send()
+    this.#increments.send()
   }
 
   ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
@@ -341,8 +356,15 @@ export abstract class StoreConnection {
   /** Like `put`, for callers that have a promise of their own. */
   beginPut(put: PutRequest, settings: ProposeSettings, caller: PutCaller): void {
     const problem = problemOf(put)
+    this.#increments.send()
     if (problem === null) this.#batches.add(put, settings, caller)
     else caller.reject(new StoreError(problem))
+  }
+
+  /** Resolves with the new count. Increments of one key at the same time share a command. */
+  increment(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
+    this.#batches.send()
+    return this.#increments.add(command, settings)
   }
 
   /** Resolves when the cluster has a leader that answers. */
@@ -481,7 +503,7 @@ export abstract class StoreConnection {
 
   /** Ends all watches and leases. */
   protected ended(problem: string): void {
-    this.#batches.send()
+    this.#sendBatches()
     this.#closed.abort(new KontikiError('CLOSED', 'notApplied', problem))
   }
 

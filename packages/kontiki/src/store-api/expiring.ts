@@ -16,7 +16,7 @@ import {
   type StoreResult,
   type TransactionRequest,
 } from '../store/index.ts'
-import { longDaysMax, type StoreConnection, unexpected, warnOfMilliseconds } from './connection.ts'
+import { longDaysMax, type StoreConnection, warnOfMilliseconds } from './connection.ts'
 import { StoreError } from './errors.ts'
 import type { Updates } from './updates.ts'
 
@@ -65,10 +65,7 @@ export class ExpiringWrites {
   }
 
   increment(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
-    const send = async (): Promise<number> => {
-      const result = await this.#connection.propose(command, settings)
-      return result.kind === 'sum' ? result.sum : unexpected(result)
-    }
+    const send = () => this.#connection.increment(command, settings)
     return this.#ifActive(send, () => this.#incrementByUpdate(command, settings), settings)
   }
 

@@ -335,8 +335,8 @@ export class Keyspace<Value = unknown> {
 
   /**
    * Adds an integer to the integer in a key, and resolves with the sum. A key that does not exist
-   * counts as 0. It is one command, so concurrent calls never conflict. The key holds decimal
-   * digits, which are JSON as well as text; the codec of the values is not used.
+   * counts as 0. The store adds the number, so concurrent calls never conflict. The key holds
+   * decimal digits, which are JSON as well as text; the codec of the values is not used.
    *
    * @example
    * ```ts

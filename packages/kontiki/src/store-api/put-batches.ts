@@ -73,10 +73,10 @@ export class PutBatches {
 }
 
 function accepts({ writer, settings }: Batch, put: PutRequest, wanted: ProposeSettings): boolean {
-  return (
-    writer.hasRoomFor(put) &&
-    settings.timeoutMs === wanted.timeoutMs &&
-    settings.signal === wanted.signal &&
-    settings.session === wanted.session
-  )
+  return writer.hasRoomFor(put) && haveSameSettings(settings, wanted)
+}
+
+/** Whether two calls can share a command. */
+export function haveSameSettings(a: ProposeSettings, b: ProposeSettings): boolean {
+  return a.timeoutMs === b.timeoutMs && a.signal === b.signal && a.session === b.session
 }
