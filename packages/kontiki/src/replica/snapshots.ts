@@ -154,7 +154,7 @@ export class Snapshots {
     const committed = this.#parts.disks?.unknownCommitIndex ?? null
     if (committed !== null) this.#driver.step({ kind: 'committed', index: committed })
     if (this.#waiting.length > 0) for (const step of this.#waiting.splice(0)) step()
-    if (this.#taker.isDue || this.#parts.disks?.takeDue() === true) this.take()
+    if (this.#taker.isDue() || this.#parts.disks?.takeDue() === true) this.take()
     else if (this.#postponed > 0) this.take(this.#postponed)
   }
 
@@ -331,6 +331,8 @@ class SnapshotTaker {
   /** Bytes and entries applied since the last snapshot was begun. */
   #bytes = 0
   #entries = 0
+  /** The largest estimate of the state's size since the last snapshot was begun. */
+  #estimateMax = 0
   #failure: string | null = null
 
   constructor(
@@ -362,16 +364,21 @@ class SnapshotTaker {
     this.abandon()
     this.#bytes = 0
     this.#entries = 0
+    this.#estimateMax = 0
   }
 
-  /** Whether the log has grown enough for a snapshot, in bytes or in entries. */
-  get isDue(): boolean {
+  /** Whether the log has grown enough for a snapshot, or the state has shrunk to half its size. */
+  isDue(): boolean {
     const { store, source, options } = this.#parts
+    const estimate = source.nextBytes?.() ?? 0
+    this.#estimateMax = Math.max(this.#estimateMax, estimate)
     if (this.#taking !== null || this.#entries === 0) return false
     // While the state grows as fast as the log, a snapshot would only write the same bytes again.
-    const size = Math.max(store.latest?.size ?? 0, source.nextBytes?.() ?? 0)
-    const bytesMax = logBytesAfter(size, options)
-    return this.#bytes >= bytesMax || this.#entries >= options.logEntriesMax
+    const size = Math.max(store.latest?.size ?? 0, estimate)
+    // Otherwise each restart and each new member would load the data that was deleted.
+    const freedBytes = this.#estimateMax - estimate
+    if (freedBytes > Math.max(options.logBytesMin, estimate, size / 2)) return true
+    return this.#bytes >= logBytesAfter(size, options) || this.#entries >= options.logEntriesMax
   }
 
   /** Starts a snapshot of the present state. */
@@ -384,6 +391,7 @@ class SnapshotTaker {
     // never stop.
     this.#bytes = 0
     this.#entries = 0
+    this.#estimateMax = 0
     this.#failure = null
     let writer: SnapshotWriter
     try {

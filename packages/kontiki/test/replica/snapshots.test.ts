@@ -117,6 +117,21 @@ describe('a snapshot is taken', () => {
     expect([1, 30, 200, 400, 2000].map(after)).toEqual([4, 30, 200, 400, 2000])
   })
 
+  test('when the state has shrunk to half its size, however short the log is', () => {
+    const world = new ReplicaWorld({ ids: ['a'], snapshots: { logBytesMin: 10_000 } })
+    const leader = world.elect()
+    const coveredAt = (bytes: number): number => {
+      Object.assign(leader.machine, { nextSnapshotBytes: () => bytes })
+      write(world, leader, 1)
+      world.settle()
+      return covered(leader)
+    }
+    expect([100_000, 51_000].map(coveredAt)).toEqual([0, 0])
+    const index = coveredAt(49_000)
+    expect(index).toBeGreaterThan(0)
+    expect([49_000, 30_000].map(coveredAt)).toEqual([index, index])
+  })
+
   test('in proportion to the state, and at the latest at the maximum length of the log', () => {
     const counts = [1, 1_000_000].map((logGrowth) => {
       const setup = { snapshots: { logBytesMin: 200, logBytesMax: 2000, logGrowth } }
