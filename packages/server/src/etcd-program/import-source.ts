@@ -29,13 +29,13 @@ export function compareWithSource(dataDir: string): 'same' | 'changed' | 'replac
   if (own === identityOf(join(into, sourceName))) {
     return database === identityOf(databaseIn(dataDir)) ? 'same' : 'replaced'
   }
-  if (own === undefined && isNewerThanImport(dataDir)) return 'replaced'
   // The whole data directory was copied, or an earlier release has imported it.
+  if (isNewerThanImport(dataDir)) return 'replaced'
   recordIdentities(into, dataDir)
   return 'same'
 }
 
-/** Earlier releases have recorded no identities, so only the times of the files show a restore. */
+/** Without identities that fit these files, only the times of the files show a restore. */
 function isNewerThanImport(dataDir: string): boolean {
   const into = importedIn(dataDir)
   const timeOf = (name: string): number => statSync(join(into, name)).mtimeMs

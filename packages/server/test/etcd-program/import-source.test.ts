@@ -48,6 +48,15 @@ test('a second restore is recognized, also in a copy of the data directory', () 
   }
 })
 
+test('a restore into a copy is recognized before the copy has ever been started', () => {
+  const dataDir = restoredDirectory()
+  recordSource(importedIn(dataDir), dataDir, fingerprintOf(dataDir))
+  const copy = `${dataDir}.copy`
+  cpSync(dataDir, copy, { recursive: true })
+  restoreAgain(copy, Date.now() / 1000 + 60)
+  expect(compareWithSource(copy)).toBe('replaced')
+})
+
 test.each([
   ['is kept', 150, 'same'],
   ['is kept in a copy with new times', 200.5, 'same'],
