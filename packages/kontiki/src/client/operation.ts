@@ -225,18 +225,6 @@ export class OperationList {
     this.#size += 1
   }
 
-  /** Adds an operation at the head. Removes it from its present list first. */
-  addFirst(operation: ClientOperation): void {
-    operation.list?.remove(operation)
-    const first = this.#first
-    operation.list = this
-    operation.next = first
-    if (first === null) this.#last = operation
-    else first.previous = operation
-    this.#first = operation
-    this.#size += 1
-  }
-
   remove(operation: ClientOperation): void {
     assert(operation.list === this, 'an operation is removed from its own list')
     const { previous, next } = operation

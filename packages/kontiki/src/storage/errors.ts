@@ -60,6 +60,9 @@ export function corrupt(path: string, file: string, offset: number, what: string
   )
 }
 
+/** The errors of `diskFailed` for reads. */
+const failedReads = new WeakSet<StorageError>()
+
 /** Creates the error for a failed disk call. Saves that were acknowledged before stay durable. */
 export function diskFailed(
   path: string,
@@ -78,13 +81,15 @@ export function diskFailed(
   const remedy = full
     ? `${makeRoom} and start the server again`
     : 'check the disk, then start the server again'
-  return new StorageError(
+  const error = new StorageError(
     full ? 'FULL' : 'IO',
     `cannot ${doing} ${where}${place}: ${reason}; nothing that was acknowledged is lost; ${remedy}`,
     file,
     offset,
     { cause },
   )
+  if (doing === 'read') failedReads.add(error)
+  return error
 }
 
 /**
@@ -114,7 +119,7 @@ export function isMissing(error: unknown): boolean {
 /** Returns true if the disk has failed to read a file, as it does for a bad sector. */
 export function isUnreadable(error: unknown): boolean {
   if (!(error instanceof StorageError)) return hasCode(error, 'EIO')
-  return error.message.startsWith('cannot read ') && hasCode(error.cause, 'EIO')
+  return failedReads.has(error) && hasCode(error.cause, 'EIO')
 }
 
 /**
