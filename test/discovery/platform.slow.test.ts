@@ -9,7 +9,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { Platform, type Pod, printed, statusOf } from './platform.ts'
 import { hasNamespaces } from './private-network.ts'
 
-const count = Number(process.env.EVENTS ?? 4)
+const count = Number(process.env.EVENTS ?? 9)
 const seed = process.env.SEED ?? '1'
 
 const anySignal = ({ random }: Platform) => random.pick(['SIGTERM', 'SIGKILL'] as const)
