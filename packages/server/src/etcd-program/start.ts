@@ -5,7 +5,6 @@
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { crc32 } from 'node:zlib'
 import type { MembersAnswer } from 'kontiki'
 import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client'
@@ -38,15 +37,13 @@ import { importEtcd } from './import.ts'
 import { dialable, findPlace, isLeftOver, listenerFor } from './peer-urls.ts'
 import { refuseBesideEtcd } from './running-etcd.ts'
 import { advertisedAddresses, initialMembers, peerListeners } from './settings.ts'
+import { takeVote } from './take-vote.ts'
 import { isOn, listOf } from './tls.ts'
 
 type Flags = ReadonlyMap<string, string>
 
 /** How long a new server looks for the leader of its cluster. */
 const joinTimeoutMs = 30_000
-
-/** The pause after a failed attempt to take the vote. */
-const voteRetryMs = 1000
 
 /** A removed server has this time to answer the request that has removed it. */
 const stopAfterRemovalMs = 2000
@@ -102,7 +99,10 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
   member.server.on('removed', () => writePlace(dataDir, { ...place, isRemoved: true }))
   if (!wantsVote(place.id)) return
   const ofMember = new ServerLog(settings.logFormat, place.id, settings.logLevel)
-  await takeVote(member, { ...settings, etcd }, ofMember)
+  await takeVote(
+    () => member.server.status(),
+    () => promote(member, { ...settings, etcd }, ofMember),
+  )
 }
 
 /**
@@ -250,8 +250,8 @@ function namingStep(
   return { kind: 'change', what: `names the member at ${address}`, question }
 }
 
-/** Resolves when the server is a voter, or is removed. After a crash, the next start continues. */
-async function takeVote(
+/** Asks the leader to give this server its vote, and logs a failure. */
+async function promote(
   { server, guard }: RunningStore,
   { tls, etcd }: ServeSettings,
   log: ServerLog,
@@ -259,10 +259,7 @@ async function takeVote(
   const next: NextStep = (view) =>
     nextMembershipStep({ kind: 'promote', id: server.id }, view, false)
   const cluster = { servers: etcd?.ownAddress ?? server.address, tls, login: guard.memberProof }
-  while (['joining', 'learner'].includes(server.status().part)) {
-    await takeSteps(cluster, next, {}).catch((error) => {
-      log.write('warn', 'vote', `this server has no vote yet: ${reasonFor(error)}`)
-    })
-    await delay(voteRetryMs)
-  }
+  await takeSteps(cluster, next, {}).catch((error) => {
+    log.write('warn', 'vote', `this server has no vote yet: ${reasonFor(error)}`)
+  })
 }

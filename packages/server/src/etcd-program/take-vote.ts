@@ -1,0 +1,22 @@
+/** A member that etcd's API has added as a voter begins as a learner, and asks for its vote. */
+import { setTimeout as delay } from 'node:timers/promises'
+import type { ServerStatus } from 'kontiki'
+
+/** The pause between two attempts to take the vote. */
+const voteRetryMs = 1000
+
+/**
+ * Calls `promote` until the server is a voter, or has stopped. After a crash, the next start
+ * continues. A server that is really removed stops soon.
+ */
+export async function takeVote(
+  status: () => Pick<ServerStatus, 'part' | 'role'>,
+  promote: () => Promise<unknown>,
+  retryMs: number = voteRetryMs,
+): Promise<void> {
+  for (let now = status(); now.part !== 'voter' && now.role !== 'stopped'; now = status()) {
+    // A server that restarts with a snapshot from before its addition counts as removed at first.
+    if (now.part !== 'removed') await promote()
+    await delay(retryMs)
+  }
+}
