@@ -20,6 +20,10 @@ export async function startGateway(
   const values = flagsIn(args)
   const members = values.endpoints.flatMap(listOf).map((one) => placeOf('endpoints', one))
   if (members.length === 0) throw new Error('--endpoints needs at least one member')
+  const own = placeOf('listen-addr', values['listen-addr'])
+  if (members.some(({ host, port }) => host === own.host && port === own.port)) {
+    throw new Error('--endpoints must not contain the address of the gateway itself')
+  }
   let connections = 0
   const server = createServer({ noDelay: true, allowHalfOpen: true }, async (client) => {
     client.on('error', () => {})
@@ -32,8 +36,8 @@ export async function startGateway(
     log.write('warn', 'warning', 'no member of --endpoints can be reached')
     client.destroy()
   })
-  await once(server.listen(placeOf('listen-addr', values['listen-addr'])), 'listening').catch(
-    (error) => Promise.reject(new Error(`cannot listen on --listen-addr: ${systemReason(error)}`)),
+  await once(server.listen(own), 'listening').catch((error) =>
+    Promise.reject(new Error(`cannot listen on --listen-addr: ${systemReason(error)}`)),
   )
   log.write('info', 'listening', `ready to proxy client requests at ${values['listen-addr']}`)
   return server
@@ -45,14 +49,18 @@ function flagsIn(args: readonly string[]): { 'listen-addr': string; endpoints: s
     endpoints: { type: 'string', multiple: true, default: ['127.0.0.1:2379'] as string[] },
     // Has no effect: each connection can try every member.
     'retry-delay': { type: 'string' },
+    // Has no effect without discovery, as in etcd.
+    'insecure-discovery': { type: 'boolean' },
   } as const
+  let problem = ''
   try {
     const { values, positionals } = parseArgs({ args: [...args], allowPositionals: true, options })
     if (positionals.join() === 'start') return values
-  } catch {
-    // The usage is more helpful than the parser's message.
+  } catch (error) {
+    // Only the parser's first sentence is about the flag.
+    problem = `${(error as Error).message.split('. ', 1)[0]}; `
   }
-  throw new Error(`usage: ${gatewayUsage}`)
+  throw new Error(`${problem}usage: ${gatewayUsage}`)
 }
 
 function placeOf(flag: string, text: string): HostAndPort {

@@ -23,7 +23,8 @@ test.each([
   [['stop'], 'usage: kontiki-etcd gateway start'],
   [['start', '--endpoints=a'], '--endpoints needs a host and a port; it has a'],
   [['start', '--endpoints='], '--endpoints needs at least one member'],
-  [['start', '--discovery-srv=a'], 'usage: kontiki-etcd gateway start'],
+  [['start', '--discovery-srv=a'], "'--discovery-srv'; usage: kontiki-etcd gateway start"],
+  [['start', '--insecure-discovery', '--endpoints=a:1', '--listen-addr=a:1'], 'gateway itself'],
 ])('%j is refused', async (args, problem) => {
   await expect(startGateway(args)).rejects.toThrow(problem)
 })
