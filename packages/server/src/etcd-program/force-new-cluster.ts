@@ -46,13 +46,13 @@ export async function forceNewCluster(
     const others = serversOf(configuration).filter((id) => id !== serverId)
     const without = others.map((id) => nameOf(id) || id).join(', ') || 'other members'
     serverLog.write('warn', 'flags', forcedLine(without))
-    if (others.length === 0) return
+    const stored = configuration.addresses.get(serverId) ?? advertised
+    const address = (await isLeftOver(advertised, stored, listeners)) ? stored : advertised
+    if (others.length === 0 && address === stored) return
     // This comes first. With the old id, a majority of the others could replace this log.
     const clusterId = successorOf(clusterIdOf(survivor.clusterId ?? ''))
     const founders = inspection.cluster.value?.founders ?? null
     writeClusterRecord(disk, logId, { clusterId, founders }, crc32)
-    const stored = configuration.addresses.get(serverId) ?? advertised
-    const address = (await isLeftOver(advertised, stored, listeners)) ? stored : advertised
     const addresses = new Map([[serverId, address]])
     const incarnations = new Map([[serverId, incarnationOfLog(logId)]])
     const alone = makeConfiguration([serverId], null, [], addresses, incarnations)

@@ -28,3 +28,19 @@ test('a member with a long name and two URLs joins, moves, and hands over', asyn
   })
   await b.client.call('maintenance/transfer-leadership', { targetID: members[0].ID })
 })
+
+test('a lone member gets a new URL with --force-new-cluster, and warns of a scheme', async () => {
+  const [a] = await machinesFor('a')
+  const [moved, other] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
+  await ready(a.startKontiki())
+  await a.stop()
+  a.cluster = `a=http://${moved}`
+  const flags = ['listen-peer-urls', 'initial-advertise-peer-urls'].map((flag) => {
+    return `--${flag}=http://${moved}`
+  })
+  const forced = a.startKontiki('--force-new-cluster', ...flags)
+  await ready(forced)
+  expect((await membersAt(a.client)).members).toMatchObject([{ peerURLs: [`http://${moved}`] }])
+  await a.client.call('cluster/member/add', { peerURLs: [`https://${other}`], isLearner: true })
+  await forced.says(/all peer URLs of this cluster have http:\/\/, also 127/)
+})

@@ -58,9 +58,13 @@ export function clusterMethods(
     member.guard.onMembers(call.path.replace(/.*\//, ''), by.principal, details)
     return listOf(member, members)
   }
-  const warnOfUrls = (addresses: Addresses): void => {
-    if (addresses.length === 1) return
+  const warnOfUrls = (urls: readonly string[]): void => {
+    const addresses = addressesOf(urls)
     const kept = knownMembers(member).find(({ address }) => addresses.includes(address))?.address
+    if (!urls.some((url) => url.trim() === `${member.scheme}://${kept}`)) {
+      warn(`all peer URLs of this cluster have ${member.scheme}://, also ${kept}`)
+    }
+    if (addresses.length === 1) return
     warn(`a member has one peer URL: of ${addresses.join(', ')}, it keeps ${kept}`)
   }
   const answer = (list: Given<'MemberListResponse'>) => encode('MemberListResponse', list)
@@ -88,7 +92,7 @@ export function clusterMethods(
         const addresses = addressesOf(request.peerURLs)
         const added = { id, address: addresses[0], part: 'learner' } as const
         const list = await changed(idOf(id), addition(added, addresses, rules), call, by)
-        warnOfUrls(addresses)
+        warnOfUrls(request.peerURLs)
         return encode('MemberAddResponse', { ...list, member: describe(member, added) })
       },
     ),
@@ -103,7 +107,7 @@ export function clusterMethods(
       async (request, call, by) => {
         const addresses = addressesOf(request.peerURLs)
         const list = await changed(request.ID, update(request.ID, addresses), call, by)
-        warnOfUrls(addresses)
+        warnOfUrls(request.peerURLs)
         return answer(list)
       },
     ),
