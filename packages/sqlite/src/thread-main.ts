@@ -6,7 +6,7 @@ import { type MemberSettings, openMember } from './member.ts'
 import type { Route } from './route.ts'
 import { encode, encodeError } from './values.ts'
 
-export type DatabaseCall = 'read' | 'reaching' | 'backup' | 'ready'
+export type DatabaseCall = 'read' | 'reaching' | 'backup' | 'ready' | 'migrated'
 
 serveThread<MemberSettings, DatabaseCall>(async (settings, sharing) => {
   const { server, route } = await openMember(settings, (all) => openDiskServer(all, sharing))
@@ -17,6 +17,7 @@ serveThread<MemberSettings, DatabaseCall>(async (settings, sharing) => {
       read: (signal, query: Uint8Array) => answer(() => own.read(decodeQuery(query), signal)),
       reaching: (_, index: number) => answer(() => own.reaching(index)),
       backup: (signal, path: string) => answer(() => own.backup(path, signal)),
+      migrated: () => answer(() => own.migrated),
       ready: (signal, timeoutMs?: number) => answer(() => own.ready({ timeoutMs, signal })),
     },
   }

@@ -20,6 +20,7 @@ export async function openInThread(
   const { server, route } = await openMember(settings, (all) => {
     return openDiskThread(file, all, { skipEntry, driver, trialTimeoutMs })
   })
+  let migrated: Promise<Route['migrated'] | null> | undefined
   server.whenOwn(({ server: thread }) => {
     const call = async (
       name: DatabaseCall,
@@ -35,6 +36,9 @@ export async function openInThread(
       backup: (path, signal) => call('backup', signal, path),
       ready: ({ timeoutMs, signal }: OperationSettings) => call('ready', signal, timeoutMs),
     } satisfies Partial<Route>)
+    // If this call fails, the first statement reports a changed migration.
+    migrated = call('migrated').catch(() => null)
   })
+  Object.assign(route, { migrated: (await migrated) ?? undefined })
   return { server, route }
 }

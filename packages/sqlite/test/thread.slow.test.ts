@@ -49,7 +49,8 @@ test('statements, transactions, large results, errors and backups work with a th
     await db.compare()
     report(db.server.status().role)
     await db.close()
-    report(await failure(db.all('SELECT 1', [], { consistency: 'stale' })))`)
+    report(await failure(db.all('SELECT 1', [], { consistency: 'stale' })))
+    report(await failure(open({ migrations: ['CREATE TABLE other (n)'] })))`)
   expect(reports).toEqual([
     [{ n: 1 }],
     'one',
@@ -59,6 +60,7 @@ test('statements, transactions, large results, errors and backups work with a th
     [false, 'ABORTED'],
     'leader',
     [false, 'CLOSED'],
+    [true, 'MIGRATION_CHANGED'],
   ])
   expect(existsSync(join(folder, 'backup.sqlite'))).toBe(true)
 })
