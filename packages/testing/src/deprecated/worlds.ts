@@ -1,6 +1,13 @@
 /** The properties that `RunResult.members` and `RunResult.discovery` had as separate worlds. */
 import type { ServerId } from 'kontiki/internal/raft'
-import { Damage, type HostWorld, Operator, Platform, type WorldServer } from '../sim/index.ts'
+import {
+  Damage,
+  DiscoveryChecks,
+  type HostWorld,
+  Operator,
+  Platform,
+  type WorldServer,
+} from '../sim/index.ts'
 
 /** @deprecated Use `options` and `workloads`. */
 interface FormerWorld extends HostWorld, Pick<HostWorld['options'], 'raft' | 'snapshots'> {
@@ -19,7 +26,8 @@ export interface MembersWorld extends FormerWorld {
 
 export interface DiscoveryWorld
   extends FormerWorld,
-    Pick<Platform, 'size' | 'replaceAfterMs' | 'names'> {
+    Pick<Platform, 'size' | 'replaceAfterMs' | 'names'>,
+    Pick<DiscoveryChecks, 'settles'> {
   readonly instances: readonly WorldServer[]
 }
 
@@ -50,5 +58,7 @@ export function asMembersWorld(world: HostWorld): MembersWorld {
 export function asDiscoveryWorld(world: HostWorld): DiscoveryWorld {
   const { size, replaceAfterMs, names } = world.workload(Platform) as Platform
   const instances = world.servers
-  return Object.assign(asFormerWorld(world), { size, replaceAfterMs, names, instances })
+  const checks = world.workload(DiscoveryChecks) as DiscoveryChecks
+  const settles = checks.settles.bind(checks)
+  return Object.assign(asFormerWorld(world), { size, replaceAfterMs, names, instances, settles })
 }

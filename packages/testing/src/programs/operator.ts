@@ -136,7 +136,7 @@ export class Operator {
     const found = { ...backup, content: () => content }
     const { incarnation, write } = restorationOf(found, null, this.#dateMs)
     for (const server of this.#stage.servers) {
-      server.disk.wipe()
+      server.wipe()
       server.writeRecord(await withLog(server.openLog(incarnation), (log) => write(log)))
     }
     this.#startAll('backup restored')
@@ -148,7 +148,7 @@ export class Operator {
     const old = await withLog(server.openLog(), async (log, { entries, currentTerm }) => {
       return { snapshot: latestOf(log.snapshots), entries, isStore: true, term: currentTerm + 1 }
     })
-    server.disk.wipe()
+    server.wipe()
     const cluster = { serverId: server.id, address: server.address, bumpRevision: null }
     await withLog(server.openLog(), (log) => writeRecoveredState(log, old, cluster, this.#dateMs))
     server.writeRecord({ clusterId: 'recovered', founders: null })

@@ -92,6 +92,12 @@ export class TestServer extends SimHost {
     if (this.replica !== null) this.#examiner?.look(this.replica.lastApplied)
   }
 
+  /** Deletes all files of a server that is down. */
+  wipe(): void {
+    assert(!this.isUp, 'a server whose files are deleted is down')
+    this.disk.wipe()
+  }
+
   /** Opens or creates the log for a tool. Its writes take no simulated time. */
   openLog(incarnation?: number): SegmentedLog {
     assert(!this.isUp, 'a server whose files a tool opens is down')

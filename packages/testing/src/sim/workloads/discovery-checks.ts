@@ -33,7 +33,7 @@ export class DiscoveryChecks implements Workload {
     const meets = (): void => void this.#metAt.set(server, this.#metAt.get(server) ?? world.now)
     this.#startedAt.set(server, world.now)
     const settle = (record: ClusterRecord): void => {
-      this.#settles(server, record)
+      this.settles(server, record)
       data.settle(record)
       meets()
     }
@@ -53,7 +53,7 @@ export class DiscoveryChecks implements Workload {
   }
 
   /** Called before an instance stores to which cluster it belongs. */
-  #settles(server: WorldServer, { clusterId, founders }: ClusterRecord): void {
+  settles(server: WorldServer, { clusterId, founders }: ClusterRecord): void {
     const world = this.#world
     if (this.#first === null) {
       this.#first = { clusterId, founder: server }
