@@ -218,7 +218,7 @@ export const mutantsOfLeadership = [
     replace: '  if (options.leaseClockDriftMax !== null) return\n',
     by: '',
     bug: 'a leader is elected while the lease of a disconnected one still runs (§6.4.1)',
-    overrides: { servers: 3, workload: 'sessions', faults: ['slowNames'] },
+    tests: ['packages/kontiki/test/raft/lost-leader.test.ts'],
   },
   {
     name: 'closed-connection-remembered',

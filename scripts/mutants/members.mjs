@@ -254,6 +254,6 @@ export const mutantsOfMembership = [
     replace: '    this.transport.become(this.#identity.own)\n    this.transport.start(',
     by: '    this.transport.start(',
     bug: 'a new server is taken for an older copy after its connection broke (our own)',
-    overrides: members,
+    tests: ['packages/kontiki/test/member/member.test.ts'],
   },
 ]

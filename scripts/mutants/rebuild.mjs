@@ -46,7 +46,7 @@ export const mutantsOfRebuild = [
     replace: '(since >= kept.rebuildTerm ?',
     by: '(since >= 0 ?',
     bug: 'a server that is restarted while its log is filled again is locked out (our own)',
-    overrides: { members: true },
+    tests: ['packages/kontiki/test/raft/acknowledged.test.ts'],
   },
   {
     name: 'answer-from-before-a-loss',
