@@ -35,8 +35,8 @@ const gibi = 1024 ** 3
 /** The bytes that are put in each second while a member joins under writes. */
 const writesPerSecond = 16 * mebi
 
-/** How long a member gets to return its memory after a compaction. */
-const returnMs = 10_000
+/** How long a member gets to return its memory after a compaction and its writes. */
+const returnMs = 20_000
 
 export async function run(settings: Settings): Promise<Row[]> {
   const { kinds = ['restart', 'join', 'rewrite'], systems, sizesGiB, valueBytes } = settings
@@ -159,8 +159,9 @@ class Trial {
   async #rewrite(member: SizedMember): Promise<void> {
     await this.#fill(member, 'rewrite')
     await member.call('kv/compaction', { revision: (await member.read()).revision })
+    await member.settled()
     await delay(returnMs)
-    this.#note('resident 10 s after a compaction, MiB', member.residentBytes / mebi)
+    this.#note('resident after a compaction, MiB', member.residentBytes / mebi)
   }
 }
 
