@@ -113,7 +113,7 @@ test('no call sees a key after its milliseconds, between two ticks of the leader
   }
 })
 
-test('a counter gets its ttl when it is created, and concurrent increments are one entry', async () => {
+test('a counter gets its ttl when it is created, and increments share an entry', async () => {
   const { cluster, status, ada, bob } = open()
   const count = (store = ada) => store.increment('requests', 1, { ttl: '10s' })
   await count()
@@ -126,7 +126,7 @@ test('a counter gets its ttl when it is created, and concurrent increments are o
   expect(await count(bob)).toBe(1)
 })
 
-test('increments that share a command keep their order, their settings and their limits', async () => {
+test('increments that share a command keep their order, settings and limits', async () => {
   const { cluster, ada } = open()
   await ada.increment('activates the feature')
   const results = await Promise.all([

@@ -14,7 +14,7 @@ async function askedIn(...parts: ('joining' | 'learner' | 'removed' | 'voter')[]
   return asked
 }
 
-test('a member asks until it is a voter, also if it counts as removed after a restart', async () => {
+test('a member asks until it is a voter, also if it seems removed after a restart', async () => {
   expect(await askedIn('joining', 'learner', 'voter', 'learner')).toEqual(['joining', 'learner'])
   expect(await askedIn('removed', 'removed', 'learner', 'voter')).toEqual(['learner'])
 })

@@ -58,15 +58,6 @@ export function clusterMethods(
     member.guard.onMembers(call.path.replace(/.*\//, ''), by.principal, details)
     return listOf(member, members)
   }
-  const warnOfUrls = (urls: readonly string[]): void => {
-    const addresses = addressesOf(urls)
-    const kept = knownMembers(member).find(({ address }) => addresses.includes(address))?.address
-    if (!urls.some((url) => url.trim() === `${member.scheme}://${kept}`)) {
-      warn(`all peer URLs of this cluster have ${member.scheme}://, also ${kept}`)
-    }
-    if (addresses.length === 1) return
-    warn(`a member has one peer URL: of ${addresses.join(', ')}, it keeps ${kept}`)
-  }
   const answer = (list: Given<'MemberListResponse'>) => encode('MemberListResponse', list)
   return {
     '/etcdserverpb.Cluster/MemberList': member.unary(
@@ -92,7 +83,7 @@ export function clusterMethods(
         const addresses = addressesOf(request.peerURLs)
         const added = { id, address: addresses[0], part: 'learner' } as const
         const list = await changed(idOf(id), addition(added, addresses, rules), call, by)
-        warnOfUrls(request.peerURLs)
+        warnOfUrls(member, request.peerURLs, warn)
         return encode('MemberAddResponse', { ...list, member: describe(member, added) })
       },
     ),
@@ -107,7 +98,7 @@ export function clusterMethods(
       async (request, call, by) => {
         const addresses = addressesOf(request.peerURLs)
         const list = await changed(request.ID, update(request.ID, addresses), call, by)
-        warnOfUrls(request.peerURLs)
+        warnOfUrls(member, request.peerURLs, warn)
         return answer(list)
       },
     ),
@@ -118,6 +109,21 @@ export function clusterMethods(
       },
     ),
   }
+}
+
+/** Warns if a member has not received exactly the peer URLs of a request. */
+function warnOfUrls(
+  member: EtcdBackend,
+  urls: readonly string[],
+  warn: (line: string) => void,
+): void {
+  const addresses = addressesOf(urls)
+  const kept = knownMembers(member).find(({ address }) => addresses.includes(address))?.address
+  if (!urls.some((url) => url.trim() === `${member.scheme}://${kept}`)) {
+    warn(`all peer URLs of this cluster have ${member.scheme}://, also ${kept}`)
+  }
+  if (addresses.length === 1) return
+  warn(`a member has one peer URL: of ${addresses.join(', ')}, it keeps ${kept}`)
 }
 
 /**
