@@ -32,6 +32,7 @@ interface Batch {
 export class IncrementBatches {
   readonly #sender: IncrementSender
   #open: Batch | null = null
+  #isScheduled = false
 
   constructor(sender: IncrementSender) {
     this.#sender = sender
@@ -39,13 +40,20 @@ export class IncrementBatches {
 
   add(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
     if (this.#open !== null && !accepts(this.#open, command, settings)) this.send()
-    if (this.#open === null) {
-      this.#open = { first: command, settings, callers: [], sum: 0 }
-      this.#sender.soon(() => this.send())
-    }
+    this.#open ??= { first: command, settings, callers: [], sum: 0 }
+    this.#schedule()
     const { callers } = this.#open
     this.#open.sum += command.by
     return new Promise((resolve, reject) => callers.push({ by: command.by, resolve, reject }))
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return
+    this.#isScheduled = true
+    this.#sender.soon(() => {
+      this.#isScheduled = false
+      this.send()
+    })
   }
 
   /** Sends the waiting increments. Call it before any other command, to keep their order. */
