@@ -118,7 +118,9 @@ function warnOfUrls(
   warn: (line: string) => void,
 ): void {
   const addresses = addressesOf(urls)
-  const kept = knownMembers(member).find(({ address }) => addresses.includes(address))?.address
+  const known = knownMembers(member).find(({ address }) => addresses.includes(address))
+  // This server's log may not have the change yet.
+  const kept = known?.address ?? addresses[0]
   if (!urls.some((url) => url.trim() === `${member.scheme}://${kept}`)) {
     warn(`all peer URLs of this cluster have ${member.scheme}://, also ${kept}`)
   }
