@@ -43,7 +43,7 @@ export async function run({ kinds = kindNames, measureMs }: Settings): Promise<R
     // The first pass shows new servers, and warms them up for the second.
     for (const pass of [': new', '']) {
       for (const load of loads) {
-        const { perSecond: value, failed } = await one({ ...load, warmUpMs: 0, measureMs })
+        const { perSecond: value, failed } = await one({ ...load, measureMs })
         const what = `${system} ${load.kind}-${load.inFlight}${pass}`
         const row = { what, unit: '/s', isPrinted: true, value, failed }
         rows.push(row)

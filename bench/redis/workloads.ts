@@ -27,7 +27,6 @@ export const workloads: Readonly<Record<string, (calls: Calls, n: number) => Pro
 export interface Load {
   readonly kind: string
   readonly inFlight: number
-  readonly warmUpMs: number
   readonly measureMs: number
 }
 
@@ -41,5 +40,5 @@ export async function fill(calls: Calls): Promise<void> {
 export function measure(calls: Calls, { kind, ...load }: Load): Promise<Measured> {
   const workload = workloads[kind] as (typeof workloads)[string]
   let count = 0
-  return closedLoop({ ...load, operation: () => workload(calls, count++) })
+  return closedLoop({ ...load, warmUpMs: 0, operation: () => workload(calls, count++) })
 }
