@@ -532,7 +532,10 @@ function pull(taking: Taking): Uint8Array | null {
  */
 
 export interface SnapshotOptions {
-  /** Bytes of log below which no snapshot is taken. A start replays so few in a moment. */
+  /**
+   * Bytes of log below which no snapshot is taken, unless a store has shrunk by more than this. A
+   * start replays so few in a moment.
+   */
   readonly logBytesMin: number
   /**
    * Bytes of log above which a snapshot is always due, however large the state is. An entry counts
