@@ -1,12 +1,17 @@
 // Loads a built program. If it is not built, prints how to do that.
 import { existsSync } from 'node:fs'
+import { basename } from 'node:path'
 
-/** Loads the module at `path` in a package's folder `dist`. */
+/**
+ * Loads the module at `path` in a package's folder `dist`. Its bundle in bin/dist loads in a third
+ * of the time. Without that folder, as in a copy with a mutant, the compiled files themselves run.
+ */
 export async function load(path, folder = 'course') {
-  const url = new URL(`../${folder}/dist/${path}`, import.meta.url)
-  if (!existsSync(url)) {
+  const compiled = new URL(`../${folder}/dist/${path}`, import.meta.url)
+  const bundled = new URL(`dist/${basename(path)}`, import.meta.url)
+  if (!existsSync(compiled)) {
     process.stderr.write('kontiki: this copy is not built yet; build it with: npm run build\n')
     process.exit(1)
   }
-  return import(url.href)
+  return import((existsSync(bundled) ? bundled : compiled).href)
 }

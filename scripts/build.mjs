@@ -1,8 +1,8 @@
 // Builds dist/ in every package. It generates the protobuf code if the .proto file is newer,
 // compiles what has changed, copies the generated code next to the compiled code, removes compiled
 // files whose source no longer exists, and turns imports between the workspaces into relative
-// paths. It binds the compiled code to Node's real timers, and writes the CommonJS build for Jest.
-// With --generate it stops after the first step. Other arguments go to tsc.
+// paths. It binds the compiled code to Node's real timers, and bundles the programs and the CommonJS
+// build for Jest. With --generate it stops after the first step. Other arguments go to tsc.
 import { spawnSync } from 'node:child_process'
 import {
   cpSync,
@@ -132,11 +132,53 @@ function bindRealTimers(dist) {
   }
 }
 
+/** Bundles compiled modules into `output.dir`, without the packages that they depend on. */
+async function writeBundle(input, plugin, output) {
+  const { build } = await import('rolldown')
+  rmSync(output.dir, { recursive: true, force: true })
+  await build({
+    cwd: root,
+    input,
+    platform: 'node',
+    external: (id) => /^[\w@]/.test(id) && !isAbsolute(id),
+    plugins: [plugin],
+    output: { keepNames: true, comments: false, ...output },
+  })
+}
+
+/** Returns the path from a folder to a file, as a literal of JavaScript. */
+function pathLiteral(dir, file) {
+  return JSON.stringify(posix.relative(pathToFileURL(dir).pathname, pathToFileURL(file).pathname))
+}
+
+/**
+ * Bundles the programs that bin/load.js loads, because Node needs a millisecond for each of their
+ * 400 modules. Threads and helper processes still start from the compiled files.
+ */
+function writePrograms() {
+  const dir = join(root, 'bin/dist')
+  const programs = [
+    'course/dist/commands.js',
+    'course/dist/programs/raftserver.js',
+    'course/dist/programs/raftclient.js',
+    'packages/server/dist/kontiki.js',
+    'packages/server/dist/etcd-program/flags.js',
+  ]
+  const inPlace = {
+    name: 'with the URL of the compiled file',
+    transform(code, id) {
+      const url = `new URL(${pathLiteral(dir, id)}, import.meta.url).href`
+      return code.replaceAll('import.meta.url', url)
+    },
+  }
+  return writeBundle(programs, inPlace, { dir })
+}
+
 /**
  * Bundles the public entries for Jest, which cannot `require` an ES module. Node and bundlers do
  * not use these files. Threads and helper processes still start from the ES modules.
  */
-async function writeCommonJs() {
+function writeCommonJs() {
   const { exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
   const entries = Object.entries(exports).filter(([, entry]) => entry.types !== undefined)
   const dir = join(library, 'dist', commonJsFolder)
@@ -145,37 +187,24 @@ async function writeCommonJs() {
   const forJest = {
     name: 'for Jest',
     transform(code, id) {
-      const path = JSON.stringify(
-        posix.relative(pathToFileURL(dir).pathname, pathToFileURL(id).pathname),
-      )
       return code
         .replaceAll('import.meta.resolve', 'undefined')
         .replaceAll(
           'import.meta.url',
-          `new URL(${path}, require('node:url').pathToFileURL(__filename)).href`,
+          `new URL(${pathLiteral(dir, id)}, require('node:url').pathToFileURL(__filename)).href`,
         )
         .replace(/^import (\{.*\}) from 'node:process'/m, 'const $1 = realProcess')
         .replaceAll('process.nextTick(', 'realProcess.nextTick(')
     },
   }
-  const { build } = await import('rolldown')
-  rmSync(dir, { recursive: true, force: true })
-  await build({
-    cwd: root,
-    input: Object.fromEntries(entries.map(([key, one]) => [key.slice(2) || 'index', one.default])),
-    platform: 'node',
-    external: (id) => /^[\w@]/.test(id) && !isAbsolute(id),
-    plugins: [forJest],
-    output: {
-      dir,
-      format: 'cjs',
-      entryFileNames: '[name].cjs',
-      chunkFileNames: 'part-[hash].cjs',
-      intro: `const { queueMicrotask, process: realProcess } = ${outside};`,
-      dynamicImportInCjs: false,
-      keepNames: true,
-      comments: false,
-    },
+  const input = entries.map(([key, one]) => [key.slice(2) || 'index', one.default])
+  return writeBundle(Object.fromEntries(input), forJest, {
+    dir,
+    format: 'cjs',
+    entryFileNames: '[name].cjs',
+    chunkFileNames: 'part-[hash].cjs',
+    intro: `const { queueMicrotask, process: realProcess } = ${outside};`,
+    dynamicImportInCjs: false,
   })
 }
 
@@ -190,7 +219,7 @@ for (const workspace of workspaces) {
 for (const name of ['kontiki', 'sqlite', 'server', 'testing']) {
   bindRealTimers(join(root, 'packages', name, 'dist'))
 }
-await writeCommonJs()
+await Promise.all([writePrograms(), writeCommonJs()])
 writeTypesForRequire(root)
 writeTypesForRequire(join(root, 'packages/grpc'))
 writeFileSync(join(root, 'course/dist/.built'), '')

@@ -26,8 +26,10 @@ export function readRelease(version) {
   throw new Error(`there is no release ${version}; use one of ${bundledReleases().join(', ')}`)
 }
 
+const program = 'packages/server/dist/kontiki.js'
+
 /** Returns the text of a module that needs only Node.js. It lacks the web page and bcrypt. */
-export async function bundle(input = 'packages/server/bin/kontiki.js') {
+export async function bundle(input = program) {
   const { build } = await import('rolldown')
   const { output } = await build({
     cwd: root,
@@ -36,7 +38,11 @@ export async function bundle(input = 'packages/server/bin/kontiki.js') {
     write: false,
     // Tests replace constants, to get a program of another version.
     optimization: { inlineConst: false },
-    output: { codeSplitting: false, comments: false },
+    output: {
+      codeSplitting: false,
+      comments: false,
+      footer: input === program ? 'await main(process.argv.slice(2))' : '',
+    },
   })
   const [{ code, moduleIds }] = output
   const folders = moduleIds.flatMap((id) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(id)?.[0] ?? [])

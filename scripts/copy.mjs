@@ -8,8 +8,11 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)))
 
 /** Copies these files and folders of the repository. `filter` selects what is copied of them. */
 export function copyRepository(folder, parts, filter = () => true) {
-  // The browser of the page's test is in a node_modules of its own.
-  const isCopied = (path) => basename(path) !== 'node_modules' && filter(path)
+  // The browser of the page's test is in a node_modules of its own. Bundled programs would not
+  // contain the changes of the copy.
+  const isCopied = (path) => {
+    return basename(path) !== 'node_modules' && path !== join(root, 'bin/dist') && filter(path)
+  }
   for (const part of parts)
     cpSync(join(root, part), join(folder, part), { recursive: true, filter: isCopied })
   linkPackages('.', folder)

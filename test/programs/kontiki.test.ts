@@ -74,9 +74,9 @@ describe('kontiki', () => {
     const loaded = join(workplace.folder, 'coverage')
     await workplace.run(['demo', '--help'], '', { NODE_V8_COVERAGE: loaded })
     const reports = readdirSync(loaded).map((name) => readFileSync(join(loaded, name), 'utf8'))
-    expect(reports.join()).toContain('dist/demo/demo.js')
-    expect(reports.join()).not.toContain('dist/sim/')
-    expect(reports.join()).not.toContain('dist/verify/')
+    expect(reports.join()).toContain('"demoCommand"')
+    expect(reports.join()).not.toContain('"SimDisk"')
+    expect(reports.join()).not.toContain('"verifyCommand"')
   })
 })
 

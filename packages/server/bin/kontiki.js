@@ -1,4 +1,5 @@
 #!/usr/bin/env node
-import { main } from '../dist/kontiki.js'
+import { load } from '../../../bin/load.js'
 
+const { main } = await load('kontiki.js', 'packages/server')
 await main(process.argv.slice(2))
