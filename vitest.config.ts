@@ -9,6 +9,7 @@ export default defineConfig({
   ssr: { resolve: { conditions: ['kontiki-source', ...nodeConditions] } },
   test: {
     include: ['{test,packages/*/test,course/test}/**/*.test.ts'],
+    globalSetup: 'test/harness/whole-run.ts',
     // Many tests wait for real processes and timeouts, so that two cores have time for four
     // workers.
     maxWorkers: 4,

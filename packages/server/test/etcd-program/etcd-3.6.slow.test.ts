@@ -2,9 +2,7 @@
  * The import of a stopped cluster of etcd 3.6.14: three voters and a learner, after a removal, a
  * compaction and some snapshots. `expected.json` in the archive has etcd's last answers.
  */
-import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
-import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -16,14 +14,6 @@ import { outputOf } from '../etcd/real-etcd.ts'
 import { membersAt, ready } from './machines.ts'
 
 const pathOf = (relative: string): string => fileURLToPath(new URL(relative, import.meta.url))
-
-/** The peer ports are in the data. Other tests leave out a block whose first port is taken. */
-async function reservePeerPorts(): Promise<void> {
-  const server = createServer()
-  onTestFinished(() => void server.close())
-  const listen = () => once(server.listen(21_200, '127.0.0.1'), 'listening')
-  await waitFor('the block of ports from 21200', listen, 200_000, 500)
-}
 
 async function eventsOf(client: JsonClient, request: object, count: number): Promise<Parsed[]> {
   const next = await client.stream('watch', { create_request: { ...allKeys, ...request } })
@@ -71,7 +61,7 @@ test('a cluster of etcd 3.6 keeps all its contents', { timeout: 400_000 }, async
   onTestFinished(() => rmSync(cwd, { recursive: true }))
   await outputOf('tar', '-xJf', pathOf('etcd-3.6-cluster.tar.xz'), '-C', cwd)
   const expected = JSON.parse(readFileSync(join(cwd, 'expected.json'), 'utf8'))
-  await reservePeerPorts()
+  // The peer ports are in the data: test/harness/whole-run.ts reserves them.
   const ports = await freePorts(4)
   const start = (name: string, at: number): Program => {
     const flags = [...expected.flags[name], `--listen-client-urls=http://127.0.0.1:${ports[at]}`]
