@@ -5,11 +5,13 @@
  * The file is `N.sqlite`. A restore or an import renames a complete file to the next number, so an
  * old write-ahead log can never be applied to a new file.
  */
+
 import { once } from 'node:events'
 import { existsSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { type FileHandle, open, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { type DiskBatch, type DiskState, KontikiError } from 'kontiki'
+import { assert } from 'kontiki/internal/base/assert.js'
 import { onAbort, packageFile, warnOnce } from 'kontiki/internal/library'
 import { describeBuild } from './builds.ts'
 import type { Position } from './checksum.ts'
@@ -162,10 +164,13 @@ export class DatabaseFile implements DiskState {
     }
     try {
       this.#checkOpen()
+      const firstIndex = batch.commands[0]?.index ?? 0
+      assert(firstIndex > this.#index, 'a copy of the database executes each command once')
       const results = this.#current.engine.apply(batch)
       const applied = (all: Uint8Array[]): Uint8Array[] => {
+        assert(all.length > 0, 'a batch ends with the result of at least one command')
         // A failure is always alone in its transaction.
-        this.#noteDoubt(batch.commands[0]?.index ?? 0, all[0] as Uint8Array)
+        this.#noteDoubt(firstIndex, all[0] as Uint8Array)
         this.#advance(batch.commands[all.length - 1]?.index ?? this.#index)
         return all
       }

@@ -2,6 +2,7 @@
  * Makes a gap between the queries in helpers. SQLite can empty its write-ahead log only while no
  * query reads it, and queries that overlap would let the log grow without limit.
  */
+import { assert } from 'kontiki/internal/base/assert.js'
 
 /** The least time for which new queries wait, so that the running ones can end. */
 const patienceMsMin = 250
@@ -36,6 +37,7 @@ export class QueryGate {
    * awaited, because all new queries would wait for it too.
    */
   inGap(job: () => Promise<void>): Promise<void> {
+    assert(this.#closed === null, 'one job at a time waits for a gap between the queries')
     const idle = new Promise<void>((resolve) => {
       this.#onIdle = resolve
       if (this.#running === 0) resolve()

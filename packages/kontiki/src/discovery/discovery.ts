@@ -3,6 +3,7 @@
  * find. With a leader, it probes only that leader, and so reports itself. The leader decides about
  * the members from these reports, and looks for other clusters.
  */
+import { assert } from '../base/assert.ts'
 import { KontikiError } from '../base/errors.ts'
 import type { OpenChannel } from '../client/index.ts'
 import { type ClusterMember, clusterIdOf } from '../member/index.ts'
@@ -365,6 +366,9 @@ export class Discovery {
       this.#waitFor(this.#looking(step.why))
     } else if (step.kind === 'found') {
       const { founders } = step
+      assert(!input.own.hasMetCluster, 'an instance that has met a cluster founds no other')
+      assert(founders.length === input.size, 'a cluster is founded with all of its voters')
+      assert(founders[0]?.id === input.own.id, 'the first of the founders founds the cluster')
       const clusterId = clusterIdOf(founders, this.#parts.hash)
       this.#member.enter({ clusterId, founders }, false)
       this.#decided(`founds cluster ${clusterId} of ${founders.map(({ id }) => id).join(', ')}`)

@@ -1,9 +1,11 @@
 /** Opens the machines on disk of a server, and connects their promises to its callbacks. */
+
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, open, rename, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { assert } from '../base/assert.ts'
 import type { MachineFiles } from '../member/index.ts'
 import {
   bytesCodec,
@@ -117,6 +119,7 @@ class DiskStates implements MachineFiles {
   }
 
   async #openIn(folderName: string): Promise<void> {
+    assert(this.#states.length === 0, 'the machines are closed before other files are opened')
     const folder = join(this.#root, folderName)
     for (const [name, runner] of this.#machine.diskRunners()) {
       if (!(runner instanceof DefinedRunner)) continue

@@ -1,4 +1,5 @@
 /** Runs the definition of `defineMachine` on one server. */
+import { assert } from '../base/assert.ts'
 import { Random } from '../base/random.ts'
 import { finish, type Steps } from '../base/steps.ts'
 import {
@@ -184,6 +185,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
 
   #finishEncoding(): void {
     if (this.#encoding !== null) finish(this.#encoding.complete())
+    assert(this.#encoding === null, 'the state changes only while no snapshot reads it')
   }
 
   #execute(kind: 'commands' | 'queries', [name, input]: Call, context: object): Reply {

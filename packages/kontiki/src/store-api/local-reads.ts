@@ -3,6 +3,7 @@
  * read index (§6.4), and no key or value crosses the network. A member that cannot confirm its
  * state in time leaves the read to the leader.
  */
+import { assert } from '../base/assert.ts'
 import { Slab } from '../base/slab.ts'
 import type { QuerySettings } from '../library/index.ts'
 import type { ClusterMember } from '../member/index.ts'
@@ -87,6 +88,7 @@ export class LocalReads {
     })
     this.#member.handleClient(barrier, ({ status }) => {
       if (isLate) return
+      assert(this.#pending > 0, 'the member answers a request for a read index once')
       cancel()
       this.#pending -= 1
       if (status === 'ok') this.#isSlow = false

@@ -1,4 +1,5 @@
 /** Acquires one or several locks with one lease, and ends that lease if a lock is lost. */
+import { assert } from '../base/assert.ts'
 import { OptionError } from '../base/options.ts'
 import { parseDuration } from '../base/quantities.ts'
 import {
@@ -239,6 +240,8 @@ class Attempt {
   }
 
   #holding(lease: Lease): Holding {
+    assert(this.#places.size === this.#request.queues.length, 'a holder has a key for each lock')
+    assert(this.#waiting.size === 0, 'a holder is the first in the queue of each lock')
     this.#heldWith = lease
     for (const { name } of this.#request.queues) {
       this.#held.set(name, lease)
