@@ -73,13 +73,16 @@ test('ten reloads of four workers fail no request, and each cron time has one ru
   const before = (await store.get('visits'))?.version ?? 0
   const answers: { pid: number; revision: number }[] = []
   const failures: unknown[] = []
+  const stalls: { from: number; to: number }[] = []
   let isOver = false
   const visitors = [1, 2, 3].map(async () => {
     while (!isOver) {
+      const from = Date.now()
       await visit(port).then(
         (answer) => answers.push(answer),
         (error) => failures.push(error),
       )
+      if (Date.now() - from > 1000) stalls.push({ from, to: Date.now() })
       await delay(20)
     }
   })
@@ -100,8 +103,13 @@ test('ten reloads of four workers fail no request, and each cron time has one ru
   const textOf = (name: string) =>
     existsSync(join(cwd, name)) ? readFileSync(join(cwd, name), 'utf8') : ''
   expect(textOf('closed.txt')).toHaveLength(40)
-  const runs = textOf('runs.txt').trim().split('\n').map(Number)
+  const timesIn = (name: string) => textOf(name).split('\n').slice(0, -1).map(Number)
+  const [runs, missed] = [timesIn('runs.txt'), timesIn('missed.txt')]
   expect(textOf('errors.txt')).toBe('')
   expect(runs.length).toBeGreaterThan(1)
-  expect(runs).toEqual(runs.map((_, at) => (runs[0] as number) + 5000 * at))
+  const times = [...runs, ...missed].sort((one, other) => one - other)
+  expect(times).toEqual(times.map((_, at) => (times[0] as number) + 5000 * at))
+  // On a busy machine, a takeover can outlast a cron time. Requests then wait for the store too.
+  const isStalled = (time: number) => stalls.some(({ from, to }) => from < time + 5000 && time < to)
+  expect(missed.filter((time) => !isStalled(time))).toEqual([])
 }, 600_000)

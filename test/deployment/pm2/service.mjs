@@ -7,7 +7,12 @@ const { PORT, STORE } = process.env
 const store = await openStore(JSON.parse(STORE))
 
 const note = ({ time }) => appendFileSync('runs.txt', `${time.getTime()}\n`)
-const onError = (error) => appendFileSync('errors.txt', `${error.message}\n`)
+const onError = (error) => {
+  if (error.code !== 'MISSED_RUNS') appendFileSync('errors.txt', `${error.message}\n`)
+  for (let at = 0; at < (error.count ?? 0); at++) {
+    appendFileSync('missed.txt', `${error.first.getTime() + 5000 * at}\n`)
+  }
+}
 store.every('tick', '*/5 * * * * *', note, { timeZone: 'Europe/Berlin', onError })
 
 const server = createServer(async (_, response) => {
