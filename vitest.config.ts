@@ -1,5 +1,6 @@
 import { defaultServerConditions } from 'vite'
 import { defineConfig } from 'vitest/config'
+import { LongestFirst } from './test/harness/longest-first.ts'
 
 // The condition `module` selects files for bundlers, which Node cannot always load.
 const nodeConditions = defaultServerConditions.filter((condition) => condition !== 'module')
@@ -13,6 +14,7 @@ export default defineConfig({
     // Many tests wait for real processes and timeouts, so that two cores have time for four
     // workers.
     maxWorkers: 4,
+    sequence: { sequencer: LongestFirst },
     // Files share what they import, which saves a third of the time.
     isolate: false,
     experimental: { fsModuleCache: true },
