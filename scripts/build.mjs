@@ -1,8 +1,9 @@
 // Builds dist/ in every package. It generates the protobuf code if the .proto file is newer,
 // compiles what has changed, copies the generated code next to the compiled code, removes compiled
 // files whose source no longer exists, and turns imports between the workspaces into relative
-// paths. It binds the compiled code to Node's real timers, and bundles the programs and the CommonJS
-// build for Jest. With --generate it stops after the first step. Other arguments go to tsc.
+// paths. It binds the compiled code to Node's real timers, and bundles the programs and the
+// CommonJS build for Jest. With --generate it stops after the first step. Other arguments go to
+// tsc.
 import { spawnSync } from 'node:child_process'
 import {
   cpSync,

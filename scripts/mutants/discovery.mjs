@@ -92,7 +92,7 @@ export const mutantsOfDiscovery = [
     replace: '({ size }) => size || input.size',
     by: '() => input.size',
     bug: 'new instances with a larger size never get their votes',
-    tests: ['packages/kontiki/test/discovery/autopilot.test.ts'],
+    tests: ['packages/kontiki/test/discovery/autopilot.slow.test.ts'],
   },
   {
     name: 'surplus-voter-leaves-early',
@@ -100,7 +100,7 @@ export const mutantsOfDiscovery = [
     replace: 'newcomers.length + Number(isSurplus)',
     by: 'newcomers.length',
     bug: 'one of two voters closes before its removal, and the majority is lost',
-    tests: ['packages/kontiki/test/discovery/autopilot.test.ts'],
+    tests: ['packages/kontiki/test/discovery/autopilot.slow.test.ts'],
   },
   {
     name: 'addresses-never-forgotten',
