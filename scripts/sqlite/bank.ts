@@ -29,14 +29,14 @@ type Fault = (cluster: Cluster, member: Member, ms: number) => Promise<void>
 
 export const faults: Readonly<Record<string, Fault>> = {
   async kill(cluster, member, ms) {
-    await member.program.kill()
+    await cluster.kill(member)
     await sleep(ms)
     await cluster.restart(member)
   },
-  async pause(_cluster, { program }, ms) {
-    program.signal('SIGSTOP')
+  async pause({ programs }, { id }, ms) {
+    programs.get(id)?.signal('SIGSTOP')
     await sleep(ms)
-    program.signal('SIGCONT')
+    programs.get(id)?.signal('SIGCONT')
   },
   async partition({ network }, { id }, ms) {
     const cut = partition(new Set([id]))
@@ -50,7 +50,7 @@ export const faults: Readonly<Record<string, Fault>> = {
       admin.replaceServer(old.id, id, address, { timeoutMs: 120_000 }),
     )
     cluster.members.splice(cluster.members.indexOf(old), 1)
-    await old.program.kill()
+    await cluster.kill(old)
   },
   async 'kill of all'(cluster) {
     await Promise.all(cluster.members.map((member) => cluster.restart(member)))

@@ -1,14 +1,14 @@
 /** Processes with `openDatabase`, each behind a proxy that can cut its connections. */
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { connectDatabase, type DatabaseClient } from '@kontiki/sqlite'
-import { freePorts, Program } from '@kontiki/testing/internal/process'
+import { freePorts, type Program, StoreProcesses } from '@kontiki/testing/internal/process'
 import { LinkProxy, Network } from '@kontiki/testing/internal/torture'
 import { type Admin, openAdmin, openClient, type ServerStatus } from 'kontiki'
 
-/** The program of each member. It receives its settings as JSON, and reports on standard error. */
+/** The program of each member. It calls `givenSettings`, and reports on standard error. */
 export interface MemberProgram {
   readonly file: string
   /** Returns whether it has used a line. Other lines are printed. */
@@ -20,8 +20,8 @@ const plainMember: MemberProgram = { file: './member.js', takesLine: () => false
 export interface Member {
   readonly id: string
   readonly address: string
-  readonly settings: object
-  program: Program
+  /** The address behind the proxy. */
+  readonly listen: string
 }
 
 export class Cluster {
@@ -30,11 +30,15 @@ export class Cluster {
     for (const proxy of this.#proxies) proxy.flush()
   })
   readonly #proxies: LinkProxy[] = []
-  readonly #folder = mkdtempSync(join(process.env.KONTIKI_BENCH_DIR ?? tmpdir(), 'kontiki-sqlite-'))
+  readonly #addresses: Record<string, string> = {}
+  readonly #processes = new StoreProcesses(
+    this.#addresses,
+    mkdtempSync(join(process.env.KONTIKI_BENCH_DIR ?? tmpdir(), 'kontiki-sqlite-')),
+  )
   readonly #settings: object
   readonly #hasProxies: boolean
   readonly #program: MemberProgram
-  #count = 0
+  #founders: readonly string[] = []
 
   constructor(settings: object, hasProxies: boolean, program = plainMember) {
     this.#program = program
@@ -48,35 +52,44 @@ export class Cluster {
 
   /** Starts members: the first ones found the cluster, and later ones wait until they are added. */
   async start(count: number): Promise<Member[]> {
-    const beginning = this.members.length === 0 ? { bootstrap: true } : { join: true }
-    const places = []
+    const started: Member[] = []
     for (let i = 0; i < count; i++) {
-      const id = `s${++this.#count}`
+      const id = `s${Object.keys(this.#addresses).length + 1}`
       const [port = 0, front = 0] = await freePorts(2)
       const address = `127.0.0.1:${this.#hasProxies ? front : port}`
-      places.push({ id, address, listen: `127.0.0.1:${port}` })
+      this.#addresses[id] = address
+      started.push({ id, address, listen: `127.0.0.1:${port}` })
       if (!this.#hasProxies) continue
       this.#proxies.push(new LinkProxy(id, port, this.network))
       await this.#proxies.at(-1)?.listen(front)
     }
-    const servers = {
-      ...this.servers,
-      ...Object.fromEntries(places.map((one) => [one.id, one.address])),
-    }
-    const started = places.map(({ id, address, listen }): Member => {
-      const dataDir = join(this.#folder, id)
-      const settings = { ...this.#settings, ...beginning, id, servers, listen, dataDir }
-      return { id, address, settings, program: run(this.#program, id, settings) }
-    })
+    if (this.members.length === 0) this.#founders = started.map(({ id }) => id)
     this.members.push(...started)
-    for (const { program } of started) await program.listens()
+    await Promise.all(started.map((member) => this.restart(member)))
     return started
   }
 
+  /** The process of each member that has not been killed, by its id. */
+  get programs(): ReadonlyMap<string, Program> {
+    return this.#processes.running
+  }
+
+  kill({ id }: Member): Promise<void> {
+    return this.#processes.stop(id, 'SIGKILL')
+  }
+
   async restart(member: Member): Promise<void> {
-    await member.program.kill()
-    member.program = run(this.#program, member.id, member.settings)
-    await member.program.listens()
+    const { id, listen } = member
+    const { file, takesLine } = this.#program
+    await this.kill(member)
+    await this.#processes.start(id, {
+      program: [process.execPath, fileURLToPath(new URL(file, import.meta.url))],
+      members: this.#founders,
+      flags: ['--settings', JSON.stringify({ ...this.#settings, listen })],
+      onLine: (line) => {
+        if (!line.startsWith('listening') && !takesLine(line)) console.error(`${id}: ${line}`)
+      },
+    })
   }
 
   connect(members: readonly Member[] = this.members, migrations: string[] = []): DatabaseClient {
@@ -98,22 +111,13 @@ export class Cluster {
 
   /** Throws if a member has ended by itself. */
   checkAlive(): void {
-    for (const { id, program } of this.members) {
+    for (const [id, program] of this.programs) {
       if (program.death !== null) throw new Error(`${id} has ended ${program.death}`)
     }
   }
 
   async stop(): Promise<void> {
-    for (const { program } of this.members) await program.kill()
+    await this.#processes.remove()
     for (const proxy of this.#proxies) proxy.close()
-    rmSync(this.#folder, { recursive: true, maxRetries: 5 })
   }
-}
-
-function run({ file, takesLine }: MemberProgram, name: string, settings: object): Program {
-  const program = fileURLToPath(new URL(file, import.meta.url))
-  const onLine = (line: string): void => {
-    if (!line.startsWith('listening') && !takesLine(line)) console.error(`${name}: ${line}`)
-  }
-  return new Program([process.execPath, program, JSON.stringify(settings)], { name, onLine })
 }

@@ -41,9 +41,9 @@ export async function drizzleBank(seconds: number, seed: number): Promise<void> 
       await sleep(random.integer(500, 2000))
       cluster.checkAlive()
     }
-    for (const { program } of cluster.members) program.signal('SIGUSR2')
-    const hasStopped = () =>
-      cluster.members.every(({ program }) => program.errors.includes('stopped'))
+    const programs = [...cluster.programs.values()]
+    for (const program of programs) program.signal('SIGUSR2')
+    const hasStopped = () => programs.every(({ errors }) => errors.includes('stopped'))
     await waitFor('the callers stop', hasStopped, 120_000)
     await check(cluster, outcomes)
   } finally {

@@ -12,6 +12,7 @@ import { eq, gt, lte } from 'drizzle-orm'
 import { integer, sqliteTable } from 'drizzle-orm/sqlite-core'
 import { KontikiError } from 'kontiki'
 import { accounts as accountCount, schema, startBalance } from './bank.ts'
+import { givenSettings } from './given-settings.ts'
 
 const accounts = sqliteTable('accounts', {
   id: integer().primaryKey(),
@@ -24,7 +25,7 @@ const transfers = sqliteTable('transfers', {
   amount: integer(),
 })
 
-const settings = JSON.parse(process.argv[2] ?? '')
+const settings = givenSettings()
 const db = await openDatabase({ ...settings, migrations: [schema], timeoutMs: 30_000 })
 const orm = drizzle(db)
 let isOver = false

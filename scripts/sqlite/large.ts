@@ -18,7 +18,7 @@ export async function large(mebibytes: number): Promise<void> {
   const cluster = new Cluster({ raft: { trailingEntriesMax: 10 } }, false)
   const peaks = { server: 0, withHelpers: 0 }
   const meter = setInterval(() => {
-    for (const { program } of cluster.members) {
+    for (const program of cluster.programs.values()) {
       const [server = 0, ...helpers] = memoryOf(program.child.pid ?? 0)
       peaks.server = Math.max(peaks.server, server)
       peaks.withHelpers = Math.max(

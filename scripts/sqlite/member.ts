@@ -1,5 +1,6 @@
-/** A program with `openDatabase`. Its argument has the settings, as JSON. */
+/** A program with `openDatabase`. It has the procedure of the bank's transfers. */
 import { openDatabase, type Transaction } from '@kontiki/sqlite'
+import { givenSettings } from './given-settings.ts'
 
 function transfer(tx: Transaction, id: number, from: number, to: number, amount: number): void {
   const source = tx.get<{ balance: number }>('SELECT balance FROM accounts WHERE id = ?', [from])
@@ -10,7 +11,7 @@ function transfer(tx: Transaction, id: number, from: number, to: number, amount:
   tx.run(record, [id, from, to, amount])
 }
 
-const settings = JSON.parse(process.argv[2] ?? '')
+const settings = givenSettings()
 const db = await openDatabase({ ...settings, procedures: { transfer: { 1: transfer } } })
 db.server.on('warning', ({ text }) => console.error(text))
 db.server.on('error', (error) => console.error(error.message))
