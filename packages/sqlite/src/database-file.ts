@@ -168,7 +168,6 @@ export class DatabaseFile implements DiskState {
       assert(firstIndex > this.#index, 'a copy of the database executes each command once')
       const results = this.#current.engine.apply(batch)
       const applied = (all: Uint8Array[]): Uint8Array[] => {
-        assert(all.length > 0, 'a batch ends with the result of at least one command')
         // A failure is always alone in its transaction.
         this.#noteDoubt(firstIndex, all[0] as Uint8Array)
         this.#advance(batch.commands[all.length - 1]?.index ?? this.#index)

@@ -81,14 +81,16 @@ export class LocalReads {
 
   #askForIndex(done: (isCurrent: boolean) => void): void {
     let isLate = false
+    let isAnswered = false
     const cancel = this.#after(confirmationMsMax, () => {
       this.#isSlow = isLate = true
       this.#pending -= 1
       done(false)
     })
     this.#member.handleClient(barrier, ({ status }) => {
+      assert(!isAnswered, 'the member answers a request for a read index once')
+      isAnswered = true
       if (isLate) return
-      assert(this.#pending > 0, 'the member answers a request for a read index once')
       cancel()
       this.#pending -= 1
       if (status === 'ok') this.#isSlow = false

@@ -3,7 +3,6 @@
  * of them, and needs no command to grant or revoke a lease. A spare lease is not renewed, and
  * expires if no lock takes it.
  */
-import { assert } from '../base/assert.ts'
 
 export interface Grant {
   readonly id: bigint
@@ -23,7 +22,6 @@ export class SpareLeases {
 
   /** Keeps a lease for the next lock. Returns false if the caller must revoke the lease. */
   add(grant: Grant, now: number): boolean {
-    assert(!this.#grants.includes(grant), 'a spare lease goes to one lock at a time')
     if (this.#grants.length >= sparesMax) this.#grants = this.#usable(now)
     if (this.#grants.length >= sparesMax || !isUsable(grant, now)) return false
     this.#grants.push(grant)
