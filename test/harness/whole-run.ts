@@ -1,5 +1,5 @@
 /** Prepares the machine once for a whole run of tests, before the first worker starts. */
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { dirname, join } from 'node:path'
 import { rootCertificates } from 'node:tls'
@@ -21,7 +21,7 @@ function reserveRecordedPorts(): () => void {
  */
 function leaveCertificatesToNpm(): void {
   const { NODE_EXTRA_CA_CERTS: extra } = process.env
-  if (extra === undefined || extra === '') return
+  if (extra === undefined || !existsSync(extra)) return
   const file = join(import.meta.dirname, '../../node_modules/.cache/certificates.pem')
   mkdirSync(dirname(file), { recursive: true })
   writeFileSync(file, [...rootCertificates, readFileSync(extra, 'utf8')].join('\n'))
