@@ -109,6 +109,7 @@ export class Discovery {
   readonly #startId: number
   /** Not null while the member is held, to look for twins. */
   #twinSearch: TwinSearch | null = null
+  #firstAnswerAt: Milliseconds | null = null
   /** The instance has a copied directory. It only answers probes until it is closed. */
   #hasSteppedAside = false
   #waiting = { line: '', since: 0, isLogged: true }
@@ -336,7 +337,10 @@ export class Discovery {
   }
 
   #lookForTwins(search: TwinSearch): void {
-    const why = whyHeld({ ...this.#survey(), search, hasLookedUp: this.#search.hasLookedUp })
+    const now = this.#parts.now()
+    const sinceFirstAnswerMs = now - (this.#firstAnswerAt ?? now)
+    const { hasLookedUp } = this.#search
+    const why = whyHeld({ ...this.#survey(), search, hasLookedUp, sinceFirstAnswerMs })
     if (why !== null) {
       this.#waitFor(this.#looking(`it must rule out that its data directory is a copy, but ${why}`))
       return
@@ -488,6 +492,7 @@ export class Discovery {
     const { info, readiness, reachability } = answer
     const own = this.#info
     if (isSameProcess(own, info) || this.#hasSteppedAside) return
+    this.#firstAnswerAt ??= this.#parts.now()
     const configuration = this.#state?.configuration
     const isHeldVoter = own.isHeld && configuration !== undefined && isOnlyVoter(own, configuration)
     const why = whyCopy({ info: own, directory: this.#directory }, answer, isHeldVoter)

@@ -16,7 +16,7 @@ type Instance = Pick<ProbeResponse, 'info' | 'directory'>
  *
  * - `complete`: every listed address must answer, as before a cluster is founded.
  * - `once`: one look-up and one probe of each address must have ended.
- * - `brief`: like `once`, but for at most {@link briefMs}.
+ * - `brief`: like `once`, but for at most {@link briefMs} after the first answer.
  */
 export type TwinSearch = 'complete' | 'once' | 'brief'
 
@@ -43,14 +43,18 @@ export function isOnlyVoter({ id }: InstanceInfo, { voters, votersOld }: Configu
 export interface TwinSearchInput extends Omit<FoundingInput, 'size'> {
   readonly search: TwinSearch
   readonly hasLookedUp: boolean
+  /** The time since another instance first answered a probe; 0 if none has. */
+  readonly sinceFirstAnswerMs: Milliseconds
 }
 
 /** Returns why a held instance must keep looking; null if it may take part. */
 export function whyHeld(input: TwinSearchInput): string | null {
-  const { own, search, uptimeMs, hasLookedUp, probes } = input
-  if (search === 'brief' && uptimeMs >= briefMs) return null
-  if (!hasLookedUp) return 'its first look-up has not ended'
+  const { own, search, uptimeMs, hasLookedUp, sinceFirstAnswerMs, probes } = input
   const pending = probes.find(({ pendingMs }) => pendingMs !== null)
+  // A process that lacks CPU time can need more than a second to read any answer.
+  const waitedMs = pending === undefined ? uptimeMs : sinceFirstAnswerMs
+  if (search === 'brief' && waitedMs >= briefMs) return null
+  if (!hasLookedUp) return 'its first look-up has not ended'
   if (pending !== undefined) return `${pending.address} has not answered yet`
   if (search === 'brief') return null
   const rival = probes.find((probe) => isRival(own, probe, search))

@@ -43,7 +43,18 @@ test.each<[TwinSearch, ProbeResult, string | null]>([
 ])('a %s search, case %#', (search, probe, why) => {
   const own = instance({ isHeld: true, dnsName: 'shop.test' }).info
   const input = { own, search, uptimeMs: 2000, hasLookedUp: true, lookUpProblem: null }
-  expect(whyHeld({ ...input, probes: [probe] })).toEqual(why && expect.stringContaining(why))
+  const found = whyHeld({ ...input, sinceFirstAnswerMs: 1900, probes: [probe] })
+  expect(found).toEqual(why && expect.stringContaining(why))
+})
+
+test.each<[string, number, ProbeResult, boolean]>([
+  ['is held while no instance has answered', 0, { ...silent, pendingMs: 2000 }, true],
+  ['gives the others a second after the first answer', 100, { ...silent, pendingMs: 2000 }, true],
+  ['does not wait for a look-up if all probes have failed', 0, silent, false],
+])('a member that starts slowly %s', (_, sinceFirstAnswerMs, probe, isHeld) => {
+  const own = instance({ isHeld: true }).info
+  const input = { own, uptimeMs: 2000, hasLookedUp: isHeld, lookUpProblem: null, probes: [probe] }
+  expect(whyHeld({ ...input, search: 'brief', sinceFirstAnswerMs }) !== null).toBe(isHeld)
 })
 
 test('of any two twins exactly one continues, and never a held one beside one that serves', () => {
