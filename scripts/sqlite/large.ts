@@ -13,9 +13,14 @@ const mebibyte = 1024 * 1024
 const fill = `WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1024)
   INSERT INTO items (data) SELECT randomblob(3990) FROM n`
 
-export async function large(mebibytes: number): Promise<void> {
+/** No election may happen while a member is added. A busy machine needs a longer `timeoutMs`. */
+export async function large(mebibytes: number, timeoutMs?: number): Promise<void> {
+  const timeouts = timeoutMs && {
+    electionTimeoutMinMs: timeoutMs,
+    electionTimeoutMaxMs: 2 * timeoutMs,
+  }
   // The log must be trimmed, so that the new member receives the file.
-  const cluster = new Cluster({ raft: { trailingEntriesMax: 10 } }, false)
+  const cluster = new Cluster({ raft: { trailingEntriesMax: 10, ...timeouts } }, false)
   const peaks = { server: 0, withHelpers: 0 }
   const meter = setInterval(() => {
     for (const program of cluster.programs.values()) {

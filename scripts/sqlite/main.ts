@@ -6,15 +6,15 @@ import { large } from './large.ts'
 
 const usage = `usage: npm run sqlite -- bank [SECONDS] [SEED]     transfers under faults (600, 1)
        npm run sqlite -- drizzle [SECONDS] [SEED]  the same with Drizzle's transaction() (300, 1)
-       npm run sqlite -- large [MIB]               a large database (5120)
+       npm run sqlite -- large [MIB] [MS]          a large database (5120), an election timeout
        npm run sqlite -- driver                    only compile better-sqlite3, if Node needs it`
 
 const [name = '', ...given] = process.argv.slice(2)
-const [size, seed = 1] = given.map(Number)
+const [size, second] = given.map(Number)
 const tasks = new Map([
-  ['bank', () => bank(size ?? 600, seed)],
-  ['drizzle', () => drizzleBank(size ?? 300, seed)],
-  ['large', () => large(size ?? 5120)],
+  ['bank', () => bank(size ?? 600, second ?? 1)],
+  ['drizzle', () => drizzleBank(size ?? 300, second ?? 1)],
+  ['large', () => large(size ?? 5120, second)],
   ['driver', async () => {}],
 ])
 const task = tasks.get(name)
