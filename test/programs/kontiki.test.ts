@@ -71,12 +71,18 @@ describe('kontiki', () => {
   })
 
   test('does not load code that only other commands need', async () => {
-    const loaded = join(workplace.folder, 'coverage')
-    await workplace.run(['demo', '--help'], '', { NODE_V8_COVERAGE: loaded })
-    const reports = readdirSync(loaded).map((name) => readFileSync(join(loaded, name), 'utf8'))
-    expect(reports.join()).toContain('"demoCommand"')
-    expect(reports.join()).not.toContain('"SimDisk"')
-    expect(reports.join()).not.toContain('"verifyCommand"')
+    const marks = [/\bfunction demoCommand\b/, /\bSimDisk\b/, /\bfunction verifyCommand\b/]
+    const marksLoadedBy = async (command: string): Promise<boolean[]> => {
+      const folder = join(workplace.folder, command)
+      await workplace.run([command, '--help'], '', { NODE_V8_COVERAGE: folder })
+      const reports = readdirSync(folder).map((name) => readFileSync(join(folder, name), 'utf8'))
+      const urls = reports.join().match(/file:[^"]+/g) ?? []
+      const code = urls.map((url) => readFileSync(new URL(url), 'utf8')).join()
+      return marks.map((mark) => mark.test(code))
+    }
+    expect(await marksLoadedBy('demo')).toEqual([true, false, false])
+    expect((await marksLoadedBy('sim'))[1]).toBe(true)
+    expect((await marksLoadedBy('verify'))[2]).toBe(true)
   })
 })
 
