@@ -156,8 +156,9 @@ const unitsPerCall = 4096
 export function latin1Decode(bytes: Uint8Array): string {
   let text = ''
   for (let at = 0; at < bytes.length; at += unitsPerCall) {
-    const units = bytes.subarray(at, at + unitsPerCall) as unknown as number[]
-    text += String.fromCharCode.apply(null, units)
+    // A view of a short array would make the engine move its bytes out of the heap.
+    const units = bytes.length > unitsPerCall ? bytes.subarray(at, at + unitsPerCall) : bytes
+    text += String.fromCharCode.apply(null, units as unknown as number[])
   }
   return text
 }

@@ -57,31 +57,48 @@ function hasRanges(operation: Operation): boolean {
  * command could exhaust the memory of all servers, and again after each restart.
  */
 function* readsTooMuch(view: View, transaction: TransactionRequest): Steps<boolean> {
-  let ranges = 0
-  let puts = 0
-  function* countOf(keys: KeyRange, revision = 0): Steps<number> {
-    if (keys.kind === 'key') return 0
-    if (++ranges > rangesMax) return Infinity
-    const isKept = revision !== 0 && revision >= view.compactRevision
-    const asOf = isKept ? Math.min(revision, view.revision) : view.revision
-    // Any earlier put of the transaction may be in the range.
-    return (yield* view.space.scan(keys, asOf, null, true, view.pace)) + puts
+  const counter = new KeyCounter(view)
+  const keys = yield* counter.keysOf([transaction])
+  return keys > 2 * view.keys + repeatedKeysMax || counter.ranges > rangesMax
+}
+
+/**
+ * Counts the keys that the operations of one transaction can read or delete. It is a class because
+ * nested generator functions would cost the engine a new prototype for each transaction.
+ */
+class KeyCounter {
+  ranges = 0
+  #puts = 0
+  readonly #view: View
+
+  constructor(view: View) {
+    this.#view = view
   }
-  function* keysOf(operations: readonly Operation[]): Steps<number> {
+
+  *keysOf(operations: readonly Operation[]): Steps<number> {
     let sum = 0
     for (const one of operations) {
-      if (one.kind === 'put') puts += 1
-      else if (one.kind === 'delete') sum += yield* countOf(one.keys)
+      if (one.kind === 'put') this.#puts += 1
+      else if (one.kind === 'delete') sum += yield* this.#countOf(one.keys)
       else if (one.kind === 'range') {
-        sum += Math.min(yield* countOf(one.keys, one.revision), keysWantedBy(one))
+        sum += Math.min(yield* this.#countOf(one.keys, one.revision), keysWantedBy(one))
       } else {
-        for (const { keys } of one.conditions) sum += yield* countOf(keys)
-        sum += Math.max(yield* keysOf(one.success), yield* keysOf(one.failure))
+        for (const { keys } of one.conditions) sum += yield* this.#countOf(keys)
+        sum += Math.max(yield* this.keysOf(one.success), yield* this.keysOf(one.failure))
       }
     }
     return sum
   }
-  return (yield* keysOf([transaction])) > 2 * view.keys + repeatedKeysMax || ranges > rangesMax
+
+  *#countOf(keys: KeyRange, revision = 0): Steps<number> {
+    if (keys.kind === 'key') return 0
+    if (++this.ranges > rangesMax) return Infinity
+    const view = this.#view
+    const isKept = revision !== 0 && revision >= view.compactRevision
+    const asOf = isKept ? Math.min(revision, view.revision) : view.revision
+    // Any earlier put of the transaction may be in the range.
+    return (yield* view.space.scan(keys, asOf, null, true, view.pace)) + this.#puts
+  }
 }
 
 function* branchOf(view: View, transaction: TransactionRequest, actions: Action[]): Steps<Branch> {
