@@ -33,6 +33,16 @@ test('a paused program notices the loss of its lease when it continues', async (
   expect(lease.signal.aborted).toBe(true)
 })
 
+test('a signal that is first read after the end of its lock is aborted', async () => {
+  const { cluster, ada } = open()
+  const released = await ada.lock('job', (lock) => lock)
+  expect(released.signal.reason).toMatchObject({ code: 'leaseNotFound' })
+  const lease = await ada.lease('1m')
+  await cluster.close()
+  await lease.close()
+  expect(lease.signal.reason).toMatchObject({ code: 'CLOSED' })
+})
+
 test('a partition cuts off one program until it is healed', async () => {
   const { cluster, ada, bob } = open()
   cluster.partition(['ada'])

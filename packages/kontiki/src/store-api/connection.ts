@@ -85,6 +85,8 @@ export interface LockOfLease {
    * and no command that would put one is on its way. Another lock can then use the lease.
    */
   readonly release?: (() => Promise<boolean>) | undefined
+  /** Called when the lease is closed or lost. */
+  stopped(): void
 }
 
 /** How a store reaches its cluster: through a member in this process, or as a client. */
@@ -404,6 +406,7 @@ export abstract class StoreConnection {
         await Promise.all([this.#renew(grant, { timeoutMs }), lock?.confirm(timeoutMs)])
       },
       revoke: () => this.#endLease(grant, lock),
+      stopped: lock?.stopped,
       ended: () => this.#leases.delete(lease),
     })
     this.#leases.set(lease, null)

@@ -7,6 +7,8 @@ interface LeaseActions {
   /** Rejects if the lease was not renewed. */
   renew(timeoutMs: number): Promise<void>
   revoke(): Promise<void>
+  /** Called when the lease is closed or lost, before its signal aborts. */
+  readonly stopped?: (() => void) | undefined
   /** Called when nothing is left to do for the lease. */
   ended?(): void
 }
@@ -22,7 +24,10 @@ export class Lease {
   readonly id: bigint
   readonly #ttlMs: number
   readonly #actions: LeaseActions
-  readonly #ended = new AbortController()
+  /** Created on first use, because a signal costs more than the rest of a short lock. */
+  #controller: AbortController | null = null
+  /** Why the lease has ended; null until then. */
+  #end: { readonly reason: unknown } | null = null
   /** By the clock of this process, the lease cannot end before this time. */
   #validUntil = 0
   #isLost = false
@@ -48,7 +53,11 @@ export class Lease {
 
   /** Aborts when the lease is closed, or lost because it could not be renewed in time. */
   get signal(): AbortSignal {
-    return this.#ended.signal
+    if (this.#controller === null) {
+      this.#controller = new AbortController()
+      if (this.#end !== null) this.#controller.abort(this.#end.reason)
+    }
+    return this.#controller.signal
   }
 
   /**
@@ -56,8 +65,8 @@ export class Lease {
    * pause of the process, when the timer of the signal has yet to fire.
    */
   get isValid(): boolean {
-    if (!this.signal.aborted && this.#actions.runtime.now() >= this.#validUntil) this.#lose()
-    return !this.signal.aborted
+    if (this.#end === null && this.#actions.runtime.now() >= this.#validUntil) this.#lose()
+    return this.#end === null
   }
 
   /** Ends the lease and deletes its keys. If the cluster cannot be reached, it ends by itself. */
@@ -79,9 +88,9 @@ export class Lease {
     const sentAt = this.#actions.runtime.now()
     try {
       await this.#actions.renew(Math.max(1, this.#validUntil - sentAt))
-      if (!this.signal.aborted) this.#extend(sentAt)
+      if (this.#end === null) this.#extend(sentAt)
     } catch (error) {
-      if (this.signal.aborted) return
+      if (this.#end !== null) return
       if (error instanceof StoreError && error.code === 'leaseNotFound') this.#lose()
       else this.#renewAfter(this.#ttlMs / 20)
     }
@@ -111,6 +120,9 @@ export class Lease {
     this.#cancelDeadline()
     this.#cancelRenewal()
     this.#forgetStore()
-    this.#ended.abort(reason)
+    if (this.#end !== null) return
+    this.#end = { reason }
+    this.#actions.stopped?.()
+    this.#controller?.abort(reason)
   }
 }

@@ -5,7 +5,6 @@ import { parseDuration } from '../base/quantities.ts'
 import {
   checkSignal,
   type OperationSettings,
-  onAbort,
   quoted,
   warnOnce,
   withFirstOf,
@@ -119,6 +118,7 @@ class Attempt {
   /** Null until all locks are held. */
   #heldWith: Lease | null = null
   #wasGoneAtRelease = false
+  #cancelWatch = (): void => {}
 
   constructor(connection: StoreConnection, request: LockRequest, patienceMs: number) {
     this.#connection = connection
@@ -135,13 +135,15 @@ class Attempt {
     // The watch of `guard` can be on a server that is behind, so each renewal reads the keys too.
     const confirm = (timeoutMs: number) => this.#confirm(timeoutMs)
     const release = sharesLease ? () => this.#release() : undefined
-    const lease = await connection.lease(ttl, this.#settings(signal), { confirm, release })
+    const lock = { confirm, release, stopped: () => this.#stopped() }
+    const lease = await connection.lease(ttl, this.#settings(signal), lock)
     try {
-      const queueUp = async (ended: AbortSignal): Promise<void> => {
-        await this.#enter(lease, ended)
-        if (this.#waiting.size > 0) await this.#waitForTurns(ended)
+      const enter = (ended: AbortSignal): Promise<void> => this.#enter(lease, ended)
+      const { closed } = connection
+      await (signal ? withFirstOf([closed, signal], enter) : enter(closed))
+      if (this.#waiting.size > 0) {
+        await withFirstOf([lease.signal, signal], (ended) => this.#waitForTurns(ended))
       }
-      await (signal ? withFirstOf([lease.signal, signal], queueUp) : queueUp(lease.signal))
       if (!lease.isValid) throw new StoreError('leaseNotFound')
       return this.#holding(lease)
     } catch (error) {
@@ -168,6 +170,7 @@ class Attempt {
     const candidate = { leaseId: lease.id, value, ifFree: waitMs === 0 }
     const entered = await LockQueue.enterAll(queues, candidate, this.#settings(ended))
     if (entered instanceof LockQueue) throw new LockBusyError(entered.name)
+    if (!lease.isValid) throw new StoreError('leaseNotFound')
     this.#places = entered
     for (const [queue, place] of entered) {
       if (!place.isFirst && waitMs === 0) throw new LockBusyError(queue.name)
@@ -176,7 +179,14 @@ class Attempt {
     const watch = (): void => {
       for (const [queue, place] of entered) void guard(this.#connection, queue, place, lease)
     }
-    onAbort(lease.signal, this.#connection.runtime.after(unwatchedMs, watch))
+    this.#cancelWatch = this.#connection.runtime.after(unwatchedMs, watch)
+  }
+
+  #stopped(): void {
+    this.#cancelWatch()
+    for (const { name } of this.#request.queues) {
+      if (this.#held.get(name) === this.#heldWith) this.#held.delete(name)
+    }
   }
 
   #waitForTurns(ended: AbortSignal): Promise<unknown> {
@@ -243,12 +253,7 @@ class Attempt {
     assert(this.#places.size === this.#request.queues.length, 'a holder has a key for each lock')
     assert(this.#waiting.size === 0, 'a holder is the first in the queue of each lock')
     this.#heldWith = lease
-    for (const { name } of this.#request.queues) {
-      this.#held.set(name, lease)
-      onAbort(lease.signal, () => {
-        if (this.#held.get(name) === lease) this.#held.delete(name)
-      })
-    }
+    for (const { name } of this.#request.queues) this.#held.set(name, lease)
     const wasKept = async (): Promise<boolean> => {
       const { closed } = this.#connection
       // A program that closes its store gives its locks up, and must not fail because of that.

@@ -64,7 +64,13 @@ function checkAction(action: unknown): void {
 }
 
 function handleFor({ revision: fencingToken, lease }: Holding): LockHandle {
-  return { fencingToken, signal: lease.signal, isHeld: () => lease.isValid }
+  return {
+    fencingToken,
+    get signal(): AbortSignal {
+      return lease.signal
+    },
+    isHeld: () => lease.isValid,
+  }
 }
 
 /** Implements `store.lock`. It rejects if the lock was lost before the action returned. */
