@@ -43,13 +43,13 @@ export function* responseOf<Name extends MessageName>(
   const small = smallResponseOf(name, message)
   if (small !== null) return small
   const measure = new Measure()
-  const lengths: number[] = []
-  const length = yield* measure.large(name, message, lengths, new Pace())
+  const layout = yield* measure.large(name, message, new Pace())
+  const { length } = layout
   if (length > responseBytesMax) {
     const problem = `trying to send message larger than max (${length} vs. ${responseBytesMax})`
     throw new GrpcError(Status.RESOURCE_EXHAUSTED, `grpc: ${problem}`)
   }
-  const parts = partsOf(name, message, lengths.slice(1).values())
+  const parts = partsOf(name, message, layout)
   return { message, length, parts, heldBytes: partBytes + itemBytes * measure.items }
 }
 
@@ -73,11 +73,16 @@ export function listed<Item, Converted>(
   end: number = items.length,
 ): Iterable<Converted> {
   if (end - start <= 1) return end > start ? [convert(items.at(start) as Item)] : []
-  return {
-    *[Symbol.iterator]() {
-      for (let at = start; at < end; at++) yield convert(items.at(at) as Item)
-    },
-  }
+  return { [Symbol.iterator]: () => converted(items, convert, start, end) }
+}
+
+function* converted<Item, Converted>(
+  items: List<Item>,
+  convert: (item: Item) => Converted,
+  start: number,
+  end: number,
+): Generator<Converted> {
+  for (let at = start; at < end; at++) yield convert(items.at(at) as Item)
 }
 
 /** Returns the end of the items from `start` on that fit into `bytesMax`. The first always does. */
@@ -94,6 +99,13 @@ export function* endOfMessage<Item>(
     if (pace.spend(1)) yield
   }
   return items.length
+}
+
+/** What the second visit of a large message needs to know. */
+interface Layout {
+  readonly length: number
+  /** The values that exceed a part, by their positions: the layout of a message, null for bytes. */
+  readonly apart: ReadonlyMap<number, Layout | null>
 }
 
 /** Finds the lengths of messages. */
@@ -130,21 +142,23 @@ class Measure {
     return this.small(type as MessageName, value as Fields)
   }
 
-  /** Returns the length of a message. Adds it, and those of the large ones in it, to `lengths`. */
-  *large(name: MessageName, message: Fields, lengths: number[], pace: Pace): Steps<number> {
-    const place = lengths.push(0) - 1
-    let length = 0
+  /** Measures a large message. */
+  *large(name: MessageName, message: Fields, pace: Pace): Steps<Layout> {
+    const apart = new Map<number, Layout | null>()
+    let [length, position] = [0, 0]
     for (const [field, value] of valuesOf(name, message)) {
       const before = this.items++
       let own = this.value(field, value)
       if (pace.spend(2 * (this.items - before))) yield
       if (own === Infinity) {
-        own = yield* this.large(field.type as MessageName, value as Fields, lengths, pace)
-      }
+        const inner = yield* this.large(field.type as MessageName, value as Fields, pace)
+        apart.set(position, inner)
+        own = inner.length
+      } else if (own > partBytes && field.type !== 'text') apart.set(position, null)
       length += fieldLength(field, own)
+      position += 1
     }
-    lengths[place] = length
-    return length
+    return { length, apart }
   }
 }
 
@@ -154,21 +168,17 @@ function fieldLength({ tag, hasLength }: Field, length: number): number {
 }
 
 /** Yields the bytes of a large message. Large keys and values are not copied. */
-function* partsOf(
-  name: MessageName,
-  message: Fields,
-  lengths: Iterator<number>,
-): Generator<Uint8Array> {
-  const measure = new Measure()
+function* partsOf(name: MessageName, message: Fields, { apart }: Layout): Generator<Uint8Array> {
+  let position = 0
   let writer = new ByteWriter()
   for (const [field, value] of valuesOf(name, message)) {
-    const length = measure.value(field, value)
-    const isApart = length > partBytes && field.type !== 'text'
+    const inner = apart.get(position++)
+    const isApart = inner !== undefined
     if (!isApart) writeField(writer, field, value)
-    else writer.number(field.tag).number(length === Infinity ? lengths.next().value : length)
+    else writer.number(field.tag).number((inner ?? (value as Uint8Array)).length)
     if (!isApart && writer.length < partBytes) continue
     yield writer.finish()
-    if (length === Infinity) yield* partsOf(field.type as MessageName, value as Fields, lengths)
+    if (inner) yield* partsOf(field.type as MessageName, value as Fields, inner)
     else if (isApart) yield value as Uint8Array
     writer = new ByteWriter(isApart ? 0 : writer.length + partBytes / 8)
   }
