@@ -205,6 +205,13 @@ export class Watch {
     return !this.isUpToDate
   }
 
+  /** Continues at a later `nextRevision`, because the reader has the changes before it already. */
+  skipTo(nextRevision: number): void {
+    this.#nextRevision = nextRevision
+    this.#begun = null
+    this.#locate()
+  }
+
   /** Ends the watch. `ready` is not called any more. */
   close(): void {
     this.#firstRevision = Infinity

@@ -5,23 +5,23 @@
 import { once } from 'node:events'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { type Answer, type BidirectionalCall, GrpcError, Status } from '@kontiki/grpc'
-import { compareBytes, concatBytes, latin1Decode } from 'kontiki/internal/base/bytes.js'
+import { compareBytes } from 'kontiki/internal/base/bytes.js'
 import { defaultStepWork, type Steps } from 'kontiki/internal/base/steps.js'
 import {
   bytesOfChange,
   type Change,
   type KeyRange,
   type List,
-  type Watch,
   type WatchMessage,
   wholeRange,
 } from 'kontiki/internal/store'
 import { decode, encode, type Given, type Message } from '../protocol/messages.ts'
-import { endOfMessage, listed, responseOf, smallResponseOf } from '../protocol/responses.ts'
+import { endOfMessage, listed, responseOf } from '../protocol/responses.ts'
 import type { EtcdBackend, Methods } from './backend.ts'
 import { etcdErrorOf } from './errors.ts'
-import { keysOf, keyValueOf } from './key-values.ts'
+import { keysOf } from './key-values.ts'
 import type { Requester } from './requester.ts'
+import { eventOf, SharedEvents, type Subscriber, subjectOf } from './shared-events.ts'
 
 /** An idle watch reports its progress at this interval, if the client asks for that. */
 export function watchMethods(
@@ -33,7 +33,7 @@ export function watchMethods(
     free: watchesMax,
     largeSender: null,
     turnWork: 0,
-    encoded: new Map(),
+    shared: new SharedEvents(member),
   }
   return {
     '/etcdserverpb.Watch/Watch': member.bidirectional(async (call, by) => {
@@ -61,16 +61,7 @@ interface WatchPlaces {
   largeSender: WatchStream | null
   /** The work of all streams in this turn of the event loop, in changes. */
   turnWork: number
-  /** The events that were last encoded in this turn, by the `subject` of their watch. */
-  readonly encoded: Map<string, EncodedEvents>
-}
-
-/** So many changes up to a revision. They are the same for all watches with one subject. */
-interface EncodedEvents {
-  readonly revision: number
-  readonly count: number
-  /** A response without other fields; null if it is large. */
-  readonly bytes: Uint8Array | null
+  readonly shared: SharedEvents
 }
 
 /** The id in responses that belong to no watch. */
@@ -109,11 +100,8 @@ const statusNames: Readonly<Partial<Record<Status, string>>> = {
   [Status.UNAUTHENTICATED]: 'Unauthenticated',
 }
 
-interface OpenWatch {
+interface OpenWatch extends Subscriber {
   readonly id: number
-  readonly watch: Watch
-  /** Its keys and the options that select its events, as a text. */
-  readonly subject: string
   readonly places: number
   readonly isSplit: boolean
   /** The revision at which the watch was created. Changes up to it are history. */
@@ -203,8 +191,10 @@ class WatchStream {
       withoutDeletions: filters.includes(1),
     }
     const reportProgress = (): void => this.#reportProgress(one)
+    const id = request.watch_id === 0 ? this.#freeId() : request.watch_id
     const one: OpenWatch = {
-      id: request.watch_id === 0 ? this.#freeId() : request.watch_id,
+      id,
+      idField: encode('WatchResponse', { watch_id: id }),
       watch: machine.watches.open(wanted, () => this.#wake(one)),
       subject: subjectOf(request),
       places: placesFor(request),
@@ -288,7 +278,8 @@ class WatchStream {
       this.#ready.delete(one)
       const isHistory = one.watch.nextRevision < one.createdAt
       const newBytes = this.#watches.size > crowd.watches ? crowd.bytes : 0
-      const message = one.watch.takeListed(isHistory ? this.#historyBytesFor(one) : newBytes)
+      const bytesWanted = isHistory ? this.#historyBytesFor(one) : newBytes
+      const message = this.#places.shared.take(one, bytesWanted)
       if (message === null) continue
       this.#ready.add(one)
       this.#spend(message)
@@ -335,11 +326,9 @@ class WatchStream {
       return this.#send({ header, watch_id, canceled: true, compact_revision })
     }
     one.hasSent = true
+    const response = this.#places.shared.responseOf(one, message)
+    if (response !== null) return this.#call.write(response)
     const header = this.#member.header(message.revision)
-    const events = this.#sharedEvents(one, message.revision, message.changes)
-    if (events !== null) {
-      return this.#call.write(concatBytes([encode('WatchResponse', { header, watch_id }), events]))
-    }
     this.#reporting = one
     const answers = this.#member.inTurns(this.#call, responsesOf(one, header, message.changes))
     if (!(answers instanceof Promise)) return this.#write(one, answers)
@@ -347,19 +336,6 @@ class WatchStream {
       (late) => this.#write(one, late),
       (error: Error) => this.#write(one, []) && this.#end(one, error.message),
     )
-  }
-
-  /** Encodes a few events once for all watches that report them. Returns null for many. */
-  #sharedEvents(
-    { subject }: OpenWatch,
-    revision: number,
-    changes: List<Change>,
-  ): Uint8Array | null {
-    const last = this.#places.encoded.get(subject)
-    if (last?.revision === revision && last.count === changes.length) return last.bytes
-    const bytes = smallResponseOf('WatchResponse', { events: listed(changes, eventOf) })
-    this.#places.encoded.set(subject, { revision, count: changes.length, bytes })
-    return bytes
   }
 
   /** Writes all fragments at once, because clients lose them if another message is between. */
@@ -409,12 +385,7 @@ class WatchStream {
 
 function endTurn(places: WatchPlaces): void {
   places.turnWork = 0
-  places.encoded.clear()
-}
-
-function subjectOf({ key, range_end, prev_kv, filters }: Message<'WatchCreateRequest'>): string {
-  const options = [prev_kv, filters.includes(0), filters.includes(1)].map(Number).join('')
-  return [options, key.length, latin1Decode(key) + latin1Decode(range_end)].join()
+  places.shared.clear()
 }
 
 function placesFor({ key, range_end: end }: Message<'WatchCreateRequest'>): number {
@@ -440,12 +411,4 @@ function* responsesOf(
 
 function* pause(): Steps<void> {
   yield
-}
-
-function eventOf({ kind, entry, previous }: Change): Given<'Event'> {
-  return {
-    type: kind === 'put' ? 0 : 1,
-    kv: keyValueOf(entry),
-    prev_kv: previous === null ? null : keyValueOf(previous),
-  }
 }

@@ -1,0 +1,91 @@
+/**
+ * Reads and encodes events once for all watches that report the same ones. Many clients watch the
+ * same keys, and their watches then differ only in their ids.
+ */
+import { concatBytes, latin1Decode } from 'kontiki/internal/base/bytes.js'
+import type { Change, List, Watch, WatchMessage } from 'kontiki/internal/store'
+import { encode, type Given, type Message } from '../protocol/messages.ts'
+import { listed, smallResponseOf } from '../protocol/responses.ts'
+import type { EtcdBackend } from './backend.ts'
+import { keyValueOf } from './key-values.ts'
+
+/** A watch, with what its responses need. */
+export interface Subscriber {
+  readonly watch: Watch
+  /** The keys of the watch and the options that select its events, as a text. */
+  readonly subject: string
+  /** A response with only the id of the watch. */
+  readonly idField: Uint8Array
+}
+
+type Taken = WatchMessage<List<Change>>
+
+/** A small message that a watch has taken. */
+interface Encoded {
+  readonly message: Taken
+  /** The `nextRevision` of the watch before and after it took the message. */
+  readonly from: number
+  readonly to: number
+  readonly bytesWanted: number
+  /** The revision of the store at that time. */
+  readonly storeRevision: number
+  /** The fields of the response before and after the id of the watch. */
+  readonly start: Uint8Array
+  readonly events: Uint8Array
+}
+
+export class SharedEvents {
+  readonly #member: EtcdBackend
+  /** The last message of each subject. */
+  readonly #last = new Map<string, Encoded>()
+
+  constructor(member: EtcdBackend) {
+    this.#member = member
+  }
+
+  /** Like `takeListed` of the watch. */
+  take({ watch, subject }: Subscriber, bytesWanted: number): Taken | null {
+    if (watch.isUpToDate) return null
+    const from = watch.nextRevision
+    const storeRevision = this.#member.machine.watches.revision
+    const last = this.#last.get(subject)
+    const isCurrent = last?.storeRevision === storeRevision
+    if (isCurrent && last.from === from && last.bytesWanted === bytesWanted) {
+      watch.skipTo(last.to)
+      return last.message
+    }
+    const message = watch.takeListed(bytesWanted)
+    if (message?.kind !== 'changes') return message
+    const events = smallResponseOf('WatchResponse', { events: listed(message.changes, eventOf) })
+    if (events === null) return message
+    const start = encode('WatchResponse', { header: this.#member.header(message.revision) })
+    const to = watch.nextRevision
+    this.#last.set(subject, { message, from, to, bytesWanted, storeRevision, start, events })
+    return message
+  }
+
+  /** Returns the response for the message that a watch has just taken; null if it is large. */
+  responseOf({ subject, idField }: Subscriber, message: Taken): Uint8Array | null {
+    const last = this.#last.get(subject)
+    return last?.message === message ? concatBytes([last.start, idField, last.events]) : null
+  }
+
+  /** Frees the messages. Call it after each turn of the event loop in which one was taken. */
+  clear(): void {
+    this.#last.clear()
+  }
+}
+
+export function subjectOf(request: Message<'WatchCreateRequest'>): string {
+  const { key, range_end, prev_kv, filters } = request
+  const options = [prev_kv, filters.includes(0), filters.includes(1)].map(Number).join('')
+  return [options, key.length, latin1Decode(key) + latin1Decode(range_end)].join()
+}
+
+export function eventOf({ kind, entry, previous }: Change): Given<'Event'> {
+  return {
+    type: kind === 'put' ? 0 : 1,
+    kv: keyValueOf(entry),
+    prev_kv: previous === null ? null : keyValueOf(previous),
+  }
+}
