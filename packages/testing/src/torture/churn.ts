@@ -7,7 +7,8 @@ import { sleep } from '@kontiki/server/internal/cli/signals.js'
 import { type Admin, KontikiError, OptionError, openAdmin } from 'kontiki'
 import type { Random } from 'kontiki/internal/base/random.js'
 import { restUntil } from '../process/index.ts'
-import type { Sights, TortureCluster } from './cluster.ts'
+import type { TortureCluster } from './cluster.ts'
+import type { Sights } from './observation.ts'
 
 type WishKind = 'add' | 'remove' | 'replace' | 'transfer'
 

@@ -4,11 +4,12 @@ import { numberOption, seedOption } from '@kontiki/server/internal/cli/arguments
 import { type Column, type Paint, tableLines } from '@kontiki/server/internal/cli/output.js'
 import { Command, InvalidArgumentError } from 'commander'
 import { counted } from 'kontiki/internal/base/counted.js'
-import { keepWatch, serversMax } from './cluster.ts'
+import { serversMax } from './cluster.ts'
 import { faultKinds, type TortureFaultKind } from './faults.ts'
 import { type FolderRun, runInFolder } from './folder-test.ts'
 import { competeForLock } from './locks.ts'
 import { Torture, type TortureOptions, type TortureResult } from './torture.ts'
+import { keepWatch } from './warden.ts'
 
 /** The whole history stays in memory until it is judged. */
 const secondsMax = 3600

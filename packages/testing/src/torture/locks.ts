@@ -7,7 +7,7 @@ import { connectStore, type HeldLock, KontikiError, OptionError } from 'kontiki'
 import { latin1Decode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import { Program, restUntil } from '../process/index.ts'
-import { programPath, type Warden } from './cluster.ts'
+import { programPath, type Warden } from './warden.ts'
 
 const lockName = 'lock'
 /** Each new leader starts it again, so a longer one would rarely end among the faults. */

@@ -22,19 +22,15 @@ import {
 import { orAborted, waitFor, waitUntil } from '../process/index.ts'
 import { Churn, type ChurnCounts, churnSpares, idleChurnProblems } from './churn.ts'
 import { compactHistory, holdLeases, TortureClient } from './client.ts'
-import {
-  ClusterObservation,
-  type LogBounds,
-  type Sights,
-  TortureCluster,
-  Warden,
-} from './cluster.ts'
+import { TortureCluster } from './cluster.ts'
 import { type FaultCounts, plannedFaults, strike, type TortureFaultKind } from './faults.ts'
 import type { FolderFlags, FolderRun } from './folder-test.ts'
 import { type Judgement, judge } from './judgement.ts'
 import { KubernetesClients, type KubernetesCounts } from './kubernetes.ts'
 import { idleLockProblems, LockClients, type LockCounts } from './locks.ts'
+import { ClusterObservation, type LogBounds, type Sights } from './observation.ts'
 import { type Attempt, Recorder } from './recorder.ts'
+import { Warden } from './warden.ts'
 import {
   type Informer,
   lastKey,

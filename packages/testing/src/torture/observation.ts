@@ -1,0 +1,185 @@
+/**
+ * Observation of the servers over connections without faults: the leader, state machines that
+ * differ, the number of snapshots, and the size of the directories.
+ */
+import { readdirSync, statSync } from 'node:fs'
+import { join } from 'node:path'
+import { openClient, type ServerStatus } from 'kontiki'
+import type { TortureCluster } from './cluster.ts'
+
+/** Time between two status requests. */
+const lookEveryMs = 100
+
+/** How long a server may take to report its status. A paused server does not answer. */
+const statusTimeoutMs = 250
+
+/** The settings that keep the log of each server short. */
+export interface LogBounds {
+  readonly snapshotLogBytes: number
+  readonly segmentBytes: number
+}
+
+/** The observations of the whole run. */
+export interface Sights {
+  /** Number of leaders, counted once per term. */
+  readonly leaders: number
+  readonly snapshotsTaken: number
+  /** Number of servers that began with a snapshot from another server. */
+  readonly snapshotsInstalled: number
+  readonly directoryBytes: number
+  /** The allowed maximum of `directoryBytes`; null without a limit. */
+  readonly directoryBytesMax: number | null
+}
+
+export class ClusterObservation {
+  readonly #cluster: TortureCluster
+  readonly #bounds: LogBounds | null
+  readonly #report: (problem: string) => void
+  readonly #watchers
+  /** By number of applied entries: the first reported digest, and its server. */
+  readonly #digests = new Map<number, { readonly id: string; readonly digest: string }>()
+  readonly #leaders = new Set<string>()
+  /** By server: the index of its last snapshot. Contains all servers that have had a log entry. */
+  readonly #snapshotIndexes = new Map<string, number>()
+  #snapshotsTaken = 0
+  #snapshotsInstalled = 0
+  #snapshotBytes = 0
+  #directoryBytes = 0
+
+  constructor(
+    cluster: TortureCluster,
+    bounds: LogBounds | null,
+    report: (problem: string) => void,
+  ) {
+    this.#cluster = cluster
+    this.#bounds = bounds
+    this.#report = report
+    this.#watchers = cluster.places.map(({ ownAddress }) => {
+      return openClient({ servers: [ownAddress], timeoutMs: statusTimeoutMs })
+    })
+    cluster.leader = () => this.leader()
+  }
+
+  get sights(): Sights {
+    return {
+      leaders: this.#leaders.size,
+      snapshotsTaken: this.#snapshotsTaken,
+      snapshotsInstalled: this.#snapshotsInstalled,
+      directoryBytes: this.#directoryBytes,
+      directoryBytesMax: this.#directoryBytesMax,
+    }
+  }
+
+  /** Requests the status of all servers until `over` is aborted. `calm` multiplies the pauses. */
+  async watch(over: AbortSignal, calm: number): Promise<void> {
+    while (!over.aborted) {
+      await this.look()
+      await new Promise((resolve) => setTimeout(resolve, calm * lookEveryMs))
+    }
+  }
+
+  /** Returns the status of each server, or null for a server that does not answer. */
+  look(): Promise<readonly (ServerStatus | null)[]> {
+    return Promise.all(this.#cluster.taken.map((place) => this.#lookAt(place)))
+  }
+
+  async #lookAt(place: number): Promise<ServerStatus | null> {
+    const occupant = this.#cluster.places[place]?.occupant ?? null
+    const [report] = (await this.#watchers[place]?.status()) ?? []
+    const status = report?.status ?? null
+    // The place may have another server by now.
+    if (occupant === null || (status !== null && status.id !== occupant.id)) return null
+    occupant.status = status
+    if (status === null) return null
+    this.#compare(status)
+    this.#follow(status)
+    this.#weigh(occupant)
+    return status
+  }
+
+  /** Reports two servers that have applied the same entries and have different digests. */
+  #compare({ id, lastApplied, digest }: ServerStatus): void {
+    const known = this.#digests.get(lastApplied)
+    if (known === undefined) this.#digests.set(lastApplied, { id, digest })
+    else if (known.digest !== digest) {
+      this.#report(
+        `the states of ${id} and ${known.id} differ after entry ${lastApplied}: their digests ` +
+          `are ${digest} and ${known.digest}`,
+      )
+    }
+  }
+
+  #follow({ id, role, term, snapshotIndex, snapshotBytes, lastLogIndex }: ServerStatus): void {
+    if (role === 'leader') this.#leaders.add(`${id} ${term}`)
+    this.#snapshotBytes = Math.max(this.#snapshotBytes, snapshotBytes)
+    const before = this.#snapshotIndexes.get(id)
+    if (before === undefined) {
+      // A new server has an empty log. If its first log has a snapshot, another server sent it.
+      if (lastLogIndex === 0) return
+      if (snapshotIndex > 0) this.#snapshotsInstalled += 1
+    } else if (snapshotIndex > before) this.#snapshotsTaken += 1
+    this.#snapshotIndexes.set(id, snapshotIndex)
+  }
+
+  #weigh({ id, dataDir }: { id: string; dataDir: string }): void {
+    const bytes = directoryBytes(dataDir)
+    this.#directoryBytes = Math.max(this.#directoryBytes, bytes)
+    const most = this.#directoryBytesMax
+    if (most === null || bytes <= most) return
+    this.#report(`the directory of ${id} has ${bytes} bytes; the limit is ${most}`)
+  }
+
+  /**
+   * The maximum size of a data directory (docs/internals/storage-format.md): two snapshots and two
+   * unfinished ones; the entries since the snapshot before last, and a quarter for slow followers;
+   * one segment at the front and one at the end; and the reserve of two segments.
+   */
+  get #directoryBytesMax(): number | null {
+    if (this.#bounds === null) return null
+    const { snapshotLogBytes, segmentBytes } = this.#bounds
+    const entries = 2.25 * snapshotLogBytes * sectorsPerEntryMax
+    return Math.ceil(4 * (this.#snapshotBytes + snapshotSlack) + entries + 4 * segmentBytes)
+  }
+
+  leader(): number | null {
+    let leader: number | null = null
+    let term = 0
+    for (const [place, { occupant }] of this.#cluster.places.entries()) {
+      const status = occupant?.status
+      if (occupant?.isUp !== true || status?.role !== 'leader') continue
+      if (status.term <= term) continue
+      leader = place
+      term = status.term
+    }
+    return leader
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(this.#watchers.map((watcher) => watcher.close()))
+  }
+}
+
+/**
+ * Disk space per counted byte of an entry. An entry counts as at least 33 bytes (its command and 32
+ * more). On disk it may use a whole sector of 512 bytes, if it is saved alone.
+ */
+const sectorsPerEntryMax = 512 / 33
+
+/** The overhead of a snapshot file, and its possible growth since the last observation. */
+const snapshotSlack = 64 * 1024
+
+/**
+ * Returns the size of all files in a directory. Files that disappear in the meantime count as 0,
+ * and so do those that a repair has set aside.
+ */
+function directoryBytes(path: string): number {
+  let sum = 0
+  try {
+    for (const name of readdirSync(path).filter((one) => !one.startsWith('damaged-'))) {
+      sum += statSync(join(path, name), { throwIfNoEntry: false })?.size ?? 0
+    }
+  } catch {
+    // The directory does not exist yet.
+  }
+  return sum
+}
