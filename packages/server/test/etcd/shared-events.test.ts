@@ -1,4 +1,4 @@
-/** Watches with one subject share their messages, and each still reports exactly its own changes. */
+/** Watches with one subject share their messages, and each still reports its own changes. */
 import fc from 'fast-check'
 import { StoreMachine, wholeWatch } from 'kontiki/internal/store'
 import { expect, test } from 'vitest'
