@@ -271,6 +271,43 @@ describe('wait in an outage', () => {
     expect(cluster.nowMs - began).toBeGreaterThanOrEqual(2000)
     expect(cluster.nowMs - began).toBeLessThan(2500)
   })
+
+  test.each([
+    ['5s', 5000],
+    [false, 30_000],
+  ])('of %s is kept if the lease of an earlier lock ends before it', async (wait, ms) => {
+    const { cluster, ada } = open()
+    await ada.ready()
+    await ada.lock('job', () => {}, { ttl: '2s' })
+    cluster.partition(['ada'])
+    const began = cluster.nowMs
+    const call = ada.lock('job', () => {}, { wait, ttl: '2s' })
+    await expect(call).rejects.toMatchObject({ code: 'TIMEOUT' })
+    expect(cluster.nowMs - began).toBeGreaterThanOrEqual(ms)
+    expect(cluster.nowMs - began).toBeLessThan(ms + 500)
+  })
+
+  test('that outlasts the lease of an earlier lock ends with a new lease', async () => {
+    const { cluster, ada } = open()
+    await ada.ready()
+    await ada.lock('job', () => {}, { ttl: '1s' })
+    cluster.partition(['ada'])
+    const call = ada.lock('job', ({ isHeld }) => isHeld(), { wait: '20s', ttl: '1s' })
+    await cluster.run(3000)
+    cluster.heal()
+    expect(await call).toBe(true)
+  })
+})
+
+test.each([1, 2000])('calls keep their order beside a lease of %d ms ago', async (idleMs) => {
+  const { cluster, ada } = open()
+  await ada.ready()
+  await Promise.all(['a', 'b'].map((name) => ada.lock(name, () => {})))
+  await cluster.run(idleMs)
+  const order: number[] = []
+  const ttls = [20, 10, 30, 10, 10]
+  await Promise.all(ttls.map((ttl, at) => ada.lock('job', () => order.push(at), { ttl })))
+  expect(order).toEqual([0, 1, 2, 3, 4])
 })
 
 test("a lock's key names its holder", async () => {

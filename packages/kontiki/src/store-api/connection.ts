@@ -87,6 +87,8 @@ export interface LockOfLease {
   readonly release?: (() => Promise<boolean>) | undefined
   /** Called when the lease is closed or lost. */
   stopped(): void
+  /** If true, the lock gets a new lease even if there is a spare one. */
+  readonly needsGrant: boolean
 }
 
 /** How a store reaches its cluster: through a member in this process, or as a client. */
@@ -396,7 +398,8 @@ export abstract class StoreConnection {
   ): Promise<Lease> {
     const ttlSeconds = secondsOf('ttl', ttl)
     this.closed.throwIfAborted()
-    const spare = lock?.release === undefined ? null : await this.#takeSpare(ttlSeconds, settings)
+    const takesSpare = lock?.release !== undefined && !lock.needsGrant
+    const spare = takesSpare ? await this.#takeSpare(ttlSeconds, settings) : null
     const grant = spare ?? (await this.#grant(ttlSeconds, lock !== undefined, settings))
     // The lease has no keys, and expires.
     this.closed.throwIfAborted()

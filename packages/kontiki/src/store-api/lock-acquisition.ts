@@ -2,6 +2,7 @@
 import { assert } from '../base/assert.ts'
 import { OptionError } from '../base/options.ts'
 import { parseDuration } from '../base/quantities.ts'
+import { KontikiError } from '../client/index.ts'
 import {
   checkSignal,
   type OperationSettings,
@@ -57,8 +58,15 @@ const unwatchedMs = 10
 /** A wait of this length for one action of the same program causes a warning. */
 const ownActionMs = 10_000
 
-/** For each connection, the leases of the locks that it holds, by name. */
-const heldLocks = new WeakMap<StoreConnection, Map<string, Lease>>()
+/** The locks of one connection, by name. */
+interface OwnLocks {
+  /** The leases of the locks that it holds. */
+  readonly held: Map<string, Lease>
+  /** The lease that the latest call still waits for. */
+  readonly requested: Map<string, Promise<Lease>>
+}
+
+const ownLocks = new WeakMap<StoreConnection, OwnLocks>()
 
 /** Returns the queue of a lock or an election of the library. */
 export function queueNamed(connection: StoreConnection, name: string): LockQueue {
@@ -80,7 +88,7 @@ export async function acquire(
   const queues = names.map((name) => queueNamed(connection, name))
   const waitMs = waitMsOf(wait)
   const deadline = connection.runtime.now() + waitMs
-  const request = { queues, value, ttl, signal, waitMs, deadline, sharesLease }
+  const request = { names, queues, value, ttl, signal, waitMs, deadline, sharesLease }
   for (let patienceMs = giveWayMs; ; patienceMs = Math.min(2 * patienceMs, timerMsMax)) {
     signal?.throwIfAborted()
     const held = await new Attempt(connection, request, patienceMs).run()
@@ -97,6 +105,7 @@ function waitMsOf(wait: LockSettings['wait'] = true): number {
 }
 
 interface LockRequest {
+  readonly names: readonly string[]
   readonly queues: readonly LockQueue[]
   readonly value: Uint8Array
   readonly ttl: number | string
@@ -111,7 +120,7 @@ class Attempt {
   readonly #connection: StoreConnection
   readonly #request: LockRequest
   readonly #patienceMs: number
-  readonly #held: Map<string, Lease>
+  readonly #own: OwnLocks
   #places = new Map<LockQueue, EnteredPlace>()
   /** The queues in which another candidate is ahead. */
   readonly #waiting = new Set<LockQueue>()
@@ -124,19 +133,15 @@ class Attempt {
     this.#connection = connection
     this.#request = request
     this.#patienceMs = patienceMs
-    this.#held = heldLocks.get(connection) ?? new Map()
-    heldLocks.set(connection, this.#held)
+    this.#own = ownLocks.get(connection) ?? { held: new Map(), requested: new Map() }
+    ownLocks.set(connection, this.#own)
   }
 
   /** Resolves with null if a key or the lease has ended. The next attempt waits behind others. */
   async run(): Promise<Holding | null> {
     const connection = this.#connection
-    const { ttl, signal, sharesLease } = this.#request
-    // The watch of `guard` can be on a server that is behind, so each renewal reads the keys too.
-    const confirm = (timeoutMs: number) => this.#confirm(timeoutMs)
-    const release = sharesLease ? () => this.#release() : undefined
-    const lock = { confirm, release, stopped: () => this.#stopped() }
-    const lease = await connection.lease(ttl, this.#settings(signal), lock)
+    const { signal } = this.#request
+    const lease = await this.#lease()
     try {
       const enter = (ended: AbortSignal): Promise<void> => this.#enter(lease, ended)
       const { closed } = connection
@@ -147,11 +152,40 @@ class Attempt {
       if (!lease.isValid) throw new StoreError('leaseNotFound')
       return this.#holding(lease)
     } catch (error) {
-      const isLost = isGone(error) || lease.signal.aborted
+      const isLost = isGone(error) || (lease.signal.aborted && !this.#hasTimedOut(error))
       await this.#leave(lease)
       if (!isLost || signal?.aborted === true) throw error
       return null
     }
+  }
+
+  /** Resolves after the leases of earlier calls for the same names, to keep their order. */
+  #lease(): Promise<Lease> {
+    const { names, ttl, signal, sharesLease } = this.#request
+    const { requested } = this.#own
+    const earlier = names.filter((name) => requested.has(name)).map((name) => requested.get(name))
+    const own = this.#connection.lease(ttl, this.#settings(signal), {
+      // The watch of `guard` can be on a server that is behind, so each renewal reads the keys too.
+      confirm: (timeoutMs) => this.#confirm(timeoutMs),
+      release: sharesLease ? () => this.#release() : undefined,
+      stopped: () => this.#stopped(),
+      // In an outage, this call then fails by its own timeout, and not by that of an earlier one.
+      needsGrant: earlier.length > 0,
+    })
+    const inOrder = (lease: Lease) => Promise.allSettled(earlier).then(() => lease)
+    const lease = earlier.length === 0 ? own : own.then(inOrder)
+    const forget = (): void => {
+      for (const name of names) if (requested.get(name) === lease) requested.delete(name)
+    }
+    for (const name of names) requested.set(name, lease)
+    lease.then(forget, forget)
+    return lease
+  }
+
+  /** Whether a request has used up a limited `wait`, so that no time is left for a new lease. */
+  #hasTimedOut(error: unknown): boolean {
+    const isLimited = this.#request.waitMs < Infinity
+    return isLimited && error instanceof KontikiError && error.code === 'TIMEOUT'
   }
 
   /** A limited `wait` also limits each request, so an outage does not extend it. */
@@ -184,9 +218,8 @@ class Attempt {
 
   #stopped(): void {
     this.#cancelWatch()
-    for (const { name } of this.#request.queues) {
-      if (this.#held.get(name) === this.#heldWith) this.#held.delete(name)
-    }
+    const { held } = this.#own
+    for (const name of this.#request.names) if (held.get(name) === this.#heldWith) held.delete(name)
   }
 
   #waitForTurns(ended: AbortSignal): Promise<unknown> {
@@ -235,7 +268,9 @@ class Attempt {
   /** An action that waits for its own lock never ends, and its lease is renewed for ever. */
   async #warnOfOwnAction(signal: AbortSignal): Promise<never> {
     for (;;) {
-      const holders = [...this.#waiting].map(({ name }) => [name, this.#held.get(name)] as const)
+      const holders = [...this.#waiting].map(
+        ({ name }) => [name, this.#own.held.get(name)] as const,
+      )
       await this.#connection.sleep(ownActionMs, signal)
       for (const [name, lease] of holders) {
         if (lease === undefined || lease.signal.aborted) continue
@@ -253,7 +288,7 @@ class Attempt {
     assert(this.#places.size === this.#request.queues.length, 'a holder has a key for each lock')
     assert(this.#waiting.size === 0, 'a holder is the first in the queue of each lock')
     this.#heldWith = lease
-    for (const { name } of this.#request.queues) this.#held.set(name, lease)
+    for (const name of this.#request.names) this.#own.held.set(name, lease)
     const wasKept = async (): Promise<boolean> => {
       const { closed } = this.#connection
       // A program that closes its store gives its locks up, and must not fail because of that.
