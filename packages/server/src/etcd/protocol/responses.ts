@@ -29,6 +29,9 @@ const partBytes = 32 * 1024
 /** The memory that a list of the store needs for each key. */
 const itemBytes = 12
 
+/** About the memory of one {@link Layout}. */
+const layoutBytes = 300
+
 /** A response whose bytes are made from `message` when they are needed. */
 export interface LargeResponse extends MessageInParts {
   readonly message: Fields
@@ -50,7 +53,8 @@ export function* responseOf<Name extends MessageName>(
     throw new GrpcError(Status.RESOURCE_EXHAUSTED, `grpc: ${problem}`)
   }
   const parts = partsOf(name, message, layout)
-  return { message, length, parts, heldBytes: partBytes + itemBytes * measure.items }
+  const heldBytes = partBytes + itemBytes * measure.items + layoutBytes * measure.layouts
+  return { message, length, parts, heldBytes }
 }
 
 /** Returns the bytes of a response; null if it is too large to be encoded at once. */
@@ -112,6 +116,8 @@ interface Layout {
 class Measure {
   /** How many items of repeated fields were visited. */
   items = 0
+  /** How many large messages were measured. */
+  layouts = 0
 
   /** Returns the length of a message, or Infinity as soon as that exceeds a part. */
   small(name: MessageName, message: Fields): number {
@@ -158,6 +164,7 @@ class Measure {
       length += fieldLength(field, own)
       position += 1
     }
+    this.layouts += 1
     return { length, apart }
   }
 }
