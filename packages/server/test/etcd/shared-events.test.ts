@@ -60,7 +60,7 @@ test('watches that read at different times and in different portions miss no cha
         else readers[one.reader]?.read(one.bytesWanted)
       }
       for (const { id, read, revisions } of readers) {
-        while (read(0) !== null);
+        for (const _ of steps) read(0)
         expect(revisions).toEqual(written.filter((revision) => revision >= id))
       }
     }),
