@@ -54,7 +54,7 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
                        failover, growth, size, stalls, sim and check run once
   --seconds S          duration of each measurement (3, after a second of warm-up;
                        etcd: 2; redis: 1.5)
-  --kinds LIST         kinds of requests in stalls, workloads of etcd, or steps of size
+  --kinds LIST         requests of stalls, workloads of etcd and redis, or steps of size
   --sizes LIST         size: GiB of keys and values in a store (0.4,4)
   --values LIST        size: bytes of a value (500,5000)
   --systems LIST       etcd, size: the systems to measure (kontiki,etcd)

@@ -1,4 +1,4 @@
-// The operations that main.go measures. Each checks its answer.
+// The operations that main.go measures. Reads and transactions check their answers.
 package main
 
 import (
