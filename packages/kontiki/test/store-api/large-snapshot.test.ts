@@ -56,13 +56,16 @@ test('a follower restores a received snapshot over several turns, and then goes 
   const [a, b, away] = await Promise.all([open('a'), open('b'), open('c')])
   await away.put('first', 0)
   await away.close()
+  const { lastLogIndex } = away.server.status()
   const value = 'v'.repeat(20_000)
   for (let round = 0; round < 4; round++) {
     await Promise.all(Array.from({ length: 100 }, (_, at) => a.put(`${round}/${at}`, value)))
   }
-  await waitFor('large snapshots', async () => {
+  // A leader keeps its log for a follower that has only just gone silent.
+  await waitFor('large snapshots in place of the entries', async () => {
     await a.put('last', 0)
-    return [a, b].every(({ server }) => server.status().snapshotBytes > 8e6)
+    const statuses = [a, b].map(({ server }) => server.status())
+    return statuses.every((one) => one.snapshotBytes > 8e6 && one.firstLogIndex > lastLogIndex + 1)
   })
   const last = await a.put('last', 1)
   const { server } = await open('c')
