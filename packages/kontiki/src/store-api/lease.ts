@@ -24,7 +24,7 @@ export class Lease {
   readonly id: bigint
   readonly #ttlMs: number
   readonly #actions: LeaseActions
-  /** Created on first use, because a signal costs more than the rest of a short lock. */
+  /** Created on first use, because a signal is costly and most short locks never read theirs. */
   #controller: AbortController | null = null
   /** Why the lease has ended; null until then. */
   #end: { readonly reason: unknown } | null = null
