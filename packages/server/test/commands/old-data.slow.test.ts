@@ -1,7 +1,7 @@
 /** Fencing tokens rise across all clusters that are made from the same old data. */
 import { join } from 'node:path'
 import { defineDiskMachine, defineMachine, type MemberStore, openServer, openStore } from 'kontiki'
-import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
+import { beforeEach, expect, onTestFinished, test } from 'vitest'
 import { bytesOf, Notebook, textOf } from '../../../../test/harness/notebook.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
@@ -9,8 +9,9 @@ import { freePorts } from '../../../../test/harness/waiting.ts'
 let workplace: Workplace
 beforeEach(() => {
   workplace = new Workplace()
+  // `afterEach` would run before the members are closed, and they would miss their directories.
+  onTestFinished(() => workplace.remove())
 })
-afterEach(() => workplace.remove())
 
 type Servers = Readonly<Record<string, string>>
 
