@@ -3,15 +3,17 @@
  * signal on Node.js 20. A listener for each operation makes Node.js warn from the eleventh on, and
  * takes quadratic time. So each signal has one listener here, and only while something waits.
  */
+import { BusyMap } from '../base/busy-map.ts'
 
 type Signals = readonly (AbortSignal | undefined)[]
 
-const waiting = new WeakMap<AbortSignal, Set<() => void>>()
+const waiting = new WeakMap<AbortSignal, BusyMap<() => void, null>>()
 
 function notify(this: AbortSignal): void {
-  const actions = waiting.get(this) ?? []
+  const actions = waiting.get(this) ?? new BusyMap()
   waiting.delete(this)
-  for (const action of actions) action()
+  // An action can cancel a later one.
+  for (const [action] of actions.entries()) if (actions.has(action)) action()
 }
 
 /**
@@ -21,12 +23,12 @@ function notify(this: AbortSignal): void {
 export function onAbort(signal: AbortSignal | undefined, action: () => void): () => void {
   if (signal?.aborted === true) action()
   if (signal === undefined || signal.aborted) return () => {}
-  const actions = waiting.get(signal) ?? new Set()
+  const actions = waiting.get(signal) ?? new BusyMap()
   if (actions.size === 0) {
     waiting.set(signal, actions)
     signal.addEventListener('abort', notify, { once: true })
   }
-  actions.add(action)
+  actions.set(action, null)
   return () => {
     if (actions.delete(action) && actions.size === 0) signal.removeEventListener('abort', notify)
   }

@@ -1,6 +1,7 @@
 /** What the parts of a store share: requests to the cluster, their time, and its end. */
 import { randomBytes } from 'node:crypto'
 import { hostname } from 'node:os'
+import { BusyMap } from '../base/busy-map.ts'
 import { concatBytes, utf8Encode } from '../base/bytes.ts'
 import { OptionError } from '../base/options.ts'
 import { parseDuration } from '../base/quantities.ts'
@@ -126,7 +127,7 @@ export abstract class StoreConnection {
   })
   protected readonly beginnings: WatchBeginnings = new WatchBeginnings()
   /** The leases that may still exist. Those of locks are mapped to the end of their use. */
-  readonly #leases = new Map<Lease, Promise<unknown> | null>()
+  readonly #leases = new BusyMap<Lease, Promise<unknown> | null>()
   readonly #spares = new SpareLeases()
   readonly #steps = new StepQueue((step) => this.soon(step))
   #seenRevision = 0
@@ -518,7 +519,7 @@ export abstract class StoreConnection {
     this.ended('the store was closed')
     const spares = this.#spares.takeAll(this.runtime.now())
     if (this.#leases.size + spares.length > 0) {
-      const leases = [...this.#leases]
+      const leases = this.#leases.entries()
       const revocations = spares.map((grant) => this.#revoke(grant).catch(() => {}))
       const released = leases.map(async ([lease, used]) => {
         await used
@@ -587,8 +588,11 @@ export function bytesOf(key: string, prefix = ''): Uint8Array {
   throw new OptionError('key', 'must be a string of whole characters (well-formed Unicode)')
 }
 
-export function textOf({ buffer, byteOffset, length }: Uint8Array): string {
-  return Buffer.from(buffer, byteOffset, length).toString('utf8')
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
+
+/** Decodes UTF-8. A byte order mark stays, and invalid bytes become U+FFFD. */
+export function textOf(bytes: Uint8Array): string {
+  return decoder.decode(bytes)
 }
 
 /** Timers of Node.js cannot be longer. */

@@ -63,14 +63,24 @@ function checkAction(action: unknown): void {
   throw new OptionError('action', `must be a function; it is ${quoted(action)}`)
 }
 
+const leaseKey = Symbol('lease')
+
+/**
+ * All handles share this getter. V8 stores each new getter in the old generation, where it would
+ * keep all objects of its lock alive until a full garbage collection.
+ */
+const lazySignal: PropertyDescriptor = {
+  get(this: { [leaseKey]: Holding['lease'] }): AbortSignal {
+    return this[leaseKey].signal
+  },
+  enumerable: true,
+  configurable: true,
+}
+
 function handleFor({ revision: fencingToken, lease }: Holding): LockHandle {
-  return {
-    fencingToken,
-    get signal(): AbortSignal {
-      return lease.signal
-    },
-    isHeld: () => lease.isValid,
-  }
+  const handle = { fencingToken, isHeld: () => lease.isValid }
+  Object.defineProperty(handle, leaseKey, { value: lease })
+  return Object.defineProperty(handle, 'signal', lazySignal) as LockHandle
 }
 
 /** Implements `store.lock`. It rejects if the lock was lost before the action returned. */
