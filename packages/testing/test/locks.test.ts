@@ -310,6 +310,25 @@ test.each([1, 2000])('calls keep their order beside a lease of %d ms ago', async
   expect(order).toEqual([0, 1, 2, 3, 4])
 })
 
+test('calls keep their order if a call between them fails', async () => {
+  const { ada } = open()
+  await ada.ready()
+  await ada.lock('other', () => {})
+  const order: string[] = []
+  const first = ada.lock('job', () => order.push('first'), { ttl: 20 })
+  await expect(ada.lock('job', () => {}, { ttl: 'soon' })).rejects.toThrow(/ttl must be/)
+  await Promise.all([first, ada.lock('job', () => order.push('last'))])
+  expect(order).toEqual(['first', 'last'])
+})
+
+test('a copy or a proxy of a handle has the signal of the lock', async () => {
+  const { ada } = open()
+  const handles = await ada.lock('job', (lock) => [lock, { ...lock }, new Proxy(lock, {})] as const)
+  expect(Reflect.ownKeys(handles[1]).sort()).toEqual(['fencingToken', 'isHeld', 'signal'])
+  expect(handles[0].signal.aborted).toBe(true)
+  for (const { signal } of handles) expect(signal).toBe(handles[0].signal)
+})
+
 test("a lock's key names its holder", async () => {
   const proposals = vi.spyOn(RemoteConnection.prototype, 'propose')
   onTestFinished(() => proposals.mockRestore())

@@ -1,5 +1,6 @@
 /** Acquires one or several locks with one lease, and ends that lease if a lock is lost. */
 import { assert } from '../base/assert.ts'
+import { BusyMap } from '../base/busy-map.ts'
 import { OptionError } from '../base/options.ts'
 import { parseDuration } from '../base/quantities.ts'
 import { KontikiError } from '../client/index.ts'
@@ -61,9 +62,9 @@ const ownActionMs = 10_000
 /** The locks of one connection, by name. */
 interface OwnLocks {
   /** The leases of the locks that it holds. */
-  readonly held: Map<string, Lease>
-  /** The lease that the latest call still waits for. */
-  readonly requested: Map<string, Promise<Lease>>
+  readonly held: BusyMap<string, Lease>
+  /** Settles when no call so far waits for its lease any more. */
+  readonly requested: BusyMap<string, Promise<unknown>>
 }
 
 const ownLocks = new WeakMap<StoreConnection, OwnLocks>()
@@ -133,7 +134,7 @@ class Attempt {
     this.#connection = connection
     this.#request = request
     this.#patienceMs = patienceMs
-    this.#own = ownLocks.get(connection) ?? { held: new Map(), requested: new Map() }
+    this.#own = ownLocks.get(connection) ?? { held: new BusyMap(), requested: new BusyMap() }
     ownLocks.set(connection, this.#own)
   }
 
@@ -174,11 +175,13 @@ class Attempt {
     })
     const inOrder = (lease: Lease) => Promise.allSettled(earlier).then(() => lease)
     const lease = earlier.length === 0 ? own : own.then(inOrder)
+    // This call can fail while an earlier one still waits.
+    const all = earlier.length === 0 ? lease : Promise.allSettled([lease, ...earlier])
     const forget = (): void => {
-      for (const name of names) if (requested.get(name) === lease) requested.delete(name)
+      for (const name of names) if (requested.get(name) === all) requested.delete(name)
     }
-    for (const name of names) requested.set(name, lease)
-    lease.then(forget, forget)
+    for (const name of names) requested.set(name, all)
+    all.then(forget, forget)
     return lease
   }
 
