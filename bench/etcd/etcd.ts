@@ -134,10 +134,13 @@ async function* measureAll(
   const emptyMiB = cluster.residentMiB / cluster.servers.length
   await client.ask('fill')
   const selected = Object.entries(workloads).filter(([name]) => kinds.includes(name))
-  // The first pass shows new servers, and warms them up for the second.
-  for (const [name, { ask, isDelay, ...load }] of selected) {
-    const { ran, failed, seconds } = await client.ask<Measured>(ask, { ...load, measureMs })
-    if (!isDelay) yield { what: `${name}: new`, unit: '/s', value: ran / seconds, failed }
+  // The first pass shows new servers. Node still compiles much code in the second.
+  for (const pass of ['new', 'warm-up']) {
+    for (const [name, { ask, isDelay, ...load }] of selected) {
+      if (isDelay && pass === 'warm-up') continue
+      const { ran, failed, seconds } = await client.ask<Measured>(ask, { ...load, measureMs })
+      if (!isDelay) yield { what: `${name}: ${pass}`, unit: '/s', value: ran / seconds, failed }
+    }
   }
   for (const [name, { ask, isDelay, ...load }] of selected) {
     const before = cluster.cpuUs

@@ -40,8 +40,8 @@ export async function run({ kinds = kindNames, measureMs }: Settings): Promise<R
     const loads = kinds.flatMap((kind) =>
       levels.toReversed().map((inFlight) => ({ kind, inFlight })),
     )
-    // The first pass shows new servers, and warms them up for the second.
-    for (const pass of [': new', '']) {
+    // The first pass shows new servers. Node still compiles much code in the second.
+    for (const pass of [': new', ': warm-up', '']) {
       for (const load of loads) {
         const { perSecond: value, failed } = await one({ ...load, measureMs })
         const what = `${system} ${load.kind}-${load.inFlight}${pass}`
