@@ -6,9 +6,11 @@
  *
  * A server connects only to peers set by `setPeer`, and never to a server just because of its
  * hello. A server that joins or returns late may have to be accepted before its address is known.
- * It is answered over its own connection.
+ * It is answered over its own connection. So is a server with a newer configuration that cannot be
+ * reached: a member that is still catching up may have an outdated address for its leader.
  */
 import { assert } from '../base/assert.ts'
+import { knowsBetter } from '../base/incarnation.ts'
 import { hintOf, isInvitation } from '../base/invitation.ts'
 import { OptionError } from '../base/options.ts'
 import { hostAndPort, isName, nameBytesMax } from '../base/server-address.ts'
@@ -205,12 +207,10 @@ export class PeerTransport implements Transport {
 
   send(to: string, bytes: Uint8Array, lane: Lane = 'normal'): void {
     const peer = this.#peers.get(to)
-    if (peer === undefined || peer.peer.address === '') {
-      const guest = this.#incoming.guest(to, lane)
-      if (guest !== null) {
-        this.#count(guest.send(bytes), bytes, 'sendDroppedQueueFull')
-        return
-      }
+    const incoming = peer?.links.normal.state === 'open' ? null : this.#wayBack(to, lane)
+    if (incoming !== null) {
+      this.#count(incoming.send(bytes), bytes, 'sendDroppedQueueFull')
+      return
     }
     if (peer === undefined) {
       this.counters.sendDroppedUnknownServer++
@@ -223,6 +223,17 @@ export class PeerTransport implements Transport {
     const isTaken = !isHeldBack && link.send(bytes)
     const isFull = link.state === 'open'
     this.#count(isTaken, bytes, isFull ? 'sendDroppedQueueFull' : 'sendDroppedNotConnected')
+  }
+
+  /** Returns the connection of a server over which it may be answered; null if there is none. */
+  #wayBack(to: string, lane: Lane): ServerConnection | null {
+    const { address = '', incarnation = 0 } = this.#peers.get(to)?.peer ?? {}
+    // Anyone can claim a newer configuration. An invited server must present its token first.
+    const mayBeNewer = !isInvitation(incarnation)
+    const usable = this.#incoming.from(to).filter(({ isGuest, hello }) => {
+      return (isGuest && address === '') || (mayBeNewer && knowsBetter(hello.from, this.#identity))
+    })
+    return (usable.find(({ hello }) => hello.lane === lane) ?? usable[0])?.connection ?? null
   }
 
   #count(
@@ -525,16 +536,6 @@ class IncomingConnections {
   /** A copy of the list of all connections. */
   get all(): readonly Incoming[] {
     return [...this.#byPlace.values()]
-  }
-
-  /**
-   * Returns the connection over which a server without a known address is answered; null if there
-   * is none.
-   */
-  guest(serverId: string, lane: Lane): ServerConnection | null {
-    const guests = this.from(serverId).filter(({ isGuest }) => isGuest)
-    const guest = guests.find(({ hello }) => hello.lane === lane) ?? guests[0]
-    return guest?.connection ?? null
   }
 
   /** Returns the connections of one server. */

@@ -73,3 +73,37 @@ test('servers that refuse each other are reported once for each side', () => {
   }
   expect(reported).toEqual(['peer OTHER_SERVER', 'us OTHER_SERVER'])
 })
+
+test.each([
+  ['a newer configuration is', 7, 1],
+  ['the same configuration is not', 0, 0],
+])('an unreachable peer with %s answered over its own connection', (_, index, count) => {
+  const dialer = { connectToServer: () => connection, later: () => nothing }
+  const outdated = { id: 'b', address: 'former:1', incarnation: 0 }
+  const transport = new PeerTransport(identity('a'), [outdated], dialer, options)
+  transport.start(nothing)
+  const sent: Uint8Array[] = []
+  const from = { ...identity('b'), committedConfigurationIndex: index }
+  const incoming = { ...connection, send: (bytes: Uint8Array) => sent.push(bytes) > 0 }
+  transport.accept(incoming, { ...hello, from, to: 'a', toIncarnation: 0 })
+  transport.send('b', Uint8Array.of(1))
+  expect(sent).toHaveLength(count)
+  // An old configuration may also remove a server that a later one adds again.
+  transport.removePeer('b')
+  transport.send('b', Uint8Array.of(2))
+  expect(sent).toHaveLength(2 * count)
+})
+
+test('an invited peer that claims a newer configuration is sent nothing without its token', () => {
+  const dialer = { connectToServer: () => connection, later: () => nothing }
+  const invited = { id: 'b', address: 'b:1', incarnation: 2 ** 52 + 1 }
+  const transport = new PeerTransport(identity('a'), [invited], dialer, options)
+  transport.start(nothing)
+  const sent: Uint8Array[] = []
+  const from = { ...identity('b'), committedConfigurationIndex: 7 }
+  const incoming = { ...connection, send: (bytes: Uint8Array) => sent.push(bytes) > 0 }
+  const decision = transport.accept(incoming, { ...hello, from, to: 'a', toIncarnation: 0 })
+  expect(decision).toHaveProperty('welcome')
+  transport.send('b', Uint8Array.of(1))
+  expect(sent).toEqual([])
+})
