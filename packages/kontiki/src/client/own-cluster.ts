@@ -18,7 +18,7 @@ interface OwnServer {
 }
 
 /** No other request is in progress on the connection, so any id will do. */
-const statusRequest = requestOf('status', 1, {})
+const statusRequest = requestOf('status', 1, { isBrief: true })
 
 /**
  * Opens channels that hold their requests until the other server's status has shown the cluster of

@@ -584,7 +584,7 @@ export class Requests {
   /** Sends a request that every server answers at once. Its response is only a sign of life. */
   probe(link: ServerLink): void {
     this.#lastRequestId += 1
-    link.send(requestOf('status', this.#lastRequestId, {}))
+    link.send(requestOf('status', this.#lastRequestId, { isBrief: true }))
   }
 
   /** Returns the operation that a response belongs to; null if it is no longer pending. */

@@ -65,8 +65,8 @@ export interface ClientServiceParts {
   readonly nextId: () => ProposalId
   /** The address at which clients reach a server; '' if unknown. */
   readonly addressOf: (id: ServerId) => string
-  /** This server's status, as JSON. */
-  readonly status: () => string
+  /** This server's status, as JSON. A brief one holds only `cluster.clusterId`. */
+  readonly status: (isBrief: boolean) => string
   /** Handles an operator's request; null if this server has no administration. */
   readonly admin: ((request: OperatorRequest, reply: Reply) => void) | null
   readonly options: ServiceOptions
@@ -132,7 +132,7 @@ export class ClientService {
         reply(responseTo(request, {}))
         break
       case 'statusRequest':
-        reply(responseTo(request, { json: status() }))
+        reply(responseTo(request, { json: status(request.isBrief === true) }))
         break
       case 'adminRequest':
       case 'readSnapshotRequest':

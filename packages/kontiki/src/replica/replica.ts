@@ -129,7 +129,7 @@ export class Replica {
       machine: this.#machine,
       hasStamps: this.#runner.hasStamps,
       clock: parts.clock,
-      status: () => JSON.stringify(this.status()),
+      status: (isBrief) => JSON.stringify(isBrief ? this.#briefStatus() : this.status()),
       admin: (request, reply) => this.#administration.handle(request, reply),
       options,
     })
@@ -258,6 +258,10 @@ export class Replica {
     const measured = this.#parts.measured?.()
     const reads = this.#service.queriesServed + this.#directReads
     return { ...status, ...moved, ...measured, reads, addresses: Object.fromEntries(reached) }
+  }
+
+  #briefStatus(): { cluster: Pick<ClusterStatus, 'clusterId'> } {
+    return { cluster: { clusterId: this.#parts.cluster?.().clusterId ?? null } }
   }
 
   /**

@@ -89,6 +89,7 @@ const codecs: { readonly [Type in FieldType]: FieldCodec } = {
   bytes: { read: bytesOf, write: (value) => value },
   text,
   details: text,
+  flag: { read: (field: boolean | null) => field === true, write: (value) => value },
   consistency: enumOf(consistencies),
   status: enumOf(statuses),
   explanation: {

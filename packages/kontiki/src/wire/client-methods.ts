@@ -42,6 +42,8 @@ export interface FieldValues {
   /** Text that a response with any status may contain. */
   readonly details: string
   readonly consistency: Consistency
+  /** False if the message lacks the field. */
+  readonly flag: boolean
 }
 
 export const clientMethods = {
@@ -128,7 +130,10 @@ export const clientMethods = {
     title: 'the status request',
     answeredBy: 'server',
     isRepeatable: true,
-    request: {},
+    request: {
+      /** Asks only for `cluster.clusterId`. A whole status can fill a slow link for 300 ms. */
+      isBrief: 'flag',
+    },
     response: { json: 'text' },
   },
   /** An operator's request and its answer, as JSON: see admin-messages.ts. */
@@ -227,8 +232,10 @@ type ValuesOf<Fields> = {
   readonly [Name in keyof Fields]: FieldValues[Fields[Name] & keyof FieldValues]
 }
 
-/** The fields of a request that its sender chooses. */
-export type RequestFields<M extends ClientMethod> = ValuesOf<Row<M>['request']>
+/** The fields of a request that its sender chooses. Those of `status` are optional. */
+export type RequestFields<M extends ClientMethod> = M extends 'status'
+  ? Partial<ValuesOf<Row<M>['request']>>
+  : ValuesOf<Row<M>['request']>
 
 /** The fields of a response that contain the result. */
 export type ResultFields<M extends ClientMethod> = ValuesOf<Row<M>['response']>

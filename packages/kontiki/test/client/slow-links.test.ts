@@ -31,6 +31,14 @@ test('a large command is sent once while its server shows signs of life', () => 
   expect(copies()).toHaveLength(1)
 })
 
+test('a client asks for signs of life with brief statuses, which leave the link free', () => {
+  const { world, client, a } = start(3000)
+  client.request(large)
+  world.run(3100)
+  const probes = a.requests.filter((one) => one.kind === 'statusRequest')
+  expect(new Set(probes.map(({ isBrief }) => isBrief))).toEqual(new Set([true]))
+})
+
 test('a large command is repeated once the slowest link would have carried it', () => {
   const { world, client, copies } = start(60_000)
   client.request(large)

@@ -246,6 +246,13 @@ describe('a follower', () => {
 })
 
 describe('any server', () => {
+  test('reports only its cluster if it is asked for a brief status', () => {
+    const world = new ReplicaWorld()
+    const [leader] = world.electAmong()
+    const { response } = world.ask(leader, requestOf('status', 5, { isBrief: true }))
+    expect(response).toMatchObject({ status: 'ok', json: '{"cluster":{"clusterId":null}}' })
+  })
+
   test('reports its status', () => {
     const world = new ReplicaWorld()
     const [leader, follower] = world.electAmong()

@@ -24,7 +24,7 @@ const hint = { id: 'server2', address: '10.0.0.2:7000' }
 const none = text('')
 const keepAlive = wire.requestOf('keepAlive', 8, { clientId: 4711 })
 const close = wire.requestOf('closeSession', 9, { clientId: 4711 })
-const status = wire.requestOf('status', 10, {})
+const status = wire.requestOf('status', 10, { isBrief: false })
 
 export const clientVectors: Readonly<Record<string, wire.ClientMessage>> = {
   'register-client-request': wire.requestOf('register', 1, {}),
@@ -105,6 +105,7 @@ const anyValue: { readonly [type: string]: fc.Arbitrary<unknown> } = {
   bytes: fc.uint8Array({ maxLength: 300 }),
   text: anyText,
   details: anyText,
+  flag: fc.boolean(),
   consistency: fc.constantFrom('linearizable', 'lease', 'stale'),
 }
 
