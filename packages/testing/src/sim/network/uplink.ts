@@ -1,6 +1,7 @@
 /**
  * The limited bandwidth with which one host sends. Frames leave in packets. Each queue sends one
- * packet in turn, so the queues share the bandwidth evenly, as TCP connections do.
+ * packet in turn, and small frames share a packet. So the queues share the bandwidth evenly, as TCP
+ * connections do.
  */
 import type { Simulation } from '../time/simulation.ts'
 
@@ -54,12 +55,21 @@ export class Uplink {
     const [first] = this.#queues
     if (first === undefined) return
     const [key, queue] = first
-    const departure = queue[0] as Departure
-    const bytes = Math.min(packetBytes, departure.bytesLeft)
+    const shares: number[] = []
+    let bytes = 0
+    for (const { bytesLeft } of queue) {
+      if (bytes === packetBytes) break
+      const share = Math.min(packetBytes - bytes, bytesLeft)
+      shares.push(share)
+      bytes += share
+    }
     this.#world.later(bytes / this.bandwidth.bytesPerMs, () => {
-      departure.bytesLeft -= bytes
-      if (departure.bytesLeft === 0) departure.left()
-      if (departure.bytesLeft === 0 || !departure.advanced()) queue.shift()
+      for (const share of shares) {
+        const departure = queue[0] as Departure
+        departure.bytesLeft -= share
+        if (departure.bytesLeft === 0) departure.left()
+        if (departure.bytesLeft === 0 || !departure.advanced()) queue.shift()
+      }
       this.#queues.delete(key)
       if (queue.length > 0) this.#queues.set(key, queue)
       this.#sendPacket()
