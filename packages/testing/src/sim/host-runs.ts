@@ -41,8 +41,8 @@ export function createHostWorld(
 function createWorkloads(world: HostWorld): [Deployment, ...Workload[]] {
   const { kind, hasStore, hasLedger, hasUpgrade } = world.options
   const rows: [boolean, new (world: HostWorld) => Workload][] = [
-    [kind === 'members', Stranger],
-    [kind === 'members', Damage],
+    [kind !== 'onDisk', Stranger],
+    [kind !== 'onDisk', Damage],
     [true, SelfRepair],
     [kind === 'discovery', DiscoveryChecks],
     [kind === 'discovery', NamesAndAddresses],
@@ -53,7 +53,7 @@ function createWorkloads(world: HostWorld): [Deployment, ...Workload[]] {
     [hasLedger, Ledger],
     [kind === 'discovery', Resize],
     [kind === 'discovery', RollingDeploy],
-    [kind === 'members', SlowLinks],
+    [kind !== 'onDisk', SlowLinks],
   ]
   const deployment = kind === 'discovery' ? new Platform(world) : new Operator(world)
   return [deployment, ...rows.filter(([isUsed]) => isUsed).map(([, Kind]) => new Kind(world))]

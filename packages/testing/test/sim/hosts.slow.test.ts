@@ -40,3 +40,11 @@ test('a run of hosts has only the faults that are asked for', () => {
   expect(struck.length).toBeGreaterThan(0)
   expect(faults).toEqual(expect.arrayContaining(struck))
 })
+
+test('clients that wait for a large write do not fill the slow link of the leader', () => {
+  const marks = new Marks()
+  const world = createHostWorld('discovery', 111, { ...usual, servers: null }, marks)
+  world.play()
+  expect(world.failure).toBeNull()
+  expect(marks.count('large write committed over slow links')).toBe(1)
+})

@@ -104,8 +104,12 @@ export class DiskBooks {
    */
   startsNewLog(recovered: Recovered): boolean {
     const { rebuildTerm = 0, currentTerm, entries, snapshot } = recovered
-    if (rebuildTerm <= this.#rebuildTerm) return false
-    if (currentTerm !== rebuildTerm || rebuildTerm <= this.currentTerm) {
+    // A rebuild may begin again in the same term, as long as no leader has taken part in it.
+    const isUnused =
+      this.currentTerm === rebuildTerm && (this.#entries.at(-1)?.term ?? 0) < rebuildTerm
+    const isRepeated = isUnused && rebuildTerm === this.#rebuildTerm && currentTerm === rebuildTerm
+    if (rebuildTerm <= this.#rebuildTerm && !isRepeated) return false
+    if (currentTerm !== rebuildTerm || (rebuildTerm <= this.currentTerm && !isRepeated)) {
       const what = `${this.id} begins a new log in term ${rebuildTerm}, after ${this.currentTerm}`
       throw new InvariantError('durable data is kept', what)
     }

@@ -1,11 +1,12 @@
 /**
  * A platform that runs instances with `discover` and without an operator. It starts, stops, moves
- * and replaces them, and lists them in its name service. An instance with a new disk is another
- * server, with another name. A disk is destroyed only if the cluster can survive that.
+ * and replaces them, and lists them in its name service. An instance with a new disk usually has
+ * another name. A disk is destroyed or damaged only if the cluster can survive that.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import { channelsOver } from 'kontiki/internal/client'
-import { type Milliseconds, serversOf } from 'kontiki/internal/raft'
+import { incarnationOf, isRebuilding, type Milliseconds, serversOf } from 'kontiki/internal/raft'
+import { damageOf } from '../hosts/damage-files.ts'
 import type { Fault } from '../hosts/nemesis.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'
@@ -42,6 +43,8 @@ export class Platform implements Deployment {
   sizeMax = 0
   readonly #world: HostWorld
   readonly #random: Random
+  /** The only instance whose files may be damaged. No disk is destroyed until it is whole. */
+  #frail: WorldServer | null = null
   #lastHost = 0
   #destroyedAt = Number.NEGATIVE_INFINITY
 
@@ -170,16 +173,44 @@ export class Platform implements Deployment {
     this.add(keepsAddress ? server.address : this.newAddress())
   }
 
+  /** An instance that is still damaged, or else any instance if a disk may be destroyed. */
+  chooseFrail(random: Random): WorldServer | null {
+    if (this.#world.checkers === null) return null
+    if (this.mayDestroy()) this.#frail = random.pick(this.members)
+    return this.#frail
+  }
+
+  /** The instance returns under its name, as it does if its certificate determines the name. */
+  emptied(server: WorldServer): void {
+    this.#destroyedAt = this.#world.now
+    this.displaced.add(server)
+    this.#world.marks.hit('instance returned under its name with an empty disk')
+    this.restart(server)
+  }
+
+  /** Forgets the frail instance once it is whole. Returns whether it may still lack data. */
+  #isRepairing(): boolean {
+    const server = this.#frail
+    if (server?.isDamaged) {
+      const { state } = server
+      if (state === null || isRebuilding(state) || damageOf(server) !== null) return true
+    }
+    this.#frail = null
+    return false
+  }
+
   /** Whether the cluster has all its voters, and no member has lost its disk or is about to. */
   mayDestroy(): boolean {
-    const { checkers, servers, now, running } = this.#world
+    const { checkers, now, running } = this.#world
     const isQuiet = now - this.#destroyedAt > 4000 && !running.some(({ isClosing }) => isClosing)
-    if (this.size < 3 || !isQuiet) return false
+    if (this.#isRepairing() || this.size < 3 || !isQuiet) return false
     if (checkers === null) return true
-    const lost = servers.filter(({ isRetired }) => isRetired).map(({ id }) => id)
     const isWhole = checkers.possibleConfigurations().every((configuration) => {
       const { voters, votersOld } = configuration
-      const hasLost = serversOf(configuration).some((id) => lost.includes(id))
+      const hasLost = serversOf(configuration).some((id) => {
+        const { isRetired, incarnation } = this.#world.server(id) as WorldServer
+        return isRetired || (incarnationOf(configuration, id) ?? incarnation) !== incarnation
+      })
       return voters.length === this.size && votersOld === null && !hasLost
     })
     return isWhole && checkers.ledger.lastIndex > 0

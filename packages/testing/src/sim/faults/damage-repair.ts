@@ -8,32 +8,31 @@
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import { isRebuilding, type LogIndex, type RaftState, type Term } from 'kontiki/internal/raft'
+import {
+  damageFile,
+  damageOf,
+  type FileDamage,
+  inspectDisk,
+  logFiles,
+  smallFiles,
+} from '../hosts/damage-files.ts'
 import type { Fault } from '../hosts/nemesis.ts'
 import { WorldServer } from '../hosts/server.ts'
 import type { Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import { Ledger } from '../workloads/ledger.ts'
-import { Operator } from '../workloads/operator.ts'
-import {
-  damageFile,
-  damageOn,
-  type FileDamage,
-  inspectDisk,
-  logFiles,
-  smallFiles,
-} from './damage-files.ts'
 
 export const repairFaults: readonly Fault[] = [
   {
     name: 'cutFiles',
     description: 'a file of a data directory is cut short',
-    everyMsOnHosts: { members: 6000, onDisk: 9000 },
+    everyMsOnHosts: { members: 6000, discovery: 12_000, onDisk: 9000 },
     strikeHost: ({ world }) => world.workload(SelfRepair)?.strike('cutFiles', 'cut'),
   },
   {
     name: 'lostFiles',
     description: 'a file of a data directory, or of a state machine on disk, is deleted',
-    everyMsOnHosts: { members: 6000, onDisk: 6000 },
+    everyMsOnHosts: { members: 6000, discovery: 12_000, onDisk: 6000 },
     strikeHost: ({ world }) => world.workload(SelfRepair)?.strike('lostFiles', 'lost'),
   },
 ]
@@ -59,18 +58,10 @@ export class SelfRepair implements Workload {
     this.#random = world.random.fork('repair')
   }
 
-  /** A server that may lose data now: the others are a majority, and no change is under way. */
+  /** A server that may lose data now, and has the files that a repair needs. */
   get #victim(): WorldServer | null {
-    const { frail, servers, options } = this.#world
-    const operator = this.#world.workload(Operator)
-    if (operator === undefined) return null
-    const { wanted, isBusy } = operator
-    // The members of a cluster with a ledger never change, so any minority may be damaged.
-    const minority = servers.slice(0, Math.floor((options.size - 1) / 2))
-    const isFixed = options.kind === 'onDisk' && minority.length > 0
-    const server = isFixed ? this.#random.pick(minority) : frail
-    if (server === null || server.mustRejoin || isBusy || wanted.size < 3) return null
-    return wanted.has(server.id) && server.disk.files.has('cluster.copy') ? server : null
+    const server = this.#world.deployment.chooseFrail(this.#random)
+    return server?.disk.files.has('cluster.copy') ? server : null
   }
 
   /** Damages a file of a server, which is killed first in half of the cases. */
@@ -114,9 +105,7 @@ export class SelfRepair implements Workload {
   pending(): string | null {
     for (const server of this.#world.deployment.members) {
       if (server.isOutdated) return `${server.id} still runs with an older copy`
-      if (!server.isDamaged) continue
-      const cluster = server.running?.host.member.status().cluster
-      const problem = cluster?.repairs?.pending ?? damageOn(server.disk)
+      const problem = damageOf(server)
       if (problem !== null) return `${server.id} is not whole: ${problem}`
     }
     return null
@@ -225,8 +214,11 @@ export class SelfRepair implements Workload {
   /** Damages a majority, which must change no file. Then the operator puts exact copies back. */
   #damageMajority(): void {
     const world = this.#world
-    const members = this.#random.shuffle(world.deployment.members)
-    const majority = members.slice(0, Math.ceil(members.length / 2))
+    const ids = world.checkers?.committedConfiguration().voters ?? []
+    const voters = this.#random.shuffle(
+      world.deployment.members.filter(({ id }) => ids.includes(id)),
+    )
+    const majority = voters.slice(0, Math.ceil(voters.length / 2))
     for (const server of majority) server.crash('kill')
     const whole = majority.map(({ disk }) => disk.copy())
     for (const server of majority) this.#breakLog(server)

@@ -211,7 +211,7 @@ const faults: readonly Fault[] = [
   {
     name: 'bitFlips',
     description: 'a bit on a disk flips',
-    everyMsOnHosts: { members: 3500, onDisk: 9000 },
+    everyMsOnHosts: { members: 3500, discovery: 8000, onDisk: 9000 },
     strikeHost: ({ world }) => world.workload(SelfRepair)?.strike('bitFlips', 'flipped'),
     strike: (nemesis: RaftNemesis) => {
       const server = damagedServer(nemesis)
@@ -238,7 +238,7 @@ const faults: readonly Fault[] = [
   {
     name: 'emptiedDisks',
     description: 'a server restarts under its name with an empty data directory',
-    everyMsOnHosts: { members: 9000 },
+    everyMsOnHosts: { members: 9000, discovery: 12_000 },
     strikeHost: ({ world }) => world.workload(Damage)?.empty(),
     mayHappen: ({ foreign }) => foreign === 0,
     strike: emptyDirectory,

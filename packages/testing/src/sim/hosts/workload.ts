@@ -1,4 +1,5 @@
 /** The interface between the world of hosts and the workloads that run in it. */
+import type { Random } from 'kontiki/internal/base/random.js'
 import type { HostPlan } from 'kontiki/internal/host'
 import type { Message } from 'kontiki/internal/raft'
 import type { CrashKind } from '../disk/disk.ts'
@@ -46,4 +47,8 @@ export interface Deployment extends Workload {
   found(): void
   /** Starts a server again, if it is down and should run. */
   restart(server: WorldServer): void
+  /** Chooses a server that may lose data now, because a majority keeps it; or null. */
+  chooseFrail(random: Random): WorldServer | null
+  /** Called when the data directory of a server has been emptied. The server is down. */
+  emptied(server: WorldServer, random: Random): void
 }

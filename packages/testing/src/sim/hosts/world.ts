@@ -64,7 +64,7 @@ export class HostWorld extends CheckedSimulation {
   leader: WorldServer | null = null
   /** Null until the founders are known. */
   checkers: Checkers | null = null
-  /** Set when all founders of an operator's cluster have this id. */
+  /** Set when the cluster has been created with this id. */
   clusterId = ''
   isHealed = false
   /** When the present wait for a recovery began. */

@@ -121,6 +121,7 @@ export const markNames = [
   'closing worker took over a seat',
   'instance restarted at another address',
   'instance replaced by one with an empty disk',
+  'instance returned under its name with an empty disk',
   'voter replaced by its leader',
   'all instances replaced in a deploy',
   'size changed in a deploy',

@@ -57,6 +57,7 @@ export class DiscoveryChecks implements Workload {
     const world = this.#world
     if (this.#first === null) {
       this.#first = { clusterId, founder: server }
+      world.clusterId = clusterId
       world.watch(founders ?? [])
     }
     if (clusterId === this.#first.clusterId) return

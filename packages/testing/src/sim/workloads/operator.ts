@@ -3,6 +3,7 @@
  * also adds, moves and removes servers, in the same steps as `openAdmin`, and lets a server that
  * has lost its data join again. The operator does one thing at a time.
  */
+import type { Random } from 'kontiki/internal/base/random.js'
 import { type ClientCore, type MembershipGoal, nextMembershipStep } from 'kontiki/internal/client'
 import { metClusterName } from 'kontiki/internal/member'
 import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
@@ -56,6 +57,21 @@ export class Operator implements Deployment {
 
   get hasWork(): boolean {
     return this.#world.servers.some((server) => server.mustRejoin || this.#hasMoved(server))
+  }
+
+  chooseFrail(random: Random): WorldServer | null {
+    const { frail, servers, options } = this.#world
+    // The members of a cluster with a ledger never change, so any minority may be damaged.
+    const minority = servers.slice(0, Math.floor((options.size - 1) / 2))
+    const server = options.kind === 'onDisk' && minority.length > 0 ? random.pick(minority) : frail
+    if (server === null || server.mustRejoin || this.isBusy || this.wanted.size < 3) return null
+    return this.wanted.has(server.id) ? server : null
+  }
+
+  emptied(server: WorldServer, random: Random): void {
+    server.mustRejoin = true
+    // In half of the cases it starts again with its old command line.
+    if (random.chance(0.5)) server.start()
   }
 
   found(): void {

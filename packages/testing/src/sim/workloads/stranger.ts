@@ -72,6 +72,12 @@ export class Stranger implements Workload {
     })
   }
 
+  /** A platform has many instances that never start. */
+  get #targets(): readonly WorldServer[] {
+    const { options, running, servers } = this.#world
+    return options.kind === 'discovery' && running.length > 0 ? running : servers
+  }
+
   get #isFounded(): boolean {
     return this.#world.clusterId !== ''
   }
@@ -84,7 +90,7 @@ export class Stranger implements Workload {
     const world = this.#world
     const pauseMs = this.#isFounded ? everyMs : everyMs / 5
     world.later(this.#random.between(0, 2 * pauseMs), () => {
-      if (this.#isFounded || world.now < disturbedMs) this.#call(this.#random.pick(world.servers))
+      if (this.#isFounded || world.now < disturbedMs) this.#call(this.#random.pick(this.#targets))
       this.#callLater()
     })
   }

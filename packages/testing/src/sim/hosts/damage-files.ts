@@ -5,6 +5,7 @@ import { type Inspection, inspectDirectory } from 'kontiki/internal/storage'
 import type { SimDisk } from '../disk/disk.ts'
 import { type SectorFile, sectorBytes } from '../disk/files.ts'
 import { DiskSession } from '../disk/session.ts'
+import type { WorldServer } from './server.ts'
 
 export type FileDamage = 'flipped' | 'cut' | 'lost'
 
@@ -49,8 +50,14 @@ export function inspectDisk(disk: SimDisk): Inspection {
   return inspectDirectory(new DiskSession(disk, () => {}), crc32)
 }
 
+/** Describes what a server still has to repair; null if nothing. */
+export function damageOf({ isDamaged, running, disk }: WorldServer): string | null {
+  if (!isDamaged) return null
+  return running?.host.member.status().cluster?.repairs?.pending ?? damageOn(disk)
+}
+
 /** Describes the first damaged or missing file of a directory; null if all are whole. */
-export function damageOn(disk: SimDisk): string | null {
+function damageOn(disk: SimDisk): string | null {
   const { segments: _, ...parts } = inspectDisk(disk)
   const problem = Object.values(parts).find((part) => part.problem !== null)?.problem
   const isLacking = [parts.identity, parts.cluster, parts.terms].some(({ value }) => value === null)
