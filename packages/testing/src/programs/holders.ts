@@ -95,7 +95,8 @@ export class Holders {
     const stage = this.#stage
     const endedAtMs = stage.now
     const lives = names.flatMap((name) => this.#lifeOf(name, fencingToken) ?? [])
-    const lost = lives.find(({ end }) => end !== null)
+    // A copy, because a restore can bring the key back before the call resolves.
+    const lost = lives.map((life) => ({ ...life })).find(({ end }) => end !== null)
     return (isReportedLost) => {
       if (isReportedLost) {
         stage.marks.hit('loss of a lock reported to its caller')
