@@ -20,7 +20,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
-import { freePorts, Program } from '@kontiki/testing/internal/process'
+import { freePorts, StoreProcesses } from '@kontiki/testing/internal/process'
 import { connectStore } from 'kontiki'
 import { sendAll } from './fuzz/ports.mjs'
 import { helpIfAsked } from './help.mjs'
@@ -44,28 +44,26 @@ const sources = process.platform === 'linux' ? ['127.0.0.2', '127.0.0.3'] : [hos
 /** The preface of HTTP/2, and empty settings. */
 const http2Start = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0'
 
-class Server extends Program {
-  constructor(id, list, folder, openFiles, { etcd, metrics }) {
-    const place = ['--id', id, '--servers', list, '--data-dir', id, '--bootstrap']
-    const others = ['--etcd-listen', `${host}:${etcd}`, '--metrics-listen', `${host}:${metrics}`]
-    const args = ['serve', ...place, ...others, '--segment-bytes', `${segmentBytes}`]
-    const limited = ['sh', '-c', `ulimit -n ${openFiles} && exec "$@"`, 'sh']
-    const command = [...limited, process.execPath, join(root, 'bin/kontiki.js'), ...args]
-    super(command, { name: id, cwd: folder })
-  }
+/** Starts a server with a limit on its open files. */
+function launch(cluster, id, openFiles, { etcd, metrics }) {
+  const others = ['--etcd-listen', `${host}:${etcd}`, '--metrics-listen', `${host}:${metrics}`]
+  const limited = ['sh', '-c', `ulimit -n ${openFiles} && exec "$@"`, 'sh']
+  return cluster.launch(id, {
+    program: [...limited, process.execPath, join(root, 'bin/kontiki.js')],
+    flags: [...others, '--segment-bytes', `${segmentBytes}`],
+  })
+}
 
-  /**
-   * Returns the number of open files and the memory, or null if the system does not provide them or
-   * the server has ended.
-   */
-  usage() {
-    try {
-      const { pid } = this.child
-      const [, kibi] = /^VmRSS:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))
-      return { files: readdirSync(`/proc/${pid}/fd`).length, bytes: Number(kibi) * 1024 }
-    } catch {
-      return null
-    }
+/**
+ * Returns the number of open files and the memory of a server, or null if the system does not
+ * provide them or the server has ended.
+ */
+function usageOf({ child: { pid } }) {
+  try {
+    const [, kibi] = /^VmRSS:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))
+    return { files: readdirSync(`/proc/${pid}/fd`).length, bytes: Number(kibi) * 1024 }
+  } catch {
+    return null
   }
 }
 
@@ -226,7 +224,7 @@ async function newEtcdClientsMs(otherPorts, timeoutMs) {
 async function recoveryMs(servers, before, marginBytes) {
   const began = performance.now()
   const isUsual = (server, i) => {
-    const [was, is] = [before[i], server.usage()]
+    const [was, is] = [before[i], usageOf(server)]
     if (was === null || is === null) return server.isRunning
     const hasFiles = is.files <= was.files + openFilesMargin
     return hasFiles && is.bytes <= was.bytes + marginBytes
@@ -260,26 +258,26 @@ async function run(options, folder) {
   const free = await freePorts(3 * ids.length)
   const ports = free.splice(0, ids.length)
   const otherPorts = ids.map(() => ({ etcd: free.pop(), metrics: free.pop() }))
-  const list = ids.map((id, i) => `${id}=${host}:${ports[i]}`).join(',')
-  const servers = ids.map((id, i) => new Server(id, list, folder, openFiles, otherPorts[i]))
-  await Promise.all(servers.map((server) => server.listens()))
   const addresses = Object.fromEntries(ids.map((id, i) => [id, `${host}:${ports[i]}`]))
+  const cluster = new StoreProcesses(addresses, folder)
+  const servers = ids.map((id, i) => launch(cluster, id, openFiles, otherPorts[i]))
+  await Promise.all(servers.map((server) => server.listens()))
   const writer = new Writer(addresses, timeoutMs)
   await writer.hasBegun()
-  const before = servers.map((server) => server.usage())
+  const before = servers.map(usageOf)
   const began = performance.now()
   let mostFiles = 0
   const counting = setInterval(() => {
-    mostFiles = Math.max(mostFiles, ...servers.map((server) => server.usage()?.files ?? 0))
+    mostFiles = Math.max(mostFiles, ...servers.map((server) => usageOf(server)?.files ?? 0))
   }, 100)
   const sent = await flood(ports, { ...options, otherPorts })
   clearInterval(counting)
   const took = performance.now() - began
-  const during = servers.map((server) => server.usage())
+  const during = servers.map(usageOf)
   const newMs = await newClientMs(addresses, timeoutMs)
   const etcdMs = await newEtcdClientsMs(otherPorts, timeoutMs)
   const usualMs = await recoveryMs(servers, before, floods[options.kind].marginMebi * 2 ** 20)
-  const after = servers.map((server) => server.usage())
+  const after = servers.map(usageOf)
   await writer.stop()
   const ended = servers.filter(({ isRunning }) => !isRunning)
   for (const { name, death } of ended) console.log(`${name} has ended ${death}`)

@@ -10,12 +10,10 @@
 // is not changed.
 import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { Program, waitFor } from '@kontiki/testing/internal/process'
+import { StoreProcesses, waitFor } from '@kontiki/testing/internal/process'
 import { connectStore, openAdmin } from 'kontiki'
 import { writeCertificates } from '../packages/server/dist/certificates/authority.js'
 import { helpIfAsked } from './help.mjs'
@@ -31,7 +29,7 @@ const writeEveryMs = 10
 const writeMsMax = 1000
 
 /** The others reach c through the stranger, as through a router that it controls. */
-const servers = `a=${hosts.a}:${port},b=${hosts.b}:${port},c=${strangerHost}:${port}`
+const servers = { a: `${hosts.a}:${port}`, b: `${hosts.b}:${port}`, c: `${strangerHost}:${port}` }
 
 /** Long enough that the middle of its message is a part of it. */
 const longValue = 'U'.repeat(3000)
@@ -97,14 +95,12 @@ async function startStranger(folder) {
   return { stranger, stop }
 }
 
-function startServer(id, folder, hasTls) {
+function startServer(cluster, id, hasTls) {
   const flags = [
-    ...['--id', id, '--servers', servers, '--data-dir', `data-${id}`, '--bootstrap'],
     ...['--listen', `${hosts[id]}:${port}`, '--etcd-listen', `${hosts[id]}:${etcdPort}`],
     ...['--election-timeout', '1s', ...(hasTls ? ['--tls', id] : ['--insecure'])],
   ]
-  const command = [process.execPath, pathOf('../bin/kontiki.js'), 'serve', ...flags]
-  return new Program(command, { name: id, cwd: folder })
+  return cluster.start(id, { flags })
 }
 
 /** Writes until the work is done, and prints the latency. Resolves with whether all went well. */
@@ -158,23 +154,22 @@ async function attack(cluster) {
 
 async function runCluster(hasTls) {
   console.log(hasTls ? 'With TLS:' : 'Without TLS, as a control:')
-  const folder = mkdtempSync(join(tmpdir(), 'stranger-'))
+  const cluster = new StoreProcesses(servers)
+  const { folder } = cluster
   const holders = Object.entries(hosts).map(([name, host]) => ({ name, host }))
   writeCertificates(folder, [...holders, { name: 'owner' }], 1)
   const tls = hasTls ? join(folder, 'owner') : undefined
   const { stranger, stop } = await startStranger(join(folder, 'forged'))
   await stranger('begin', hasTls)
-  const programs = Object.keys(hosts).map((id) => startServer(id, folder, hasTls))
   const admin = openAdmin({ servers, tls })
   const store = connectStore({ servers, tls, ...patiently })
   try {
-    await Promise.all(programs.map((program) => program.listens()))
+    await Promise.all(Object.keys(hosts).map((id) => startServer(cluster, id, hasTls)))
     return await attack({ stranger, admin, store, tls })
   } finally {
     await Promise.all([admin.close(), store.close()])
-    await Promise.all(programs.map((program) => program.kill()))
+    await cluster.remove()
     stop()
-    rmSync(folder, { recursive: true })
   }
 }
 

@@ -30,9 +30,8 @@ export class Cluster {
     for (const proxy of this.#proxies) proxy.flush()
   })
   readonly #proxies: LinkProxy[] = []
-  readonly #addresses: Record<string, string> = {}
   readonly #processes = new StoreProcesses(
-    this.#addresses,
+    {},
     mkdtempSync(join(process.env.KONTIKI_BENCH_DIR ?? tmpdir(), 'kontiki-sqlite-')),
   )
   readonly #settings: object
@@ -54,10 +53,10 @@ export class Cluster {
   async start(count: number): Promise<Member[]> {
     const started: Member[] = []
     for (let i = 0; i < count; i++) {
-      const id = `s${Object.keys(this.#addresses).length + 1}`
+      const id = `s${Object.keys(this.#processes.addresses).length + 1}`
       const [port = 0, front = 0] = await freePorts(2)
       const address = `127.0.0.1:${this.#hasProxies ? front : port}`
-      this.#addresses[id] = address
+      this.#processes.addresses[id] = address
       started.push({ id, address, listen: `127.0.0.1:${port}` })
       if (!this.#hasProxies) continue
       this.#proxies.push(new LinkProxy(id, port, this.network))

@@ -1,9 +1,9 @@
 /** Keys that expire, and counters, in a cluster with a member of an earlier release. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { StoreProcesses } from '@kontiki/testing/internal/process'
 import { expect, onTestFinished, test } from 'vitest'
-import { Program, Workplace } from '../../../../test/harness/running.ts'
-import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
+import { waitFor } from '../../../../test/harness/waiting.ts'
 import { connectStore } from '../../src/index.ts'
 
 const root = join(import.meta.dirname, '../../../..')
@@ -16,25 +16,19 @@ const { readRelease } = (await import(join(root, 'scripts/bundle.mjs'))) as {
 const release = '0.2.0'
 
 test('ttl and increment work beside an earlier release, and after its upgrade', async () => {
-  const workplace = new Workplace()
-  const earlier = join(workplace.folder, `${release}.mjs`)
+  const cluster = await StoreProcesses.onFreePorts(['a', 'b'])
+  const earlier = join(cluster.folder, `${release}.mjs`)
   writeFileSync(earlier, readRelease(release))
-  const [a, b] = await freePorts(2)
-  const servers = `a=127.0.0.1:${a},b=127.0.0.1:${b}`
-  const store = connectStore({ servers, timeoutMs: 120_000 })
-  const running = new Map<string, Program>()
+  const store = connectStore({ servers: cluster.list(), timeoutMs: 120_000 })
   onTestFinished(async () => {
     await store.close()
-    await Promise.all([...running.values()].map((server) => server.kill()))
-    workplace.remove()
+    await cluster.remove()
   })
   const run = async (id: string, program: string): Promise<void> => {
-    await running.get(id)?.kill()
-    const flags = ['--id', id, '--servers', servers, '--data-dir', id, '--bootstrap']
+    await cluster.stop(id, 'SIGKILL')
     // Release 0.2.0 rejects `off`, and opens no port for etcd by default.
     const env = { KONTIKI_ETCD_LISTEN: program.endsWith('0.2.0.mjs') ? undefined : 'off' }
-    const settings = { cwd: workplace.folder, env }
-    running.set(id, new Program([process.execPath, program, 'serve', ...flags], settings))
+    cluster.launch(id, { program: [process.execPath, program], env })
   }
   const usesLease = async (): Promise<boolean> => {
     await store.put('session', 1, { ttl: '1h' })

@@ -2,6 +2,6 @@
 export { freePorts, isFree } from './ports.ts'
 export type { Ended, ProgramOptions } from './program.ts'
 export { killPrograms, Program, ProgramError } from './program.ts'
-export { StoreProcesses } from './store-processes.ts'
+export { type StartOptions, StoreProcesses } from './store-processes.ts'
 export { LineSplitter, linesOf, Terminal } from './terminal.ts'
 export { orAborted, restUntil, waitFor, waitUntil } from './waiting.ts'

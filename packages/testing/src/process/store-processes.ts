@@ -1,26 +1,28 @@
 /** A cluster of `kontiki serve` processes on this machine, for tools, benchmarks and tests. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, relative } from 'node:path'
 import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
 import { freePorts } from './ports.ts'
 import { Program, type ProgramOptions } from './program.ts'
 import { waitFor } from './waiting.ts'
 
 /** How one server is started. */
-export interface StartOptions extends Pick<ProgramOptions, 'env' | 'onLine'> {
+export interface StartOptions extends Pick<ProgramOptions, 'cwd' | 'env' | 'hasGroup' | 'onLine'> {
   /** The initial members, which bootstrap the cluster. Default: all. Any other server joins. */
   readonly members?: readonly string[]
   /** Further flags of `serve`. */
   readonly flags?: readonly string[]
   /** The words before `serve`, such as Node.js and another release. Default: this program. */
   readonly program?: readonly string[]
+  /** Replaces the word `serve`, for a program that accepts the same flags. */
+  readonly subcommand?: readonly string[]
 }
 
 export class StoreProcesses {
-  /** The address of each server that can be started. */
-  readonly addresses: Readonly<Record<string, string>>
-  /** The working directory of the servers. The data of server `a` is in its folder `data-a`. */
+  /** The address of each server that can be started. Further servers may be added. */
+  readonly addresses: Record<string, string>
+  /** The folder with the data of the servers. It is also their default working directory. */
   readonly folder: string
   /** The latest process of each server that has not been stopped or killed. */
   readonly running: Map<string, Program> = new Map()
@@ -29,7 +31,7 @@ export class StoreProcesses {
     addresses: Readonly<Record<string, string>>,
     folder: string = mkdtempSync(join(tmpdir(), 'kontiki-store-')),
   ) {
-    this.addresses = addresses
+    this.addresses = { ...addresses }
     this.folder = folder
   }
 
@@ -45,26 +47,26 @@ export class StoreProcesses {
     return ids.map((id) => `${id}=${this.addresses[id]}`).join(',')
   }
 
+  dataDir(id: string): string {
+    return join(this.folder, `data-${id}`)
+  }
+
   /** Returns the arguments of `kontiki` that start a server. */
-  serveArguments(id: string, { members, flags = [] }: StartOptions = {}): string[] {
+  serveArguments(id: string, options: StartOptions = {}): string[] {
+    const { members, flags = [], subcommand = ['serve'], cwd = this.folder } = options
     const joins = members?.includes(id) === false
     const servers = this.list(joins ? [id] : members)
-    const place = ['--id', id, '--servers', servers, '--data-dir', `data-${id}`]
-    return ['serve', ...place, joins ? '--join' : '--bootstrap', ...flags]
+    const place = ['--id', id, '--servers', servers, '--data-dir', relative(cwd, this.dataDir(id))]
+    return [...subcommand, ...place, joins ? '--join' : '--bootstrap', ...flags]
   }
 
   /** Starts a server, or starts it again on its data. Does not wait for the server. */
   launch(id: string, options: StartOptions = {}): Program {
-    const { program = [process.execPath, kontikiPath], onLine } = options
+    const { program = [process.execPath, kontikiPath] } = options
     const command = [...program, ...this.serveArguments(id, options)]
     // Port 2379 may belong to an etcd of this host.
     const env = { KONTIKI_ETCD_LISTEN: 'off', ...options.env }
-    const server = new Program(command, {
-      ...(onLine && { onLine }),
-      env,
-      name: id,
-      cwd: this.folder,
-    })
+    const server = new Program(command, { cwd: this.folder, ...options, env, name: id })
     this.running.set(id, server)
     return server
   }

@@ -2,27 +2,22 @@
  * The servers of a torture run, each behind its own proxy. They are started, killed, paused, cut
  * off, added and removed.
  */
-import { appendFileSync } from 'node:fs'
-import { join } from 'node:path'
-import type { ServerStatus } from 'kontiki'
-import { freePorts, Program } from '../process/index.ts'
+import { freePorts, StoreProcesses } from '../process/index.ts'
 import { damageSomeFile } from './damage.ts'
 import type { TortureFault } from './faults.ts'
 import type { FolderRun } from './folder-test.ts'
 import { LinkProxy, Network } from './network.ts'
-import type { Warden } from './warden.ts'
+import { type ServerPlan, TortureServer } from './server.ts'
 
-interface ClusterPlan extends FolderRun {
+interface ClusterPlan extends FolderRun, ServerPlan {
   /** The number of servers that create the cluster. */
   readonly servers: number
   /** Additional places, for servers that are added later. */
   readonly spares: number
   /** Whether the servers also serve etcd's API. */
   readonly etcd: boolean
-  /** The server program for Node, with the arguments that precede the other options. */
-  readonly program: readonly string[]
-  readonly warden: Warden
-  readonly report: (problem: string) => void
+  /** Further flags of all servers. */
+  readonly flags: readonly string[]
 }
 
 export const serversMax = 9
@@ -38,7 +33,9 @@ export class TortureCluster {
   readonly places: readonly Place[]
   readonly note: FolderRun['note']
   readonly #plan: ClusterPlan
-  #named = 0
+  readonly #processes: StoreProcesses
+  /** The servers that create the cluster. Any other server joins. */
+  readonly #founders: readonly string[]
   #isClosed = false
   /** Returns the place of the server that last reported itself as leader. */
   leader: () => number | null = () => null
@@ -52,11 +49,9 @@ export class TortureCluster {
     this.places = Array.from({ length: plan.servers + plan.spares }, (_, i) => {
       return new Place(ports.slice(portsPerPlace * i), this.network)
     })
-    const first = this.places.slice(0, plan.servers)
-    const names = first.map((_, number) => nameOf(number))
-    const servers = first.map(({ address }, i) => `${names[i]}=${address}`).join(',')
-    const founding = (): readonly string[] => ['--bootstrap', '--servers', servers]
-    for (const place of first) place.take(this.#newServer(place, founding))
+    this.#processes = new StoreProcesses({}, plan.folder)
+    this.#founders = Array.from({ length: plan.servers }, (_, number) => nameOf(number))
+    for (const place of this.places.slice(0, plan.servers)) this.#fill(place)
   }
 
   /** Reserves the ports. Starts no server. */
@@ -83,10 +78,17 @@ export class TortureCluster {
     return [...this.places.keys()].filter((place) => this.#place(place).occupant !== null)
   }
 
-  #newServer(place: Place, servers: (id: string) => readonly string[]): StoreProcess {
-    const id = nameOf(this.#named++)
+  /** Puts a new server at the place, and returns its name. Does not start it. */
+  #fill(place: Place): string {
+    const { addresses } = this.#processes
+    const id = nameOf(Object.keys(addresses).length)
+    addresses[id] = place.address
     const etcd = this.#plan.etcd ? ['--etcd-listen', place.ownEtcdAddress] : []
-    return new StoreProcess(id, [...servers(id), ...etcd, '--listen', place.ownAddress], this.#plan)
+    const flags = [...this.#plan.flags, ...etcd, '--listen', place.ownAddress]
+    place.take(
+      new TortureServer(id, this.#processes, { members: this.#founders, flags }, this.#plan),
+    )
+    return id
   }
 
   async startAll(): Promise<void> {
@@ -98,13 +100,9 @@ export class TortureCluster {
   async invite(): Promise<{ readonly id: string; readonly address: string } | null> {
     const place = this.places.find(({ occupant }) => occupant === null)
     if (place === undefined || this.#isClosed) return null
-    const { address } = place
-    const joining = (id: string): string[] => ['--join', '--servers', `${id}=${address}`]
-    const occupant = this.#newServer(place, joining)
-    const { id } = occupant
-    place.take(occupant)
+    const id = this.#fill(place)
     await this.start(this.places.indexOf(place))
-    return { id, address }
+    return { id, address: place.address }
   }
 
   /** Stops a server that is no longer a member, and frees its place. */
@@ -189,93 +187,6 @@ export class TortureCluster {
   }
 }
 
-/**
- * One server of a key-value store, which can be killed, paused and restarted. Its diagnostics are
- * written to a file.
- */
-class StoreProcess {
-  readonly id: string
-  readonly dataDir: string
-  /** The server's last status, or null if it did not answer the last request. */
-  status: ServerStatus | null = null
-  readonly #command: readonly string[]
-  readonly #plan: ClusterPlan
-  #program: Program | null = null
-  #isKilled = false
-  /** True if the server listens. It may be paused. */
-  isUp = false
-  isPaused = false
-
-  constructor(id: string, args: readonly string[], plan: ClusterPlan) {
-    this.id = id
-    this.dataDir = join(plan.folder, id)
-    const own = ['--id', id, ...args, '--data-dir', this.dataDir]
-    this.#command = [process.execPath, ...plan.program, ...own]
-    this.#plan = plan
-  }
-
-  /** True if the process exists. It may not listen yet. */
-  get isRunning(): boolean {
-    return this.#program?.isRunning === true
-  }
-
-  /** Starts the process. Resolves when the server listens, or is killed. */
-  async start(): Promise<void> {
-    // The server starts after a line of input, when the warden has its process id. Otherwise it
-    // would be left running if this process were killed in between.
-    const program = new Program(['sh', '-c', 'read _ && exec "$@"', 'sh', ...this.#command], {
-      name: this.id,
-      hasGroup: true,
-      // Leaves port 2379 alone. A server of `--program` might reject this as a flag.
-      env: { KONTIKI_ETCD_LISTEN: 'off' },
-      onLine: (line) => this.#note(line),
-    })
-    this.#program = program
-    this.#isKilled = this.isPaused = false
-    const { pid } = program.child
-    if (pid !== undefined) this.#plan.warden.watch(pid)
-    program.type('start')
-    void program.ended.then(() => {
-      if (pid !== undefined) this.#plan.warden.forget(pid)
-      this.#note(`ended ${program.death ?? 'by order'}`)
-      // If the server ends before it listens, the error below reports that.
-      if (this.isUp && program.death !== null) {
-        this.#plan.report(`server ${this.id} ended unexpectedly ${program.death}`)
-      }
-      this.isUp = false
-    })
-    try {
-      await program.listens()
-      this.isUp = program.isRunning
-    } catch (error) {
-      if (!this.#isKilled) throw error
-    }
-  }
-
-  #note(line: string): void {
-    appendFileSync(`${this.dataDir}.log`, `${new Date().toISOString()} ${line}\n`)
-  }
-
-  /** Sends SIGKILL, so that only data already handed to the system survives. */
-  async kill(): Promise<void> {
-    this.status = null
-    this.#isKilled = true
-    this.isUp = false
-    await this.#program?.kill()
-  }
-
-  /** Sends SIGSTOP, which stops the process at any point of its work. */
-  pause(): void {
-    this.isPaused = true
-    this.#program?.signal('SIGSTOP')
-  }
-
-  resume(): void {
-    this.isPaused = false
-    this.#program?.signal('SIGCONT')
-  }
-}
-
 /*
  * A place for a server: a public address with a proxy, and the server behind it. The address stays
  * when members change: the next server at the place has another name.
@@ -293,7 +204,7 @@ class Place {
   readonly ownEtcdAddress: string
   /** By their ports. */
   readonly proxies: Map<number, LinkProxy> = new Map()
-  occupant: StoreProcess | null = null
+  occupant: TortureServer | null = null
 
   constructor(ports: readonly number[], network: Network) {
     const [port = 0, ownPort = 0, etcdPort = 0, ownEtcdPort = 0] = ports
@@ -309,7 +220,7 @@ class Place {
     for (const [port, proxy] of this.proxies) await proxy.listen(port)
   }
 
-  take(occupant: StoreProcess): void {
+  take(occupant: TortureServer): void {
     this.occupant = occupant
     for (const proxy of this.proxies.values()) proxy.callee = occupant.id
   }

@@ -64,7 +64,7 @@ function lockClientCommand(): Command {
   return new Command('lock-client').argument('<servers...>').action(competeForLock)
 }
 
-/** The hidden command for the warden process (cluster.ts). */
+/** The hidden command for the warden process (warden.ts). */
 function wardenCommand(): Command {
   return new Command('warden').action(() => keepWatch(process.stdin))
 }

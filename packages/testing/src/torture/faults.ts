@@ -5,7 +5,7 @@
  */
 
 import type { Random } from 'kontiki/internal/base/random.js'
-import { restUntil } from '../process/index.ts'
+import { restUntil, waitUntil } from '../process/index.ts'
 import type { TortureCluster } from './cluster.ts'
 import {
   type Breakage,
@@ -163,12 +163,19 @@ function side(random: Random, servers: number): readonly Victim[] {
 export type FaultCounts = Readonly<Record<TortureFaultKind, number>>
 
 /**
+ * The clients must get this many changes acknowledged for each fault, or the next one waits. A slow
+ * machine would otherwise spend the whole run on restarts, and the run would check almost nothing.
+ */
+const changesPerFault = 10
+
+/**
  * Carries out faults until `over` is aborted, and then ends them all. Rejects if a server does not
  * start.
  */
 export async function strike(
   plan: Iterable<PlannedFault>,
   target: TortureCluster,
+  progress: { readonly changes: number },
   over: AbortSignal,
 ): Promise<FaultCounts> {
   const counts = Object.fromEntries(faultKinds.map((kind) => [kind, 0])) as Record<
@@ -177,12 +184,17 @@ export async function strike(
   >
   const inForce = new Set<Promise<void>>()
   let problem: unknown = null
+  let changesDue = 0
   for (const { afterMs, fault } of plan) {
     await restUntil(over, afterMs)
+    const mayGoOn = (): boolean =>
+      progress.changes >= changesDue || over.aborted || problem !== null
+    await waitUntil(mayGoOn, { timeoutMs: Infinity })
     if (over.aborted || problem !== null) break
     const places = placesOf(fault, target)
     if (places.length === 0) continue
     counts[fault.kind] += 1
+    changesDue += changesPerFault
     target.struck(fault, places)
     const done: Promise<void> = hold(fault, places, target, over)
       .catch((error) => {

@@ -51,6 +51,8 @@ export class Recorder {
   /** The time of the last acknowledged change, or of the start of the run. */
   #lastChangeMs = 0
   #longestGapMs = 0
+  /** The number of acknowledged changes. */
+  changes = 0
 
   readonly #watch: WatchReport | undefined
   /** The number of the watch's changes that were searched for those of the lock. */
@@ -111,6 +113,7 @@ export class Recorder {
       if (typeof ending === 'string') return
       if (ending.kind !== 'history') this.seen.learn(ending)
       if (!hasChanged(ending)) return
+      this.changes += 1
       this.#longestGapMs = this.longestGapMs
       this.#lastChangeMs = this.nowMs
     }

@@ -6,7 +6,7 @@
 import { setMaxListeners } from 'node:events'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { kontikiPath, reasonFor } from '@kontiki/server/internal/cli/errors.js'
+import { reasonFor } from '@kontiki/server/internal/cli/errors.js'
 import type { ServerStatus } from 'kontiki'
 import { Random } from 'kontiki/internal/base/random.js'
 import { everyKey, wholeRange } from 'kontiki/internal/store'
@@ -81,6 +81,10 @@ export interface TortureResult {
 
 /** With `churn`, there is a snapshot about every second, so that new servers receive one. */
 const shortLog: LogBounds = { snapshotLogBytes: 16 * 1024, segmentBytes: 32 * 1024 }
+const shortLogFlags = [
+  ...['--snapshot-log-bytes', String(shortLog.snapshotLogBytes)],
+  ...['--segment-bytes', String(shortLog.segmentBytes)],
+]
 
 /** Starts of servers take most of the CPU time. Runs with `etcd` are long, so they have fewer. */
 const paces = { store: { calm: 1, churnRestMs: 500 }, etcd: { calm: 7, churnRestMs: 40_000 } }
@@ -118,11 +122,12 @@ export class Torture {
   }
 
   async #runCluster(): Promise<TortureResult> {
-    const { servers, churn } = this.#options
+    const { servers, churn, program } = this.#options
     const { signal } = this.#run
     await writeFile(join(this.#run.folder, 'options.json'), JSON.stringify(this.#options, null, 2))
     const cluster = await TortureCluster.prepare({
-      ...{ ...this.#run, servers, program: this.#program(), warden: this.#warden },
+      ...{ ...this.#run, servers, program, warden: this.#warden },
+      flags: churn ? shortLogFlags : [],
       etcd: this.#options.etcd === true,
       spares: churn ? churnSpares : 0,
       report: (problem) => this.#report(problem),
@@ -168,15 +173,6 @@ export class Torture {
     return paces[this.#options.etcd ? 'etcd' : 'store']
   }
 
-  #program(): readonly string[] {
-    const { program: path, churn } = this.#options
-    const program = path === undefined ? [kontikiPath, 'serve'] : [path]
-    if (!churn) return program
-    const { snapshotLogBytes, segmentBytes } = shortLog
-    const bounds = { '--snapshot-log-bytes': snapshotLogBytes, '--segment-bytes': segmentBytes }
-    return [...program, ...Object.entries(bounds).flat().map(String)]
-  }
-
   #report(problem: string): void {
     this.#problems.push(problem)
     this.#over.abort()
@@ -203,7 +199,7 @@ export class Torture {
       .catch((error) => this.#report(reasonFor(error)))
     try {
       const plan = plannedFaults(new Random(`${seed}/faults`), cluster.size, faults, calm)
-      const counts = await strike(plan, cluster, over)
+      const counts = await strike(plan, cluster, this.#recorder, over)
       const workedMs = this.#recorder.nowMs - startedMs
       const { longestGapMs } = this.#recorder
       await churning
@@ -274,7 +270,7 @@ export class Torture {
     let reason: string | null = null
     const hasSettled = await waitUntil(
       async () => {
-        reason = unrest(await observation.look())
+        reason = whyUnsettled(await observation.look())
         return reason === null
       },
       { timeoutMs: recoveryMs, pollMs: 50, signal: this.#run.signal },
@@ -329,7 +325,7 @@ export class Torture {
  */
 
 /** Returns why the cluster has not settled, or null if it has. */
-export function unrest(statuses: readonly (ServerStatus | null)[]): string | null {
+export function whyUnsettled(statuses: readonly (ServerStatus | null)[]): string | null {
   const known = statuses.flatMap((status) => (status === null ? [] : [status]))
   if (known.length < statuses.length) {
     return `${statuses.length - known.length} of ${statuses.length} servers do not answer`

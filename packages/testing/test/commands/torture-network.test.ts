@@ -8,7 +8,8 @@ import { noBoot } from 'kontiki/internal/ports'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { encodeHello } from '../../../kontiki/src/transport/handshake.ts'
-import { faultKinds, plannedFaults, type Victim } from '../../src/torture/faults.ts'
+import type { TortureCluster } from '../../src/torture/cluster.ts'
+import { faultKinds, plannedFaults, strike, type Victim } from '../../src/torture/faults.ts'
 import {
   deafness,
   LinkProxy,
@@ -227,6 +228,24 @@ describe('the plan of the faults', () => {
   test('has every kind of fault in turn', () => {
     const kinds = take('one', 3, faultKinds.length).map((planned) => planned?.fault.kind)
     expect(new Set(kinds)).toEqual(new Set(faultKinds))
+  })
+
+  test('waits while the clients make no changes', async () => {
+    const over = new AbortController()
+    const changesAtFaults: number[] = []
+    let changes = 0
+    // Each look finds one more change.
+    const progress = {
+      get changes() {
+        return ++changes
+      },
+    }
+    const struck = () => changesAtFaults.push(changes) === 3 && over.abort()
+    const cluster = { isUp: () => true, idAt: () => 'a', reset: () => {}, struck }
+    const fault = { kind: 'reset', victims: [0], forMs: 0, delayMs: 0 } as const
+    const plan = Array.from({ length: 5 }, () => ({ afterMs: 0, fault }))
+    await strike(plan, cluster as unknown as TortureCluster, progress, over.signal)
+    expect(changesAtFaults).toEqual([1, 10, 20])
   })
 
   test('names only existing servers, and never puts all on one side', () => {

@@ -12,7 +12,7 @@ import { emptyStore, executeInModel, StoreHistory } from '../../src/linearizabil
 import { idleChurnProblems } from '../../src/torture/churn.ts'
 import { judge } from '../../src/torture/judgement.ts'
 import type { Attempt } from '../../src/torture/recorder.ts'
-import { unrest } from '../../src/torture/torture.ts'
+import { whyUnsettled } from '../../src/torture/torture.ts'
 
 describe('answers and changes', () => {
   const key = utf8Encode('k')
@@ -121,7 +121,7 @@ describe('a cluster at rest', () => {
     }) as ServerStatus
 
   test('has one leader, which all follow, with the same log and state', () => {
-    expect(unrest([status('a'), status('b'), status('c')])).toBeNull()
+    expect(whyUnsettled([status('a'), status('b'), status('c')])).toBeNull()
   })
 
   test.each([
@@ -135,6 +135,6 @@ describe('a cluster at rest', () => {
     [[status('a'), status('b', { lastLogIndex: 8 })], 'b has applied 7 of 7 entries'],
     [[status('a'), status('b', { digest: 'e' })], 'the states of b and a differ'],
   ])('does not have one of these problems', (statuses, reason) => {
-    expect(unrest(statuses)).toBe(reason)
+    expect(whyUnsettled(statuses)).toBe(reason)
   })
 })

@@ -1,0 +1,110 @@
+/**
+ * One server of a torture run, through all its restarts. The warden knows its process, its log is
+ * written to a file, and an end that no fault explains is reported.
+ */
+import { appendFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
+import type { ServerStatus } from 'kontiki'
+import type { Program, StartOptions, StoreProcesses } from '../process/index.ts'
+import type { Warden } from './warden.ts'
+
+export interface ServerPlan {
+  /** A server program for Node, instead of `kontiki serve`. */
+  readonly program: string | undefined
+  readonly warden: Warden
+  readonly report: (problem: string) => void
+}
+
+/**
+ * Delays a program until a line of input arrives, which is sent when the warden has the process id.
+ * Otherwise a server would be left running if this process were killed in between.
+ */
+const afterFirstLine = ['sh', '-c', 'read _ && exec "$@"', 'sh']
+
+export class TortureServer {
+  readonly id: string
+  readonly dataDir: string
+  /** The server's last status, or null if it did not answer the last request. */
+  status: ServerStatus | null = null
+  /** True if the server listens. It may be paused. */
+  isUp = false
+  isPaused = false
+  readonly #processes: StoreProcesses
+  readonly #options: StartOptions
+  readonly #plan: ServerPlan
+  #isKilled = false
+
+  constructor(id: string, processes: StoreProcesses, options: StartOptions, plan: ServerPlan) {
+    this.id = id
+    this.dataDir = processes.dataDir(id)
+    this.#processes = processes
+    this.#plan = plan
+    this.#options = {
+      ...options,
+      program: [...afterFirstLine, process.execPath, plan.program ?? kontikiPath],
+      ...(plan.program !== undefined && { subcommand: [] }),
+      // The user's paths may be relative.
+      cwd: process.cwd(),
+      hasGroup: true,
+      onLine: (line) => this.#note(line),
+    }
+  }
+
+  get #program(): Program | undefined {
+    return this.#processes.running.get(this.id)
+  }
+
+  /** True if the process exists. It may not listen yet. */
+  get isRunning(): boolean {
+    return this.#program?.isRunning === true
+  }
+
+  /** Starts the process. Resolves when the server listens, or is killed. */
+  async start(): Promise<void> {
+    const program = this.#processes.launch(this.id, this.#options)
+    this.#isKilled = this.isPaused = false
+    const { pid } = program.child
+    if (pid !== undefined) this.#plan.warden.watch(pid)
+    program.type('start')
+    void program.ended.then(() => {
+      if (pid !== undefined) this.#plan.warden.forget(pid)
+      this.#note(`ended ${program.death ?? 'by order'}`)
+      // If the server ends before it listens, the error below reports that.
+      if (this.isUp && program.death !== null) {
+        this.#plan.report(`server ${this.id} ended unexpectedly ${program.death}`)
+      }
+      this.isUp = false
+    })
+    try {
+      await program.listens()
+      this.isUp = program.isRunning
+    } catch (error) {
+      if (!this.#isKilled) throw error
+    }
+  }
+
+  #note(line: string): void {
+    const path = join(this.#processes.folder, `${this.id}.log`)
+    appendFileSync(path, `${new Date().toISOString()} ${line}\n`)
+  }
+
+  /** Sends SIGKILL, so that only data already handed to the system survives. */
+  async kill(): Promise<void> {
+    this.status = null
+    this.#isKilled = true
+    this.isUp = false
+    await this.#program?.kill()
+  }
+
+  /** Sends SIGSTOP, which stops the process at any point of its work. */
+  pause(): void {
+    this.isPaused = true
+    this.#program?.signal('SIGSTOP')
+  }
+
+  resume(): void {
+    this.isPaused = false
+    this.#program?.signal('SIGCONT')
+  }
+}
