@@ -65,7 +65,14 @@ test('ready() waits while one more failure would stop the cluster', async () => 
   const [a, b] = (await instances.ready('abc')) as Three
   await instances.close(a)
   await b.put('k', 'v')
-  await expect(b.ready({ timeoutMs: 3000 })).rejects.toThrow(/not safe yet to stop another/)
+  // On a busy machine, a call can run out of time before the cluster has answered it.
+  const outcome = await waitFor('ready() to get an answer', () =>
+    b.ready({ timeoutMs: 3000 }).then(
+      () => 'ready',
+      ({ message }) => /not safe yet to stop another/.test(message) && 'not safe',
+    ),
+  )
+  expect(outcome).toBe('not safe')
   expect(b.server.status().voters).toHaveLength(3)
   await Promise.all([b.ready(), instances.open('d')])
 })

@@ -2,9 +2,9 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { put, run } from '../../../../test/harness/store-requests.ts'
-import { freePorts, turn, waitFor } from '../../../../test/harness/waiting.ts'
+import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { openStore } from '../../src/index.ts'
 import { snapshotPause } from '../../src/state-machine/index.ts'
 import { StoreMachine } from '../../src/store/index.ts'
@@ -56,26 +56,32 @@ test('a follower restores a received snapshot over several turns, and then goes 
   const [a, b, away] = await Promise.all([open('a'), open('b'), open('c')])
   await away.put('first', 0)
   await away.close()
-  const { lastLogIndex } = away.server.status()
   const value = 'v'.repeat(20_000)
   for (let round = 0; round < 4; round++) {
     await Promise.all(Array.from({ length: 100 }, (_, at) => a.put(`${round}/${at}`, value)))
   }
-  // A leader keeps its log for a follower that has only just gone silent.
-  await waitFor('large snapshots in place of the entries', async () => {
+  const lastLogIndex = Math.max(...[a, b].map(({ server }) => server.status().lastLogIndex))
+  // A leader keeps the log for a follower that has only just gone silent. It may even have begun to
+  // send an earlier, small snapshot. Neither holds once the large entries have left the log.
+  const haveLeft = async () => {
     await a.put('last', 0)
-    const statuses = [a, b].map(({ server }) => server.status())
-    return statuses.every((one) => one.snapshotBytes > 8e6 && one.firstLogIndex > lastLogIndex + 1)
-  })
-  const last = await a.put('last', 1)
-  const { server } = await open('c')
-  const keysMeanwhile: unknown[] = []
-  const deadline = Date.now() + 60_000
-  for (; server.status().machine.revision !== last.revision; await turn()) {
-    const { firstLogIndex, lastApplied, machine } = server.status()
-    if (firstLogIndex > lastApplied + 1) keysMeanwhile.push(machine.keys)
-    if (Date.now() > deadline) throw new Error('the follower has not caught up')
+    return [a, b].every(({ server }) => server.status().firstLogIndex > lastLogIndex)
   }
+  await waitFor('the large entries have left the logs', haveLeft, 120_000, 100)
+  const last = await a.put('last', 1)
+  const keysMeanwhile: unknown[] = []
+  const { restoreInSteps } = StoreMachine.prototype
+  const spy = vi.spyOn(StoreMachine.prototype, 'restoreInSteps')
+  onTestFinished(() => spy.mockRestore())
+  spy.mockImplementation(function* (this: StoreMachine, chunks) {
+    for (const _ of restoreInSteps.call(this, chunks)) {
+      const nextTurn = setImmediate(() => keysMeanwhile.push(this.describe().keys))
+      yield
+      clearImmediate(nextTurn)
+    }
+  })
+  const { server } = await open('c')
+  await waitFor('the follower catches up', () => server.status().machine.revision === last.revision)
   expect(keysMeanwhile.length).toBeGreaterThan(1)
   expect(Math.max(...(keysMeanwhile as number[]))).toBeLessThanOrEqual(1)
   expect(server.status().machine.keys).toBe(402)
