@@ -15,9 +15,10 @@ test('marks are counted by their former names too', () => {
   expect(new Marks().count('configuration taken back')).toBe(0)
 })
 
-test('a test cluster has its settings, and its client asks for a status and as an operator', () => {
-  const settings = { raft: { preVote: true }, service: {}, snapshots: { logEntriesMax: 50 } }
-  const cluster = new TestCluster({
+const settings = { raft: { preVote: true }, service: {}, snapshots: { logEntriesMax: 50 } }
+
+function createCluster() {
+  return new TestCluster({
     ...settings,
     seed: 1,
     servers: 3,
@@ -28,6 +29,22 @@ test('a test cluster has its settings, and its client asks for a status and as a
     anotherMachine: keyValueMachine,
     trace: null,
   })
+}
+
+test('a test cluster can be run through its queue', () => {
+  const { queue } = createCluster()
+  const { size } = queue
+  const seen: unknown[] = []
+  queue.push(500, { happen: (what, payload) => seen.push(what, payload, queue.time) }, 7, 'mine')
+  expect(queue.size).toBe(size + 1)
+  while (queue.nextTime <= 1000 && queue.next()) queue.target?.happen(queue.what, queue.payload)
+  expect(seen).toEqual([7, 'mine', 500])
+  // Only heartbeats fill the time after the last event of the test.
+  expect(queue.time).toBeGreaterThan(500)
+})
+
+test('a test cluster has its settings, and its client asks for a status and as an operator', () => {
+  const cluster = createCluster()
   const { raft, service, snapshots, client } = cluster
   expect({ raft, service, snapshots }).toEqual(settings)
   const answers: Record<string, unknown> = {}

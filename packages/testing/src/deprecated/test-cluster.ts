@@ -15,15 +15,61 @@ interface Client extends ClientCore {
   admin(json: string, options: CallOptions, done: Done): Cancel
 }
 
+/** Something that events happen to. */
+interface Target {
+  happen(what: number, payload: unknown): void
+}
+
+/** The future events. `next` removes one without running it, and describes it in the fields. */
+interface Queue {
+  readonly time: number
+  readonly nextTime: number
+  readonly size: number
+  target: Target | null
+  what: number
+  payload: unknown
+  push(time: number, target: Target, what: number, payload: unknown): void
+  next(): boolean
+}
+
 /** Servers and a client in simulated time, which their owner runs event by event. */
 export class TestCluster extends sim.TestCluster {
   declare readonly client: Client
+  /** @deprecated Use `now`, `at` and `step`. */
+  readonly queue: Queue = this.#createQueue()
 
   constructor(options: Options) {
     super(options)
     const { client } = this
     client.status = (address, given, done) => client.call('status', {}, { ...given, address }, done)
     client.admin = (json, given, done) => client.call('admin', { json }, given, done)
+  }
+
+  #createQueue(): Queue {
+    const cluster = this
+    return {
+      get time() {
+        return cluster.now
+      },
+      get nextTime() {
+        return cluster.agenda.nextTime
+      },
+      get size() {
+        return cluster.agenda.size
+      },
+      target: null,
+      what: 0,
+      payload: null,
+      push: (time, target, what, payload) => cluster.at(time, () => target.happen(what, payload)),
+      next() {
+        const event = cluster.agenda.pop()
+        if (event === undefined) return false
+        cluster.now = event.time
+        this.target = cluster
+        this.payload = event.action
+        return true
+      },
+    }
   }
 
   /** @deprecated Use `options.raft`. */

@@ -14,6 +14,10 @@ export class EventQueue {
   readonly #heap: TimedEvent[] = []
   #pushed = 0
 
+  get size(): number {
+    return this.#heap.length
+  }
+
   /** The time of the next event; Infinity if there is none. */
   get nextTime(): number {
     return this.#heap[0]?.time ?? Number.POSITIVE_INFINITY

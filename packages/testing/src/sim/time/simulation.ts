@@ -5,7 +5,7 @@ import type { Milliseconds } from 'kontiki/internal/raft'
 import { EventQueue } from './event-queue.ts'
 
 export class Simulation {
-  readonly #queue = new EventQueue()
+  protected readonly agenda: EventQueue = new EventQueue()
   /** Number of events so far. */
   events = 0
 
@@ -13,7 +13,7 @@ export class Simulation {
 
   at(time: Milliseconds, action: () => void): void {
     if (!(time >= this.now)) broken(`something happens in the past: at ${time}, after ${this.now}`)
-    this.#queue.push(time, action)
+    this.agenda.push(time, action)
   }
 
   /** Schedules an action of the world itself, which also runs while processes are paused. */
@@ -26,7 +26,7 @@ export class Simulation {
 
   /** Runs the next event. Returns false if there is none. */
   step(): boolean {
-    const event = this.#queue.pop()
+    const event = this.agenda.pop()
     if (event === undefined) return false
     this.now = event.time
     this.events += 1
@@ -37,7 +37,7 @@ export class Simulation {
   /** Runs all events up to this time, or until `isOver` returns true, which is the result. */
   runUntil(until: Milliseconds, isOver: () => boolean = () => false): boolean {
     while (!isOver()) {
-      if (this.#queue.nextTime > until) {
+      if (this.agenda.nextTime > until) {
         this.now = until
         return isOver()
       }
