@@ -9,14 +9,18 @@ import { kontikiPath } from '@kontiki/server/internal/cli/errors.js'
 import { StoreProcesses } from '@kontiki/testing/internal/process'
 import { connectStore, openAdmin, openClient } from 'kontiki'
 import { releaseVersion } from 'kontiki/internal/base/versions.js'
+import { channelsOver } from 'kontiki/internal/client'
+import { TcpDialer } from 'kontiki/internal/transport'
+import { requestOf } from 'kontiki/internal/wire'
 import { expect, onTestFinished, test } from 'vitest'
 import { type Program, runNode, Workplace } from '../harness/running.ts'
 import { waitFor } from '../harness/waiting.ts'
 
 const scripts = join(import.meta.dirname, '../../scripts')
-const { bundle, bundledReleases } = (await import(join(scripts, 'bundle.mjs'))) as {
+const { bundle, bundledReleases, readRelease } = (await import(join(scripts, 'bundle.mjs'))) as {
   bundle(): Promise<string>
   bundledReleases(): string[]
+  readRelease(version: string): Buffer
 }
 
 const patient = { timeout: 600_000 }
@@ -29,6 +33,23 @@ test.each(bundledReleases())('from %s and back, no write fails', patient, async 
   const { written, failed, applied } = JSON.parse(stdout)
   expect(written).toBeGreaterThan(1000)
   expect({ failed, applied }).toEqual({ failed: [], applied: written })
+})
+
+test.each(bundledReleases())('%s answers a request for a brief status', async (release) => {
+  const processes = await StoreProcesses.onFreePorts(['a'])
+  onTestFinished(() => processes.remove())
+  const program = join(processes.folder, 'release.mjs')
+  writeFileSync(program, readRelease(release))
+  // Release 0.2.0 rejects `off`, and opens no port for etcd by default.
+  const env = { KONTIKI_ETCD_LISTEN: release === '0.2.0' ? undefined : 'off' }
+  await processes.launch('a', { program: [process.execPath, program], env }).listens()
+  const response = await new Promise((message, fail) => {
+    const events = { opened: () => {}, message, nonsense: fail, closed: fail }
+    const channel = channelsOver(new TcpDialer())(processes.addresses.a as string, events)
+    onTestFinished(() => channel.close())
+    channel.send(requestOf('status', 1, { isBrief: true }))
+  })
+  expect(response).toMatchObject({ status: 'ok', json: expect.stringContaining('"clusterId":') })
 })
 
 /** Starts a and b. In the program `later`, the number that follows the pattern is 99. */
