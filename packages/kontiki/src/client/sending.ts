@@ -54,6 +54,17 @@ interface SendingParts {
 /** The timeout of an attempt grows to at most `attemptTimeoutMs` times two to this power. */
 const patienceMax = 3
 
+/** A long query is sent again after this many timeouts, in case its response is lost. */
+const longQueryTimeouts = 20
+
+/**
+ * True if a query may be late because it runs long. At the first timeout the client suspects the
+ * server instead, which may be a follower that lags behind.
+ */
+function isLongQuery({ kind, timeouts }: ClientOperation): boolean {
+  return kind === 'query' && timeouts > 0
+}
+
 export class Sending {
   readonly #parts: SendingParts
   readonly #servers: Servers
@@ -192,27 +203,25 @@ export class Sending {
     this.setTimer(operation)
     const { server } = operation
     if (!this.#requests.isInFlight(operation) || server === null) this.#route(operation)
-    else if (!this.#waitsForData(operation, server)) this.#timedOut(operation, server)
+    else if (!this.#keepsWaiting(operation, server)) this.#timedOut(operation, server)
     this.#queue.pump()
   }
 
   /**
-   * Lets an attempt continue while a slow link explains its delay, and the server shows signs of
-   * life. A second copy of the request would only occupy the link for longer.
+   * Lets an attempt continue while its delay has a reason, and the server shows signs of life. A
+   * second copy of the request would only occupy the link or the server for longer.
    */
-  #waitsForData(operation: ClientOperation, link: ServerLink): boolean {
+  #keepsWaiting(operation: ClientOperation, link: ServerLink): boolean {
     const { clock, options } = this.#parts
     const now = clock.now()
     const { sentAt } = operation
     const timeoutMs = this.#attemptTimeoutMs(operation)
     const aliveAt = Math.max(link.heardAt, link.arrivingAt.there)
-    const sendingUntil = Math.min(
-      sentAt + link.inFlightBytes / slowestBytesPerMs,
-      aliveAt + timeoutMs,
-    )
-    const until = Math.max(sentAt + timeoutMs, link.arrivingAt.here + timeoutMs, sendingUntil)
+    const busyUntil = Math.min(sentAt + this.#longestWorkMs(operation, link), aliveAt + timeoutMs)
+    const until = Math.max(sentAt + timeoutMs, link.arrivingAt.here + timeoutMs, busyUntil)
     if (now >= until) return false
-    // The server is silent while it sends the command on to its followers, so it has to be asked.
+    if (isLongQuery(operation)) this.#requests.isLate(operation)
+    // A server is silent while it runs a query or sends a command on, so it has to be asked.
     if (now >= Math.max(aliveAt, link.probedAt) + options.attemptTimeoutMs / 4) {
       link.probedAt = now
       this.#requests.probe(link)
@@ -220,6 +229,12 @@ export class Sending {
     operation.nextLook = Math.min(until, now + options.attemptTimeoutMs / 4)
     this.setTimer(operation)
     return true
+  }
+
+  /** How long a working server may need for the attempt, and for the bytes on a slow link. */
+  #longestWorkMs(operation: ClientOperation, link: ServerLink): Milliseconds {
+    const timeouts = isLongQuery(operation) ? longQueryTimeouts : 0
+    return timeouts * this.#attemptTimeoutMs(operation) + link.inFlightBytes / slowestBytesPerMs
   }
 
   #attemptTimeoutMs({ timeouts }: ClientOperation): Milliseconds {
@@ -288,7 +303,7 @@ export class Sending {
     if (operation.onlyServer === null && !operation.isEndless) {
       const timeoutMs = this.#attemptTimeoutMs(operation)
       // The early look asks for a sign of life, so that a dead server is noticed as soon as usual.
-      const mayBeSlow = link.inFlightBytes > timeoutMs * slowestBytesPerMs
+      const mayBeSlow = this.#longestWorkMs(operation, link) > timeoutMs
       operation.nextLook = now + (mayBeSlow ? timeoutMs / 2 : timeoutMs)
       this.setTimer(operation)
     }
@@ -537,7 +552,9 @@ class LeaderQueue {
 
   #isProbed(target: ServerLink): boolean {
     const probe = this.#probe
-    return probe !== null && probe.server === target && this.#parts.requests.isInFlight(probe)
+    // A long query must not hold up the other operations.
+    if (probe === null || (probe.kind === 'query' && probe.isOverdue)) return false
+    return probe.server === target && this.#parts.requests.isInFlight(probe)
   }
 }
 

@@ -31,6 +31,63 @@ test('a large command is sent once while its server shows signs of life', () => 
   expect(copies()).toHaveLength(1)
 })
 
+/** Like {@link start}, with a client that knows only `a`, which answers queries after this time. */
+function startWithQueries(queryMs: number) {
+  const { world, a } = start(0)
+  const { handle } = a
+  a.handle = (message, respond) => {
+    const delayMs = message.kind === 'clientQueryRequest' ? queryMs : 0
+    world.after(delayMs, () => handle(message, respond))
+  }
+  const client = world.client(['a:1'], { timeoutMs: 60_000 })
+  const copies = () => a.requests.filter((one) => one.kind === 'clientQueryRequest')
+  return { world, client, a, copies }
+}
+
+test('the second attempt of a long query waits while its server shows signs of life', () => {
+  const { world, client, copies } = startWithQueries(15_000)
+  const pending = client.query('long')
+  world.run(17_000)
+  expect(pending.result?.error).toBeNull()
+  expect(copies()).toHaveLength(2)
+})
+
+test('a long query is sent again when its server falls silent', () => {
+  const { world, client, a, copies } = startWithQueries(15_000)
+  client.query('long')
+  world.run(3000)
+  a.handle = () => {}
+  world.run(3000)
+  expect(copies()).toHaveLength(3)
+})
+
+test('a long query is sent again in the end, since its response may be lost', () => {
+  const { world, client, copies } = startWithQueries(100_000)
+  client.query('long')
+  world.run(25_000)
+  expect(copies()).toHaveLength(3)
+})
+
+test('a long query as the first request of a client does not hold up the others', () => {
+  const { world, client } = startWithQueries(15_000)
+  client.query('long')
+  const command = client.request('short')
+  world.run(3000)
+  expect(command.result?.error).toBeNull()
+})
+
+test('a query soon leaves a server that lags behind, although that server is alive', () => {
+  const { world, cluster, client, a, b } = start(0)
+  const { handle } = a
+  a.handle = (message, respond) => {
+    if (message.kind !== 'clientQueryRequest') handle(message, respond)
+  }
+  cluster.leader = b
+  const pending = client.query('short')
+  world.run(700)
+  expect(pending.result?.error).toBeNull()
+})
+
 test('a client asks for signs of life with brief statuses, which leave the link free', () => {
   const { world, client, a } = start(3000)
   client.request(large)
