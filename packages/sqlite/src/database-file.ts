@@ -191,6 +191,9 @@ export class DatabaseFile implements DiskState {
     }
     const failed = (error: unknown): Uint8Array => {
       if (error instanceof SqlError) return encodeError(error)
+      // The client would take a thrown error for a refusal of the query.
+      const isLate = error instanceof KontikiError && error.code === 'TIMEOUT'
+      if (isLate) return encodeError(new SqlError('TIMEOUT', error.message))
       throw withSystemCode(error)
     }
     try {

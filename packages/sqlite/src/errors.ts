@@ -14,7 +14,7 @@ export class SqlError extends KontikiError<string> {
   /**
    * SQLite's code, such as `SQLITE_CONSTRAINT_UNIQUE`, or one of `REFUSED`, `BAD_INPUT`,
    * `TOO_LARGE`, `TOO_MUCH_WORK`, `CONDITION_FAILED`, `PROCEDURE_FAILED`, `NOT_ACTIVE`,
-   * `MIGRATION_CHANGED`, `CONFLICT`, `TRIAL_FAILED`, `CRASHED` and `DIVERGED`.
+   * `MIGRATION_CHANGED`, `CONFLICT`, `TRIAL_FAILED`, `TIMEOUT`, `CRASHED` and `DIVERGED`.
    */
   declare readonly code: string
   /** The position of the failed statement in its batch or migration, from 0; otherwise null. */

@@ -15,6 +15,7 @@ import { Engine } from '../src/engine.ts'
 import { HelperPool } from '../src/helper-pool.ts'
 import type { Transaction } from '../src/index.ts'
 import type { Route } from '../src/route.ts'
+import { decodeResponse, encode } from '../src/values.ts'
 import { Copy, newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
@@ -42,6 +43,13 @@ test('the write-ahead log stays small, and sync forgets only old results', async
   expect(file.stored().results.map(([index]) => index)).toEqual([200, 201])
   await file.sync(201)
   expect(file.stored().index).toBe(201)
+})
+
+test('the timeout of a query is an answer, and not a refusal of the query', async () => {
+  const { file } = new Copy()
+  const endless = 'WITH n AS (SELECT 1 UNION ALL SELECT * FROM n) SELECT count(*) FROM n'
+  const answer = await file.query(encode([endless, [], false, 50]))
+  expect(() => decodeResponse(answer)).toThrow(expect.objectContaining({ code: 'TIMEOUT' }))
 })
 
 test('a snapshot has the state of its beginning, and replaces another state', async () => {

@@ -76,6 +76,7 @@ const sqlError: Advice = {
   TOO_MUCH_WORK: `A [write would run for too long](../guide/sqlite.md#long-writes). Add an index, or
     split the write. Outside of procedures, you can also raise the call's \`timeoutMs\` and, on all
     members, \`trialTimeoutMs\`.`,
+  TIMEOUT: 'A member has stopped the query at its `timeoutMs`. Add an index, or raise the timeout.',
   CRASHED: 'The statement has crashed the process that ran it, twice. Do not repeat it.',
   CONFLICT: `Another write has changed what the transaction read. The transaction has changed
     nothing. After \`db.begin\`, run it again. \`db.transaction\` has already tried 10 times: check
