@@ -45,8 +45,11 @@ export class DirectoryError extends KontikiError<'LOCKED' | 'UNUSABLE'> {
 export function lockedBy(path: string, pid: number | null, detail = ''): DirectoryError {
   const other = pid === null ? 'another process' : `process ${pid}`
   // A process in another container can have the same id as this one.
-  const isOwn = pid === process.pid && lockedHere.has(resolve(path))
-  const holder = isOwn ? 'another server in this process' : other
+  const own = lockedHere.has(resolve(path))
+    ? 'another server in this process'
+    : `another thread of this process, or by ${other} of another container`
+  const isOwn = pid === process.pid
+  const holder = isOwn ? own : other
   const remedy = `${isOwn ? 'close' : 'stop'} it first, or give this server a directory of its own`
   const text = `the data directory ${path} is in use by ${holder}${detail}; ${remedy}`
   return new DirectoryError('LOCKED', text, pid)

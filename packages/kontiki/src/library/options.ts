@@ -30,6 +30,7 @@ import {
   tlsOf,
 } from '../settings/index.ts'
 import { type ByteMachine, Runner, type StateMachine, withCodecs } from '../state-machine/index.ts'
+import { checkLogSizes } from '../storage/index.ts'
 import {
   type ConnectionLimits,
   type Credentials,
@@ -214,13 +215,15 @@ export interface ServerPlan extends MemberPlan {
   readonly connections: Partial<ClientPlaces>
 }
 
+const electionTimeoutMaxMs = 400
+
 /**
  * Longer timeouts than the defaults of packages/kontiki/src/raft. The server shares its event loop
  * with an application, and work of a tenth of a second must not cause an election.
  */
 export const raftDefaults: Partial<RaftOptions> = {
   electionTimeoutMinMs: 200,
-  electionTimeoutMaxMs: 400,
+  electionTimeoutMaxMs,
   adaptiveTimeoutMaxMs: 5000,
   heartbeatIntervalMs: 50,
   preVote: true,
@@ -250,7 +253,9 @@ export function serverPlan<Command, Query, Result, Answer>(
   const { timeoutMs, client, segmentBytes = null, reserveBytes = null } = settings
   checkTelemetry(settings.telemetry)
   const { raft, service, snapshots } = replicaOptions(settings)
+  const ownClient = ownClientOptions(timeoutMs === undefined ? client : { ...client, timeoutMs })
   checkMessages(raftOptions(raft))
+  if (dataDir !== null) checkLogSizes(settings)
   const tls = credentialsOf(tlsOf(settings), id)
   const discovery = discoverySetup(settings, tls?.serverOptions.requestCert === true)
   const place: Place = listed ?? {
@@ -271,7 +276,7 @@ export function serverPlan<Command, Query, Result, Answer>(
     clusterId: discovery === null ? checkClusterId(settings.clusterId, tls?.clusterId ?? '') : '',
     raft,
     service,
-    client: ownClientOptions(timeoutMs === undefined ? client : { ...client, timeoutMs }),
+    client: ownClient,
     segmentBytes,
     reserveBytes,
     connections: checkPlaces(settings.connections),
@@ -329,6 +334,8 @@ export function replicaOptions(
   checkParts({ raft, service, snapshots, sessions: service?.sessions })
   const given = { ...defaults.raft, ...withoutUndefined(raft) }
   const isFixed = (given.electionTimeoutMinMs ?? given.electionTimeoutMaxMs) !== undefined
+  const { electionTimeoutMinMs: minMs = 0 } = given
+  if (2 * minMs > electionTimeoutMaxMs) given.electionTimeoutMaxMs ??= 2 * minMs
   const options = {
     raft: { ...raftDefaults, ...(isFixed ? { adaptiveTimeoutMaxMs: null } : {}), ...given },
     service: {

@@ -7,10 +7,11 @@ import type { Entry, Milliseconds } from './types.ts'
 
 export interface RaftOptions {
   /**
-   * Each election timeout is random, between min and max (§3.4). By default the maximum is twice
-   * the minimum. The minimum must be much longer than a message takes to reach all servers.
+   * Each election timeout is random, between min and max (§3.4). The minimum must be much longer
+   * than a message takes to reach all servers.
    */
   readonly electionTimeoutMinMs: Milliseconds
+  /** If a server is given only a minimum above 200, its maximum is twice that minimum. */
   readonly electionTimeoutMaxMs: Milliseconds
   /**
    * Up to which value `electionTimeoutMinMs` grows while the server measures long pauses and round

@@ -67,7 +67,7 @@ export function parseNamedServers(option: string, list: unknown): Map<string, st
 /** Returns the name if it is a valid server name. Throws an {@link OptionError} otherwise. */
 export function checkName(option: string, name: unknown): string {
   if (typeof name === 'string' && isServerName(name)) return name
-  throw new OptionError(option, `must ${nameRule(name)}`)
+  throw new OptionError(option, name === undefined ? 'must be given' : `must ${nameRule(name)}`)
 }
 
 function nameRule(name: unknown): string {

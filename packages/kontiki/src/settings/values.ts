@@ -28,7 +28,7 @@ function fromText(parse: (text: string) => unknown, expected: string): Parser {
 }
 
 export const duration: Parser = fromText(
-  (text) => parseDuration(text, 1),
+  (text) => (/^infinity$/i.test(unquoted(text)) ? Infinity : parseDuration(text, 1)),
   "milliseconds, or a time such as '1.5s' or '5m'",
 )
 
@@ -43,7 +43,13 @@ export const number: Parser = fromText((text) => {
   return parseWholeNumber(text) ?? (isFraction ? Number(unquoted(text)) : null)
 }, 'a number')
 
-export const path: Parser = fromText(userPath, 'a path')
+export function path(value: unknown, name: string): unknown {
+  try {
+    return typeof value === 'string' ? userPath(value) : value
+  } catch (error) {
+    throw new OptionError(name, `cannot be used: ${(error as Error).message}`)
+  }
+}
 
 export const address: Parser = fromText(plainAddress, 'an address')
 

@@ -33,7 +33,13 @@ export type { InspectedLog, Inspection } from './inspection.ts'
 export { inspectDirectory, snapshotContent } from './inspection.ts'
 export { MemorySnapshots, MemoryStorage } from './memory.ts'
 export type { SegmentedLogOptions } from './open-log.ts'
-export { defaultSegmentBytes, isUnused, knownLogId, openSegmentedLog } from './open-log.ts'
+export {
+  checkLogSizes,
+  defaultSegmentBytes,
+  isUnused,
+  knownLogId,
+  openSegmentedLog,
+} from './open-log.ts'
 export type { SegmentedLog } from './segmented-log.ts'
 export {
   boundOfRebuild,

@@ -110,11 +110,18 @@ export const defaultSegmentBytes: number = 8 * 1024 * 1024
 /** The smallest useful segment: header, one frame, seal. */
 const segmentBytesMin: number = 4 * sectorBytes
 
+/** Throws an {@link OptionError} if a size is invalid. */
+export function checkLogSizes(
+  sizes: Pick<SegmentedLogOptions, 'segmentBytes' | 'reserveBytes'>,
+): void {
+  requireSegmentBytes(sizes.segmentBytes ?? defaultSegmentBytes)
+  checkNumber('reserveBytes', sizes.reserveBytes ?? 0, 0)
+}
+
 /** Opens the log in `disk`, or creates it. Throws {@link StorageError}. */
 export function openSegmentedLog(disk: Disk, options: SegmentedLogOptions): SegmentedLog {
+  checkLogSizes(options)
   const segmentBytes = options.segmentBytes ?? defaultSegmentBytes
-  requireSegmentBytes(segmentBytes)
-  checkNumber('reserveBytes', options.reserveBytes ?? 0, 0)
   try {
     return open(disk, options, segmentBytes)
   } catch (error) {

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
 import { Counter, value } from '../../../../test/harness/machines.ts'
 import { freePorts } from '../../../../test/harness/waiting.ts'
-import { OptionError, openAdmin, openClient, openServer } from '../../src/index.ts'
+import { OptionError, openAdmin, openClient, openServer, openStore } from '../../src/index.ts'
 
 const directories: string[] = []
 
@@ -54,11 +54,13 @@ describe('settings of a server', () => {
     ['dataDir', { storage: undefined, dataDir: '' }],
     ['dataDir', { dataDir: '/tmp/x' }],
     ['storage', { storage: 'paper' }],
+    ['dataDir', { storage: undefined, dataDir: '$NOT_SET/data' }],
     ['listen', { listen: 'here' }],
     ['clusterId', { clusterId: 'two words' }],
     ['stateMachine', { stateMachine: undefined }],
     ['stateMachine', { stateMachine: { apply: () => 1 } }],
     ['timeoutMs', { timeoutMs: -1 }],
+    ['heartbeatIntervalMs', { raft: { heartbeatIntervalMs: 'Infinity' } }],
     ['signal', { signal: new AbortController() }],
     ['heartbeatIntervalMs', { raft: { heartbeatIntervalMs: 5000 } }],
     ['electionTimeoutMaxMs', { raft: { electionTimeoutMaxMs: 1 } }],
@@ -100,6 +102,30 @@ describe('settings of a server', () => {
     const none = openServer(undefined as never)
     await expect(none).rejects.toThrow(/^openServer must be an object; it is undefined/)
     await expect(none).rejects.toBeInstanceOf(OptionError)
+  })
+
+  test('a missing id is reported as missing', async () => {
+    expect((await problem({ id: undefined })).message).toBe('id must be given')
+  })
+
+  test('a store names requestBytesMax if it is too large', async () => {
+    const opening = openStore({ storage: 'memory', requestBytesMax: '16 MiB' as never })
+    await expect(opening).rejects.toMatchObject({ option: 'requestBytesMax' })
+  })
+
+  test("a time may be 'Infinity' where it may be Infinity", async () => {
+    await using store = await openStore({ storage: 'memory', timeoutMs: 'Infinity' as never })
+    await store.put('key', 1)
+    expect((await store.get('key'))?.value).toBe(1)
+  })
+
+  test.each([
+    [100, 400],
+    [400, 800],
+    [1000, 2000],
+  ])('a minimal election timeout of %d gives the maximum %d', async (min, max) => {
+    await using store = await openStore({ storage: 'memory', raft: { electionTimeoutMinMs: min } })
+    expect(store.server.status().electionTimeoutMs).toEqual([min, max])
   })
 
   test('a setting that is undefined counts as absent', async () => {

@@ -60,11 +60,20 @@ test('a call with other settings, or beside a service, gets LOCKED', async () =>
   const plain = kontiki.openServer({ ...settings, dataDir, stateMachine } as never)
   await expect(plain).rejects.toMatchObject({ code: 'LOCKED' })
   await expect(worker({ quotaBytes: -1 })).rejects.toThrow(/quotaBytes/)
+  await expect(worker({ segmentBytes: 1 })).rejects.toThrow(/segmentBytes/)
+  await expect(worker({ reserveBytes: -1 })).rejects.toThrow(/reserveBytes/)
   await (await worker({ secret: [old, next], historyMs: 1000 })).close()
   await first.close()
   const service = await storeApi.openStoreMember({ ...settings, dataDir, segmentBytes: 1 << 20 })
   onTestFinished(() => service.close())
   await expect(worker()).rejects.toMatchObject({ code: 'LOCKED' })
+})
+
+test('a call with other settings learns that a thread of its process has the member', async () => {
+  const worker = workersOf({ thread: true })
+  const member = (id: string) => worker({ id, servers: { [id]: '127.0.0.1:0' }, bootstrap: true })
+  await member('a')
+  await expect(member('b')).rejects.toThrow('in use by another thread of this process')
 })
 
 test('a worker that cannot take over reports the error, and its operations fail', async () => {
