@@ -27,6 +27,8 @@ const env = {
   ),
   PATH: join(installers, 'node_modules/.bin') + delimiter + process.env.PATH,
   npm_config_prefer_offline: 'true',
+  // On a busy machine, a download can exceed yarn's default of 30 seconds.
+  YARN_NETWORK_TIMEOUT: '180000',
   // pnpm and yarn need the certificates that whole-run.ts has left to npm.
   NODE_EXTRA_CA_CERTS: process.env.npm_config_cafile,
 }

@@ -30,11 +30,14 @@ const operations: Record<string, Operation> = {
     await first(store.entries(name, { signal }))
   },
   'retry and ready': (store, _, signal) => store.retry(() => store.ready({ signal }), { signal }),
-  'watch and observe': async (store, name, signal) => {
-    const states = store.observe(name, { signal })
-    await states.next()
-    const reported = [first(states), first(store.watch(name, { signal }))]
-    await Promise.all([...reported, store.put(name, 1)])
+  // The history is short, so a pause of the process can end a watch with `compacted`.
+  'watch and observe': (store, name, signal) => {
+    return store.retry(async () => {
+      const states = store.observe(name, { signal })
+      await states.next()
+      const reported = [first(states), first(store.watch(name, { signal }))]
+      await Promise.all([...reported, store.put(name, 1)])
+    })
   },
   'lease and lock': (store, name, signal) => store.lock(name, () => {}, { signal, ttl: '5m' }),
   'campaign and observe': async (store, name, signal) => {
