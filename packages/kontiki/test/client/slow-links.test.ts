@@ -71,8 +71,10 @@ test('a long query is sent again in the end, since its response may be lost', ()
 test('a long query as the first request of a client does not hold up the others', () => {
   const { world, client } = startWithQueries(15_000)
   client.query('long')
-  const command = client.request('short')
+  // By then the client waits for the second attempt.
   world.run(3000)
+  const command = client.request('short')
+  world.run(100)
   expect(command.result?.error).toBeNull()
 })
 
