@@ -67,8 +67,8 @@ export class ClientOperation extends Timer {
   /** True if the operation counts towards the client's limit of pending operations. */
   isCounted = false
   /**
-   * True if the response is late and the operation is not sent again. It then no longer counts as
-   * in flight.
+   * True if the response is late and the client keeps waiting for it. The operation then no longer
+   * counts as in flight.
    */
   isOverdue = false
   /** The only server that may receive the operation; null if any suitable server may. */

@@ -17,8 +17,8 @@ export interface ClientOptions {
    *
    * After each such timeout of an operation, its next attempt waits twice as long, up to eight
    * times this value. So a cluster that is merely slow does not receive ever more copies of the
-   * same request. From its second attempt on, a query waits twenty times as long as that, while
-   * the server shows signs of life.
+   * same request. After its first timeout, a query waits twenty times as long as another request,
+   * if the server shows signs of life.
    */
   readonly attemptTimeoutMs: Milliseconds
   /** Timeout for opening a connection. Default: 1000. */

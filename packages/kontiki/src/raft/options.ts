@@ -11,7 +11,7 @@ export interface RaftOptions {
    * than a message takes to reach all servers.
    */
   readonly electionTimeoutMinMs: Milliseconds
-  /** If a server is given only a minimum above 200, its maximum is twice that minimum. */
+  /** The library's servers use twice the minimum, if they are given only a minimum above 200. */
   readonly electionTimeoutMaxMs: Milliseconds
   /**
    * Up to which value `electionTimeoutMinMs` grows while the server measures long pauses and round
