@@ -2,7 +2,7 @@
 // deploy, the quota, and backups. list.mjs describes the fields.
 
 const features = 'packages/kontiki/src/state-machine/features.ts'
-const defined = 'packages/kontiki/src/library/machine-runner.ts'
+const defined = 'packages/kontiki/src/machines/machine-runner.ts'
 const machine = 'packages/kontiki/src/store/store-machine.ts'
 const upkeep = 'packages/kontiki/src/store/upkeep.ts'
 const backup = 'packages/kontiki/src/library/backup.ts'

@@ -417,7 +417,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'shared-object-copied',
-    file: 'packages/kontiki/src/library/state-tree.ts',
+    file: 'packages/kontiki/src/machines/state-tree.ts',
     replace: '    this.#seen.add(value)\n',
     by: '',
     bug: 'an object in two Maps is restored as two objects: servers differ after a snapshot',

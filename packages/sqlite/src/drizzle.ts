@@ -9,19 +9,19 @@ import type { DrizzleConfig } from 'drizzle-orm'
 import type { MigrationConfig, readMigrationFiles } from 'drizzle-orm/migrator'
 import type { BaseSQLiteDatabase } from 'drizzle-orm/sqlite-core'
 import type { drizzle as openProxy, SqliteRemoteDatabase } from 'drizzle-orm/sqlite-proxy'
-import type { Database } from './database.ts'
-import { quotedName } from './driver.ts'
-import { drizzleCallbacks, drizzleResult } from './drizzle-callbacks.ts'
+import { drizzleCallbacks, drizzleResult } from './adapters/drizzle-callbacks.ts'
 import {
   checkDatabase,
   migrationSettings,
   type Pragmas,
   Session,
   transactionControl,
-} from './session.ts'
-import { statementsOf } from './sql-text.ts'
-import type { TransactionSettings } from './transaction.ts'
-import { objectOf, type Params, type Table } from './values.ts'
+} from './adapters/session.ts'
+import type { Database } from './client/database.ts'
+import type { TransactionSettings } from './client/transaction.ts'
+import { quotedName } from './engine/driver.ts'
+import { statementsOf } from './engine/sql-text.ts'
+import { objectOf, type Params, type Table } from './engine/values.ts'
 
 /** A database of Drizzle. `$client` is the database that `drizzle` has received. */
 export type DrizzleDatabase<Schema extends Record<string, unknown> = Record<string, never>> =

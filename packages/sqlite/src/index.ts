@@ -3,22 +3,25 @@
  *
  * @module kontiki/sqlite
  */
-export * from './adapters.ts'
-export type { CallSettings, Database } from './database.ts'
-export type { DatabaseDefinition } from './definition.ts'
-export { SqlError } from './errors.ts'
+export { drizzleCallbacks } from './adapters/drizzle-callbacks.ts'
+export { type KnexConfig, knexConfig } from './adapters/knex-client.ts'
+export { type KyselyDialect, kyselyDialect } from './adapters/kysely-dialect.ts'
+export { type PrismaAdapter, prismaAdapter } from './adapters/prisma-adapter.ts'
+export type { CallSettings, Database } from './client/database.ts'
+export type { BatchStatement, Statements } from './client/statements.ts'
+export type {
+  InteractiveTransaction,
+  OpenTransaction,
+  TransactionSettings,
+} from './client/transaction.ts'
+export type { DatabaseDefinition } from './engine/definition.ts'
+export { SqlError } from './engine/errors.ts'
+export type { Procedure, Procedures, Transaction } from './engine/procedures.ts'
+export type { Params, Row, RunResult, SqlValue, Table } from './engine/values.ts'
 export type {
   DatabaseClient,
   DatabaseClientSettings,
   DatabaseMember,
   DatabaseSettings,
-} from './open-database.ts'
-export { connectDatabase, defineDatabase, openDatabase } from './open-database.ts'
-export type { Procedure, Procedures, Transaction } from './procedures.ts'
-export type { BatchStatement, Statements } from './statements.ts'
-export type {
-  InteractiveTransaction,
-  OpenTransaction,
-  TransactionSettings,
-} from './transaction.ts'
-export type { Params, Row, RunResult, SqlValue, Table } from './values.ts'
+} from './member/open-database.ts'
+export { connectDatabase, defineDatabase, openDatabase } from './member/open-database.ts'

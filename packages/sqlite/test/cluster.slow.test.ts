@@ -6,8 +6,8 @@ import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { type Ended, Program } from '../../../test/harness/running.ts'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 import { root } from '../../../test/tidy/tree.ts'
-import { propose } from '../src/database.ts'
-import { openDriver } from '../src/driver.ts'
+import { propose } from '../src/client/database.ts'
+import { openDriver } from '../src/engine/driver.ts'
 import {
   connectDatabase,
   type DatabaseDefinition,

@@ -5,7 +5,7 @@ import { openAdmin } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
-import { openDriver } from '../src/driver.ts'
+import { openDriver } from '../src/engine/driver.ts'
 import { type DatabaseMember, openDatabase } from '../src/index.ts'
 import { newFolder } from './copy.ts'
 

@@ -1,7 +1,7 @@
 /** Random schemas and statements. Many fail, as a constraint or a dropped column decides. */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Driver } from '../src/driver.ts'
-import type { SqlValue } from '../src/values.ts'
+import type { Driver } from '../src/engine/driver.ts'
+import type { SqlValue } from '../src/engine/values.ts'
 
 export interface RandomStatement {
   readonly sql: string

@@ -2,8 +2,8 @@
 import { Random } from 'kontiki/internal/base/random.js'
 import { beforeAll, describe, expect, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { decode, decodeResponse, encode } from '../src/engine/values.ts'
 import type { Params, Transaction } from '../src/index.ts'
-import { decode, decodeResponse, encode } from '../src/values.ts'
 import { Copy, newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { Program } from '../../../test/harness/running.ts'
-import { Engine } from '../src/engine.ts'
+import { Engine } from '../src/engine/engine.ts'
 import { newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)

@@ -1,6 +1,6 @@
 /** The leader's queue of transactions. */
 import { expect, test } from 'vitest'
-import { askEveryMs, leaseMs, Turns } from '../src/turns.ts'
+import { askEveryMs, leaseMs, Turns } from '../src/engine/turns.ts'
 
 /** Lets a ticket ask as a waiting client does. Returns the time at which it gets the turn. */
 function waitForTurn(turns: Turns, ticket: string, fromMs: number): number {

@@ -1,9 +1,9 @@
 /** The bytes of commands and results. These tests need no driver. */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { decodeCommand } from '../src/commands.ts'
-import { SqlError } from '../src/errors.ts'
-import { decode, encode } from '../src/values.ts'
+import { decodeCommand } from '../src/engine/commands.ts'
+import { SqlError } from '../src/engine/errors.ts'
+import { decode, encode } from '../src/engine/values.ts'
 
 test('values come back as they were', () => {
   const bytes = fc.uint8Array().map((one) => Buffer.from(one))

@@ -22,6 +22,7 @@ import type { LogIndex, ServerId } from '../raft/index.ts'
 import {
   channelsOf,
   checkName,
+  knownOptions,
   type LoginSetting,
   parseAddress,
   parseSettings,
@@ -40,7 +41,6 @@ import {
   operationOptions,
 } from './operations.ts'
 import { onAbort } from './signals.ts'
-import { knownOptions } from './warnings.ts'
 
 /** The settings of `openAdmin`. */
 export interface AdminSettings extends ClusterLocation {

@@ -7,7 +7,6 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { withSubject } from '../base/errors.ts'
 import { OptionError } from '../base/options.ts'
 import { defaultClientOptions, KontikiError } from '../client/index.ts'
-import type { StateMachine } from '../state-machine/index.ts'
 import {
   type AnyDefinition,
   type CommandContext,
@@ -15,11 +14,17 @@ import {
   type Functions,
   type MachineDefinition,
   type QueryContext,
-} from './machine-definition.ts'
-import { type Call, type MachineHost, MachineRunner, type Reply } from './machine-runner.ts'
+} from '../machines/machine-definition.ts'
+import {
+  type Call,
+  type MachineHost,
+  MachineRunner,
+  type Reply,
+} from '../machines/machine-runner.ts'
+import { decodeTyped } from '../machines/typed-values.ts'
+import { knownOptions } from '../settings/index.ts'
+import type { StateMachine } from '../state-machine/index.ts'
 import type { OperationSettings, ProposeSettings, QuerySettings } from './operations.ts'
-import { decodeTyped } from './typed-values.ts'
-import { knownOptions } from './warnings.ts'
 
 export type { CommandContext, MachineDefinition, QueryContext }
 

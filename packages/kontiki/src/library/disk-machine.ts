@@ -1,5 +1,7 @@
 /** `defineDiskMachine`: a state machine that keeps its state in files of its own (§5.2). */
 import { checkNames, OptionError } from '../base/options.ts'
+import { checkVersion } from '../machines/machine-definition.ts'
+import type { Reply } from '../machines/machine-runner.ts'
 import {
   bytesCodec,
   type Codec,
@@ -10,8 +12,6 @@ import {
   type StoredCommands,
 } from '../state-machine/index.ts'
 import { resultOf, type Target, type Time } from './define-machine.ts'
-import { checkVersion } from './machine-definition.ts'
-import type { Reply } from './machine-runner.ts'
 import type { KontikiServer } from './open-server.ts'
 import type { ByteClient } from './operations.ts'
 

@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { assert } from '../base/assert.ts'
+import { realStamp } from '../machines/stamps.ts'
 import type { MachineFiles } from '../member/index.ts'
 import {
   bytesCodec,
@@ -26,7 +27,6 @@ import {
   type MaybePromise,
 } from './disk-machine.ts'
 import type { ServerPlan } from './options.ts'
-import { realStamp } from './stamps.ts'
 
 /** The folder of a data directory in which each machine on disk has its own. */
 export const machinesFolder = 'machines'

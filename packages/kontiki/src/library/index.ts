@@ -11,10 +11,15 @@ export type {
 export {
   checkName,
   credentialsOf,
+  knownOptions,
   parseSettings,
   parseValues,
+  pick,
+  quoted,
   tlsFilesIn,
   tlsOf,
+  warnOfIgnored,
+  warnOnce,
 } from '../settings/index.ts'
 export type {
   AddSettings,
@@ -102,4 +107,3 @@ export * from './sharing.ts'
 export { onAbort, withFirstOf } from './signals.ts'
 export type { Telemetry } from './telemetry.ts'
 export { checkTelemetry, OperationReporter, reportServer } from './telemetry.ts'
-export { knownOptions, pick, quoted, warnOfIgnored, warnOnce } from './warnings.ts'

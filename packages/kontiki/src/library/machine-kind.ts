@@ -6,6 +6,7 @@ import { crc32 } from 'node:zlib'
 import { bytesEqual, noBytes } from '../base/bytes.ts'
 import { kindOfDefinition, kindOfServer, type MachineKind } from '../host/index.ts'
 import { decodeKvCommand, migrationCommand, readKvSnapshot } from '../key-value/index.ts'
+import { runnerFeature } from '../machines/state-versions.ts'
 import type { ReadableDisk } from '../ports/index.ts'
 import type { Entry } from '../raft/index.ts'
 import {
@@ -18,7 +19,6 @@ import {
 } from '../state-machine/index.ts'
 import { inspectDirectory, snapshotContent } from '../storage/index.ts'
 import { decodeStoreCommand, readStoreSnapshot, splitPrincipal } from '../store/index.ts'
-import { runnerFeature } from './state-versions.ts'
 
 /** Returns the kind of a machine. `given` is the program's object, before its codecs were added. */
 export function kindOfMachine(machine: Runnable, given: object): MachineKind {

@@ -16,6 +16,7 @@ import type { ServerStatus } from '../replica/index.ts'
 import {
   channelsOf,
   checkName,
+  knownOptions,
   type Login,
   parseSettings,
   type SecretSetting,
@@ -45,7 +46,6 @@ import {
 } from './operations.ts'
 import { onAbort } from './signals.ts'
 import { checkTelemetry, reportOperations, type Telemetry } from './telemetry.ts'
-import { knownOptions } from './warnings.ts'
 
 /**
  * The settings of `openClient`. `codecs` is required if the state machine uses `Uint8Array` for

@@ -12,7 +12,7 @@ import { type ClusterMember, withStorage } from '../member/index.ts'
 import type { Storage } from '../ports/index.ts'
 import { raftOptions, type ServerId } from '../raft/index.ts'
 import { clientListener, type ServerStatus } from '../replica/index.ts'
-import { parseSettings } from '../settings/index.ts'
+import { parseSettings, warnOfIgnored } from '../settings/index.ts'
 import type { Runner, StateMachine } from '../state-machine/index.ts'
 import { NodeClock, type SharedPlaces, TcpDialer, TcpListener } from '../transport/index.ts'
 import { type Data, takePlace } from './data-directory.ts'
@@ -47,7 +47,6 @@ import { type Listener, ServerEmitter, type ServerEvents } from './server-events
 import { onAbort } from './signals.ts'
 import { reportOperations, reportServer } from './telemetry.ts'
 import { ThreadPoolWatch } from './thread-pool.ts'
-import { warnOfIgnored } from './warnings.ts'
 
 /** A running server, returned by `openServer`. */
 export interface KontikiServer<

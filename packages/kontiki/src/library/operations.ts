@@ -16,10 +16,10 @@ import {
   type RequestResult,
   type ResultOf,
 } from '../client/index.ts'
+import { knownOptions } from '../settings/index.ts'
 import { bytesCodec, type Codec, codecFor, type MachineCodecs } from '../state-machine/index.ts'
 import type { ClientMethod, Consistency, RequestFields, ResultFields } from '../wire/index.ts'
 import { onAbort } from './signals.ts'
-import { knownOptions } from './warnings.ts'
 
 /** Settings of a single operation. */
 export interface OperationSettings {

@@ -3,8 +3,8 @@ import fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import { finish } from '../../src/base/steps.ts'
 import { defineMachine } from '../../src/library/define-machine.ts'
-import { decodeGraph, encodeGraph } from '../../src/library/state-graph.ts'
-import { hashedBytesMax, StateHasher } from '../../src/library/state-hash.ts'
+import { decodeGraph, encodeGraph } from '../../src/machines/state-graph.ts'
+import { hashedBytesMax, StateHasher } from '../../src/machines/state-hash.ts'
 import { anyData, nested } from './any-values.ts'
 
 const features = { version: 1, names: ['commands.take'] }

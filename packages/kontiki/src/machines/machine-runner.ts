@@ -1,0 +1,270 @@
+/** Runs the definition of `defineMachine` on one server. */
+import { assert } from '../base/assert.ts'
+import { Random } from '../base/random.ts'
+import { finish, type Steps } from '../base/steps.ts'
+import { warnOnce } from '../settings/index.ts'
+import {
+  ActiveFeatures,
+  type ApplyContext,
+  begun,
+  CommandRefused,
+  type Features,
+  jsonCodec,
+  LocalFailure,
+  type StateDigest,
+  type StateMachine,
+  synchronous,
+} from '../state-machine/index.ts'
+import type { AnyDefinition } from './machine-definition.ts'
+import { realStamp, type Stamp } from './stamps.ts'
+import { decodeGraph } from './state-graph.ts'
+import { StateHasher } from './state-hash.ts'
+import { openSnapshot, StateEncoding } from './state-snapshot.ts'
+import { decodeTree } from './state-tree.ts'
+import { type Baseline, runnerFeature, StateVersions } from './state-versions.ts'
+import { encodeTyped, isJson, type Typed } from './typed-values.ts'
+
+/** The name of a command or query, and its input. */
+export type Call = readonly [name: string, input?: unknown]
+
+/** A command as the leader writes it into the log. The seed is in base64. */
+type StampedCall = readonly [dateMs: number, seed: string, ...call: Call]
+
+/**
+ * `inactive`: not all members have the command or query. `starting`: nothing is active yet.
+ * `absent`: the same for a machine beside the store, which waits for all members. A refusal with a
+ * reason counts as `inactive`, which tells clients of earlier releases that it had no effect.
+ */
+export type Reply =
+  | { readonly value?: unknown; readonly typed?: Typed }
+  | {
+      readonly refusal: 'inactive' | 'starting' | 'absent'
+      readonly refused?: { readonly message: string; readonly reason: Typed }
+    }
+
+/** What a machine takes from outside of the log. A simulation replaces it. */
+export interface MachineHost {
+  stamp(): Stamp
+  /** Reports that the leader does not activate a version, because its migration fails. */
+  migrationFailed(problem: string): void
+}
+
+const realHost: MachineHost = {
+  stamp: realStamp,
+  migrationFailed: (problem) => warnOnce('KONTIKI_MIGRATION_FAILED', problem),
+}
+
+/** The first chunk of a snapshot. */
+type Header = (Features & { readonly baseline?: Baseline }) | null
+
+/** Commands and queries with these types can be called with any input. */
+type AnyFunction = (state: unknown, input: unknown, context: unknown) => unknown
+
+const json = jsonCodec()
+const openingBracket = 0x5b
+
+export class MachineRunner implements StateMachine<Call, Call, Reply> {
+  readonly features: ActiveFeatures
+  declare readonly digestState?: (isUnlimited?: boolean) => StateDigest | null
+  readonly #definition: AnyDefinition<unknown>
+  readonly #host: MachineHost
+  readonly #versions: StateVersions
+  readonly #hasher: StateHasher | undefined
+  #state: unknown
+  /** The default snapshot that still reads the state; null if there is none. */
+  #encoding: StateEncoding | null = null
+  #areFieldsChecked = false
+
+  constructor(definition: AnyDefinition<unknown>, host: MachineHost = realHost) {
+    this.features = new ActiveFeatures(featuresOf(definition))
+    this.#definition = definition
+    this.#host = host
+    this.#state = definition.state()
+    const versions = new StateVersions(definition, this.features)
+    this.#versions = versions
+    this.features.hooks = {
+      initialStates: () => versions.offered(this.#state),
+      tryActivation: (activation) => {
+        const failed = (problem: string): void => host.migrationFailed(problem)
+        return versions.isSafe(this.#state, activation, failed) ? activation : null
+      },
+      activated: (previous, states) => {
+        this.#finishEncoding()
+        this.#state = versions.activated(this.#state, previous, states[''])
+        this.#areFieldsChecked = false
+      },
+    }
+    // A snapshot function may leave out parts of the state that differ between servers.
+    if (definition.snapshot !== undefined) return
+    const hasher = new StateHasher(this.features.known, this.#state)
+    this.#hasher = hasher
+    this.digestState = (isUnlimited) => {
+      hasher.hasDefaults = versions.baseline?.isExact !== true
+      return hasher.hash(this.#state, isUnlimited)
+    }
+  }
+
+  /** Inserts the time of day and a seed at the beginning of a call's JSON. */
+  stamped(command: Uint8Array): Uint8Array {
+    if (this.#versions.baseline === null || command[0] !== openingBracket) return command
+    const { dateMs, seed } = this.#host.stamp()
+    const head = `[${dateMs},"${Buffer.from(seed).toString('base64url')}",`
+    const bytes = Buffer.allocUnsafe(head.length + command.length - 1)
+    bytes.set(command, head.length - 1)
+    bytes.write(head, 'latin1')
+    return bytes
+  }
+
+  apply(call: Call | StampedCall, { index, term, timeMs }: ApplyContext): Reply {
+    this.#finishEncoding()
+    if (!this.#areFieldsChecked) this.#versions.checkFields()
+    this.#areFieldsChecked = true
+    const context = { index, term, timeMs, version: this.features.active?.version }
+    if (this.#versions.baseline === null) return this.#execute('commands', call as Call, context)
+    // The leader accepted this command before it had applied the activation. The client repeats it.
+    if (!isStamped(call)) return { refusal: 'starting' }
+    const [dateMs, seed, ...rest] = call
+    return withStamp(context, dateMs, seed, () => this.#execute('commands', rest, context))
+  }
+
+  stepsBeforeApply(): Steps<void> | null {
+    return this.#encoding?.complete() ?? null
+  }
+
+  query(call: Call): Reply {
+    return this.#execute('queries', call, { version: this.features.active?.version })
+  }
+
+  snapshot(): Iterable<Uint8Array> {
+    const { snapshot } = this.#definition
+    const [{ active }, { baseline }] = [this.features, this.#versions]
+    const header = json.encode(baseline === null ? active : { ...active, baseline })
+    // The state must be read now, before further commands change it.
+    if (snapshot !== undefined) return joined(header, begun(snapshot(this.#state)))
+    const encoding: StateEncoding =
+      this.#encoding ??
+      new StateEncoding(this.#state, () => {
+        if (this.#encoding === encoding) this.#encoding = null
+      })
+    this.#encoding = encoding
+    return begun(encoding.chunks(header))
+  }
+
+  restore(chunks: Iterable<Uint8Array>): void {
+    finish(this.restoreInSteps(chunks))
+  }
+
+  *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
+    const { isGraph, active, rest } = openSnapshot(chunks)
+    const header = json.decode(active) as Header
+    const features = header && { version: header.version, names: header.names }
+    // Throws if the program is too old.
+    new ActiveFeatures(this.features.known).restore(features)
+    const { restore } = this.#definition
+    const read = this.#hasher?.restoring(rest) ?? rest
+    if (isGraph) this.#state = yield* decodeGraph(read)
+    else this.#state = restore === undefined ? yield* decodeTree(read) : restore(read)
+    this.#encoding = null
+    this.#versions.baseline = header?.baseline ?? null
+    this.#areFieldsChecked = false
+    this.features.restore(features)
+  }
+
+  /** Returns to the state before the first entry. */
+  reset(): void {
+    const state = this.#definition.state()
+    if (state === this.#state && Object(state) === state) {
+      throw new LocalFailure('the state machine cannot be emptied: state() returns no new object')
+    }
+    this.#state = state
+    this.#encoding = null
+    this.#versions.baseline = null
+    this.#areFieldsChecked = false
+    this.features.restore(null)
+  }
+
+  #finishEncoding(): void {
+    if (this.#encoding !== null) finish(this.#encoding.complete())
+    assert(this.#encoding === null, 'the state changes only while no snapshot reads it')
+  }
+
+  #execute(kind: 'commands' | 'queries', [name, input]: Call, context: object): Reply {
+    if (this.features.active === null) return { refusal: 'starting' }
+    if (!this.features.has(`${kind}.${name}`)) return { refusal: 'inactive' }
+    const execute = this.#definition[kind]?.[name] as AnyFunction
+    // Until then, each reply must be the one that a member of an earlier release computes.
+    const hasTypes = this.features.has(runnerFeature)
+    let value: unknown
+    try {
+      value = execute(this.#state, input, context)
+    } catch (error) {
+      if (hasTypes && error instanceof CommandRefused) return refusalWithReason(error)
+      throw error
+    }
+    synchronous(value, kind === 'commands' ? 'apply' : 'query')
+    return !hasTypes || value === undefined || isJson(value) ? { value } : typedReply(value)
+  }
+}
+
+function featuresOf({ version, commands, queries, migrate }: AnyDefinition<unknown>): Features {
+  const names = Object.entries({ commands, queries, migrate }).flatMap(([kind, functions]) => {
+    return Object.keys(functions ?? {}).map((name) => `${kind}.${name}`)
+  })
+  return { version, names: [runnerFeature, ...names].sort() }
+}
+
+function isStamped(call: Call | StampedCall): call is StampedCall {
+  return typeof call[0] === 'number' && typeof call[1] === 'string'
+}
+
+/**
+ * Adds the stamp to the context while `action` runs. The additions are not enumerable, and are
+ * removed afterwards, because a command may keep its context in the state, which must be data.
+ */
+function withStamp(context: object, dateMs: number, seed: string, action: () => Reply): Reply {
+  let numbers: Random | undefined
+  const random = (): number => {
+    numbers ??= new Random(seed)
+    return numbers.float()
+  }
+  const stamped: { dateMs?: number; seed?: Uint8Array; random?: () => number } = context
+  Object.defineProperty(context, 'dateMs', { configurable: true, value: dateMs })
+  Object.defineProperty(context, 'seed', { configurable: true, value: Buffer.from(seed, 'base64') })
+  Object.defineProperty(context, 'random', { configurable: true, value: random })
+  try {
+    return action()
+  } finally {
+    delete stamped.random
+    delete stamped.seed
+    delete stamped.dateMs
+  }
+}
+
+/** Throws the refusal again if it has only its message, or a reason that cannot be sent. */
+function refusalWithReason(error: CommandRefused): Reply {
+  if (error.reason === undefined) throw error
+  try {
+    const reason = encodeTyped(error.reason, 'reason', 3)
+    return { refusal: 'inactive', refused: { message: error.message, reason } }
+  } catch (failure) {
+    throw failure instanceof TypeError ? error : failure
+  }
+}
+
+function typedReply(value: unknown): Reply {
+  try {
+    // JSON leaves `value` out. It is there for tests that call a server's machine directly.
+    return Object.defineProperty({ typed: encodeTyped(value, 'result', 2) }, 'value', { value })
+  } catch (error) {
+    if (!(error instanceof TypeError)) throw error
+    throw new TypeError(
+      `it has run to its end, but its result cannot be sent, because ${error.message}; return ` +
+        'plain objects, arrays, Maps, Sets, Dates, bytes and primitives',
+    )
+  }
+}
+
+function* joined(first: Uint8Array, rest: Iterable<Uint8Array>): Generator<Uint8Array> {
+  yield first
+  yield* rest
+}

@@ -1,0 +1,118 @@
+/**
+ * Brings the state of a defined machine to a new version: adds the new fields of `state()`, and
+ * runs migrations. docs/decisions/0038-the-log-contains-the-initial-state.md has the reasons.
+ */
+
+import { types } from 'node:util'
+import { isPlainObject } from '../base/realms.ts'
+import { quoted, warnOnce } from '../settings/index.ts'
+import { textOf } from '../state-machine/index.ts'
+import { define, flag } from './state-objects.ts'
+
+export interface Upgrade {
+  /** The initial state of the version so far; undefined if the log does not contain it. */
+  readonly before: unknown
+  /** Returns a copy of the initial state of the new version; undefined if the log lacks it. */
+  readonly after: () => unknown
+  readonly migrations: readonly (readonly [version: number, migrate: (state: never) => unknown])[]
+}
+
+/** Returns the state for the new version. Changes `old`. Throws if a migration fails. */
+export function upgradeState(old: unknown, { before, after, migrations }: Upgrade): unknown {
+  const initial = after()
+  const oldFields = isPlainObject(old) ? Object.keys(old) : []
+  let state = withNewFields(old, before, initial)
+  if (migrations.length === 0) return state
+  for (const [version, migrate] of migrations) state = migrated(state, version, migrate)
+  if (initial === undefined) return state
+  const name = `migrate[${migrations.at(-1)?.[0]}]`
+  const advice = 'change the state in place and return nothing, or return the whole new state'
+  // An arrow function such as `(state) => (state.list = [])` returns a value by accident.
+  if (kindOf(state) !== kindOf(initial) && initial !== null && state !== old) {
+    const problem = `${name} returned ${kindOf(state)}, but state() returns ${kindOf(initial)}`
+    throw new TypeError(`${problem}: ${advice}`)
+  }
+  if (isPlainObject(state) && isPlainObject(initial)) {
+    const fields = state
+    const lost = oldFields.find((key) => Object.hasOwn(initial, key) && !Object.hasOwn(fields, key))
+    if (lost !== undefined && state !== old) {
+      throw new TypeError(`${name} returned a state without the field ${lost}: ${advice}`)
+    }
+  }
+  // A migration can have replaced the objects that got the new fields.
+  return withNewFields(state, before, after())
+}
+
+function migrated(state: unknown, version: number, migrate: (state: never) => unknown): unknown {
+  let result: unknown
+  try {
+    result = migrate(state as never)
+  } catch (cause) {
+    throw new Error(`migrate[${version}] threw: ${textOf(cause)}`, { cause })
+  }
+  if (!types.isPromise(result)) return result === undefined ? state : result
+  result.catch(() => {})
+  throw new TypeError(`migrate[${version}] returned a promise: a state machine is synchronous`)
+}
+
+function kindOf(value: unknown): string {
+  return `a value of type ${Object.prototype.toString.call(value).slice(8, -1)}`
+}
+
+/**
+ * Adds the fields that `after` has and `before` lacks, also in nested plain objects. A field that
+ * both have is not added: a command has deleted it.
+ */
+function withNewFields(
+  state: unknown,
+  before: unknown,
+  after: unknown,
+  seen: Set<unknown> = new Set(),
+): unknown {
+  if (!isPlainObject(state) || !isPlainObject(after) || seen.has(after)) return state
+  const known = isPlainObject(before) ? before : {}
+  let changed = state
+  seen.add(after)
+  for (const [key, initial] of Object.entries(after)) {
+    const [isNew, isThere] = [!Object.hasOwn(known, key), Object.hasOwn(state, key)]
+    if (!isNew && !isThere) continue
+    const older = isNew ? undefined : known[key]
+    const isSpoilt = isNew && Number.isNaN(state[key]) && !Number.isNaN(initial)
+    if (isSpoilt) warnOfEarlyUse(key)
+    const isKept = isThere && !isSpoilt
+    const value = isKept ? withNewFields(state[key], older, initial, seen) : initial
+    if (!isNew && Object.is(value, state[key])) continue
+    if (!Object.isExtensible(changed)) changed = { ...state }
+    // A member that replays a log without initial states has had the new field from the start. The
+    // field moves to the end, where the other members have it.
+    if (isNew) delete changed[key]
+    define(changed, [key, value, flag.all])
+  }
+  seen.delete(after)
+  return changed
+}
+
+/** `state.count++` gives NaN as long as the field does not exist. */
+function warnOfEarlyUse(field: string): void {
+  warnOnce(
+    'KONTIKI_STATE_CHANGED',
+    `a command has used the new field ${quoted(field)} before its version became active, so the ` +
+      'field starts again at its initial value: check context.version before you use a new field',
+  )
+}
+
+/** Returns the path of a field that `after` has and `before` lacks; null if there is none. */
+export function findNewField(
+  before: unknown,
+  after: unknown,
+  seen: Set<unknown> = new Set(),
+): string | null {
+  if (!isPlainObject(before) || !isPlainObject(after) || seen.has(after)) return null
+  seen.add(after)
+  for (const key of Object.keys(after)) {
+    if (!Object.hasOwn(before, key)) return key
+    const rest = findNewField(before[key], after[key], seen)
+    if (rest !== null) return `${key}.${rest}`
+  }
+  return null
+}

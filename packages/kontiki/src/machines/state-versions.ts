@@ -1,0 +1,176 @@
+/**
+ * The state of a defined machine across the versions of its program. Each activation contains the
+ * initial state of its version, so the state depends only on the log, and never on the `state()` of
+ * the program that replays it.
+ */
+
+import { quoted, warnOnce } from '../settings/index.ts'
+import {
+  type Activation,
+  type ActiveFeatures,
+  type Features,
+  type InitialStates,
+  includesFeatures,
+  LocalFailure,
+  textOf,
+} from '../state-machine/index.ts'
+import type { AnyDefinition } from './machine-definition.ts'
+import {
+  areDifferent,
+  copySmallState,
+  recordedState,
+  recordState,
+  unrecorded,
+} from './state-record.ts'
+import { findNewField, type Upgrade, upgradeState } from './state-upgrade.ts'
+
+/**
+ * The feature of Kontiki itself with which activations have initial states, commands have the time
+ * of day, and results have more types than JSON.
+ */
+export const runnerFeature = 'defineMachine format 2'
+
+/** The initial state of the active version, as snapshots store it. */
+export interface Baseline {
+  readonly record: string
+  /** False if earlier entries were applied to the `state()` of each server's own program. */
+  readonly isExact: boolean
+}
+
+/** After a failed migration, the leader skips up to this number of attempts, one each second. */
+const skippedTrialsMax = 60
+
+export class StateVersions {
+  /** Null until the log has had an initial state. Earlier releases wrote none. */
+  baseline: Baseline | null = null
+  readonly #definition: AnyDefinition<unknown>
+  readonly #features: ActiveFeatures
+  #ownRecord: string | null = null
+  #failedTrials = 0
+  #trialsToSkip = 0
+
+  constructor(definition: AnyDefinition<unknown>, features: ActiveFeatures) {
+    this.#definition = definition
+    this.#features = features
+  }
+
+  /** Returns the initial state of this program, as long as an activation may need it. */
+  offered(state: unknown): InitialStates {
+    const { active, known } = this.#features
+    if (includesFeatures(active, known)) return {}
+    const initial = (): unknown => (active === null ? state : this.#definition.state())
+    // A `restore` that refills the program's only state object must never get an initial state.
+    const isShared = (): boolean => this.#hasOwnRestore && this.#definition.state() === state
+    this.#ownRecord ??= isShared() ? unrecorded : recordState(initial(), this.#definition)
+    return { '': this.#ownRecord }
+  }
+
+  /**
+   * Runs the migrations of an activation on two copies of the state, if the state is small enough.
+   * Returns false if they fail or disagree. In the log, that would stop or split all servers.
+   */
+  isSafe(state: unknown, activation: Activation, failed: (problem: string) => void): boolean {
+    const { active } = this.#features
+    if (active === null || this.#migrations(active, activation).length === 0) return true
+    if (this.#trialsToSkip-- > 0) return false
+    try {
+      const migrated = (): unknown => {
+        const small = copySmallState(state, this.#definition)
+        const record = activation.initialStates?.['']
+        return small && upgradeState(small.copy, this.#upgrade(active, activation, record))
+      }
+      if (!areDifferent(migrated(), migrated(), this.#definition)) return true
+      throw new Error('its migration gave two results for one state, so it is not deterministic')
+    } catch (error) {
+      this.#trialsToSkip = Math.min(2 ** this.#failedTrials++, skippedTrialsMax)
+      const advice = 'correct the migration and deploy again, or go back to the previous program'
+      failed(`version ${activation.version} is not activated: ${textOf(error)}; ${advice}`)
+      return false
+    }
+  }
+
+  /** Returns the state after an entry that has activated new features. */
+  activated(state: unknown, previous: Features | null, record: string | undefined): unknown {
+    const active = this.#features.active as Features
+    // A member of an earlier release applies this entry too, and does not change its state.
+    if (!this.#features.has(runnerFeature)) return state
+    if (record === unrecorded) warnOfUnrecorded()
+    // A later program cannot replay the entries of an earlier release.
+    if (previous !== null && this.baseline === null) this.#features.onSnapshotWanted()
+    let next = state
+    let isExact = record !== unrecorded
+    if (previous === null) {
+      // The program's own objects are kept if they are equal.
+      if (record && record !== recordState(state, this.#definition)) next = this.#decode(record)
+    } else if (
+      includesFeatures({ ...previous, names: [...previous.names, runnerFeature] }, active)
+    ) {
+      // Only Kontiki is new, which must not change the state.
+      isExact = false
+    } else next = this.#upgraded(state, previous, record)
+    if (record !== undefined) {
+      this.baseline = { record: record || (this.baseline?.record ?? unrecorded), isExact }
+    }
+    return next
+  }
+
+  /** Warns if `state()` has a field that no activation will add. */
+  checkFields(): void {
+    const { active, known } = this.#features
+    if (!this.baseline?.isExact || !includesFeatures(active, known)) return
+    if (this.baseline.record === this.#ownRecord || this.#hasOwnRestore) return
+    const field = findNewField(this.#decode(this.baseline.record), this.#definition.state())
+    if (field === null) return
+    warnOnce(
+      'KONTIKI_STATE_CHANGED',
+      `state() has the field ${quoted(field)}, which version ${known.version} of the state ` +
+        'machine did not have when it became active: increase version, so that the field is added',
+    )
+  }
+
+  get #hasOwnRestore(): boolean {
+    return this.#definition.restore !== undefined
+  }
+
+  #upgraded(state: unknown, previous: Features, record: string | undefined): unknown {
+    const active = this.#features.active as Features
+    try {
+      return upgradeState(state, this.#upgrade(previous, active, record))
+    } catch (cause) {
+      const problem = `the state cannot be brought to version ${active.version}: ${textOf(cause)}`
+      throw new LocalFailure(`${problem}; correct the migration, and start all servers again`, {
+        cause,
+      })
+    }
+  }
+
+  #upgrade(from: Features, to: Features, record: string | undefined): Upgrade {
+    return {
+      before: this.#decode(this.baseline?.record ?? unrecorded),
+      after: () => (record === undefined ? this.#definition.state() : this.#decode(record)),
+      migrations: this.#migrations(from, to),
+    }
+  }
+
+  /** A migration that a later program adds for an earlier version never runs. */
+  #migrations(from: Features, to: Features): Upgrade['migrations'] {
+    return Object.entries(this.#definition.migrate ?? {})
+      .filter(([key]) => to.names.includes(`migrate.${key}`))
+      .map(([key, migrate]) => [Number(key), migrate] as const)
+      .filter(([version]) => version > from.version)
+      .sort(([one], [other]) => one - other)
+  }
+
+  #decode(record: string): unknown {
+    return record === unrecorded ? undefined : recordedState(record, this.#definition)
+  }
+}
+
+function warnOfUnrecorded(): void {
+  warnOnce(
+    'KONTIKI_STATE_NOT_RECORDED',
+    'the result of state() is too large for the log, is not a new object, or has values that a ' +
+      'snapshot cannot contain. New fields are not added, and servers can differ if a later ' +
+      'version changes state(): return a small new state, and fill it with a command',
+  )
+}

@@ -1,0 +1,45 @@
+/** The callbacks of Drizzle's driver `sqlite-proxy`. */
+import type { Database } from '../client/database.ts'
+import { refusal } from '../engine/errors.ts'
+import type { Params, Table } from '../engine/values.ts'
+import { transactionControl } from './session.ts'
+
+export type DrizzleMethod = 'run' | 'all' | 'values' | 'get'
+
+/** What Drizzle expects of a driver; the result of `run` also has `changes`. */
+export interface DrizzleResult extends Omit<Table, 'rows'> {
+  rows: unknown[]
+}
+
+export function drizzleResult(
+  table: Omit<Table, 'rows'> & { readonly rows: readonly unknown[] },
+  method?: DrizzleMethod,
+): DrizzleResult {
+  return { ...table, rows: (method === 'get' ? table.rows[0] : table.rows) as unknown[] }
+}
+
+/**
+ * Returns the first two arguments for `drizzle` of `drizzle-orm/sqlite-proxy`.
+ *
+ * @deprecated Use `drizzle` of `kontiki/drizzle`. These callbacks cannot see which transaction a
+ * statement belongs to, so `transaction()` is refused.
+ */
+export function drizzleCallbacks(
+  db: Database,
+): [
+  (sql: string, params: Params, method: DrizzleMethod) => Promise<DrizzleResult>,
+  (batch: { sql: string; params: Params; method: DrizzleMethod }[]) => Promise<DrizzleResult[]>,
+] {
+  return [
+    async (sql, params, method) => {
+      if (transactionControl(sql) === null)
+        return drizzleResult(await db.table(sql, params), method)
+      const advice =
+        'create the ORM with drizzle(db) of kontiki/drizzle, and call its transaction()'
+      throw refusal(`${sql.toUpperCase()} on a connection that all callers share`, advice)
+    },
+    async (batch) => {
+      return (await db.tables(batch)).map((table, i) => drizzleResult(table, batch[i]?.method))
+    },
+  ]
+}

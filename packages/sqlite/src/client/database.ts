@@ -1,0 +1,321 @@
+/** The database as programs use it: in a member, through the network, and in a simulation. */
+import { randomUUID } from 'node:crypto'
+import { createReadStream, statSync } from 'node:fs'
+import { resolve as absolute } from 'node:path'
+import type { DiskCalls, OperationSettings, QuerySettings } from 'kontiki'
+import { checkTime } from 'kontiki/internal/client'
+import { knownOptions, operationOptions, queryOptions } from 'kontiki/internal/library'
+import type { Checksum, Position } from '../engine/checksum.ts'
+import {
+  type Command,
+  decodeQuery,
+  hashOfMigration,
+  type Query,
+  type Step,
+} from '../engine/commands.ts'
+import { changedMigration } from '../engine/engine.ts'
+import { refusal, SqlError } from '../engine/errors.ts'
+import { isRead, remembered } from '../engine/sql-text.ts'
+import {
+  decodeResponse,
+  encode,
+  encodeCommand,
+  type PackedTable,
+  type Params,
+} from '../engine/values.ts'
+import { catchUp, type Route, within } from './route.ts'
+import { noParams, Statements } from './statements.ts'
+import {
+  type InteractiveTransaction,
+  OpenTransaction,
+  type TransactionSettings,
+  transactionOptions,
+} from './transaction.ts'
+import { TurnTaker } from './turn-taker.ts'
+import { type WriteCommand, Writer } from './writer.ts'
+
+/** The settings of `Database.call`. */
+export interface CallSettings extends OperationSettings {
+  /** The version of the procedure. Default: the highest that all members have. */
+  readonly version?: number
+}
+
+const noSettings: QuerySettings = {}
+const endless = { timeoutMs: Number.POSITIVE_INFINITY }
+const importPartBytes = 512 * 1024
+
+/** How often the callback of a transaction runs before a conflict is reported. */
+const attemptsMax = 10
+
+/** The failures of a trial that lie with its server, and not with its SQL. */
+const passingCodes = /^(TRIAL_FAILED|TIMEOUT|CLOSED|SQLITE_(BUSY|FULL|IOERR|CANTOPEN))$/
+
+/** Interval at which a call is repeated while its procedure is not active. */
+export const activationPauseMs = 100
+
+/**
+ * A replicated SQLite database. Each write is applied exactly once, and is on the disks of a
+ * majority when its promise resolves. Queries are linearizable by default.
+ *
+ * The methods reject with a {@link SqlError} if SQL has failed, and with a `KontikiError` if the
+ * cluster has.
+ */
+export class Database extends Statements {
+  readonly #route: Route
+  readonly #turns: TurnTaker
+  readonly #writer: Writer
+  readonly #migrations: readonly string[]
+  /** Whether a text of SQL is a query. */
+  readonly #reads = new Map<string, boolean>()
+  #isMigrated: boolean
+  #migrating: Promise<void> | null = null
+
+  /** @internal */
+  constructor(route: Route, migrations: readonly string[]) {
+    super()
+    this.#route = route
+    this.#turns = new TurnTaker(route)
+    this.#writer = new Writer(route, this.#turns)
+    this.#migrations = migrations
+    this.#isMigrated = this.#countRun(route.migrated ?? []) === migrations.length
+  }
+
+  /**
+   * Runs a callback in a serializable transaction, and resolves with its result after the commit.
+   * If the callback throws, nothing is changed. After a conflict, the callback runs again.
+   *
+   * @example
+   * ```ts
+   * await db.transaction(async (tx) => {
+   *   const taken = await tx.all('SELECT seat FROM seats WHERE name = ?', ['Ada'])
+   *   if (taken.length < 4) await tx.run('INSERT INTO seats VALUES (?, ?)', ['12A', 'Ada'])
+   * })
+   * ```
+   */
+  async transaction<Result>(
+    callback: (tx: InteractiveTransaction) => Result | PromiseLike<Result>,
+    settings?: TransactionSettings,
+  ): Promise<Result> {
+    if (typeof callback !== 'function') {
+      throw new SqlError('BAD_INPUT', 'transaction takes a function; db.begin() needs none')
+    }
+    for (let attempt = 1; ; attempt++) {
+      const tx = await this.begin(settings)
+      try {
+        const result = await callback(tx)
+        await tx.commit()
+        return result
+      } catch (error) {
+        await tx.rollback()
+        // An ORM may have wrapped the conflict in an error of its own.
+        if (!tx.hasConflict || attempt === attemptsMax) throw error
+      }
+    }
+  }
+
+  /**
+   * Begins a serializable transaction, which the caller ends with `commit` or `rollback`. Nothing
+   * repeats it: after a conflict, its calls reject with the code `CONFLICT`.
+   */
+  async begin(given: TransactionSettings = {}): Promise<OpenTransaction> {
+    const settings = knownOptions('a transaction', given, transactionOptions)
+    const { timeoutMs, holdMs = Infinity } = settings
+    if (timeoutMs !== undefined) checkTime('timeoutMs', timeoutMs)
+    if (holdMs !== Infinity) checkTime('holdMs', holdMs)
+    if (!this.#isMigrated) await this.#migrated(settings)
+    const { ticket, dateMs } = await this.#turns.beginTransaction(settings)
+    return new OpenTransaction(this.#route, ticket, dateMs, settings)
+  }
+
+  /** Runs a procedure of the members in one transaction, and resolves with its result. */
+  async call<Result = unknown>(
+    name: string,
+    args: readonly unknown[] = [],
+    given: CallSettings = {},
+  ): Promise<Result> {
+    const { version = null, ...settings } = knownOptions('call', given, callOptions)
+    if (typeof name !== 'string' || !Array.isArray(args)) {
+      throw new SqlError('BAD_INPUT', 'call takes the name of a procedure, and an array')
+    }
+    for (let waitedMs = activationPauseMs; ; waitedMs += activationPauseMs) {
+      try {
+        return (await this.#write(['call', name, version, args], settings)) as Result
+      } catch (error) {
+        const isEarly = error instanceof SqlError && error.code === 'NOT_ACTIVE'
+        const hasTime = waitedMs < (settings.timeoutMs ?? this.#route.timeoutMs)
+        const pause = isEarly && hasTime ? this.#route.pauseFor?.(name) : undefined
+        if (pause === undefined) throw error
+        await pause
+      }
+    }
+  }
+
+  /** Resolves when the cluster answers and the migrations have run. By default, without a limit. */
+  async ready(given: OperationSettings = {}): Promise<void> {
+    const settings = { ...endless, ...knownOptions('ready', given, operationOptions) }
+    await catchUp(this.#route, settings)
+    if (!this.#isMigrated) await this.#migrated(settings)
+    await this.#route.ready?.(settings)
+  }
+
+  /**
+   * Compares the checksums of the whole content, while writes go on. Resolves if all members have
+   * the same, and rejects with the code `DIVERGED` if not. The timeout applies to each part.
+   */
+  async compare(given: OperationSettings = {}): Promise<void> {
+    const settings = knownOptions('compare', given, operationOptions)
+    const { compare, timeoutMs } = this.#route
+    if (compare === undefined) await runChecksums(this.#route, [''], settings)
+    else await compare({ ...settings, timeoutMs: settings.timeoutMs ?? timeoutMs })
+  }
+
+  /**
+   * On a member, writes a plain SQLite file with every write that was completed before. Writes go
+   * on. The timeout applies only to the wait for those writes.
+   */
+  async backup(path: string, given: OperationSettings = {}): Promise<void> {
+    const settings = knownOptions('backup', given, operationOptions)
+    const { backup } = this.#route
+    if (backup === undefined) throw refusal('a backup', 'another process has the data directory')
+    await catchUp(this.#route, settings)
+    await backup(absolute(path), settings.signal)
+  }
+
+  /**
+   * Replaces the database by a SQLite file of this machine. No table of the database may have rows,
+   * and no program may use the file. There is no timeout by default.
+   */
+  async import(path: string, given: OperationSettings = {}): Promise<void> {
+    const settings = { ...endless, ...knownOptions('import', given, operationOptions) }
+    for (const log of [`${path}-wal`, `${path}-journal`]) {
+      if (!statSync(log, { throwIfNoEntry: false })?.size) continue
+      throw new SqlError('REFUSED', `${log} has changes: open and close the file with SQLite first`)
+    }
+    const id = randomUUID()
+    let offset = 0
+    for await (const part of createReadStream(path, { highWaterMark: importPartBytes })) {
+      await propose(this.#route, ['part', id, offset, part], settings)
+      offset += part.length
+    }
+    await propose(this.#route, ['import', id, offset], settings)
+    this.#isMigrated = this.#migrations.length === 0
+    this.#migrating = null
+  }
+
+  /** @internal */
+  protected execute(
+    sql: string,
+    params: Params = noParams,
+    given: QuerySettings = noSettings,
+    isFirstOnly: boolean,
+  ): PackedTable | Promise<PackedTable> {
+    const settings = knownOptions('a statement', given, queryOptions)
+    if (typeof sql !== 'string') throw new SqlError('BAD_INPUT', 'the SQL must be a string')
+    if (!(this.#reads.get(sql) ?? remembered(this.#reads, sql, () => isRead(sql)))) {
+      const { consistency: _, ...others } = settings
+      const tables = this.#write(['batch', [sql, params, null]], others) as Promise<[PackedTable]>
+      return tables.then(([table]) => table)
+    }
+    const { timeoutMs = this.#route.timeoutMs, signal } = settings
+    checkTime('timeoutMs', timeoutMs)
+    const query: Query = [sql, params, isFirstOnly, Math.ceil(Math.min(timeoutMs, 2 ** 31))]
+    const { read } = this.#route
+    const isDirect = settings.consistency === 'stale' && this.#isMigrated && signal === undefined
+    if (read !== undefined && isDirect) return read(query)
+    // The copy keeps later changes of the caller's values out of the query.
+    const bytes = encode(query)
+    if (this.#isMigrated) return this.#query(bytes, settings)
+    return this.#migrated(settings).then(() => this.#query(bytes, settings))
+  }
+
+  /** @internal */
+  protected executeBatch(
+    steps: readonly Step[],
+    settings: OperationSettings,
+  ): Promise<PackedTable[]> {
+    return this.#write(['batch', ...steps], settings) as Promise<PackedTable[]>
+  }
+
+  async #query(query: Uint8Array, settings: QuerySettings): Promise<PackedTable> {
+    const route = this.#route
+    if (route.read === undefined) {
+      return decodeResponse(await route.query(query, settings)) as PackedTable
+    }
+    if (settings.consistency !== 'stale') await catchUp(route, settings)
+    return route.read(decodeQuery(query), settings.signal)
+  }
+
+  async #write(command: WriteCommand, settings: OperationSettings): Promise<unknown> {
+    const bytes = encodeCommand(command)
+    if (!this.#isMigrated) await this.#migrated(settings)
+    return await this.#writer.write(command, bytes, settings)
+  }
+
+  /** Returns how many of the migrations have run. Throws if one of them had another text. */
+  #countRun(hashes: readonly unknown[]): number {
+    const run = this.#migrations.slice(0, hashes.length)
+    const changed = run.findIndex((script, i) => hashOfMigration(script) !== hashes[i])
+    if (changed !== -1) throw changedMigration(changed + 1)
+    return run.length
+  }
+
+  /** Waits for the migrations. They go on if this call gives up. */
+  #migrated({ timeoutMs = this.#route.timeoutMs, signal }: OperationSettings): Promise<void> {
+    this.#migrating ??= this.#migrate()
+    const problem = 'the migrations have not ended: they take long, or there is no majority'
+    return within(this.#migrating, timeoutMs, signal, problem)
+  }
+
+  async #migrate(): Promise<void> {
+    const sql = 'SELECT hash FROM _kontiki_migrations ORDER BY number'
+    let done = 0
+    try {
+      const [, rows] = await this.#query(encode([sql, [], false, 2 ** 31]), endless)
+      for (done = this.#countRun(rows.flat()); done < this.#migrations.length; done++) {
+        const command = ['migrate', done + 1, this.#migrations[done] ?? ''] as const
+        await this.#writer.write(command, encode(command), endless)
+      }
+      await catchUp(this.#route, endless)
+      this.#isMigrated = true
+    } catch (error) {
+      // A migration that has failed would fail again. Other errors can pass.
+      if (!(error instanceof SqlError) || passingCodes.test(error.code)) this.#migrating = null
+      if (error instanceof SqlError && error.code !== 'MIGRATION_CHANGED') {
+        throw new SqlError(error.code, `migration ${done + 1}: ${error.message}`, error.statement)
+      }
+      throw error
+    }
+  }
+}
+
+const callOptions = [...operationOptions, 'version'] as const
+
+export async function propose(
+  calls: DiskCalls,
+  command: Command,
+  settings?: OperationSettings,
+): Promise<unknown> {
+  return decodeResponse(await calls.propose(encode(command), settings))
+}
+
+/** Makes the servers compare one part of the content. Returns the position of the next. */
+export async function comparePart(
+  calls: DiskCalls,
+  from: Position,
+  run: string,
+  settings?: OperationSettings,
+): Promise<Position | null> {
+  return ((await propose(calls, ['checksum', from, run], settings)) as Checksum)[1]
+}
+
+/** Does that for all parts from a position on. Returns the name of this run. */
+export async function runChecksums(
+  calls: DiskCalls,
+  from: Position,
+  settings: OperationSettings,
+): Promise<string> {
+  const run = randomUUID()
+  for (let at: Position | null = from; at !== null; )
+    at = await comparePart(calls, at, run, settings)
+  return run
+}

@@ -1,0 +1,108 @@
+/** The calls that a database and its transactions have in common. */
+import type { OperationSettings, QuerySettings } from 'kontiki'
+import { knownOptions, operationOptions } from 'kontiki/internal/library'
+import type { Step } from '../engine/commands.ts'
+import { SqlError } from '../engine/errors.ts'
+import {
+  objectOf,
+  type PackedTable,
+  type Params,
+  type Row,
+  type RunResult,
+  resultOf,
+  type Table,
+  unpacked,
+} from '../engine/values.ts'
+
+/** A statement of a batch. */
+export interface BatchStatement {
+  readonly sql: string
+  readonly params?: Params
+  /** The batch fails unless the statement returns this many rows, or changes this many. */
+  readonly expectRows?: number
+}
+
+export const noParams: Params = []
+
+/** The calls that run SQL, on a database or in one of its transactions. */
+export abstract class Statements {
+  /** Runs one statement. Resolves with the number of changed rows, and those of `RETURNING`. */
+  async run<Shape = Row>(
+    sql: string,
+    params?: Params,
+    settings?: QuerySettings,
+  ): Promise<RunResult<Shape>> {
+    return resultOf(await this.execute(sql, params, settings, false))
+  }
+
+  /** Returns all rows of a statement. */
+  async all<Shape = Row>(sql: string, params?: Params, settings?: QuerySettings): Promise<Shape[]> {
+    return resultOf<Shape>(await this.execute(sql, params, settings, false)).rows
+  }
+
+  /** Returns the first row of a statement; undefined if it has none. */
+  async get<Shape = Row>(
+    sql: string,
+    params?: Params,
+    settings?: QuerySettings,
+  ): Promise<Shape | undefined> {
+    const table = this.execute(sql, params, settings, true)
+    const [columns, [row]] = table instanceof Promise ? await table : table
+    return row && (objectOf(columns, row) as Shape)
+  }
+
+  /** Like `run`, with each row as an array. So columns can have equal names. */
+  async table(sql: string, params?: Params, settings?: QuerySettings): Promise<Table> {
+    return unpacked(await this.execute(sql, params, settings, false))
+  }
+
+  /** Runs several statements, of which all take effect or none. */
+  async batch(
+    statements: readonly BatchStatement[],
+    settings?: OperationSettings,
+  ): Promise<RunResult[]> {
+    return (await this.#batch(statements, settings)).map((table) => resultOf(table))
+  }
+
+  /** Like `batch`, with each row as an array. */
+  async tables(
+    statements: readonly BatchStatement[],
+    settings?: OperationSettings,
+  ): Promise<Table[]> {
+    return (await this.#batch(statements, settings)).map(unpacked)
+  }
+
+  /** @internal */
+  protected abstract execute(
+    sql: string,
+    params: Params | undefined,
+    settings: QuerySettings | undefined,
+    isFirstOnly: boolean,
+  ): PackedTable | Promise<PackedTable>
+
+  /** @internal */
+  protected abstract executeBatch(
+    steps: readonly Step[],
+    settings: OperationSettings,
+  ): Promise<PackedTable[]>
+
+  #batch(
+    statements: readonly BatchStatement[],
+    given: OperationSettings = {},
+  ): Promise<PackedTable[]> {
+    if (!Array.isArray(statements)) throw badBatch()
+    const steps = statements.map((statement): Step => {
+      const { sql, params = noParams, expectRows = null, ...others } = statement ?? {}
+      const isCount = expectRows === null || (Number.isSafeInteger(expectRows) && expectRows >= 0)
+      // A misspelt condition must not be ignored. Query builders pass larger objects.
+      const isMisspelt = Object.keys(others).some((name) => /^(expect|param)/.test(name))
+      if (typeof sql !== 'string' || !isCount || isMisspelt) throw badBatch()
+      return [sql, params, expectRows]
+    })
+    return this.executeBatch(steps, knownOptions('batch', given, operationOptions))
+  }
+}
+
+function badBatch(): SqlError {
+  return new SqlError('BAD_INPUT', 'a batch must be an array of { sql, params?, expectRows? }')
+}

@@ -1,0 +1,477 @@
+/**
+ * One server's copy of the database, as a machine on disk. Short statements run on the event loop,
+ * and all other work in helper processes.
+ *
+ * The file is `N.sqlite`. A restore or an import renames a complete file to the next number, so an
+ * old write-ahead log can never be applied to a new file.
+ */
+
+import { once } from 'node:events'
+import { existsSync, readdirSync, rmSync, statSync } from 'node:fs'
+import { type FileHandle, open, rename, rm } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { type DiskBatch, type DiskState, KontikiError } from 'kontiki'
+import { assert } from 'kontiki/internal/base/assert.js'
+import { onAbort, packageFile, warnOnce } from 'kontiki/internal/library'
+import { describeBuild } from '../engine/builds.ts'
+import type { Position } from '../engine/checksum.ts'
+import { decodeCommand, decodeQuery, type Query } from '../engine/commands.ts'
+import type { DatabaseDefinition } from '../engine/definition.ts'
+import { Engine, ownTables } from '../engine/engine.ts'
+import { codeOf, isDoubtful, SqlError } from '../engine/errors.ts'
+import { readBuilds } from '../engine/notes.ts'
+import { isRequest } from '../engine/requests.ts'
+import {
+  encode,
+  encodeError,
+  encodeTable,
+  errorCodeOf,
+  type PackedTable,
+  resultBytesMax,
+} from '../engine/values.ts'
+import { HelperPool } from './helper-pool.ts'
+import { JobQueue, withSystemCode } from './job-queue.ts'
+import { fileSettings, walBytesMax } from './jobs.ts'
+import { QueryGate } from './query-gate.ts'
+import { RequestServer } from './request-server.ts'
+
+/** A running query keeps the write-ahead log from being emptied. */
+export const queryTimeoutMsMax = 300_000
+
+const longWriteMs = 30_000
+/** The signals that end a helper because of what it runs, and not because of another process. */
+const crashSignals = ['SIGSEGV', 'SIGBUS', 'SIGABRT', 'SIGILL', 'SIGFPE', 'SIGTRAP']
+const chunkBytes = 256 * 1024
+
+/** One sync of gigabytes would keep the disk from the log, and from the event loop's reads. */
+const unsyncedBytesMax = 16 * 1024 * 1024
+
+type FileSettings = Omit<DatabaseDefinition, 'migrations'>
+
+interface Generation {
+  readonly number: number
+  readonly path: string
+  readonly inode: number
+  readonly engine: Engine
+  readonly helpers: HelperPool
+  /** Stays open: closing any descriptor of a file drops all locks that the process has on it. */
+  handle?: Promise<FileHandle>
+}
+
+export class DatabaseFile implements DiskState {
+  /** Receives this copy's result of each command `checksum`. */
+  onChecksum: (from: Position, run: string, result: Uint8Array) => void = () => {}
+  /** Resolves when the other members are known to have had the same doubtful failure. */
+  confirmFailure: (index: number, code: string) => Promise<void> = async () => {}
+  /** Answers the requests for turns and trials. */
+  readonly requests: RequestServer
+  readonly #directory: string
+  readonly #settings: FileSettings
+  #current: Generation
+  /** The jobs that need SQLite's lock for writing. Commands wait for them. */
+  readonly #writes = new JobQueue()
+  readonly #syncs = new JobQueue()
+  /** Queries wait for these confirmations, because this copy may lack a write that others have. */
+  readonly #doubts = new JobQueue()
+  readonly #queries = new QueryGate()
+  /** A snapshot reads the file, so no checkpoint may change it. */
+  #isPinned = false
+  #checkpointAtBytes = walBytesMax
+  #diskFailure: unknown = null
+  #batches = 0
+  /** For the status, which must also be available while the file cannot be read. */
+  #migrationCount = 0
+  #isClosed = false
+  /** The last command that this copy has. */
+  #index = 0
+  /** Called when the index has changed. */
+  readonly #waiting: (() => void)[] = []
+
+  constructor(directory: string, settings: FileSettings) {
+    // Throws in a bundle, which has neither the driver nor the program of the helpers.
+    packageFile(import.meta.url, '../../dist/index.js', 'kontiki/sqlite')
+    this.#directory = directory
+    this.#settings = settings
+    const names = readdirSync(directory)
+    const number = Math.max(
+      1,
+      ...names.map((name) => Number(/^(\d+)\.sqlite$/.exec(name)?.[1] ?? 0)),
+    )
+    const isOld = (name: string): boolean => /^(\d+|next)\.sqlite/.test(name)
+    for (const name of names.filter((one) => isOld(one) && !one.startsWith(`${number}.`))) {
+      rmSync(join(directory, name))
+    }
+    this.#current = this.#open(number)
+    this.requests = new RequestServer({
+      ...settings,
+      directory,
+      current: () => {
+        this.#checkOpen()
+        return this.#current
+      },
+      index: () => this.#index,
+      lock: (job) => this.#writes.add(job),
+    })
+    this.#writes.onWait = () => this.requests.trials.giveWay()
+  }
+
+  get version(): string {
+    return this.#current.engine.connection.functions.version
+  }
+
+  describeBuild(): string {
+    return describeBuild(this.#settings.driver)
+  }
+
+  /** The build of each member, as this copy has recorded it. */
+  builds(): Map<string, string> {
+    return readBuilds(this.#current.engine.connection)
+  }
+
+  /** The members whose report of a run has this sum, as far as this copy knows. */
+  reporters(run: string, sum: string): unknown[] {
+    this.#checkOpen()
+    const sql = 'SELECT member FROM _kontiki_reports WHERE run = ? AND sum = ?'
+    return this.#current.engine.connection.own(sql).all(run, sum).flat()
+  }
+
+  /** The hashes of the migrations that this copy has run. */
+  migrations(): unknown[] {
+    const sql = 'SELECT hash FROM _kontiki_migrations ORDER BY number'
+    return this.#current.engine.connection.own(sql).all().flat()
+  }
+
+  stored(): ReturnType<Engine['stored']> {
+    const stored = this.#current.engine.stored()
+    this.#advance(stored.index)
+    return stored
+  }
+
+  /** Returns a promise that waits until this copy certainly has a command; null if it has. */
+  reaching(index: number): Promise<void> | null {
+    this.#checkOpen()
+    const doubts = this.#doubts.end
+    if (doubts !== null) return doubts.then(() => this.reaching(index) ?? undefined)
+    if (index <= this.#index) return null
+    const changed = new Promise<void>((resolve) => this.#waiting.push(resolve))
+    return changed.then(() => this.reaching(index) ?? undefined)
+  }
+
+  apply(batch: DiskBatch): Uint8Array[] | Promise<Uint8Array[]> {
+    if (this.#writes.end !== null) {
+      this.#writes.onWait()
+      return this.#writes.end.then(() => this.apply(batch))
+    }
+    try {
+      this.#checkOpen()
+      const firstIndex = batch.commands[0]?.index ?? 0
+      assert(firstIndex > this.#index, 'a copy of the database executes each command once')
+      const results = this.#current.engine.apply(batch)
+      const applied = (all: Uint8Array[]): Uint8Array[] => {
+        // A failure is always alone in its transaction.
+        this.#noteDoubt(firstIndex, all[0] as Uint8Array)
+        this.#advance(batch.commands[all.length - 1]?.index ?? this.#index)
+        return all
+      }
+      if (results.length === 0)
+        return this.#writes.add(() => this.#applyInHelper(batch)).then(applied)
+      if (++this.#batches % 16 === 0) this.#limitWal()
+      return applied(results)
+    } catch (error) {
+      throw withSystemCode(error)
+    }
+  }
+
+  query(bytes: Uint8Array): Uint8Array | Promise<Uint8Array> {
+    // The caller is a member, perhaps another one. It reads its own copy when that is as new.
+    if (bytes.length === 0) return encode(this.#index)
+    if (isRequest(bytes)) {
+      const answer = (): Promise<Uint8Array> => this.requests.answerBytes(bytes)
+      return this.#doubts.end?.then(answer) ?? answer()
+    }
+    const failed = (error: unknown): Uint8Array => {
+      if (error instanceof SqlError) return encodeError(error)
+      // The client would take a thrown error for a refusal of the query.
+      const isLate = error instanceof KontikiError && error.code === 'TIMEOUT'
+      if (isLate) return encodeError(new SqlError('TIMEOUT', error.message))
+      throw withSystemCode(error)
+    }
+    try {
+      const table = this.read(decodeQuery(bytes), resultBytesMax)
+      return table instanceof Promise ? table.then(encodeTable).catch(failed) : encodeTable(table)
+    } catch (error) {
+      return failed(error)
+    }
+  }
+
+  read(query: Query, bytesMax: number, signal?: AbortSignal): PackedTable | Promise<PackedTable> {
+    this.#checkOpen()
+    const { engine } = this.#current
+    if (this.#writes.end !== null) engine.connection.refresh()
+    const isInDoubt = this.#doubts.end !== null
+    const table = isInDoubt ? null : engine.read(query[0], query[1], query[2], bytesMax)
+    // The copy has only values that can be sent, and the caller cannot change them.
+    return table ?? this.#readInHelper(decodeQuery(encode(query)), bytesMax, signal)
+  }
+
+  sync(forgetThrough: number): Promise<void> {
+    return this.#syncs.add(async () => {
+      if (this.#diskFailure !== null) throw this.#diskFailure
+      const { helpers, path } = this.#current
+      // Most is copied while writes go on. An import can replace the file meanwhile.
+      await helpers.run(['checkpoint', 'PASSIVE']).catch((error) => {
+        if (helpers === this.#current.helpers) throw error
+      })
+      await this.#writes.add(() => this.#current.helpers.run(['sync', forgetThrough]))
+      const left = sizeOf(`${path}-wal`)
+      this.#checkpointAtBytes = walBytesMax + (left > walBytesMax ? left : 0)
+    })
+  }
+
+  async snapshot(): Promise<{ chunks: AsyncIterable<Uint8Array>; bytes: number }> {
+    await this.#syncs.end
+    const current = this.#current
+    const checkpoint = async (): Promise<void> => {
+      if (await current.helpers.run(['checkpoint', 'FULL'])) return
+      current.helpers.restartQueries()
+      if (await current.helpers.run(['checkpoint', 'FULL'])) return
+      throw new Error('a backup still reads an earlier state of the database')
+    }
+    await this.#writes.add(checkpoint).catch((error) => Promise.reject(this.#noted(error)))
+    current.handle ??= open(current.path)
+    const handle = await current.handle
+    const bytes = sizeOf(current.path)
+    this.#isPinned = true
+    return { chunks: this.#chunks(current, handle, bytes), bytes }
+  }
+
+  async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    await this.#syncs.end
+    const file = await open(this.#nextPath, 'w', 0o600)
+    try {
+      let unsyncedBytes = 0
+      for await (const chunk of chunks) {
+        await file.writeFile(chunk)
+        unsyncedBytes += chunk.length
+        if (unsyncedBytes < unsyncedBytesMax) continue
+        await file.datasync()
+        unsyncedBytes = 0
+      }
+      await file.sync()
+    } catch (error) {
+      await rm(this.#nextPath)
+      throw error
+    } finally {
+      await file.close()
+    }
+    await this.#replace()
+  }
+
+  /** Writes a plain SQLite file, which gets its name when it is complete. */
+  async backup(path: string, signal?: AbortSignal): Promise<void> {
+    const partial = `${path}.${crypto.randomUUID()}.part`
+    try {
+      await this.#current.helpers.run(['backup', partial], signal)
+      await renameDurably(partial, path)
+    } finally {
+      for (const ending of ['', '-journal']) await rm(partial + ending, { force: true })
+    }
+  }
+
+  describe(): Record<string, string | number> {
+    const { path } = this.#current
+    const [fileBytes, walBytes] = [sizeOf(path), sizeOf(`${path}-wal`)]
+    return { sqlite: this.version, fileBytes, walBytes, migrations: this.#migrationCount }
+  }
+
+  /** SQLite itself continues with a deleted or emptied file while its cache has the pages. */
+  check(): void {
+    const current = this.#current
+    const found = statSync(current.path, { throwIfNoEntry: false })
+    const hasWal = existsSync(`${current.path}-wal`)
+    if (found?.ino === current.inode && found.size > 0 && hasWal) return
+    const problem = `the database ${current.path} or its write-ahead log was deleted or emptied`
+    throw new KontikiError('CORRUPT', 'unknown', problem)
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed
+  }
+
+  async close(): Promise<void> {
+    if (this.#isClosed) return
+    this.#isClosed = true
+    this.#advance(this.#index)
+    await this.requests.reset()
+    await closeGeneration(this.#current)
+  }
+
+  get #nextPath(): string {
+    return join(this.#directory, 'next.sqlite')
+  }
+
+  #advance(index: number): void {
+    this.#index = index
+    for (const wake of this.#waiting.splice(0)) wake()
+  }
+
+  #noteDoubt(index: number, result: Uint8Array): void {
+    const code = errorCodeOf(result)
+    if (!isDoubtful(code)) return
+    const confirmed = this.confirmFailure(index, code).catch(() => {})
+    void this.#doubts.add(() => confirmed)
+  }
+
+  #checkOpen(): void {
+    if (this.#isClosed) throw new KontikiError('CLOSED', 'notApplied', 'the database is closed')
+  }
+
+  #open(number: number): Generation {
+    const path = join(this.#directory, `${number}.sqlite`)
+    const warn = (code: string, text: string): void => warnOnce(`KONTIKI_${code}`, text)
+    let engine: Engine | undefined
+    try {
+      engine = new Engine(path, { ...this.#settings, role: 'server', warn })
+      engine.connection.driver.exec(`PRAGMA journal_mode = WAL; ${fileSettings}; ${ownTables}`)
+      engine.connection.refresh()
+      this.#countMigrations(engine)
+    } catch (error) {
+      engine?.connection.close()
+      throw withSystemCode(error)
+    }
+    const inode = statSync(path).ino
+    return { number, path, inode, engine, helpers: new HelperPool(path, this.#settings.driver) }
+  }
+
+  async #replace(): Promise<void> {
+    const old = this.#current
+    this.#checkOpen()
+    await renameDurably(this.#nextPath, join(this.#directory, `${old.number + 1}.sqlite`))
+    this.#checkOpen()
+    this.#current = this.#open(old.number + 1)
+    this.#checkpointAtBytes = walBytesMax
+    await this.requests.reset()
+    // This fails a snapshot that is being read, and the server takes another.
+    await closeGeneration(old)
+    for (const ending of ['', '-wal', '-shm']) await rm(old.path + ending, { force: true })
+  }
+
+  async #applyInHelper({ commands, features }: DiskBatch): Promise<Uint8Array[]> {
+    const { helpers } = this.#current
+    const [first] = commands as [DiskBatch['commands'][number]]
+    const timer = setTimeout(() => {
+      const advice = 'if it is endless, see skipEntry in docs/guide/sqlite.md'
+      const text = `the write at entry ${first.index} has run for ${longWriteMs} ms; ${advice}`
+      warnOnce('KONTIKI_LONG_WRITE', text)
+    }, longWriteMs)
+    try {
+      const command = decodeCommand(first.command)
+      if (command[0] !== 'import') {
+        // One at a time, so that the warning names the right entry.
+        const result = await helpers.run(['apply', first, features])
+        if (command[0] === 'checksum') this.onChecksum(command[1], command[2], result)
+        return [result]
+      }
+      const [result, succeeded] = await helpers.run(['import', first, this.#nextPath, features])
+      if (succeeded) await this.#replace()
+      return [result]
+    } catch (error) {
+      if (!crashSignals.includes((error as SqlError).code)) throw error
+      // If the helper crashes whatever it runs, this job fails too, and the server stops.
+      return [await helpers.run(['storeCrash', first])]
+    } finally {
+      clearTimeout(timer)
+      if (!this.#isClosed) {
+        this.#current.engine.connection.refresh()
+        this.#countMigrations(this.#current.engine)
+      }
+      this.#limitWal()
+    }
+  }
+
+  #countMigrations({ connection }: Engine): void {
+    const sql = 'SELECT count(*) FROM _kontiki_migrations'
+    this.#migrationCount = Number(connection.own(sql).get()?.[0])
+  }
+
+  async #readInHelper(query: Query, bytesMax: number, signal?: AbortSignal): Promise<PackedTable> {
+    const current = this.#current
+    const timeoutMs = Math.min(query[3], queryTimeoutMsMax)
+    const stop = new AbortController()
+    const late = `the query was stopped after ${timeoutMs} ms`
+    const timer = setTimeout(
+      () => stop.abort(new KontikiError('TIMEOUT', 'notApplied', late)),
+      timeoutMs,
+    )
+    const aborted = (): void =>
+      stop.abort(new KontikiError('ABORTED', 'notApplied', 'the query was aborted', signal?.reason))
+    const stopListening = onAbort(signal, aborted)
+    try {
+      if (this.#doubts.end !== null) {
+        await Promise.race([this.#doubts.end, once(stop.signal, 'abort')])
+      }
+      const read = (): Promise<PackedTable> => current.helpers.read([query, bytesMax], stop.signal)
+      return await this.#queries.pass(read, timeoutMs / 2)
+    } catch (error) {
+      this.#checkOpen()
+      if (current === this.#current || stop.signal.aborted) throw error
+      return this.read(query, bytesMax, signal)
+    } finally {
+      clearTimeout(timer)
+      stopListening()
+    }
+  }
+
+  #limitWal(): void {
+    if (this.#isPinned || this.#isClosed || this.#syncs.end !== null) return
+    if (this.#queries.isClosed) return
+    if (sizeOf(`${this.#current.path}-wal`) <= this.#checkpointAtBytes) return
+    const sync = async (): Promise<void> => {
+      if (!this.#isPinned && !this.#isClosed) await this.sync(0)
+    }
+    const wasPrevented = this.#checkpointAtBytes > walBytesMax
+    void (wasPrevented ? this.#queries.inGap(sync) : sync()).catch((error) => this.#noted(error))
+  }
+
+  /** Keeps a failure of the disk for the next `sync`, whose own attempt could hide the loss. */
+  #noted(error: unknown): unknown {
+    if (codeOf(error) === 'SQLITE_IOERR') this.#diskFailure ??= error
+    return error
+  }
+
+  async *#chunks(
+    current: Generation,
+    handle: FileHandle,
+    bytes: number,
+  ): AsyncGenerator<Uint8Array> {
+    try {
+      for (let offset = 0; offset < bytes; offset += chunkBytes) {
+        const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, bytes - offset))
+        const { bytesRead } = await handle.read(chunk, 0, chunk.length, offset)
+        this.#checkOpen()
+        if (current !== this.#current) throw new Error('an import has replaced the database')
+        if (bytesRead < chunk.length) throw new Error('the file of the database has shrunk')
+        yield chunk
+      }
+    } finally {
+      this.#isPinned = false
+    }
+  }
+}
+
+async function closeGeneration({ helpers, engine, handle }: Generation): Promise<void> {
+  await helpers.close()
+  engine.connection.close()
+  await (await handle)?.close()
+}
+
+function sizeOf(path: string): number {
+  return statSync(path, { throwIfNoEntry: false })?.size ?? 0
+}
+
+async function renameDurably(from: string, to: string): Promise<void> {
+  await rename(from, to)
+  if (process.platform === 'win32') return
+  const directory = await open(dirname(to))
+  await directory.sync().finally(() => directory.close())
+}

@@ -1,0 +1,192 @@
+/**
+ * The helper processes of one database file. They are processes and not threads, because only the
+ * end of its process can stop a running statement.
+ */
+import { type ChildProcess, fork } from 'node:child_process'
+import { once } from 'node:events'
+import { packageFile } from 'kontiki/internal/library'
+import type { DriverName } from '../engine/driver.ts'
+import { SqlError } from '../engine/errors.ts'
+import type { Reply } from './helper-main.ts'
+import type { Jobs } from './jobs.ts'
+import type { TrialJobs } from './trial-jobs.ts'
+
+/** A helper that only one trial uses, until the trial gives it back or kills it. */
+export interface LentProcess {
+  readonly isBusy: boolean
+  run<Name extends keyof TrialJobs>(
+    job: [Name, ...Parameters<TrialJobs[Name]>],
+  ): Promise<ReturnType<TrialJobs[Name]>>
+  giveBack(): void
+  /** Resolves when the process has ended, and so has no lock on the file. */
+  kill(): Promise<void>
+}
+
+/** Further queries wait. */
+const queriesMax = 4
+const idleMs = 60_000
+
+export class HelperPool {
+  /** This path also leads from the sources to the compiled program. */
+  readonly #program = packageFile(
+    import.meta.url,
+    '../../dist/member/helper-main.js',
+    'kontiki/sqlite',
+  )
+  readonly #path: string
+  readonly #driver: DriverName | undefined
+  readonly #all = new Set<ChildProcess>()
+  readonly #idle = new Map<ChildProcess, NodeJS.Timeout>()
+  readonly #reading = new Set<ChildProcess>()
+  readonly #waiting = new Set<() => void>()
+  #queries = 0
+  #isClosed = false
+
+  constructor(path: string, driver?: DriverName) {
+    this.#path = path
+    this.#driver = driver
+  }
+
+  /** Runs a job at once, and a second time if its helper is killed. The signal ends it. */
+  async run<Name extends keyof Jobs>(
+    job: [Name, ...Parameters<Jobs[Name]>],
+    signal?: AbortSignal,
+  ): Promise<ReturnType<Jobs[Name]>> {
+    const reply = await this.#attempt(job, signal).catch(() => this.#attempt(job, signal))
+    return valueOrThrow(reply) as ReturnType<Jobs[Name]>
+  }
+
+  lend(): LentProcess {
+    const child = this.#takeAny()
+    const helper = {
+      isBusy: false,
+      run: async (job: unknown[]): Promise<never> => {
+        helper.isBusy = true
+        const reply = await replyOf(child, job)
+        helper.isBusy = false
+        return valueOrThrow(reply) as never
+      },
+      giveBack: () => this.#makeIdle(child),
+      kill: async (): Promise<void> => {
+        if (!this.#all.has(child)) return
+        child.kill('SIGKILL')
+        await once(child, 'exit').catch(() => {})
+      },
+    }
+    return helper
+  }
+
+  /** Runs a query when its turn has come. */
+  async read(
+    args: Parameters<Jobs['read']>,
+    signal: AbortSignal,
+  ): Promise<ReturnType<Jobs['read']>> {
+    signal.throwIfAborted()
+    if (this.#queries < queriesMax) this.#queries += 1
+    else await this.#turn(signal)
+    try {
+      return await this.run(['read', ...args], signal)
+    } finally {
+      const [next] = this.#waiting
+      if (next === undefined) this.#queries -= 1
+      else next()
+    }
+  }
+
+  /** Lets the running queries begin again, so that none reads an earlier state. */
+  restartQueries(): void {
+    for (const child of this.#reading) child.kill('SIGKILL')
+    this.#reading.clear()
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    const ends = [...this.#all].map((child) => once(child, 'exit').catch(() => {}))
+    for (const child of this.#all) child.kill('SIGKILL')
+    await Promise.all(ends)
+  }
+
+  async #attempt(job: unknown[], signal?: AbortSignal): Promise<Reply> {
+    signal?.throwIfAborted()
+    const child = this.#takeAny()
+    if (job[0] === 'read') this.#reading.add(child)
+    const reply = await replyOf(child, job, signal).catch((error) => {
+      // `restartQueries` has taken it out of the set, and may do so any number of times.
+      if (job[0] === 'read' && !this.#reading.delete(child)) return this.#attempt(job, signal)
+      throw error
+    })
+    this.#reading.delete(child)
+    this.#makeIdle(child)
+    return reply
+  }
+
+  #makeIdle(child: ChildProcess): void {
+    if (child.killed) return
+    const timer = setTimeout(() => this.#take(child).kill('SIGKILL'), idleMs)
+    this.#idle.set(child, timer.unref())
+  }
+
+  #takeAny(): ChildProcess {
+    if (this.#isClosed) throw new Error('the database is closed')
+    return this.#take([...this.#idle.keys()].at(-1) ?? this.#start())
+  }
+
+  #turn(signal: AbortSignal): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const end = (): void => {
+        this.#waiting.delete(end)
+        signal.removeEventListener('abort', end)
+        if (signal.aborted) reject(signal.reason)
+        else resolve()
+      }
+      this.#waiting.add(end)
+      signal.addEventListener('abort', end)
+    })
+  }
+
+  #take(child: ChildProcess): ChildProcess {
+    clearTimeout(this.#idle.get(child))
+    this.#idle.delete(child)
+    return child
+  }
+
+  #start(): ChildProcess {
+    const child = fork(this.#program, [this.#path, String(process.pid), this.#driver ?? ''], {
+      execArgv: ['--no-warnings', '--max-semi-space-size=2'],
+      env: { ...process.env, NODE_OPTIONS: '' },
+      serialization: 'advanced',
+      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+    })
+    const forget = (): void => void this.#all.delete(this.#take(child))
+    this.#all.add(child.on('exit', forget).on('error', forget))
+    return child
+  }
+}
+
+function valueOrThrow(reply: Reply): unknown {
+  if ('value' in reply) return reply.value
+  if (reply.isShared) throw new SqlError(String(reply.code), reply.message)
+  throw Object.assign(new Error(reply.message), { code: reply.code })
+}
+
+function replyOf(child: ChildProcess, job: unknown[], signal?: AbortSignal): Promise<Reply> {
+  return new Promise((resolve, reject) => {
+    const stopListening = (): void => {
+      child.off('message', replied).off('exit', failed).off('error', failed)
+      signal?.removeEventListener('abort', failed)
+    }
+    const replied = (reply: Reply): void => {
+      stopListening()
+      resolve(reply)
+    }
+    const failed = (why: unknown): void => {
+      stopListening()
+      const ended = new Error(`a helper process of the database ended: ${why ?? child.signalCode}`)
+      const code = child.signalCode
+      child.kill('SIGKILL')
+      reject(signal?.aborted ? signal.reason : Object.assign(ended, { code }))
+    }
+    child.on('message', replied).on('exit', failed).on('error', failed).send(job)
+    signal?.addEventListener('abort', failed)
+  })
+}

@@ -1,0 +1,32 @@
+/** Runs the jobs of a database file one after the other. */
+import { codeOf } from '../engine/errors.ts'
+
+export class JobQueue {
+  /** Resolves when the last job has ended; null after that. */
+  end: Promise<void> | null = null
+  /** Called when something has to wait for the jobs. */
+  onWait: () => void = () => {}
+
+  add<Result>(job: () => Promise<Result>): Promise<Result> {
+    if (this.end !== null) this.onWait()
+    const result = (this.end ?? Promise.resolve()).then(job)
+    const ended = (): void => {
+      if (this.end === end) this.end = null
+    }
+    const end: Promise<void> = result.then(ended, ended)
+    this.end = end
+    return result.catch((error) => Promise.reject(withSystemCode(error)))
+  }
+}
+
+/**
+ * Gives an error the code by which the server knows what to do: it waits for space, or replaces a
+ * damaged file. `node:sqlite` reports SQLite's codes only as numbers.
+ */
+export function withSystemCode(error: unknown): unknown {
+  const code = codeOf(error)
+  const isDamage = code === 'SQLITE_CORRUPT' || code === 'SQLITE_NOTADB'
+  if (isDamage) return Object.assign(error as Error, { code })
+  if (code !== 'SQLITE_FULL') return error
+  return Object.assign(new Error('the disk of the database is full'), { code: 'ENOSPC' })
+}

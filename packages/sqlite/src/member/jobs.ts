@@ -1,0 +1,186 @@
+/** The work that a server leaves to a helper process, because it could block the event loop. */
+import { appendFileSync, closeSync, fsyncSync, openSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname } from 'node:path'
+import { decodeCommand, type Query } from '../engine/commands.ts'
+import { Connection } from '../engine/connection.ts'
+import { type Driver, lockTimeoutMs, openDriver } from '../engine/driver.ts'
+import { checkEmpty, type Engine, ownTables, type Work } from '../engine/engine.ts'
+import { doubtfulError, SqlError, sharedError } from '../engine/errors.ts'
+import { revision2 } from '../engine/features.ts'
+import { checkFile, keepMigrations, prepareFile } from '../engine/imported-file.ts'
+import { copyBuilds } from '../engine/notes.ts'
+import { encode, encodeError, type PackedTable } from '../engine/values.ts'
+
+/** A larger write-ahead log is copied into the database, and cut to this size. */
+export const walBytesMax: number = 16 * 1024 * 1024
+
+/** The log of the cluster makes writes durable, so a commit needs no sync of its own. */
+export const fileSettings: string = `PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0;
+  PRAGMA journal_size_limit = ${walBytesMax}; PRAGMA fullfsync = ON`
+
+/** How long a full checkpoint waits for queries. Writes wait meanwhile. */
+const queriesWaitMs = 250
+
+const dropBookkeeping = ['start', 'results', 'import', 'reports']
+  .map((name) => `DROP TABLE IF EXISTS _kontiki_${name};`)
+  .join('')
+
+type Entry = Work['commands'][number]
+
+export class Jobs {
+  readonly #engine: Engine
+  /** The connection for queries, once there has been one. */
+  #reader: Connection | undefined
+
+  constructor(engine: Engine) {
+    this.#engine = engine
+    // Each write of another process empties the cache, so a small one is enough.
+    engine.connection.driver.exec(`${fileSettings}; PRAGMA cache_size = -4000`)
+    // A sort can exceed the memory, and only the data directory is certainly writable. This pragma
+    // applies to the whole process, which is why the server's own connection does not use it.
+    const folder = dirname(engine.connection.path).replaceAll("'", "''")
+    engine.connection.driver.exec(
+      `PRAGMA temp_store = FILE; PRAGMA temp_store_directory = '${folder}'`,
+    )
+  }
+
+  apply(entry: Entry, features: Work['features']): Uint8Array {
+    this.#engine.connection.refresh()
+    const apply = (): Uint8Array[] => this.#engine.apply({ commands: [entry], features })
+    return this.#resultOf(entry) ?? (apply()[0] as Uint8Array)
+  }
+
+  /** Makes it the result of an entry that it has crashed its helpers. */
+  storeCrash(entry: Entry): Uint8Array {
+    const failure = encodeError(doubtfulError('CRASHED'))
+    return this.#resultOf(entry) ?? (this.#engine.commit([entry], [failure])[0] as Uint8Array)
+  }
+
+  read([sql, params, isFirstOnly]: Query, bytesMax: number): PackedTable {
+    const { path, driverName } = this.#engine.connection
+    this.#reader ??= new Connection(path, driverName, 'queries')
+    const connection = this.#reader
+    connection.own('BEGIN').run()
+    try {
+      connection.refresh()
+      return connection.run(connection.query(sql), params, bytesMax, isFirstOnly ? 1 : Infinity)
+    } catch (error) {
+      throw sharedError(error) ?? error
+    } finally {
+      if (connection.driver.inTransaction()) connection.own('COMMIT').run()
+    }
+  }
+
+  /** Copies the write-ahead log into the database. Returns false if a query has prevented that. */
+  checkpoint(mode: 'PASSIVE' | 'FULL'): boolean {
+    const { driver } = this.#engine.connection
+    driver.exec(`PRAGMA busy_timeout = ${queriesWaitMs}`)
+    try {
+      const [isBusy, frames, copied] = driver.prepare(`PRAGMA wal_checkpoint(${mode})`).get() ?? []
+      return isBusy === 0n && frames === copied
+    } finally {
+      driver.exec(`PRAGMA busy_timeout = ${lockTimeoutMs}`)
+    }
+  }
+
+  /**
+   * Makes all commits durable. This write also restarts the write-ahead log after a checkpoint,
+   * which needs a sync that the server's event loop must not wait for.
+   */
+  sync(forgetThrough: number): void {
+    const { driver } = this.#engine.connection
+    this.checkpoint('PASSIVE')
+    try {
+      driver.exec(`PRAGMA synchronous = FULL; BEGIN IMMEDIATE;
+        REPLACE INTO _kontiki_start VALUES (0, ${Math.random()});
+        DELETE FROM _kontiki_results
+          WHERE entry <= ${forgetThrough} AND entry < (SELECT max(entry) FROM _kontiki_results);
+        COMMIT`)
+    } finally {
+      if (driver.inTransaction()) driver.exec('ROLLBACK')
+      driver.exec(fileSettings)
+    }
+  }
+
+  /** Writes a plain SQLite file. */
+  backup(path: string): void {
+    writeFileSync(path, '', { mode: 0o600 })
+    this.#engine.connection.driver.prepare('VACUUM INTO ?').run(path)
+    this.#finish(path, (copy) => copy.exec(dropBookkeeping))
+  }
+
+  /** Executes the command `import`. If that succeeds, `path` is the next state. */
+  import(
+    entry: Entry,
+    path: string,
+    features: Work['features'],
+  ): [result: Uint8Array, succeeded: boolean] {
+    const { connection } = this.#engine
+    const known = this.#resultOf(entry)
+    if (known !== undefined) return [known, false]
+    const result = encode([null])
+    try {
+      connection.refresh()
+      connection.revise(features.includes(revision2))
+      checkEmpty(connection)
+      this.#assemble(entry.command, path)
+      this.#finish(path, (next) => {
+        checkFile(next, connection)
+        // Only some builds of SQLite use these statistics.
+        next.exec(`DROP TABLE IF EXISTS sqlite_stat4; ${dropBookkeeping} ${ownTables}`)
+        if (connection.isRevised) prepareFile(next)
+        copyBuilds(connection, { own: (sql) => next.prepare(sql) })
+        keepMigrations(connection.driver, next)
+        const results = encode([...this.#engine.stored().results, [entry.index, result]])
+        next.prepare('INSERT INTO _kontiki_results VALUES (?, ?)').run(entry.index, results)
+      })
+      return [result, true]
+    } catch (error) {
+      removeFile(path)
+      const failure = sharedError(error)
+      if (failure === null) throw error
+      connection.driver.exec('BEGIN IMMEDIATE; DELETE FROM _kontiki_import')
+      return [this.#engine.commit([entry], [encodeError(failure)])[0] as Uint8Array, false]
+    }
+  }
+
+  /** Returns the result of an entry whose helper was killed between the commit and its reply. */
+  #resultOf({ index }: Entry): Uint8Array | undefined {
+    return new Map(this.#engine.stored(index).results).get(index)
+  }
+
+  #assemble(command: Uint8Array, path: string): void {
+    const [, id, size] = decodeCommand(command) as ['import', string, number]
+    const parts = 'SELECT offset, bytes FROM _kontiki_import WHERE id = ? ORDER BY offset'
+    // SQLite would apply the journal of an interrupted import to the new file.
+    removeFile(path)
+    writeFileSync(path, '', { mode: 0o600 })
+    let written = 0
+    for (const [offset, bytes] of this.#engine.connection.own(parts).iterate(id)) {
+      if (Number(offset) !== written) break
+      appendFileSync(path, bytes as Uint8Array)
+      written += (bytes as Uint8Array).length
+    }
+    if (written !== size) throw new SqlError('REFUSED', 'another import has interrupted this one')
+  }
+
+  /** Changes a new file, and makes it durable. */
+  #finish(path: string, change: (file: Driver) => void): void {
+    const file = openDriver(path, this.#engine.connection.driverName)
+    try {
+      change(file)
+    } finally {
+      file.close()
+    }
+    const descriptor = openSync(path, 'r+')
+    try {
+      fsyncSync(descriptor)
+    } finally {
+      closeSync(descriptor)
+    }
+  }
+}
+
+function removeFile(path: string): void {
+  for (const ending of ['', '-journal', '-wal', '-shm']) rmSync(path + ending, { force: true })
+}

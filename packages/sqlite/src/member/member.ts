@@ -1,0 +1,115 @@
+/** The state machine of a database, and the route from a `Database` to its member. */
+import { setTimeout as delay } from 'node:timers/promises'
+import {
+  type DiskCalls,
+  type DiskMachine,
+  type DiskMember,
+  type DiskServerSettings,
+  defineDiskMachine,
+  type KontikiServer,
+} from 'kontiki'
+import { defaultClientOptions } from 'kontiki/internal/client'
+import { parseValues } from 'kontiki/internal/library'
+import { activationPauseMs } from '../client/database.ts'
+import { countDown, type Route, within } from '../client/route.ts'
+import { checkDefinition, type DatabaseDefinition } from '../engine/definition.ts'
+import { databaseFeatures } from '../engine/features.ts'
+import { compareMembers, keepComparing } from './comparison.ts'
+import { DatabaseFile } from './database-file.ts'
+
+export type MemberSettings = Omit<DiskServerSettings, 'machine'> & DatabaseDefinition
+
+type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array>
+
+/** The size of a result that a member reads from its own copy. */
+const ownResultBytesMax = 32 * 1024 * 1024
+
+/** Opens the server of a database with `open`, which can also attach to another process. */
+export async function openMember<Server extends ByteServer>(
+  settings: MemberSettings,
+  open: (settings: DiskServerSettings) => Promise<Server>,
+): Promise<{ readonly server: Server; readonly route: Route }> {
+  const { migrations, procedures, skipEntry, driver, trialTimeoutMs, ...others } = settings
+  const definition = { migrations, procedures, skipEntry, driver, trialTimeoutMs }
+  let file: DatabaseFile | undefined
+  let use = (_: DatabaseFile): void => {}
+  const opened = (own: DatabaseFile): void => {
+    file = own
+    use(own)
+  }
+  const server = await open({ ...others, machine: machineOf(definition, (raw) => raw, opened) })
+  const whenOpen: DiskMember['whenOpen'] = (listener) => {
+    // A repair replaces the file.
+    use = listener
+    if (file !== undefined) listener(file)
+  }
+  try {
+    const { timeoutMs } = parseValues(others)
+    return { server, route: routeOf(server, definition, timeoutMs, { server, whenOpen }) }
+  } catch (error) {
+    await server.close()
+    throw error
+  }
+}
+
+export function machineOf<Calls>(
+  definition: DatabaseDefinition,
+  calls: (raw: DiskCalls, member?: DiskMember, timeoutMs?: number) => Calls,
+  opened?: (file: DatabaseFile) => void,
+): DiskMachine<Calls> {
+  checkDefinition(definition)
+  return defineDiskMachine({
+    version: 1,
+    features: databaseFeatures(definition.procedures ?? {}),
+    open(directory) {
+      const file = new DatabaseFile(directory, definition)
+      opened?.(file)
+      return file
+    },
+    calls,
+  })
+}
+
+/** Returns the route of a database. With a member, the database reads that member's copy. */
+export function routeOf(
+  calls: DiskCalls & Pick<Route, 'ready'>,
+  { procedures = {} }: DatabaseDefinition,
+  timeoutMs: number = defaultClientOptions.timeoutMs,
+  member?: DiskMember,
+): Route {
+  const route: Route = {
+    ...(calls.ready && { ready: calls.ready.bind(calls) }),
+    propose: (command, settings) => calls.propose(command, settings),
+    query: (query, settings) => calls.query(query, settings),
+    compare: (settings) => compareMembers(calls, settings),
+    pauseFor: (name) => (Object.hasOwn(procedures, name) ? delay(activationPauseMs) : undefined),
+    timeoutMs,
+  }
+  return member === undefined ? route : withOwnCopy(route, member)
+}
+
+/** Of several processes with the same settings, one has the file. Another can take over. */
+function withOwnCopy(route: Route, member: DiskMember): Route {
+  member.whenOpen((state) => {
+    const file = state as DatabaseFile
+    Object.assign(route, {
+      read: (query, signal) => file.read(query, ownResultBytesMax, signal),
+      answer: (request) => file.requests.answer(request),
+      reaching: (index) => file.reaching(index),
+      backup: (path, signal) => file.backup(path, signal),
+      migrated: file.migrations(),
+    } satisfies Partial<Route>)
+    file.requests.isLeader = () => member.server.status().role === 'leader'
+    const announced = keepComparing(route, member, file)
+    const { ready } = route
+    // Writes are checked against the builds of SQLite that the members have announced.
+    const readyAndAnnounced: Route['ready'] = async (settings) => {
+      const left = countDown(route, settings)
+      await ready?.(settings)
+      const { timeoutMs, signal } = left()
+      await within(announced, timeoutMs, signal, 'this member has not announced its SQLite yet')
+    }
+    Object.assign(route, { ready: readyAndAnnounced })
+  })
+  return route
+}

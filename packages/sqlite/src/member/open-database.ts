@@ -1,0 +1,115 @@
+/** The ways to a real database: as a member, as a client, and beside the store. */
+import {
+  type DiskMachine,
+  type KontikiServer,
+  type MachineClientSettings,
+  type MachineServerSettings,
+  openClient,
+  openServer,
+} from 'kontiki'
+import { checkNames } from 'kontiki/internal/base/options.js'
+import { parseValues } from 'kontiki/internal/library'
+import { Database } from '../client/database.ts'
+import { type DatabaseDefinition, definitionNames } from '../engine/definition.ts'
+import { machineOf, openMember, routeOf } from './member.ts'
+import { openInThread } from './thread.ts'
+
+/** The settings of `openDatabase`: those of `openServer`, and the definition. */
+export type DatabaseSettings = Omit<MachineServerSettings<unknown, unknown>, 'machine'> &
+  DatabaseDefinition & {
+    /**
+     * Runs the member and SQLite in a worker thread, so that pauses of this program do not delay
+     * the other members. Not possible with `procedures`. Default: false.
+     */
+    readonly thread?: boolean | undefined
+  }
+
+/** The settings of `connectDatabase`: those of `openClient`, and the migrations. */
+export type DatabaseClientSettings = Omit<MachineClientSettings<unknown, unknown>, 'machine'> &
+  Pick<DatabaseDefinition, 'migrations'>
+
+/** A database without a copy of its own, returned by `connectDatabase`. */
+export interface DatabaseClient extends Database {
+  /** Operations in progress fail with the code `CLOSED`. */
+  close(): Promise<void>
+  /** Calls `close`, for `await using`. */
+  [Symbol.asyncDispose](): Promise<void>
+}
+
+/** A database with a member of its cluster, returned by `openDatabase`. */
+export interface DatabaseMember extends DatabaseClient {
+  /** The member, for its address, status and events. */
+  readonly server: Pick<KontikiServer, 'id' | 'address' | 'status' | 'on' | 'off'>
+}
+
+/**
+ * Starts a member of a replicated SQLite database in this process. Resolves when it is running,
+ * like `openServer`. Statements wait for a leader, and for the migrations.
+ *
+ * @example
+ * ```ts
+ * const db = await openDatabase({
+ *   id: 'a',
+ *   servers: { a: '10.0.0.1:4000', b: '10.0.0.2:4000', c: '10.0.0.3:4000' },
+ *   dataDir: './data',
+ *   bootstrap: true,
+ *   migrations: ['CREATE TABLE seats (seat TEXT PRIMARY KEY, name TEXT)'],
+ * })
+ * await db.run('INSERT INTO seats VALUES (?, ?)', ['12A', 'Ada'])
+ * ```
+ */
+export async function openDatabase(settings: DatabaseSettings): Promise<DatabaseMember> {
+  const { thread, ...others } = settings ?? {}
+  const isInThread = parseValues({ thread }).thread === true
+  const { server, route } = await (isInThread
+    ? openInThread(others)
+    : openMember(others, openServer))
+  try {
+    const db = new Database(route, settings.migrations ?? [])
+    // The next statement reports a failure.
+    db.ready().catch(() => {})
+    return Object.assign(closing(db, server), { server })
+  } catch (error) {
+    await server.close()
+    throw error
+  }
+}
+
+/**
+ * Creates a client of a database. It needs no driver for SQLite, and connects at its first use.
+ *
+ * @example
+ * ```ts
+ * const db = connectDatabase({ servers: '10.0.0.1:4000,10.0.0.2:4000,10.0.0.3:4000' })
+ * await db.all('SELECT * FROM seats')
+ * await db.close()
+ * ```
+ */
+export function connectDatabase(settings: DatabaseClientSettings): DatabaseClient {
+  const { migrations = [], ...others } = settings ?? {}
+  const client = openClient({ ...others, machine: machineOf({ migrations }, (raw) => raw) })
+  const route = routeOf(client, {}, parseValues(others).timeoutMs)
+  return closing(new Database(route, migrations), client)
+}
+
+/**
+ * Defines a database that runs beside the store, in its cluster.
+ *
+ * @example
+ * ```ts
+ * const store = await openStore({ ...settings, machines: { db: defineDatabase({ migrations }) } })
+ * await store.machines.db.run('INSERT INTO seats VALUES (?, ?)', ['12A', 'Ada'])
+ * ```
+ */
+export function defineDatabase(definition: DatabaseDefinition = {}): DiskMachine<Database> {
+  checkNames('defineDatabase', definition, definitionNames)
+  const { migrations = [] } = definition
+  return machineOf(definition, (raw, member, timeoutMs) => {
+    return new Database(routeOf(raw, definition, timeoutMs, member), migrations)
+  })
+}
+
+function closing(db: Database, owner: { close(): Promise<void> }): DatabaseClient {
+  const close = (): Promise<void> => owner.close()
+  return Object.assign(db, { close, [Symbol.asyncDispose]: close })
+}

@@ -1,0 +1,35 @@
+/** The part of a trial that runs in a helper process. */
+import { writeFileSync } from 'node:fs'
+import { Engine } from '../engine/engine.ts'
+import type { TrialRequest } from '../engine/requests.ts'
+import { Trial, type TrialEnd } from '../engine/trial.ts'
+
+export class TrialJobs {
+  readonly #engine: Engine
+  #trial: Trial
+
+  constructor(engine: Engine) {
+    this.#engine = engine
+    this.#trial = new Trial(engine)
+  }
+
+  /** Copies the database, and runs all further trials of this process in the copy. */
+  moveToCopy(path: string): void {
+    const { driver, driverName } = this.#engine.connection
+    writeFileSync(path, '', { mode: 0o600 })
+    // The copy need not survive a crash. Unlike VACUUM, VACUUM INTO keeps all rowids.
+    driver.exec('PRAGMA synchronous = OFF')
+    driver.prepare('VACUUM INTO ?').run(path)
+    const copy = new Engine(path, { role: 'helper', driver: driverName })
+    copy.connection.driver.exec('PRAGMA synchronous = OFF')
+    this.#trial = new Trial(copy)
+  }
+
+  runTrial(request: TrialRequest): TrialEnd {
+    return this.#trial.run(request)
+  }
+
+  endTrial(): void {
+    this.#trial.end()
+  }
+}

@@ -1,0 +1,265 @@
+/**
+ * Decides where the trials of one server run, and stops them. A trial in the database's own file
+ * holds SQLite's only lock for writing, so it gives way to entries of the log and to other trials:
+ *
+ * - Between two statements it is rolled back at once, and its client sends the statements again.
+ * - A running statement gets a time of grace. Then its helper is killed, and the client asks for a
+ *   trial in a copy of the file, where the statement delays nothing.
+ */
+import { randomUUID } from 'node:crypto'
+import { readdirSync, rmSync, statSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises'
+import type { DriverName } from '../engine/driver.ts'
+import { Engine } from '../engine/engine.ts'
+import type { Place, Ticket, TrialRequest } from '../engine/requests.ts'
+import { Trial, type TrialEnd } from '../engine/trial.ts'
+import type { HelperPool, LentProcess } from './helper-pool.ts'
+
+/** What trials use of a server's copy of the database. */
+export interface TrialHost {
+  readonly directory: string
+  readonly driver?: DriverName | undefined
+  readonly trialTimeoutMs?: number | undefined
+  /** The file of the database, which a restore or an import replaces. */
+  current(): { readonly path: string; readonly engine: Engine; readonly helpers: HelperPool }
+  /** Runs a job while nothing else writes to the file. */
+  lock(job: () => Promise<void>): Promise<void>
+}
+
+const defaultTrialTimeoutMs = 30_000
+/** The time of grace is about the time that a copy would take, within these bounds. */
+const graceMsMin = 250
+const graceMsMax = 2000
+const copiedBytesPerMs = 50_000
+/** A trial whose client sends no statement for this long is ended. */
+const idleMs = 10_000
+const copiesMax = 2
+const copyPrefix = 'trial-'
+
+/** The open trial of one ticket. */
+class Session {
+  readonly ticket: Ticket
+  readonly place: Place
+  /** Resolves with the answer to a request that the end of this session interrupts. */
+  readonly interrupted: Promise<TrialEnd>
+  interrupt!: (end: TrialEnd) => void
+  isClosed = false
+  /** Undoes what the session has begun, in reverse order. */
+  readonly cleanUps: (() => unknown)[] = []
+  run: ((request: TrialRequest) => TrialEnd | Promise<TrialEnd>) | null = null
+  /** The request in progress. A client repeats a request that is not answered soon. */
+  request: { readonly key: string; readonly end: Promise<TrialEnd> } | null = null
+  isRunning = false
+  /** Whether something waits for the lock that this session has or is about to get. */
+  isInTheWay = false
+  spentMs = 0
+  /** Ends the session after its time of grace, or when it is idle. */
+  timer: NodeJS.Timeout | undefined
+
+  constructor(ticket: Ticket, place: Place) {
+    this.ticket = ticket
+    this.place = place
+    this.interrupted = new Promise((resolve) => {
+      this.interrupt = resolve
+    })
+  }
+}
+
+export class Trials {
+  readonly #host: TrialHost
+  readonly #sessions = new Map<Ticket, Session>()
+  readonly #closing = new Set<Promise<void>>()
+  /** The trials on the event loop have a connection of their own, so queries never see them. */
+  #own: { readonly engine: Engine; readonly trial: Trial } | null = null
+  #holder: Session | null = null
+  /** Resolves when all sessions that have asked for the lock have returned it. */
+  #queueEnd: Promise<void> = Promise.resolve()
+  #queued = 0
+  #copies = 0
+  /** The last ticket whose helper was killed. */
+  #killed: Ticket | null = null
+
+  constructor(host: TrialHost) {
+    this.#host = host
+    for (const name of readdirSync(host.directory)) {
+      if (name.startsWith(copyPrefix)) rmSync(join(host.directory, name))
+    }
+  }
+
+  run(request: TrialRequest): TrialEnd | Promise<TrialEnd> {
+    const [kind, ticket, place] = request
+    const from = kind === 'step' ? request[5] : 0
+    const key = `${place} ${from} ${kind === 'step' ? request[6].length : ''}`
+    let session = this.#sessions.get(ticket)
+    if (session?.request?.key === key) return session.request.end
+    if (from === 0 || session?.place !== place || session.request !== null) {
+      this.end(ticket)
+      if (from > 0) return ['again', place]
+      session = new Session(ticket, place)
+      this.#sessions.set(ticket, session)
+    }
+    const end = this.#answer(session, request)
+    session.request = { key, end }
+    return end
+  }
+
+  /** Makes the trial that has the lock return it soon. */
+  giveWay(): void {
+    const session = this.#holder
+    if (session === null || session.isInTheWay || session.isClosed) return
+    session.isInTheWay = true
+    if (session.isRunning) this.#startGrace(session)
+    else if (session.request === null) this.#close(session)
+  }
+
+  end(ticket: Ticket): void {
+    const session = this.#sessions.get(ticket)
+    if (session !== undefined) this.#close(session)
+  }
+
+  /** Ends all trials. Must be called before the file is closed or replaced. */
+  async reset(): Promise<void> {
+    const own = this.#own
+    this.#own = null
+    for (const session of this.#sessions.values()) this.#close(session)
+    await Promise.all(this.#closing)
+    own?.engine.connection.close()
+  }
+
+  async #answer(session: Session, request: TrialRequest): Promise<TrialEnd> {
+    const timeoutMs = Math.min(request[3], 2 ** 31 - 1)
+    const timer = setTimeout(() => this.#close(session, late(session, timeoutMs)), timeoutMs)
+    clearTimeout(session.timer)
+    const work = this.#work(session, request).catch((error): TrialEnd => {
+      // A helper that was killed from outside is replaced once.
+      if (error.code === 'SIGKILL' && this.#killed !== session.ticket && !session.isClosed) {
+        this.#killed = session.ticket
+        return ['again', session.place]
+      }
+      const code = /^(SQLITE_|CLOSED)/.test(error.code) ? error.code : 'TRIAL_FAILED'
+      return ['fatal', code, `the trial has failed on its server: ${error.message}`, null]
+    })
+    const end = await Promise.race([session.interrupted, work])
+    clearTimeout(timer)
+    clearTimeout(session.timer)
+    session.request = null
+    const goesOn = (end[0] === 'result' || end[0] === 'failed') && !session.isInTheWay
+    if (!goesOn) this.#close(session)
+    else session.timer = setTimeout(() => this.#close(session), idleMs).unref()
+    return end
+  }
+
+  async #work(session: Session, request: TrialRequest): Promise<TrialEnd> {
+    if (session.run === null) {
+      await (session.place === 'copy' ? this.#openCopy(session) : this.#openInFile(session))
+    }
+    if (session.isClosed || session.run === null) return ['again', session.place]
+    const { trialTimeoutMs = defaultTrialTimeoutMs } = this.#host
+    const leftMs = Math.min(trialTimeoutMs - session.spentMs, 2 ** 31 - 1)
+    const tooLong = (): void => this.#close(session, tooMuchWork('trialTimeoutMs', trialTimeoutMs))
+    const timer = setTimeout(tooLong, Math.max(1, leftMs))
+    const startedAt = performance.now()
+    session.isRunning = true
+    if (session.isInTheWay) this.#startGrace(session)
+    try {
+      return await session.run(request)
+    } finally {
+      clearTimeout(timer)
+      session.isRunning = false
+      session.spentMs += performance.now() - startedAt
+    }
+  }
+
+  #startGrace(session: Session): void {
+    const bytes = statSync(this.#host.current().path, { throwIfNoEntry: false })?.size ?? 0
+    const graceMs = Math.min(Math.max(bytes / copiedBytesPerMs, graceMsMin), graceMsMax)
+    session.timer = setTimeout(() => this.#close(session, ['again', 'copy']), graceMs)
+  }
+
+  /** Resolves when the session has the lock, or is closed. Only one session at a time asks. */
+  #openInFile(session: Session): Promise<void> {
+    this.giveWay()
+    this.#queued += 1
+    return new Promise((opened, failed) => {
+      const hold = async (): Promise<void> => {
+        this.#queued -= 1
+        if (session.isClosed) return opened()
+        const unlocked = new Promise<void>((unlock) => session.cleanUps.push(unlock))
+        // A helper starts before the lock is taken, because its start takes long.
+        if (session.place === 'helper') await this.#lendHelper(session).run(['endTrial'])
+        else this.#useOwnConnection(session)
+        const returned = this.#host.lock(() => Promise.resolve(opened()).then(() => unlocked))
+        this.#holder = session
+        session.isInTheWay = this.#queued > 0
+        await returned
+        this.#holder = null
+        // Waiting entries are applied before the next trial takes the lock.
+        await nextTurn()
+      }
+      this.#queueEnd = this.#queueEnd.then(hold).catch(failed)
+    })
+  }
+
+  async #openCopy(session: Session): Promise<void> {
+    while (this.#copies >= copiesMax && !session.isClosed) await delay(graceMsMin)
+    if (session.isClosed) return
+    const path = join(this.#host.directory, `${copyPrefix}${randomUUID()}`)
+    this.#copies += 1
+    session.cleanUps.push(async () => {
+      this.#copies -= 1
+      for (const ending of ['', '-journal']) await rm(path + ending, { force: true })
+    })
+    await this.#lendHelper(session).run(['moveToCopy', path])
+  }
+
+  #useOwnConnection(session: Session): void {
+    if (this.#own === null) {
+      const { driver } = this.#host
+      const engine = new Engine(this.#host.current().path, { role: 'server', driver })
+      engine.connection.driver.exec('PRAGMA cache_size = -4000')
+      this.#own = { engine, trial: new Trial(engine) }
+    }
+    const { trial } = this.#own
+    session.run = (request) => trial.run(request)
+    session.cleanUps.push(() => trial.end())
+  }
+
+  #lendHelper(session: Session): LentProcess {
+    const helper = this.#host.current().helpers.lend()
+    session.run = (request) => helper.run(['runTrial', request])
+    session.cleanUps.push(async () => {
+      if (session.place === 'copy' || helper.isBusy) return helper.kill()
+      await helper.run(['endTrial']).then(helper.giveBack, helper.kill)
+    })
+    return helper
+  }
+
+  #close(session: Session, end: TrialEnd = ['again', session.place]): void {
+    if (session.isClosed) return
+    session.isClosed = true
+    session.interrupt(end)
+    clearTimeout(session.timer)
+    this.#sessions.delete(session.ticket)
+    const cleanUp = async (): Promise<void> => {
+      // The lock must be returned even if an earlier step fails.
+      for (const undo of session.cleanUps.reverse()) await (async () => undo())().catch(() => {})
+      this.#closing.delete(closing)
+    }
+    const closing = Promise.resolve().then(cleanUp)
+    this.#closing.add(closing)
+  }
+}
+
+function tooMuchWork(setting: string, limitMs: number): TrialEnd {
+  const problem = `the SQL did not end within ${limitMs} ms in its trial, and has changed nothing`
+  const advice = `add an index, write in smaller parts, or raise ${setting}`
+  return ['fatal', 'TOO_MUCH_WORK', `${problem}: ${advice}`, null]
+}
+
+function late({ isRunning }: Session, timeoutMs: number): TrialEnd {
+  if (isRunning) return tooMuchWork('timeoutMs', timeoutMs)
+  const reason = 'it waited for other writes, or for a copy of the database; raise timeoutMs'
+  return ['fatal', 'TIMEOUT', `the trial did not begin in time: ${reason}`, null]
+}
