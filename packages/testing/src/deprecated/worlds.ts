@@ -13,6 +13,8 @@ import {
 interface FormerWorld extends HostWorld, Pick<HostWorld['options'], 'raft' | 'snapshots'> {
   /** Fails the run if a command is reported at two indexes. */
   executed(serial: number, index: number): void
+  until(pending: () => string | null, everyMs?: number): void
+  recover(after: string): void
 }
 
 export interface MembersWorld extends FormerWorld {
@@ -40,7 +42,9 @@ function asFormerWorld(world: HostWorld): FormerWorld {
     if (before === index) return
     world.fail('exactly once', `command ${serial} is executed at ${before} and at ${index}`)
   }
-  return Object.assign(world, { raft, snapshots, executed })
+  const until: FormerWorld['until'] = (...goal) => world.play(world.waitUntil(...goal))
+  const recover = (after: string): void => world.play(world.waitForRecovery(after))
+  return Object.assign(world, { raft, snapshots, executed, until, recover })
 }
 
 export function asMembersWorld(world: HostWorld): MembersWorld {

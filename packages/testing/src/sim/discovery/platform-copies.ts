@@ -1,6 +1,6 @@
 /** Starts instances on copies of data directories, and checks that at most one twin takes part. */
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { Workload } from '../hosts/workload.ts'
+import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import { Platform } from './platform.ts'
 import { Outsider } from './platform-outsider.ts'
@@ -34,15 +34,15 @@ export class CopiedDirectories implements Workload {
     return this.#pods.length > 0 && leaders.length === 0 ? 'all twins have given way' : null
   }
 
-  afterRecovery(): void {
+  *afterRecovery(): Script {
     const platform = this.#world.workload(Platform) as Platform
     for (const pod of this.#pods.splice(0)) pod.crash('kill')
-    if (this.#random.chance(0.3)) this.#clone(platform)
-    if (this.#random.chance(0.3) && !this.#world.isOver) this.#restore(platform)
+    if (this.#random.chance(0.3)) yield* this.#clone(platform)
+    if (this.#random.chance(0.3) && !this.#world.isOver) yield* this.#restore(platform)
   }
 
   /** Restarts a follower on an older snapshot of its volume, which the member must repair. */
-  #restore(platform: Platform): void {
+  *#restore(platform: Platform): Script {
     const world = this.#world
     const { leader } = world
     const server = this.#random.pick(platform.members)
@@ -51,7 +51,7 @@ export class CopiedDirectories implements Workload {
     const lastIndex = server.state?.log.lastIndex ?? 0
     const copy = server.disk.copy()
     // Only the leader knows what the member has acknowledged since, and only for its own term.
-    world.until(() => {
+    yield* world.waitUntil(() => {
       const role = leader?.state?.role
       if (role?.kind !== 'leader' || (role.peers.get(server.id)?.matchIndex ?? 0) > lastIndex)
         return null
@@ -64,11 +64,11 @@ export class CopiedDirectories implements Workload {
     server.isDamaged = true
     world.tell(`the directory of ${server.id} is restored, with entries through ${lastIndex}`)
     platform.restart(server)
-    world.recover('the restoration of a directory')
+    yield* world.waitForRecovery('the restoration of a directory')
   }
 
   /** Clones the volume of a running member, and starts a second instance on it. */
-  #clone(platform: Platform): void {
+  *#clone(platform: Platform): Script {
     const world = this.#world
     const original = this.#random.pick(platform.members)
     // The copy has only the store, and cannot open the files of other state machines.
@@ -79,7 +79,7 @@ export class CopiedDirectories implements Workload {
     clone.disk.putBack(original.disk.copy())
     clone.start()
     platform.names.addStale(clone.address, 6000)
-    world.until(() => {
+    yield* world.waitUntil(() => {
       const isHeard = (clone.state?.commitIndex ?? 0) > (original.state?.commitIndex ?? 0)
       if (clone.hasLed || isHeard) world.fail('one cluster', `a copy of ${original.id} takes part`)
       return clone.hasGivenWay ? null : `the copy of ${original.id} does not give way`
@@ -87,9 +87,9 @@ export class CopiedDirectories implements Workload {
     world.marks.hit('copy of a directory gave way to its twin')
     // The original must keep its place while the copy still answers probes.
     const endsAt = world.now + 5000
-    world.until(() => (world.now < endsAt ? 'the copy runs' : null))
+    yield* world.waitUntil(() => (world.now < endsAt ? 'the copy runs' : null))
     clone.crash('kill')
-    world.recover('a copy of a directory')
+    yield* world.waitForRecovery('a copy of a directory')
   }
 
   #deployImage(laptop: Outsider, common: { id: string; size: number; dnsName: string }): void {

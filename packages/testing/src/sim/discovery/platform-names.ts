@@ -8,7 +8,7 @@ import type { ClusterRecord } from 'kontiki/internal/storage'
 import type { Fault } from '../hosts/nemesis.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'
-import type { Workload } from '../hosts/workload.ts'
+import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import { Platform } from './platform.ts'
 import { Outsider } from './platform-outsider.ts'
@@ -105,12 +105,12 @@ export class NamesAndAddresses implements Workload {
     }
   }
 
-  afterRecovery(): void {
+  *afterRecovery(): Script {
     this.#neighbor?.crash('kill')
     // During the faults, later restarts at new addresses often undo a rotation.
     if (!this.#world.options.faults.includes('rotations') || this.#random.chance(0.6)) return
     this.rotate()
-    this.#world.recover('a rotation of addresses')
+    yield* this.#world.waitForRecovery('a rotation of addresses')
   }
 
   listNeighbor(forMs: Milliseconds): void {

@@ -1,7 +1,7 @@
 /** A deploy that changes `size` on the recovered cluster, one instance at a time. */
 import { majorityOf } from 'kontiki/internal/raft'
 import type { WorldServer } from '../hosts/server.ts'
-import type { Workload } from '../hosts/workload.ts'
+import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import { Platform } from './platform.ts'
 
@@ -12,7 +12,7 @@ export class Resize implements Workload {
     this.#world = world
   }
 
-  afterRecovery(): void {
+  *afterRecovery(): Script {
     const world = this.#world
     const random = world.random.fork('resize')
     const platform = world.workload(Platform) as Platform
@@ -24,30 +24,32 @@ export class Resize implements Workload {
     world.tell(`size changes from ${platform.size} to ${size}`)
     platform.size = size
     const added = Array.from({ length: missing }, () => platform.add())
-    for (const server of added) this.#awaitReady(server, size)
+    for (const server of added) yield* this.#awaitReady(server, size)
     for (const server of old) {
       if (world.isOver) return
       server.close(() => platform.restart(server))
       const { lives } = server
-      world.until(() => (server.lives > lives ? null : `${server.id} does not finish closing`))
-      this.#awaitReady(server, size)
+      yield* world.waitUntil(() =>
+        server.lives > lives ? null : `${server.id} does not finish closing`,
+      )
+      yield* this.#awaitReady(server, size)
     }
     for (const server of platform.members.slice(size)) {
       if (!world.isOver) platform.destroy(server, 'close')
-      world.until(() => (server.isUp ? `${server.id} does not finish closing` : null))
+      yield* world.waitUntil(() => (server.isUp ? `${server.id} does not finish closing` : null))
     }
-    world.recover('a change of size')
+    yield* world.waitForRecovery('a change of size')
     if (!world.isOver) world.marks.hit('size changed in a deploy')
   }
 
   /** `ready` must hold for the new `size`, although the leader may still have the old one. */
-  #awaitReady({ id, running }: WorldServer, size: number): void {
+  *#awaitReady({ id, running }: WorldServer, size: number): Script {
     const world = this.#world
     let pending: string | null = `${id} is not ready`
     running?.host.ready(Number.POSITIVE_INFINITY, ({ error }) => {
       pending = error && `${id} is not ready: ${error.message}`
     })
-    world.until(() => pending)
+    yield* world.waitUntil(() => pending)
     if (world.isOver || world.checkers === null || size < 3) return
     const { voters } = world.checkers.committedConfiguration()
     const { length } = world.running.filter((server) => voters.includes(server.id))

@@ -18,7 +18,7 @@ import {
 } from '../hosts/damage-files.ts'
 import type { Fault } from '../hosts/nemesis.ts'
 import { WorldServer } from '../hosts/server.ts'
-import type { Workload } from '../hosts/workload.ts'
+import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import { Ledger } from '../workloads/ledger.ts'
 
@@ -111,24 +111,24 @@ export class SelfRepair implements Workload {
     return null
   }
 
-  afterRecovery(): void {
+  *afterRecovery(): Script {
     const server = this.#victim
     if (server === null) return
     this.#restartsToCome = 0
     const hasClients = this.#world.options.kind === 'members'
     const choice = this.#random.integer(hasClients ? 0 : 3, 4)
-    if (choice < 3) this.#startOlderCopy(server)
-    else if (choice === 3) this.#damageMajority()
+    if (choice < 3) yield* this.#startOlderCopy(server)
+    else if (choice === 3) yield* this.#damageMajority()
     else {
       this.#world.tell(`the directory of ${server.id} is deleted while it runs`)
       server.isDamaged = true
       server.disk.wipe()
-      this.#world.recover(`the deletion of the directory of ${server.id}`)
+      yield* this.#world.waitForRecovery(`the deletion of the directory of ${server.id}`)
       // The checkers compare what the restart finds with what the server has acknowledged.
       server.crash('kill')
       server.start()
     }
-    this.#world.recover(`the loss of data on ${server.id}`)
+    yield* this.#world.waitForRecovery(`the loss of data on ${server.id}`)
   }
 
   #damage(server: WorldServer, names: RegExp, how: FileDamage): string {
@@ -149,7 +149,7 @@ export class SelfRepair implements Workload {
     })
   }
 
-  #startOlderCopy(server: WorldServer): void {
+  *#startOlderCopy(server: WorldServer): Script {
     const world = this.#world
     const lastIndex = server.state?.log.lastIndex ?? 0
     const copy = server.disk.copy()
@@ -159,11 +159,11 @@ export class SelfRepair implements Workload {
       server.crash('kill')
       this.#breakLog(server)
       server.start()
-      world.recover(`the damage on ${server.id}`)
+      yield* world.waitForRecovery(`the damage on ${server.id}`)
     }
     // The other servers do not remember what a leader has written itself.
     const isKnown = (): boolean => world.leader === server || this.#acknowledged(server) > lastIndex
-    world.until(() => (isKnown() ? null : `${server.id} acknowledges nothing new`))
+    yield* world.waitUntil(() => (isKnown() ? null : `${server.id} acknowledges nothing new`))
     if (world.isOver || world.leader === server) return
     const isBeside = this.#random.chance(0.3)
     const second = isBeside ? new WorldServer(world, server.id, server.place, 'copy') : server
@@ -177,13 +177,13 @@ export class SelfRepair implements Workload {
       return
     }
     world.marks.hit('two copies of a data directory ran at once')
-    world.run(world.now + this.#random.between(100, 2000))
+    yield* world.wait(this.#random.between(100, 2000))
     second.crash('kill')
     // Members that have accepted the copy refuse the original, which is repaired after a restart.
     server.crash('kill')
     server.isDamaged = true
     server.start()
-    world.run(world.now + reconnectingMs)
+    yield* world.wait(reconnectingMs)
   }
 
   /** Whether a running server has just begun a rebuild with the log that it has. */
@@ -212,7 +212,7 @@ export class SelfRepair implements Workload {
   }
 
   /** Damages a majority, which must change no file. Then the operator puts exact copies back. */
-  #damageMajority(): void {
+  *#damageMajority(): Script {
     const world = this.#world
     const ids = world.checkers?.committedConfiguration().voters ?? []
     const voters = this.#random.shuffle(
@@ -224,7 +224,7 @@ export class SelfRepair implements Workload {
     for (const server of majority) this.#breakLog(server)
     const broken = majority.map(({ disk }) => disk.copy())
     for (const server of majority) server.start()
-    world.run(world.now + majorityDownMs)
+    yield* world.wait(majorityDownMs)
     for (const [at, server] of majority.entries()) {
       const waiting = server.running?.host.member.status().cluster?.waiting ?? ''
       const isKept = [...(broken[at] ?? [])].every(([name, bytes]) => {

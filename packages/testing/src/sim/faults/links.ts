@@ -9,7 +9,7 @@ import type { ClientCore } from 'kontiki/internal/client'
 import type { Message, Milliseconds, ServerId, Term } from 'kontiki/internal/raft'
 import { type StoreCommand, type StoreQuery, wholeRange } from 'kontiki/internal/store'
 import type { WorldServer } from '../hosts/server.ts'
-import type { Workload } from '../hosts/workload.ts'
+import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import type { Bandwidth } from '../network/uplink.ts'
 import { StoreClients } from '../workloads/store.ts'
@@ -48,23 +48,23 @@ export class SlowLinks implements Workload {
     this.#copies.set(message.to, (this.#copies.get(message.to) ?? 0) + 1)
   }
 
-  afterRecovery(): void {
+  *afterRecovery(): Script {
     if (this.#world.deployment.members.length < 2) return
-    if (this.#random.chance(0.4)) this.#writeLargeValue()
-    else if (this.#random.chance(0.25)) this.#pauseLeader()
+    if (this.#random.chance(0.4)) yield* this.#writeLargeValue()
+    else if (this.#random.chance(0.25)) yield* this.#pauseLeader()
   }
 
   #drawBandwidth(): Bandwidth {
     return { bytesPerMs: this.#random.pick(speeds), hasSharedQueues: this.#random.chance(0.5) }
   }
 
-  #writeLargeValue(): void {
+  *#writeLargeValue(): Script {
     const world = this.#world
     const options = { attemptTimeoutMs: 500, timeoutMs: Number.POSITIVE_INFINITY }
     const [writer, reader] = [world.createClient('w', options), world.createClient('r', options)]
-    const { leader, followers, term } = this.#settle()
+    const { leader, followers, term } = yield* this.#settle()
     // Afterwards both clients know the leader.
-    for (const client of [writer, reader]) this.#await('a small write', client, put(1))
+    for (const client of [writer, reader]) yield* this.#await('a small write', client, put(1))
     const bandwidth = this.#drawBandwidth()
     const hosts = ['w', leader.name, ...followers.map(({ name }) => name)]
     for (const host of hosts) world.connections.limit(host, bandwidth)
@@ -75,19 +75,21 @@ export class SlowLinks implements Workload {
 
     const copyMs = bytes / bandwidth.bytesPerMs
     const written = this.#timed(writer, put(bytes))
-    world.until(() => (this.#copies.size > 0 ? null : 'a large write does not reach the leader'))
+    yield* world.waitUntil(() =>
+      this.#copies.size > 0 ? null : 'a large write does not reach the leader',
+    )
     if (!bandwidth.hasSharedQueues) {
       this.#limit(
         'a read beside a large write',
-        this.#await('a read', reader, smallRead),
+        yield* this.#await('a read', reader, smallRead),
         slackMs / 2,
       )
     }
-    world.until(() => (written() === null ? 'a large write is not acknowledged' : null))
+    yield* world.waitUntil(() => (written() === null ? 'a large write is not acknowledged' : null))
     this.#limit('a large write', written() ?? 0, 1.5 * hosts.length * copyMs + slackMs)
     // A restart that a fault has planned may have started it already.
     if (absent?.isUp === false) absent.start()
-    world.recover('a large write on slow links')
+    yield* world.waitForRecovery('a large write on slow links')
 
     const copies = Math.max(...this.#copies.values())
     if (copies > 3) world.fail('liveness', `a follower was sent a large entry ${copies} times`)
@@ -97,39 +99,39 @@ export class SlowLinks implements Workload {
   }
 
   /** Pauses the leader for so long that its followers close their silent connections. */
-  #pauseLeader(): void {
+  *#pauseLeader(): Script {
     const world = this.#world
     if (world.options.raft.adaptiveTimeoutMaxMs == null) return
     // These pauses lengthen the election timeouts.
-    for (let count = 0; count < 3; count++) this.#pause(world.deployment.members, 2000)
-    const { leader, followers, term } = this.#settle()
+    for (let count = 0; count < 3; count++) yield* this.#pause(world.deployment.members, 2000)
+    const { leader, followers, term } = yield* this.#settle()
     const timeouts = followers.map(({ state }) => state?.options.electionTimeoutMinMs ?? 0)
     const forMs = 0.85 * Math.min(...timeouts)
     if (forMs < 4000) return
-    this.#pause([leader], forMs)
+    yield* this.#pause([leader], forMs)
     this.#requireTerm(term, `a pause of ${Math.round(forMs)} ms, below the election timeout,`)
     world.marks.hit('leader kept through a pause that closed its connections')
   }
 
-  #pause(servers: readonly WorldServer[], forMs: Milliseconds): void {
+  *#pause(servers: readonly WorldServer[], forMs: Milliseconds): Script {
     const world = this.#world
     for (const server of servers) {
       server.disturb(forMs)
       server.pause()
     }
-    world.run(world.now + forMs)
+    yield* world.wait(forMs)
     for (const server of servers) server.unpause()
-    world.run(world.now + 500)
+    yield* world.wait(500)
   }
 
   /** Waits until all members follow one leader. */
-  #settle(): { leader: WorldServer; followers: WorldServer[]; term: Term } {
+  *#settle(): Script<{ leader: WorldServer; followers: WorldServer[]; term: Term }> {
     const world = this.#world
     const { members } = world.deployment
     const follows = ({ state }: WorldServer): boolean =>
       state?.role.kind === 'follower' && state.role.leaderId === world.leader?.id
     const isSettled = (): boolean => members.filter(follows).length === members.length - 1
-    world.until(() => (isSettled() ? null : 'the members follow no common leader'))
+    yield* world.waitUntil(() => (isSettled() ? null : 'the members follow no common leader'))
     const leader = world.leader as WorldServer
     return { leader, followers: members.filter(follows), term: leader.state?.currentTerm ?? 0 }
   }
@@ -146,9 +148,13 @@ export class SlowLinks implements Workload {
     return () => durationMs
   }
 
-  #await(what: string, client: ClientCore, request: StoreCommand | StoreQuery): Milliseconds {
+  *#await(
+    what: string,
+    client: ClientCore,
+    request: StoreCommand | StoreQuery,
+  ): Script<Milliseconds> {
     const durationMs = this.#timed(client, request)
-    this.#world.until(() => (durationMs() === null ? `${what} is not answered` : null))
+    yield* this.#world.waitUntil(() => (durationMs() === null ? `${what} is not answered` : null))
     return durationMs() ?? 0
   }
 

@@ -1,11 +1,17 @@
 /** The interface between the world of hosts and the workloads that run in it. */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { HostPlan } from 'kontiki/internal/host'
-import type { Message } from 'kontiki/internal/raft'
+import type { Message, Milliseconds } from 'kontiki/internal/raft'
 import type { CrashKind } from '../disk/disk.ts'
 import type { ClusterProcess } from '../time/process.ts'
 import type { WorldServer } from './server.ts'
 import type { GivenParts } from './sim-host.ts'
+
+/**
+ * A phase that lets simulated time pass. It yields each time at which it wants to continue, so that
+ * both a loop and a function that awaits promises can run the events until then.
+ */
+export type Script<Result = void> = Generator<Milliseconds, Result, void>
 
 /** One activity of a run, with its checks. The world calls its workloads in their order. */
 export interface Workload {
@@ -17,8 +23,8 @@ export interface Workload {
   heal?(): void
   /** Describes what must still happen for the cluster to count as recovered; null if nothing. */
   pending?(): string | null
-  /** Runs a further phase on the recovered cluster, with `world.until` and `world.recover`. */
-  afterRecovery?(): void
+  /** Runs a further phase on the recovered cluster, with the `wait` methods of the world. */
+  afterRecovery?(): Script
   /** Makes the last checks of a run. */
   check?(): void
 
@@ -43,8 +49,8 @@ export interface Workload {
 export interface Deployment extends Workload {
   /** The servers that should be members. */
   readonly members: readonly WorldServer[]
-  /** Starts the first servers. The faults begin when this returns. */
-  found(): void
+  /** Starts the first servers. The faults begin when the script, if any, has ended. */
+  found(): Script | undefined
   /** Starts a server again, if it is down and should run. */
   restart(server: WorldServer): void
   /** Chooses a server that may lose data now, because a majority keeps it; or null. */

@@ -24,7 +24,7 @@ import type { Director } from '../world/world.ts'
 import { blockedLinks, type Fault, HostNemesis } from './nemesis.ts'
 import type { HostOptions } from './options.ts'
 import { WorldServer } from './server.ts'
-import type { Deployment, Workload } from './workload.ts'
+import type { Deployment, Script, Workload } from './workload.ts'
 
 /** The time limit for each goal of a run, such as the recovery. */
 const goalTimeoutMs: Milliseconds = 60_000
@@ -111,39 +111,46 @@ export class HostWorld extends CheckedSimulation {
     return this.workloads.find((workload) => workload instanceof kind) as Kind | undefined
   }
 
-  /** Runs the world from beginning to end. */
-  play(): void {
-    const each = (phase: 'begin' | 'heal' | 'afterRecovery' | 'check'): void => {
-      for (const workload of this.workloads) if (!this.isOver) this.guard(() => workload[phase]?.())
+  /** Runs a script, by default the whole run. The workloads must not use promises. */
+  play(script: Script = this.script()): void {
+    this.guard(() => {
+      for (const time of script) if (this.runUntil(time, () => this.isOver)) return
+    })
+  }
+
+  /** The phases of a run. The caller must not continue the script once the run is over. */
+  *script(): Script {
+    const each = (phase: 'begin' | 'heal' | 'check'): void => {
+      for (const workload of this.workloads) if (!this.isOver) workload[phase]?.()
     }
-    this.guard(() => this.deployment.found())
+    yield* this.deployment.found() ?? []
     each('begin')
     this.nemesis.begin()
-    const endsAt = this.now + this.options.safetyMs
-    this.guard(() => this.runUntil(endsAt, () => this.isOver))
-    if (this.isOver) return
-    this.guard(() => this.#heal())
+    yield* this.wait(this.options.safetyMs)
+    this.#heal()
     each('heal')
-    this.recover('the faults')
-    each('afterRecovery')
+    yield* this.waitForRecovery('the faults')
+    for (const workload of this.workloads) if (!this.isOver) yield* workload.afterRecovery?.() ?? []
     each('check')
   }
 
-  /** Runs until `pending` returns null. If that takes too long, the run fails with its text. */
-  until(pending: () => string | null, everyMs: Milliseconds = 20): void {
+  *wait(ms: Milliseconds): Script {
+    yield this.now + ms
+  }
+
+  /** Waits until `pending` returns null. If that takes too long, the run fails with its text. */
+  *waitUntil(pending: () => string | null, everyMs: Milliseconds = 20): Script {
     const deadline = this.now + goalTimeoutMs
-    while (!this.isOver) {
-      const goal = pending()
-      if (goal === null) return
+    for (let goal = pending(); goal !== null; goal = pending()) {
       if (this.now > deadline) this.fail('liveness', `${goal}: ${this.#summary()}`)
-      this.guard(() => this.runUntil(this.now + everyMs, () => this.isOver))
+      yield* this.wait(everyMs)
     }
   }
 
-  /** Runs until no workload has anything pending. */
-  recover(after: string): void {
+  /** Waits until no workload has anything pending. */
+  *waitForRecovery(after: string): Script {
     this.recoveringSince = this.now
-    this.until(() => {
+    yield* this.waitUntil(() => {
       for (const workload of this.workloads) {
         const pending = workload.pending?.() ?? null
         if (pending !== null) return `after ${after}, ${pending}`

@@ -14,7 +14,7 @@ import { guestPrefix, storeWith } from 'kontiki/internal/store-api'
 import type { CrashKind } from '../disk/disk.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'
-import type { Workload } from '../hosts/workload.ts'
+import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import type { ClusterProcess } from '../time/process.ts'
 import { bytesOfNumber, LedgerFiles, numberIn } from './ledger-files.ts'
@@ -157,7 +157,7 @@ export class Ledger implements Workload {
   }
 
   /** Stalls the leader's files alone. The other members must serve a client before its timeout. */
-  afterRecovery(): void {
+  *afterRecovery(): Script {
     const world = this.#world
     const { leader, options, deployment } = world
     if (options.kind !== 'onDisk' || deployment.members.length < 2 || leader === null) return
@@ -172,9 +172,9 @@ export class Ledger implements Workload {
       if (error === null) world.marks.hit('leader with a stalled state machine replaced')
       else world.fail('liveness', `the ledger of ${leader.id} stops all members: ${error.message}`)
     })
-    world.until(() => (isAnswered ? null : 'a command is unanswered'))
+    yield* world.waitUntil(() => (isAnswered ? null : 'a command is unanswered'))
     files.trouble = null
-    world.recover('a stalled ledger')
+    yield* world.waitForRecovery('a stalled ledger')
   }
 
   #filesOf({ place }: WorldServer): LedgerFiles {

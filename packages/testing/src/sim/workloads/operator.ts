@@ -10,7 +10,7 @@ import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
 import type { AdminAnswer, AdminQuestion, MembersAnswer } from 'kontiki/internal/wire'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'
-import type { Deployment } from '../hosts/workload.ts'
+import type { Deployment, Script } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 
 /** Time between two queries for the members. */
@@ -74,7 +74,7 @@ export class Operator implements Deployment {
     if (random.chance(0.5)) server.start()
   }
 
-  found(): void {
+  *found(): Script {
     const world = this.#world
     const founders = this.#founders
     for (const server of founders) {
@@ -84,7 +84,7 @@ export class Operator implements Deployment {
         if (founders.every(({ lives }) => lives > 0)) world.watch(founders)
       })
     }
-    world.until(() => {
+    yield* world.waitUntil(() => {
       const clusters = founders.map(({ running }) => running?.host.member.status().cluster)
       const ids = new Set(
         clusters.map((one) => (one?.standing === 'member' ? one.clusterId : null)),

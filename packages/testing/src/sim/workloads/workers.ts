@@ -11,7 +11,7 @@ import type { CrashKind } from '../disk/disk.ts'
 import type { Fault } from '../hosts/nemesis.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { RunningHost } from '../hosts/sim-host.ts'
-import type { Workload } from '../hosts/workload.ts'
+import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import { activeVersion } from './ledger.ts'
 import { SharedHost } from './workers-host.ts'
@@ -88,7 +88,7 @@ export class SharedMembers implements Workload {
   }
 
   /** Scales up and down again. A learner must have the seat when the last worker has ended. */
-  afterRecovery(): void {
+  *afterRecovery(): Script {
     const world = this.#world
     const platform = world.workload(Platform) as Platform
     const voters = () => world.checkers?.committedConfiguration().voters ?? []
@@ -98,13 +98,15 @@ export class SharedMembers implements Workload {
     if (host === undefined || platform.unused.length <= platform.size + 1) return
     const { server } = host
     platform.add()
-    world.recover('a new instance')
+    yield* world.waitForRecovery('a new instance')
     if (world.isOver || !host.isShared) return
     host.stopAll(this.#random.pick([1, 20, 300]), () => platform.destroy(server, 'kill'))
-    world.until(() => (server.isRetired ? null : `the workers of ${server.id} do not close`))
+    yield* world.waitUntil(() =>
+      server.isRetired ? null : `the workers of ${server.id} do not close`,
+    )
     if (voters().includes(server.id))
       world.fail('seats are kept', `${server.id} took its seat along`)
-    world.recover('the stop of all workers')
+    yield* world.waitForRecovery('the stop of all workers')
   }
 
   takeOver(server: WorldServer): void {
