@@ -3,7 +3,9 @@
 //
 //   npm run release:bundle                for a new version
 //   npm run release:bundle -- --replace   again, as long as that version is not published
-import { existsSync, writeFileSync } from 'node:fs'
+import { execFileSync } from 'node:child_process'
+import { existsSync, readdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { releaseVersion } from 'kontiki/internal/base/versions.js'
 import { bundle, releasePath } from './bundle.mjs'
@@ -16,9 +18,20 @@ if (existsSync(path) && !process.argv.includes('--replace')) {
   console.error(`${path} exists; raise the version, or use --replace if it is not published`)
   process.exit(1)
 }
+
+/** Returns an archive of the compiled library. A bundle could not start threads or processes. */
+function libraryArchive() {
+  const cwd = join(import.meta.dirname, '..')
+  const files = ['packages/kontiki/dist', 'packages/sqlite/dist'].flatMap((dist) => {
+    const names = readdirSync(join(cwd, dist), { recursive: true })
+    return names.filter((name) => name.endsWith('.js')).map((name) => join(dist, name))
+  })
+  return execFileSync('tar', ['-cf', '-', 'package.json', ...files], { cwd, maxBuffer: 2 ** 26 })
+}
+
 const texts = {
   [path]: await bundle(),
-  [path.replace(/mjs\.gz$/, 'library.js.gz')]: await bundle('packages/kontiki/dist/index.js'),
+  [path.replace(/mjs\.gz$/, 'library.tar.gz')]: libraryArchive(),
 }
 for (const [file, text] of Object.entries(texts)) {
   const bytes = gzipSync(text, { level: 9 })

@@ -1,5 +1,4 @@
-// Bundles the built `kontiki` program or the library into one module, and reads the programs of
-// earlier releases.
+// Bundles the built `kontiki` program into one module, and reads the programs of earlier releases.
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
@@ -7,16 +6,18 @@ import { gunzipSync } from 'node:zlib'
 const root = join(import.meta.dirname, '..')
 const releases = join(root, 'test/releases')
 const suffix = '.mjs.gz'
+/** The program and the data of 0.2.1 were recorded under the name of its commit. */
+const [numbered, commit] = ['0.2.1', 'acaa8602']
 
 export function releasePath(version) {
-  return join(releases, version + suffix)
+  return join(releases, (version === numbered ? commit : version) + suffix)
 }
 
 /** Returns the versions of the bundled releases, the oldest first. */
 export function bundledReleases() {
   return readdirSync(releases)
     .filter((name) => name.endsWith(suffix))
-    .map((name) => name.slice(0, -suffix.length))
+    .map((name) => name.slice(0, -suffix.length).replace(commit, numbered))
     .sort((one, other) => one.localeCompare(other, 'en', { numeric: true }))
 }
 
@@ -29,11 +30,11 @@ export function readRelease(version) {
 const program = 'packages/server/dist/kontiki.js'
 
 /** Returns the text of a module that needs only Node.js. It lacks the web page and bcrypt. */
-export async function bundle(input = program) {
+export async function bundle() {
   const { build } = await import('rolldown')
   const { output } = await build({
     cwd: root,
-    input,
+    input: program,
     platform: 'node',
     write: false,
     // Tests replace constants, to get a program of another version.
@@ -41,7 +42,7 @@ export async function bundle(input = program) {
     output: {
       codeSplitting: false,
       comments: false,
-      footer: input === program ? 'await main(process.argv.slice(2))' : '',
+      footer: 'await main(process.argv.slice(2))',
     },
   })
   const [{ code, moduleIds }] = output

@@ -1,6 +1,6 @@
 /**
  * Programs whose whole data directory is recorded: state machines beside the store, databases,
- * discovery and etcd's import. Do not change what they read.
+ * keys that expire, repairs, discovery and etcd's import. Do not change what they read.
  */
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -20,6 +20,8 @@ export interface Release {
 export interface Running {
   write(round: number): Promise<void>
   read(): Promise<unknown>
+  /** What `read` must return years later, if time changes it. */
+  readLater?(): Promise<unknown>
   close(): Promise<unknown>
 }
 
@@ -145,6 +147,134 @@ async function database({ sqlite }: Release, dataDir: string, snapshots: Snapsho
   return { ...visits(db), close: () => db.close() }
 }
 
+/** Keys and counters that expire after a day, after a century, and never. */
+async function expiringKeys({ kontiki }: Release, dataDir: string, snapshots: Snapshots) {
+  const values = kontiki.bytesCodec
+  const store = await kontiki.openStore({ ...settingsOf(dataDir, snapshots), values })
+  return {
+    async write(round: number) {
+      const value = Uint8Array.of(round)
+      for (const [life, ttl] of [
+        ['day', '1d'],
+        ['century', '36500d'],
+        ['ever', undefined],
+      ]) {
+        await store.put(`${life}/put ${round}`, value, { ttl })
+        await store.update(`${life}/put ${round}`, () => Uint8Array.of(255))
+        await store.putIfAbsent(`${life}/first`, value, { ttl })
+        await store.transaction({ do: [{ put: `${life}/transaction`, value, ttl }] })
+        await Promise.all([5, -2, 1].map((by) => store.increment(`${life}/count`, by, { ttl })))
+      }
+      await store.put('ever/kept', value, { ttl: '1d' })
+      await store.put('ever/kept', value)
+      await store.put('brief', value, { ttl: '10ms' })
+      await waitFor('the expiry', async () => (await store.get('brief')) === null)
+    },
+    read: () => keysOf(store),
+    readLater: async () => (await keysOf(store)).filter(([key]) => !key.startsWith('day/')),
+    close: () => store.close(),
+  }
+}
+
+/** Version 2 adds a field, and migrates the list of guests to a Map. */
+function party({ defineMachine }: Kontiki, version: 1 | 2) {
+  type Guest = [name: string, ticket: [number, number, string]]
+  type State = { list?: Guest[]; byName?: Map<Guest[0], Guest[1]>; seats?: number }
+  const toMap = (state: State): void => {
+    state.byName = new Map(state.list)
+    delete state.list
+  }
+  return defineMachine({
+    version,
+    state: (): State => (version === 1 ? { list: [] } : { byName: new Map(), seats: 100 }),
+    ...(version === 1 ? {} : { migrate: { 2: toMap } }),
+    commands: {
+      join({ list, byName }, name: string, { dateMs, random, seed }) {
+        const guest: Guest = [name, [dateMs, random(), seed.join()]]
+        list?.push(guest)
+        byName?.set(...guest)
+      },
+    },
+    queries: { all: (state) => ({ ...state, byName: [...(state.byName ?? [])] }) },
+  })
+}
+
+async function migratedMachine({ kontiki }: Release, dataDir: string, snapshots: Snapshots) {
+  const open = (version: 1 | 2) => {
+    const machines = { party: party(kontiki, version) }
+    return kontiki.openStore({ ...settingsOf(dataDir, snapshots), machines })
+  }
+  if (!existsSync(join(dataDir, 'identity.json'))) {
+    await using before = await open(1)
+    await before.machines.party.commands.join('ada')
+  }
+  const store = await open(2)
+  const { commands, queries } = store.machines.party
+  await waitFor('the migration', async () => (await queries.all()).seats)
+  const write = (round: number) => commands.join(`größe ${round}`)
+  return { write, read: () => queries.all(), close: () => store.close() }
+}
+
+async function transactions({ sqlite }: Release, dataDir: string, snapshots: Snapshots) {
+  const insert = 'INSERT INTO visits (name) VALUES (?) RETURNING *'
+  const procedures = { visit: { 1: (tx: Sqlite.Transaction) => tx.get(insert, ['procedure']) } }
+  const settings = { ...settingsOf(dataDir, snapshots), migrations, procedures }
+  const db = await sqlite.openDatabase(settings)
+  const write = async (round: number): Promise<void> => {
+    await db.transaction(async (tx) => {
+      await visits(tx).write(round)
+      await tx.exec('SAVEPOINT before')
+      await tx.run('DELETE FROM visits')
+      await tx.exec('ROLLBACK TO before')
+      await tx.exec(`ALTER TABLE visits ADD round${round} DEFAULT ${round}`)
+      await visits(tx).read()
+    })
+    // The transaction loses its turn, so that another write makes its commit fail.
+    const late = await db.begin({ holdMs: 1 })
+    await visits(late).read()
+    await late.run(insert, ['conflict'])
+    await db.batch([{ sql: insert, params: ['batch'], expectRows: 1 }])
+    await late.commit().catch((error) => {
+      if (error.code !== 'CONFLICT') throw error
+    })
+    await db.call('visit')
+  }
+  return { write, read: visits(db).read, close: () => db.close() }
+}
+
+/** Three members. The log of b and the database of c were damaged, and have been rebuilt. */
+async function repairedCluster(release: Release, dataDir: string, snapshots: Snapshots) {
+  const ids = ['a', 'b', 'c']
+  const ports = await freePorts(ids.length)
+  const servers = Object.fromEntries(ids.map((id, at) => [id, `127.0.0.1:${ports[at]}`]))
+  const openMember = (id: string) => {
+    const settings = { ...settingsOf(join(dataDir, id), snapshots), id, servers, bootstrap: true }
+    return release.sqlite.openDatabase({ ...settings, migrations })
+  }
+  const open = async () => {
+    const members = await Promise.all(ids.map(openMember))
+    const repairs = () => members.flatMap(({ server }) => server.status().cluster?.repairs ?? [])
+    return {
+      repairs,
+      write: visits(members[0] as Sqlite.Database).write,
+      read: async () => [await Promise.all(members.map((db) => visits(db).read())), repairs()],
+      close: () => Promise.all(members.map((db) => db.close())),
+    }
+  }
+  if (existsSync(join(dataDir, 'a'))) return open()
+  let cluster = await open()
+  for (const file of ['b/segment-0000000001.log', 'c/machines/main/1.sqlite']) {
+    await cluster.write(7)
+    await cluster.read()
+    await cluster.close()
+    writeFileSync(join(dataDir, file), 'damage', { flag: 'r+' })
+    cluster = await open()
+    await waitFor('the repair', () => cluster.repairs()[0]?.pending === null)
+  }
+  await cluster.close()
+  return open()
+}
+
 async function discovery({ kontiki }: Release, dataDir: string, snapshots: Snapshots) {
   const listen = `127.0.0.1:${(await freePorts(1))[0]}`
   const found = { listen, discover: [listen], size: 1, secret: '0123456789abcdef'.repeat(4) }
@@ -199,4 +329,14 @@ async function etcdImport({ etcd }: Release, dataDir: string) {
   return startEtcd([process.execPath, etcd], dataDir)
 }
 
-export const directoryPrograms = { machineAlone, machinesBeside, database, discovery, etcdImport }
+export const directoryPrograms = {
+  machineAlone,
+  machinesBeside,
+  database,
+  expiringKeys,
+  migratedMachine,
+  transactions,
+  repairedCluster,
+  discovery,
+  etcdImport,
+}

@@ -1,14 +1,11 @@
 /** Rolling deploys of `defineMachine` from the library of an earlier release, in one process. */
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { gunzipSync } from 'node:zlib'
 import * as current from 'kontiki'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { waitFor } from '../harness/waiting.ts'
+import { libraryVersions, loadRelease } from './libraries.ts'
 import type { Kontiki, Place } from './programs.ts'
 import { newPlaces } from './recordings.ts'
 
-const libraries = readdirSync(import.meta.dirname).filter((name) => name.endsWith('.library.js.gz'))
 const patient = { timeout: 180_000 }
 
 interface State {
@@ -56,7 +53,7 @@ async function open(
 }
 
 describe.each(
-  libraries.flatMap(
+  libraryVersions.flatMap(
     (name) =>
       [
         [name, 'alone'],
@@ -66,9 +63,7 @@ describe.each(
 )('from %s, %s', (library, where) => {
   async function start() {
     const places = (await newPlaces('a', 'b', 'c')) as [Place, Place, Place]
-    const path = `${places[0].dataDir}.mjs`
-    writeFileSync(path, gunzipSync(readFileSync(join(import.meta.dirname, library))))
-    const old: Kontiki = await import(path)
+    const { kontiki: old } = await loadRelease(library)
     const members = await Promise.all(places.map((one) => open(where, old, one, seatsOf(old, 1))))
     onTestFinished(async () => void (await Promise.all(members.map((one) => one.close()))))
     const member = (at: number) => members[at] as (typeof members)[0]
@@ -104,15 +99,18 @@ describe.each(
     const { old, member, calls, replace, expectOnAll } = await start()
     for (const at of [0, 1]) await replace(at, current, seatsOf(current, 1))
     // Until all members have the new release, commands behave as before, and one can go back.
-    expect(await calls(0).date()).toBeNull()
-    await expect(calls(0).refuse()).rejects.toMatchObject({ code: 'REFUSED', reason: 'full' })
+    const hasFormat2 = library !== '0.2.1'
+    expect(await calls(0).date()).toEqual(hasFormat2 ? expect.any(Number) : null)
+    const reason = hasFormat2 ? { limit: 2 } : 'full'
+    await expect(calls(0).refuse()).rejects.toMatchObject({ code: 'REFUSED', reason })
     await replace(0, old, seatsOf(old, 1))
     expect(await calls(0).take('1B')).toBe(true)
     for (const at of [0, 2]) await replace(at, current, seatsOf(current, 1))
     await waitFor('the time of day', () => calls(1).date())
     await expect(calls(0).refuse()).rejects.toMatchObject({ reason: { limit: 2 } })
     await waitFor('a snapshot on each member', () => {
-      return [0, 1, 2].every((at) => member(at).server.status().snapshotIndex > 0)
+      // Since format 2 the log has the initial state, so the members need no snapshot of it.
+      return hasFormat2 || [0, 1, 2].every((at) => member(at).server.status().snapshotIndex > 0)
     })
     const other = (): State => ({
       ...second(),

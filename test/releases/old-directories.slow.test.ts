@@ -25,7 +25,7 @@ const release = { kontiki, sqlite, etcd: join(root, 'bin/etcd.js') }
 
 beforeAll(provideDriver, 900_000)
 
-test.each(recordings)('%s', { timeout: 180_000 }, async (name, { program, files, contents }) => {
+async function expectWhole(name: string, { program, files, contents }: DirectoryRecording) {
   const [{ dataDir }] = (await newPlaces('a')) as [Place]
   for (const [file, [size, beginning]] of Object.entries(files)) {
     const path = join(dataDir, file)
@@ -47,4 +47,15 @@ test.each(recordings)('%s', { timeout: 180_000 }, async (name, { program, files,
   expect(changed).not.toEqual(contents)
   await first.close()
   expect(await (await open()).read()).toEqual(changed)
-})
+}
+
+test.each(recordings)('%s', expectWhole)
+
+// A database that was closed has all entries. Without its file, the old entries are applied again.
+test.each(recordings.filter(([name]) => /(database|transactions), log only/.test(name)))(
+  '%s, replayed into an empty database',
+  (name, recording) => {
+    const files = Object.entries(recording.files).filter(([file]) => !file.endsWith('.sqlite'))
+    return expectWhole(name, { ...recording, files: Object.fromEntries(files) })
+  },
+)

@@ -1,28 +1,36 @@
 /**
- * No public name of a release is removed. public-names.tsv records them: each line has an export or
- * a command, and then its members or flags. For a release, `UPDATE=1` adds the present names.
+ * No public name is removed, and none is added unnoticed. Each line of public-names.tsv has an
+ * export or a command, and then its members or flags. `UPDATE=1` records the new names.
  */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { readText, root } from '../tidy/tree.ts'
-import { commandNames, exportedNames } from './public-names.ts'
+import { commandNames, exportedNames, type Names } from './public-names.ts'
 
 const path = 'test/releases/public-names.tsv'
 
-test('each export, option, command and flag of a release still exists', async () => {
-  const present = new Map([...(await exportedNames()), ...(await commandNames())])
-  const recorded = readText(path).trimEnd().split('\n')
-  expect(recorded.length).toBeGreaterThan(400)
-  const missing = recorded.flatMap((line) => {
-    const [name = '', ...members] = line.split('\t')
-    const found = present.get(name)
+/** Returns the names and members of `all` that `other` lacks. */
+function without(all: Names, other: Names): string[] {
+  return [...all].flatMap(([name, members]) => {
+    const found = other.get(name)
     if (found === undefined) return [name]
     return members.filter((one) => !found.includes(one)).map((one) => `${name} ${one}`)
   })
-  expect(missing).toEqual([])
+}
+
+test('the exports, options, commands and flags are the recorded ones', async () => {
+  const present = new Map([...(await exportedNames()), ...(await commandNames())])
+  const rows = readText(path)
+    .trimEnd()
+    .split('\n')
+    .map((line) => line.split('\t'))
+  const recorded: Names = new Map(rows.map(([name = '', ...members]) => [name, members]))
+  expect(without(recorded, present), 'removed names').toEqual([])
   if (process.env.UPDATE === '1') {
     const lines = [...present].map(([name, members]) => [name, ...new Set(members)].join('\t'))
     writeFileSync(join(root, path), `${lines.sort().join('\n')}\n`)
+  } else {
+    expect(without(present, recorded), 'new names: record them with UPDATE=1').toEqual([])
   }
 })

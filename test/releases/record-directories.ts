@@ -9,7 +9,12 @@ import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join, relative, resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import { type DirectoryRecording, directoryPrograms, type Release } from './directory-programs.ts'
+import {
+  type DirectoryRecording,
+  directoryPrograms,
+  type Release,
+  type Running,
+} from './directory-programs.ts'
 
 const [project = '', file = ''] = process.argv.slice(2)
 const find = createRequire(resolve(project, 'x.js')).resolve
@@ -35,15 +40,19 @@ function filesIn(folder: string): DirectoryRecording['files'] {
   )
 }
 
+const realNow = Date.now
+const tenYearsMs = 3650 * 24 * 60 * 60 * 1000
 const recordings: Record<string, DirectoryRecording> = {}
 for (const program of Object.keys(directoryPrograms) as DirectoryRecording['program'][]) {
+  // The keys that live for a day have then expired whenever a test opens them.
+  Date.now = program === 'expiringKeys' ? () => realNow() - tenYearsMs : realNow
   const kinds = program === 'etcdImport' ? ['imported'] : ['log only', 'snapshot and log']
   for (const kind of kinds) {
     const dataDir = mkdtempSync(join(tmpdir(), 'kontiki-record-'))
     const logEntriesMax = kind === 'log only' ? 1000 : 7
-    const running = await directoryPrograms[program](release, dataDir, { logEntriesMax })
+    const running: Running = await directoryPrograms[program](release, dataDir, { logEntriesMax })
     for (const round of [0, 1, 2, 3]) await running.write(round)
-    const contents = await running.read()
+    const contents = await (running.readLater ?? running.read)()
     await running.close()
     recordings[`${program}, ${kind}`] = { program, files: filesIn(dataDir), contents }
     rmSync(dataDir, { recursive: true })

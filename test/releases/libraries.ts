@@ -1,0 +1,45 @@
+/**
+ * The libraries of earlier releases, as `npm run release:bundle` has recorded them. Each has its
+ * compiled files in their places, so its threads and helper processes work.
+ */
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { onTestFinished } from 'vitest'
+import type { Release } from './directory-programs.ts'
+
+export type Library = Omit<Release, 'etcd'>
+
+const root = join(import.meta.dirname, '../..')
+const suffix = '.library.tar.gz'
+
+/** The releases with a recorded library, the oldest first. */
+export const libraryVersions: readonly string[] = readdirSync(import.meta.dirname)
+  .filter((name) => name.endsWith(suffix))
+  .map((name) => name.slice(0, -suffix.length))
+  .sort((one, other) => one.localeCompare(other, 'en', { numeric: true }))
+
+/**
+ * Unpacks a release for the running test, and returns the folder of its package. The release uses
+ * the dependencies of this clone, and the SQLite driver of `provideDriver`.
+ */
+export function installRelease(version: string): string {
+  const project = mkdtempSync(join(tmpdir(), 'kontiki-library-'))
+  onTestFinished(() => rmSync(project, { recursive: true, force: true }))
+  // Vitest leaves the files below node_modules to Node.
+  const folder = join(project, 'node_modules/kontiki')
+  mkdirSync(folder, { recursive: true })
+  execFileSync('tar', ['-xzf', join(import.meta.dirname, version + suffix), '-C', folder])
+  for (const modules of ['node_modules', 'packages/sqlite/node_modules']) {
+    symlinkSync(join(root, modules), join(folder, modules))
+  }
+  return folder
+}
+
+/** Imports a release into the process of the running test. */
+export async function loadRelease(version: string): Promise<Library> {
+  const folder = installRelease(version)
+  const load = (name: string) => import(join(folder, 'packages', name, 'dist/index.js'))
+  return { kontiki: await load('kontiki'), sqlite: await load('sqlite') }
+}
