@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { releaseVersion } from 'kontiki/internal/base/versions.js'
 import { expect, test } from 'vitest'
+import { libraryVersions } from './libraries.ts'
 
 const read = (path: string) => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8')
 
@@ -16,4 +17,9 @@ test('the packages, the changelog and the servers have the same version', () => 
     expect(JSON.parse(read(`${folder}/package.json`)).version, folder).toBe(releaseVersion)
   }
   expect(read('CHANGELOG.md')).toContain(`\n## ${releaseVersion}`)
+})
+
+test.each(libraryVersions)('the version is above that of the recorded release %s', (version) => {
+  expect(releaseVersion.localeCompare(version, 'en', { numeric: true })).toBeGreaterThan(0)
+  expect(read('CHANGELOG.md')).toContain(`\n## ${version}\n`)
 })
