@@ -1,5 +1,5 @@
 /**
- * The `Disk` port over node:fs, for Linux and macOS (on Windows, Node cannot sync a directory).
+ * The `Disk` port over node:fs.
  * Files are written under a temporary name and then renamed. Directories are synced like files.
  * Otherwise a power failure could remove a file's name although its content is on the disk.
  */
@@ -17,6 +17,7 @@ import {
   type ReadFile,
   temporarySuffix,
 } from '../ports/index.ts'
+import { changeName, sharedSystem, syncDirectory, syncPath } from './durable-names.ts'
 import {
   type Durability,
   type FileSystem,
@@ -28,7 +29,6 @@ import {
   writeAll,
   writeAllSync,
 } from './node-file.ts'
-import { spareDescriptors, withSpareDescriptors } from './spare-descriptors.ts'
 
 export interface NodeDiskOptions {
   /**
@@ -39,9 +39,6 @@ export interface NodeDiskOptions {
   readonly durability?: Durability
   readonly system?: FileSystem
 }
-
-/** All logs of the process share one reserve, since they share the limit of the process. */
-const sharedSystem: FileSystem = withSpareDescriptors(nodeFs, spareDescriptors)
 
 const defaultDurability: Durability = platform === 'linux' ? 'dsync' : 'fdatasync'
 
@@ -126,7 +123,7 @@ export class NodeDisk implements Disk {
       } finally {
         system.closeSync(descriptor)
       }
-      system.renameSync(aside, join(this.#directory, name))
+      changeName(() => system.renameSync(aside, join(this.#directory, name)))
     } catch (error) {
       removeQuietly(this.#system, aside)
       throw error
@@ -159,12 +156,14 @@ export class NodeDisk implements Disk {
   }
 
   remove(name: string): void {
-    this.#system.unlinkSync(join(this.#directory, name))
+    changeName(() => this.#system.unlinkSync(join(this.#directory, name)))
     syncDirectory(this.#system, this.#directory)
   }
 
   rename(from: string, to: string): void {
-    this.#system.renameSync(join(this.#directory, from), join(this.#directory, to))
+    changeName(() =>
+      this.#system.renameSync(join(this.#directory, from), join(this.#directory, to)),
+    )
     syncDirectory(this.#system, this.#directory)
   }
 
@@ -190,18 +189,8 @@ export class NodeDisk implements Disk {
     return new NodeReadFile(this.#system, join(this.#directory, name))
   }
 
-  /**
-   * Changes names in the directory, durably. The directory is opened before the change: if no
-   * descriptor is left, nothing has changed, and the whole call can be repeated.
-   */
-  async #changeNames(change: () => Promise<void>): Promise<void> {
-    const directory = this.#system.openSync(this.#directory, 'r')
-    try {
-      await change()
-      await promised((done) => this.#system.fsync(directory, done))
-    } finally {
-      this.#system.closeSync(directory)
-    }
+  #changeNames(change: () => Promise<void>): Promise<void> {
+    return syncPath(this.#directory, change, this.#system)
   }
 
   async #createAside(
@@ -289,15 +278,6 @@ function makeDirectory(system: FileSystem, path: string, mode?: number): string[
 
 function isDirectory(system: FileSystem, path: string): boolean {
   return system.statSync(path, { throwIfNoEntry: false })?.isDirectory() ?? false
-}
-
-function syncDirectory(system: FileSystem, path: string): void {
-  const descriptor = system.openSync(path, 'r')
-  try {
-    system.fsyncSync(descriptor)
-  } finally {
-    system.closeSync(descriptor)
-  }
 }
 
 /** A directory that is only read, such as one whose server may be running. It has to exist. */

@@ -4,9 +4,11 @@
  * be opened. The reserve is refilled as soon as a file is closed.
  */
 
+import { closeSync, openSync } from 'node:fs'
 import { devNull } from 'node:os'
-import { isError } from '../base/realms.ts'
+import { setTimeout as delay } from 'node:timers/promises'
 import type { FileSystem } from './node-file.ts'
+import { hasCode } from './system.ts'
 
 /**
  * A log has about so many files open at the same time: two for each of a few segments, two
@@ -64,7 +66,37 @@ export function withSpareDescriptors(system: FileSystem, count: number): FileSys
 }
 
 /** Returns true if the process, or the whole machine, has reached its limit of open files. */
-function lacksDescriptors(error: unknown): boolean {
-  if (!isError(error) || !('code' in error)) return false
-  return error.code === 'EMFILE' || error.code === 'ENFILE'
+export function lacksDescriptors(error: unknown): boolean {
+  return hasCode(error, 'EMFILE', 'ENFILE')
+}
+
+/** SQLite opens three files for one database, and does not report why that has failed. */
+const neededDescriptors = 4
+const shortageMsMax = 300_000
+const retryMs = 100
+
+/** Runs an action that opens files, as soon as the process has free descriptors. */
+export async function withDescriptors<Result>(
+  action: () => Result | Promise<Result>,
+): Promise<Result> {
+  for (let waitedMs = 0; ; waitedMs += retryMs) {
+    try {
+      requireDescriptors(neededDescriptors)
+      return await action()
+    } catch (error) {
+      if (!lacksDescriptors(error) || waitedMs >= shortageMsMax) throw error
+    }
+    await delay(retryMs)
+  }
+}
+
+function requireDescriptors(count: number): void {
+  const opened: number[] = []
+  try {
+    while (opened.length < count) opened.push(openSync(devNull, 'r'))
+  } catch (error) {
+    if (lacksDescriptors(error)) throw error
+  } finally {
+    for (const descriptor of opened) closeSync(descriptor)
+  }
 }

@@ -1,11 +1,12 @@
 /** Opens the machines on disk of a server, and connects their promises to its callbacks. */
 
 import { existsSync } from 'node:fs'
-import { mkdir, mkdtemp, open, rename, rm } from 'node:fs/promises'
+import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { assert } from '../base/assert.ts'
+import { syncPath } from '../disk/index.ts'
 import { realStamp } from '../machines/stamps.ts'
 import type { MachineFiles } from '../member/index.ts'
 import {
@@ -145,14 +146,6 @@ class DiskStates implements MachineFiles {
 async function makeDurably(directory: string): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 })
   await syncPath(dirname(directory))
-}
-
-/** Makes a file durable, or the names in a directory. */
-export async function syncPath(path: string): Promise<void> {
-  // Windows cannot sync what is opened for reading.
-  if (process.platform === 'win32') return
-  const handle = await open(path)
-  await handle.sync().finally(() => handle.close())
 }
 
 function portOf(state: DiskState): DiskPort {

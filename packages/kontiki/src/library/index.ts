@@ -54,7 +54,7 @@ export type {
   MaybePromise,
 } from './disk-machine.ts'
 export { DefinedRunner, DiskMachine, defineDiskMachine, diskCodecs } from './disk-machine.ts'
-export { machinesFolder, syncPath } from './disk-states.ts'
+export { machinesFolder } from './disk-states.ts'
 export type { DiscoverSetting } from './look-up.ts'
 export { addressSource } from './look-up.ts'
 export { hasGuests } from './machine-kind.ts'

@@ -1,9 +1,10 @@
 /** `kontiki backup` copies a running cluster, and `kontiki restore` creates a new one from it. */
 import { closeSync, fstatSync, openSync, readSync, statSync, writeFileSync } from 'node:fs'
-import { open, rename, rm } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { open, rm } from 'node:fs/promises'
+import { join } from 'node:path'
 import { Command, Option } from 'commander'
 import { type Admin, openAdmin } from 'kontiki'
+import { renameDurably, syncFile } from 'kontiki/internal/disk'
 import {
   type BackupHeader,
   backupFormat,
@@ -82,16 +83,15 @@ async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Pro
         await writing(file, () => output.writeFile(part))
         size += part.length
       }
-      await writing(file, () => output.sync())
+      await writing(file, () => syncFile(output))
     } finally {
       await output.close()
     }
-    await writing(file, () => rename(partial, file))
+    await writing(file, () => renameDurably(partial, file))
   } catch (error) {
     await rm(partial, { force: true })
     throw error
   }
-  await syncDirectory(dirname(file))
   return size
 }
 
@@ -100,16 +100,6 @@ async function writing<Result>(file: string, action: () => Promise<Result>): Pro
     return await action()
   } catch (error) {
     throw new Error(`cannot write ${file}: ${systemReason(error)}`)
-  }
-}
-
-/** Makes the new name of a file durable. */
-export async function syncDirectory(path: string): Promise<void> {
-  const directory = await open(path)
-  try {
-    await directory.sync()
-  } finally {
-    await directory.close()
   }
 }
 

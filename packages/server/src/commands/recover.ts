@@ -10,7 +10,7 @@ import { crc32 } from 'node:zlib'
 import { Command, Option } from 'commander'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
 import { hostAndPort, quoted } from 'kontiki/internal/base/server-address.js'
-import { ReadOnlyDisk } from 'kontiki/internal/disk'
+import { ReadOnlyDisk, syncPath } from 'kontiki/internal/disk'
 import { MigratingStore, migrationCommand } from 'kontiki/internal/key-value'
 import {
   hasGuests,
@@ -18,7 +18,6 @@ import {
   hasStore,
   machinesFolder,
   markStore,
-  syncPath,
 } from 'kontiki/internal/library'
 import { continuationOf, snapshotAfter, withRevision } from 'kontiki/internal/member'
 import {

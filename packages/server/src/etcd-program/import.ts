@@ -9,12 +9,11 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { openClient, type ServerStatus } from 'kontiki'
 import { hostAndPort } from 'kontiki/internal/base/server-address.js'
-import { lockDirectory } from 'kontiki/internal/disk'
+import { lockDirectory, syncPath } from 'kontiki/internal/disk'
 import { encodeConfiguration, makeConfiguration } from 'kontiki/internal/raft'
 import { incarnationOfLog } from 'kontiki/internal/storage'
 import { markStore, openStoreMember } from 'kontiki/internal/store-api'
 import { reasonFor } from '../cli/errors.ts'
-import { syncDirectory } from '../commands/backup.ts'
 import { createDirectory, saveSnapshot } from '../commands/new-directory.ts'
 import { idOf, nameOf, readMembers, tagOf, wantsVote } from '../etcd/index.ts'
 import {
@@ -297,7 +296,7 @@ async function found(
   if (fingerprintOf(dataDir) !== source) throw new Error(`etcd still runs in ${dataDir}; stop it`)
   discard(into)
   renameSync(path, into)
-  await syncDirectory(dataDir)
+  await syncPath(dataDir)
 }
 
 function prepare(directory: string, own: Candidate, dataDir: string, source: string): void {

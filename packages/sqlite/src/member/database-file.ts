@@ -8,10 +8,11 @@
 
 import { once } from 'node:events'
 import { existsSync, readdirSync, rmSync, statSync } from 'node:fs'
-import { type FileHandle, open, rename, rm } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { type FileHandle, open, rm } from 'node:fs/promises'
+import { join } from 'node:path'
 import { type DiskBatch, type DiskState, KontikiError } from 'kontiki'
 import { assert } from 'kontiki/internal/base/assert.js'
+import { renameDurably, syncFile, withDescriptors } from 'kontiki/internal/disk'
 import { onAbort, packageFile, warnOnce } from 'kontiki/internal/library'
 import { describeBuild } from '../engine/builds.ts'
 import type { Position } from '../engine/checksum.ts'
@@ -166,7 +167,7 @@ export class DatabaseFile implements DiskState {
       this.#checkOpen()
       const firstIndex = batch.commands[0]?.index ?? 0
       assert(firstIndex > this.#index, 'a copy of the database executes each command once')
-      const results = this.#current.engine.apply(batch)
+      const results = this.#applyHere(batch)
       const applied = (all: Uint8Array[]): Uint8Array[] => {
         // A failure is always alone in its transaction.
         this.#noteDoubt(firstIndex, all[0] as Uint8Array)
@@ -238,7 +239,7 @@ export class DatabaseFile implements DiskState {
       throw new Error('a backup still reads an earlier state of the database')
     }
     await this.#writes.add(checkpoint).catch((error) => Promise.reject(this.#noted(error)))
-    current.handle ??= open(current.path)
+    current.handle ??= withDescriptors(() => open(current.path))
     const handle = await current.handle
     const bytes = sizeOf(current.path)
     this.#isPinned = true
@@ -247,17 +248,17 @@ export class DatabaseFile implements DiskState {
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     await this.#syncs.end
-    const file = await open(this.#nextPath, 'w', 0o600)
+    const file = await withDescriptors(() => open(this.#nextPath, 'w', 0o600))
     try {
       let unsyncedBytes = 0
       for await (const chunk of chunks) {
         await file.writeFile(chunk)
         unsyncedBytes += chunk.length
         if (unsyncedBytes < unsyncedBytesMax) continue
-        await file.datasync()
+        await syncFile(file)
         unsyncedBytes = 0
       }
-      await file.sync()
+      await syncFile(file)
     } catch (error) {
       await rm(this.#nextPath)
       throw error
@@ -347,13 +348,26 @@ export class DatabaseFile implements DiskState {
     const old = this.#current
     this.#checkOpen()
     await renameDurably(this.#nextPath, join(this.#directory, `${old.number + 1}.sqlite`))
-    this.#checkOpen()
-    this.#current = this.#open(old.number + 1)
+    await withDescriptors(() => {
+      this.#checkOpen()
+      this.#current = this.#open(old.number + 1)
+    })
     this.#checkpointAtBytes = walBytesMax
     await this.requests.reset()
     // This fails a snapshot that is being read, and the server takes another.
     await closeGeneration(old)
     for (const ending of ['', '-wal', '-shm']) await rm(old.path + ending, { force: true })
+  }
+
+  /** Returns no result if the first command needs a helper. */
+  #applyHere(batch: DiskBatch): Uint8Array[] {
+    try {
+      return this.#current.engine.apply(batch)
+    } catch (error) {
+      // SQLite may lack a descriptor for a temporary file. A helper has descriptors of its own.
+      if (codeOf(error) === 'SQLITE_CANTOPEN') return []
+      throw error
+    }
   }
 
   async #applyInHelper({ commands, features }: DiskBatch): Promise<Uint8Array[]> {
@@ -467,11 +481,4 @@ async function closeGeneration({ helpers, engine, handle }: Generation): Promise
 
 function sizeOf(path: string): number {
   return statSync(path, { throwIfNoEntry: false })?.size ?? 0
-}
-
-async function renameDurably(from: string, to: string): Promise<void> {
-  await rename(from, to)
-  if (process.platform === 'win32') return
-  const directory = await open(dirname(to))
-  await directory.sync().finally(() => directory.close())
 }
