@@ -3,7 +3,7 @@
 // no dependencies, since it runs before the installation.
 import { spawnSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)))
@@ -19,11 +19,12 @@ if (major < 20 || (major === 20 && minor < 19)) {
 
 function run(command, args, what) {
   console.error(`kontiki: ${what}`)
-  const result = spawnSync(command, args, {
-    cwd: root,
-    stdio: ['ignore', 2, 'inherit'],
-    shell: process.platform === 'win32',
-  })
+  const options = { cwd: root, stdio: ['ignore', 2, 'inherit'] }
+  // On Windows, npm is a batch file, which needs a shell. A shell would split paths at spaces.
+  const result =
+    command === 'npm'
+      ? spawnSync([command, ...args].join(' '), { ...options, shell: true })
+      : spawnSync(command, args, options)
   if (result.status !== 0) process.exit(1)
 }
 
@@ -68,9 +69,7 @@ const sources = [
   ...workspaces.flatMap((workspace) => parts.map((part) => `${workspace}/${part}`)),
   ...['package.json', 'tsconfig.json', 'tsconfig.base.json', 'scripts/build.mjs', installed],
 ]
-const changed = Math.max(
-  ...sources.map((path) => newest(path.startsWith('/') ? path : join(root, path))),
-)
+const changed = Math.max(...sources.map((path) => newest(resolve(root, path))))
 if (!existsSync(built) || statSync(built).mtimeMs < changed) {
   run(process.execPath, [join(root, 'scripts/build.mjs')], 'building')
 }
