@@ -19,7 +19,11 @@ export type {
   TcpDialerOptions,
   TcpListenerOptions,
 } from './tcp-options.ts'
-export { defaultTcpDialerOptions, defaultTcpListenerOptions } from './tcp-options.ts'
+export {
+  assumedFilesMax,
+  defaultTcpDialerOptions,
+  defaultTcpListenerOptions,
+} from './tcp-options.ts'
 export {
   Credentials,
   certifiedNameOf,

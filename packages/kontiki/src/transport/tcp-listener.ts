@@ -10,6 +10,7 @@ import { bindError, type ConnectionError } from './errors.ts'
 import { ByteBudget, FramedSocket, type SharedByConnections, Sweeper } from './framed-socket.ts'
 import { type ControlFrame, encodeWelcome } from './handshake.ts'
 import {
+  assumedFilesMax,
   defaultTcpListenerOptions,
   type GivenTcpOptions,
   type TcpListenerOptions,
@@ -108,7 +109,8 @@ export class TcpListener {
     this.#shared = { sweeper, budget: new ByteBudget(buffersBytesMax), turns: new Turns() }
     const budget = new ByteBudget(serverBuffersBytesMax)
     this.#sharedByServers = { sweeper, budget, turns: new Turns() }
-    const filesMax = this.#options.openFilesMax()
+    const knownMax = this.#options.openFilesMax()
+    const filesMax = knownMax ?? assumedFilesMax
     const clientsMax = Math.min(this.#options.clientsMax, Math.floor(filesMax / 2))
     const undecidedMax = Math.min(this.#options.undecidedMax, Math.floor(filesMax / 4))
     const { clientsPerAddressMax } = this.#options
@@ -123,7 +125,7 @@ export class TcpListener {
     const places = new Places<Handshake>(handshakesMax, shareOf(handshakesMax))
     this.#handshakes = tls && new Handshakes(tls, places, (socket) => this.#accept(socket))
     this.lowLimit =
-      clientsMax < this.#options.clientsMax
+      knownMax !== null && clientsMax < this.#options.clientsMax
         ? lowLimitText(filesMax, clientsMax, this.#options.clientsMax)
         : null
   }

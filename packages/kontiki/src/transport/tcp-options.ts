@@ -132,8 +132,8 @@ export interface TcpListenerOptions {
   readonly sweepMs: number
   /** Null without TLS. */
   readonly tls: Credentials | null
-  /** Returns the number of files that the process may open. */
-  readonly openFilesMax: () => number
+  /** Returns the number of files that the process may open; null if it is unknown. */
+  readonly openFilesMax: () => number | null
 }
 
 export const defaultTcpListenerOptions: TcpListenerOptions = {
@@ -154,24 +154,23 @@ export const defaultTcpListenerOptions: TcpListenerOptions = {
   openFilesMax,
 }
 
-/**
- * Assumed if the system has no file with the limit. Node raises its limit at startup as far as
- * permitted, on a usual system beyond this value.
- */
-const assumedMax = 4096
-
-/** Returns the number of files, including sockets, that this process may open. */
-function openFilesMax(): number {
+/** Returns the number of files, including sockets, that this process may open; null if unknown. */
+function openFilesMax(): number | null {
   let limits: string
   try {
     limits = readFileSync('/proc/self/limits', 'utf8')
   } catch {
-    return assumedMax
+    return null
   }
   const [, soft] = /^Max open files +(\S+)/m.exec(limits) ?? []
-  if (soft === 'unlimited') return Number.POSITIVE_INFINITY
-  return Number(soft) || assumedMax
+  return soft === 'unlimited' ? Number.POSITIVE_INFINITY : Number(soft) || null
 }
+
+/**
+ * Assumed if the system has no file with the limit. Node raises its limit at startup as far as
+ * permitted, on a usual system beyond this value.
+ */
+export const assumedFilesMax = 4096
 
 /** Opens a connection without TLS. */
 type Connect = (host: string, port: number) => Socket

@@ -431,6 +431,10 @@ describe('with the maximum number of clients', () => {
     expect((await serve()).listener.lowLimit).toBe(null)
   })
 
+  test('a limit of files that the system does not report causes no warning', async () => {
+    expect((await serve({ openFilesMax: () => null })).listener.lowLimit).toBe(null)
+  })
+
   test('a thousand idle clients cost little, and all of them are served', async () => {
     const served = await serve()
     const raws = await greeted(served, 1000)

@@ -117,7 +117,7 @@ export class ClusterPage {
     this.#parts = parts
     const answer: RequestListener = (request, response) => this.#answer(request, response)
     this.#http = parts.tls ? encryptedServer(parts.tls, answer) : createServer(answer)
-    const filesMax = defaultTcpListenerOptions.openFilesMax()
+    const filesMax = defaultTcpListenerOptions.openFilesMax() ?? Infinity
     this.#http.maxConnections = Math.min(connectionsMax, Math.ceil(filesMax / 32))
     this.#scheme = parts.tls ? 'https' : 'http'
     this.#site = parts.site ?? new Site(parts.words, parts.console !== undefined)

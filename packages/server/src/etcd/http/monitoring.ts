@@ -9,7 +9,7 @@ import type { ConnectionPlaces } from '@kontiki/grpc'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { credentialsOf, type TlsSetting } from 'kontiki/internal/library'
 import type { RunningStore } from 'kontiki/internal/store-api'
-import { defaultTcpListenerOptions, Places } from 'kontiki/internal/transport'
+import { assumedFilesMax, defaultTcpListenerOptions, Places } from 'kontiki/internal/transport'
 import { EtcdBackend } from '../services/backend.ts'
 import { httpListener } from './http.ts'
 import { type CountedCalls, Metrics } from './metrics.ts'
@@ -30,7 +30,10 @@ export const connectionsMax = 64
  * so that a full server still answers its probes.
  */
 export function monitoringPlaces(): ConnectionPlaces {
-  const max = Math.min(connectionsMax, Math.ceil(defaultTcpListenerOptions.openFilesMax() / 32))
+  const max = Math.min(
+    connectionsMax,
+    Math.ceil((defaultTcpListenerOptions.openFilesMax() ?? assumedFilesMax) / 32),
+  )
   const places = new Places<{ address: string; socket: Socket }>(max, Math.ceil((3 / 4) * max))
   return {
     add(socket) {
