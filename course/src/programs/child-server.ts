@@ -123,7 +123,10 @@ export class ClusterServer {
       onLine: (line) => this.#hear(line.replace(/^raftserver: /, '')),
     })
     this.#program = program
-    program.child.on('message', (report) => this.#observer?.(report as Observation))
+    program.child.on('message', (report: Observation | null) => {
+      // A preloaded module can use the same channel.
+      if (report?.changed !== undefined) this.#observer?.(report)
+    })
     if (this.#observer !== null) this.observe(this.#observer)
     void program.ended.then(() => {
       // If the server ends before it listens, the error below reports that.

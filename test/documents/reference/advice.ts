@@ -179,6 +179,8 @@ export const processWarnings: Advice = {
     secret, and that a majority of the members run.`,
   KONTIKI_CONSOLE_WAITS: `A worker called \`serveConsole\`, which resolves only in the process
     that runs the member. Do not await the call in workers.`,
+  KONTIKI_HELPER_DELAYED: `The system lacks descriptors, processes or memory for a helper process of
+    the database. Long statements wait. If that lasts, raise the limit that the message names.`,
   KONTIKI_LONG_WRITE: 'A write to the database has run for 30 seconds, and delays later writes.',
   KONTIKI_SQLITE_VERSIONS: `The members have different builds of SQLite. Finish the upgrade, so
     that all have the same.`,

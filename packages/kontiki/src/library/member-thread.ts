@@ -13,6 +13,7 @@ import {
   type ErrorData,
   type FromThread,
   frequentEvents,
+  onlyMarked,
   portConnection,
   type ToThread,
 } from './thread-messages.ts'
@@ -68,7 +69,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
     this.#worker.on('error', (error) => {
       this.#failure ??= error
     })
-    this.#worker.on('message', ([name, event]: FromThread) => {
+    const receive = ([name, event]: FromThread): void => {
       if (name === 'processWarning') process.emitWarning(decodeError(event as ErrorData))
       else if (name === 'error') this.emit(name, decodeError(event as ErrorData))
       else if (name !== 'closed') this.emit(name, event as never)
@@ -77,7 +78,8 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
         this.#isClosed = true
         void this.#worker.terminate()
       }
-    })
+    }
+    this.#worker.on('message', onlyMarked(receive))
     // After the exit, the thread's port and data directory are free.
     this.#closed = new Promise((exited) => this.#worker.on('exit', exited)).then((code) => {
       const hasCrashed = !this.#isClosed
@@ -161,7 +163,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
   #send(message: Omit<ToThread, 'port'>): MessagePort {
     const { port1, port2 } = new MessageChannel()
     if (this.#isClosed) port2.close()
-    else this.#worker.postMessage({ ...message, port: port2 }, [port2])
+    else this.#worker.postMessage({ kontiki: { ...message, port: port2 } }, [port2])
     return port1
   }
 }

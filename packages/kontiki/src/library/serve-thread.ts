@@ -4,7 +4,13 @@ import type { Sharing } from '../link/index.ts'
 import { listenerOf } from './directory-holder.ts'
 import type { OwnMember } from './remote-server.ts'
 import type { ServerEvents } from './server-events.ts'
-import { encodeError, type FromThread, portConnection, type ToThread } from './thread-messages.ts'
+import {
+  encodeError,
+  type FromThread,
+  onlyMarked,
+  portConnection,
+  type ToThread,
+} from './thread-messages.ts'
 
 /** Functions that the program can call. The signal aborts if the program no longer waits. */
 type ThreadCalls<Call extends string = string> = Record<
@@ -23,7 +29,7 @@ const rareEvents = ['role', 'term', 'leader', 'removed', 'added', 'decision', 'w
 /** Makes this thread the member of the program that has started it. */
 export function serveThread<Settings, Call extends string>(open: Open<Settings, Call>): void {
   const program = parentPort as MessagePort
-  const post = (...message: FromThread): void => program.postMessage(message)
+  const post = (...message: FromThread): void => program.postMessage({ kontiki: message })
   const closing = new AbortController()
   const forwarders: Partial<Record<keyof ServerEvents, (event: unknown) => void>> = {}
   let server: OwnMember['server'] | undefined
@@ -49,14 +55,15 @@ export function serveThread<Settings, Call extends string>(open: Open<Settings, 
     status: () => server?.status(),
     close: () => closing.abort(),
   }
-  program.on('message', (message: ToThread) => {
+  const receive = (message: ToThread): void => {
     if (message.call !== undefined) return void answer(calls, message.call, message)
     const connection = portConnection(message.port, {
       frame: (bytes) => handlers.frame(bytes),
       closed: (error) => handlers.closed(error),
     })
     const handlers = listenerOf(server as object)(connection)
-  })
+  }
+  program.on('message', onlyMarked(receive))
   // The program prints the warnings, unless it has turned that off.
   process.removeAllListeners('warning')
   process.on('warning', (warning) => post('processWarning', encodeError(warning)))

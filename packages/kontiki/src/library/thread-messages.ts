@@ -22,6 +22,20 @@ export interface ToThread {
   readonly answered?: Int32Array
 }
 
+/** A message on the thread's main port, which `node --watch` and preloaded modules use too. */
+interface Marked<Message> {
+  readonly kontiki: Message
+}
+
+/** Returns a listener that ignores the messages of other code. */
+export function onlyMarked<Message>(
+  listener: (message: Message) => void,
+): (received: Partial<Marked<Message>> | null) => void {
+  return (received) => {
+    if (received?.kontiki !== undefined) listener(received.kontiki)
+  }
+}
+
 export type CallAnswer = { readonly value: unknown } | { readonly error: ErrorData }
 
 /** An event of the server, or a warning of the thread's `process`. */

@@ -2,12 +2,12 @@
  * The helper processes of one database file. They are processes and not threads, because only the
  * end of its process can stop a running statement.
  */
-import { type ChildProcess, fork } from 'node:child_process'
-import { once } from 'node:events'
+
 import { packageFile } from 'kontiki/internal/library'
 import type { DriverName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
 import type { Reply } from './helper-main.ts'
+import { HelperProcess } from './helper-process.ts'
 import type { Jobs } from './jobs.ts'
 import type { TrialJobs } from './trial-jobs.ts'
 
@@ -35,9 +35,9 @@ export class HelperPool {
   )
   readonly #path: string
   readonly #driver: DriverName | undefined
-  readonly #all = new Set<ChildProcess>()
-  readonly #idle = new Map<ChildProcess, NodeJS.Timeout>()
-  readonly #reading = new Set<ChildProcess>()
+  readonly #all = new Set<HelperProcess>()
+  readonly #idle = new Map<HelperProcess, NodeJS.Timeout>()
+  readonly #reading = new Set<HelperProcess>()
   readonly #waiting = new Set<() => void>()
   #queries = 0
   #isClosed = false
@@ -62,16 +62,12 @@ export class HelperPool {
       isBusy: false,
       run: async (job: unknown[]): Promise<never> => {
         helper.isBusy = true
-        const reply = await replyOf(child, job)
+        const reply = await child.run(job)
         helper.isBusy = false
         return valueOrThrow(reply) as never
       },
       giveBack: () => this.#makeIdle(child),
-      kill: async (): Promise<void> => {
-        if (!this.#all.has(child)) return
-        child.kill('SIGKILL')
-        await once(child, 'exit').catch(() => {})
-      },
+      kill: () => child.kill(),
     }
     return helper
   }
@@ -95,22 +91,20 @@ export class HelperPool {
 
   /** Lets the running queries begin again, so that none reads an earlier state. */
   restartQueries(): void {
-    for (const child of this.#reading) child.kill('SIGKILL')
+    for (const child of this.#reading) void child.kill()
     this.#reading.clear()
   }
 
   async close(): Promise<void> {
     this.#isClosed = true
-    const ends = [...this.#all].map((child) => once(child, 'exit').catch(() => {}))
-    for (const child of this.#all) child.kill('SIGKILL')
-    await Promise.all(ends)
+    await Promise.all([...this.#all].map((child) => child.kill()))
   }
 
   async #attempt(job: unknown[], signal?: AbortSignal): Promise<Reply> {
     signal?.throwIfAborted()
     const child = this.#takeAny()
     if (job[0] === 'read') this.#reading.add(child)
-    const reply = await replyOf(child, job, signal).catch((error) => {
+    const reply = await child.run(job, signal).catch((error) => {
       // `restartQueries` has taken it out of the set, and may do so any number of times.
       if (job[0] === 'read' && !this.#reading.delete(child)) return this.#attempt(job, signal)
       throw error
@@ -120,13 +114,13 @@ export class HelperPool {
     return reply
   }
 
-  #makeIdle(child: ChildProcess): void {
-    if (child.killed) return
-    const timer = setTimeout(() => this.#take(child).kill('SIGKILL'), idleMs)
+  #makeIdle(child: HelperProcess): void {
+    if (!child.isUsable) return
+    const timer = setTimeout(() => this.#take(child).kill(), idleMs)
     this.#idle.set(child, timer.unref())
   }
 
-  #takeAny(): ChildProcess {
+  #takeAny(): HelperProcess {
     if (this.#isClosed) throw new Error('the database is closed')
     return this.#take([...this.#idle.keys()].at(-1) ?? this.#start())
   }
@@ -144,21 +138,17 @@ export class HelperPool {
     })
   }
 
-  #take(child: ChildProcess): ChildProcess {
+  #take(child: HelperProcess): HelperProcess {
     clearTimeout(this.#idle.get(child))
     this.#idle.delete(child)
     return child
   }
 
-  #start(): ChildProcess {
-    const child = fork(this.#program, [this.#path, String(process.pid), this.#driver ?? ''], {
-      execArgv: ['--no-warnings', '--max-semi-space-size=2'],
-      env: { ...process.env, NODE_OPTIONS: '' },
-      serialization: 'advanced',
-      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
-    })
-    const forget = (): void => void this.#all.delete(this.#take(child))
-    this.#all.add(child.on('exit', forget).on('error', forget))
+  #start(): HelperProcess {
+    const args = [this.#path, String(process.pid), this.#driver ?? '']
+    const child = new HelperProcess(this.#program, args)
+    this.#all.add(child)
+    void child.ended.then(() => this.#all.delete(this.#take(child)))
     return child
   }
 }
@@ -167,26 +157,4 @@ function valueOrThrow(reply: Reply): unknown {
   if ('value' in reply) return reply.value
   if (reply.isShared) throw new SqlError(String(reply.code), reply.message)
   throw Object.assign(new Error(reply.message), { code: reply.code })
-}
-
-function replyOf(child: ChildProcess, job: unknown[], signal?: AbortSignal): Promise<Reply> {
-  return new Promise((resolve, reject) => {
-    const stopListening = (): void => {
-      child.off('message', replied).off('exit', failed).off('error', failed)
-      signal?.removeEventListener('abort', failed)
-    }
-    const replied = (reply: Reply): void => {
-      stopListening()
-      resolve(reply)
-    }
-    const failed = (why: unknown): void => {
-      stopListening()
-      const ended = new Error(`a helper process of the database ended: ${why ?? child.signalCode}`)
-      const code = child.signalCode
-      child.kill('SIGKILL')
-      reject(signal?.aborted ? signal.reason : Object.assign(ended, { code }))
-    }
-    child.on('message', replied).on('exit', failed).on('error', failed).send(job)
-    signal?.addEventListener('abort', failed)
-  })
 }

@@ -4,7 +4,7 @@
  */
 
 import { spawnSync } from 'node:child_process'
-import { once } from 'node:events'
+import { on } from 'node:events'
 import { Worker } from 'node:worker_threads'
 import { duration, wholeNumber } from '@kontiki/server/internal/cli/arguments.js'
 import { Command, InvalidArgumentError, Option } from 'commander'
@@ -249,7 +249,7 @@ async function runInThreads(
     // Seeds are taken in order. So when one fails, all lower ones have been started.
     for (let next = seeds.next(); next.done !== true; next = seeds.next()) {
       worker.postMessage(next.value)
-      const [report] = (await once(worker, 'message')) as [SeedReport]
+      const report = await nextReport(worker)
       summary.addCounts(report)
       progress(summary, seconds())
       if (report.hasFailed) failedSeed = Math.min(failedSeed, next.value)
@@ -332,4 +332,12 @@ function commit(): string | null {
   const directory = new URL('.', import.meta.url)
   const git = spawnSync('git', ['rev-parse', '--short', 'HEAD'], { cwd: directory })
   return git.status === 0 ? git.stdout.toString().trim() : null
+}
+
+async function nextReport(worker: Worker): Promise<SeedReport> {
+  for await (const [message] of on(worker, 'message')) {
+    // Under `node --watch`, Node sends messages of its own.
+    if (typeof message?.hasFailed === 'boolean') return message
+  }
+  throw new Error('a thread of the simulator has ended without a report')
 }

@@ -72,7 +72,8 @@ export class Program {
     this.#hasGroup = hasGroup
     this.child = spawn(path, args, {
       cwd,
-      env: { ...process.env, ...env },
+      // With this variable of `node --watch`, Node would send its own messages over the channel.
+      env: { ...process.env, WATCH_REPORT_DEPENDENCIES: undefined, ...env },
       detached: hasGroup,
       stdio: ['pipe', 'pipe', 'pipe', ...(hasChannel ? (['ipc'] as const) : [])],
     })

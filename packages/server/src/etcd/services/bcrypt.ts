@@ -1,5 +1,5 @@
 /** bcrypt, the hash that etcd stores for a password. Users keep it when they move here, or back. */
-import { once } from 'node:events'
+import { on } from 'node:events'
 import { createRequire } from 'node:module'
 import { Worker } from 'node:worker_threads'
 import type { OtherHashes } from 'kontiki/internal/store-api'
@@ -26,13 +26,16 @@ export function bcryptHashes(cost?: number): OtherHashes {
 
 const program = `
   const { parentPort, workerData: { library, password, salt } } = require('node:worker_threads')
-  parentPort.postMessage(require(library).hashSync(password, salt))`
+  parentPort.postMessage({ bcryptHash: require(library).hashSync(password, salt) })`
 
 /** The library is JavaScript, so it needs its own thread. A number is the cost of a new salt. */
 async function compute(password: string, salt: string | number): Promise<string> {
   const library = createRequire(import.meta.url).resolve('bcryptjs')
   const workerData = { library, password, salt }
   const worker = new Worker(program, { eval: true, execArgv: [], workerData })
-  const [hash] = await once(worker, 'message')
-  return hash as string
+  for await (const [message] of on(worker, 'message')) {
+    // Under `node --watch`, Node sends messages of its own.
+    if (typeof message?.bcryptHash === 'string') return message.bcryptHash
+  }
+  throw new Error('the thread of bcrypt has ended without a hash')
 }

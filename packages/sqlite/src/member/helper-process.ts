@@ -1,0 +1,134 @@
+/** One helper process, as its server sees it. helper-main.ts is the other side. */
+import { type ChildProcess, fork } from 'node:child_process'
+import { setTimeout as delay } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { hasCode } from 'kontiki/internal/disk'
+import { onAbort, warnOnce } from 'kontiki/internal/library'
+import type { FromHelper, Reply, ToHelper } from './helper-main.ts'
+
+/** The system lacks descriptors, processes or memory for now. */
+const shortages = ['EMFILE', 'ENFILE', 'EAGAIN', 'ENOMEM']
+/** Node ends with these signals if it cannot get its threads or its memory. */
+const shortageSignals = ['SIGABRT', 'SIGTRAP', 'SIGKILL']
+const pauseMsMax = 1000
+/** Node can also hang if it cannot get its threads. */
+const startMsMax = 30_000
+
+export class HelperProcess {
+  /** Resolves when no process runs any more, and none will be started. */
+  readonly ended: Promise<void>
+  #child: ChildProcess | null = null
+  #isReady = false
+  #jobCount = 0
+  /** The jobs without a reply, by their numbers. */
+  readonly #jobs = new Map<number, { job: unknown[]; end(reply: Reply | Error): void }>()
+  readonly #killed = new AbortController()
+  #failure: Error | null = null
+
+  constructor(program: URL, args: readonly string[]) {
+    this.ended = this.#live(fileURLToPath(program), args)
+  }
+
+  get isUsable(): boolean {
+    return this.#failure === null && !this.#killed.signal.aborted
+  }
+
+  /** Rejects if the process ends first, with its signal as `code`. `signal` kills the process. */
+  run(job: unknown[], signal?: AbortSignal): Promise<Reply> {
+    return new Promise((resolve, reject) => {
+      if (this.#failure !== null) throw this.#failure
+      const number = ++this.#jobCount
+      const forget = onAbort(signal, () => {
+        reject(signal?.reason)
+        void this.kill()
+      })
+      const end = (reply: Reply | Error): void => {
+        forget()
+        this.#jobs.delete(number)
+        if (reply instanceof Error) reject(reply)
+        else resolve(reply)
+      }
+      this.#jobs.set(number, { job, end })
+      if (this.#isReady) this.#send(number, job)
+    })
+  }
+
+  kill(): Promise<void> {
+    this.#killed.abort()
+    this.#child?.kill('SIGKILL')
+    return this.ended
+  }
+
+  /** Repeats the start during a shortage. A process gets no job before it is ready. */
+  async #live(program: string, args: readonly string[]): Promise<void> {
+    const { signal } = this.#killed
+    let failure = endedWith(null, 'SIGKILL')
+    for (let pauseMs = 50; !signal.aborted; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
+      failure = await this.#spawn(program, args).catch((error: Error) => error)
+      if (this.#isReady || !hasCode(failure, ...shortages, ...shortageSignals)) break
+      if (pauseMs === pauseMsMax) {
+        const text = 'the database waits, because the system cannot start a helper process'
+        warnOnce('KONTIKI_HELPER_DELAYED', `${text}: ${failure.message}`)
+      }
+      await delay(pauseMs, null, { signal }).catch(() => {})
+    }
+    // The system's errors are of another realm in Jest.
+    this.#failure = failure instanceof Error ? failure : new Error(String(failure))
+    for (const { end } of this.#jobs.values()) end(this.#failure)
+  }
+
+  /** Resolves with the reason why the process has ended, or has not started. */
+  #spawn(program: string, args: readonly string[]): Promise<Error> {
+    return new Promise((ended) => {
+      const child = fork(program, args, {
+        execArgv: ['--no-warnings', '--max-semi-space-size=2'],
+        env: helperEnvironment(process.env),
+        serialization: 'advanced',
+        stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+      })
+      if (child.pid === undefined) return void child.on('error', ended)
+      this.#child = child
+      const kill = (): void => void child.kill('SIGKILL')
+      const timer = setTimeout(kill, startMsMax).unref()
+      child.on('error', kill).on('exit', (status, signal) => {
+        clearTimeout(timer)
+        ended(endedWith(status, signal))
+      })
+      // Watchers and other tools use the same channel.
+      child.on('message', (message: FromHelper | null) => {
+        if (message?.kontiki === 'reply') this.#jobs.get(message.number)?.end(message.reply)
+        if (message?.kontiki !== 'ready' || child.killed) return
+        clearTimeout(timer)
+        this.#isReady = true
+        for (const [number, { job }] of this.#jobs) this.#send(number, job)
+      })
+    })
+  }
+
+  #send(number: number, job: unknown[]): void {
+    try {
+      this.#child?.send({ kontiki: 'job', number, job } satisfies ToHelper)
+    } catch (cause) {
+      this.#jobs.get(number)?.end(new Error(`cannot send a job to a helper: ${cause}`, { cause }))
+      void this.kill()
+    }
+  }
+}
+
+function endedWith(status: number | null, code: string | null): Error {
+  const error = new Error(`a helper process of the database ended: ${status ?? code}`)
+  return Object.assign(error, { code })
+}
+
+/** An option of Node that loads a file, whose path can be in quotes. */
+const loadingOption = /(?<=^|\s)(?:-r|--require|--(?:experimental-)?loader)[= ]+(?:"[^"]*"|\S+)/g
+
+/**
+ * Returns the environment without the program's debuggers, loaders and watchers. Only the loaders
+ * of Yarn's Plug'n'Play remain, without which the helper finds neither its code nor its driver.
+ */
+export function helperEnvironment(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  const { NODE_OPTIONS = '', WATCH_REPORT_DEPENDENCIES: _, ...others } = env
+  const ofYarn = NODE_OPTIONS.match(loadingOption)?.filter((option) => option.includes('.pnp.'))
+  return { ...others, NODE_OPTIONS: ofYarn?.join(' ') ?? '' }
+}
