@@ -212,7 +212,7 @@ export const mutantsOfTheCore = [
   },
   {
     name: 'identical-timeouts',
-    file: 'packages/kontiki/src/raft/role.ts',
+    file: 'packages/kontiki/src/raft/election-timer.ts',
     replace: 'raft.random.between(electionTimeoutMinMs, electionTimeoutMaxMs)',
     by: '(electionTimeoutMinMs + electionTimeoutMaxMs) / 2',
     bug: 'election timeouts are not random: votes are split forever (hashicorp/raft 50; liveness)',

@@ -78,8 +78,8 @@ export const mutantsOfDisks = [
   },
   {
     name: 'full-leader-stays',
-    file: 'packages/kontiki/src/raft/raft.ts',
-    replace: '  leaveFullDisk(raft, role)\n',
+    file: 'packages/kontiki/src/raft/leadership.ts',
+    replace: '{ applies: (raft) => raft.diskIsFull, leave: handOverTo(isKnownToHaveRoom) },',
     by: '',
     bug: 'a leader with a full disk stays leader although others have space (§3.10)',
     tests: plays,
@@ -94,7 +94,7 @@ export const mutantsOfDisks = [
   },
   {
     name: 'full-disk-stands-first',
-    file: 'packages/kontiki/src/raft/role.ts',
+    file: 'packages/kontiki/src/raft/election-timer.ts',
     replace: ' + (isUnfitToLead(raft) ? electionTimeoutMaxMs : 0)',
     by: '',
     bug: 'a server with a full disk becomes leader instead of one with space',
@@ -173,7 +173,7 @@ export const mutantsOfDisks = [
   },
   {
     name: 'slow-disk-yields-to-any',
-    file: 'packages/kontiki/src/raft/transfer.ts',
+    file: 'packages/kontiki/src/raft/leadership.ts',
     replace: ' && hasFasterDisk(raft, peer)',
     by: '',
     bug: 'servers with equally slow disks pass the leadership around',

@@ -55,8 +55,8 @@ export const mutantsOfSlowness = [
   },
   {
     name: 'stalled-leader-stays',
-    file: `${core}/impairment.ts`,
-    replace: '  if (waitedMs >= 2 * backlog.successorMs) handOver(raft, leader, isAhead)\n',
+    file: `${core}/leadership.ts`,
+    replace: '{ applies: hasSlowMachine, leave: handOverTo(hasAppliedBacklog) },',
     by: '',
     bug: 'a leader whose state machine is full or hangs keeps all clients waiting',
     overrides: { onDisk: true },
@@ -64,8 +64,8 @@ export const mutantsOfSlowness = [
   {
     name: 'slow-command-moves-leadership',
     file: `${core}/impairment.ts`,
-    replace: 'waitedMs >= 2 * backlog.successorMs',
-    by: 'waitedMs >= backlog.successorMs',
+    replace: '>= 2 * successorMs',
+    by: '>= successorMs',
     bug: 'a command that is slow on all servers causes an election',
     tests: ['packages/kontiki/test/raft/impairment.test.ts'],
   },

@@ -3,11 +3,13 @@
  * entry that matches is never removed. That keeps the steps safe if messages are repeated or
  * reordered.
  */
+
 import { assert } from '../base/assert.ts'
 import { noteTerm } from './acknowledged.ts'
 import { noteDelay } from './adaptive-timeout.ts'
 import { appendToLog, isUnreadable, truncateLog } from './configuration-history.ts'
 import { mayAcknowledgeNow, takeRoom } from './disk.ts'
+import { resetElectionTimer } from './election-timer.ts'
 import { withCondition } from './impairment.ts'
 import {
   type AppendEntriesRequest,
@@ -16,7 +18,7 @@ import {
   appendEntriesRefused,
 } from './message.ts'
 import { notice, sendAfterSave, sendNow } from './outbox.ts'
-import { becomeFollower, resetElectionTimer } from './role.ts'
+import { becomeFollower } from './role.ts'
 import type { RaftState } from './state.ts'
 import type { LogIndex, ServerId, Term } from './types.ts'
 

@@ -2,14 +2,16 @@
  * The server's own disk: what it has made durable, and what the server does if the disk stops
  * responding or is full.
  */
+
 import { assert } from '../base/assert.ts'
 import { countOwnVote } from './election.ts'
+import { campaignLater, resetElectionTimer } from './election-timer.ts'
 import type { DiskSpace, Saved } from './input.ts'
 import { notice } from './outbox.ts'
 import type { Peer } from './peer.ts'
 import { hasQuorum } from './quorum.ts'
 import { advanceCommitIndex } from './replication.ts'
-import { type Leader, leaderIdOf, resetElectionTimer } from './role.ts'
+import { type Leader, leaderIdOf } from './role.ts'
 import type { RaftState } from './state.ts'
 import type { Entry, LogIndex, Milliseconds, ServerId } from './types.ts'
 
@@ -68,7 +70,7 @@ export function diskIsStalled(raft: RaftState): boolean {
  * Slow disks, with `tolerateSlowDisks`. An election does not make a disk faster, and needs two
  * saves. So a follower acknowledges at once what its disk already holds, and the leader adds such a
  * request to its heartbeats (replication.ts). A leader whose disk is silent hands over to a server
- * whose disk is faster, if there is one (transfer.ts).
+ * whose disk is faster, if there is one (leadership.ts).
  */
 
 /**
@@ -106,7 +108,7 @@ export function isSavingTerm({ durableTerm, currentTerm }: RaftState): boolean {
 function waitForVotes(raft: RaftState, saveMs: Milliseconds): void {
   if (!raft.options.tolerateSlowDisks || raft.votedFor === null || leaderIdOf(raft) !== null) return
   resetElectionTimer(raft)
-  raft.electionDeadline += Math.min(2 * saveMs, diskPatienceMs(raft))
+  campaignLater(raft, Math.min(2 * saveMs, diskPatienceMs(raft)))
 }
 
 /** Whether the peer has saved entries for which the leader's disk still waits, and much faster. */
@@ -132,8 +134,7 @@ export function handleDiskSpace(raft: RaftState, { isFull, roomBytes }: DiskSpac
   raft.diskRoomBytes = isFull ? roomBytes : Number.POSITIVE_INFINITY
   if (raft.diskIsFull === isFull) return
   raft.diskIsFull = isFull
-  // Extends the running timeout in the same way as resetElectionTimer.
-  if (isFull) raft.electionDeadline += raft.options.electionTimeoutMaxMs
+  if (isFull) campaignLater(raft)
   notice(raft, { kind: 'diskSpace', isFull })
 }
 

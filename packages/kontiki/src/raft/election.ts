@@ -2,6 +2,7 @@
  * Leader election (§3.4) and the restriction that makes it safe (§3.6.1): the election timeout,
  * both sides of RequestVote, pre-votes (§9.6), and the refusal of votes.
  */
+
 import { assert } from '../base/assert.ts'
 import { noteTerm } from './acknowledged.ts'
 import { leaderSilenceMaxMs, noteDelay } from './adaptive-timeout.ts'
@@ -9,6 +10,7 @@ import { isVoter, votersOf } from './configuration.ts'
 import { mayCampaign } from './configuration-history.ts'
 import { diskIsStalled, isSavingTerm } from './disk.ts'
 import type { RoleChangeReason } from './effects.ts'
+import { campaignBy, resetElectionTimer } from './election-timer.ts'
 import { quorumContactAt } from './leadership.ts'
 import { giveWay } from './lost-leader.ts'
 import {
@@ -24,13 +26,7 @@ import {
 import { notice, sendAfterSave, sendNow } from './outbox.ts'
 import { hasQuorum } from './quorum.ts'
 import { advanceCommitIndex } from './replication.ts'
-import {
-  becomeCandidate,
-  becomeLeader,
-  becomePreCandidate,
-  candidacyOf,
-  resetElectionTimer,
-} from './role.ts'
+import { becomeCandidate, becomeLeader, becomePreCandidate, candidacyOf } from './role.ts'
 import type { RaftState } from './state.ts'
 import type { ServerId } from './types.ts'
 
@@ -188,7 +184,7 @@ export function handlePreVoteRequest(raft: RaftState, request: PreVoteRequest): 
 function campaignDespitePauses(raft: RaftState): void {
   const silenceMs = leaderSilenceMaxMs(raft)
   if (raft.role.kind !== 'follower' || silenceMs === raft.options.electionTimeoutMinMs) return
-  raft.electionDeadline = Math.min(raft.electionDeadline, raft.now + silenceMs)
+  campaignBy(raft, raft.now + silenceMs)
 }
 
 /**

@@ -13,7 +13,6 @@ import { notice } from './outbox.ts'
 import type { Peer } from './peer.ts'
 import type { Leader } from './role.ts'
 import type { RaftState } from './state.ts'
-import { handOver } from './transfer.ts'
 import type { LogIndex, Milliseconds } from './types.ts'
 
 /** Committed entries that the state machine did not apply at once. */
@@ -106,31 +105,45 @@ export function noteCondition({ role }: RaftState, response: AppendEntriesRespon
   if (peer !== undefined) peer.condition = response.condition
 }
 
-/** Begins a transfer if the leader is impaired and a voter does better. Called once per batch. */
-export function leaveIfImpaired(raft: RaftState, leader: Leader): void {
-  if (raft.applyBacklog !== null) leaveStalledMachine(raft, leader, raft.applyBacklog)
-  if (pausedShare(raft) < 2 * pausedShareMax || isSettling(raft)) return
-  handOver(raft, leader, (peer) => isFit(raft, peer))
+/** Records how long the first voter took to apply the leader's backlog. Called once per batch. */
+export function timeSuccessors(raft: RaftState, { peers }: Leader): void {
+  const { applyBacklog } = raft
+  if (applyBacklog === null || backlogMs(raft) < stallMs(raft) / 2) return
+  if (![...peers.values()].some((peer) => hasAppliedBacklog(raft, peer))) return
+  applyBacklog.successorMs = Math.min(applyBacklog.successorMs, backlogMs(raft))
 }
 
-/** Hands over to a voter that has applied the same entries in less than half of the time. */
-function leaveStalledMachine(raft: RaftState, leader: Leader, backlog: ApplyBacklog): void {
-  const waitedMs = backlogMs(raft)
-  if (waitedMs < stallMs(raft) / 2) return
-  const peers = [...leader.peers.values()]
-  const isAhead = (peer: Peer): boolean =>
-    isFit(raft, peer) && (peer.condition?.lastApplied ?? 0) >= backlog.goalIndex
-  if (peers.some(isAhead)) backlog.successorMs = Math.min(backlog.successorMs, waitedMs)
-  const isBroken = waitedMs >= diskPatienceMs(raft)
+/** Whether the leader's machine has stalled on entries that a voter applied in half of the time. */
+export function hasSlowMachine(raft: RaftState, leader: Leader): boolean {
+  const successorMs = raft.applyBacklog?.successorMs ?? Number.POSITIVE_INFINITY
+  return hasStalledMachine(raft, leader) && backlogMs(raft) >= 2 * successorMs
+}
+
+/** Whether the leader's machine has stalled for as long as a disk that counts as broken. */
+export function hasBrokenMachine(raft: RaftState, leader: Leader): boolean {
+  return hasStalledMachine(raft, leader) && backlogMs(raft) >= diskPatienceMs(raft)
+}
+
+function hasStalledMachine(raft: RaftState, { peers }: Leader): boolean {
+  if (!raft.machineIsStalled || backlogMs(raft) < stallMs(raft) / 2) return false
   // A machine on disk applies nothing while it begins a copy of its files for a follower.
-  const mayBeCopying = peers.some(({ install }) => install !== null)
-  if (!raft.machineIsStalled || (mayBeCopying && (!isBroken || isSettling(raft)))) return
-  if (waitedMs >= 2 * backlog.successorMs) handOver(raft, leader, isAhead)
-  // Earlier releases report no condition. They never hand back, so this causes one election.
-  if (isBroken) handOver(raft, leader, (peer) => isKnownToHaveRoom(raft, peer) && !peer.condition)
+  const mayBeCopying = [...peers.values()].some(({ install }) => install !== null)
+  return !mayBeCopying || (backlogMs(raft) >= diskPatienceMs(raft) && !isSettling(raft))
 }
 
-function isFit(raft: RaftState, peer: Peer): boolean {
+/** Whether the leader's process pauses for half of the time. */
+export function pausesTooOften(raft: RaftState): boolean {
+  return pausedShare(raft) >= 2 * pausedShareMax && !isSettling(raft)
+}
+
+/** Whether the peer is fit, and has applied the entries for which the leader still waits. */
+export function hasAppliedBacklog(raft: RaftState, peer: Peer): boolean {
+  const goalIndex = raft.applyBacklog?.goalIndex ?? 0
+  return isFit(raft, peer) && (peer.condition?.lastApplied ?? 0) >= goalIndex
+}
+
+/** Whether the peer has reported that it is not impaired, and that its disk has room. */
+export function isFit(raft: RaftState, peer: Peer): boolean {
   return peer.condition?.isImpaired === false && isKnownToHaveRoom(raft, peer)
 }
 

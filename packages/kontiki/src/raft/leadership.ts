@@ -1,14 +1,93 @@
 /**
- * The conditions under which a leader continues to lead: contact with a quorum (§6.2) and a disk
- * that responds. Leases (§6.4.1) are based on the same contact.
+ * The conditions under which a leader continues to lead: contact with a quorum (§6.2), and its own
+ * health. Leases (§6.4.1) are based on the same contact. Figure 3.1 needs none of these rules.
  */
+
 import { isLongDelay, noteDelay } from './adaptive-timeout.ts'
 import { isVoter } from './configuration.ts'
-import { diskBusySince, diskPatienceMs } from './disk.ts'
+import {
+  diskBusySince,
+  diskIsStalled,
+  diskPatienceMs,
+  hasFasterDisk,
+  isKnownToHaveRoom,
+} from './disk.ts'
+import type { RoleChangeReason } from './effects.ts'
+import { campaignLater } from './election-timer.ts'
+import {
+  hasAppliedBacklog,
+  hasBrokenMachine,
+  hasSlowMachine,
+  isFit,
+  pausesTooOften,
+} from './impairment.ts'
+import type { Peer } from './peer.ts'
 import { reachedByQuorum } from './quorum.ts'
 import { becomeFollower, type Leader } from './role.ts'
+import { hasBlockedLinks } from './slow-link.ts'
 import type { RaftState } from './state.ts'
+import { handOver } from './transfer.ts'
 import type { Milliseconds, ServerId } from './types.ts'
+
+interface ReasonToLeave {
+  readonly applies: (raft: RaftState, leader: Leader) => boolean
+  readonly leave: (raft: RaftState, leader: Leader) => void
+}
+
+/** When a reason is checked: at `quorumDeadline`, after a heartbeat, or at the end of a batch. */
+type Occasion = 'deadline' | 'heartbeat' | 'batch'
+
+/** All reasons of contact and health for which a leader leaves, in the order of their checks. */
+const reasonsToLeave: Readonly<Record<Occasion, readonly ReasonToLeave[]>> = {
+  deadline: [
+    {
+      applies: (raft, leader) => raft.now >= diskDeadline(raft, leader),
+      leave: stepDown('diskStalled', 'its own disk is silent'),
+    },
+    {
+      applies: (raft, leader) => raft.now >= quorumDeadline(raft, leader),
+      leave: stepDown('quorumLost', 'no majority answered within an election timeout'),
+    },
+  ],
+  heartbeat: [
+    {
+      applies: hasBlockedLinks,
+      leave(raft) {
+        becomeFollower(raft, null, ['quorumLost', 'its entries do not reach a majority'])
+        campaignLater(raft)
+      },
+    },
+  ],
+  batch: [
+    { applies: (raft) => raft.diskIsFull, leave: handOverTo(isKnownToHaveRoom) },
+    {
+      applies: (raft) => raft.options.tolerateSlowDisks && diskIsStalled(raft),
+      leave: handOverTo((raft, peer) => isKnownToHaveRoom(raft, peer) && hasFasterDisk(raft, peer)),
+    },
+    { applies: hasSlowMachine, leave: handOverTo(hasAppliedBacklog) },
+    {
+      applies: hasBrokenMachine,
+      // Earlier releases report no condition. They never hand back, so this causes one election.
+      leave: handOverTo((raft, peer) => isKnownToHaveRoom(raft, peer) && !peer.condition),
+    },
+    { applies: pausesTooOften, leave: handOverTo(isFit) },
+  ],
+}
+
+function stepDown(...reason: RoleChangeReason): ReasonToLeave['leave'] {
+  return (raft) => becomeFollower(raft, null, reason)
+}
+
+function handOverTo(isSuccessor: (raft: RaftState, peer: Peer) => boolean): ReasonToLeave['leave'] {
+  return (raft, leader) => handOver(raft, leader, (peer) => isSuccessor(raft, peer))
+}
+
+/** Steps down or begins a transfer, if one of the reasons for this occasion applies. */
+export function considerLeaving(raft: RaftState, leader: Leader, occasion: Occasion): void {
+  for (const { applies, leave } of reasonsToLeave[occasion]) {
+    if (raft.role === leader && applies(raft, leader)) leave(raft, leader)
+  }
+}
 
 /**
  * Returns the latest time at which a quorum was in contact. Each answered request counts from when
@@ -58,19 +137,6 @@ function diskDeadline(raft: RaftState, { peers }: Leader): Milliseconds {
     if (install?.isReading === true) since = Math.min(since, install.askedAt)
   }
   return since + diskPatienceMs(raft)
-}
-
-/** Steps down, because the deadline for the quorum or the disk has passed. */
-export function loseQuorum(raft: RaftState): void {
-  const { role, now } = raft
-  const isSilent = role.kind === 'leader' && now >= diskDeadline(raft, role)
-  becomeFollower(
-    raft,
-    null,
-    isSilent
-      ? ['diskStalled', 'its own disk is silent']
-      : ['quorumLost', 'no majority answered within an election timeout'],
-  )
 }
 
 /*

@@ -7,10 +7,10 @@
 
 import { votersOf } from './configuration.ts'
 import { handlePreVoteRequest } from './election.ts'
+import { campaignBy, resetElectionTimer } from './election-timer.ts'
 import { isUnfitToLead } from './impairment.ts'
 import type { Disconnected } from './input.ts'
 import type { PreVoteRequest } from './message.ts'
-import { resetElectionTimer } from './role.ts'
 import type { RaftState } from './state.ts'
 import type { Milliseconds } from './types.ts'
 
@@ -32,7 +32,7 @@ export function handleDisconnected(raft: RaftState, { from }: Disconnected): voi
   raft.leaderLostAt = now
   const ahead = votersOf(raft.configuration).filter((id) => id !== from && id < raft.id)
   const turnAt = now + (ahead.length * options.heartbeatIntervalMs) / turnsPerHeartbeat
-  if (!isUnfitToLead(raft)) raft.electionDeadline = Math.min(raft.electionDeadline, turnAt)
+  if (!isUnfitToLead(raft)) campaignBy(raft, turnAt)
   // Another follower may have noticed first. It gets a second answer.
   if (refusedPreVote !== null && now < refusedPreVote.at + options.heartbeatIntervalMs) {
     handlePreVoteRequest(raft, refusedPreVote.request)

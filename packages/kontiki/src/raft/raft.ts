@@ -3,6 +3,7 @@
  * are synchronous, and depend only on the state, the inputs and the times passed in. The state
  * includes a seeded random generator. The rules are in the files to which this one dispatches.
  */
+
 import { assert, broken, unreachable } from '../base/assert.ts'
 import { forgetDelays, noteDelay, pauseCheckAt } from './adaptive-timeout.ts'
 import { handleAppendEntriesRequest } from './append-entries.ts'
@@ -19,7 +20,8 @@ import {
   refuseDisruption,
   timeout,
 } from './election.ts'
-import { leaveIfImpaired, noteCondition, noteUnapplied, watchMachine } from './impairment.ts'
+import { resetElectionTimer } from './election-timer.ts'
+import { noteCondition, noteUnapplied, timeSuccessors, watchMachine } from './impairment.ts'
 import type { Input, Resume } from './input.ts'
 import {
   chunkRead,
@@ -28,7 +30,7 @@ import {
   handleInstallSnapshotResponse,
 } from './install-snapshot.ts'
 import { checkState, checkStep, snapshotOf } from './invariants.ts'
-import { dropLease, loseQuorum, quorumDeadline } from './leadership.ts'
+import { considerLeaving, dropLease, quorumDeadline } from './leadership.ts'
 import { handleDisconnected } from './lost-leader.ts'
 import { changeMembership, continueChange } from './membership.ts'
 import { isAnswer, type Message } from './message.ts'
@@ -53,8 +55,8 @@ import {
   replicate,
   takeCommitted,
 } from './replication.ts'
-import { becomeFollower, resetElectionTimer, setTerm } from './role.ts'
-import { handleArriving, leaveBlockedLinks, noteDelayedAnswer } from './slow-link.ts'
+import { becomeFollower, setTerm } from './role.ts'
+import { handleArriving, noteDelayedAnswer } from './slow-link.ts'
 import { type SnapshotPoint, snapshotPoint, snapshotTaken } from './snapshot.ts'
 import { initialState, type RaftSetup, type RaftState } from './state.ts'
 import { entriesRead, keepTail } from './tail.ts'
@@ -63,8 +65,6 @@ import {
   expireTransfer,
   handleTimeoutNowRequest,
   handleTransfer,
-  leaveFullDisk,
-  leaveSlowDisk,
   losePeer,
 } from './transfer.ts'
 import { trimLog } from './trimming.ts'
@@ -207,10 +207,10 @@ function tick(raft: RaftState): void {
   if (role.kind !== 'leader') {
     if (raft.now >= raft.electionDeadline) timeout(raft)
   } else if (raft.now >= quorumDeadline(raft, role)) {
-    loseQuorum(raft)
+    considerLeaving(raft, role, 'deadline')
   } else if (raft.now >= role.heartbeatDeadline) {
     heartbeat(raft)
-    leaveBlockedLinks(raft, role)
+    considerLeaving(raft, role, 'heartbeat')
   }
 }
 
@@ -336,8 +336,7 @@ function lead(raft: RaftState): void {
   // A leader that is a majority by itself needs no answers.
   if (round !== null) settleReads(raft)
   announceCommit(raft, role)
-  leaveFullDisk(raft, role)
-  leaveSlowDisk(raft, role)
-  leaveIfImpaired(raft, role)
+  timeSuccessors(raft, role)
+  considerLeaving(raft, role, 'batch')
   advanceTransfer(raft)
 }

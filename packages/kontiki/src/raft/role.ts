@@ -8,7 +8,7 @@ import { assert } from '../base/assert.ts'
 import { noBytes } from '../base/bytes.ts'
 import { noteMatches } from './acknowledged.ts'
 import type { RoleChangeReason } from './effects.ts'
-import { isUnfitToLead } from './impairment.ts'
+import { resetElectionTimer } from './election-timer.ts'
 import { beginPeers } from './membership.ts'
 import { notice } from './outbox.ts'
 import type { Peer } from './peer.ts'
@@ -88,18 +88,6 @@ export function leaderIdOf(raft: RaftState): ServerId | null {
     case 'leader':
       return raft.id
   }
-}
-
-/**
- * Restarts the election timer with a new random timeout (§3.4). Equal timeouts would lead to split
- * votes again and again. A server that is unfit to lead waits longer, by the longest election
- * timeout: if it won, it could only transfer the leadership. It still campaigns if no other server
- * can win.
- */
-export function resetElectionTimer(raft: RaftState): void {
-  const { electionTimeoutMinMs, electionTimeoutMaxMs } = raft.options
-  const timeoutMs = raft.random.between(electionTimeoutMinMs, electionTimeoutMaxMs)
-  raft.electionDeadline = raft.now + timeoutMs + (isUnfitToLead(raft) ? electionTimeoutMaxMs : 0)
 }
 
 /**

@@ -4,12 +4,14 @@
  * election would not make the link faster. So data that is arriving counts as contact, on the
  * follower and on the leader. Leases do not rely on this contact: they use `provenContactAt`.
  */
+
 import { diskPatienceMs } from './disk.ts'
+import { resetElectionTimer } from './election-timer.ts'
 import type { Arriving } from './input.ts'
 import type { AppendEntriesResponse, Message } from './message.ts'
 import type { Peer } from './peer.ts'
 import { hasQuorum } from './quorum.ts'
-import { becomeFollower, type Leader, resetElectionTimer } from './role.ts'
+import type { Leader } from './role.ts'
 import type { RaftState } from './state.ts'
 
 /** The slowest link that is supported: 1 Mbit/s, shared by five connections. */
@@ -71,22 +73,20 @@ function isReceivingData(raft: RaftState, peer: Peer): boolean {
 }
 
 /**
- * Steps down if the leader's links carry pings, but deliver no entries to a quorum, even at the
+ * Whether the leader's links carry pings, but deliver no entries to a quorum, even at the
  * lowest supported speed. The followers hear this leader, and would never elect one with a working
- * link. The leader stays if the others are too few to elect a successor. Called at each heartbeat.
+ * link. The leader stays if the others are too few to elect a successor.
  */
-export function leaveBlockedLinks(raft: RaftState, leader: Leader): void {
+export function hasBlockedLinks(raft: RaftState, leader: Leader): boolean {
   const { id, now, configuration, options } = raft
-  if (!options.tolerateSlowDisks) return
+  if (!options.tolerateSlowDisks) return false
   const peers = [...leader.peers.values()]
   const blocked = peers.filter((peer) => isBlocked(raft, peer))
-  if (blocked.length === 0) return
+  if (blocked.length === 0) return false
   const present = peers.filter(({ contactAt }) => now < contactAt + options.electionTimeoutMaxMs)
   const reached = present.filter((peer) => !blocked.includes(peer)).map((peer) => peer.id)
-  if (hasQuorum(configuration, new Set([id, ...reached]))) return
-  if (!hasQuorum(configuration, new Set(present.map((peer) => peer.id)))) return
-  becomeFollower(raft, null, ['quorumLost', 'its entries do not reach a majority'])
-  raft.electionDeadline += options.electionTimeoutMaxMs
+  if (hasQuorum(configuration, new Set([id, ...reached]))) return false
+  return hasQuorum(configuration, new Set(present.map((peer) => peer.id)))
 }
 
 function isBlocked(raft: RaftState, peer: Peer): boolean {

@@ -12,9 +12,9 @@ import {
   configuration,
   emptyConfiguration,
   isNamedIn,
-  votersOf,
 } from './configuration.ts'
 import { type ConfigurationHistory, historyOf } from './configuration-history.ts'
+import { setFirstElectionTimer } from './election-timer.ts'
 import type { ApplyBacklog } from './impairment.ts'
 import type { Receiving } from './install-snapshot.ts'
 import { Log } from './log.ts'
@@ -22,7 +22,7 @@ import type { RefusedPreVote } from './lost-leader.ts'
 import { type RaftOptions, raftOptions } from './options.ts'
 import { Outbox } from './outbox.ts'
 import { RelayedReads } from './reads.ts'
-import { type Role, resetElectionTimer } from './role.ts'
+import type { Role } from './role.ts'
 import { configurationOf, type Snapshot } from './snapshot.ts'
 import type { LogOutline } from './stored-entries.ts'
 import type { PendingTransfer } from './transfer.ts'
@@ -206,19 +206,6 @@ export function initialState(setup: RaftSetup): RaftState {
   }
   setFirstElectionTimer(raft)
   return raft
-}
-
-function setFirstElectionTimer(raft: RaftState): void {
-  const { id, now, random, options } = raft
-  resetElectionTimer(raft)
-  // A working leader's followers refuse the pre-vote. But a lease may rest on this server's wait.
-  if (options.campaignsEarly && options.preVote && options.leaseClockDriftMax === null) {
-    const earlyMs = random.between(2 * options.heartbeatIntervalMs, 4 * options.heartbeatIntervalMs)
-    raft.electionDeadline = Math.min(raft.electionDeadline, now + earlyMs)
-  }
-  // If no other server can lead, there is nothing to wait for.
-  const voters = votersOf(raft.configuration)
-  if (voters.length === 1 && voters[0] === id) raft.electionDeadline = now
 }
 
 /**

@@ -6,7 +6,7 @@
 
 import { assert } from '../base/assert.ts'
 import { isVoter, votersOf } from './configuration.ts'
-import { diskIsStalled, hasFasterDisk, isKnownToHaveRoom } from './disk.ts'
+import { diskIsStalled } from './disk.ts'
 import type { TransferRefusal } from './effects.ts'
 import { campaign, isRebuilding } from './election.ts'
 import type { Transfer, TransferId } from './input.ts'
@@ -37,20 +37,9 @@ export function handleTransfer(raft: RaftState, { transferId, to }: Transfer): v
 }
 
 /**
- * Begins a transfer because the leader's disk is full, to a voter that is known to have room. If it
- * fails, the leader serves what it can for an election timeout, and then tries again.
+ * Begins a transfer to the most up-to-date voter that is fit, if there is one. If the transfer
+ * fails, the leader serves what it can for an election timeout before it tries again.
  */
-export function leaveFullDisk(raft: RaftState, leader: Leader): void {
-  if (raft.diskIsFull) handOver(raft, leader, (peer) => isKnownToHaveRoom(raft, peer))
-}
-
-/** Does the same because the leader's disk is silent, to a voter whose disk is faster. */
-export function leaveSlowDisk(raft: RaftState, leader: Leader): void {
-  if (!raft.options.tolerateSlowDisks || !diskIsStalled(raft)) return
-  handOver(raft, leader, (peer) => isKnownToHaveRoom(raft, peer) && hasFasterDisk(raft, peer))
-}
-
-/** Begins a transfer to the most up-to-date voter that is fit, if there is one. */
 export function handOver(raft: RaftState, leader: Leader, isFit: (peer: Peer) => boolean): void {
   const { now, currentTerm, options } = raft
   if (raft.transfer !== null || now < leader.handOverFrom) return

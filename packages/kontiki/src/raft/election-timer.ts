@@ -1,0 +1,47 @@
+/**
+ * The election timer. Only this file sets `electionDeadline`. Figure 3.1 needs `resetElectionTimer`
+ * alone. The other functions change which server campaigns first, so only liveness depends on them.
+ */
+import { votersOf } from './configuration.ts'
+import { isUnfitToLead } from './impairment.ts'
+import type { RaftState } from './state.ts'
+import type { Milliseconds } from './types.ts'
+
+/**
+ * Restarts the election timer with a new random timeout (§3.4). Equal timeouts would lead to split
+ * votes again and again. A server that is unfit to lead waits longer, by the longest election
+ * timeout: if it won, it could only transfer the leadership. It still campaigns if no other server
+ * can win.
+ */
+export function resetElectionTimer(raft: RaftState): void {
+  const { electionTimeoutMinMs, electionTimeoutMaxMs } = raft.options
+  const timeoutMs = raft.random.between(electionTimeoutMinMs, electionTimeoutMaxMs)
+  raft.electionDeadline = raft.now + timeoutMs + (isUnfitToLead(raft) ? electionTimeoutMaxMs : 0)
+}
+
+/** Sets the timer of a server that starts. */
+export function setFirstElectionTimer(raft: RaftState): void {
+  const { id, now, random, options } = raft
+  resetElectionTimer(raft)
+  // A working leader's followers refuse the pre-vote. But a lease may rest on this server's wait.
+  if (options.campaignsEarly && options.preVote && options.leaseClockDriftMax === null) {
+    const earlyMs = random.between(2 * options.heartbeatIntervalMs, 4 * options.heartbeatIntervalMs)
+    campaignBy(raft, now + earlyMs)
+  }
+  // If no other server can lead, there is nothing to wait for.
+  const voters = votersOf(raft.configuration)
+  if (voters.length === 1 && voters[0] === id) campaignBy(raft, now)
+}
+
+/** Shortens the running timer to end at `at`, because there is a sign that no leader exists. */
+export function campaignBy(raft: RaftState, at: Milliseconds): void {
+  raft.electionDeadline = Math.min(raft.electionDeadline, at)
+}
+
+/** Extends the running timer, by default so far that healthy servers campaign first. */
+export function campaignLater(
+  raft: RaftState,
+  byMs: Milliseconds = raft.options.electionTimeoutMaxMs,
+): void {
+  raft.electionDeadline += byMs
+}
