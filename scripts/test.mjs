@@ -19,6 +19,7 @@ const { DefaultReporter, parseCLI, startVitest } = await import('vitest/node')
 const root = dirname(dirname(fileURLToPath(import.meta.url)))
 let passed = 0
 let failed = 0
+let skipped = 0
 
 class Reporter extends DefaultReporter {
   constructor() {
@@ -37,6 +38,13 @@ class Reporter extends DefaultReporter {
       const failedTests = tests.filter((test) => test.result().state === 'failed')
       passed += tests.filter((test) => test.result().state === 'passed').length
       for (const test of failedTests) this.#fail(module, test.fullName, test.result().errors)
+      // A test that a filter has left out has no note, and does not count.
+      for (const test of tests.filter((one) => one.result().state === 'skipped')) {
+        const { note } = test.result()
+        if (note === undefined && options.testNamePattern !== undefined) continue
+        skipped += 1
+        this.log(`skipped: ${test.fullName}${note === undefined ? '' : ` (${note})`}`)
+      }
       // If a file cannot be loaded or a hook fails, some tests have not run.
       const suites = [module, ...module.children.allSuites()]
       for (const suite of suites.filter((one) => one.errors().length > 0)) {
@@ -47,7 +55,16 @@ class Reporter extends DefaultReporter {
     for (const test of modules.flatMap((module) => [...module.children.allTests()])) {
       for (const { message } of test.annotations()) this.log(`measured: ${message}`)
     }
+    if (!isTerminal) this.#printLongFiles(modules)
     super.onTestRunEnd(modules, unhandledErrors, reason)
+  }
+
+  /** Lists the files that took more than the five seconds of a fast file, the longest first. */
+  #printLongFiles(modules) {
+    const times = modules.map((one) => [one.diagnostic().duration / 1000, one.moduleId])
+    for (const [seconds, path] of times.sort(([one], [other]) => other - one)) {
+      if (seconds > 5) this.log(`${seconds.toFixed(0).padStart(5)} s  ${relative(root, path)}`)
+    }
   }
 
   #fail(module, name, errors) {
@@ -79,5 +96,5 @@ if (types.status !== 0) {
   console.log('the tests do not pass the type check (tsc -p test)')
   failed += 1
 }
-console.log(`${passed} passed, ${failed} failed`)
+console.log(`${passed} passed, ${failed} failed${skipped === 0 ? '' : `, ${skipped} skipped`}`)
 process.exit(failed === 0 && passed > 0 ? 0 : 1)

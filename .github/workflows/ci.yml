@@ -1,50 +1,62 @@
-# The checks of every change: lint and fast tests on each supported version of Node, and the slow suites.
+# The stages of .ci/run as parallel jobs. Those of `.ci/run release` run each night, and on request.
 name: CI
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  test:
-    name: Node ${{ matrix.node }}
+  change:
     runs-on: ubuntu-latest
-    timeout-minutes: 20
+    timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
-        node: [20, 22, 24, 26]
+        include:
+          - { node: 20, stages: lint fast }
+          - { node: 22, stages: fast }
+          - { node: 24, stages: seeds fast node24 }
+          - { node: 26, stages: fast }
+          - { node: 20, stages: tools driver slow samples }
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-node@v4
         with:
           node-version: ${{ matrix.node }}
           cache: npm
-      - run: npm ci
-      - run: npm run lint
-      - run: npm test
+      - if: contains(matrix.stages, 'tools')
+        run: sudo apt-get update && sudo apt-get install -y etcd-server etcd-client nghttp2-client
+      - run: .ci/run ${{ matrix.stages }}
 
-  slow:
-    name: Simulations and slow tests
+  release:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    # etcd's own tests come from Debian 12. Tests of namespaces and mounts need the privileges.
+    container:
+      image: node:${{ matrix.node }}-bookworm
+      options: --privileged --init
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { node: 20, stages: driver more-slow }
+          - { node: 20, stages: etcd }
+          - { node: 20, stages: driver runtimes }
+          - { node: 24, stages: more-seeds more-node24 }
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 20
-          cache: npm
-      - run: npm ci
-      # Without etcd and promtool, the comparison and some checks of the documents are left out.
-      - run: sudo apt-get update && sudo apt-get install -y etcd-server etcd-client prometheus
-      - run: npm run build
-      - run: node bin/kontiki.js sim --seeds 200 --jobs 2
-      - run: npm run test:slow
+      - uses: mamba-org/setup-micromamba@v2
+      - run: git config --global safe.directory "$PWD"
+      - run: .ci/run tools more-tools ${{ matrix.stages }}
