@@ -101,6 +101,8 @@ export abstract class StoreConnection {
   readonly operationsMax: number
   /** The default timeout of a request. It also limits calls that make several requests. */
   timeoutMs: number = defaultClientOptions.timeoutMs
+  /** Reports a request that another call has sent for this one too. Null without telemetry. */
+  reportShared: ((kind: string, sent: Promise<unknown>) => void) | null = null
   /** Null unless the store's member runs in this thread. */
   #localReads: LocalReads | null = null
   readonly #client: ByteClient
@@ -121,7 +123,7 @@ export abstract class StoreConnection {
   readonly #increments = new IncrementBatches({
     soon: (send) => this.soon(send),
     propose: async (command, settings) => {
-      const result = await this.propose(command, settings)
+      const result = await this.#propose(command, settings, unexpected)
       return result.kind === 'sum' ? result.sum : unexpected(result)
     },
   })
@@ -147,7 +149,7 @@ export abstract class StoreConnection {
   nextRevision(signal?: AbortSignal): number | Promise<number> {
     return this.beginnings.add(this.#seenRevision + 1, () => {
       return this.until(signal, (ended) => {
-        return this.#ask({ kind: 'stats' }, { timeoutMs: Infinity, signal: ended })
+        return this.askQuietly({ kind: 'stats' }, { timeoutMs: Infinity, signal: ended })
       })
     })
   }
@@ -258,10 +260,11 @@ export abstract class StoreConnection {
   }
 
   ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
-    return this.beginnings.follow(this.#ask(query, settings))
+    return this.beginnings.follow(this.askQuietly(query, settings))
   }
 
-  async #ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
+  /** Like `ask`, for a query that the program has not made. Telemetry does not report it. */
+  async askQuietly(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
     const startedAt = this.#localReads === null ? 0 : this.runtime.now()
     const own = this.#readLocally(query, settings)
     let result: StoreResult | null = own === null ? null : await own
@@ -367,7 +370,7 @@ export abstract class StoreConnection {
   }
 
   /** Resolves with the new count. Increments of one key at the same time share a command. */
-  increment(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
+  increment(command: IncrementRequest, settings: ProposeSettings = {}): Promise<number> {
     this.#batches.send()
     return this.#increments.add(command, settings)
   }
@@ -570,7 +573,7 @@ export function resultOf(
   return result
 }
 
-export function unexpected({ kind }: StoreResult): never {
+export function unexpected({ kind }: ListedResult): never {
   throw new KontikiError('BAD_ANSWER', 'unknown', `the store answered another question: '${kind}'`)
 }
 

@@ -384,8 +384,8 @@ export class Keyspace<Value = unknown> {
   /**
    * Changes a value depending on the current one, which is undefined if the key does not exist. If
    * another client changes the key at the same time, `change` is called again with the new value.
-   * `change` must return the new value. The key keeps its lease or its expiry. `timeoutMs` limits
-   * the whole call.
+   * `change` must return the new value, or undefined to leave a missing key missing. The key keeps
+   * its lease or its expiry. `timeoutMs` limits the whole call.
    *
    * @example
    * ```ts
@@ -401,8 +401,11 @@ export class Keyspace<Value = unknown> {
     let value: Value | undefined
     try {
       const bytes = this.#bytesOf(key)
-      const changeBytes = (stored: Uint8Array | null): Uint8Array => {
-        value = change(stored === null ? undefined : decodeValue(this.#values, bytes, stored))
+      checkFunction('change', change ?? null)
+      const changeBytes = (stored: Uint8Array | null): Uint8Array | null => {
+        const before = stored === null ? undefined : decodeValue(this.#values, bytes, stored)
+        value = change(before)
+        if (value === undefined && before === undefined) return null
         checkChanged(value)
         return this.#values.encode(value)
       }
@@ -517,6 +520,7 @@ export class Keyspace<Value = unknown> {
   ): AsyncGenerator<StoreEntry<Value>[], void> {
     const connection = this.#connection
     const { signal, onError, internal } = knownOptions('observe', settings, observeOptions)
+    checkSignal(signal)
     checkFunction('onError', onError)
     const range = { ...wholeRange, keys: this.#rangeOf(keys), limit: defaultPageSize }
     const isDataOnly = this.#isDataOnly(keys, internal)

@@ -3,17 +3,19 @@
  * wait are computed one after the other, and their last result is written by one transaction, if
  * the key is still unchanged. So only programs compete for a key, not each call.
  */
+import { AsyncResource } from 'node:async_hooks'
 import { latin1Decode } from '../base/bytes.ts'
 import { checkSwitch } from '../base/options.ts'
 import { checkTime, KontikiError } from '../client/index.ts'
 import { checkSignal, onAbort, type ProposeSettings } from '../library/index.ts'
 import { type KeyValue, type TransactionRequest, wholeRange } from '../store/index.ts'
 import { putOf, type StoreConnection, unexpected } from './connection.ts'
+import { UpdateTurns } from './update-turns.ts'
 
 /** One change of a key. Its functions are called again after each conflict. */
 export interface Update {
-  /** Returns the new value. It receives null if the key does not exist. */
-  change(value: Uint8Array | null): Uint8Array
+  /** Returns the new value, or null for no change. It receives null if the key does not exist. */
+  change(value: Uint8Array | null): Uint8Array | null
   /** Returns the lease for the key, if this update creates the key. Default: none. */
   leaseOfNewKey?(settings: ProposeSettings): Promise<bigint>
 }
@@ -21,7 +23,9 @@ export interface Update {
 /** An update whose caller waits. */
 interface Call {
   readonly update: Update
-  readonly deadlineMs: number
+  /** The async context of the caller, in which its function runs and its spans begin. */
+  readonly context: AsyncResource
+  deadlineMs(): number
   readonly session: boolean | undefined
   /** The round that has taken the call; null while the call is in the queue. */
   round: Round | null
@@ -29,97 +33,144 @@ interface Call {
   settle(failure?: { readonly error: unknown }): void
 }
 
+/** The calls of one key that wait for a later round. */
+interface Queue {
+  readonly key: Uint8Array
+  readonly name: string
+  readonly calls: Set<Call>
+  /** When the cluster last answered a write of these updates. */
+  answeredAtMs: number
+  /** When the most urgent call has used half of its time. No round gives way after that. */
+  urgentAtMs: number
+}
+
 /** Calls that share their requests. */
 interface Round {
+  readonly queue: Queue
+  readonly startedAtMs: number
+  readonly givesWayUntilMs: number
   /** A call leaves this set when it ends. */
   readonly calls: Set<Call>
-  /** The latest deadline of the calls, which is also that of the requests. */
-  readonly deadlineMs: number
+  /** The deadline of the present request: the latest one of the calls. */
+  deadlineMs: number
   /** Aborts when no call is left. */
   readonly abandoned: AbortController
   /** Whether a transaction is on its way. */
   isWriting: boolean
+  /** Resolves with whether other programs give way to this round; null unless it has asked. */
+  turn: Promise<boolean> | null
 }
 
 /** The most calls in a round. The functions of a round run without a pause of the event loop. */
 const roundCallsMax = 1000
 
+/** The timer of a request can be this much later than the timer of its call. */
+const requestLagMs = 50
+
+/** A round that has lost for this time asks for a turn. */
+const losingMs = 250
+
+/** A round gives way to other programs for at most this time. */
+const giveWayMs = 1000
+
 export class Updates {
   readonly #connection: StoreConnection
-  /** For each key that has a round in progress: the calls that wait for a later round. */
-  readonly #queues = new Map<string, Set<Call>>()
+  readonly #turns: UpdateTurns
+  /** Each key that has a round in progress has a queue. */
+  readonly #queues = new Map<string, Queue>()
 
   constructor(connection: StoreConnection) {
     this.#connection = connection
+    this.#turns = new UpdateTurns(connection)
   }
 
-  /** Resolves when the update is stored. `timeoutMs` limits the whole call. */
+  /**
+   * Resolves when the update is stored. `timeoutMs` limits the whole call. Without that setting,
+   * the call continues as long as the cluster answers each attempt within the default timeout.
+   */
   run(key: Uint8Array, update: Update, settings: ProposeSettings): Promise<void> {
     const { runtime } = this.#connection
     const { timeoutMs = this.#connection.timeoutMs, signal, session } = settings
     checkTime('timeoutMs', timeoutMs)
     checkSignal(signal)
     checkSwitch('session', session)
-    const name = latin1Decode(key)
-    const queue = this.#queues.get(name) ?? new Set()
+    const [name, startedAtMs] = [latin1Decode(key), runtime.now()]
+    const queue = this.#queues.get(name) ?? emptyQueue(key, name)
+    const isLimited = settings.timeoutMs !== undefined
+    const deadlineMs = () => Math.max(startedAtMs, isLimited ? 0 : queue.answeredAtMs) + timeoutMs
+    queue.urgentAtMs = Math.min(queue.urgentAtMs, startedAtMs + timeoutMs / 2)
     return new Promise((resolve, reject) => {
       const cancellations: (() => void)[] = []
       const settle: Call['settle'] = (failure) => {
         for (const cancel of cancellations.splice(0)) cancel()
-        queue.delete(call)
+        queue.calls.delete(call)
         call.round?.calls.delete(call)
         if (failure === undefined) resolve()
         else reject(failure.error)
       }
-      const deadlineMs = runtime.now() + timeoutMs
-      const call: Call = { update, deadlineMs, session, round: null, settle }
-      const timedOut = (): void => {
+      const context = new AsyncResource('kontiki.update')
+      const call: Call = { update, context, deadlineMs, session, round: null, settle }
+      const checkDeadline = (): void => {
+        const leftMs = deadlineMs() - runtime.now()
         // The request of the round fails at the same time, with an error that names the servers.
-        if (call.round?.deadlineMs !== deadlineMs) giveUp(call, timeout)
+        const waitMs = call.round?.deadlineMs === deadlineMs() ? leftMs + requestLagMs : leftMs
+        if (waitMs >= 1) cancellations.push(runtime.after(waitMs, checkDeadline))
+        else giveUp(call, { code: 'TIMEOUT', problem: `it timed out after ${timeoutMs} ms` })
       }
-      const timeout = { code: 'TIMEOUT', problem: `it timed out after ${timeoutMs} ms` } as const
-      queue.add(call)
-      if (timeoutMs !== Infinity) cancellations.push(runtime.after(timeoutMs, timedOut))
+      queue.calls.add(call)
+      if (timeoutMs !== Infinity) cancellations.push(runtime.after(timeoutMs, checkDeadline))
       cancellations.push(onAbort(signal, () => giveUp(call, { ...aborted, cause: signal?.reason })))
-      if (!this.#queues.has(name)) void this.#serve(name, key, queue)
+      if (!this.#queues.has(name)) void this.#serve(queue)
     })
   }
 
   /** Runs rounds until no call waits for the key. */
-  async #serve(name: string, key: Uint8Array, queue: Set<Call>): Promise<void> {
-    this.#queues.set(name, queue)
-    while (queue.size > 0) {
+  async #serve(queue: Queue): Promise<void> {
+    this.#queues.set(queue.name, queue)
+    while (queue.calls.size > 0) {
       const calls: Call[] = []
-      for (const call of queue) {
-        queue.delete(call)
+      for (const call of queue.calls) {
+        queue.calls.delete(call)
         if (calls.push(call) === roundCallsMax) break
       }
-      await this.#runRound(key, calls)
+      await this.#runRound(queue, calls)
     }
-    this.#queues.delete(name)
+    this.#queues.delete(queue.name)
   }
 
   /** Settles all these calls. */
-  async #runRound(key: Uint8Array, calls: readonly Call[]): Promise<void> {
-    const deadlineMs = Math.max(...calls.map((call) => call.deadlineMs))
-    const abandoned = new AbortController()
-    const round: Round = { calls: new Set(calls), deadlineMs, abandoned, isWriting: false }
+  async #runRound(queue: Queue, calls: readonly Call[]): Promise<void> {
+    const startedAtMs = this.#connection.runtime.now()
+    const round: Round = {
+      queue,
+      startedAtMs,
+      givesWayUntilMs: Math.min(startedAtMs + giveWayMs, queue.urgentAtMs),
+      calls: new Set(calls),
+      deadlineMs: 0,
+      abandoned: new AbortController(),
+      isWriting: false,
+      turn: null,
+    }
+    queue.urgentAtMs = Infinity
     for (const call of calls) call.round = round
     try {
-      await this.#write(key, round)
+      await calls[0]?.context.runInAsyncScope(() => this.#write(queue.key, round))
     } catch (error) {
       round.isWriting = false
       if (round.calls.size > 1 && isAboutSize(error)) {
         // One large value must not fail the other calls.
-        for (const call of round.calls) await this.#runRound(key, [call])
+        for (const call of round.calls) await this.#runRound(queue, [call])
       } else for (const call of round.calls) call.settle({ error })
     }
+    void round.turn?.then((hasTurn) => hasTurn && this.#turns.end(queue.name))
   }
 
   async #write(key: Uint8Array, round: Round): Promise<void> {
     const connection = this.#connection
     const read = { ...wholeRange, keys: { kind: 'key', key } } as const
-    let [entry] = (await connection.range(read, this.#limitsOf(round))).entries
+    const reading = this.#send(round, 'range', (limits) => connection.range(read, limits))
+    const [present] = await Promise.all([reading, this.#giveWay(round)])
+    let [entry] = present.entries
     for (;;) {
       const session = [...round.calls].some((call) => call.session !== false)
       const callsBefore = round.calls.size
@@ -139,14 +190,18 @@ export class Updates {
           success: [putOf(key, value, leaseId)],
           failure: [read],
         }
-        const settings = { ...this.#limitsOf(round), session }
         round.isWriting = true
-        const result = await connection.propose(command, settings)
+        const result = await this.#send(round, 'transaction', (limits) => {
+          return connection.propose(command, { ...limits, session })
+        })
         round.isWriting = false
+        round.queue.answeredAtMs = connection.runtime.now()
         if (result.kind !== 'transaction') return unexpected(result)
         if (!result.succeeded) {
           const [found] = result.results
           ;[entry] = found?.kind === 'range' ? found.entries : unexpected(result)
+          this.#askForTurn(round)
+          await this.#giveWay(round)
           continue
         }
       }
@@ -156,18 +211,52 @@ export class Updates {
     }
   }
 
+  /** Sends a request of a round. The trace of each call gets a span for it. */
+  #send<Result>(
+    round: Round,
+    kind: string,
+    send: (limits: ProposeSettings) => Promise<Result>,
+  ): Promise<Result> {
+    const limits = this.#limitsOf(round)
+    const { reportShared } = this.#connection
+    if (reportShared === null) return send(limits)
+    const [first, ...others] = round.calls
+    const sent = (first as Call).context.runInAsyncScope(() => send(limits))
+    for (const { context } of others) context.runInAsyncScope(() => reportShared(kind, sent))
+    return sent
+  }
+
+  #askForTurn(round: Round): void {
+    if (round.turn !== null || round.queue.answeredAtMs - round.startedAtMs < losingMs) return
+    round.turn = this.#turns.take(round.queue.name)
+    void round.turn.then((hasTurn) => {
+      if (!hasTurn) round.turn = null
+    })
+  }
+
+  #giveWay({ queue, turn, givesWayUntilMs, abandoned }: Round): Promise<void> | null {
+    if (turn !== null || !this.#turns.isTimeToLook(queue.name)) return null
+    const endMs = (): number => Math.min(givesWayUntilMs, queue.urgentAtMs)
+    return this.#turns.giveWay(queue.name, endMs, abandoned.signal)
+  }
+
   /** Returns the settings for the next request of a round. Throws if its time is over. */
-  #limitsOf({ deadlineMs, abandoned }: Round): { timeoutMs: number; signal: AbortSignal } {
-    const timeoutMs = Math.ceil(deadlineMs - this.#connection.runtime.now())
-    if (timeoutMs > 0) return { timeoutMs, signal: abandoned.signal }
+  #limitsOf(round: Round): { timeoutMs: number; signal: AbortSignal } {
+    round.deadlineMs = Math.max(...Array.from(round.calls, (call) => call.deadlineMs()))
+    const timeoutMs = Math.ceil(round.deadlineMs - this.#connection.runtime.now())
+    if (timeoutMs > 0) return { timeoutMs, signal: round.abandoned.signal }
     const problem = 'it timed out while other changes of the key came first (had no effect)'
     throw new KontikiError('TIMEOUT', 'notApplied', problem)
   }
 }
 
+function emptyQueue(key: Uint8Array, name: string): Queue {
+  return { key, name, calls: new Set(), answeredAtMs: 0, urgentAtMs: Infinity }
+}
+
 /**
- * Applies the changes of calls in their order. `value` is null if all functions have thrown.
- * `first` is the first update whose function has not.
+ * Applies the changes of calls in their order. `value` is null if no function has made a change.
+ * `first` is the first update that has made one.
  */
 function compute(calls: ReadonlySet<Call>, entry: KeyValue | undefined) {
   const failures = new Map<Call, { readonly error: unknown }>()
@@ -175,7 +264,12 @@ function compute(calls: ReadonlySet<Call>, entry: KeyValue | undefined) {
   let first: Update | undefined
   for (const call of calls) {
     try {
-      value = call.update.change(value ?? entry?.value ?? null)
+      const before: Uint8Array | null = value ?? entry?.value ?? null
+      const changed: Uint8Array | null = call.context.runInAsyncScope(() =>
+        call.update.change(before),
+      )
+      if (changed === null) continue
+      value = changed
       first ??= call.update
     } catch (error) {
       failures.set(call, { error })

@@ -1,0 +1,89 @@
+/** Calls that share a command, a lease or a key behave as if each were alone. */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { expect, onTestFinished, test } from 'vitest'
+import { openCluster } from '../src/index.ts'
+
+function open() {
+  const cluster = openCluster(3, { store: true, timeoutMs: 3000 })
+  onTestFinished(() => cluster.close())
+  return { cluster, ada: cluster.connect<number>('ada'), bob: cluster.connect<number>('bob') }
+}
+
+test('the function and the codec of each update run in the context of its caller', async () => {
+  const { ada } = open()
+  const user = new AsyncLocalStorage<string>()
+  onTestFinished(() => user.disable())
+  const checkedBy = new Set<unknown>()
+  const lists = ada.typed('lists/', (value) => {
+    checkedBy.add(user.getStore())
+    return value as unknown[]
+  })
+  const signUp = () => lists.update('guests', (guests = []) => [...guests, user.getStore()])
+  const users = ['a', 'b', 'c', 'd']
+  expect((await Promise.all(users.map((name) => user.run(name, signUp)))).at(-1)).toEqual(users)
+  expect([...checkedBy]).toEqual(users)
+})
+
+test('an update can leave a missing key missing, also among others that create it', async () => {
+  const { ada } = open()
+  const double = () => ada.update('n', (n) => (n && 2 * n) as number)
+  expect(await double()).toBeUndefined()
+  expect(await ada.get('n')).toBeNull()
+  const calls = [double(), double(), ada.update('n', () => 1), double()]
+  expect(await Promise.all(calls)).toEqual([undefined, undefined, 1, 2])
+})
+
+/** Ada updates a key without a pause. Bob receives his answers only every 80 ms. */
+async function busyKey(timeoutMs?: number) {
+  const { cluster, ada, bob } = open()
+  await Promise.all([ada.put('n', 0), bob.put('n', 0)])
+  let [isOver, count] = [false, 0]
+  const busy = async () => {
+    for (; !isOver; count++) await ada.update('n', (n = 0) => n + 1, { timeoutMs })
+  }
+  const delay = async () => {
+    while (!isOver) {
+      bob.pause()
+      await ada.sleep(80)
+      bob.resume()
+      await ada.sleep(0.01)
+    }
+  }
+  const loops = Promise.all([busy(), delay()])
+  const stop = (): Promise<number> => {
+    isOver = true
+    return loops.then(() => count)
+  }
+  const leases = () =>
+    cluster.status(cluster.leader as string)?.machine.leases
+  return { cluster, ada, bob, stop, leases }
+}
+
+test('a distant program gets a turn at a key that another one updates without a pause', async () => {
+  const { cluster, ada, bob, stop, leases } = await busyKey()
+  for (let turn = 0; turn < 2; turn++) await bob.update('n', (n = 0) => n + 1, { timeoutMs: 1500 })
+  const count = await stop()
+  expect(await ada.get('n')).toMatchObject({ value: count + 2, version: count + 4 })
+  await cluster.run(200)
+  expect(leases()).toBe(0)
+})
+
+test('a program that crashes during its turn makes no update of others time out', async () => {
+  const { cluster, bob, stop, leases } = await busyKey(300)
+  void bob.update('n', (n = 0) => n + 1)
+  await cluster.until(() => leases() === 1)
+  bob.crash()
+  await cluster.until(() => leases() === 0)
+  expect(await stop()).toBeGreaterThan(10)
+})
+
+test('updates without a timeout of their own outlast conflicts with puts', async () => {
+  const { cluster, ada } = open()
+  await ada.put('n', 0)
+  const endMs = cluster.nowMs + 3500
+  const losing = ada.update('n', (n = 0) => {
+    if (cluster.nowMs < endMs) void ada.put('n', n)
+    return n + 1
+  })
+  expect(await Promise.all([losing, ada.update('n', (n = 0) => n + 1)])).toEqual([1, 2])
+})
