@@ -54,8 +54,7 @@ async function busyKey(timeoutMs?: number) {
     isOver = true
     return loops.then(() => count)
   }
-  const leases = () =>
-    cluster.status(cluster.leader as string)?.machine.leases
+  const leases = () => cluster.status(cluster.leader as string)?.machine.leases
   return { cluster, ada, bob, stop, leases }
 }
 

@@ -26,7 +26,7 @@ import {
   type ResultOf,
   type Submit,
 } from './operation.ts'
-import type { ClientOptions } from './options.ts'
+import { type ClientOptions, checkTime } from './options.ts'
 import { Sending } from './sending.ts'
 import { TimerWheel } from './timer-wheel.ts'
 import type { Trace } from './trace.ts'
@@ -208,6 +208,8 @@ export class ClientCore implements OperationOwner {
     timeoutMs: Milliseconds,
     done: Done<never>,
   ): ClientOperation {
+    // The timer wheel would fail later, outside of the call. A time of 0 is over at once.
+    if (timeoutMs !== 0) checkTime('timeoutMs', timeoutMs)
     const now = this.#clock.now()
     const number = ++this.#lastNumber
     const deadline = now + timeoutMs

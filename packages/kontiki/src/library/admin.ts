@@ -4,7 +4,6 @@
  */
 
 import { createHash, randomBytes } from 'node:crypto'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { invitationFor, joinTokenBytes } from '../base/invitation.ts'
 import { OptionError } from '../base/options.ts'
 import { plainAddress } from '../base/server-address.ts'
@@ -32,10 +31,13 @@ import {
 } from '../settings/index.ts'
 import type { AdminAnswer, AdminQuestion, MembersAnswer, SnapshotAnswer } from '../wire/index.ts'
 import { type BackupSettings, takeBackup } from './backup.ts'
+import { type CallClock, realClock } from './clock.ts'
+import { Deadline } from './deadline.ts'
 import { type ClusterLocation, LocatedCluster } from './discovering-client.ts'
 import {
   type CallSettings,
   call,
+  checkFunction,
   checkSignal,
   type OperationSettings,
   operationOptions,
@@ -196,38 +198,31 @@ function adminOverTcp(given: AdminSettings): ClusterAdmin {
     openChannel: channelsOf(tlsOf(settings), settings.login),
     options: clientOptions({ attemptTimeoutMs }),
   })
-  return new ClusterAdmin(core, { now: () => performance.now(), pause: sleep }, settings.signal)
-}
-
-/** The clock of an administrator: real or simulated. */
-interface AdminTime {
-  now(): number
-  pause(ms: number): Promise<void>
+  return new ClusterAdmin(core, realClock, settings.signal)
 }
 
 export class ClusterAdmin implements Admin {
   readonly #core: ClientCore
-  readonly #time: AdminTime
+  readonly #clock: CallClock
   readonly #timeoutMs = defaultClientOptions.timeoutMs
   #closed: Promise<void> | null = null
   readonly #forgetSignal: () => void = () => {}
 
-  constructor(core: ClientCore, time: AdminTime, signal?: AbortSignal) {
+  constructor(core: ClientCore, clock: CallClock, signal?: AbortSignal) {
     this.#core = core
-    this.#time = time
+    this.#clock = clock
     this.#forgetSignal = onAbort(signal, () => void this.close())
   }
 
   members(settings: OperationSettings = {}): Promise<MembersAnswer> {
-    const { timeoutMs, signal } = knownOptions('members', settings, operationOptions)
-    if (timeoutMs !== undefined) checkTime('timeoutMs', timeoutMs)
-    const limits = { timeoutMs: timeoutMs ?? this.#timeoutMs, signal }
+    const known = knownOptions('members', settings, operationOptions)
+    const limits = Deadline.start(known, this.#clock, this.#timeoutMs).settings
     return ask(this.#core, { kind: 'members' }, ['members'], limits)
   }
 
   async addServer(id: ServerId, at: string, settings: AddSettings = {}): Promise<MembersAnswer> {
     const address = checkAddress(at)
-    const { votes = true } = settings
+    const { votes = true } = settings ?? {}
     return this.#reach({ kind: 'add', id: checkName('id', id), address, votes }, settings)
   }
 
@@ -245,10 +240,10 @@ export class ClusterAdmin implements Admin {
 
   async removeServer(id: ServerId, settings: RemoveSettings = {}): Promise<MembersAnswer> {
     const goal = { kind: 'remove', id: checkText('id', id) } as const
-    let isKnown = settings.known !== true
+    let isKnown = settings?.known !== true
     return this.guide((view) => {
       isKnown ||= view.members.some((member) => member.id === id)
-      if (isKnown) return nextMembershipStep(goal, view, settings.force === true)
+      if (isKnown) return nextMembershipStep(goal, view, settings?.force === true)
       const names = view.members.map((member) => member.id).join(', ')
       return { kind: 'refuse', why: `${id} is not a member: the members are ${names}` }
     }, settings)
@@ -260,7 +255,7 @@ export class ClusterAdmin implements Admin {
     settings: ChangeSettings = {},
   ): Promise<MembersAnswer> {
     const goal = { kind: 'update', id: checkText('id', id), address: checkAddress(at) } as const
-    const { force = false } = settings
+    const { force = false } = settings ?? {}
     return this.guide(async (view) => {
       const step = nextMembershipStep(goal, view, force)
       const why = step.kind === 'change' && !force ? await this.#absence(id, goal.address) : null
@@ -289,16 +284,11 @@ export class ClusterAdmin implements Admin {
 
   async takeSnapshot(at: string, settings: OperationSettings = {}): Promise<SnapshotAnswer> {
     const address = checkAddress(at)
-    const { timeoutMs = snapshotTimeoutMs, signal } = knownOptions(
-      'takeSnapshot',
-      settings,
-      operationOptions,
-    )
-    checkTime('timeoutMs', timeoutMs)
-    const deadline = this.#time.now() + timeoutMs
+    const known = knownOptions('takeSnapshot', settings, operationOptions)
+    const deadline = Deadline.start(known, this.#clock, snapshotTimeoutMs)
     let to: LogIndex | null = null
     for (;;) {
-      const left = Math.max(1, deadline - this.#time.now())
+      const { timeoutMs: left, signal } = deadline.settings
       const answer: SnapshotAnswer = await ask(this.#core, { kind: 'snapshot', to }, ['snapshot'], {
         timeoutMs: Math.min(left, this.#timeoutMs),
         signal,
@@ -310,15 +300,17 @@ export class ClusterAdmin implements Admin {
         const problem = `${answer.id} cannot take a snapshot: ${answer.failure}`
         throw new KontikiError('REFUSED', 'notApplied', problem)
       }
-      if (this.#time.now() >= deadline) throw tooSlow(answer, wanted, timeoutMs)
+      if (deadline.leftMs === 0) throw tooSlow(answer, wanted, deadline.timeoutMs)
       to = wanted
-      await this.#time.pause(lookIntervalMs)
+      await deadline.pause(lookIntervalMs)
     }
   }
 
   backup(settings: BackupSettings = {}): AsyncGenerator<Uint8Array, void> {
-    checkSignal(knownOptions('backup', settings, ['signal', 'onProgress']).signal)
-    return takeBackup(this.#core, this, settings)
+    const known = knownOptions('backup', settings, ['signal', 'onProgress'])
+    checkSignal(known.signal)
+    checkFunction('onProgress', known.onProgress ?? undefined)
+    return takeBackup(this.#core, this, known)
   }
 
   close(): Promise<void> {
@@ -332,7 +324,7 @@ export class ClusterAdmin implements Admin {
   }
 
   #reach(goal: MembershipGoal, settings: ChangeSettings = {}): Promise<MembersAnswer> {
-    const { force = false } = settings
+    const { force = false } = settings ?? {}
     return this.guide((view) => nextMembershipStep(goal, view, force), settings)
   }
 
@@ -351,13 +343,15 @@ export class ClusterAdmin implements Admin {
     return `${who} at ${address}; ${remedy}`
   }
 
-  guide(next: NextStep, settings: GuideSettings): Promise<MembersAnswer> {
-    knownOptions<AddSettings & RemoveSettings>('a change of the cluster', settings, guideOptions)
-    for (const name of ['timeoutMs', 'stallTimeoutMs'] as const) {
-      const given = settings[name]
-      if (given !== undefined) checkTime(name, given)
-    }
-    return new Guide(this.#core, this.#time, next, settings).run()
+  guide(next: NextStep, given: GuideSettings): Promise<MembersAnswer> {
+    const settings = knownOptions<AddSettings & RemoveSettings>(
+      'a change of the cluster',
+      given,
+      guideOptions,
+    )
+    if (settings.stallTimeoutMs !== undefined) checkTime('stallTimeoutMs', settings.stallTimeoutMs)
+    checkFunction('onProgress', settings.onProgress ?? undefined)
+    return new Guide(this.#core, this.#clock, next, settings).run()
   }
 }
 
@@ -493,22 +487,22 @@ export type NextStep = (view: MembersAnswer) => MembershipStep | Promise<Members
 /** Takes steps until the goal is reached, and returns the resulting members. */
 class Guide {
   readonly #core: ClientCore
-  readonly #time: AdminTime
+  readonly #clock: CallClock
   readonly #next: NextStep
   readonly #settings: GuideSettings
-  readonly #deadline: number
+  readonly #deadline: Deadline
   /** The last line of progress. A different line counts as progress. */
   #line = ''
   #progressAt: number
   #hasAsked = false
 
-  constructor(core: ClientCore, time: AdminTime, next: NextStep, settings: GuideSettings) {
-    this.#time = time
-    this.#progressAt = time.now()
+  constructor(core: ClientCore, clock: CallClock, next: NextStep, settings: GuideSettings) {
+    this.#clock = clock
+    this.#progressAt = clock.now()
     this.#core = core
     this.#next = next
     this.#settings = settings
-    this.#deadline = this.#time.now() + (settings.timeoutMs ?? Number.POSITIVE_INFINITY)
+    this.#deadline = Deadline.start(settings, clock)
   }
 
   async run(): Promise<MembersAnswer> {
@@ -521,7 +515,7 @@ class Guide {
       } catch (error) {
         this.#goOnAfter(error)
       }
-      await this.#time.pause(membershipGuideLookIntervalMs)
+      await this.#deadline.pause(membershipGuideLookIntervalMs)
     }
   }
 
@@ -548,7 +542,7 @@ class Guide {
     this.#hasAsked = true
     const answer = await this.#ask(question, ['changed', 'transferred', 'refused'])
     if (answer.kind !== 'refused') {
-      this.#progressAt = this.#time.now()
+      this.#progressAt = this.#clock.now()
       return
     }
     if (!answer.isTransient) throw this.#failure('REFUSED', `${what}: ${answer.message}`)
@@ -559,8 +553,7 @@ class Guide {
     question: Parameters<typeof ask>[1],
     wanted: readonly Kind[],
   ): ReturnType<typeof ask<Kind>> {
-    const left = Math.max(1, this.#deadline - this.#time.now())
-    const timeoutMs = Math.min(left, askTimeoutMs)
+    const timeoutMs = Math.min(this.#deadline.settings.timeoutMs, askTimeoutMs)
     return ask(this.#core, question, wanted, { timeoutMs, signal: this.#settings.signal })
   }
 
@@ -579,14 +572,14 @@ class Guide {
   #tell(line: string): void {
     if (line === this.#line) return
     this.#line = line
-    this.#progressAt = this.#time.now()
+    this.#progressAt = this.#clock.now()
     this.#settings.onProgress?.(line)
   }
 
   #checkTime(why: string): void {
-    const now = this.#time.now()
+    const now = this.#clock.now()
     const { stallTimeoutMs = stallTimeoutDefaultMs, timeoutMs } = this.#settings
-    if (now >= this.#deadline) {
+    if (this.#deadline.leftMs === 0) {
       throw this.#failure('TIMEOUT', `not done within ${timeoutMs} ms: ${why}`)
     }
     if (now - this.#progressAt < stallTimeoutMs) return

@@ -3,7 +3,7 @@
  * queries. During a rolling deploy, new ones are refused until all members have them, so servers
  * with different programs never compute different results.
  */
-import { setTimeout as sleep } from 'node:timers/promises'
+
 import { withSubject } from '../base/errors.ts'
 import { OptionError } from '../base/options.ts'
 import { defaultClientOptions, KontikiError } from '../client/index.ts'
@@ -24,6 +24,8 @@ import {
 import { decodeTyped } from '../machines/typed-values.ts'
 import { knownOptions } from '../settings/index.ts'
 import type { StateMachine } from '../state-machine/index.ts'
+import { type CallClock, realClock } from './clock.ts'
+import { Deadline } from './deadline.ts'
 import type { OperationSettings, ProposeSettings, QuerySettings } from './operations.ts'
 
 export type { CommandContext, MachineDefinition, QueryContext }
@@ -73,11 +75,26 @@ export interface Target {
   query(query: unknown, settings?: QuerySettings): Promise<unknown>
 }
 
-export interface Time {
-  /** Timeout of calls that set none. */
-  readonly timeoutMs: number
+/** The clock of a machine's calls, and the timeout of the calls that set none. */
+export type Time = { readonly timeoutMs: number } & (CallClock | PausingClock)
+
+/** `callsOf` is public, and also accepts a clock in this form. */
+interface PausingClock {
   readonly now: () => number
   readonly pause: (ms: number) => Promise<unknown>
+}
+
+function clockOf(time: Time): CallClock {
+  if ('after' in time) return time
+  const after: CallClock['after'] = (ms, action) => {
+    let due: (() => void) | null = action
+    const fire = (): void => due?.()
+    time.pause(ms).then(fire, fire)
+    return () => {
+      due = null
+    }
+  }
+  return { now: time.now, after }
 }
 
 /**
@@ -173,7 +190,7 @@ export function machineOf<Commands, Queries>(
 
 /** The time of calls outside of a simulation. */
 export function realTime(timeoutMs: number = defaultClientOptions.timeoutMs): Time {
-  return { timeoutMs, now: () => performance.now(), pause: sleep }
+  return { timeoutMs, ...realClock }
 }
 
 /** Pause before a call is repeated because the cluster is starting. */
@@ -187,9 +204,9 @@ export async function resultOf(
   what: string,
   send: (settings?: OperationSettings) => Promise<unknown>,
   settings: OperationSettings | undefined,
-  { timeoutMs: defaultTimeoutMs, now, pause }: Time,
+  time: Time,
 ): Promise<unknown> {
-  const deadline = now() + (settings?.timeoutMs ?? defaultTimeoutMs)
+  const deadline = Deadline.start(settings, clockOf(time), time.timeoutMs)
   let reply = (await send(settings)) as Reply
   for (let pauseMs = startingPauseMs; 'refusal' in reply; ) {
     if (reply.refused !== undefined) {
@@ -198,17 +215,16 @@ export async function resultOf(
       throw Object.assign(error, { reason: decodeTyped(reason) })
     }
     const isAbsent = reply.refusal === 'absent'
-    if (reply.refusal === 'inactive' || (isAbsent && now() + 2 * pauseMs >= deadline)) {
+    if (reply.refusal === 'inactive' || (isAbsent && deadline.leftMs <= 2 * pauseMs)) {
       const problem = `${what} is not active yet: all members must run a program that has it`
       throw new KontikiError('NOT_ACTIVE', 'notApplied', problem)
     }
-    if (now() >= deadline) {
-      const problem = `${what} was not executed in time: the cluster is still starting`
-      throw new KontikiError('TIMEOUT', 'notApplied', problem)
+    await deadline.pause(pauseMs)
+    if (deadline.leftMs === 0) {
+      throw deadline.error(`${what} was not executed in time: the cluster is still starting`)
     }
-    await pause(pauseMs)
     if (isAbsent) pauseMs = Math.min(2 * pauseMs, absentPauseMaxMs)
-    reply = (await send({ ...settings, timeoutMs: Math.max(1, deadline - now()) })) as Reply
+    reply = (await send({ ...settings, ...deadline.settings })) as Reply
   }
   return reply.typed === undefined ? reply.value : decodeTyped(reply.typed)
 }

@@ -35,6 +35,8 @@ export type { BackupHeader, BackupSettings } from './backup.ts'
 export { backupFormat, backupHashBytes, backupUnit, paddingAfter } from './backup.ts'
 export type { ReadableFile } from './backup-file.ts'
 export { checkedDigest, damaged, partsOf } from './backup-file.ts'
+export { type CallClock, realClock, sleep, timerMsMax, waitAtMost } from './clock.ts'
+export { Deadline } from './deadline.ts'
 export type {
   CommandContext,
   MachineCalls,

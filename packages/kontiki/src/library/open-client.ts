@@ -23,6 +23,8 @@ import {
   type TlsSetting,
   tlsOf,
 } from '../settings/index.ts'
+import { realClock } from './clock.ts'
+import { Deadline } from './deadline.ts'
 import {
   hasMachine,
   type Machine,
@@ -230,12 +232,12 @@ export class TcpClient<Command, Query, Result, Answer>
   }
 
   async status(given: OperationSettings = {}): Promise<ServerReport[]> {
-    const { timeoutMs, signal } = knownOptions('status', given, operationOptions)
-    const settings = timeoutMs === undefined ? { signal } : { signal, timeoutMs }
+    const known = knownOptions('status', given, operationOptions)
+    const deadline = Deadline.startLeniently(known, realClock, this.timeoutMs)
     const servers = await this.#cluster.servers()
     const reports = servers.map(async ({ id = null, address }): Promise<ServerReport> => {
       try {
-        const { json } = await call(this.#core, 'status', {}, { ...settings, address })
+        const { json } = await call(this.#core, 'status', {}, { ...deadline.settings, address })
         return { id, address, status: parseStatus(address, json), error: null }
       } catch (error) {
         if (!(error instanceof KontikiError)) throw error

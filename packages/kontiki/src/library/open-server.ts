@@ -12,10 +12,12 @@ import { type ClusterMember, withStorage } from '../member/index.ts'
 import type { Storage } from '../ports/index.ts'
 import { raftOptions, type ServerId } from '../raft/index.ts'
 import { clientListener, type ServerStatus } from '../replica/index.ts'
-import { parseSettings, warnOfIgnored } from '../settings/index.ts'
+import { knownOptions, parseSettings, warnOfIgnored } from '../settings/index.ts'
 import type { Runner, StateMachine } from '../state-machine/index.ts'
 import { NodeClock, type SharedPlaces, TcpDialer, TcpListener } from '../transport/index.ts'
+import { realClock } from './clock.ts'
 import { type Data, takePlace } from './data-directory.ts'
+import { Deadline } from './deadline.ts'
 import { hasMachine, type MachineCalls, machineOf, realTime } from './define-machine.ts'
 import { type Sharing, shareServer } from './directory-holder.ts'
 import { ownAddress } from './discovery-options.ts'
@@ -28,6 +30,7 @@ import {
   codecsOf,
   type OperationSettings,
   Operations,
+  operationOptions,
   type ProposeSettings,
   promised,
   type QuerySettings,
@@ -322,8 +325,10 @@ class TcpServer<Command, Query, Result, Answer>
     return this.#operations.query(query, settings)
   }
 
-  async ready({ timeoutMs, signal }: OperationSettings = {}): Promise<void> {
-    await promised((done) => this.host.ready(timeoutMs ?? Infinity, done), signal)
+  async ready(settings: OperationSettings = {}): Promise<void> {
+    const known = knownOptions('ready', settings, operationOptions)
+    const { timeoutMs, signal } = Deadline.startLeniently(known, realClock, Infinity)
+    await promised((done) => this.host.ready(timeoutMs, done), signal)
   }
 
   status(): ServerStatus {

@@ -4,9 +4,9 @@
  * the server ended. When the handle closes, every promise that it has returned settles.
  */
 import { resolve } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { assert } from '../base/assert.ts'
-import { ClientCore, type ClientOptions, checkTime, KontikiError } from '../client/index.ts'
+import type { Random } from '../base/random.ts'
+import { ClientCore, type ClientOptions, KontikiError } from '../client/index.ts'
 import { defaultHandOverTimeoutMs } from '../discovery/index.ts'
 import { DirectoryError, lockedBy } from '../disk/index.ts'
 import {
@@ -19,26 +19,30 @@ import {
   sendRequest,
   type WorkerReport,
 } from '../link/index.ts'
+import type { Clock } from '../ports/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
+import { knownOptions } from '../settings/index.ts'
 import type { ByteMachine } from '../state-machine/index.ts'
 import { NodeClock } from '../transport/index.ts'
-import { holdersOf, later, linkTo } from './directory-holder.ts'
+import { type CallClock, realClock } from './clock.ts'
+import { Deadline } from './deadline.ts'
+import { holdersOf, linkTo } from './directory-holder.ts'
 import { MemberThread } from './member-thread.ts'
 import type { KontikiServer } from './open-server.ts'
 import {
   call,
-  checkSignal,
   codecsOf,
   type GivenCodecs,
   type OperationSettings,
   Operations,
+  operationOptions,
   type ProposeSettings,
   type QuerySettings,
 } from './operations.ts'
 import { makeRandom, ownClientOptions } from './options.ts'
 import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
 import { differenceOf, identityOf, thisProcess } from './shared-identity.ts'
-import { onAbort, withFirstOf } from './signals.ts'
+import { onAbort } from './signals.ts'
 
 interface SharedSettings<Value> {
   readonly dataDir?: string
@@ -60,6 +64,27 @@ export interface OwnMember {
 
 /** Starts the server in this process, or rejects with the code `LOCKED`. */
 type Open<Opened> = (attempt: Attempt, sharing: Sharing) => Promise<Opened>
+
+/** What a handle needs from its process. A simulation passes its own parts. */
+export interface RemoteParts {
+  readonly clock: CallClock
+  /** Milliseconds since 1970. */
+  date(): number
+  /** Creates the clock and the random numbers of the handle's client. */
+  client(): { readonly clock: Clock; readonly random: Random }
+  /** Returns links to the processes that may hold a directory. */
+  holdersOf(dataDir: string): HostLink[]
+  /** Returns a link to a server that runs in this thread. */
+  linkTo(server: OwnMember['server']): HostLink
+}
+
+const realParts: RemoteParts = {
+  clock: realClock,
+  date: () => Date.now(),
+  client: () => ({ clock: new NodeClock(), random: makeRandom() }),
+  holdersOf,
+  linkTo,
+}
 
 /** The longest pause between two attempts to reach the holder. */
 const retryMs = 100
@@ -103,6 +128,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   /** The member, if this process runs it. */
   own: Opened | null = null
   readonly #settings: SharedSettings<Value>
+  readonly #parts: RemoteParts
   #client!: ClientCore
   #operations!: Operations<Value, Value, Value, Value>
   #leaderId: string | null = null
@@ -120,8 +146,9 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   #began: (error: Error | null) => void = () => {}
   #closed: Promise<void> | null = null
 
-  constructor(settings: SharedSettings<Value>) {
+  constructor(settings: SharedSettings<Value>, parts: RemoteParts = realParts) {
     super()
+    this.#parts = parts
     this.#settings = settings
   }
 
@@ -169,19 +196,15 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     return (await call(this.#client, 'watch', { query }, { timeoutMs: Infinity, signal })).changes
   }
 
-  async ready({ timeoutMs = Infinity, signal }: OperationSettings = {}): Promise<void> {
-    checkSignal(signal)
-    checkTime('timeoutMs', timeoutMs)
-    const late = timeoutMs < 2 ** 31 ? AbortSignal.timeout(Math.ceil(timeoutMs)) : undefined
-    await withFirstOf([this.#ending.signal, signal, late], async (ended) => {
-      while (!ended.aborted) {
-        if (await this.#isReady(ended)) return
-        if (!ended.aborted) await delay(retryMs)
-      }
+  async ready(settings: OperationSettings = {}): Promise<void> {
+    const known = knownOptions('ready', settings, operationOptions)
+    const deadline = Deadline.start(known, this.#parts.clock)
+    for (;;) {
       this.#ending.signal.throwIfAborted()
-      const code = signal?.aborted ? 'ABORTED' : 'TIMEOUT'
-      throw new KontikiError(code, 'notApplied', `server ${this.id} is not ready`, ended.reason)
-    })
+      if (deadline.isOver) throw deadline.error(`server ${this.id} is not ready`)
+      if (await this.#isReady(deadline)) return
+      if (!this.#ending.signal.aborted) await deadline.pause(retryMs)
+    }
   }
 
   /** Without a server in this process, the status is up to a second old. */
@@ -226,12 +249,12 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     // The working directory can change before a takeover.
     const dataDir = resolve(this.#settings.dataDir as string)
     return new Attachment({
-      startedAt: Date.now(),
+      startedAt: this.#parts.date(),
       features: machine.features?.status ?? null,
       handOverTimeoutMs: discover === undefined ? null : handOverTimeoutMs,
-      later,
+      later: (ms, action) => this.#parts.clock.after(ms, action),
       // This throws after a deletion of the directory, which must not be founded anew.
-      holders: () => holdersOf(dataDir),
+      holders: () => this.#parts.holdersOf(dataDir),
       refusal: (report, { pid }) => {
         const name = differenceOf(identity, report.identity)
         return name === null ? null : lockedBy(dataDir, pid, `, whose setting ${name} differs`)
@@ -251,7 +274,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   #adopt(own: Opened): void {
     assert(this.own === null, 'a handle starts the member only once')
     const { server } = own
-    const link = server instanceof MemberThread ? server : linkTo(server)
+    const link = server instanceof MemberThread ? server : this.#parts.linkTo(server)
     this.own = own
     for (const [name, forward] of this.#forwarders) server.on(name, forward)
     // Not during the step of the core, to which the client may send a command.
@@ -278,8 +301,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     this.id = id
     this.#client = new ClientCore({
       openChannel: channelsThrough(() => this.#link),
-      clock: new NodeClock(),
-      random: makeRandom(),
+      ...this.#parts.client(),
       servers: [{ id, address: ownMember }],
       preferred: ownMember,
       options: ownClientOptions({ backoffMostMs, ...client, ...(timeoutMs && { timeoutMs }) }),
@@ -288,25 +310,20 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     this.#began(null)
   }
 
-  #isReady(ended: AbortSignal): Promise<boolean> {
-    return new Promise((answer) => {
-      const connection = sendRequest(
-        this.#link,
-        { kind: 'ready' },
-        {
-          opened: () => {
-            answer(true)
-            connection.close()
-          },
-          frame: () => {},
-          closed: () => {
-            forget()
-            answer(false)
-          },
-        },
-      )
-      const forget = onAbort(ended, () => connection.close())
+  async #isReady(deadline: Deadline): Promise<boolean> {
+    let close = (): void => {}
+    const answered = new Promise<boolean>((answer) => {
+      const events = { opened: () => answer(true), frame: () => {}, closed: () => answer(false) }
+      const connection = sendRequest(this.#link, { kind: 'ready' }, events)
+      close = () => connection.close()
     })
+    const forget = onAbort(this.#ending.signal, close)
+    try {
+      return await deadline.within(answered, `server ${this.id} is not ready`)
+    } finally {
+      forget()
+      close()
+    }
   }
 
   #fail(error: Error): void {

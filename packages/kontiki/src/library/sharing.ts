@@ -2,5 +2,5 @@
 export { type Sharing, statusIn } from './directory-holder.ts'
 export { openDiskServer, openDiskThread } from './disk-thread.ts'
 export { MemberThread, openThread } from './member-thread.ts'
-export { openOrAttach, RemoteServer } from './remote-server.ts'
+export { openOrAttach, type RemoteParts, RemoteServer } from './remote-server.ts'
 export { serveThread } from './serve-thread.ts'

@@ -16,7 +16,14 @@ import { parseSettings } from '../settings/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
 import type { HistoryPosition, KeyRange, KeyValue } from '../store/index.ts'
 import { asMember } from './as-member.ts'
-import { encoded, requestBytesMax, resultOf, StoreConnection, unexpected } from './connection.ts'
+import {
+  encoded,
+  requestBytesMax,
+  resultOf,
+  StoreConnection,
+  type StoreRuntime,
+  unexpected,
+} from './connection.ts'
 import { checkValues } from './keyspace.ts'
 import { checkMachines, type StoreMachines, type WithMachines, withMachines } from './machines.ts'
 import { Store } from './store.ts'
@@ -90,8 +97,8 @@ export function withMemberRights(client: WatchingClient): WatchingClient {
 export abstract class RemoteConnection extends StoreConnection {
   readonly #client: WatchingClient
 
-  constructor(client: WatchingClient) {
-    super(client)
+  constructor(client: WatchingClient, runtime?: StoreRuntime) {
+    super(client, runtime)
     this.#client = client
   }
 

@@ -13,7 +13,16 @@ import type {
   ProposeSettings,
   QuerySettings,
 } from '../library/index.ts'
-import { onAbort, warnOnce, withFirstOf } from '../library/index.ts'
+import {
+  type CallClock,
+  onAbort,
+  realClock,
+  sleep,
+  timerMsMax,
+  waitAtMost,
+  warnOnce,
+  withFirstOf,
+} from '../library/index.ts'
 import type { LogIndex } from '../raft/index.ts'
 import {
   decodeStoreResult,
@@ -54,25 +63,17 @@ const holdersMs = 5000
 const revocationsMs = 1000
 
 /** The clocks and random numbers of a store's client. Simulated clusters have their own. */
-export interface StoreRuntime {
-  /** Milliseconds of a clock that is never set back. */
-  now(): number
+export interface StoreRuntime extends CallClock {
   /** Milliseconds since 1970. */
   date(): number
-  /** Starts a timer, and returns the function that cancels it. */
-  after(ms: number, action: () => void): () => void
   leaseId(): bigint
   /** The process, which the keys of its locks name. A simulated program has none. */
   readonly instance?: { readonly host: string; readonly pid: number }
 }
 
 const nodeRuntime: StoreRuntime = {
-  now: () => performance.now(),
+  ...realClock,
   date: () => Date.now(),
-  after: (ms, action) => {
-    const timer = setTimeout(action, ms)
-    return () => clearTimeout(timer)
-  },
   leaseId: randomLeaseId,
   instance: { host: hostname(), pid: process.pid },
 }
@@ -382,16 +383,7 @@ export abstract class StoreConnection {
 
   /** Resolves after some time, or rejects with the reason of the signal. */
   sleep(ms: number, signal: AbortSignal): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const cancel = this.runtime.after(ms, () => {
-        forget()
-        resolve()
-      })
-      const forget = onAbort(signal, () => {
-        cancel()
-        reject(signal.reason)
-      })
-    })
+    return sleep(this.runtime, ms, signal)
   }
 
   /** Grants a lease, and renews it until it is closed. */
@@ -528,20 +520,10 @@ export abstract class StoreConnection {
         await used
         revocations.push(lease.close())
       })
-      await this.#within(holdersMs, released)
-      await this.#within(revocationsMs, revocations)
+      await waitAtMost(this.runtime, holdersMs, Promise.all(released))
+      await waitAtMost(this.runtime, revocationsMs, Promise.all(revocations))
     }
     await this.disconnect()
-  }
-
-  #within(ms: number, promises: readonly Promise<void>[]): Promise<void> {
-    return new Promise((resolve) => {
-      const cancel = this.runtime.after(ms, resolve)
-      void Promise.all(promises).then(() => {
-        cancel()
-        resolve()
-      })
-    })
   }
 }
 
@@ -597,9 +579,6 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 export function textOf(bytes: Uint8Array): string {
   return decoder.decode(bytes)
 }
-
-/** Timers of Node.js cannot be longer. */
-export const timerMsMax: number = 2 ** 31 - 1
 
 /** The limit of times that no timer of this process measures. */
 export const longDaysMax = 36_500

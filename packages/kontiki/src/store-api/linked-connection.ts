@@ -7,7 +7,7 @@ import { MemberThread, onAbort, type RemoteServer, warnOnce } from '../library/i
 import type { LogIndex } from '../raft/index.ts'
 import type { ListedResult } from '../store/index.ts'
 import { RemoteConnection, withMemberRights } from './connect-store.ts'
-import { resultOf } from './connection.ts'
+import { resultOf, type StoreRuntime } from './connection.ts'
 import type { RunningStore } from './open-store.ts'
 import type { StoreCall } from './thread-main.ts'
 
@@ -18,8 +18,8 @@ export class LinkedConnection extends RemoteConnection {
   readonly name: string
   readonly server: RemoteServer<Uint8Array, OwnStore>
 
-  constructor(server: RemoteServer<Uint8Array, OwnStore>) {
-    super(withMemberRights(server))
+  constructor(server: RemoteServer<Uint8Array, OwnStore>, runtime?: StoreRuntime) {
+    super(withMemberRights(server), runtime)
     this.name = server.own === null ? `${server.id}:${process.pid}` : server.id
     this.server = server
     server.on('closed', () => this.ended(`server ${server.id} was closed`))

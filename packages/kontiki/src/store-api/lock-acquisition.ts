@@ -8,10 +8,12 @@ import {
   checkSignal,
   type OperationSettings,
   quoted,
+  timerMsMax,
+  waitAtMost,
   warnOnce,
   withFirstOf,
 } from '../library/index.ts'
-import { bytesOf, type StoreConnection, timerMsMax } from './connection.ts'
+import { bytesOf, type StoreConnection } from './connection.ts'
 import { StoreError } from './errors.ts'
 import type { Lease } from './lease.ts'
 import { LockBusyError } from './lock-errors.ts'
@@ -154,7 +156,8 @@ class Attempt {
       return this.#holding(lease)
     } catch (error) {
       const isLost = isGone(error) || (lease.signal.aborted && !this.#hasTimedOut(error))
-      await this.#leave(lease)
+      // In an outage, the revocation continues in the background.
+      await waitAtMost(connection.runtime, leaveMs, lease.close())
       if (!isLost || signal?.aborted === true) throw error
       return null
     }
@@ -321,14 +324,6 @@ class Attempt {
   async #confirm(timeoutMs: number): Promise<void> {
     const found = [...this.#places].map(([queue, place]) => queue.find(place, { timeoutMs }))
     if ((await Promise.all(found)).includes(null)) throw new StoreError('leaseNotFound')
-  }
-
-  /** Revokes the lease. In an outage, the revocation continues in the background. */
-  #leave(lease: Lease): Promise<void> {
-    return new Promise((resolve) => {
-      const cancel = this.#connection.runtime.after(leaveMs, resolve)
-      void lease.close().then(cancel).then(resolve)
-    })
   }
 }
 

@@ -1,11 +1,10 @@
 /** Waits for the next entry that a server applies. */
-import { type KontikiServer, onAbort } from '../library/index.ts'
-import { type StoreRuntime, timerMsMax } from './connection.ts'
+import { type CallClock, type KontikiServer, onAbort, timerMsMax } from '../library/index.ts'
 
 /** Resolves when the server has applied an entry, the time is over, or the signal is aborted. */
 export function nextCommit(
   server: Pick<KontikiServer, 'on' | 'off'>,
-  runtime: Pick<StoreRuntime, 'after'>,
+  runtime: Pick<CallClock, 'after'>,
   timeoutMs: number,
   signal?: AbortSignal,
 ): Promise<void> {

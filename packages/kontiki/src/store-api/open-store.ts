@@ -9,6 +9,7 @@ import type { GuardedServer, QuerySettings, ServerSettings, Sharing } from '../l
 import {
   bytesCodecs,
   checkTelemetry,
+  Deadline,
   openGuardedServer,
   openOrAttach,
   openThread,
@@ -24,7 +25,11 @@ import { parseSettings, parseValues } from '../settings/index.ts'
 import { type Codec, type DiskRunner, jsonCodec, runnerOf } from '../state-machine/index.ts'
 import type { ListedResult, Principal, StoreMachine, StoreQuery } from '../store/index.ts'
 import { clientQueryRequest } from '../wire/index.ts'
-import { requestBytesMax as defaultRequestBytesMax, type StoreConnection } from './connection.ts'
+import {
+  requestBytesMax as defaultRequestBytesMax,
+  type StoreConnection,
+  type StoreRuntime,
+} from './connection.ts'
 import { type GuardSettings, StoreGuard } from './guard.ts'
 import { checkValues } from './keyspace.ts'
 import { LinkedConnection, type OwnStore } from './linked-connection.ts'
@@ -152,11 +157,13 @@ export function memberOf(store: object): Member | undefined {
 export class MemberStore<Value = unknown> extends Store<Value> {
   /** The server of this member, with its status and its events. */
   readonly server: ByteServer
+  readonly #clock: StoreRuntime
 
   /** Use {@link openStore}. */
   constructor(member: Member, values: Codec<Value>) {
     super(member, values)
     this.server = member.server
+    this.#clock = member.runtime
     members.set(this, member)
   }
 
@@ -165,14 +172,12 @@ export class MemberStore<Value = unknown> extends Store<Value> {
    * safe to stop the next instance. Waits without limit by default.
    */
   override async ready(settings: QuerySettings = {}): Promise<void> {
-    const startedAt = performance.now()
+    const deadline = Deadline.startLeniently(settings ?? {}, this.#clock, Infinity)
     await super.ready(settings)
     const { cluster } = this.server.status()
     // A holder of an earlier release reports only the size.
     if (!(cluster?.discovers ?? cluster?.size)) return
-    const { signal, timeoutMs = Infinity } = settings
-    const leftMs = Math.max(1, startedAt + timeoutMs - performance.now())
-    await this.server.ready({ timeoutMs: leftMs, ...(signal && { signal }) })
+    await this.server.ready(deadline.settings)
   }
 }
 
@@ -267,8 +272,14 @@ export class RunningStore extends LocalConnection {
   readonly disks: ServerParts['disks']
   readonly #member: GuardedServer['member']
 
-  constructor(server: ByteServer, machine: StoreMachine, limits: UpkeepLimits, parts: ServerParts) {
-    super(server, machine, limits)
+  constructor(
+    server: ByteServer,
+    machine: StoreMachine,
+    limits: UpkeepLimits,
+    parts: ServerParts,
+    runtime?: StoreRuntime,
+  ) {
+    super(server, machine, limits, runtime)
     this.guard = parts.guard
     this.peers = parts.guarded.member.transport
     this.connectionPlaces = parts.guarded.places

@@ -93,7 +93,12 @@ export class Cluster extends Simulation {
   }
 
   admin(servers = this.addresses): Admin {
-    return new ClusterAdmin(this.core(servers), { now: () => this.now, pause: this.sleep })
+    const after = (ms: number, action: () => void) => {
+      const due = new Set([action])
+      this.later(ms, () => due.has(action) && action())
+      return () => due.clear()
+    }
+    return new ClusterAdmin(this.core(servers), { now: () => this.now, after })
   }
 
   leader(): Promise<CounterServer> {
