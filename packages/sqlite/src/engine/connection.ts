@@ -72,6 +72,8 @@ export class Connection {
   readonly functions: Functions
   /** Whether the running entry is applied under the feature `revision2`. */
   isRevised = false
+  /** The same for `revision3`. A trial always has the latest rules. */
+  isRevision3 = false
   /** What the members' builds of SQLite treat differently, as `findDifferences` returns it. */
   differences = ''
   /** Makes writes tell an exhausted AUTOINCREMENT from a full disk, which slows them down. */

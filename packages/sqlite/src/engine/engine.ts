@@ -10,7 +10,7 @@ import { type Command, decodeCommand, hashOfMigration, type Step } from './comma
 import { Connection } from './connection.ts'
 import { type DriverName, quotedName } from './driver.ts'
 import { codeOf, SqlError, sharedError } from './errors.ts'
-import { revision2 } from './features.ts'
+import { revision2, revision3 } from './features.ts'
 import { checkNoNewOrphans, countOrphans } from './foreign-keys.ts'
 import { findSegmentLimit } from './full-text.ts'
 import type { Entry } from './functions.ts'
@@ -143,12 +143,13 @@ export class Engine {
    */
   attempt<Result>(work: (executor: Executor) => Result): Result | null {
     this.#notesValidAt = null
+    this.connection.isRevision3 = true
     this.connection.revise(true)
     this.#dropStatistics()
     this.#isFirst = true
     this.#endsAt = performance.now() + transactionMs
     try {
-      return work(this.#executor([revision2]))
+      return work(this.#executor([revision2, revision3]))
     } catch (error) {
       if (error === notHere) return null
       throw error
@@ -193,6 +194,7 @@ export class Engine {
     const last = connection.own('SELECT max(entry) FROM _kontiki_results').get()?.[0]
     // The helper of a killed server lives a moment longer than the server.
     if (Number(last) >= index) throw new LocalFailure('another process has written to the database')
+    connection.isRevision3 = features.includes(revision3)
     const isRevised = features.includes(revision2)
     if (Number(last) === this.#notesValidAt && isRevised === connection.isRevised) return
     connection.revise(isRevised)

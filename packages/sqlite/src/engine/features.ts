@@ -7,7 +7,10 @@ import { featuresOf, type Procedures } from './procedures.ts'
  */
 export const revision2 = 'revision-2'
 
+/** The third revision of these rules. */
+export const revision3 = 'revision-3'
+
 /** Returns all features of a database with these procedures. */
 export function databaseFeatures(procedures: Procedures): string[] {
-  return [revision2, ...featuresOf(procedures)]
+  return [revision2, revision3, ...featuresOf(procedures)]
 }
