@@ -85,7 +85,7 @@ test('a correlated subquery works, and only writes that may be long are tried', 
   expect(() => decodeResponse(copy.results.at(-1) as Uint8Array)).toThrow('without an index')
   for (const sql of [
     'INSERT INTO log VALUES (1)',
-    `INSERT INTO log VALUES ${'(1), '.repeat(2000)} (1)`,
+    `INSERT INTO log VALUES ${'(1), '.repeat(200)} (1)`,
     'UPDATE b SET x = x + 1 RETURNING id',
     'DELETE FROM a WHERE same = 70',
     'CREATE INDEX x ON b (x)',

@@ -6,7 +6,7 @@
 import type { OperationSettings } from 'kontiki'
 import { checkTime } from 'kontiki/internal/client'
 import type { Command, Step } from '../engine/commands.ts'
-import { computesRows, isOfSchema } from '../engine/needs-trial.ts'
+import { type Estimates, isOfSchema, isUnbounded, sumEstimates } from '../engine/needs-trial.ts'
 import { statementsOf } from '../engine/sql-text.ts'
 import { decodeResponse, encodeCommand } from '../engine/values.ts'
 import {
@@ -26,15 +26,16 @@ export type WriteCommand = Extract<Command, readonly ['batch' | 'call' | 'migrat
 /** How long a client relies on what it has learnt: another can add a trigger, or end a deploy. */
 const memoryMs = 1000
 const knownMax = 1000
-const knownLengthMax = 10_000
+/** A write with this estimate needs no trial, however short its timeout is. */
+const smallMs = 5000
 /** A longer batch needs a trial if any of its statements loops over a table. */
 const scansMax = 100
 
 export class Writer {
   readonly #route: Route
   readonly #turns: TurnTaker
-  /** Whether each of the recent statements needs a trial. */
-  readonly #needsTrial = new Map<string, boolean>()
+  /** The estimate of each recent statement, in milliseconds. */
+  readonly #estimates = new Map<string, number>()
   #forgetAt = 0
   /** Until all members have trials and turns, writes are sent as earlier releases sent them. */
   #isInactive = false
@@ -58,7 +59,7 @@ export class Writer {
     const isKnownInactive = this.#isInactive
     if (!isKnownInactive) {
       try {
-        const verdict = this.#judge(statementsIn(command), settings)
+        const verdict = this.#judge(statementsIn(command), bytes.length, settings)
         const isTried = typeof verdict === 'boolean' ? verdict : await verdict
         if (isTried) await this.#try(bytes, settings)
         return await this.#send(bytes, isTried, settings)
@@ -73,20 +74,26 @@ export class Writer {
 
   #forget(): void {
     const now = clockOf(this.#route).now()
-    if (now < this.#forgetAt && this.#needsTrial.size < knownMax) return
+    if (now < this.#forgetAt && this.#estimates.size < knownMax) return
     this.#forgetAt = now + memoryMs
-    this.#needsTrial.clear()
+    this.#estimates.clear()
     this.#isInactive = false
   }
 
   /** Returns whether a write needs a trial. */
-  #judge(statements: readonly string[], settings: OperationSettings): boolean | Promise<boolean> {
+  #judge(
+    statements: readonly string[],
+    bytes: number,
+    settings: OperationSettings,
+  ): boolean | Promise<boolean> {
     // Nothing can stop a statement in a simulation, so its writes keep the estimates of their work.
     if (this.#route.simulation !== undefined) return false
-    const known = statements.map((sql) => this.#needsTrial.get(sql))
-    const isKnown = !known.includes(undefined) && statements.length <= scansMax
-    if (isKnown && this.#judging === null) return known.includes(true)
-    const asked = isKnown ? known.includes(true) : this.#ask(statements, settings)
+    const limitMs = Math.max(settings.timeoutMs ?? this.#route.timeoutMs, smallMs)
+    const isLong = (estimates: ReadonlyMap<string, number>): boolean =>
+      sumEstimates(statements, estimates, bytes) >= limitMs
+    const isKnown = statements.length <= scansMax && statements.every((s) => this.#estimates.has(s))
+    if (isKnown && this.#judging === null) return isLong(this.#estimates)
+    const asked = isKnown ? isLong(this.#estimates) : this.#ask(statements, settings).then(isLong)
     const judging = Promise.all([asked, this.#after(this.#judging, settings)])
       .then(([verdict]) => verdict)
       .finally(() => {
@@ -96,21 +103,27 @@ export class Writer {
     return judging
   }
 
-  async #ask(statements: readonly string[], settings: OperationSettings): Promise<boolean> {
+  /** Returns the estimates of the statements; none if one of them has no bound. */
+  async #ask(
+    statements: readonly string[],
+    settings: OperationSettings,
+  ): Promise<Map<string, number>> {
     const route = this.#route
     const distinct = [...new Set(statements)]
-    const ofSchema = distinct.filter(isOfSchema).length
-    if (ofSchema > 0) {
-      this.#needsTrial.clear()
-      // The work of the other statements is unknown until the schema has changed.
-      return ofSchema < distinct.length || distinct.some(computesRows)
-    }
+    const changesSchema = distinct.some(isOfSchema)
+    if (changesSchema) this.#estimates.clear()
+    if (isUnbounded(distinct)) return new Map()
     const request = ['judge', distinct, statements.length > scansMax] as const
-    const verdict = (await (route.answer?.(request) ?? ask(route, request, settings))) === true
-    // A yes for several statements does not tell which of them is the reason.
-    if (verdict && statements.length > 1) return true
-    for (const sql of distinct) if (sql.length <= knownLengthMax) this.#needsTrial.set(sql, verdict)
-    return verdict
+    // Servers of earlier releases answer `false` in place of the estimates.
+    const answer = ((await (route.answer?.(request) ?? ask(route, request, settings))) ||
+      []) as Estimates
+    const estimates = new Map(
+      distinct.map((sql, i) => [sql, answer === true ? Infinity : (answer[i] ?? 0)]),
+    )
+    // For several statements, `true` does not show which of them is the reason.
+    if (changesSchema || (answer === true && statements.length > 1)) return estimates
+    for (const [sql, ms] of estimates) this.#estimates.set(sql, ms)
+    return estimates
   }
 
   /** Waits for a step of an earlier write, whether that step succeeds or not. */

@@ -12,11 +12,18 @@ export interface Nest {
   readonly others: number
 }
 
+export interface Cost {
+  /** Whether the statement can visit every row of a table. */
+  readonly scans: boolean
+  /** The number of writes into which triggers can multiply one row. */
+  readonly runs: number
+}
+
 export interface Effects {
   /** It has no loop over a table and no costly function, so it takes little time. */
   readonly isQuick: boolean
-  /** Its time can grow faster than its tables, so a write needs a trial. */
-  readonly mayBeLong?: boolean
+  /** Null if its time can grow faster than its tables, so that a write needs a trial. */
+  readonly cost: Cost | null
   /** COMMIT can fail or write because of it: a deferred foreign key, or a virtual table. */
   readonly actsAtCommit: boolean
   readonly recursions: number
@@ -78,11 +85,12 @@ export function readEffects(programs: readonly Step[][]): Effects {
   const written = only('OpenWrite').map(({ table }) => table as string)
   const nests = programs.flatMap(nestsOf)
   const calls = [...only('Function'), ...only('PureFunc')]
-  const isShort = recursions + nests.length === 0 && steps.length < 20_000 && !fansOut(programs)
+  const runs = countRuns(programs)
+  const isShort = recursions + nests.length === 0 && steps.length < 20_000 && runs <= 1000
   const isCostly = calls.some(({ p4 }) => costly.test(p4))
   return {
     isQuick: isShort && programs.every(isQuick) && !isCostly,
-    mayBeLong: !isShort || isCostly || mayMultiplyLoops(programs),
+    cost: isShort && !isCostly ? costOf(programs, runs) : null,
     actsAtCommit: only('VUpdate').length > 0 || only('FkCounter').some(({ p1 }) => p1 !== 0),
     recursions,
     countedRecursions: only('Function').filter(({ p4 }) => p4.startsWith('kontiki_step(')).length,
@@ -93,10 +101,10 @@ export function readEffects(programs: readonly Step[][]): Effects {
   }
 }
 
-/** Whether triggers that each fire several others can multiply one row into many writes. */
-function fansOut(programs: readonly Step[][]): boolean {
+/** Triggers that each fire several others multiply one row into many writes. */
+function countRuns(programs: readonly Step[][]): number {
   const calls = programs.map((steps) => steps.filter(({ opcode }) => opcode === 'Program').length)
-  return calls.reduce((product, count) => product * Math.max(1, count), 1) > 1000
+  return calls.reduce((product, count) => product * Math.max(1, count), 1)
 }
 
 /** A recursion takes the next row out of its queue. */
@@ -118,8 +126,8 @@ function isQuick(program: readonly Step[]): boolean {
   return loops.length <= 3 && loops.every(isShort) && !program.some((one) => long.test(one.opcode))
 }
 
-/** Whether one loop can run once for each row of another loop. In doubt, the answer is yes. */
-function mayMultiplyLoops(programs: readonly Step[][]): boolean {
+/** Returns null if one loop can run once for each row of another loop, and in doubt. */
+function costOf(programs: readonly Step[][], runs: number): Cost | null {
   const loops = programs.flatMap((program, number) => {
     return program.flatMap((step) => {
       if (!/^(Next|Prev|VNext|Count)$/.test(step.opcode)) return []
@@ -127,10 +135,18 @@ function mayMultiplyLoops(programs: readonly Step[][]): boolean {
       return table?.startsWith('sqlite_') ? [] : [{ table, isInTrigger: number > 0 }]
     })
   })
+  const steps = programs.flat()
+  const has = (opcodes: RegExp): boolean => steps.some(({ opcode }) => opcodes.test(opcode))
+  const [scan, second] = loops.filter(({ table }) => table !== undefined)
   // An UPDATE with RETURNING has one loop over its table, and two over intermediate results.
   // A trigger or a cascade can call itself, so a single loop in it is enough.
-  const overTables = loops.filter(({ table }) => table !== undefined)
-  return loops.length > 3 || overTables.length > 1 || overTables.some((loop) => loop.isInTrigger)
+  if (loops.length > 3 || second !== undefined || scan?.isInTrigger) return null
+  if (scan === undefined) return { scans: has(/^Clear$/), runs }
+  // A subquery can repeat its scan for each row of VALUES, or for each value of IN.
+  const reads = steps.some(({ opcode, table }) => opcode === 'OpenRead' && table === scan.table)
+  const mayRepeat = has(/^Yield$/) || (loops.length > 1 && reads && has(/^DecrJumpZero$/))
+  const mayGrow = steps.some(({ p4 }) => p4.startsWith('randomblob('))
+  return mayRepeat || mayGrow ? null : { scans: true, runs }
 }
 
 function nestsOf(program: readonly Step[]): Nest[] {

@@ -57,6 +57,7 @@ const notInQueries = new Map([
 /** For a statement that has no bytecode of its own, or that changes the connection. */
 const unknownEffects: Effects = {
   isQuick: false,
+  cost: null,
   actsAtCommit: true,
   recursions: 0,
   countedRecursions: 0,

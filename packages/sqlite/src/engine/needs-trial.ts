@@ -1,68 +1,126 @@
 /**
- * Decides whether a write needs a trial. Only the client acts on this decision, so it may differ
- * between servers. A write whose time grows no faster than its tables needs no trial.
+ * Decides whether a write needs a trial. A write skips its trial only if its time has a known
+ * and small bound. Only the client acts on this decision, so it may differ between servers.
  */
 import type { Connection } from './connection.ts'
 import { tokensOf } from './sql-text.ts'
 
+/** The most milliseconds that each statement is expected to take; `true` if one has no bound. */
+export type Estimates = readonly number[] | true
+
 /** Preparing longer SQL, or preparing for longer, would hold the event loop. */
-const lengthMax = 4096
+export const judgedLengthMax = 4096
 const judgingMsMax = 5
 
-/** These read each table at most once, unless `computesRows` finds an exception. */
+/** The speed at which a slow machine reads and rewrites a table. */
+const scannedBytesPerMs = 25_000
+/** The time of a statement without a scan. Its length limits the number of its rows. */
+const msPerCharacter = 0.001
+/** A statement with larger values can write more than it reads. */
+const usualStatementBytes = 500
+
 const schemaVerbs = ['create', 'drop', 'alter', 'reindex', 'pragma', 'begin', 'commit', 'end']
+const tableDefinition = "SELECT sql FROM sqlite_schema WHERE type = 'table' AND lower(name) = ?"
+
+/** Whether the text alone shows that the time of these statements has no known bound. */
+export function isUnbounded(statements: readonly string[]): boolean {
+  // The work of other statements is unknown until the schema has changed.
+  if (statements.some(isOfSchema)) return statements.some((s) => !isOfSchema(s) || computesRows(s))
+  return statements.some((sql) => sql.length > judgedLengthMax)
+}
 
 /** With `areRepeated`, the write has so many statements that one loop in each is too much. */
-export function needsTrial(
+export function estimate(
   connection: Connection,
   statements: readonly string[],
   areRepeated: boolean,
-): boolean {
+  limitMs: number = Infinity,
+): Estimates {
+  if (isUnbounded(statements)) return true
   const endsAt = performance.now() + judgingMsMax
   connection.refresh()
-  return statements.some((sql, i) => {
-    if (i > 0 && performance.now() > endsAt) return true
+  const read = (pragma: string): number => Number(connection.own(`PRAGMA ${pragma}`).get()?.[0])
+  const bytes = (read('page_count') - read('freelist_count')) * read('page_size')
+  const scanMs = bytes / scannedBytesPerMs
+  const estimates = statements.map((sql, i) => {
     // Preparing a pragma would change the server's connection.
-    return isOfSchema(sql) ? computesRows(sql) : mayBeLong(connection, sql, areRepeated)
+    if (isOfSchema(sql)) return estimateSchemaChange(connection, sql, scanMs)
+    if (i > 0 && performance.now() > endsAt) return Infinity
+    return estimateStatement(connection, sql, areRepeated ? Infinity : scanMs)
   })
+  return estimates.some((ms) => ms >= limitMs) || estimates
+}
+
+/** Returns the estimate of a whole write, whose command has this number of bytes. */
+export function sumEstimates(
+  statements: readonly string[],
+  estimates: ReadonlyMap<string, number>,
+  bytes: number,
+): number {
+  let growth = Math.max(1, bytes / statements.length / usualStatementBytes)
+  let sumMs = 0
+  for (const sql of statements) {
+    sumMs += growth * (estimates.get(sql) ?? Infinity)
+    // INSERT … SELECT can double the table that the next statement scans.
+    if (statements.length > 1 && /\binto\b/i.test(sql) && /\bselect\b/i.test(sql)) growth *= 2
+  }
+  return sumMs
 }
 
 /** Whether a statement only changes the schema or a setting. */
 export function isOfSchema(sql: string): boolean {
   if (/^\s*(insert|replace|update|delete)\b/i.test(sql)) return false
-  const words = tokensOf(sql.slice(0, lengthMax)).map(({ text }) => text)
-  const [verb = '', object] = words.filter((word) => word !== ';')
-  const isFromQuery = verb === 'create' && object === 'table' && /\bselect\b/i.test(sql)
-  return schemaVerbs.includes(verb) && !isFromQuery
+  return schemaVerbs.includes(wordsOf(sql)[0] ?? '')
+}
+
+function wordsOf(sql: string): string[] {
+  const words = tokensOf(sql.slice(0, judgedLengthMax)).map(({ text }) => text)
+  return words.filter((word) => !/^(;|unique|temp|temporary)$/.test(word))
 }
 
 /**
- * Whether a change of the schema can do any amount of work for each row: it evaluates an expression
- * of an index or a new column, or it drops a table, which runs the actions of foreign keys.
+ * Whether a change of the schema can do any amount of work for each row: it evaluates a query or an
+ * expression, or it drops a table, which runs the actions of foreign keys.
  */
-export function computesRows(sql: string): boolean {
-  const words = tokensOf(sql.slice(0, lengthMax)).map(({ text }) => text)
-  const [verb, object] = words.filter((word) => word !== ';' && word !== 'unique')
+function computesRows(sql: string): boolean {
+  const words = wordsOf(sql)
+  const [verb, object = ''] = words
+  if (verb === 'create' && /^(view|trigger|virtual)$/.test(object)) return false
+  if (verb === 'create' && object === 'table') {
+    return words.find((word) => word === '(' || word === 'as') !== '('
+  }
+  if (sql.length > judgedLengthMax) return true
   if (verb === 'drop') return object === 'table'
   if (verb === 'alter') return words.includes('check') || words.includes('as')
-  if (verb !== 'create' || object !== 'index') return verb === 'reindex'
+  if (verb !== 'create') return verb === 'reindex'
   // A plain index has only the parentheses around its columns.
-  return words.indexOf('(') !== words.lastIndexOf('(') || words.includes('like')
+  return words.filter((word) => /^(\(|\||like|glob)$/.test(word)).length > 1
 }
 
-function mayBeLong(connection: Connection, sql: string, isRepeated: boolean): boolean {
-  if (sql.length > lengthMax) {
-    const isBulkInsert = /^\s*(insert|replace)\b/i.test(sql) && !/\bselect\b/i.test(sql)
-    const trigger = "SELECT 1 FROM sqlite_schema WHERE type = 'trigger'"
-    return !isBulkInsert || connection.own(trigger).get() !== undefined
-  }
+function estimateSchemaChange(connection: Connection, sql: string, scanMs: number): number {
+  const [verb, object] = wordsOf(sql)
+  if (verb === 'create' && object !== 'index') return 0
+  const tokens = tokensOf(sql)
+  const table = tokens.find((_, i) => tokens[i - 1]?.text === 'on')?.name ?? ''
+  const definition = String(connection.own(tableDefinition).get(table)?.[0])
+  // An index on a generated column evaluates the expression of that column.
+  return /\bas\b/i.test(definition) ? Infinity : scanMs
+}
+
+function estimateStatement(connection: Connection, sql: string, scanMs: number): number {
   try {
-    const statement = connection.write(sql)
-    // A full-text index reads its whole content again, which can be any view.
-    if (statement.writesVirtual && /'rebuild'/i.test(sql)) return true
-    return statement.mayBeLong === true || (isRepeated && !statement.isQuick)
+    const { cost, writesVirtual } = connection.write(sql)
+    if (cost === null || (writesVirtual && commandsIndex(sql))) return Infinity
+    return cost.runs * (cost.scans ? scanMs : sql.length * msPerCharacter)
   } catch {
     // This copy may lack the latest tables. The trial waits for them, or reports the error.
-    return true
+    return Infinity
   }
+}
+
+/** `INSERT INTO t (t)` is a command to a full-text index. Its `rebuild` can read any view. */
+function commandsIndex(sql: string): boolean {
+  const names = tokensOf(sql).map(({ name }) => name)
+  const open = names.indexOf('(', names.indexOf('into'))
+  return names.slice(open, names.indexOf(')', open)).includes(names[open - 1] ?? '')
 }

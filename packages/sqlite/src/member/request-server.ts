@@ -1,6 +1,6 @@
 /** Answers the requests for turns and trials on one server. */
 import { SqlError } from '../engine/errors.ts'
-import { needsTrial } from '../engine/needs-trial.ts'
+import { estimate } from '../engine/needs-trial.ts'
 import { decodeRequest, type Request, type Ticket, type TurnAnswer } from '../engine/requests.ts'
 import { isHeld } from '../engine/transaction-commands.ts'
 import { answerOrThrow } from '../engine/trial.ts'
@@ -53,7 +53,12 @@ export class RequestServer {
         this.trials.end(request[1])
         return null
       case 'judge':
-        return needsTrial(this.#host.current().engine.connection, request[1], request[2])
+        return estimate(
+          this.#host.current().engine.connection,
+          request[1],
+          request[2],
+          this.#host.trialTimeoutMs,
+        )
       default:
         return answerOrThrow(await this.trials.run(request))
     }

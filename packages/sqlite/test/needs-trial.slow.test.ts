@@ -1,0 +1,75 @@
+/** A write skips its trial only if its cost is known to be small. */
+import { beforeAll, expect, test } from 'vitest'
+import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { decodeCommand } from '../src/engine/commands.ts'
+import { Copy } from './copy.ts'
+
+beforeAll(async () => void (await provideDriver()), 900_000)
+
+const series = (count: number) =>
+  `WITH n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ${count})`
+
+const wasTried = ({ log }: Copy) => decodeCommand(log.at(-1)?.command as Uint8Array)[2]
+
+test('a long upsert that scans a child table for each row fails before the log', async () => {
+  const copy = new Copy({ trialTimeoutMs: 200 })
+  await copy.write(
+    'CREATE TABLE products (id INTEGER PRIMARY KEY)',
+    'CREATE TABLE sales (product REFERENCES products)',
+    `${series(3000)} INSERT INTO products SELECT i FROM n`,
+    `${series(100_000)} INSERT INTO sales SELECT 1 + i % 3000 FROM n`,
+  )
+  const ids = Array.from({ length: 3000 }, (_, i) => i + 1)
+  const upsert = `INSERT INTO products VALUES ${ids.map(() => '(?)')}
+    ON CONFLICT DO UPDATE SET id = excluded.id`
+  await expect(copy.db.run(upsert, ids)).rejects.toMatchObject({ code: 'TOO_MUCH_WORK' })
+  expect(copy.log).toHaveLength(1)
+})
+
+test('statements that can hide any amount of work are tried', async () => {
+  const copy = new Copy()
+  await copy.write(
+    'CREATE TABLE a (id INTEGER PRIMARY KEY, x)',
+    'CREATE TABLE b (x)',
+    'CREATE INDEX by_x ON b (x)',
+    'CREATE TABLE computed (x, y AS (hex(x)))',
+    'CREATE VIRTUAL TABLE words USING fts5 (text)',
+  )
+  const count = 'SELECT count(*) FROM b WHERE b.x > a.x'
+  const expected = {
+    'INSERT INTO a VALUES (1, randomblob(16)), (2, 0)': false,
+    'DELETE FROM b WHERE x IN (1, 2, 3) RETURNING x': false,
+    "INSERT INTO words VALUES ('rebuild the house')": false,
+    'CREATE INDEX partial ON a (x DESC) WHERE x IS NOT NULL': false,
+    'CREATE TABLE empty (x, y AS (x + 1))': false,
+    [`INSERT INTO a VALUES (1, 0), (2, 0) ON CONFLICT DO UPDATE SET x = (${count})`]: true,
+    [`UPDATE a SET x = (${count}) WHERE id IN (1, 2, 3)`]: true,
+    'UPDATE a SET x = randomblob(100000)': true,
+    "INSERT INTO words (words) VALUES ('re' || 'build')": true,
+    "CREATE INDEX matching ON a (x) WHERE x GLOB '*a*b'": true,
+    [`CREATE INDEX padded ON a /* ${' '.repeat(5000)} */ (hex(x))`]: true,
+    'CREATE INDEX generated ON computed (y)': true,
+    'CREATE TABLE filled AS VALUES (zeroblob(10))': true,
+  }
+  for (const [sql, isTried] of Object.entries(expected)) {
+    await copy.db.run(sql)
+    expect.soft(wasTried(copy), sql.slice(0, 60)).toBe(isTried)
+  }
+})
+
+test('a scan is tried if the database is too large for its time', async () => {
+  const copy = new Copy()
+  await copy.write('CREATE TABLE t (x)', 'CREATE TABLE large AS SELECT zeroblob(1e7)')
+  const isTried = async (count: number, sql: string, timeoutMs = 5000, params: string[] = []) => {
+    await copy.db.batch(new Array(count).fill({ sql, params }), { timeoutMs })
+    return wasTried(copy)
+  }
+  for (const scan of ['UPDATE t SET x = 1', 'DELETE FROM t', 'DROP INDEX IF EXISTS i']) {
+    expect(await isTried(8, scan), scan).toBe(false)
+    expect(await isTried(20, scan), scan).toBe(true)
+    expect(await isTried(20, scan, 60_000), scan).toBe(false)
+  }
+  expect(await isTried(20, 'UPDATE t SET x = 1 WHERE rowid = 1')).toBe(false)
+  expect(await isTried(8, 'INSERT INTO t SELECT * FROM t')).toBe(true)
+  expect(await isTried(1, 'UPDATE t SET x = ?', 5000, ['x'.repeat(100_000)])).toBe(true)
+})
