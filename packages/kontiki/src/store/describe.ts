@@ -1,7 +1,8 @@
 /** Describes the commands of the store in a few words, for a page that shows the log. */
 import { utf8Decode } from '../base/bytes.ts'
 import { printable } from '../base/printable.ts'
-import { decodeStoreCommand, splitPrincipal } from './encoding.ts'
+import { splitPrincipal } from './access-encoding.ts'
+import { decodeStoreCommand } from './encoding.ts'
 import type { StoreCommand } from './requests.ts'
 
 /** Longer keys and values are described by their size. */

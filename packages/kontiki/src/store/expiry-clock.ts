@@ -3,8 +3,9 @@
  * date to commands, and lets a read wait until such a command has deleted the read's overdue keys.
  */
 import type { Milliseconds } from '../raft/index.ts'
+import { splitPrincipal } from './access-encoding.ts'
 import { hasDatePrefix, withDate } from './dates.ts'
-import { decodeStoreQuery, isStoreRequest, splitPrincipal } from './encoding.ts'
+import { decodeStoreQuery, isStoreRequest } from './encoding.ts'
 import type { Expiries } from './expiries.ts'
 import type { KeyRange, Operation, StoreQuery } from './requests.ts'
 

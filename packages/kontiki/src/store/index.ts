@@ -16,19 +16,14 @@ export {
   permissionTypes,
   root,
 } from './access.ts'
+export { hasPrincipal, PrincipalPrefix, splitPrincipal } from './access-encoding.ts'
 export { addToCounter, encodeCounter } from './counters.ts'
 export { needsDate } from './dates.ts'
 export {
   BatchWriter,
   decodeStoreCommand,
   decodeStoreQuery,
-  decodeStoreResult,
-  encodeInSteps,
   encodeStoreRequest,
-  encodeStoreResult,
-  hasPrincipal,
-  PrincipalPrefix,
-  splitPrincipal,
 } from './encoding.ts'
 export { expiryFeature } from './expiries.ts'
 export { checkpointsFeature } from './lease-checkpoints.ts'
@@ -74,6 +69,7 @@ export {
   ttlSecondsMax,
   wholeRange,
 } from './requests.ts'
+export { decodeStoreResult, encodeInSteps, encodeStoreResult } from './result-encoding.ts'
 export { withArrays } from './results.ts'
 export type { SnapshotHeader } from './snapshot.ts'
 export { readStoreSnapshot, writeStoreSnapshot } from './snapshot.ts'

@@ -1,7 +1,7 @@
 /** The sizes of results, and those that are too large for a message. */
 import { Pace, type Steps } from '../base/steps.ts'
 import type { LogIndex, Milliseconds } from '../raft/index.ts'
-import type { KeyValue, List, ListedResult, StoreResult } from './requests.ts'
+import type { KeyValue, List, ListedResult, StoreErrorCode, StoreResult } from './requests.ts'
 import { Selection } from './selection.ts'
 
 /** Larger results of commands do not fit into a message of 2 MiB. */
@@ -9,6 +9,10 @@ const resultBytesMax = 2_000_000
 
 /** What a key in a result takes in addition to its name and value. */
 const besideKeyAndValue = { least: 7, most: 50 }
+
+export function refusal(code: StoreErrorCode): StoreResult {
+  return { kind: 'error', code }
+}
 
 /** Whether the result of a command is not sent. All servers and releases must agree on that. */
 export function isLarge(result: ListedResult): boolean {

@@ -15,21 +15,20 @@ import {
   writeFeatures,
 } from '../state-machine/index.ts'
 import { type AccessState, accessFeature } from './access.ts'
+import { readAccessState, writeAccessState } from './access-encoding.ts'
+import { roomFor } from './encoding.ts'
+import { type Expiry, expiryFeature } from './expiries.ts'
 import {
-  readAccessState,
   readEntry,
   readFlag,
   readLeaseId,
   readList,
   readUrls,
-  roomFor,
-  writeAccessState,
   writeEntry,
   writeFlag,
   writeLeaseId,
   writeUrls,
-} from './encoding.ts'
-import { type Expiry, expiryFeature } from './expiries.ts'
+} from './field-encoding.ts'
 import { type Checkpoints, checkpointsFeature } from './lease-checkpoints.ts'
 import { firstRevision, type KeyValue } from './requests.ts'
 

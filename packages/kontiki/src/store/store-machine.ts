@@ -28,26 +28,18 @@ import {
   type NeededLeases,
   type Principal,
 } from './access.ts'
+import { hasPrincipal, splitPrincipal } from './access-encoding.ts'
 import { Bookmarks, ChangesQuery } from './changes-query.ts'
 import { addToCounter, encodeCounter } from './counters.ts'
 import { hasDatePrefix, needsDate, splitDate } from './dates.ts'
 import { describeCommand } from './describe.ts'
-import {
-  decodeStoreCommand,
-  decodeStoreQuery,
-  encodeInSteps,
-  encodeStoreAnswer,
-  encodeStoreResult,
-  hasManyItems,
-  hasPrincipal,
-  splitPrincipal,
-} from './encoding.ts'
+import { decodeStoreCommand, decodeStoreQuery } from './encoding.ts'
 import { Expiries, expiryBytes, expiryFeature } from './expiries.ts'
-import { ExpiryClock } from './expiry-clock.ts'
+import type { ExpiryClock } from './expiry-clock.ts'
 import { leafKeysMax } from './key-index.ts'
 import { KeySpace } from './key-space.ts'
-import { checkpointsFeature, LeaseCheckpoints } from './lease-checkpoints.ts'
-import { LeaseClock } from './lease-clock.ts'
+import { LeaderClocks } from './leader-clocks.ts'
+import { checkpointsFeature } from './lease-checkpoints.ts'
 import { attachedKeys, type Lease, Leases, visitKeys } from './leases.ts'
 import { isPlainRange, readPage, readRange, type View } from './ranges.ts'
 import { type Address, blockUnitsMax, sizeOfChange } from './records.ts'
@@ -71,7 +63,13 @@ import {
   type StoreResult,
   type StoreStats,
 } from './requests.ts'
-import { isLarge, LargeResults, leastSizeOf, withArrays } from './results.ts'
+import {
+  encodeInSteps,
+  encodeStoreAnswer,
+  encodeStoreResult,
+  hasManyItems,
+} from './result-encoding.ts'
+import { isLarge, LargeResults, leastSizeOf, refusal, withArrays } from './results.ts'
 import { Selection } from './selection.ts'
 import { openStoreSnapshot, type SnapshotHeader, writeStoreSnapshot } from './snapshot.ts'
 import { type Action, type Branch, decided } from './transactions.ts'
@@ -128,9 +126,13 @@ export class StoreMachine implements ByteMachine {
   /** What this server has executed since its start. A range counts as one deletion. */
   readonly executed: { puts: number; deletions: number } = { puts: 0, deletions: 0 }
   readonly describeCommand: typeof describeCommand = describeCommand
-  readonly expiryClock: ExpiryClock = new ExpiryClock(() => this.#expiries)
-  readonly #leaseClock = new LeaseClock()
-  readonly #checkpoints = new LeaseCheckpoints(this.#leaseClock)
+  readonly #clocks = new LeaderClocks({
+    leases: () => this.#leases,
+    expiries: () => this.#expiries,
+    hasCheckpoints: () => this.features.has(checkpointsFeature),
+    commandInProgress: () => this.#before,
+  })
+  readonly expiryClock: ExpiryClock = this.#clocks.expiry
   readonly #largeResults = new LargeResults()
   readonly #sizes: StoreSizes
   #space: KeySpace
@@ -148,10 +150,6 @@ export class StoreMachine implements ByteMachine {
   #isFull = false
   /** The numbers before the command that is being executed in steps; null if there is none. */
   #before: StoreStats | null = null
-  /** `#before` at the last tick. */
-  #beforeAtTick: StoreStats | null = null
-  #isRestoring = false
-  #isExpiring = false
 
   constructor(sizes: StoreSizes = defaultSizes) {
     this.features.restore(firstFeatures)
@@ -182,8 +180,7 @@ export class StoreMachine implements ByteMachine {
 
   /** Lets a linearizable read wait until its keys whose time is over are deleted. */
   delayQuery(bytes: Uint8Array): (() => boolean) | null {
-    // Readers still see the keys that the command in progress has taken from the expiries.
-    return this.#isExpiring ? () => true : this.expiryClock.delay(bytes)
+    return this.#clocks.delayQuery(bytes)
   }
 
   apply(bytes: Uint8Array, context: Context): Uint8Array {
@@ -292,15 +289,9 @@ export class StoreMachine implements ByteMachine {
     const revision = this.#revision
     switch (query.kind) {
       case 'lease':
-        return this.#lease(query.leaseId)
-      case 'renewLease': {
-        if (this.#leaseClock.term === null) return refusal('notLeader')
-        const lease = this.#leases.get(query.leaseId)
-        if (lease === undefined || !this.#leaseClock.renew(lease)) return refusal('leaseNotFound')
-        // Clients repeat the renewal after this error.
-        if (!this.#checkpoints.allowsRenewal(lease)) return refusal('notLeader')
-        return this.#lease(query.leaseId)
-      }
+        return this.#clocks.describeLease(query.leaseId, revision)
+      case 'renewLease':
+        return this.#clocks.renewLease(query.leaseId, revision)
       case 'leases':
         return { kind: 'leases', revision, leaseIds: yield* this.#leases.ids(query.from, pace) }
       case 'stats':
@@ -376,8 +367,7 @@ export class StoreMachine implements ByteMachine {
 
   /** Call it when this server becomes leader, with its term, and with null when it steps down. */
   lead(term: Term | null): void {
-    this.#leaseClock.lead(term, this.#leases.values())
-    this.#checkpoints.reset()
+    this.#clocks.lead(term)
   }
 
   /**
@@ -386,22 +376,12 @@ export class StoreMachine implements ByteMachine {
    */
   tick(nowMs: Milliseconds, wanted: number = Infinity): StoreCommand[] {
     this.#largeResults.tick(nowMs)
-    // Renewals wait for a long command, and for a snapshot that is being restored.
-    const isLong = this.#before !== null && this.#before === this.#beforeAtTick
-    if (isLong || this.#isRestoring || this.#isExpiring) this.#leaseClock.skip(nowMs)
-    this.#beforeAtTick = this.#before
-    const { term } = this.#leaseClock
-    const expired = this.#leaseClock.tick(nowMs, wanted)
-    const commands = expired.map(
-      (leaseId): StoreCommand => ({ kind: 'revokeLease', leaseId, term }),
-    )
-    const checkpoint = this.features.has(checkpointsFeature) && this.#checkpoints.tick(this.#leases)
-    return checkpoint ? [...commands, checkpoint] : commands
+    return this.#clocks.tick(nowMs, wanted)
   }
 
   /** Whether the last `tick` could not examine all leases that were due. */
   get hasLeasesDue(): boolean {
-    return this.#leaseClock.term !== null && this.#leaseClock.isBehind
+    return this.#clocks.hasLeasesDue
   }
 
   nextSnapshotBytes(): number {
@@ -429,7 +409,7 @@ export class StoreMachine implements ByteMachine {
       quotaBytes: this.#quotaBytes,
       isFull: this.describe().isFull,
       access: this.features.has(accessFeature) ? this.access.capture() : undefined,
-      checkpoints: hasCheckpoints ? this.#checkpoints.capture(leases) : undefined,
+      checkpoints: hasCheckpoints ? this.#clocks.checkpoints.capture(leases) : undefined,
       expiries: this.features.has(expiryFeature) ? this.#expiries.capture() : undefined,
     }
   }
@@ -442,7 +422,7 @@ export class StoreMachine implements ByteMachine {
   *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
     const pace = this.#pace()
     const next = new StoreMachine(this.#sizes)
-    this.#isRestoring = true
+    this.#clocks.isRestoring = true
     // Throws in the first step if this program is too old.
     const check = (some: Features): void => new ActiveFeatures(this.features.known).restore(some)
     const { header, entries } = yield* openStoreSnapshot(chunks, pace, check)
@@ -459,14 +439,14 @@ export class StoreMachine implements ByteMachine {
       next.#append(entry, next.#space.latest(entry.key))
       if (pace.spend(2 + workOfBytes(entry.key.length + entry.value.length))) yield
     }
-    this.#isRestoring = false
+    this.#clocks.isRestoring = false
     this.features.restore(header.features)
     this.#space = next.#space
     this.#bookmarks = new Bookmarks()
     this.#leases = next.#leases
     this.#expiries = next.#expiries
-    this.#checkpoints.round = round
-    this.lead(this.#leaseClock.term)
+    this.#clocks.checkpoints.round = round
+    this.lead(this.#clocks.leases.term)
     this.#revision = header.revision
     this.#compactRevision = header.compactRevision
     this.#clientUrls = new Map(header.clientUrls)
@@ -580,11 +560,11 @@ export class StoreMachine implements ByteMachine {
     this.#dateMs = dateMs
     if (this.#expiries.nextDateMs > dateMs) return true
     const pace = this.#pace()
-    this.#isExpiring = true
+    this.#clocks.isExpiring = true
     try {
       while (this.#expiries.nextDateMs <= dateMs) yield* this.#expireSome(dateMs, pace)
     } finally {
-      this.#isExpiring = false
+      this.#clocks.isExpiring = false
       this.#before = null
     }
     return true
@@ -622,7 +602,7 @@ export class StoreMachine implements ByteMachine {
     })
     if (records.pendingCount > 1) yield* this.watches.prepare(pace)
     this.#leases.delete(lease)
-    this.#leaseClock.ended(lease)
+    this.#clocks.leases.ended(lease)
     this.#endAlarmIfFree()
     this.#publish()
     return this.#done()
@@ -649,11 +629,13 @@ export class StoreMachine implements ByteMachine {
         if (leaseId === 0n) return refusal('malformed')
         if (this.#leases.get(leaseId) !== undefined) return refusal('leaseExists')
         if (!this.#hasSpaceFor(leaseBytes)) return refusal('noSpace')
-        this.#leaseClock.granted(this.#leases.add(leaseId, ttlSeconds, this.#checkpoints.round))
+        this.#clocks.leases.granted(
+          this.#leases.add(leaseId, ttlSeconds, this.#clocks.checkpoints.round),
+        )
         return this.#done()
       }
       case 'checkpoint':
-        this.#checkpoints.apply(command, term, this.#leases)
+        this.#clocks.checkpoints.apply(command, term, this.#leases)
         return this.#done()
       case 'access': {
         if (!this.#uses(accessFeature)) return refusal('malformed')
@@ -688,16 +670,10 @@ export class StoreMachine implements ByteMachine {
 
   /* Leases. */
 
-  #lease(leaseId: bigint): StoreResult {
-    const lease = this.#leases.get(leaseId)
-    if (lease === undefined) return refusal('leaseNotFound')
-    const [revision, remainingMs] = [this.#revision, this.#leaseClock.remainingMs(lease)]
-    return { kind: 'lease', revision, ttlSeconds: lease.ttlSeconds, remainingMs, keys: [] }
-  }
-
   /** The permission is checked for the very keys that are returned. */
   *#leaseWithKeys(leaseId: bigint, needed: NeededLeases | null, pace: Pace): Steps<StoreResult> {
-    const [lease, result] = [this.#leases.get(leaseId), this.#lease(leaseId)]
+    const lease = this.#leases.get(leaseId)
+    const result = this.#clocks.describeLease(leaseId, this.#revision)
     if (lease === undefined || result.kind !== 'lease') return result
     const keys = yield* attachedKeys(lease, this.#space.records, pace)
     const denial = needed && (yield* this.access.checkLeases(needed, pace, new Map(), () => keys))
@@ -869,8 +845,4 @@ function steppedQuery(steps: Steps<Uint8Array>, ready: () => void): WaitingQuery
     return step.value ?? null
   }
   return { take, close: () => steps.return(noBytes) }
-}
-
-function refusal(code: StoreErrorCode): StoreResult {
-  return { kind: 'error', code }
 }

@@ -1,0 +1,86 @@
+/**
+ * The clocks by which a leader ends leases and keys. They differ between the servers, and change
+ * the store only through the commands that the leader proposes.
+ */
+import type { Milliseconds, Term } from '../raft/index.ts'
+import type { Expiries } from './expiries.ts'
+import { ExpiryClock } from './expiry-clock.ts'
+import { LeaseCheckpoints } from './lease-checkpoints.ts'
+import { LeaseClock } from './lease-clock.ts'
+import type { Leases } from './leases.ts'
+import type { StoreCommand, StoreResult } from './requests.ts'
+import { refusal } from './results.ts'
+
+/** What the clocks read of the store. A restored snapshot replaces the leases and the expiries. */
+interface ClockedStore {
+  leases(): Leases
+  expiries(): Expiries
+  hasCheckpoints(): boolean
+  /** Identifies the command that is being executed in steps; null if there is none. */
+  commandInProgress(): object | null
+}
+
+export class LeaderClocks {
+  readonly leases: LeaseClock = new LeaseClock()
+  readonly checkpoints: LeaseCheckpoints = new LeaseCheckpoints(this.leases)
+  readonly expiry: ExpiryClock
+  /** The store is restoring a snapshot. */
+  isRestoring = false
+  /** The store is deleting overdue keys. */
+  isExpiring = false
+  readonly #store: ClockedStore
+  #commandAtTick: object | null = null
+
+  constructor(store: ClockedStore) {
+    this.#store = store
+    this.expiry = new ExpiryClock(store.expiries)
+  }
+
+  /** Starts the time of all leases in this term, or stops it if `term` is null. */
+  lead(term: Term | null): void {
+    this.leases.lead(term, this.#store.leases().values())
+    this.checkpoints.reset()
+  }
+
+  /** Returns up to `wanted` commands that end leases whose time is over, and any checkpoint. */
+  tick(nowMs: Milliseconds, wanted: number): StoreCommand[] {
+    const command = this.#store.commandInProgress()
+    // Renewals wait for a long command, and for a snapshot that is being restored.
+    const isLong = command !== null && command === this.#commandAtTick
+    if (isLong || this.isRestoring || this.isExpiring) this.leases.skip(nowMs)
+    this.#commandAtTick = command
+    const { term } = this.leases
+    const commands = this.leases
+      .tick(nowMs, wanted)
+      .map((leaseId): StoreCommand => ({ kind: 'revokeLease', leaseId, term }))
+    const checkpoint = this.#store.hasCheckpoints() && this.checkpoints.tick(this.#store.leases())
+    return checkpoint ? [...commands, checkpoint] : commands
+  }
+
+  get hasLeasesDue(): boolean {
+    return this.leases.term !== null && this.leases.isBehind
+  }
+
+  delayQuery(bytes: Uint8Array): (() => boolean) | null {
+    // Readers still see the keys that the command in progress has taken from the expiries.
+    return this.isExpiring ? () => true : this.expiry.delay(bytes)
+  }
+
+  /** Gives a lease its full time again. */
+  renewLease(leaseId: bigint, revision: number): StoreResult {
+    if (this.leases.term === null) return refusal('notLeader')
+    const lease = this.#store.leases().get(leaseId)
+    if (lease === undefined || !this.leases.renew(lease)) return refusal('leaseNotFound')
+    // Clients repeat the renewal after this error.
+    if (!this.checkpoints.allowsRenewal(lease)) return refusal('notLeader')
+    return this.describeLease(leaseId, revision)
+  }
+
+  /** Returns the times of a lease, without its keys. */
+  describeLease(leaseId: bigint, revision: number): StoreResult {
+    const lease = this.#store.leases().get(leaseId)
+    if (lease === undefined) return refusal('leaseNotFound')
+    const remainingMs = this.leases.remainingMs(lease)
+    return { kind: 'lease', revision, ttlSeconds: lease.ttlSeconds, remainingMs, keys: [] }
+  }
+}
