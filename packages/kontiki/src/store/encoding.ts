@@ -76,6 +76,9 @@ const codes = {
   expire: 22,
 } as const
 
+/** Follows a query `withExpiries`. A command with this byte is malformed in every release. */
+const expiriesMark = 1
+
 type Request = StoreCommand | StoreQuery
 
 /** Encodes a command or a query that `problemOf` has accepted. */
@@ -84,6 +87,7 @@ export function encodeStoreRequest(request: Request): Uint8Array {
   const writer = new ByteWriter(bytes)
   if (needsDate(request)) writer.raw(dateRequest)
   writeRequest(writer.byte(formatVersion), request)
+  if ('withExpiries' in request && request.withExpiries) writer.byte(expiriesMark)
   return writer.finishIn(slab)
 }
 
@@ -132,7 +136,7 @@ export class BatchWriter {
 
 /** Decodes a command. Returns null if the bytes are invalid. Keys and values are views of them. */
 export function decodeStoreCommand(bytes: Uint8Array): StoreCommand | null {
-  const request = decodeRequest(hasDatePrefix(bytes) ? splitDate(bytes)[1] : bytes)
+  const request = decodeRequest(hasDatePrefix(bytes) ? splitDate(bytes)[1] : bytes, false)
   switch (request?.kind) {
     case 'page':
     case 'changes':
@@ -148,7 +152,7 @@ export function decodeStoreCommand(bytes: Uint8Array): StoreCommand | null {
 
 /** Decodes a query. Returns null if the bytes are invalid, or if it would change something. */
 export function decodeStoreQuery(bytes: Uint8Array): StoreQuery | null {
-  const request = decodeRequest(bytes)
+  const request = decodeRequest(bytes, true)
   switch (request?.kind) {
     case 'range':
     case 'page':
@@ -171,10 +175,18 @@ export function isReadOnly(operation: Operation): boolean {
   return operation.success.every(isReadOnly) && operation.failure.every(isReadOnly)
 }
 
-function decodeRequest(bytes: Uint8Array): Request | null {
+function decodeRequest(bytes: Uint8Array, isQuery: boolean): Request | null {
   const reader = new ByteReader(bytes)
   if (reader.byte() !== formatVersion) return null
   const request = readRequest(reader, transactionDepthMax)
+  if (
+    isQuery &&
+    reader.remaining === 1 &&
+    (request?.kind === 'range' || request?.kind === 'page')
+  ) {
+    if (reader.byte() !== expiriesMark) return null
+    Object.assign(request, { withExpiries: true })
+  }
   return reader.isComplete ? request : null
 }
 

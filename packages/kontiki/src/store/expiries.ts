@@ -18,6 +18,12 @@ const expiriesMax = 8_000_000
 /** `hasOverdue` examines at most so many keys for a range. */
 const examinedMax = 1024
 
+/**
+ * Removed keys leave the Map in groups of this size. V8 keeps a deleted entry in its bucket until
+ * it rebuilds the table, so a key that is deleted and set again each time would get ever slower.
+ */
+const vacantBytesMax = 512 * 1024
+
 /** The end of one key. */
 export interface Expiry {
   /** The key, as a text with one character for each byte. */
@@ -26,20 +32,33 @@ export interface Expiry {
   readonly dateMs: Milliseconds
 }
 
-/** Only `position` changes, so a snapshot can read the other fields later. */
+/** The key and the date never change, so a snapshot can read them later. */
 interface HeapNode extends Expiry {
   position: number
+  /** The neighbours in the order in which the expiries were set, which is that of snapshots. */
+  older: HeapNode | null
+  newer: HeapNode | null
 }
 
 export class Expiries {
-  /** In the order in which the expiries were set, which is the same on all servers. */
-  readonly #byKey = new Map<string, HeapNode>()
+  /** Null for a key in `#vacant` that has no new expiry. */
+  readonly #byKey = new Map<string, HeapNode | null>()
+  readonly #vacant: string[] = []
+  #vacantBytes = 0
+  #newest: HeapNode | null = null
+  /** During a command in steps: the dates that its keys had before; Infinity for no expiry. */
+  #published: Map<string, Milliseconds> | null = null
   /** A binary heap, with the earliest expiry first. */
   readonly #heap: HeapNode[] = []
   #bytes = 0
 
   get size(): number {
     return this.#heap.length
+  }
+
+  /** Whether `dateOf` returns Infinity for every key. */
+  get isEmpty(): boolean {
+    return this.size === 0 && !this.#published?.size
   }
 
   /** The size for the quota. */
@@ -54,16 +73,36 @@ export class Expiries {
 
   /** Returns all expiries. Later changes do not affect the list. */
   capture(): Expiry[] {
-    return [...this.#byKey.values()]
+    const all: Expiry[] = []
+    for (let node = this.#newest; node !== null; node = node.older) all.push(node)
+    return all.reverse()
+  }
+
+  /** Hides the following changes from `dateOf`, until `publish`. */
+  beginPending(): void {
+    this.#published = new Map()
+  }
+
+  publish(): void {
+    this.#published = null
+  }
+
+  /** Returns the time at which a key expires; Infinity if it does not. */
+  dateOf(key: Uint8Array): Milliseconds {
+    const name = latin1Decode(key)
+    return this.#published?.get(name) ?? this.#byKey.get(name)?.dateMs ?? Infinity
   }
 
   hasRoomFor(key: Uint8Array): boolean {
-    return this.size < expiriesMax || this.#byKey.has(latin1Decode(key))
+    return this.size < expiriesMax || Boolean(this.#byKey.get(latin1Decode(key)))
   }
 
   /** Adds the expiry of a key that has none. */
   add({ key, dateMs }: Expiry): void {
-    const node = { key, dateMs, position: this.#heap.length }
+    const node = { key, dateMs, position: this.#heap.length, older: this.#newest, newer: null }
+    if (this.#published?.has(key) === false) this.#published.set(key, Infinity)
+    if (this.#newest !== null) this.#newest.newer = node
+    this.#newest = node
     this.#byKey.set(key, node)
     this.#heap.push(node)
     this.#bytes += expiryBytes + key.length
@@ -73,7 +112,7 @@ export class Expiries {
   /** Removes the expiry of a key, if the key has one. */
   delete(key: Uint8Array): void {
     const node = this.size === 0 ? undefined : this.#byKey.get(latin1Decode(key))
-    if (node !== undefined) this.#remove(node)
+    if (node) this.#remove(node)
   }
 
   /** Removes the earliest expiry, and returns its key. Returns null if no key is overdue. */
@@ -101,12 +140,30 @@ export class Expiries {
   }
 
   #remove(node: HeapNode): void {
-    this.#byKey.delete(node.key)
+    if (this.#published?.has(node.key) === false) this.#published.set(node.key, node.dateMs)
+    this.#vacate(node.key)
+    const { older, newer } = node
+    if (older !== null) older.newer = newer
+    if (newer !== null) newer.older = older
+    else this.#newest = older
+    // A snapshot in progress may hold this node, and must not hold its successors too.
+    node.older = node.newer = null
     this.#bytes -= expiryBytes + node.key.length
     const last = this.#heap.pop() as HeapNode
     if (last === node) return
     this.#place(last, node.position)
     this.#settle(last)
+  }
+
+  #vacate(key: string): void {
+    this.#byKey.set(key, null)
+    this.#vacant.push(key)
+    this.#vacantBytes += expiryBytes + key.length
+    if (this.#vacantBytes < vacantBytesMax) return
+    this.#vacantBytes = 0
+    for (const one of this.#vacant.splice(0)) {
+      if (this.#byKey.get(one) === null) this.#byKey.delete(one)
+    }
   }
 
   /** Moves a node up or down until the heap is in order again. */

@@ -7,7 +7,7 @@ import { splitPrincipal } from './access-encoding.ts'
 import { hasDatePrefix, withDate } from './dates.ts'
 import { decodeStoreQuery, isStoreRequest } from './encoding.ts'
 import type { Expiries } from './expiries.ts'
-import type { KeyRange, Operation, StoreQuery } from './requests.ts'
+import type { KeyRange, KeyValue, List, Operation, RangeResult, StoreQuery } from './requests.ts'
 
 export class ExpiryClock {
   /** Returns the milliseconds since 1970. Null on a server without upkeep: no key expires there. */
@@ -33,6 +33,20 @@ export class ExpiryClock {
     const [, command] = splitPrincipal(bytes)
     if (!hasDatePrefix(command) && !(this.hasOverdueKeys && isStoreRequest(command))) return bytes
     return withDate(bytes.subarray(0, bytes.length - command.length), command, this.date())
+  }
+
+  /** Adds the expiries to the new result of one key or of one page. */
+  withExpiries<Entries extends List<KeyValue>>(
+    result: RangeResult<Entries>,
+  ): RangeResult<Entries | KeyValue[]> {
+    const expiries = this.#expiries()
+    if (expiries.isEmpty || this.date === null) return result
+    const entries = Array.from(result.entries, (entry) => {
+      const expiresAt = expiries.dateOf(entry.key)
+      return expiresAt === Infinity ? entry : Object.assign(entry, { expiresAt })
+    })
+    if (entries.every(({ expiresAt }) => expiresAt === undefined)) return result
+    return Object.assign(result, { entries, dateMs: Math.max(0, Math.floor(this.date())) })
   }
 
   /** Returns null if a query reads no overdue key. Otherwise it returns the end of its wait. */

@@ -30,6 +30,8 @@ export interface KeyValue {
   readonly version: number
   /** The lease that deletes the key when it ends; 0n if there is none. */
   readonly leaseId: bigint
+  /** The key's present expiry, if it has one, and a query has asked `withExpiries`. */
+  readonly expiresAt?: Milliseconds
 }
 
 /** An array, or a list that makes each item when it is read, and so needs little memory. */
@@ -61,6 +63,11 @@ export interface RangeRequest {
   readonly sortsFirstKeys?: true
   /** With `revision` 0: fails if this is below the last compaction. It needs the same feature. */
   readonly negativeRevision?: number
+  /**
+   * Adds `expiresAt` to the keys, and `dateMs` to the result. Only for the query of a page, or
+   * of one key without options. Earlier releases answer `malformed`.
+   */
+  readonly withExpiries?: boolean
 }
 
 export const sortTargets = ['key', 'version', 'createRevision', 'modRevision', 'value'] as const
@@ -234,7 +241,7 @@ export type StoreQuery =
  * the others: the `count` of its result is that of the page. Earlier releases answer `malformed`.
  */
 export interface PageRequest
-  extends Pick<RangeRequest, 'keys' | 'revision' | 'limit' | 'keysOnly'> {
+  extends Pick<RangeRequest, 'keys' | 'revision' | 'limit' | 'keysOnly' | 'withExpiries'> {
   readonly kind: 'page'
 }
 
@@ -319,6 +326,8 @@ export interface RangeResult<Entries = readonly KeyValue[]> {
   readonly count: number
   /** Whether the limit has left out keys. */
   readonly more: boolean
+  /** The server's time of day, if a key has `expiresAt`. */
+  readonly dateMs?: Milliseconds
 }
 
 export interface ChangesResult {

@@ -29,6 +29,7 @@ import {
   type List,
   type ListedResult,
   type PutOutcome,
+  type RangeResult,
   type StoreResult,
   storeErrorCodes,
   transactionDepthMax,
@@ -132,7 +133,8 @@ function* writeInSteps(writer: ByteWriter, result: ListedResult, pace: Pace): St
 export function decodeStoreResult(bytes: Uint8Array): StoreResult | null {
   const reader = new ByteReader(hasPrincipal(bytes) ? splitPrincipal(bytes)[1] : bytes)
   if (reader.byte() !== formatVersion) return null
-  const result = readResult(reader, transactionDepthMax)
+  let result = readResult(reader, transactionDepthMax)
+  if (result?.kind === 'range' && reader.remaining > 0) result = readExpiries(reader, result)
   return reader.isComplete ? result : null
 }
 
@@ -148,6 +150,8 @@ function writeResult(writer: ByteWriter, result: ListedResult, writeList: ListWr
       writeList(writer.number(result.entries.length), result.entries, writeEntry)
       writer.number(result.count)
       writeFlag(writer, result.more)
+      if (result.dateMs === undefined) break
+      writeList(writer.number(result.dateMs), result.entries, writeExpiry)
       break
     case 'put':
       writeEntries(writer, result.previous === null ? [] : [result.previous])
@@ -244,6 +248,21 @@ function readResult(reader: ByteReader, depthLeft: number): StoreResult | null {
   }
   reader.fail()
   return null
+}
+
+function writeExpiry(writer: ByteWriter, { expiresAt }: KeyValue): void {
+  writeNullable(writer, expiresAt ?? null)
+}
+
+/** Reads the end of the answer to a query `withExpiries`: the date, and each key's expiry. */
+function readExpiries(reader: ByteReader, result: RangeResult): RangeResult {
+  const dateMs = reader.number()
+  for (const entry of result.entries) {
+    const expiresAt = readNullable(reader)
+    if (expiresAt !== null) Object.assign(entry, { expiresAt })
+  }
+  if (result.entries.every(({ expiresAt }) => expiresAt === undefined)) reader.fail()
+  return Object.assign(result, { dateMs })
 }
 
 /** Writes a revision, or 0 and an error. */

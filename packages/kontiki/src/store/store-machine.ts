@@ -193,7 +193,7 @@ export class StoreMachine implements ByteMachine {
     const command = decodeStoreCommand(rest)
     let result: ListedResult =
       command === null ||
-      !(hasDatePrefix(rest) ? yield* this.#takeDate(rest) : !needsDate(command)) ||
+      !(hasDatePrefix(rest) ? yield* this.#takeDate(rest, command, by) : !needsDate(command)) ||
       !this.#isActive(command)
         ? refusal('malformed')
         : (this.#putAtOnce(command, by) ?? (yield* this.executeInSteps(command, term, by)))
@@ -254,6 +254,7 @@ export class StoreMachine implements ByteMachine {
       case 'transaction':
       case 'revokeLease':
         this.#before = this.describe()
+        this.#expiries.beginPending()
         try {
           if (command.kind === 'revokeLease') return yield* this.#revoke(command, term, pace)
           const result = yield* this.#operate(command, this.#view(pace), true)
@@ -262,6 +263,7 @@ export class StoreMachine implements ByteMachine {
           return result
         } finally {
           this.#before = null
+          this.#expiries.publish()
         }
       default:
         return this.#administer(command, term, by)
@@ -304,7 +306,9 @@ export class StoreMachine implements ByteMachine {
         if (problem !== null) return refusal(problem)
         const reader: Steps<ListedResult> =
           query.kind === 'page' ? readPage(view, query) : this.#operate(query, view, false)
-        return yield* this.#space.keeping(this.#compactRevision, reader)
+        const result = yield* this.#space.keeping(this.#compactRevision, reader)
+        const isDated = query.kind === 'page' && query.withExpiries && result.kind === 'range'
+        return isDated ? this.expiryClock.withExpiries(result) : result
       }
     }
   }
@@ -515,7 +519,8 @@ export class StoreMachine implements ByteMachine {
     const revision = this.#revision
     const address = this.#space.published(query.keys.key, revision)
     const entries = address === 0 ? [] : [this.#space.records.entry(address)]
-    return { kind: 'range', revision, entries, count: entries.length, more: false }
+    const result = { kind: 'range', revision, entries, count: entries.length, more: false } as const
+    return query.withExpiries ? this.expiryClock.withExpiries(result) : result
   }
 
   /* Commands. */
@@ -554,9 +559,16 @@ export class StoreMachine implements ByteMachine {
    * Deletes all keys whose time is over at the date of a command, so that the command cannot see
    * them. Returns false if the command has no valid date, or if dates are not active yet.
    */
-  *#takeDate(command: Uint8Array): Steps<boolean> {
-    const [dateMs] = splitDate(command)
-    if (dateMs === null || !this.#uses(expiryFeature)) return false
+  *#takeDate(bytes: Uint8Array, command: StoreCommand, by: Principal): Steps<boolean> {
+    const [dateMs] = splitDate(bytes)
+    if (dateMs === null) return false
+    if (!this.features.has(expiryFeature)) {
+      // An activation ends the way back to an older program, so a denied command asks for none.
+      const isAllowed = (one: StoreCommand) => typeof this.access.check(by, one) !== 'string'
+      const parts = command.kind === 'batch' ? command.puts : [command]
+      if (parts.some(isAllowed)) this.features.want(expiryFeature)
+      return false
+    }
     this.#dateMs = dateMs
     if (this.#expiries.nextDateMs > dateMs) return true
     const pace = this.#pace()
@@ -573,6 +585,7 @@ export class StoreMachine implements ByteMachine {
   /** Deletes the earliest overdue keys, as one revision. */
   *#expireSome(dateMs: Milliseconds, pace: Pace): Steps<void> {
     this.#before = this.describe()
+    this.#expiries.beginPending()
     for (let left = expiredPerRevision; left > 0; left--) {
       const key = this.#expiries.takeOverdue(dateMs)
       if (key === null) break
@@ -581,6 +594,7 @@ export class StoreMachine implements ByteMachine {
     }
     if (this.#space.records.pendingCount > 1) yield* this.watches.prepare(pace)
     this.#before = null
+    this.#expiries.publish()
     this.#endAlarmIfFree()
     this.#publish()
   }

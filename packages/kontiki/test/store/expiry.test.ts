@@ -1,5 +1,5 @@
 /** Keys that expire, and counters, in the store's state machine. */
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { utf8Encode as bytes, utf8Decode } from '../../src/base/bytes.ts'
 import { Random } from '../../src/base/random.ts'
 import { withRevision } from '../../src/member/continuation.ts'
@@ -20,6 +20,7 @@ import {
   type Principal,
   PrincipalPrefix,
   type PutRequest,
+  type RangeResult,
   type StoreCommand,
   StoreMachine,
   type StoreSizes,
@@ -128,6 +129,40 @@ test.each([1, 2, 3])('keys end like those of a model, also after snapshots (seed
   }
 })
 
+test('a busy key rarely leaves the Map of expiries, whose bucket would grow each time', () => {
+  const machine = new Leader()
+  const entries = [put('busy', 10), put('busy', 20), put('busy')].map((one) => machine.entryOf(one))
+  const spy = vi.spyOn(Map.prototype, 'delete')
+  for (let round = 0; round < 5000; round++) for (const one of entries) machine.apply(one, context)
+  const deletions = spy.mock.calls.filter(([key]) => key === 'busy').length
+  spy.mockRestore()
+  expect(deletions).toBeGreaterThan(0)
+  expect(deletions).toBeLessThan(10)
+})
+
+test('a snapshot lists the expiries in the order of their last puts, as in all releases', () => {
+  const machine = new Leader()
+  for (const name of 'abcdeacc') machine.run(put(name, 10))
+  machine.run(put('d'))
+  expect(machine.snapshotHeader().expiries?.map(({ key }) => key)).toEqual([...'beac'])
+})
+
+test('a query gets the published expiries, and a command cannot ask for them', () => {
+  const machine = new Leader([expiryFeature], { blockUnits: 64, leafKeys: 4, stepWork: 8 })
+  for (const command of [put('a', 10), put('b'), put('c', 30)]) machine.run(command)
+  const range = { ...wholeRange, withExpiries: true }
+  const lifetimes = () => {
+    const answer = machine.query(encodeStoreRequest({ ...range, kind: 'page' }))
+    const { entries, dateMs = 0 } = decodeStoreResult(answer) as RangeResult
+    return entries.map(({ expiresAt = Infinity }) => expiresAt - dateMs).join()
+  }
+  const success = [put('a'), put('b', 20), put('c', 40)]
+  const entry = machine.entryOf({ kind: 'transaction', conditions: [], success, failure: [] })
+  const meanwhile = Array.from(machine.applyInSteps(entry, context), lifetimes)
+  expect([...new Set(meanwhile), lifetimes()]).toEqual(['10,Infinity,30', 'Infinity,20,40'])
+  expect(machine.run(range)).toMatchObject({ code: 'malformed' })
+})
+
 test('many keys end in steps, and in revisions of a limited size', () => {
   const machine = new Leader()
   for (let at = 0; at < 5500; at++) machine.run(put(`a long name for the key ${at}`, 5))
@@ -230,7 +265,7 @@ test.each<[string, number, number | string]>([
 })
 
 test('a user needs to read and write a counter, and to write a key that expires', () => {
-  const machine = new Leader([accessFeature, expiryFeature])
+  const machine = new Leader([accessFeature])
   const changes: AccessChange[] = [
     { action: 'addUser', user: 'root', passwordHash: '' },
     { action: 'grantRole', user: 'root', role: 'root' },
@@ -244,6 +279,10 @@ test('a user needs to read and write a counter, and to write a key that expires'
   ]
   for (const change of changes) machine.run({ kind: 'access', change }, clusterMember)
   const app: Principal = { kind: 'user', name: 'app', passwordRevision: 0 }
+  machine.run({ kind: 'batch', puts: [put('read', 10)] }, app)
+  expect(machine.features.offered.known.names, 'a denied put').not.toContain(expiryFeature)
+  machine.run({ kind: 'batch', puts: [put('write', 10)] }, app)
+  machine.features.activate(machine.features.offered.known)
   const kinds = (commandOf: (name: string) => StoreCommand) => {
     return ['read', 'write', 'readWrite'].map((name) => machine.run(commandOf(name), app)?.kind)
   }
