@@ -170,7 +170,7 @@ export class SimulatedMember extends LocalConnection<EmbeddedServer> {
     const program = new EmbeddedServer(world, time, server)
     server.program = program
     const member = new SimulatedMember(program, machine, limits, program)
-    member.readFrom((server.running as RunningHost).host.member, machine)
+    member.useHost((server.running as RunningHost).host)
     return member
   }
 

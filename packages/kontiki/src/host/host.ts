@@ -19,6 +19,7 @@ import { clientListener, type ReplicaEvents, type ServerStatus } from '../replic
 import { StorageError } from '../storage/index.ts'
 import { activateFeatures } from './activation.ts'
 import { withdraw } from './closing.ts'
+import { ClusterDate } from './cluster-date.ts'
 import { type AskStatus, leaderComparison } from './comparison.ts'
 import { LocalChannel } from './local-channel.ts'
 import { proposeMigration, snapshotAfterMigration } from './migration.ts'
@@ -37,6 +38,8 @@ export class Host {
   readonly elsewhere: OpenChannel
   /** The server's own client. It reaches this server without the network. */
   readonly client: ClientCore
+  /** The time of day on which the members agree. */
+  readonly date: ClusterDate
   /** Null if no other process can use this server. */
   workers: HostWorkers | null = null
   readonly #parts: HostParts
@@ -55,11 +58,17 @@ export class Host {
     this.id = plan.id
     this.#parts = parts
     this.#warnings = new Warnings(parts)
+    this.date = new ClusterDate(this, parts)
     this.member = new ClusterMember({
       ...parts,
       ...{ appendEntry: () => this.#appendEntry() },
       described: (status) => this.discovery?.described(status) ?? status,
-      measured: () => ({ ...parts.measured?.(), ...this.#featuresOfWorkers() }),
+      measured: () => ({
+        ...parts.measured?.(),
+        ...this.#featuresOfWorkers(),
+        ...this.date.status,
+      }),
+      holds: (request, reply) => this.date.holds(request, reply),
       events: this.#replicaEvents(),
       warn: this.warn,
       failed: this.fail,
@@ -164,6 +173,7 @@ export class Host {
     this.workers?.close?.()
     this.discovery?.close()
     this.member.close()
+    this.date.release()
     this.#parts.release(() => {
       assert(this.#state === 'closing', 'a host releases its parts once')
       this.#state = 'closed'
@@ -265,6 +275,7 @@ export class Host {
     if (this.#state !== 'running') return
     const { replica } = this.member
     const leaderId = replica === null ? null : leaderIdOf(replica.state)
+    this.date.check()
     this.#warnings.checkLeader(this.member, leaderId !== null)
     if (leaderId !== null) this.#compareWith(leaderId)
     if (this.#parts.migration?.isPending !== true) this.#activate()

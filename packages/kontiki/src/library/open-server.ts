@@ -179,6 +179,7 @@ export function warnOfOverridden(what: string, settings: object, names: readonly
 export interface GuardedServer
   extends Pick<KontikiServer, 'propose' | 'query' | 'status' | 'on' | 'off'> {
   readonly member: ClusterMember
+  readonly host: Host
   /** The places for connections, which the other ports of the server share. */
   readonly places: SharedPlaces
   /** Whether the server leads, and has not applied all entries of earlier leaders. */

@@ -90,7 +90,9 @@ export interface MemberParts {
   readonly hash: (text: string) => string
   readonly migration?: Migration
   readonly eventLoop?: () => EventLoopStatus
-  readonly measured?: () => Pick<ServerStatus, 'syncs' | 'certificateExpiresAt'>
+  readonly measured?: () => Pick<ServerStatus, 'syncs' | 'certificateExpiresAt' | 'clock'>
+  /** Returns true if it keeps a request, to pass it to `handleClient` again later. */
+  readonly holds?: (request: ClientRequestMessage, reply: Reply) => boolean
   /** Adds to the status of the cluster. */
   readonly described?: (status: ClusterStatus) => ClusterStatus
   readonly events: Partial<ReplicaEvents>
@@ -248,6 +250,7 @@ export class ClusterMember {
   }
 
   handleClient(request: ClientRequestMessage, reply: Reply): void {
+    if (this.#parts.holds?.(request, reply) === true) return
     const isMigrating = this.#parts.migration?.isPending === true && request.kind !== 'adminRequest'
     if ((this.#replica !== null && !this.#isHeld && !isMigrating) || isAboutServer(request)) {
       this.#shown.handleClient(request, reply)

@@ -1,10 +1,13 @@
 /** The connection of a store whose server is in this process. */
 
+import type { Host } from '../host/index.ts'
 import type { ByteClient, KontikiServer } from '../library/index.ts'
 import { onAbort } from '../library/index.ts'
 import type { LogIndex, Term } from '../raft/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import {
+  asksForDate,
+  expiryFeature,
   type KeyRange,
   type KeyValue,
   type ListedResult,
@@ -48,6 +51,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
   readonly machine: StoreMachine
   /** Commands for clients (see `actingFor`) that the cluster has not answered. A batch is one. */
   failedProposals = 0
+  #host: Host | null = null
 
   constructor(
     server: Server,
@@ -65,7 +69,8 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     const upkeep = new StoreUpkeep(machine, historyMs, quotaBytes, historyRevisions, keptQuotaBytes)
     const stopUpkeep = upkeep.start({
       now: () => this.runtime.now(),
-      date: () => this.runtime.date(),
+      date: () => this.#host?.date.now() ?? this.runtime.date(),
+      warn: (code, text) => this.#host?.warn(code, text),
       after: (ms, action) => this.runtime.after(ms, action),
       isLeader: () => server.status().role === 'leader',
       propose: (command, done) => void this.propose(command).then(done, done),
@@ -75,6 +80,20 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
       this.ended(`server ${server.id} was closed`)
     })
     this.#findPresent(term)
+  }
+
+  /** Uses the host of the server for local reads, for warnings, and for the time of day. */
+  useHost(host: Host): void {
+    const { machine } = this
+    this.#host = host
+    this.readFrom(host.member, machine)
+    host.date.start({
+      ownDate: () => this.runtime.date(),
+      loggedDate: () => machine.lastDateMs,
+      needsDate: (command) => {
+        return machine.features.has(expiryFeature) || (command !== null && asksForDate(command))
+      },
+    })
   }
 
   /** Returns a connection for the requests of a client. Its `changes` are not checked. */

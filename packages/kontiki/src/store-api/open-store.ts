@@ -286,7 +286,7 @@ export class RunningStore extends LocalConnection {
     this.tls = parts.tls
     this.disks = parts.disks
     this.#member = parts.guarded.member
-    this.readFrom(this.#member, machine)
+    this.useHost(parts.guarded.host)
   }
 
   /** The running Raft server; null until the member has a cluster. Read only. */

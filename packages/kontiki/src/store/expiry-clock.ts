@@ -63,6 +63,11 @@ export class ExpiryClock {
   }
 }
 
+/** Whether a client's command, with its sender, is valid only with a date. */
+export function asksForDate(bytes: Uint8Array): boolean {
+  return hasDatePrefix(splitPrincipal(bytes)[1])
+}
+
 /** Returns the keys whose present state a query reads. */
 function rangesReadBy(query: StoreQuery | Operation): KeyRange[] {
   if (query.kind === 'range' || query.kind === 'page') return query.revision > 0 ? [] : [query.keys]

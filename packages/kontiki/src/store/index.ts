@@ -26,6 +26,7 @@ export {
   encodeStoreRequest,
 } from './encoding.ts'
 export { expiryFeature } from './expiries.ts'
+export { asksForDate } from './expiry-clock.ts'
 export { checkpointsFeature } from './lease-checkpoints.ts'
 export { isPlainRange } from './ranges.ts'
 export type {
@@ -56,6 +57,7 @@ export type {
 } from './requests.ts'
 export {
   contains,
+  datedRange,
   defaultOperationsMax,
   everyKey,
   firstQuotaBytes,

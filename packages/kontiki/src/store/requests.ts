@@ -96,6 +96,9 @@ export const wholeRange: RangeRequest = {
   countOnly: false,
 }
 
+/** Like {@link wholeRange}, for a query that also reads the expiries. */
+export const datedRange: RangeRequest = { ...wholeRange, withExpiries: true }
+
 /** Sets a key. */
 export interface PutRequest {
   readonly kind: 'put'

@@ -168,6 +168,11 @@ export class StoreMachine implements ByteMachine {
     return this.#leases.values()
   }
 
+  /** The date of the last command with one that this process has applied; 0 if there was none. */
+  get lastDateMs(): Milliseconds {
+    return this.#dateMs
+  }
+
   /** Whether a long command is partly executed. */
   get isExecuting(): boolean {
     return this.#before !== null

@@ -5,6 +5,7 @@
  */
 import type { Steps } from '../base/steps.ts'
 import type { Milliseconds } from '../raft/index.ts'
+import { QuotaWarnings } from './quota-warnings.ts'
 import type { StoreCommand, StoreStats } from './requests.ts'
 import type { StoreMachine } from './store-machine.ts'
 
@@ -29,6 +30,7 @@ interface UpkeepHost {
   /** Starts a timer, and returns the function that cancels it. */
   after(ms: Milliseconds, action: () => void): () => void
   isLeader(): boolean
+  readonly warn?: (code: string, text: string) => void
   /** Calls `done` when the command is applied or has failed. */
   propose(command: StoreCommand, done: () => void): void
 }
@@ -37,6 +39,7 @@ interface UpkeepHost {
 export class StoreUpkeep {
   readonly #machine: StoreMachine
   readonly #compaction: PeriodicCompaction
+  readonly #warnings: QuotaWarnings
   readonly #quotaBytes: number
   readonly #keptQuotaBytes: number
 
@@ -50,6 +53,7 @@ export class StoreUpkeep {
   ) {
     this.#machine = machine
     this.#compaction = new PeriodicCompaction(historyMs, historyRevisions)
+    this.#warnings = new QuotaWarnings(historyMs === Infinity)
     this.#quotaBytes = quotaBytes
     this.#keptQuotaBytes = keptQuotaBytes
   }
@@ -70,6 +74,7 @@ export class StoreUpkeep {
       waiting += commands.length
       for (const command of commands) host.propose(command, () => waiting--)
       expire()
+      if (isTick && host.warn) this.#warnings.check(now, this.#machine.describe(), host.warn)
       const isBehind = free() || this.#machine.hasLeasesDue
       cancel = host.after(isBehind ? 1 : everyMs, () => next(isBehind))
     }
@@ -107,8 +112,10 @@ export class StoreUpkeep {
     let isAwaited = false
     const expire = (): void => {
       if (isProposing) return
+      // A read waits for the next entry, even if the clock has been set back meanwhile.
+      const isNeeded = isAwaited || clock.hasOverdueKeys
       isAwaited = false
-      if (!clock.hasOverdueKeys || !host.isLeader()) return
+      if (!isNeeded || !host.isLeader()) return
       isProposing = true
       host.propose({ kind: 'expire' }, () => {
         isProposing = false

@@ -1,0 +1,56 @@
+/** Chooses the time of day among the clocks of the members, and describes the wrong clocks. */
+import type { Milliseconds, ServerId } from '../raft/index.ts'
+
+/** Two clocks agree if they differ by at most this time. A warning needs twice as much. */
+export const toleranceMs: Milliseconds = 500
+
+/** How far a member's clock is ahead of this server's. The bounds differ by one round trip. */
+export interface ClockReading {
+  readonly id: ServerId
+  readonly leastMs: Milliseconds
+  readonly mostMs: Milliseconds
+}
+
+export function distanceOf(one: ClockReading, other: ClockReading): Milliseconds {
+  return Math.max(0, one.leastMs - other.mostMs, other.leastMs - one.mostMs)
+}
+
+/** Returns the most exact clock with which a quorum agrees. */
+export function clockOfQuorum(
+  clocks: readonly ClockReading[],
+  isQuorum: (ids: ReadonlySet<ServerId>) => boolean,
+): ClockReading | undefined {
+  const agreed = clocks.filter((one) => {
+    const agreeing = clocks.filter((other) => distanceOf(one, other) <= toleranceMs)
+    return isQuorum(new Set(agreeing.map(({ id }) => id)))
+  })
+  return leastBy(agreed, ({ leastMs, mostMs }) => mostMs - leastMs)
+}
+
+/**
+ * Chooses among clocks without a quorum: the nearest to the time of an earlier quorum. If there was
+ * none, the earliest clock is the safest, unless the log already has a later date.
+ */
+export function clockWithoutQuorum(
+  clocks: readonly ClockReading[],
+  earlierMs: Milliseconds | null,
+  loggedMs: Milliseconds,
+): ClockReading | undefined {
+  if (earlierMs !== null) return leastBy(clocks, ({ leastMs }) => Math.abs(leastMs - earlierMs))
+  const possible = clocks.filter(({ mostMs }) => mostMs + toleranceMs >= loggedMs)
+  return leastBy(possible.length > 0 ? possible : clocks, ({ mostMs }) => mostMs)
+}
+
+function leastBy(clocks: readonly ClockReading[], rank: (clock: ClockReading) => number) {
+  return [...clocks].sort((one, other) => rank(one) - rank(other))[0]
+}
+
+/** Returns the text of the warning about a clock that differs from the chosen one. */
+export function skewWarning(wrong: ClockReading, chosen: ClockReading, hasQuorum: boolean): string {
+  const seconds = Math.round(distanceOf(wrong, chosen) / 1000)
+  const side = wrong.leastMs > chosen.leastMs ? 'ahead of' : 'behind'
+  const rest = hasQuorum
+    ? `the majority, by whose time keys expire; set the clock of ${wrong.id}`
+    : `that of ${chosen.id}, by which keys expire until a majority agrees; set both clocks`
+  return `the clock of ${wrong.id} is ${seconds} s ${side} ${rest}, for example with NTP`
+}

@@ -1,0 +1,236 @@
+/**
+ * The time of day of the cluster. Each member regularly reads the clocks of the voters, and
+ * corrects its own time if a majority differs.
+ * docs/decisions/0045-the-majority-has-the-time-of-day.md has the reasons.
+ */
+import type { ClientCore } from '../client/index.ts'
+import type { ClusterMember } from '../member/index.ts'
+import { hasQuorum, type Milliseconds, type ServerId, type Term, votersOf } from '../raft/index.ts'
+import { type Reply, readBarrier, type ServerStatus } from '../replica/index.ts'
+import type { ClientRequestMessage } from '../wire/index.ts'
+import {
+  type ClockReading,
+  clockOfQuorum,
+  clockWithoutQuorum,
+  distanceOf,
+  skewWarning,
+  toleranceMs,
+} from './clock-choice.ts'
+import type { HostParts } from './parts.ts'
+
+/** The timeout of a question about a clock. */
+const askMs = 1000
+
+/** An answer is used until this time after its question. */
+const answerAgeMsMax = 5000
+
+/** Requests wait at most this time for a comparison, and at most this many do. */
+const holdMsMax = 1500
+const heldMax = 10_000
+
+/** The state machine that uses the time of day. Dates are in milliseconds since 1970. */
+interface DateUser {
+  ownDate(): Milliseconds
+  /** The date of the last applied command that had one; 0 if it is unknown. */
+  loggedDate(): Milliseconds
+  /** Whether the state or this command depends on the date. No clock is read before that. */
+  needsDate(command: Uint8Array | null): boolean
+}
+
+interface DatedHost {
+  readonly id: ServerId
+  readonly member: ClusterMember
+  readonly client: ClientCore
+  warn(code: string, text: string): void
+}
+
+interface ClockAnswer {
+  readonly askedAtMs: Milliseconds
+  /** Null for a member of an earlier release. */
+  readonly clock: ClockReading | null
+  /** The correction that the other member's last quorum implies for this server. */
+  readonly correctionMs: Milliseconds | null
+}
+
+export class ClusterDate {
+  readonly #host: DatedHost
+  readonly #parts: HostParts
+  readonly #answers = new Map<ServerId, ClockAnswer>()
+  readonly #held: (readonly [ClientRequestMessage, Reply])[] = []
+  readonly #warned = new Set<ServerId>()
+  /** The members whose answers are awaited. A new set makes those answers void. */
+  #asked = new Set<ServerId>()
+  #user: DateUser | null = null
+  /** What `now` adds to the own clock. */
+  #correctionMs = 0
+  /** The own time of day minus the monotonic time. It changes when the own clock is set. */
+  #originMs = 0
+  #hadQuorum = false
+  #isCompared = false
+  /** The term in which requests have waited in vain. Later requests of that term do not wait. */
+  #waitedInTerm: Term | null = null
+  #cancelHold = (): void => {}
+
+  constructor(host: DatedHost, parts: HostParts) {
+    this.#host = host
+    this.#parts = parts
+  }
+
+  start(user: DateUser): void {
+    this.#user = user
+    this.#originMs = user.ownDate() - this.#parts.clock.now()
+  }
+
+  /** Returns the milliseconds since 1970. */
+  now(): Milliseconds {
+    return Math.floor(this.#ownDate() + this.#correctionMs)
+  }
+
+  get status(): Pick<ServerStatus, 'clock'> {
+    if (this.#user === null) return {}
+    const dateMs = this.#ownDate()
+    return {
+      clock: { dateMs, aheadMs: this.#hadQuorum ? 0 - Math.round(this.#correctionMs) : null },
+    }
+  }
+
+  /** Reads the other clocks, and warns once of each wrong one. Call it every second. */
+  check(): void {
+    if (this.#user?.needsDate(null) !== true) return
+    const { clocks, chosen, isAgreed } = this.#compare()
+    this.#ask()
+    if (clocks.length < 2) return
+    for (const clock of clocks) {
+      const distanceMs = distanceOf(clock, chosen)
+      if (distanceMs <= toleranceMs) this.#warned.delete(clock.id)
+      if (distanceMs <= 2 * toleranceMs || this.#warned.has(clock.id)) continue
+      this.#warned.add(clock.id)
+      this.#host.warn('CLOCK_SKEW', skewWarning(clock, chosen, isAgreed))
+    }
+  }
+
+  /**
+   * Keeps a command or a query until the clocks are compared, after a start or a jump of the own
+   * clock. Returns false if the server may handle the request now. Requests keep their order.
+   */
+  holds(request: ClientRequestMessage, reply: Reply): boolean {
+    const isQuery = request.kind === 'clientQueryRequest' && request.consistency !== 'stale'
+    if (!isQuery && request.kind !== 'clientRequest') return false
+    if (this.#held.length === 0) {
+      if (!this.#mustWait(request)) return false
+      this.#cancelHold = this.#parts.dialer.later(holdMsMax, () => this.release())
+      this.#parts.defer(() => this.#ask())
+    }
+    if (this.#held.push([request, reply]) === heldMax) this.release()
+    return true
+  }
+
+  /** Passes the waiting requests to the server. */
+  release(): void {
+    const { member } = this.#host
+    this.#cancelHold()
+    this.#waitedInTerm = this.#isCompared ? null : (member.replica?.state.currentTerm ?? null)
+    for (const [request, reply] of this.#held.splice(0)) member.handleClient(request, reply)
+  }
+
+  #mustWait(request: ClientRequestMessage): boolean {
+    const state = this.#host.member.replica?.state
+    const command = request.kind === 'clientRequest' ? request.command : null
+    if (state === undefined || this.#user?.needsDate(command) !== true) return false
+    this.#ownDate()
+    if (this.#isCompared || this.#waitedInTerm === state.currentTerm) return false
+    // A follower uses the date only when its own program reads from it.
+    const isLocalRead = 'query' in request && request.query === readBarrier
+    if (state.role.kind !== 'leader' && !isLocalRead) return false
+    this.#compare()
+    return !this.#isCompared
+  }
+
+  /** Reads the own clock. After a jump, `now` continues evenly until other clocks confirm it. */
+  #ownDate(): Milliseconds {
+    const dateMs = this.#user?.ownDate() ?? 0
+    const jumpMs = dateMs - this.#parts.clock.now() - this.#originMs
+    this.#originMs += jumpMs
+    if (Math.abs(jumpMs) > toleranceMs) {
+      this.#correctionMs -= jumpMs
+      this.#answers.clear()
+      this.#asked = new Set()
+      this.#isCompared = false
+      this.#waitedInTerm = null
+    }
+    return dateMs
+  }
+
+  #otherVoters(): ServerId[] {
+    const configuration = this.#host.member.replica?.state.configuration
+    return configuration ? votersOf(configuration).filter((id) => id !== this.#host.id) : []
+  }
+
+  #ask(): void {
+    const { member, client } = this.#host
+    const [ownDateMs, askedAtMs] = [this.#ownDate(), this.#parts.clock.now()]
+    const asked = this.#asked
+    for (const id of this.#otherVoters()) {
+      const address = member.addressOf(id)
+      if (asked.has(id) || address === '') continue
+      asked.add(id)
+      client.call('status', {}, { address, timeoutMs: askMs }, (result) => {
+        const answeredAt = this.#ownDate()
+        asked.delete(id)
+        if (result.error !== null || asked !== this.#asked) return
+        const { dateMs, aheadMs } = parseClock(result.json)
+        const clock = { id, leastMs: dateMs - answeredAt, mostMs: dateMs - ownDateMs }
+        const correctionMs = aheadMs === null ? null : clock.leastMs - aheadMs
+        this.#answers.set(id, {
+          askedAtMs,
+          clock: Number.isFinite(dateMs) ? clock : null,
+          correctionMs,
+        })
+        this.#parts.defer(() => {
+          this.#compare()
+          if (this.#isCompared) this.release()
+        })
+      })
+    }
+  }
+
+  /** Chooses a clock by the recent answers, and corrects the own time by it. */
+  #compare() {
+    const loggedMs = (this.#user?.loggedDate() ?? 0) - this.#ownDate()
+    const configuration = this.#host.member.replica?.state.configuration
+    const [others, oldestMs] = [this.#otherVoters(), this.#parts.clock.now() - answerAgeMsMax]
+    for (const [id, { askedAtMs }] of this.#answers) {
+      if (askedAtMs < oldestMs || !others.includes(id)) this.#answers.delete(id)
+    }
+    const answers = [...this.#answers.values()]
+    const own = { id: this.#host.id, leastMs: 0, mostMs: 0 }
+    const clocks = [own, ...answers.flatMap(({ clock }) => clock ?? [])]
+    const agreed = configuration && clockOfQuorum(clocks, (ids) => hasQuorum(configuration, ids))
+    const reported = answers.find(({ correctionMs }) => correctionMs !== null)?.correctionMs
+    const earlierMs = this.#hadQuorum ? this.#correctionMs : (reported ?? null)
+    const chosen = agreed ?? clockWithoutQuorum(clocks, earlierMs, loggedMs) ?? own
+    const isComplete = answers.length === others.length
+    if (agreed || isComplete || clocks.length > 1 || !this.#hadQuorum) {
+      // A slow answer does not move a correction that lies within its bounds.
+      const isWithin = chosen.leastMs <= this.#correctionMs && this.#correctionMs <= chosen.mostMs
+      if (!isWithin) this.#correctionMs = chosen.leastMs
+    }
+    this.#hadQuorum ||= agreed !== undefined
+    // In a deploy, one member is down, and one of an earlier release reports no clock.
+    const isDecided = answers.some(({ clock }) => clock === null || earlierMs !== null)
+    this.#isCompared = agreed !== undefined || isComplete || isDecided
+    return { clocks, chosen, isAgreed: agreed !== undefined }
+  }
+}
+
+/** Returns the clock in a status. Its date is NaN if the status has no valid one. */
+function parseClock(json: string): NonNullable<ServerStatus['clock']> {
+  try {
+    const { dateMs, aheadMs } = JSON.parse(json).clock
+    if (Number.isFinite(dateMs))
+      return { dateMs, aheadMs: Number.isFinite(aheadMs) ? aheadMs : null }
+  } catch {
+    // A member of an earlier release reports no clock.
+  }
+  return { dateMs: Number.NaN, aheadMs: null }
+}
