@@ -73,6 +73,7 @@ export type {
   StoreOperation,
   StoreTransaction,
   TransactionOutcome,
+  UpdateSettings,
   WatchSettings,
   WithMachines,
 } from './store-api/index.ts'

@@ -56,6 +56,9 @@ import { WatchBeginnings } from './watch-beginnings.ts'
 /** The longest request: a value of 1.5 MiB with its key, as in etcd. */
 export const requestBytesMax: number = 1.5 * 1024 * 1024
 
+/** After a server of an earlier release has refused to read expiries, none are read so long. */
+const noExpiriesMs = 1000
+
 /** How long `close` waits for the holders of locks, whose signals it has aborted. */
 const holdersMs = 5000
 
@@ -134,6 +137,7 @@ export abstract class StoreConnection {
   readonly #spares = new SpareLeases()
   readonly #steps = new StepQueue((step) => this.soon(step))
   #seenRevision = 0
+  #noExpiriesUntilMs = -Infinity
   #closing: Promise<void> | null = null
 
   constructor(
@@ -301,8 +305,17 @@ export abstract class StoreConnection {
   }
 
   async range(query: RangeRequest | PageRequest, settings?: QuerySettings): Promise<RangeResult> {
-    const result = await this.ask(query, settings)
-    return result.kind === 'range' ? result : unexpected(result)
+    const isRefused = query.withExpiries && this.runtime.now() < this.#noExpiriesUntilMs
+    try {
+      const result = await this.ask(isRefused ? { ...query, withExpiries: false } : query, settings)
+      return result.kind === 'range' ? result : unexpected(result)
+    } catch (error) {
+      const isMalformed = error instanceof StoreError && error.code === 'malformed'
+      if (!isMalformed || !query.withExpiries || isRefused) throw error
+      const result = await this.range({ ...query, withExpiries: false }, settings)
+      this.#noExpiriesUntilMs = this.runtime.now() + noExpiriesMs
+      return result
+    }
   }
 
   /**

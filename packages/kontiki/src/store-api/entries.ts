@@ -17,6 +17,11 @@ export interface StoreEntry<Value> {
   readonly modRevision: number
   /** The lease that deletes the key when it ends; 0n if there is none. In JSON it is a string. */
   readonly leaseId: bigint
+  /**
+   * When the key's `ttl` ends, in milliseconds since 1970. Only `get`, `entries` and `observe`
+   * report it. Absent for a key without a `ttl`.
+   */
+  readonly expiresAt?: number
 }
 
 /** Receives the error of a value that cannot be decoded or fails its check, and the value's key. */
@@ -58,6 +63,7 @@ export function decodeEntry<Value>(
   const { createRevision, modRevision, version, leaseId } = stored
   const value = decodeValue(values, stored.key, stored.value)
   const entry = { key, value, createRevision, modRevision, version, leaseId }
+  if (stored.expiresAt !== undefined) Object.assign(entry, { expiresAt: stored.expiresAt })
   return Object.defineProperty(entry, 'toJSON', toJson)
 }
 

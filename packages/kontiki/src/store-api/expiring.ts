@@ -18,6 +18,7 @@ import {
 } from '../store/index.ts'
 import { longDaysMax, type StoreConnection, warnOfMilliseconds } from './connection.ts'
 import { StoreError } from './errors.ts'
+import type { EndOfPut } from './key-end.ts'
 import type { Updates } from './updates.ts'
 
 /** The first refused command asks for the feature. Calls wait so long for its activation, once. */
@@ -38,6 +39,11 @@ export function parseTtl(given: number | string): number {
   }
   const forms = "must be seconds, or a text such as '100ms', '5m' or '1h'"
   throw new OptionError('ttl', `${forms}, above 0 and up to 100 years; it is ${quoted(given)}`)
+}
+
+/** Returns the end of a put for a `ttl`. Null removes the key's expiry and its lease. */
+export function endOfTtl(ttl: number | string | null): EndOfPut {
+  return ttl === null ? { leaseId: 0n } : { leaseId: 0n, ttlMs: parseTtl(ttl) }
 }
 
 export class ExpiringWrites {
@@ -67,6 +73,11 @@ export class ExpiringWrites {
   increment(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
     const send = () => this.#connection.increment(command, settings)
     return this.#ifActive(send, () => this.#incrementByUpdate(command, settings), settings)
+  }
+
+  /** Like `increment`, but a missing key stays missing, and its count is 0. */
+  incrementExisting(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
+    return this.#incrementByUpdate(command, settings, false)
   }
 
   /** Makes an attempt, and calls `fallback` if the cluster refuses it for lack of the feature. */
@@ -128,9 +139,12 @@ export class ExpiringWrites {
   async #incrementByUpdate(
     { key, by, ttlMs }: IncrementRequest,
     settings: ProposeSettings,
+    creates = true,
   ): Promise<number> {
     let count = 0
-    const change = (value: Uint8Array | null): Uint8Array => {
+    const change = (value: Uint8Array | null): Uint8Array | null => {
+      count = 0
+      if (value === null && !creates) return null
       const sum = addToCounter(value, by)
       if (typeof sum === 'string') throw new StoreError(sum)
       count = sum

@@ -32,6 +32,7 @@ export type {
   StoreOperation,
   StoreTransaction,
   TransactionOutcome,
+  UpdateSettings,
   WatchSettings,
 } from './keyspace.ts'
 export { Keyspace } from './keyspace.ts'

@@ -1,6 +1,6 @@
 /** The keys of a store, as programs use them: reads, writes, transactions and watches. */
 import { KontikiError, withSubject } from '../base/errors.ts'
-import { checkNames, OptionError } from '../base/options.ts'
+import { checkNames, checkSwitch, OptionError } from '../base/options.ts'
 import {
   checkFunction,
   checkSignal,
@@ -16,6 +16,7 @@ import {
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
 import {
   type Condition,
+  datedRange,
   type KeyRange,
   type KeyValue,
   keysWithPrefix,
@@ -33,7 +34,8 @@ import {
   type StoreEntry,
   tryDecodeEntry,
 } from './entries.ts'
-import { ExpiringWrites, parseTtl } from './expiring.ts'
+import { StoreError } from './errors.ts'
+import { ExpiringWrites, endOfTtl, parseTtl } from './expiring.ts'
 import { isInternal, tasksPrefix } from './internal-keys.ts'
 import type { Lease } from './lease.ts'
 import { changedOrFailed, patiently } from './retry.ts'
@@ -64,6 +66,17 @@ export interface PutSettings extends ProposeSettings {
 export interface IncrementSettings extends ProposeSettings {
   /** If this call creates the key, the key is deleted after this time, as with `put`. */
   readonly ttl?: number | string | undefined
+  /**
+   * If false, a missing key stays missing, and the call resolves with 0. Use it for a refund to a
+   * counter that may have expired. Default: true.
+   */
+  readonly create?: boolean | undefined
+}
+
+/** Settings of `update`. */
+export interface UpdateSettings extends ProposeSettings {
+  /** Replaces the key's expiry or lease, as `setTtl` does. Default: the key keeps it. */
+  readonly ttl?: number | string | null | undefined
 }
 
 /** Settings of `entries`. */
@@ -196,8 +209,9 @@ interface Writers {
 }
 
 function createWriters(connection: StoreConnection): Writers {
-  const updates = new Updates(connection)
-  return { updates, expiring: new ExpiringWrites(connection, updates) }
+  const updates = new Updates(connection, (...given) => expiring.transaction(...given))
+  const expiring: ExpiringWrites = new ExpiringWrites(connection, updates)
+  return { updates, expiring }
 }
 
 /** All keys of a store, or those with a prefix, with values of one type. */
@@ -255,7 +269,7 @@ export class Keyspace<Value = unknown> {
    * ```
    */
   async get(key: string, settings?: QuerySettings): Promise<StoreEntry<Value> | null> {
-    const query = { ...wholeRange, keys: this.#rangeOf(key) }
+    const query = { ...datedRange, keys: this.#rangeOf(key) }
     const known = optional('get', settings, queryOptions)
     let entry: KeyValue | undefined
     try {
@@ -281,7 +295,7 @@ export class Keyspace<Value = unknown> {
   async *entries(keys: Keys, settings: EntriesSettings = {}): AsyncGenerator<StoreEntry<Value>> {
     const known = knownOptions('entries', settings, ['pageSize', 'internal', ...queryOptions])
     const { pageSize: limit = defaultPageSize, internal, ...querySettings } = known
-    const range = { ...wholeRange, keys: this.#rangeOf(keys), limit }
+    const range = { ...datedRange, keys: this.#rangeOf(keys), limit }
     const isDataOnly = this.#isDataOnly(keys, internal)
     try {
       for await (const entry of this.#connection.entries(range, () => querySettings)) {
@@ -334,6 +348,36 @@ export class Keyspace<Value = unknown> {
   }
 
   /**
+   * Lets a key expire after this time, or never if `ttl` is null. This replaces its expiry or its
+   * lease, and counts as a put of the same value. Resolves with false if the key does not exist.
+   *
+   * @example
+   * ```ts
+   * const exists = await store.setTtl('sessions/9f2', '30d')
+   * ```
+   */
+  async setTtl(
+    key: string,
+    ttl: number | string | null,
+    settings?: ProposeSettings,
+  ): Promise<boolean> {
+    const known = optional('setTtl', settings, proposeOptions) ?? {}
+    try {
+      const put = {
+        kind: 'put',
+        key: this.#bytesOf(key),
+        value: null,
+        withPrevious: false,
+      } as const
+      await this.#writers.expiring.put({ ...put, ...endOfTtl(ttl) }, known)
+      return true
+    } catch (error) {
+      if (error instanceof StoreError && error.code === 'keyNotFound') return false
+      throw this.#named(error, 'setTtl', key)
+    }
+  }
+
+  /**
    * Adds an integer to the integer in a key, and resolves with the sum. A key that does not exist
    * counts as 0. The store adds the number, so concurrent calls never conflict. The key holds
    * decimal digits, which are JSON as well as text; the codec of the values is not used.
@@ -344,14 +388,16 @@ export class Keyspace<Value = unknown> {
    * ```
    */
   async increment(key: string, by: number = 1, settings: IncrementSettings = {}): Promise<number> {
-    const known = knownOptions('increment', settings, ['ttl', ...proposeOptions])
+    const known = knownOptions('increment', settings, ['ttl', 'create', ...proposeOptions])
     try {
+      checkSwitch('create', known.create)
       if (!Number.isSafeInteger(by)) {
         throw new OptionError('by', `must be a safe integer; it is ${quoted(by)}`)
       }
       const end = known.ttl === undefined ? {} : { ttlMs: parseTtl(known.ttl) }
       const command = { kind: 'increment', key: this.#bytesOf(key), by, ...end } as const
-      return await this.#writers.expiring.increment(command, pick(known, proposeOptions))
+      const method = known.create === false ? 'incrementExisting' : 'increment'
+      return await this.#writers.expiring[method](command, pick(known, proposeOptions))
     } catch (error) {
       throw this.#named(error, 'increment', key)
     }
@@ -385,7 +431,8 @@ export class Keyspace<Value = unknown> {
    * Changes a value depending on the current one, which is undefined if the key does not exist. If
    * another client changes the key at the same time, `change` is called again with the new value.
    * `change` must return the new value, or undefined to leave a missing key missing. The key keeps
-   * its lease or its expiry. `timeoutMs` limits the whole call.
+   * its lease or its expiry, unless the call has a `ttl`. If the key ends during a call without
+   * `ttl`, the new value ends with it. `timeoutMs` limits the whole call.
    *
    * @example
    * ```ts
@@ -395,9 +442,9 @@ export class Keyspace<Value = unknown> {
   async update(
     key: string,
     change: (value: Value | undefined) => Value,
-    settings?: ProposeSettings,
+    settings?: UpdateSettings,
   ): Promise<Value> {
-    const known = optional('update', settings, proposeOptions) ?? {}
+    const known = optional('update', settings, ['ttl', ...proposeOptions]) ?? {}
     let value: Value | undefined
     try {
       const bytes = this.#bytesOf(key)
@@ -409,7 +456,8 @@ export class Keyspace<Value = unknown> {
         checkChanged(value)
         return this.#values.encode(value)
       }
-      await this.#writers.updates.run(bytes, { change: changeBytes }, known)
+      const end = known.ttl === undefined ? undefined : endOfTtl(known.ttl)
+      await this.#writers.updates.run(bytes, { change: changeBytes, end }, known)
       return value as Value
     } catch (error) {
       throw this.#named(error, 'update', key)
@@ -522,7 +570,7 @@ export class Keyspace<Value = unknown> {
     const { signal, onError, internal } = knownOptions('observe', settings, observeOptions)
     checkSignal(signal)
     checkFunction('onError', onError)
-    const range = { ...wholeRange, keys: this.#rangeOf(keys), limit: defaultPageSize }
+    const range = { ...datedRange, keys: this.#rangeOf(keys), limit: defaultPageSize }
     const isDataOnly = this.#isDataOnly(keys, internal)
     const read = async (signal: AbortSignal) => {
       const { revision } = await connection.range({ ...range, countOnly: true }, { signal })

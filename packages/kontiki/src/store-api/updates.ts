@@ -8,23 +8,36 @@ import { latin1Decode } from '../base/bytes.ts'
 import { checkSwitch } from '../base/options.ts'
 import { checkTime, KontikiError } from '../client/index.ts'
 import { checkSignal, onAbort, type ProposeSettings } from '../library/index.ts'
-import { type KeyValue, type TransactionRequest, wholeRange } from '../store/index.ts'
+import {
+  datedRange,
+  type KeyValue,
+  type StoreResult,
+  type TransactionRequest,
+  wholeRange,
+} from '../store/index.ts'
 import { putOf, type StoreConnection, unexpected } from './connection.ts'
+import { StoreError } from './errors.ts'
+import { type EndOfPut, KeyEnd } from './key-end.ts'
 import { UpdateTurns } from './update-turns.ts'
 
 /** One change of a key. Its functions are called again after each conflict. */
 export interface Update {
   /** Returns the new value, or null for no change. It receives null if the key does not exist. */
   change(value: Uint8Array | null): Uint8Array | null
+  /** Replaces the key's lease or expiry. Default: the key keeps it. */
+  readonly end?: EndOfPut | undefined
   /** Returns the lease for the key, if this update creates the key. Default: none. */
   leaseOfNewKey?(settings: ProposeSettings): Promise<bigint>
 }
+
+type Transact = (command: TransactionRequest, settings: ProposeSettings) => Promise<StoreResult>
 
 /** An update whose caller waits. */
 interface Call {
   readonly update: Update
   /** The async context of the caller, in which its function runs and its spans begin. */
   readonly context: AsyncResource
+  readonly startedAtMs: number
   deadlineMs(): number
   readonly session: boolean | undefined
   /** The round that has taken the call; null while the call is in the queue. */
@@ -37,6 +50,7 @@ interface Call {
 interface Queue {
   readonly key: Uint8Array
   readonly name: string
+  readonly end: KeyEnd
   readonly calls: Set<Call>
   /** When the cluster last answered a write of these updates. */
   answeredAtMs: number
@@ -75,11 +89,13 @@ const giveWayMs = 1000
 
 export class Updates {
   readonly #connection: StoreConnection
+  readonly #transact: Transact
   readonly #turns: UpdateTurns
   /** Each key that has a round in progress has a queue. */
   readonly #queues = new Map<string, Queue>()
 
-  constructor(connection: StoreConnection) {
+  constructor(connection: StoreConnection, transact: Transact) {
+    this.#transact = transact
     this.#connection = connection
     this.#turns = new UpdateTurns(connection)
   }
@@ -109,7 +125,7 @@ export class Updates {
         else reject(failure.error)
       }
       const context = new AsyncResource('kontiki.update')
-      const call: Call = { update, context, deadlineMs, session, round: null, settle }
+      const call: Call = { update, context, startedAtMs, deadlineMs, session, round: null, settle }
       const checkDeadline = (): void => {
         const leftMs = deadlineMs() - runtime.now()
         // The request of the round fails at the same time, with an error that names the servers.
@@ -168,34 +184,40 @@ export class Updates {
   async #write(key: Uint8Array, round: Round): Promise<void> {
     const connection = this.#connection
     const read = { ...wholeRange, keys: { kind: 'key', key } } as const
-    const reading = this.#send(round, 'range', (limits) => connection.range(read, limits))
+    const reading = this.#send(round, 'range', (limits) => {
+      return connection.range({ ...datedRange, keys: read.keys }, limits)
+    })
     const [present] = await Promise.all([reading, this.#giveWay(round)])
     let [entry] = present.entries
+    round.queue.end.read(present, connection.runtime.now())
     for (;;) {
       const session = [...round.calls].some((call) => call.session !== false)
       const callsBefore = round.calls.size
-      const { value, first, failures } = compute(round.calls, entry)
-      if (value !== null) {
-        // An existing key keeps its lease or its expiry.
-        let leaseId = entry === undefined ? 0n : null
-        if (entry === undefined && first?.leaseOfNewKey !== undefined) {
-          leaseId = await first.leaseOfNewKey(this.#limitsOf(round))
-        }
+      const { value, changes, failures } = compute(round.calls, entry)
+      let end = value === null ? null : this.#endOf(round.queue, changes, entry)
+      if (entry === undefined && changes[0]?.update.leaseOfNewKey !== undefined && !end?.ttlMs) {
+        end = { leaseId: await changes[0].update.leaseOfNewKey(this.#limitsOf(round)) }
+      }
+      if (value !== null && end !== null) {
         // The value must not contain the change of a call that has given up meanwhile.
         if (round.calls.size !== callsBefore) continue
         const operand = entry?.modRevision ?? 0
         const command: TransactionRequest = {
           kind: 'transaction',
           conditions: [{ keys: read.keys, comparison: 'equal', target: 'modRevision', operand }],
-          success: [putOf(key, value, leaseId)],
+          success: [Object.assign(putOf(key, value, null), end)],
           failure: [read],
         }
         round.isWriting = true
         const result = await this.#send(round, 'transaction', (limits) => {
-          return connection.propose(command, { ...limits, session })
-        })
+          return this.#transact(command, { ...limits, session })
+        }).catch(changes[0]?.update.leaseOfNewKey === undefined ? unlessLeaseEnded : null)
         round.isWriting = false
         round.queue.answeredAtMs = connection.runtime.now()
+        if (result === null) {
+          round.queue.end.leaseEnded(connection.runtime.now())
+          continue
+        }
         if (result.kind !== 'transaction') return unexpected(result)
         if (!result.succeeded) {
           const [found] = result.results
@@ -204,11 +226,19 @@ export class Updates {
           await this.#giveWay(round)
           continue
         }
+        round.queue.end.stored(end, connection.runtime.now())
       }
       // A function may have thrown because of an earlier change, which counts only now.
       for (const call of round.calls) call.settle(failures.get(call))
       return
     }
+  }
+
+  /** Returns the lease or the expiry of a new value; null if that value would end at once. */
+  #endOf(queue: Queue, changes: readonly Call[], entry: KeyValue | undefined): EndOfPut | null {
+    const given = changes.findLast(({ update }) => update.end !== undefined)?.update.end
+    if (given !== undefined || entry !== undefined) return given ?? { leaseId: null }
+    return queue.end.ofNewKey((changes.at(-1) as Call).startedAtMs, this.#connection.runtime.now())
   }
 
   /** Sends a request of a round. The trace of each call gets a span for it. */
@@ -251,17 +281,17 @@ export class Updates {
 }
 
 function emptyQueue(key: Uint8Array, name: string): Queue {
-  return { key, name, calls: new Set(), answeredAtMs: 0, urgentAtMs: Infinity }
+  return { key, name, end: new KeyEnd(), calls: new Set(), answeredAtMs: 0, urgentAtMs: Infinity }
 }
 
 /**
  * Applies the changes of calls in their order. `value` is null if no function has made a change.
- * `first` is the first update that has made one.
+ * `changes` has the calls that have made one.
  */
 function compute(calls: ReadonlySet<Call>, entry: KeyValue | undefined) {
   const failures = new Map<Call, { readonly error: unknown }>()
   let value: Uint8Array | null = null
-  let first: Update | undefined
+  const changes: Call[] = []
   for (const call of calls) {
     try {
       const before: Uint8Array | null = value ?? entry?.value ?? null
@@ -270,12 +300,12 @@ function compute(calls: ReadonlySet<Call>, entry: KeyValue | undefined) {
       )
       if (changed === null) continue
       value = changed
-      first ??= call.update
+      changes.push(call)
     } catch (error) {
       failures.set(call, { error })
     }
   }
-  return { value, first, failures }
+  return { value, changes, failures }
 }
 
 interface Ending {
@@ -294,6 +324,11 @@ function giveUp(call: Call, { code, problem, cause }: Ending): void {
     : (['notApplied', 'had no effect'] as const)
   call.settle({ error: new KontikiError(code, outcome, `${problem} (${effect})`, cause) })
   if (round?.calls.size === 0) round.abandoned.abort()
+}
+
+function unlessLeaseEnded(error: unknown): null {
+  if (error instanceof StoreError && error.code === 'leaseNotFound') return null
+  throw error
 }
 
 function isAboutSize(error: unknown): boolean {
