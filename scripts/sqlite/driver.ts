@@ -18,10 +18,7 @@ const compileMsMax = 15 * 60_000
 export async function provideDriver(): Promise<string | null> {
   if (Number.parseInt(process.versions.node, 10) >= 24) return null
   const done = join(installed, `build/.for-${process.versions.modules}`)
-  const lock = join(folder, 'compiling')
-  // Test files run at the same time.
-  await waitFor('no other process compiles the driver', () => takeLock(lock), compileMsMax)
-  try {
+  return withLock(join(folder, 'compiling'), async () => {
     if (!existsSync(done)) {
       const npm = (cwd: string, ...args: string[]) => promisify(execFile)('npm', args, { cwd })
       await npm(folder, 'ci', '--ignore-scripts', '--prefix', folder)
@@ -33,6 +30,14 @@ export async function provideDriver(): Promise<string | null> {
     mkdirSync(dirname(link), { recursive: true })
     if (!existsSync(link)) symlinkSync(installed, link, 'dir')
     return installed
+  })
+}
+
+/** Runs an installation in one process at a time, because test files run in parallel. */
+export async function withLock<Result>(lock: string, work: () => Promise<Result>): Promise<Result> {
+  await waitFor(`no other process has ${lock}`, () => takeLock(lock), compileMsMax)
+  try {
+    return await work()
   } finally {
     rmSync(lock, { recursive: true })
   }

@@ -9,11 +9,15 @@ import type { DrizzleConfig } from 'drizzle-orm'
 import type { MigrationConfig, readMigrationFiles } from 'drizzle-orm/migrator'
 import type { BaseSQLiteDatabase } from 'drizzle-orm/sqlite-core'
 import type { drizzle as openProxy, SqliteRemoteDatabase } from 'drizzle-orm/sqlite-proxy'
-import { drizzleCallbacks, drizzleResult } from './adapters/drizzle-callbacks.ts'
+import {
+  type DrizzleResult,
+  drizzleResult,
+  sharedConnection,
+} from './adapters/drizzle-callbacks.ts'
+import { DrizzleTransaction } from './adapters/drizzle-transactions.ts'
 import {
   checkDatabase,
   migrationSettings,
-  type Pragmas,
   Session,
   transactionControl,
 } from './adapters/session.ts'
@@ -28,6 +32,7 @@ export type DrizzleDatabase<Schema extends Record<string, unknown> = Record<stri
   SqliteRemoteDatabase<Schema> & { readonly $client: Database }
 
 type Builder = Pick<BaseSQLiteDatabase<'async', unknown>, 'all' | 'get'>
+type Raw = Parameters<Builder['all']>[0]
 type Execute = (sql: string, params: Params) => Promise<Table>
 
 /**
@@ -62,31 +67,31 @@ export function drizzle<Schema extends Record<string, unknown> = Record<string, 
   settings: TransactionSettings = {},
 ): DrizzleDatabase<Schema> {
   checkDatabase('drizzle', db)
-  const proxy = proxyDriver()
-  const [withoutTransaction, batch] = drizzleCallbacks(db)
-  const pragmas: Pragmas = { foreignKeys: true }
+  const session = new Session(db, settings)
   const open = (execute: Execute): SqliteRemoteDatabase<Schema> =>
-    proxy(async (sql, params, how) => drizzleResult(await execute(sql, params), how), batch, config)
-  const shared = new Session(db, settings, pragmas)
+    proxyDriver()(
+      async (sql, params, method) => drizzleResult(await execute(sql, params), method),
+      async (batch) => {
+        const tables = await session.tables(batch)
+        return tables.map((table, i) => drizzleResult(table, batch[i]?.method))
+      },
+      config,
+    )
   const alone: Execute = async (sql, params) => {
-    if (transactionControl(sql) !== null) await withoutTransaction(sql, params, 'run')
-    return shared.table(sql, params)
+    if (transactionControl(sql) !== null) throw sharedConnection(sql)
+    return session.table(sql, params)
   }
   const orm = withObjectRows(open(alone), alone, config)
   // A proxy sends all statements to one callback, so each transaction needs a proxy of its own.
-  orm.transaction = (work, options) => {
-    const session = new Session(db, settings, pragmas)
-    const execute: Execute = (sql, params) => session.execute(sql, params)
-    type Work = Parameters<typeof orm.transaction>[0]
-    const adapted = (inner: Work): Work => {
-      return (tx) => {
-        const nest = tx.transaction.bind(tx)
-        tx.transaction = ((nested: Work) => nest(adapted(nested))) as typeof nest
-        return inner(withObjectRows(tx, execute, config))
-      }
-    }
-    return open(execute).transaction(adapted(work) as typeof work, options)
+  const runIn = (transaction: DrizzleTransaction): typeof orm.transaction => {
+    const execute: Execute = (sql, params) => transaction.table(sql, params)
+    return (work, options) =>
+      open(execute).transaction((tx) => {
+        tx.transaction = (inner) => transaction.nest((nested) => runIn(nested)(inner))
+        return work(withObjectRows(tx, execute, config))
+      }, options)
   }
+  orm.transaction = (...all) => runIn(new DrizzleTransaction(() => session.begin()))(...all)
   return Object.assign(orm, { $client: db })
 }
 
@@ -101,12 +106,15 @@ function withObjectRows<Orm extends Builder>(
       async (sql, params, method) => {
         const table = await execute(sql, params)
         const rows = table.rows.map((row) => objectOf(table.columns, row))
-        return drizzleResult({ ...table, rows }, method)
+        return drizzleResult(table, method, rows)
       },
       { casing, logger } as DrizzleConfig,
     )
-  orm.all = (query) => raw().all(query)
-  orm.get = (query) => raw().get(query)
+  // In a batch, the query receives the result of the ORM's own proxy.
+  const mapAll = ({ columns, rows }: Table) => rows.map((row) => objectOf(columns, row))
+  const mapFirst = ({ columns, rows: row }: DrizzleResult) => row && objectOf(columns, row)
+  orm.all = <Row>(query: Raw) => Object.assign(raw().all<Row>(query), { mapResult: mapAll })
+  orm.get = <Row>(query: Raw) => Object.assign(raw().get<Row>(query), { mapResult: mapFirst })
   return orm
 }
 

@@ -1,6 +1,6 @@
 /** What the shell and the simulator need. It is not for users. */
 
-export { Session } from './adapters/session.ts'
+export { ShellSession } from './adapters/shell-session.ts'
 export { loadLeadingDump, type ScriptStatement } from './client/dump.ts'
 export { isRead, splitScript, tokensOf } from './engine/sql-text.ts'
 export { malformed } from './engine/values.ts'

@@ -1,38 +1,17 @@
-/** Knex, Prisma and better-auth. The folder `orms` locks their versions, and this installs them. */
-import { execFile } from 'node:child_process'
-import { existsSync } from 'node:fs'
-import { createRequire } from 'node:module'
-import { join } from 'node:path'
-import { promisify } from 'node:util'
+/** Knex, Prisma, better-auth and the latest Kysely. */
 import { integer, sqliteTable, text } from 'drizzle-orm/sqlite-core'
 import * as kysely from 'kysely'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { drizzle } from '../src/drizzle.ts'
 import { type Database, knexConfig, kyselyDialect, prismaAdapter } from '../src/index.ts'
+import { Copy } from './copy.ts'
 import { migratedShop, openInstances, raisePrice, shop, wholeShop } from './instances.ts'
+import { loadLibraries, prismaSchema, type Untyped } from './orm-libraries.ts'
 
-// biome-ignore lint/suspicious/noExplicitAny: the libraries are installed only for this test
-type Untyped = any
-
-const folder = join(import.meta.dirname, 'orms')
-const env = {
-  ...process.env,
-  npm_config_local_prefix: undefined,
-  CHECKPOINT_DISABLE: '1',
-  // `prisma generate` does not run this engine, but downloads it unless the variable names a file.
-  PRISMA_SCHEMA_ENGINE_BINARY: process.execPath,
-}
-const run = (file: string, ...args: string[]) =>
-  promisify(execFile)(file, args, { cwd: folder, env })
 let libraries: Untyped
 
 beforeAll(async () => {
-  await provideDriver()
-  if (!existsSync(join(folder, 'node_modules/.package-lock.json'))) {
-    await run('npm', 'ci', '--ignore-scripts', '--no-audit', '--prefix', folder)
-  }
-  libraries = await import(join(folder, 'libraries.mjs'))
+  libraries = await loadLibraries()
 }, 900_000)
 
 function openKnex(db: Database): Untyped {
@@ -108,18 +87,55 @@ test('transactions of Knex are isolated, nest and roll back', async () => {
   expect(await knex('users').where({ name: 'Eve' }).pluck('age')).toEqual([null])
 })
 
-const prismaSchema = `
-  CREATE TABLE "User" ("id" INTEGER NOT NULL PRIMARY KEY AUTOINCREMENT, "name" TEXT NOT NULL,
-    "visits" INTEGER NOT NULL DEFAULT 0, "born" DATETIME, "isAdmin" BOOLEAN, "large" BIGINT,
-    "price" DECIMAL, "score" REAL, "photo" BLOB, "data" JSONB);
-  CREATE UNIQUE INDEX "User_name_key" ON "User"("name");
-  CREATE TABLE "Post" ("id" INTEGER NOT NULL PRIMARY KEY AUTOINCREMENT,
-    "authorId" INTEGER NOT NULL REFERENCES "User" ("id") ON DELETE CASCADE)`
+test("Knex's hook afterCreate runs the calls of both SQLite drivers", async () => {
+  const { db } = new Copy({ migrations: [shop] })
+  const keysAfter = async (afterCreate: (connection: Untyped, done: Untyped) => void) => {
+    const config = knexConfig(db, libraries.knex)
+    const pool = { ...config.pool, afterCreate }
+    const knex = libraries.knex({ ...config, pool, log: { warn() {} } })
+    onTestFinished(() => knex.destroy())
+    return (await knex.raw('PRAGMA foreign_keys'))[0].foreign_keys
+  }
+  const withoutCallback = (call: (connection: Untyped) => void) =>
+    keysAfter((own, done) => {
+      call(own)
+      done()
+    })
+  expect(await keysAfter((own, done) => own.run('PRAGMA foreign_keys = ON', done))).toBe(1)
+  const tuning = 'PRAGMA journal_mode = WAL; PRAGMA busy_timeout = 5000; PRAGMA foreign_keys = 0'
+  expect(await keysAfter((own, done) => own.exec(tuning, done))).toBe(0)
+  expect(await withoutCallback((own) => own.pragma('foreign_keys = OFF'))).toBe(0)
+  await withoutCallback((own) => own.prepare('UPDATE prices SET amount = ?').run(6))
+  expect(await db.all('SELECT * FROM prices')).toEqual([{ amount: 6 }])
+  await expect(withoutCallback((own) => own.pragma('query_only = 1'))).rejects.toThrow('query_only')
+  await expect(withoutCallback((own) => own.loadExtension('x'))).rejects.toThrow('afterCreate')
+})
+
+test('the latest Kysely migrates and streams', async () => {
+  const { latestKysely, Migrator } = libraries
+  const { db } = new Copy({ migrations: [shop] })
+  const builder = new latestKysely.Kysely({ dialect: kyselyDialect(db, latestKysely) })
+  const up = (own: Untyped) => own.insertInto('prices').values({ amount: 6 }).execute()
+  const provider = { getMigrations: async () => ({ 1: { up } }) }
+  const { results } = await new Migrator({ db: builder, provider }).migrateToLatest()
+  expect(results).toMatchObject([{ status: 'Success' }])
+  const amounts = []
+  for await (const row of builder.selectFrom('prices').selectAll().stream())
+    amounts.push(row.amount)
+  expect(amounts).toEqual([5, 6])
+})
+
+test('raw queries of Drizzle have the same rows in a batch as alone', async () => {
+  const orm = drizzle(new Copy().db)
+  const [one, none] = ['SELECT 1 AS a, 2 AS b', 'SELECT 1 WHERE 0']
+  const queries = [orm.all(one), orm.get(one), orm.get(none), orm.values(one)] as const
+  const expected = [[{ a: 1, b: 2 }], { a: 1, b: 2 }, undefined, [[1, 2]]]
+  expect(await Promise.all(queries)).toEqual(expected)
+  expect(await orm.batch(queries)).toEqual(expected)
+})
 
 test('Prisma stores each type, has its error codes, and runs transactions', async () => {
-  await run(process.execPath, 'node_modules/prisma/build/index.js', 'generate', '--no-hints')
-  const generated = join(folder, 'node_modules/.generated')
-  const { PrismaClient, Prisma } = createRequire(import.meta.url)(generated)
+  const { PrismaClient, Prisma } = libraries
   const transactionOptions = { maxWait: 60_000, timeout: 60_000 }
   const clients = (await openInstances([prismaSchema])).map((db) => {
     return new PrismaClient({ adapter: prismaAdapter(db, { holdMs: 60_000 }), transactionOptions })

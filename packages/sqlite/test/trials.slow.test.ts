@@ -6,7 +6,7 @@ import { openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../test/harness/waiting.ts'
-import { Session } from '../src/adapters/session.ts'
+import { ShellSession } from '../src/adapters/shell-session.ts'
 import { decodeCommand } from '../src/engine/commands.ts'
 import { isRequest } from '../src/engine/requests.ts'
 import { decodeResponse, encode, malformed } from '../src/engine/values.ts'
@@ -168,7 +168,7 @@ test('exec accepts a query with a large result', async () => {
 
 test("a session's last_insert_rowid() needs a transaction, where it has a value", async () => {
   const copy = new Copy({ migrations: ['CREATE TABLE t (id INTEGER PRIMARY KEY, parent)'] })
-  const session = new Session(copy.db)
+  const session = new ShellSession(copy.db)
   const child = 'INSERT INTO t (parent) VALUES (last_insert_rowid())'
   await expect(session.execute(child)).rejects.toThrow('put BEGIN before the insert')
   for (const sql of ['BEGIN', 'INSERT INTO t VALUES (20, NULL)', child, 'COMMIT']) {

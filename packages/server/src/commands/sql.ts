@@ -8,7 +8,7 @@ import {
   SqlError,
   type SqlValue,
 } from '@kontiki/sqlite'
-import { loadLeadingDump, malformed, Session } from '@kontiki/sqlite/internal'
+import { loadLeadingDump, malformed, ShellSession } from '@kontiki/sqlite/internal'
 import { Command, Option } from 'commander'
 import { connectStore, KontikiError, type OperationSettings } from 'kontiki'
 import { printable } from 'kontiki/internal/base/printable.js'
@@ -34,7 +34,7 @@ interface SqlFlags extends ClusterFlags {
 
 interface Shell {
   readonly db: Database
-  readonly session: Session
+  readonly session: ShellSession
   readonly flags: SqlFlags
 }
 
@@ -69,11 +69,11 @@ export function sqlCommand(): Command {
     .action(async (sql: string | undefined, flags: SqlFlags) => {
       const [db, connection] = connect(flags)
       const isPrompt = sql === undefined && process.stdin.isTTY
-      const shell = { db, session: new Session(db), flags }
+      const shell = { db, session: new ShellSession(db), flags }
       try {
         await (isPrompt ? runPrompt(shell) : runScript(shell, sql))
       } finally {
-        await shell.session.rollback()
+        await shell.session.execute('ROLLBACK')
         await connection.close()
       }
     })

@@ -1,6 +1,6 @@
 /** The callbacks of Drizzle's driver `sqlite-proxy`. */
 import type { Database } from '../client/database.ts'
-import { refusal } from '../engine/errors.ts'
+import { refusal, type SqlError } from '../engine/errors.ts'
 import type { Params, Table } from '../engine/values.ts'
 import { transactionControl } from './session.ts'
 
@@ -11,11 +11,19 @@ export interface DrizzleResult extends Omit<Table, 'rows'> {
   rows: unknown[]
 }
 
+/** In a transaction, a count can cause a conflict once it is read. So this copies its getter. */
 export function drizzleResult(
-  table: Omit<Table, 'rows'> & { readonly rows: readonly unknown[] },
+  table: Table,
   method?: DrizzleMethod,
+  rows: readonly unknown[] = table.rows,
 ): DrizzleResult {
-  return { ...table, rows: (method === 'get' ? table.rows[0] : table.rows) as unknown[] }
+  const result = Object.defineProperties({}, Object.getOwnPropertyDescriptors(table))
+  return Object.assign(result, { rows: method === 'get' ? rows[0] : rows }) as DrizzleResult
+}
+
+export function sharedConnection(sql: string): SqlError {
+  const advice = 'create the ORM with drizzle(db) of kontiki/drizzle, and call its transaction()'
+  return refusal(`${sql.toUpperCase()} on a connection that all callers share`, advice)
 }
 
 /**
@@ -32,11 +40,8 @@ export function drizzleCallbacks(
 ] {
   return [
     async (sql, params, method) => {
-      if (transactionControl(sql) === null)
-        return drizzleResult(await db.table(sql, params), method)
-      const advice =
-        'create the ORM with drizzle(db) of kontiki/drizzle, and call its transaction()'
-      throw refusal(`${sql.toUpperCase()} on a connection that all callers share`, advice)
+      if (transactionControl(sql) !== null) throw sharedConnection(sql)
+      return drizzleResult(await db.table(sql, params), method)
     },
     async (batch) => {
       return (await db.tables(batch)).map((table, i) => drizzleResult(table, batch[i]?.method))

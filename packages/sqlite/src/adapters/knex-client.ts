@@ -1,14 +1,14 @@
 /** A client for Knex. It extends the client for SQLite of the version that a program has. */
 import type { Database } from '../client/database.ts'
-import type { TransactionSettings } from '../client/transaction.ts'
+import type { OpenTransaction, TransactionSettings } from '../client/transaction.ts'
 import { refusal } from '../engine/errors.ts'
 import { objectOf, type Params, type Table } from '../engine/values.ts'
+import { HookConnection } from './knex-hook.ts'
 import {
   checkDatabase,
   foreignKeysOff,
   migrationSettings,
   noResult,
-  type Pragmas,
   Session,
   transactionControl,
 } from './session.ts'
@@ -25,6 +25,19 @@ export interface KnexConfig {
 interface KnexQuery {
   readonly sql: string
   readonly bindings?: readonly unknown[]
+  readonly method?: string
+}
+
+interface KnexTransaction {
+  readonly transactor: { readonly executionPromise: Promise<unknown> }
+  /** The status is 1 for COMMIT and RELEASE, and 2 for a rollback. */
+  query(connection: Connection, sql: string, status?: 1 | 2, value?: unknown): Promise<unknown>
+}
+
+interface KnexClient {
+  acquireConnection(): Promise<Connection>
+  releaseConnection(connection: Connection): Promise<void>
+  transaction(...all: unknown[]): KnexTransaction
 }
 
 /**
@@ -44,27 +57,47 @@ export function knexConfig(
   checkDatabase('knexConfig', db)
   // Without a connection, Knex loads no driver and opens no pool.
   const { client } = knex({ client: 'sqlite3', useNullAsDefault: true })
-  const pragmas: Pragmas = { foreignKeys: true }
-  class KontikiClient extends (client.constructor as new () => object) {
+  const session = new Session(db, settings)
+  class KontikiClient extends (client.constructor as new () => KnexClient) {
     _driver(): object {
       return {}
     }
 
     async acquireRawConnection(): Promise<Connection> {
-      return new Connection(new Session(db, settings, pragmas))
+      return new Connection(session)
     }
 
-    destroyRawConnection({ session }: Connection): Promise<void> {
-      return session.rollback()
+    async destroyRawConnection(connection: Connection): Promise<void> {
+      await connection.control('rollback')
+    }
+
+    override async acquireConnection(): Promise<Connection> {
+      return Object.assign(await super.acquireConnection(), { session: session.acquire() })
+    }
+
+    override releaseConnection(connection: Connection): Promise<void> {
+      session.release(connection.session)
+      return super.releaseConnection(connection)
+    }
+
+    override transaction(...all: unknown[]): KnexTransaction {
+      return withCommitErrors(super.transaction(...all))
     }
 
     async _query(connection: Connection, query: KnexQuery): Promise<KnexQuery> {
       // Knex binds undefined for a column that one of several inserted rows lacks.
       const params = query.bindings?.map((one) => (one instanceof Date ? +one : (one ?? null)))
-      const table = await connection.execute(query.sql, params as Params)
+      const table = await connection.execute(query, params as Params)
       return Object.assign(query, {
         response: table.rows.map((row) => objectOf(table.columns, row)),
-        context: { lastID: table.lastInsertRowid, changes: table.changes },
+        context: {
+          get lastID() {
+            return table.lastInsertRowid
+          },
+          get changes() {
+            return table.changes
+          },
+        },
       })
     }
   }
@@ -75,6 +108,30 @@ export function knexConfig(
     // A connection is only an object. The pool limits the queries that are in progress.
     pool: { min: 0, max: 256 },
   }
+}
+
+/** Knex's own `commit()` resolves even if COMMIT has failed, or if it follows a rollback. */
+function withCommitErrors(transaction: KnexTransaction): KnexTransaction {
+  const query = transaction.query.bind(transaction)
+  let firstEnd: 1 | 2 | undefined
+  transaction.query = (connection, sql, status, value) => {
+    firstEnd ??= status
+    const sent = query(connection, sql, status, value)
+    if (status !== 1) return sent
+    const committed = sent.then(async (response) => {
+      await transaction.transactor.executionPromise
+      if (firstEnd === 2) throw rolledBack()
+      return response
+    })
+    // A program may await the promise of the whole transaction instead.
+    committed.catch(() => {})
+    return committed
+  }
+  return transaction
+}
+
+function rolledBack(): Error {
+  return refusal('this call', 'its transaction was rolled back')
 }
 
 /** The first statement in a transaction of the migrator. */
@@ -102,47 +159,49 @@ const racingStatements: readonly (readonly [RegExp, string])[] = [
   ],
 ]
 
-class Connection {
-  readonly session: Session
+class Connection extends HookConnection {
   /** Knex sets this property while one of its transactions has the connection. */
   declare readonly __knexTxId?: string
-  /** BEGIN waits for the first statement, which shows whether a migration begins. */
-  #state: 'idle' | 'announced' | Promise<void> = 'idle'
+  /**
+   * `announced`: BEGIN waits for the first statement, which shows whether a migration begins.
+   * `undone`: a raw ROLLBACK has ended the transaction, and Knex has not noticed that.
+   */
+  #state: 'idle' | 'announced' | 'undone' | Promise<OpenTransaction> = 'idle'
 
-  constructor(session: Session) {
-    this.session = session
-  }
-
-  async execute(given: string, params?: Params): Promise<Table> {
-    const { session } = this
+  async execute({ sql: given, method }: KnexQuery, params?: Params): Promise<Table> {
     // A raw BEGIN is refused, because its connection would return to the pool.
     const isKnexs = this.__knexTxId !== undefined || this.#state !== 'idle'
     const control = isKnexs ? transactionControl(given) : null
-    if (control !== null) return this.#control(control)
+    if (control !== null) return this.control(control, method === 'raw')
     const sql = racingStatements.reduce((text, [old, safe]) => text.replace(old, safe), given)
+    if (this.#state === 'undone') throw rolledBack()
+    if (this.#state === 'idle') return this.ready().then((session) => session.table(sql, params))
     if (this.#state === 'announced') {
-      this.#state = session.begin(takesMigrationLock.test(sql) ? migrationSettings : {})
+      const settings = takesMigrationLock.test(sql) ? migrationSettings : {}
+      this.#state = this.ready().then((session) => session.begin(settings))
     }
-    await this.#state
-    if (!rebuildsTable.test(sql)) return session.table(sql, params)
+    const transaction = await this.#state
     // In a transaction, Knex leaves foreign keys on, and dropping the old table would cascade.
-    await session.exec(foreignKeysOff)
-    await session.exec(sql, params)
+    if (!rebuildsTable.test(sql)) return transaction.table(sql, params)
+    await transaction.exec(foreignKeysOff)
+    await transaction.exec(sql, params)
     return noResult
   }
 
-  async #control(control: 'begin' | 'commit' | 'rollback'): Promise<Table> {
+  async control(control: 'begin' | 'commit' | 'rollback', isRaw = false): Promise<Table> {
     const state = this.#state
     if (control === 'begin') {
-      if (state !== 'idle') throw refusal('BEGIN in a transaction', 'nest one with transaction()')
+      const isOpen = state !== 'idle' && state !== 'undone'
+      if (isOpen) throw refusal('BEGIN in a transaction', 'nest one with transaction()')
       this.#state = 'announced'
       return noResult
     }
-    this.#state = 'idle'
+    this.#state = isRaw && control === 'rollback' ? 'undone' : 'idle'
+    if (state === 'undone' && control === 'commit') throw rolledBack()
     if (typeof state === 'string') return noResult
     // The first statement has already reported a failure to begin.
-    await (control === 'commit' ? state : state.catch(() => {}))
-    await this.session[control]()
+    const transaction = await (control === 'commit' ? state : state.catch(() => null))
+    await transaction?.[control]()
     return noResult
   }
 }

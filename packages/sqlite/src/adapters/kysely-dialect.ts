@@ -1,25 +1,30 @@
 /** A dialect for Kysely. It does not import Kysely, so it fits the version that a program has. */
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Database } from '../client/database.ts'
-import type { TransactionSettings } from '../client/transaction.ts'
+import type { OpenTransaction, TransactionSettings } from '../client/transaction.ts'
 import { quotedName } from '../engine/driver.ts'
-import { refusal, SqlError } from '../engine/errors.ts'
+import { SqlError } from '../engine/errors.ts'
 import { isRead } from '../engine/sql-text.ts'
 import { objectOf, type Params, type Table } from '../engine/values.ts'
 import {
+  alreadyOpen,
   checkDatabase,
   migrationSettings,
   noResult,
-  type Pragmas,
   Session,
   transactionControl,
 } from './session.ts'
 
+interface KyselyQuery {
+  sql: string
+  parameters: readonly unknown[]
+}
+
 interface KyselyConnection {
-  executeQuery<Shape>(query: {
-    sql: string
-    parameters: readonly unknown[]
-  }): Promise<{ rows: Shape[]; numAffectedRows: bigint; insertId: bigint }>
-  streamQuery(): never
+  executeQuery<Shape>(
+    query: KyselyQuery,
+  ): Promise<{ rows: Shape[]; numAffectedRows: bigint; insertId: bigint }>
+  streamQuery<Shape>(query: KyselyQuery): AsyncIterableIterator<{ rows: Shape[] }>
 }
 
 type Savepoints = Record<
@@ -61,10 +66,10 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
   settings: TransactionSettings = {},
 ): KyselyDialect<Adapter, Introspector, Compiler, Kysely> {
   checkDatabase('kyselyDialect', db)
-  const pragmas: Pragmas = { foreignKeys: true }
+  const session = new Session(db, settings)
   const nothing = async (): Promise<void> => {}
   const onSavepoint = (verb: string) => (connection: object, name: string) =>
-    (connection as Connection).session.exec(`${verb} ${quotedName(name)}`)
+    (connection as Connection).exec(`${verb} ${quotedName(name)}`)
   const onLock = (method: 'lock' | 'unlock') => ({
     value: (migrator: MigratorKysely) =>
       migrator.getExecutor().provideConnection((connection) => connection[method]()),
@@ -80,8 +85,9 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
     createIntrospector: (instance) => new kysely.SqliteIntrospector(instance),
     createQueryCompiler: () => new kysely.SqliteQueryCompiler(),
     createDriver: () => ({
-      ...{ init: nothing, releaseConnection: nothing, destroy: nothing },
-      acquireConnection: async () => new Connection(new Session(db, settings, pragmas)),
+      ...{ init: nothing, destroy: nothing },
+      acquireConnection: async () => new Connection(session),
+      releaseConnection: async (connection?: object) => (connection as Connection)?.release(),
       beginTransaction: (connection) => (connection as Connection).begin(),
       commitTransaction: (connection) => (connection as Connection).commit(),
       rollbackTransaction: (connection) => (connection as Connection).rollback(),
@@ -103,23 +109,25 @@ const tableCopy = /^\s*insert\s+into\s(?![\s\S]*\b(values|returning)\b)/i
  * migration. A transaction that a migration opens itself becomes a savepoint.
  */
 class Connection implements KyselyConnection {
-  readonly session: Session
+  readonly #shared: Session
+  readonly #session: Session
+  #transaction: OpenTransaction | null = null
+  /** The last transaction that has ended. */
+  #ended: OpenTransaction | null = null
   #isLocked = false
   #recordTable: string | undefined
   /** The error of a lock that the cluster does not offer yet; null otherwise. */
   #notActive: SqlError | null = null
 
-  constructor(session: Session) {
-    this.session = session
+  constructor(shared: Session) {
+    this.#shared = shared
+    this.#session = shared.acquire()
   }
 
-  async executeQuery<Shape>(query: { sql: string; parameters: readonly unknown[] }) {
-    const { sql } = query
-    const params = query.parameters as Params
+  async executeQuery<Shape>({ sql, parameters }: KyselyQuery) {
+    const params = parameters as Params
     if (this.#notActive !== null && !isRead(sql)) throw this.#notActive
-    const table = await (this.#isLocked
-      ? this.#migrate(sql, params)
-      : this.session.table(sql, params))
+    const table = await (this.#isLocked ? this.#migrate(sql, params) : this.#table(sql, params))
     return {
       rows: table.rows.map((row) => objectOf(table.columns, row) as Shape),
       numAffectedRows: BigInt(table.changes),
@@ -127,27 +135,40 @@ class Connection implements KyselyConnection {
     }
   }
 
-  streamQuery(): never {
-    throw refusal('a stream', 'read pages with LIMIT')
+  /** Reads all rows at once, so that they belong to one state of the database. */
+  async *streamQuery<Shape>(query: KyselyQuery): AsyncIterableIterator<{ rows: Shape[] }> {
+    yield await this.executeQuery<Shape>(query)
   }
 
-  begin(): Promise<void> {
-    return this.#isLocked ? this.session.exec('SAVEPOINT kontiki_inner') : this.session.begin()
+  async exec(sql: string, params?: Params): Promise<void> {
+    await (this.#transaction?.exec(sql, params) ?? this.#table(sql, params))
+  }
+
+  async begin(settings?: TransactionSettings): Promise<void> {
+    if (this.#isLocked) return this.exec('SAVEPOINT kontiki_inner')
+    if (this.#transaction !== null) throw alreadyOpen()
+    this.#transaction = await this.#session.begin(settings)
   }
 
   commit(): Promise<void> {
-    return this.#isLocked ? this.session.exec('RELEASE kontiki_inner') : this.session.commit()
+    return this.#isLocked ? this.exec('RELEASE kontiki_inner') : this.#end('commit')
   }
 
   async rollback(): Promise<void> {
-    if (!this.#isLocked) return this.session.rollback()
-    await this.session.exec('ROLLBACK TO kontiki_inner')
-    await this.session.exec('RELEASE kontiki_inner')
+    if (!this.#isLocked) return this.#end('rollback')
+    await this.exec('ROLLBACK TO kontiki_inner')
+    await this.exec('RELEASE kontiki_inner')
+  }
+
+  /** From now on, a statement can only be a late one of the transaction, which refuses it. */
+  release(): void {
+    this.#transaction ??= this.#ended
+    this.#shared.release(this.#session)
   }
 
   async lock(): Promise<void> {
     try {
-      await this.session.begin(migrationSettings)
+      await this.begin(migrationSettings)
       this.#isLocked = true
     } catch (error) {
       if (!(error instanceof SqlError) || error.code !== 'NOT_ACTIVE') throw error
@@ -161,29 +182,41 @@ class Connection implements KyselyConnection {
     this.#notActive = null
     if (!this.#isLocked) return
     try {
-      if (this.#recordTable !== undefined) await this.session.exec('ROLLBACK TO kontiki_recorded')
-      await this.session.commit()
+      if (this.#recordTable !== undefined) await this.exec('ROLLBACK TO kontiki_recorded')
+      await this.#end('commit')
     } finally {
       this.#isLocked = false
       this.#recordTable = undefined
-      await this.session.rollback()
+      await this.#end('rollback')
     }
+  }
+
+  /** After a failed commit, the transaction stays until its rollback. */
+  async #end(how: 'commit' | 'rollback'): Promise<void> {
+    this.#ended = this.#transaction ?? this.#ended
+    await this.#ended?.[how]()
+    this.#transaction = null
+  }
+
+  async #table(sql: string, params?: Params): Promise<Table> {
+    // Unless the program has reserved this connection, Kysely is about to release it.
+    if (this.#transaction === null && this.#ended !== null) await nextTurn()
+    return (this.#transaction ?? this.#session).table(sql, params)
   }
 
   async #migrate(sql: string, params: Params): Promise<Table> {
     const control = transactionControl(sql)
     if (control !== null || tableCopy.test(sql)) {
-      await (control === null ? this.session.exec(sql, params) : this[control]())
+      await (control === null ? this.exec(sql, params) : this[control]())
       return noResult
     }
-    const table = await this.session.table(sql, params)
+    const table = await this.#table(sql, params)
     const record = this.#recordTable
     this.#recordTable ??= recordQuery.exec(sql)?.[1]
     const isRecord = [`insert into ${record} `, `delete from ${record} `].some((start) =>
       sql.startsWith(start),
     )
-    if (isRecord || record !== this.#recordTable)
-      await this.session.exec('SAVEPOINT kontiki_recorded')
+    if (isRecord || record !== this.#recordTable) await this.exec('SAVEPOINT kontiki_recorded')
     return table
   }
 }

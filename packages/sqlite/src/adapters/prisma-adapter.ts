@@ -1,11 +1,12 @@
 /** A driver adapter for Prisma 7. It has the interfaces of `@prisma/driver-adapter-utils`. */
+import { KontikiError } from 'kontiki'
 import type { Database } from '../client/database.ts'
-import type { TransactionSettings } from '../client/transaction.ts'
+import type { OpenTransaction, TransactionSettings } from '../client/transaction.ts'
 import { quotedName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
 import { statementsOf } from '../engine/sql-text.ts'
 import type { Params, SqlValue, Table } from '../engine/values.ts'
-import { checkDatabase, type Pragmas, Session } from './session.ts'
+import { checkDatabase, Session } from './session.ts'
 
 /** Values of Prisma's `ColumnTypeEnum`. */
 const columnTypes = { int64: 1, text: 7, bytes: 13, number: 128 } as const
@@ -65,34 +66,45 @@ const info: PrismaInfo = { provider: 'sqlite', adapterName: 'kontiki' }
  */
 export function prismaAdapter(db: Database, settings: TransactionSettings = {}): PrismaAdapter {
   checkDatabase('prismaAdapter', db)
-  const pragmas: Pragmas = { foreignKeys: true }
-  const startTransaction = async (): Promise<PrismaTransaction> => {
-    const session = new Session(db, settings, pragmas)
-    await session.begin().catch(throwForPrisma)
-    const onSavepoint = (verb: string) => (name: string) =>
-      session.exec(`${verb} ${quotedName(name)}`).catch(throwForPrisma)
-    return {
-      ...queryable(session),
-      // Prisma then calls `commit` and `rollback`, and sends no SQL for them.
-      options: { usePhantomQuery: true },
-      commit: () => session.commit().catch(throwForPrisma),
-      rollback: () => session.rollback(),
-      createSavepoint: onSavepoint('SAVEPOINT'),
-      rollbackToSavepoint: onSavepoint('ROLLBACK TO'),
-      releaseSavepoint: onSavepoint('RELEASE'),
-    }
-  }
+  const session = new Session(db, settings)
+  const startTransaction = async () => forPrisma(await session.begin().catch(throwForPrisma))
   const executeScript = async (script: string): Promise<void> => {
     await db.batch(statementsOf(script).map((sql) => ({ sql }))).catch(throwForPrisma)
   }
   const connect = async () => ({
-    ...queryable(new Session(db, settings, pragmas)),
+    ...queryable(session),
     ...{ startTransaction, executeScript, dispose: async () => {} },
   })
   return { ...info, connect }
 }
 
-function queryable(session: Session): PrismaQueryable {
+function forPrisma(transaction: OpenTransaction): PrismaTransaction {
+  let hasEnded = false
+  const end = (how: 'commit' | 'rollback') => {
+    hasEnded = true
+    return transaction[how]().catch(throwForPrisma)
+  }
+  // Prisma's timeout does not stop a nested write. P2028 is its code for an expired transaction.
+  const table: Session['table'] = async (sql, params) => {
+    if (!hasEnded) return transaction.table(sql, params)
+    const problem = "the transaction has ended: await each of its calls, or raise Prisma's timeout"
+    throw new KontikiError('P2028', 'notApplied', problem)
+  }
+  const onSavepoint = (verb: string) => (name: string) =>
+    transaction.exec(`${verb} ${quotedName(name)}`).catch(throwForPrisma)
+  return {
+    ...queryable({ table }),
+    // Prisma then calls `commit` and `rollback`, and sends no SQL for them.
+    options: { usePhantomQuery: true },
+    commit: () => end('commit'),
+    rollback: () => end('rollback'),
+    createSavepoint: onSavepoint('SAVEPOINT'),
+    rollbackToSavepoint: onSavepoint('ROLLBACK TO'),
+    releaseSavepoint: onSavepoint('RELEASE'),
+  }
+}
+
+function queryable(session: Pick<Session, 'table'>): PrismaQueryable {
   const run = ({ sql, args, argTypes }: PrismaQuery): Promise<Table> => {
     const params = args.map((value, i) => parameter(value, argTypes[i]?.scalarType))
     return session.table(sql, params as Params).catch(throwForPrisma)
@@ -136,7 +148,9 @@ function columnType(values: readonly SqlValue[]): PrismaRows['columnTypes'][numb
 function throwForPrisma(error: unknown): never {
   if (!(error instanceof SqlError) || error.outcome !== 'notApplied') throw error
   const cause = { originalCode: error.code, originalMessage: error.message, ...classify(error) }
-  throw Object.assign(new Error(error.message, { cause }), { name: 'DriverAdapterError' })
+  // Prisma derives no code for the error of a commit.
+  const code = error.code === 'CONFLICT' ? { code: 'P2034' } : {}
+  throw Object.assign(new Error(error.message, { cause }), { name: 'DriverAdapterError' }, code)
 }
 
 function classify({ code, message }: SqlError): object {
@@ -146,7 +160,11 @@ function classify({ code, message }: SqlError): object {
   switch (code) {
     case 'SQLITE_CONSTRAINT_UNIQUE':
     case 'SQLITE_CONSTRAINT_PRIMARYKEY':
-      return { kind: 'UniqueConstraintViolation', constraint }
+      return {
+        kind: 'UniqueConstraintViolation',
+        constraint,
+        table: columns[0]?.match(/.*(?=\.)/)?.[0],
+      }
     case 'SQLITE_CONSTRAINT_NOTNULL':
       return { kind: 'NullConstraintViolation', constraint }
     // ON DELETE RESTRICT fails with the code of a trigger.

@@ -1,115 +1,97 @@
-/** Gives ORMs and the shell what they expect of SQLite: a connection with BEGIN and COMMIT. */
+/** What the adapters share. They hold each transaction themselves, until the ORM drops it. */
 import type { OperationSettings } from 'kontiki'
 import type { Database } from '../client/database.ts'
+import type { BatchStatement } from '../client/statements.ts'
 import {
   type InteractiveTransaction,
   type OpenTransaction,
   parseForeignKeys,
   type TransactionSettings,
 } from '../client/transaction.ts'
-import { refusal, SqlError } from '../engine/errors.ts'
+import { SqlError } from '../engine/errors.ts'
 import { isRead, tokensOf } from '../engine/sql-text.ts'
 import type { Params, Table } from '../engine/values.ts'
 
 /** A migration may pause between its statements, and other instances wait for its end. */
 export const migrationSettings: TransactionSettings = { timeoutMs: 600_000, holdMs: 600_000 }
 
-/** What a program sets with PRAGMA. The sessions of one ORM share it, like one connection. */
-export interface Pragmas {
-  foreignKeys: boolean
-}
-
 export const noResult: Table = { columns: [], rows: [], changes: 0, lastInsertRowid: 0 }
 
 export const foreignKeysOff = 'PRAGMA foreign_keys = OFF'
 
-/** Runs statements in its open transaction if it has one, and otherwise one by one. */
+/** Begins transactions, and runs the statements outside of them. */
 export class Session {
+  /** The value of `PRAGMA foreign_keys`. Until a statement sets it, foreign keys are on. */
+  foreignKeys: boolean | undefined
   readonly #db: Database
   readonly #settings: TransactionSettings
-  readonly #pragmas: Pragmas
-  #transaction: OpenTransaction | null = null
+  #calls = 0
+  #hasSetKeys = false
 
-  constructor(
-    db: Database,
-    settings: TransactionSettings = {},
-    pragmas: Pragmas = { foreignKeys: true },
-  ) {
+  constructor(db: Database, settings: TransactionSettings) {
     this.#db = db
     this.#settings = settings
-    this.#pragmas = pragmas
   }
 
-  get inTransaction(): boolean {
-    return this.#transaction !== null
+  /** Returns the session of one connection of a pool. Its pragma affects no other connection. */
+  acquire(): Session {
+    const acquired = new Session(this.#db, this.#settings)
+    acquired.foreignKeys = this.foreignKeys
+    return acquired
   }
 
-  async begin(settings: TransactionSettings = {}): Promise<void> {
-    if (this.#transaction !== null) {
-      throw new SqlError('SQLITE_ERROR', 'a transaction is already open; nest one with SAVEPOINT')
-    }
+  /** If the pragma was the only use of a connection, the program has sent it to the whole ORM. */
+  release(acquired: Session): void {
+    if (acquired.#calls === 1 && acquired.#hasSetKeys) this.foreignKeys = acquired.foreignKeys
+  }
+
+  async begin(settings: TransactionSettings = {}): Promise<OpenTransaction> {
+    this.#calls += 1
+    const hasKeysOff = this.foreignKeys === false
     const transaction = await this.#db.begin({ ...this.#settings, ...settings })
     try {
-      if (!this.#pragmas.foreignKeys) await transaction.exec(foreignKeysOff)
+      if (hasKeysOff) await transaction.exec(foreignKeysOff)
     } catch (error) {
       await transaction.rollback()
       throw error
     }
-    this.#transaction = transaction
+    return transaction
   }
 
-  async commit(): Promise<void> {
-    const transaction = this.#transaction
-    if (transaction === null) throw new SqlError('SQLITE_ERROR', 'no transaction is open')
-    this.#transaction = null
-    await transaction.commit()
-  }
-
-  /** Does nothing without a transaction, because ORMs also call it after a failed commit. */
-  async rollback(): Promise<void> {
-    const transaction = this.#transaction
-    this.#transaction = null
-    await transaction?.rollback()
-  }
-
-  /** Like `table`, and the statement may also be BEGIN, COMMIT or ROLLBACK. */
-  async execute(sql: string, params?: Params, settings?: OperationSettings): Promise<Table> {
-    const control = transactionControl(sql)
-    if (!this.inTransaction && needsEarlierInsert(sql)) {
-      const advice = 'put BEGIN before the insert, and COMMIT after this statement'
-      throw refusal('last_insert_rowid() outside of a transaction', `it would be 0; ${advice}`)
-    }
-    if (control === null) return this.table(sql, params, settings)
-    await this[control]()
-    return noResult
-  }
-
-  /** Runs one statement. `PRAGMA foreign_keys` outside of a transaction applies to later ones. */
+  /** Runs one statement. `PRAGMA foreign_keys` applies to later statements and transactions. */
   async table(sql: string, params?: Params, settings?: OperationSettings): Promise<Table> {
-    // The database does not know the setting of this session.
+    this.#calls += 1
+    const { foreignKeys = true } = this
     if (/^\s*pragma\s+foreign_keys[\s;]*$/i.test(sql)) {
-      return { ...noResult, columns: ['foreign_keys'], rows: [[Number(this.#pragmas.foreignKeys)]] }
+      return { ...noResult, columns: ['foreign_keys'], rows: [[Number(foreignKeys)]] }
     }
-    const foreignKeys = parseForeignKeys(sql)
-    if (foreignKeys === 'on') this.#pragmas.foreignKeys = true
-    if (this.#transaction !== null) return this.#transaction.table(sql, params, settings)
-    if (foreignKeys !== null) {
-      this.#pragmas.foreignKeys = foreignKeys === 'on'
+    const wanted = parseForeignKeys(sql)
+    if (wanted !== null) {
+      this.foreignKeys = wanted === 'on'
+      this.#hasSetKeys = true
       return noResult
     }
-    if (this.#pragmas.foreignKeys || isRead(sql)) return this.#db.table(sql, params, settings)
-    // With foreign keys on, DROP TABLE and DELETE would cascade against the program's wish.
-    const withoutKeys = async (tx: InteractiveTransaction): Promise<Table> => {
-      await tx.exec(foreignKeysOff)
-      return tx.table(sql, params)
-    }
-    return this.#db.transaction(withoutKeys, { ...this.#settings, ...settings })
+    if (foreignKeys || isRead(sql)) return this.#db.table(sql, params, settings)
+    return this.#withoutKeys((tx) => tx.table(sql, params), settings)
   }
 
-  /** Runs a statement and ignores its result, so a changed result is no conflict. */
-  async exec(sql: string, params?: Params): Promise<void> {
-    await (this.#transaction?.exec(sql, params) ?? this.table(sql, params))
+  tables(batch: readonly BatchStatement[]): Promise<Table[]> {
+    if (this.foreignKeys === false) return this.#withoutKeys((tx) => tx.tables(batch))
+    return this.#db.tables(batch)
   }
+
+  /** With foreign keys on, DROP TABLE and DELETE would cascade against the program's wish. */
+  #withoutKeys<Result>(
+    work: (tx: InteractiveTransaction) => Promise<Result>,
+    settings?: OperationSettings,
+  ): Promise<Result> {
+    const all = { ...this.#settings, ...settings }
+    return this.#db.transaction((tx) => tx.exec(foreignKeysOff).then(() => work(tx)), all)
+  }
+}
+
+export function alreadyOpen(): SqlError {
+  return new SqlError('SQLITE_ERROR', 'a transaction is already open; nest one with SAVEPOINT')
 }
 
 /** Returns what a statement does to the whole transaction; null for any other statement. */
@@ -120,12 +102,6 @@ export function transactionControl(sql: string): 'begin' | 'commit' | 'rollback'
   if (/^begin( deferred| immediate| exclusive)?( transaction)?$/.test(words)) return 'begin'
   if (/^(commit|end)( transaction)?$/.test(words)) return 'commit'
   return /^rollback( transaction)?$/.test(words) ? 'rollback' : null
-}
-
-function needsEarlierInsert(sql: string): boolean {
-  if (!/last_insert_rowid/i.test(sql)) return false
-  const words = tokensOf(sql).map(({ text }) => text)
-  return words[0] !== 'create' && words.includes('last_insert_rowid')
 }
 
 /** Throws unless an adapter has received a database. A forgotten `await` is the usual mistake. */

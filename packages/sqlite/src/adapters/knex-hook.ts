@@ -1,0 +1,70 @@
+/** The methods of sqlite3 and better-sqlite3 that programs call in Knex's hook `afterCreate`. */
+import { parseForeignKeys } from '../client/transaction.ts'
+import { refusal } from '../engine/errors.ts'
+import { statementsOf } from '../engine/sql-text.ts'
+import type { Params } from '../engine/values.ts'
+import type { Session } from './session.ts'
+
+/** These pragmas change no result. Each member tunes its own file. */
+const tuning = new RegExp(
+  `^pragma\\s+(main\\.)?(${[
+    'busy_timeout|cache_size|journal_mode|journal_size_limit|mmap_size|optimize',
+    'synchronous|temp_store|wal_autocheckpoint',
+  ].join('|')})\\b`,
+  'i',
+)
+
+export class HookConnection {
+  /** At first the session of the whole ORM. Each use of the connection then has its own. */
+  session: Session
+  #statements: Promise<unknown> = Promise.resolve()
+
+  constructor(session: Session) {
+    this.session = session
+    for (const name of ['aggregate', 'all', 'function', 'get', 'loadExtension']) {
+      const refuse = (): never => {
+        throw refusal(`${name}() in afterCreate`, 'the hook can only call run, exec and pragma')
+      }
+      Object.assign(this, { [name]: refuse })
+    }
+  }
+
+  run(script: string, ...rest: unknown[]): this {
+    const callback = typeof rest.at(-1) === 'function' ? rest.pop() : null
+    const { session } = this
+    for (const sql of statementsOf(script).filter((one) => !tuning.test(one))) {
+      const keys = parseForeignKeys(sql)
+      const run = () => session.table(sql, rest.flat() as Params)
+      // The hook runs again when the pool grows, which must not undo a later pragma.
+      if (keys !== null) session.foreignKeys ??= keys === 'on'
+      else this.#statements = this.#statements.then(run)
+    }
+    const error = this.#statements.then(() => null).catch((thrown: unknown) => thrown)
+    if (typeof callback === 'function') this.#statements = error.then((one) => void callback(one))
+    return this
+  }
+
+  exec(script: string, ...rest: unknown[]): this {
+    return this.run(script, ...rest)
+  }
+
+  pragma(text: string): void {
+    this.run(`PRAGMA ${text}`)
+  }
+
+  prepare(sql: string): { run(...values: unknown[]): void } {
+    return { run: (...values) => void this.run(sql, ...values) }
+  }
+
+  serialize(calls?: () => void): void {
+    calls?.()
+  }
+
+  /** Waits for the hook's statements. Rejects once if a statement without a callback has failed. */
+  protected async ready(): Promise<Session> {
+    const [statements, session] = [this.#statements, this.session]
+    this.#statements = statements.catch(() => {})
+    await statements
+    return session
+  }
+}

@@ -1,0 +1,258 @@
+/** The rules of transactions. Each holds for `db.transaction` and for every adapter. */
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import type { Database, TransactionSettings } from '../src/index.ts'
+import { openInstances } from './instances.ts'
+import { Members } from './members.ts'
+import { loadLibraries, prismaSchema, type Untyped } from './orm-libraries.ts'
+import { type Subject, subjects, wrapKysely } from './orm-subjects.ts'
+
+type Name = keyof typeof subjects
+
+const names = Object.keys(subjects) as Name[]
+const members = new Members()
+let libraries: Untyped
+let db: Database
+/** Another instance of the program. */
+let other: Database
+
+beforeAll(async () => {
+  libraries = await loadLibraries()
+  ;[db, other] = await members.openAll({ migrations: [prismaSchema] })
+}, 900_000)
+afterAll(() => members.close())
+beforeEach(async () => {
+  const seed = ["INSERT INTO User (id, name) VALUES (1, 'first')", 'INSERT INTO Post VALUES (1, 1)']
+  await db.batch(['DELETE FROM User', ...seed].map((sql) => ({ sql })))
+})
+
+const open = (name: Name, settings: TransactionSettings = { holdMs: 60_000 }) =>
+  subjects[name](libraries, db, settings)
+const add = (to: Pick<Subject, 'all'>, name: string) =>
+  to.all(`INSERT INTO User (name) VALUES ('${name}')`)
+const added = async () =>
+  (await other.table('SELECT name FROM User WHERE id > 1 ORDER BY name')).rows.flat()
+const posts = async () => (await other.all('SELECT 1 FROM Post')).length
+const ignore = () => {}
+
+async function addAndFail(tx: Subject): Promise<never> {
+  await add(tx, 'undone')
+  throw new Error('undo')
+}
+
+/** Fails a transaction while a second branch of it still writes, and waits for that branch. */
+async function failOneBranch(parent: Subject): Promise<void> {
+  let branch: Promise<void> | undefined
+  const keepAdding = async (tx: Subject) => {
+    for (let i = 0; i < 10; i++) await add(tx, `branch ${i}`).catch(ignore)
+  }
+  const failed = parent.transaction((tx) => {
+    branch = keepAdding(tx)
+    return Promise.all([addAndFail(tx), branch])
+  })
+  await expect(failed).rejects.toThrow('undo')
+  await branch
+}
+
+describe.each(names)('the end of a transaction of %s', (name) => {
+  test('a commit stores all parallel branches, and hides them until then', async () => {
+    const orm = open(name)
+    await orm.transaction(async (tx) => {
+      await Promise.all([add(tx, 'a'), add(tx, 'b')])
+      expect(await orm.all('SELECT name FROM User')).toEqual([{ name: 'first' }])
+    })
+    expect(await added()).toEqual(['a', 'b'])
+  })
+
+  test('a branch that outlives the rollback stores nothing', async () => {
+    await failOneBranch(open(name))
+    expect(await added()).toEqual([])
+  })
+
+  test.each(['commit', 'rollback'])('every statement is refused after the %s', async (end) => {
+    let ended!: Subject
+    const work = async (tx: Subject) => {
+      ended = tx
+      await (end === 'commit' ? add(tx, 'a') : addAndFail(tx))
+    }
+    await open(name).transaction(work).catch(ignore)
+    await expect(add(ended, 'late')).rejects.toThrow()
+    await expect(ended.all('SELECT 1')).rejects.toThrow()
+    expect(await added()).toEqual(end === 'commit' ? ['a'] : [])
+  })
+
+  const endless = `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 9999)
+    SELECT count(*) FROM n a, n b, n c`
+  test.each([
+    ['OR ROLLBACK', "INSERT OR ROLLBACK INTO User (name) VALUES ('first')", 60_000],
+    ['a timeout', endless, 1000],
+  ])('the commit fails after %s that the program has caught', async (_, fatal, timeoutMs) => {
+    const caught = open(name, { timeoutMs }).transaction(async (tx) => {
+      await add(tx, 'before')
+      await tx.all(fatal).catch(ignore)
+      await add(tx, 'after').catch(ignore)
+    })
+    await expect(caught).rejects.toThrow()
+    expect(await added()).toEqual([])
+  })
+})
+
+describe.each(names)('a failure in a transaction of %s', (name) => {
+  test('a failed statement or nested transaction undoes only itself', async () => {
+    await open(name).transaction(async (tx) => {
+      await add(tx, 'a')
+      await expect(add(tx, 'a')).rejects.toThrow()
+      await tx.transaction(async (nested) => {
+        await add(nested, 'b')
+        await expect(nested.transaction(addAndFail)).rejects.toThrow('undo')
+      })
+      const failed = tx.transaction(async (nested) => {
+        await nested.transaction((innermost) => add(innermost, 'c'))
+        await addAndFail(nested)
+      })
+      await expect(failed).rejects.toThrow('undo')
+    })
+    expect(await added()).toEqual(['a', 'b'])
+  })
+
+  test('a foreign key that fails the commit reaches the caller', async () => {
+    const broken = open(name).transaction(async (tx) => {
+      await tx.all('PRAGMA defer_foreign_keys = ON')
+      await tx.all('INSERT INTO Post VALUES (2, 0)')
+      await add(tx, 'a')
+    })
+    await expect(broken).rejects.toThrow(/commit|foreign key/i)
+    expect(await added()).toEqual([])
+  })
+
+  test('a conflict reaches the caller, unless the callback runs again', async () => {
+    let runs = 0
+    const end: Untyped = await open(name, { holdMs: 1 })
+      .transaction(async (tx) => {
+        const [{ visits }] = await tx.all('SELECT visits FROM User WHERE id = 1')
+        await add(tx, `saw ${visits}`)
+        if (++runs === 1) await other.run('UPDATE User SET visits = 7')
+      })
+      .catch((error) => error)
+    if (name === 'db.transaction') return expect(await added()).toEqual(['saw 7'])
+    expect(end?.code ?? end?.cause?.code).toBe(name === 'Prisma' ? 'P2034' : 'CONFLICT')
+    expect(await added()).toEqual([])
+  })
+
+  test('foreign keys that the transaction has turned off stay on for others', async () => {
+    const orm = open(name)
+    const failed = orm.transaction(async (tx) => {
+      await tx.all('PRAGMA foreign_keys = OFF')
+      expect(await orm.all('PRAGMA foreign_keys')).toEqual([{ foreign_keys: 1 }])
+      await addAndFail(tx)
+    })
+    await expect(failed).rejects.toThrow('undo')
+    await orm.all('DELETE FROM User')
+    expect(await posts()).toBe(0)
+  })
+})
+
+test('no commit succeeds without a majority, and each error has its outcome', async () => {
+  const [own, ...others] = await openInstances([prismaSchema])
+  let loseMajority = ignore
+  const lost = new Promise<void>((resolve) => {
+    loseMajority = resolve
+  })
+  const ends: Promise<Untyped>[] = []
+  for (const name of names) {
+    const orm = subjects[name](libraries, own, { holdMs: 1, timeoutMs: 8000 })
+    await new Promise((written, failed) => {
+      const end = orm.transaction(async (tx) => {
+        await add(tx, name).then(written)
+        await lost
+      })
+      end.catch(failed)
+      ends.push(end.catch((error) => error))
+    })
+  }
+  await Promise.all(others.map((member) => member.close()))
+  loseMajority()
+  const outcomes = (await Promise.all(ends)).map((error) => error?.outcome ?? error?.cause?.outcome)
+  expect(outcomes).toEqual(names.map(() => expect.stringMatching(/^(unknown|notApplied)$/)))
+})
+
+// The other libraries do not tell their driver to which savepoint a statement belongs.
+describe.each<Name>(['Drizzle', 'Knex', 'Knex with commit()'])('nested in %s', (name) => {
+  test('a branch that outlives the nested rollback stores nothing', async () => {
+    await open(name).transaction(failOneBranch)
+    expect(await added()).toEqual([])
+  })
+
+  test('of parallel nested transactions, only the failed one is undone', async () => {
+    const works = [(tx: Subject) => add(tx, 'a'), addAndFail, (tx: Subject) => add(tx, 'b')]
+    await open(name).transaction((tx) => Promise.allSettled(works.map(tx.transaction)))
+    expect(await added()).toEqual(['a', 'b'])
+  })
+})
+
+test('a nested callback of Drizzle can use the outer object, and the commit waits', async () => {
+  await open('Drizzle').transaction(async (tx) => {
+    void tx.transaction(async () => {
+      await add(tx, 'a')
+      await tx.transaction((innermost) => add(innermost, 'b'))
+    })
+  })
+  expect(await added()).toEqual(['a', 'b'])
+})
+
+test.each(names.slice(1))('a pragma on the whole of %s applies to later calls', async (name) => {
+  const orm = open(name)
+  await orm.all('PRAGMA foreign_keys = OFF')
+  await orm.transaction((tx) => tx.all('PRAGMA foreign_keys = ON'))
+  const replace = "REPLACE INTO User (id, name) VALUES (1, 'first')"
+  await Promise.all([orm.all(replace), orm.all(replace), orm.transaction((tx) => tx.all(replace))])
+  if (name === 'Drizzle') await orm.orm.batch([orm.orm.run(replace)])
+  expect(await posts()).toBe(1)
+  await orm.all('PRAGMA foreign_keys = ON')
+  await orm.all(replace)
+  expect(await posts()).toBe(0)
+})
+
+test.each<Name>(['Kysely', 'Knex'])('a pragma stays on its connection of %s', async (name) => {
+  const { orm, all } = open(name, { holdMs: 1 })
+  const check = async (allOfOwn: Subject['all']) => {
+    expect(await allOfOwn('PRAGMA foreign_keys')).toEqual([{ foreign_keys: 0 }])
+    await all('DELETE FROM User')
+  }
+  if (name === 'Knex') {
+    await orm.transaction((tx: Untyped) => check((sql) => tx.raw(sql)), {
+      enforceForeignCheck: false,
+    })
+  } else {
+    await orm.connection().execute(async (own: Untyped) => {
+      await wrapKysely(own).all('PRAGMA foreign_keys = OFF')
+      await check(wrapKysely(own).all)
+    })
+  }
+  expect(await posts()).toBe(0)
+  expect(await all('PRAGMA foreign_keys')).toEqual([{ foreign_keys: 1 }])
+})
+
+test('a commit of Knex fails after a rollback', async () => {
+  for (const rollBack of [(tx: Untyped) => tx.rollback(), (tx: Untyped) => tx.raw('ROLLBACK')]) {
+    const tx = await open('Knex').orm.transaction()
+    await tx('User').insert({ name: 'a' })
+    await rollBack(tx)
+    await tx('User').insert({ name: 'b' }).catch(ignore)
+    await expect(tx.commit()).rejects.toMatchObject({ code: 'REFUSED' })
+  }
+  expect(await added()).toEqual([])
+})
+
+test("Prisma's timeout in the middle of a nested write stores nothing", async () => {
+  // Unlike a member, a client lets timers run between any two statements.
+  const { orm } = subjects.Prisma(libraries, members.connect())
+  const upsert = Array.from({ length: 300 }, (_, i) => {
+    return { where: { id: i + 2 }, create: { id: i + 2 }, update: {} }
+  })
+  const write = (tx: Untyped) => tx.user.update({ where: { id: 1 }, data: { posts: { upsert } } })
+  // The timeouts grow until one is long enough, so some of them fall into the write.
+  for (let timeout = 10, error: Untyped = {}; error !== undefined; timeout *= 2) {
+    error = await orm.$transaction(write, { timeout }).then(ignore, (thrown: unknown) => thrown)
+    expect([error?.code, await posts()]).toEqual(error ? ['P2028', 1] : [undefined, 301])
+  }
+})
