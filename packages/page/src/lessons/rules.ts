@@ -76,7 +76,7 @@ export const rules: Readonly<Record<string, Rule>> = {
       'look for another one.',
     section: '6.2',
     file: `${raft}/leadership.ts`,
-    name: 'loseQuorum',
+    name: 'quorumDeadline',
   },
   append: {
     title: 'Taking a command',
