@@ -17,8 +17,8 @@ function cpuOf(group) {
   return Promise.all(group.members.map((_, number) => group.ask(number, 'cpu')))
 }
 
-export async function run({ levels, payloadBytes, warmUpMs, measureMs, kinds, certificates }) {
-  const group = await Group.start(program, { payloadBytes, certificates }, client + 1)
+export async function run({ levels, payloadBytes, warmUpMs, measureMs, kinds }) {
+  const group = await Group.start(program, { payloadBytes }, client + 1)
   try {
     const rows = []
     for (const kind of kinds ?? ['put', 'get', 'mixed']) {

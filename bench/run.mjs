@@ -20,14 +20,11 @@ const benchmarks = {
   propose: './propose.mjs',
   hashicorp: './peers/hashicorp.mjs',
   kv: './kv.mjs',
-  tls: './tls.mjs',
   etcd: './dist/etcd.js',
   redis: './dist/redis.js',
   course: './course.mjs',
   open: './open.mjs',
   growth: './growth.mjs',
-  storage: './storage.mjs',
-  core: './core.mjs',
   store: './store.mjs',
   counts: './counts.mjs',
   size: './dist/size.js',
@@ -41,9 +38,6 @@ const benchmarks = {
   failover: './failover.mjs',
   recovery: './recovery.mjs',
   memory: './memory.mjs',
-  install: './install.mjs',
-  sim: './sim.mjs',
-  check: './check.mjs',
 }
 
 const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]... [options]
@@ -51,7 +45,7 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --rates LIST         operations per second in open loops (1000,5000,20000)
   --payload BYTES      size of a command (256)
   --rounds N           runs of each benchmark, in turn, whose medians are printed (3);
-                       failover, growth, size, stalls, sim and check run once
+                       failover, growth, size and stalls run once
   --seconds S          duration of each measurement (3, after a second of warm-up;
                        etcd: 2; redis: 1.5)
   --kinds LIST         requests of stalls, workloads of etcd and redis, or steps of size

@@ -5,13 +5,13 @@ import { answerParent } from '../load/group.mjs'
 import { closedLoop, openLoop } from '../load/loops.mjs'
 
 const given = JSON.parse(process.argv[2])
-const { number, ports, directory, payloadBytes, options, certificates, clients = 1 } = given
+const { number, ports, directory, payloadBytes, options, clients = 1 } = given
 // Clients have a port in the list too, but do not use it.
 const servers = ports.length - clients
 const addresses = Object.fromEntries(
   ports.slice(0, servers).map((port, at) => [`s${at + 1}`, `127.0.0.1:${port}`]),
 )
-const tls = certificates && join(certificates, number < servers ? `s${number + 1}` : 'client')
+
 const keys = 1000
 let server = null
 let store = null
@@ -20,12 +20,12 @@ async function start() {
   if (number < servers) {
     const id = `s${number + 1}`
     const dataDir = join(directory, id)
-    const settings = { id, servers: addresses, dataDir, tls, bootstrap: true, ...options }
+    const settings = { id, servers: addresses, dataDir, bootstrap: true, ...options }
     server = (await openStore(settings)).server
     server.on('role', ({ role }) => role === 'leader' && process.send({ event: 'leads' }))
     return true
   }
-  store = connectStore({ servers: addresses, tls, timeoutMs: 30_000, values: bytesCodec })
+  store = connectStore({ servers: addresses, timeoutMs: 30_000, values: bytesCodec })
   await store.put('key-0', value)
   return true
 }
