@@ -2,12 +2,15 @@
  * Every program in examples/ that embeds servers runs, prints the output in examples/README.md, and
  * ends by itself. The others, which need servers, are at least listed there.
  */
-import { readdirSync, readFileSync } from 'node:fs'
+
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import ts from 'typescript'
 import { describe, expect, test } from 'vitest'
 import { runNode } from '../harness/running.ts'
 import { freePorts } from '../harness/waiting.ts'
 import { root } from '../tidy/tree.ts'
+import { linkedProject } from './pages.ts'
 
 const folder = join(root, 'examples')
 const readme = readFileSync(join(folder, 'README.md'), 'utf8')
@@ -34,6 +37,15 @@ describe('examples', () => {
     const ports = programs.map((file) => /PORTS \?\? '([\d,]+)'/.exec(textOf(file))?.[1])
     expect(new Set(ports).size).toBe(programs.length)
     expect(ports).not.toContain(undefined)
+  })
+
+  test('raft-alone.mts', async () => {
+    // Node 20 cannot run TypeScript.
+    const options = { target: ts.ScriptTarget.ES2023, module: ts.ModuleKind.ESNext }
+    const path = join(linkedProject(), 'main.mjs')
+    writeFileSync(path, ts.transpile(textOf('raft-alone.mts'), options))
+    const ended = await runNode([path], { PORTS: (await freePorts(3)).join(',') })
+    expect(ended).toMatchObject({ status: 0, stdout: printedBy('raft-alone.mts'), stderr: '' })
   })
 
   test.each(programs)('%s', async (file) => {
