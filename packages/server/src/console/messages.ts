@@ -68,6 +68,8 @@ export interface ShownFinding {
   readonly server: string | null
   readonly weight: 'fault' | 'note'
   readonly text: string
+  /** The subject of a routine note. The page folds such notes. */
+  readonly code?: string
   /** The lock that the finding is about. */
   readonly lock?: LockRow
   /** The name of the task that the finding is about. */

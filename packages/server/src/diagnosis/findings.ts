@@ -41,7 +41,7 @@ export function findings(view: ClusterView): Finding[] {
     ...view.servers.flatMap((server) => serverFindings(server, view)),
     ...resources(view),
     ...divergence(view),
-    ...timeoutLines(view).map((line) => note(null, line)),
+    ...timeoutLines(view).map((line) => note(null, line, 'electionTimeout')),
     ...refusals(view),
     ...decisions(view),
   ]
@@ -216,7 +216,7 @@ function refusals({ servers }: ClusterView): Finding[] {
       .filter(({ kind, agoMs }) => kind === 'voteRefused' && agoMs <= refusalAgeMaxMs)
       .map(({ text, agoMs, count }) => {
         const often = count === 1 ? '' : `, ${count} times`
-        return note(id, `${text} (${seconds(agoMs)} ago${often})`)
+        return note(id, `${text} (${seconds(agoMs)} ago${often})`, 'voteRefused')
       }),
   )
 }
@@ -228,7 +228,7 @@ function decisions({ servers }: ClusterView): Finding[] {
   })
   return all
     .sort((one, other) => other.agoMs - one.agoMs)
-    .map(({ id, text, agoMs }) => note(id, `${text} (${seconds(agoMs)} ago)`))
+    .map(({ id, text, agoMs }) => note(id, `${text} (${seconds(agoMs)} ago)`, 'decision'))
 }
 
 /*
@@ -361,14 +361,16 @@ export interface Finding {
   /** `fault`: needs attention. `note`: an explanation, or a temporary state. */
   readonly weight: 'fault' | 'note'
   readonly text: string
+  /** The subject of a routine note, which a healthy cluster has too. */
+  readonly code?: 'electionTimeout' | 'voteRefused' | 'decision'
 }
 
 export function fault(server: string | null, text: string): Finding {
   return { server, weight: 'fault', text }
 }
 
-export function note(server: string | null, text: string): Finding {
-  return { server, weight: 'note', text }
+export function note(server: string | null, text: string, code?: Finding['code']): Finding {
+  return { server, weight: 'note', text, ...(code && { code }) }
 }
 
 /** Formats a time span in seconds. */

@@ -53,8 +53,7 @@ export function HealthLine(): JSX.Element {
 function Findings({ of: { findings } }: { readonly of: Health }): JSX.Element {
   const faults = findings.filter(({ weight }) => weight === 'fault')
   const notes = findings.filter(({ weight }) => weight === 'note')
-  const isRoutine = ({ text }: ShownFinding) =>
-    /^the election timeout|\bago(, \d+ times)?\)$/.test(text)
+  const isRoutine = ({ code }: ShownFinding): boolean => code !== undefined
   const isGeneral = ({ server, lock, task }: ShownFinding): number =>
     Number(!server && !lock && !task)
   notes.sort((one, other) => isGeneral(one) - isGeneral(other))
