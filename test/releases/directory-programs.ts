@@ -2,12 +2,11 @@
  * Programs whose whole data directory is recorded: state machines beside the store, databases,
  * keys that expire, repairs, discovery and etcd's import. Do not change what they read.
  */
-import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { text } from 'node:stream/consumers'
 import type * as Sqlite from '@kontiki/sqlite'
 import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process'
-import type { DiskState } from 'kontiki'
+import { openJournal } from './journal.ts'
 import { type Kontiki, keysOf } from './programs.ts'
 
 export interface Release {
@@ -63,34 +62,6 @@ async function book(commands: { book(name: string): Promise<void> }, round: numb
   await commands.book('').catch((error) => {
     if (error.code !== 'REFUSED') throw error
   })
-}
-
-/** A machine on disk that lists its commands with their dates and seeds. */
-function openJournal(directory: string): DiskState {
-  const path = join(directory, 'journal.json')
-  const read = (): [number, string][] => {
-    return existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')) : []
-  }
-  const save = (json: string): void => {
-    writeFileSync(`${path}.new`, json)
-    renameSync(`${path}.new`, path)
-  }
-  const done = Uint8Array.of(1)
-  return {
-    stored: () => ({ index: read().at(-1)?.[0] ?? 0, results: read().map(([at]) => [at, done]) }),
-    apply({ commands }) {
-      const lines = commands.map(({ index, command, dateMs, seed }) => {
-        return [index, `${Buffer.from(command)} ${dateMs} ${Buffer.from(seed).toString('hex')}`]
-      })
-      save(JSON.stringify([...read(), ...lines]))
-      return commands.map(() => done)
-    },
-    query: () => Buffer.from(JSON.stringify(read())),
-    sync() {},
-    snapshot: () => ({ chunks: [Buffer.from(JSON.stringify(read()))] }),
-    restore: async (chunks) => save(await text(chunks)),
-    close() {},
-  }
 }
 
 const migrations = [

@@ -1,0 +1,130 @@
+/**
+ * A program of the last release behaves the same with the current code. The program in `behaviour`
+ * runs with both, and `behaviour/corrections.ts` must list each difference.
+ */
+import { join } from 'node:path'
+import { build } from 'rolldown'
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { provideDriver } from '../../scripts/sqlite/driver.ts'
+import { Program, Workplace } from '../harness/running.ts'
+import { freePorts } from '../harness/waiting.ts'
+import { readText, root } from '../tidy/tree.ts'
+import { corrections } from './behaviour/corrections.ts'
+import type { Report } from './behaviour/main.ts'
+import { lacking } from './behaviour/observation.ts'
+import { clusters, type Placement, type Plan } from './behaviour/placements.ts'
+import { installRelease, libraryVersions } from './libraries.ts'
+
+const [last, current] = [libraryVersions.at(-1) as string, 'the current code']
+const placements: readonly Placement[] = ['process', 'thread', 'worker', 'client']
+
+beforeAll(provideDriver, 900_000)
+
+async function run(version: string, placement: Placement, holder: string): Promise<Report> {
+  const workplace = new Workplace()
+  onTestFinished(() => workplace.remove())
+  // Node 20 cannot run TypeScript.
+  const file = join(workplace.folder, 'main.mjs')
+  const input = join(import.meta.dirname, 'behaviour/main.ts')
+  await build({ input, platform: 'node', output: { file } })
+  const ports = await freePorts(clusters.length)
+  const start = (release: string, role: Plan['placement']): Program => {
+    const library = release === current ? root : installRelease(release)
+    const plan: Plan = { library, placement: role, ports }
+    const command = [process.execPath, '--no-warnings', file, JSON.stringify(plan)]
+    const program = new Program(command, { name: release, cwd: workplace.folder, hasGroup: true })
+    onTestFinished(async () => void (await program.kill()))
+    return program
+  }
+  if (['worker', 'client'].includes(placement)) await start(holder, 'holder').shows(/holding/)
+  const program = start(version, placement)
+  await program.find('its end', () => !program.isRunning || null, 150_000)
+  const { status, stdout, stderr } = await program.ended
+  expect(status, stderr).toBe(0)
+  return JSON.parse(stdout)
+}
+
+const reports = new Map<string, Report>()
+
+/** The tests share their runs. `holder` is the release of the member that another process runs. */
+async function reportOf(version: string, placement: Placement, holder = version): Promise<Report> {
+  const key = [version, placement, holder].join()
+  if (!reports.has(key)) reports.set(key, await run(version, placement, holder))
+  return reports.get(key) as Report
+}
+
+async function differences(from: string, to: string, placement: Placement) {
+  const [old, later] = [await reportOf(from, placement), await reportOf(to, placement)]
+  return Object.entries(old.results)
+    .map(([name, before]) => ({ name, before, after: later.results[name] }))
+    .filter(({ before, after }) => before !== after && before !== lacking)
+}
+
+test.each(placements)(`in a %s, only corrected results differ from ${last}`, async (placement) => {
+  expect((await reportOf(current, placement)).failures).toEqual([])
+  const found = await differences(last, current, placement)
+  expect(found.filter(({ name, after }) => corrections[name]?.result !== after)).toEqual([])
+})
+
+test('each listed correction has been made', async () => {
+  const changed: string[] = []
+  for (const placement of placements) {
+    changed.push(...(await differences(last, current, placement)).map(({ name }) => name))
+  }
+  expect(Object.keys(corrections).filter((name) => !changed.includes(name))).toEqual([])
+})
+
+test.each([
+  [last, current],
+  [current, last],
+])('a worker of %s gets the results of either release from a member of %s', async (own, holder) => {
+  const unmixed = [await reportOf(own, 'worker'), await reportOf(holder, 'worker')]
+  const { results } = await reportOf(own, 'worker', holder)
+  const unexpected = Object.entries(results).filter(([name, result]) => {
+    return unmixed.every((report) => ![result, lacking].includes(report.results[name] as string))
+  })
+  expect(unexpected).toEqual([])
+})
+
+test('the program uses each public member of the store, of machines and of databases', async () => {
+  const types = {
+    kontiki: [
+      'MemberStore',
+      'Lease',
+      'LockHandle',
+      'Election',
+      'Leadership',
+      'Slot',
+      'KontikiServer',
+      'Client',
+      'DiskCalls',
+    ],
+    'kontiki/sqlite': [
+      'DatabaseMember',
+      'InteractiveTransaction',
+      'OpenTransaction',
+      'Transaction',
+    ],
+  }
+  const lines = readText('test/releases/public-names.tsv').split('\n')
+  const members = Object.entries(types).flatMap(([entry, names]) => {
+    return names.flatMap((name) => {
+      const line = lines.find((one) => one.startsWith(`${entry} ${name}\t`)) ?? expect.fail(name)
+      return line.split('\t').flatMap((path) => (/^\.\w+$/.test(path) ? [name + path] : []))
+    })
+  })
+  const both = [await reportOf(current, 'process'), await reportOf(current, 'client')]
+  expect(members.filter((name) => !both.some(({ used }) => used.includes(name)))).toEqual([])
+})
+
+test.each([
+  ['the context of concurrent updates', '["ada", "bob", "eve"]', '["ada", "ada", "ada"]'],
+  ['retry of an action that deletes its own lock', 'runs: 1', 'runs: 3'],
+  ['watch of a value of 3 MiB', '["put", "delete"]', 'TOO_LARGE'],
+  ['update leaves a missing key undefined', '[undefined, undefined]', 'INVALID_OPTION'],
+  ['a lock named by an object with toString', 'held', 'INVALID_OPTION'],
+  ['an assignment to the signal of a lock', 'true', 'TypeError'],
+])('the comparison finds what 0.2.2 broke: %s', async (name, ...results) => {
+  const [before, after] = results.map((part) => expect.stringContaining(part))
+  expect(await differences('0.2.1', '0.2.2', 'thread')).toContainEqual({ name, before, after })
+})
