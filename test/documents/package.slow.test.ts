@@ -5,6 +5,7 @@
  */
 import { execFile, execFileSync } from 'node:child_process'
 import {
+  appendFileSync,
   cpSync,
   existsSync,
   mkdirSync,
@@ -18,7 +19,7 @@ import {
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { Program } from '../harness/running.ts'
 import { freePorts } from '../harness/waiting.ts'
@@ -255,6 +256,23 @@ describe('a program that embeds Kontiki', () => {
       ])
     }
   })
+
+  test.each([false, true])(
+    'runs the README’s example under --watch; thread: %s',
+    async (thread) => {
+      const { code = '' } =
+        blocksOf(readText('README.md')).find((one) => one.language === 'js') ?? {}
+      const cwd = mkdtempSync(join(folder, 'user', 'watched-'))
+      const text = thread ? code.replace('dataDir:', 'thread: true, dataDir:') : code
+      writeFileSync(join(cwd, 'app.mjs'), text)
+      const program = new Program([process.execPath, '--watch', 'app.mjs'], { cwd, hasGroup: true })
+      onTestFinished(async () => void (await program.kill()))
+      await program.shows(/writing invoice 1\n.*Completed running/s)
+      appendFileSync(join(cwd, 'app.mjs'), "console.log('edited')\n")
+      await program.shows(/writing invoice [2-9]\n.*edited.*Completed running/s)
+      expect(program.stderr).toBe('')
+    },
+  )
 
   test('with the core alone, asks for votes only after its own is durable', async () => {
     const core = blocksOf(readText('docs/reference/core.md'))[0]?.code

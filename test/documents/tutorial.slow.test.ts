@@ -1,11 +1,13 @@
 /**
  * Follows docs/tutorial.md in a real shell: saves its program, types each command, and waits for
- * the output that the page shows. Only the ports are changed, to free ones.
+ * the output that the page shows. Kontiki is installed from its tarball, and the ports are changed
+ * to free ones.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, onTestFinished, test } from 'vitest'
-import { Program } from '../harness/running.ts'
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { installPackage } from '../harness/packed-project.ts'
+import { Program, Workplace } from '../harness/running.ts'
 import { freePorts } from '../harness/waiting.ts'
 import { readText } from '../tidy/tree.ts'
 import { blocksOf, linkedProject } from './pages.ts'
@@ -16,8 +18,23 @@ function patternOf(line: string): RegExp {
   return new RegExp(`^${text}$`, 'm')
 }
 
+let kontiki: string
+
+beforeAll(async () => {
+  const workplace = new Workplace()
+  kontiki = await installPackage(workplace.folder)
+  return () => workplace.remove()
+})
+
+/** Under `--watch`, the program is a child of the process that the shell has started. */
+function withWatch(page: string): string {
+  return page
+    .replaceAll('node app.mjs', 'node --watch app.mjs')
+    .replace(/kill -9 (\$\w)/g, 'kill -9 $1 $(cat /proc/$1/task/$1/children)')
+}
+
 class Reader {
-  readonly #folder = linkedProject()
+  readonly #folder = linkedProject({ kontiki, '.bin/kontiki': join(kontiki, 'bin/kontiki.js') })
   readonly shell = new Program(['bash'], {
     cwd: this.#folder,
     env: { NO_COLOR: '1', no_proxy: '*', npm_config_offline: 'true' },
@@ -46,10 +63,13 @@ class Reader {
   }
 }
 
-test('the tutorial works as it is printed', async () => {
+test.each([
+  ['as it is printed', readText('docs/tutorial.md')],
+  ['under node --watch', withWatch(readText('docs/tutorial.md'))],
+])('the tutorial works %s', async (_, text) => {
   const ports = await freePorts(6)
   const printedPorts = ['3001', '3002', '3003', '7101', '7102', '7103']
-  const page = readText('docs/tutorial.md').replace(/\b(300|710)[123]\b/g, (port) => {
+  const page = text.replace(/\b(300|710)[123]\b/g, (port) => {
     return String(ports[printedPorts.indexOf(port)])
   })
   const reader = new Reader()

@@ -7,22 +7,28 @@ import { promisify } from 'node:util'
 import { root } from '../tidy/tree.ts'
 
 const run = promisify(execFile)
+const env = { ...process.env, npm_config_local_prefix: undefined }
 
 /** Copies a project into a temporary folder, and installs it there. The caller removes the copy. */
 export async function installProject(source: string): Promise<string> {
   const project = realpathSync(mkdtempSync(join(tmpdir(), 'kontiki-project-')))
   cpSync(source, project, { recursive: true, filter: (path) => basename(path) !== 'node_modules' })
-  const env = { ...process.env, npm_config_local_prefix: undefined }
   const quiet = ['--ignore-scripts', '--no-audit', '--no-fund']
   await run('npm', ['ci', '--prefer-offline', ...quiet], { cwd: project, env })
+  await installPackage(project)
+  return project
+}
+
+/** Packs this clone, and installs the tarball in a project. Returns the folder of the package. */
+export async function installPackage(project: string): Promise<string> {
   const pack = ['pack', '--json', '--ignore-scripts', '--pack-destination', project]
   const { stdout } = await run('npm', pack, { cwd: root, env, maxBuffer: 2 ** 26 })
   const [{ filename }] = JSON.parse(stdout) as [{ filename: string }]
   const installed = join(project, 'node_modules/kontiki')
-  mkdirSync(installed)
+  mkdirSync(installed, { recursive: true })
   await run('tar', ['-xzf', join(project, filename), '--strip-components', '1', '-C', installed])
   copyDependencies(root, join(installed, 'node_modules'))
-  return project
+  return installed
 }
 
 /** Bundlers do not follow links that leave the project, so the dependencies are copied. */
