@@ -444,6 +444,8 @@ export async function openData(
   const disk = makeDirectory(path)
   const exposure = exposureOf(path)
   const lock = await lockDirectory(path)
+  lock.onRevoked = failed
+  disk.guardWith(lock)
   const storage = openLog(disk, {
     identity: { serverId: identity.id, servers: servers.map(({ id }) => id) },
     checksum: crc32,

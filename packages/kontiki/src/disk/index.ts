@@ -1,16 +1,8 @@
 /** The machine's disk and the lock on a data directory, for the programs that run servers. */
-export {
-  connectToLock,
-  DirectoryError,
-  DirectoryLock,
-  directoryHolder,
-  directoryProblem,
-  exposureOf,
-  lockDirectory,
-  lockedBy,
-  lockSockets,
-} from './directory-lock.ts'
+export { DirectoryError, directoryProblem, exposureOf, lockedBy } from './directory-errors.ts'
+export { DirectoryLock, directoryHolder, lockDirectory } from './directory-lock.ts'
 export { renameDurably, syncFile, syncPath } from './durable-names.ts'
+export { connectToLock, lockSockets } from './lock-socket.ts'
 export type { NodeDiskOptions } from './node-disk.ts'
 export { later, NodeDisk, ReadOnlyDisk } from './node-disk.ts'
 export type { Durability } from './node-file.ts'

@@ -18,6 +18,7 @@ import {
   temporarySuffix,
 } from '../ports/index.ts'
 import { changeName, sharedSystem, syncDirectory, syncPath } from './durable-names.ts'
+import { guardedSystem } from './guarded-system.ts'
 import {
   type Durability,
   type FileSystem,
@@ -52,7 +53,7 @@ export class NodeDisk implements Disk {
   readonly path: string
   /** The absolute path, so that the process may change its working directory. */
   readonly #directory: string
-  readonly #system: FileSystem
+  #system: FileSystem
   readonly #durability: Durability
   /** The directories that the constructor has made, from the top. */
   readonly #made: readonly string[]
@@ -64,6 +65,11 @@ export class NodeDisk implements Disk {
     this.#system = options.system ?? sharedSystem
     this.#durability = options.durability ?? defaultDurability
     this.#made = makeDirectory(this.#system, this.#directory, directoryMode)
+  }
+
+  /** Lets all changes fail once the lock is revoked. Call it before a file is opened. */
+  guardWith(lock: { problem(): Error | null }): void {
+    this.#system = guardedSystem(this.#system, () => lock.problem())
   }
 
   /** Makes the directory again if it was deleted. Throws if the directory above it is gone too. */

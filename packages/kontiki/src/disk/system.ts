@@ -1,4 +1,7 @@
 /** Facts about the operating system. docs/internals/platforms.md lists how systems differ. */
+import { execFile } from 'node:child_process'
+import * as fs from 'node:fs'
+import { hostname } from 'node:os'
 import { isError } from '../base/realms.ts'
 
 export function isWindows(): boolean {
@@ -8,4 +11,69 @@ export function isWindows(): boolean {
 /** Whether an error of the system has one of these codes. */
 export function hasCode(error: unknown, ...codes: string[]): boolean {
   return isError(error) && 'code' in error && codes.includes(String(error.code))
+}
+
+/** How a process reaches a directory. */
+export interface Mount {
+  readonly host: string
+  /** Identifies the running kernel, on Linux, and the mounted file system. */
+  readonly id: string
+  /** Whether the file system is known to be mounted by one kernel at a time. */
+  readonly isLocal: boolean
+}
+
+/** The types that statfs(2) of Linux reports. */
+const localFileSystems = {
+  ext4: 0xef53,
+  xfs: 0x58465342,
+  btrfs: 0x9123683e,
+  zfs: 0x2fc12fc1,
+  f2fs: 0xf2f52010,
+  bcachefs: 0xca451a4e,
+  overlay: 0x794c7630,
+  tmpfs: 0x01021994,
+}
+
+export function mountOf(directory: string): Mount {
+  const isLinux = process.platform === 'linux'
+  const type = isLinux ? fs.statfsSync(directory).type >>> 0 : 0
+  const boot = isLinux ? textIn('/proc/sys/kernel/random/boot_id').trim() : ''
+  return {
+    host: hostname(),
+    id: `${boot}:${fs.statSync(directory).dev}`,
+    isLocal: Object.values(localFileSystems).includes(type),
+  }
+}
+
+/** Whether a living process with the mount `theirs`, which may be unknown, could be reached. */
+export function sharesSockets(own: Mount, theirs: Mount | null): boolean {
+  // macOS does not show which file systems are local, and nearly all are.
+  if (theirs === null) return own.isLocal || process.platform === 'darwin'
+  return (own.isLocal && theirs.isLocal) || (own.host === theirs.host && own.id === theirs.id)
+}
+
+/**
+ * Whether the process that has made a socket still exists, although the socket refuses connections.
+ * macOS and the BSDs refuse them while the backlog of a paused process is full.
+ */
+export async function mayHaveFullBacklog(pid: number, socket: string): Promise<boolean> {
+  if (process.platform === 'linux' || isWindows() || pid === process.pid) return false
+  const stats = fs.statSync(socket, { throwIfNoEntry: false })
+  if (!stats?.isSocket()) return false
+  const args = ['-o', 'stat=', '-o', 'lstart=', '-p', String(pid)]
+  const line = await new Promise<string>((resolve) => {
+    execFile('/bin/ps', args, { env: { TZ: 'UTC' } }, (_, output) => resolve(output))
+  })
+  // A zombie has ended, and a process that is younger than the socket only has the same id.
+  const [, startedAt] = /^\s*[^Z\s]\S*\s+(.+)/.exec(line) ?? []
+  return Date.parse(`${startedAt} UTC`) <= stats.mtimeMs
+}
+
+/** Returns the text of a file, or '' if it cannot be read. */
+export function textIn(path: string): string {
+  try {
+    return fs.readFileSync(path, 'utf8')
+  } catch {
+    return ''
+  }
 }

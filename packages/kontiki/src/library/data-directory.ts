@@ -53,13 +53,16 @@ export async function takePlace(
   plan: ServerPlan,
   machine: MachineRecord,
   isShared: boolean,
+  signal?: AbortSignal,
 ): Promise<Place> {
   const { dataDir } = plan
   if (dataDir === null) {
     return { open: (clock) => openMemory(clock, machine), release: () => {}, lock: null }
   }
-  const { disk, lock } = await takeDirectory(dataDir, isShared)
+  const { disk, lock } = await takeDirectory(dataDir, isShared, signal)
+  disk.guardWith(lock)
   const open: Place['open'] = (clock, failed) => {
+    lock.onRevoked = failed
     const exposure = exposureOf(dataDir)
     const keepLock = keeperOf(disk, lock)
     const parts = { clock, random: makeRandom(), checksum: crc32, later, failed, keepLock }
@@ -86,10 +89,11 @@ function keeperOf(disk: NodeDisk, lock: DirectoryLock): NonNullable<DataParts['k
     ignoreInGit(disk)
   }
   return (done) => {
-    if (!lock.isLost) return done(null)
+    if (!lock.isLost) return done(lock.problem())
     const failed = (cause: Error): void => {
       const problem = `the data directory ${disk.path} was deleted, and cannot be made again`
-      done(new StorageError('LOST', `${problem}: ${cause.message}`, null, null, { cause }))
+      const text = `${problem}: ${cause.message}`
+      done(lock.problem() ?? new StorageError('LOST', text, null, null, { cause }))
     }
     renew().then(() => done(null), failed)
   }
@@ -133,6 +137,7 @@ function ignoreInGit(disk: Disk): void {
 async function takeDirectory(
   path: string,
   isShared: boolean,
+  signal?: AbortSignal,
 ): Promise<{ disk: NodeDisk; lock: DirectoryLock }> {
   let disk: NodeDisk
   try {
@@ -141,10 +146,11 @@ async function takeDirectory(
     throw directoryProblem(path, error)
   }
   try {
-    return { disk, lock: await lockDirectory(path, { isShared }) }
+    return { disk, lock: await lockDirectory(path, { isShared, signal }) }
   } catch (error) {
     // Another process may be about to lock the new directory.
     if ((error as DirectoryError).code !== 'LOCKED') disk.unmake()
+    signal?.throwIfAborted()
     throw error instanceof DirectoryError ? error : directoryProblem(path, error)
   }
 }

@@ -18,7 +18,7 @@ import {
   type Sharing,
   Workers,
 } from '../link/index.ts'
-import type { Listener } from '../ports/index.ts'
+import type { Connection, Listener } from '../ports/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import { framedLocally } from '../transport/index.ts'
 import type { KontikiServer } from './open-server.ts'
@@ -123,19 +123,32 @@ export function later(delayMs: number, callback: () => void): () => void {
 
 function socketLink(dataDir: string, name: string, pid: number): HostLink {
   const connect: HostLink['connect'] = (events) => {
-    const socket = connectToLock(dataDir, name)
-    let hasFrame = false
-    return framedLocally(socket, `process ${pid}`, {
-      opened: () => events.opened(),
-      frame: (bytes) => {
-        hasFrame = true
-        events.frame(bytes)
-      },
-      // A holder that does not share its member sends its process id instead of a frame.
-      closed: (error) => {
-        events.closed(socket.bytesRead > 0 && !hasFrame ? lockedBy(dataDir, pid) : error)
-      },
+    let framed: Connection | null = null
+    const early: Uint8Array[] = []
+    const socket = connectToLock(dataDir, name, (usable) => {
+      let [hasBytes, hasFrame] = [false, false]
+      usable.once('data', () => {
+        hasBytes = true
+      })
+      framed = framedLocally(usable, `process ${pid}`, {
+        opened: () => events.opened(),
+        frame: (bytes) => {
+          hasFrame = true
+          events.frame(bytes)
+        },
+        // A holder that does not share its member sends its process id instead of a frame.
+        closed: (error) => events.closed(hasBytes && !hasFrame ? lockedBy(dataDir, pid) : error),
+      })
+      for (const frame of early.splice(0)) framed.send(frame)
     })
+    if (framed !== null) return framed
+    // On Windows, frames wait until the holder is verified.
+    socket.on('close', () => framed ?? events.closed(socket.errored))
+    return {
+      remote: `process ${pid}`,
+      send: (frame) => framed?.send(frame) ?? early.push(frame) > 0,
+      close: () => (framed === null ? void socket.destroy() : framed.close()),
+    }
   }
   return { pid, connect }
 }

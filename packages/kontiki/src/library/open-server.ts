@@ -206,7 +206,8 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
   const settings = given as ServerSettings<Command, Query, Result, Answer>
   const plan = serverPlan(settings)
   settings.signal?.throwIfAborted()
-  const place = await takePlace(plan, new MachineRecord(plan.machine, settings), !!sharing)
+  const record = new MachineRecord(plan.machine, settings)
+  const place = await takePlace(plan, record, !!sharing, settings.signal)
   const listener = new TcpListener({
     ...plan.connections,
     clientLimits: forwardingLimits(plan),
@@ -230,7 +231,11 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
     // Checked after each `await` until the signal has its listener, so that no abort is missed.
     settings.signal?.throwIfAborted()
     const servers = withPort(plan, address, listener.port)
-    const clock = new NodeClock({ inputCount: () => server?.member.transport.inputCount ?? 0 })
+    const clock = new NodeClock({
+      inputCount: () => server?.member.transport.inputCount ?? 0,
+      // A server that another host has replaced must not answer reads.
+      beforeWork: () => place.lock?.check(),
+    })
     data = place.open(clock, (error) => server?.host.fail(error))
     data.machine.save()
     if (plan.machine.diskRunners?.().size) {

@@ -27,12 +27,15 @@ export interface NodeClockOptions {
    * Linux's overhead.
    */
   readonly catchUpTurnsMax: number
+  /** Called before each callback of `soon`, so also before the first one after a pause. */
+  readonly beforeWork: () => void
 }
 
 export const defaultNodeClockOptions: NodeClockOptions = {
   inputCount: () => 0,
   lateMs: 10,
   catchUpTurnsMax: 256,
+  beforeWork: () => {},
 }
 
 /**
@@ -93,7 +96,10 @@ export class NodeClock implements Clock {
   }
 
   soon(callback: () => void): void {
-    setImmediate(callback)
+    setImmediate(() => {
+      this.#options.beforeWork()
+      callback()
+    })
   }
 
   cancel(): void {

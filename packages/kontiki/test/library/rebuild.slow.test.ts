@@ -146,7 +146,7 @@ describe('a lone server', () => {
     rmSync(join(cluster.directory, id), { recursive: true })
     await waitFor('the repair', () => warnings.some((line) => line.startsWith('REPAIRED')))
     expect(warnings[0]).toMatch(/^DAMAGE .* is missing \(and \d+ more\)/)
-    expect(await directoryHolder(join(cluster.directory, id))).toBe(process.pid)
+    expect(await directoryHolder(join(cluster.directory, id))).toBe(`process ${process.pid}`)
     await cluster.close(id)
     const again = await cluster.open(id, { ...settings, rebuild: false })
     expect(await again.query(value)).toBe(21)
@@ -180,7 +180,9 @@ test('a server that must drop committed entries reports that, and keeps a copy',
 
 function contentsOf(cluster: Cluster, id: string): Map<string, string> {
   const files = readdirSync(join(cluster.directory, id), { withFileTypes: true })
-  const names = files.filter((file) => file.isFile()).map(({ name }) => name)
+  const names = files
+    .filter((file) => file.isFile() && !file.name.startsWith('lock.'))
+    .map(({ name }) => name)
   return new Map(
     names.map((name) => [name, readFileSync(join(cluster.directory, id, name), 'latin1')]),
   )

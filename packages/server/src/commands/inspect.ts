@@ -267,7 +267,7 @@ export async function inspect(path: string, inUse: InUse): Promise<Inspection> {
   const holder = await directoryHolder(path)
   if (holder !== null && inUse !== 'show') {
     const hint = inUse === 'refuse' ? '' : ', or use --live to read it as it is now'
-    throw new Error(`${path} is in use by process ${holder}; stop it first${hint}`)
+    throw new Error(`${path} is in use by ${holder}; stop it first${hint}`)
   }
   return inspectDirectory(new ReadOnlyDisk(path), crc32)
 }

@@ -1,0 +1,45 @@
+/**
+ * The lock's socket on Windows: a named pipe, whose name every user can see. A file in the data
+ * directory has two secrets. The client sends the first, and the holder answers with the second,
+ * which a process that has taken the name of a dead holder's pipe cannot do.
+ */
+import { randomBytes, timingSafeEqual } from 'node:crypto'
+import type { Socket } from 'node:net'
+
+const secretBytes = 16
+const patienceMs = 30_000
+
+export function pipeAddress(lockName: string): string {
+  return `\\\\.\\pipe\\kontiki-${lockName}`
+}
+
+export function newSecrets(): Buffer {
+  return randomBytes(2 * secretBytes)
+}
+
+/** The holder's side. Calls `admitted` if the client has the secrets, and closes otherwise. */
+export function admitClient(socket: Socket, secrets: Buffer, admitted: () => void): void {
+  expectSecret(socket.unref(), secrets.subarray(0, secretBytes), () => {
+    socket.ref().write(secrets.subarray(secretBytes))
+    admitted()
+  })
+}
+
+/** The client's side. Calls `verified` if the holder has the secrets, and closes otherwise. */
+export function verifyHolder(socket: Socket, secrets: Buffer, verified: () => void): void {
+  socket.write(secrets.subarray(0, secretBytes))
+  expectSecret(socket, secrets.subarray(secretBytes), verified)
+}
+
+function expectSecret(socket: Socket, secret: Buffer, matched: () => void): void {
+  const timer = setTimeout(() => socket.destroy(), patienceMs).unref()
+  const read = (): void => {
+    const received: Buffer | null = socket.read(secretBytes)
+    if (received === null) return
+    clearTimeout(timer)
+    socket.off('readable', read)
+    if (received.length === secret.length && timingSafeEqual(received, secret)) matched()
+    else socket.destroy()
+  }
+  socket.on('readable', read).on('close', () => clearTimeout(timer))
+}

@@ -1,0 +1,143 @@
+/**
+ * The part of a directory's lock that other hosts can see: a small file beside the socket. Its
+ * holder reads it again and again, to answer questions and to learn that the lock was revoked.
+ * takeover.ts is the other side.
+ */
+import { randomBytes } from 'node:crypto'
+import * as fs from 'node:fs'
+import { dirname } from 'node:path'
+import { DirectoryError } from './directory-errors.ts'
+import { sharedSystem } from './durable-names.ts'
+import { fileMode } from './node-file.ts'
+import { lacksDescriptors } from './spare-descriptors.ts'
+import { hasCode, type Mount, textIn } from './system.ts'
+
+/** The times of the protocol. All hosts need the same ones, so only tests change them. */
+export interface LockTimes {
+  /** The holder reads its record this often. */
+  readonly pollMs: number
+  /** The holder trusts one reading for this time. */
+  readonly leaseMs: number
+  /** Another host revokes the lock after this time without an answer. */
+  readonly silenceMs: number
+}
+
+export const lockTimes: LockTimes = { pollMs: 500, leaseMs: 1000, silenceMs: 10_000 }
+
+/** The endings that the files of a lock add to the name of its socket. */
+export const endings = {
+  record: '.host',
+  /** Another host has revoked the lock. The file has the name of that host. */
+  revoked: '.revoked',
+  /** The same file, when the former holder can no longer reach the data. */
+  fenced: '.fenced',
+  /** A copy that the holder is making during its takeover. */
+  copy: '.copy',
+} as const
+
+/** A record begins with the holder's latest answer. A question replaces the first character. */
+const answerBytes = 8
+const question = '?'
+const newAnswer = (): string => randomBytes(answerBytes / 2).toString('hex')
+
+export class LockRecord {
+  readonly #lock: string
+  readonly #isLocal: boolean
+  readonly #leaseMs: number
+  readonly #wasWritten: boolean = true
+  #readAt = { monotonicMs: Number.NEGATIVE_INFINITY, wallMs: 0 }
+  #revocation: Error | null = null
+
+  /** Writes the record. `lock` is the path of the socket. */
+  constructor(lock: string, mount: Mount, { leaseMs }: LockTimes) {
+    this.#lock = lock
+    this.#isLocal = mount.isLocal
+    this.#leaseMs = leaseMs
+    try {
+      const text = `${newAnswer()} ${JSON.stringify(mount)}\n`
+      fs.writeFileSync(lock + endings.record, text, { mode: fileMode })
+    } catch (error) {
+      fs.rmSync(lock + endings.record, { force: true })
+      // A server must start on a full disk. Other hosts then watch its writes instead.
+      if (!hasCode(error, 'ENOSPC', 'EDQUOT', 'EFBIG')) throw error
+      this.#wasWritten = false
+    }
+  }
+
+  get isDeleted(): boolean {
+    return this.#wasWritten && !fs.existsSync(this.#lock + endings.record)
+  }
+
+  /** Returns null only if no other host can have begun to use the directory. */
+  problem(): Error | null {
+    // The monotonic clock stops while the machine is suspended.
+    const { monotonicMs, wallMs } = this.#readAt
+    const ageMs = Math.max(performance.now() - monotonicMs, Date.now() - wallMs)
+    return ageMs < this.#leaseMs ? this.#revocation : this.read()
+  }
+
+  /** Like `problem`, but always reads the file. */
+  read(): Error | null {
+    const readAt = { monotonicMs: performance.now(), wallMs: Date.now() }
+    try {
+      withRecord(this.#lock, (head, write) => head.startsWith(question) && write(newAnswer()))
+    } catch (error) {
+      this.#revocation ??= revocationOf(this.#lock)
+      const isHarmless = this.#isLocal || isMissing(error) || lacksDescriptors(error)
+      if (!isHarmless) return this.#revocation ?? (error as Error)
+    }
+    this.#readAt = readAt
+    return this.#revocation
+  }
+}
+
+function revocationOf(lock: string): DirectoryError | null {
+  // In this order, because the first file is renamed to the second.
+  const path = [lock + endings.revoked, lock + endings.fenced].find((one) => fs.existsSync(one))
+  if (path === undefined) return null
+  const taker = textIn(path) || 'another host'
+  const problem = `the data directory ${dirname(lock)} was taken over by ${taker}`
+  return new DirectoryError('LOCKED', `${problem}, because this process did not answer`, null)
+}
+
+/** Asks the holder for a new answer, and returns its latest one; null if the record is gone. */
+export function askHolder(lock: string): string | null {
+  try {
+    return withRecord(lock, (head, write) => {
+      if (!head.startsWith(question)) write(question)
+      return head.slice(question.length)
+    })
+  } catch (error) {
+    if (isMissing(error)) return null
+    throw error
+  }
+}
+
+/** Returns how the holder reaches the directory; null without a readable record. */
+export function mountOfHolder(lock: string): Mount | null {
+  try {
+    const mount = JSON.parse(textIn(lock + endings.record).slice(answerBytes))
+    return typeof mount.host === 'string' ? mount : null
+  } catch {
+    return null
+  }
+}
+
+/** Opens the record each time, because only then does NFS check its cache. */
+function withRecord<Result>(
+  lock: string,
+  use: (head: string, write: (text: string) => void) => Result,
+): Result {
+  const descriptor = sharedSystem.openSync(lock + endings.record, 'r+')
+  try {
+    const head = Buffer.alloc(answerBytes)
+    fs.readSync(descriptor, head, 0, answerBytes, 0)
+    return use(head.toString(), (text) => fs.writeSync(descriptor, text, 0))
+  } finally {
+    sharedSystem.closeSync(descriptor)
+  }
+}
+
+function isMissing(error: unknown): boolean {
+  return hasCode(error, 'ENOENT', 'ESTALE', 'ENOTDIR')
+}

@@ -1,0 +1,222 @@
+/**
+ * The socket of a directory's lock, on each system. Other processes of the host connect to it, to
+ * find out whether its holder is alive, or to share the holder's member.
+ */
+import * as fs from 'node:fs'
+import * as net from 'node:net'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { directoryProblem, lockedBy } from './directory-errors.ts'
+import { admitClient, newSecrets, pipeAddress, verifyHolder } from './lock-pipe.ts'
+import { fileMode } from './node-file.ts'
+import { hasCode, isWindows } from './system.ts'
+
+/**
+ * The longest path of a socket that works everywhere (macOS has 104 bytes with the zero at the
+ * end).
+ */
+const socketPathBytesMax = 103
+
+/** The error codes of a file system that cannot hold sockets. */
+const noSocketsHere: readonly string[] = ['EPERM', 'EOPNOTSUPP', 'ENOTSUP', 'ENOSYS', 'EINVAL']
+
+/** The name of a listening socket, with the process id of its holder. */
+const lockName = /^lock\.(\d+)\.[0-9a-f]{8}$/
+
+/** The rights of the group and of all users, without which they cannot connect to a socket. */
+const [othersWrite, othersEnter] = [0o022, 0o011]
+
+/** On Windows, a connection to a paused holder waits. */
+const probeMs = 1000
+
+export type Accept = (socket: net.Socket) => void
+
+/**
+ * Starts to listen at a name in the directory. `accept` gets the connections if other users cannot
+ * connect. Otherwise each connection only receives the id of this process.
+ */
+export async function listenIn(
+  path: string,
+  name: string,
+  accept: Accept = sendPid,
+): Promise<net.Server> {
+  if (isWindows()) return listenOnPipe(path, name, accept)
+  const directory = new SocketDirectory(path)
+  let isPrivate = false
+  // The socket gets its final name only once it listens, or it would look like a dead one.
+  const answer: Accept = (socket) => (isPrivate ? accept : sendPid)(socket)
+  let server: net.Server
+  try {
+    server = await listen(directory.address(`${name}.new`), answer)
+  } catch (error) {
+    if (!hasCode(error, ...noSocketsHere)) throw error
+    if (process.platform === 'linux') return listenAbstractly(path)
+    throw directoryProblem(path, new Error('its file system cannot hold the socket of the lock'))
+  } finally {
+    directory.close()
+  }
+  const aside = join(path, `${name}.new`)
+  try {
+    fs.chmodSync(aside, fileMode)
+  } catch {
+    // The shared folders of a Mac can hold a socket, but cannot change its mode.
+  }
+  const allows = (at: string, rights: number): boolean => (fs.statSync(at).mode & rights) !== 0
+  isPrivate = !allows(aside, othersWrite) || !allows(path, othersEnter)
+  fs.renameSync(aside, join(path, name))
+  return server
+}
+
+async function listenOnPipe(path: string, name: string, accept: Accept): Promise<net.Server> {
+  const secrets = newSecrets()
+  const server = await listen(pipeAddress(name), (socket) => {
+    admitClient(socket, secrets, () => accept(socket))
+  })
+  try {
+    fs.writeFileSync(join(path, name), secrets, { mode: fileMode })
+  } catch (error) {
+    server.close()
+    throw error
+  }
+  return server
+}
+
+/** Listens on a socket of Linux that is named after the inode, within one network namespace. */
+export async function listenAbstractly(path: string): Promise<net.Server> {
+  const { dev, ino } = fs.statSync(path, { bigint: true })
+  const address = `\0kontiki:${dev}:${ino}`
+  try {
+    return await listen(address, sendPid)
+  } catch (error) {
+    if (hasCode(error, 'EADDRINUSE')) throw lockedBy(path, await askPid(address))
+    throw error
+  }
+}
+
+/** Returns the sockets of locks in a directory. Their holders may be gone. */
+export function lockSockets(path: string): { readonly name: string; readonly pid: number }[] {
+  return fs.readdirSync(path).flatMap((name) => {
+    const match = lockName.exec(name)
+    return match === null ? [] : [{ name, pid: Number(match[1]) }]
+  })
+}
+
+/**
+ * Connects to one of the {@link lockSockets}. Calls `usable`, perhaps at once, when the caller may
+ * read and write. After a failure, the socket closes.
+ */
+export function connectToLock(path: string, name: string, usable: Accept): net.Socket {
+  const socket = connect(path, name)
+  if (!isWindows()) {
+    usable(socket)
+    return socket
+  }
+  try {
+    verifyHolder(socket, fs.readFileSync(join(path, name)), () => usable(socket))
+  } catch (error) {
+    socket.destroy(error as Error)
+  }
+  return socket
+}
+
+/** Returns the code of the error of a connection to a lock, or '' if a process listens there. */
+export function probe(path: string, name: string): Promise<string> {
+  return new Promise((resolve) => {
+    const socket = connect(path, name)
+    const end = (error?: NodeJS.ErrnoException): void => {
+      resolve(error?.code ?? '')
+      socket.destroy()
+    }
+    socket.on('connect', end).on('error', end)
+    if (isWindows()) socket.setTimeout(probeMs, end)
+  })
+}
+
+function connect(path: string, name: string): net.Socket {
+  const directory = new SocketDirectory(path)
+  const socket = new net.Socket().on('error', () => {})
+  try {
+    // The system has resolved the address when this returns.
+    return socket.connect({ path: isWindows() ? pipeAddress(name) : directory.address(name) })
+  } catch (error) {
+    return socket.destroy(error as Error)
+  } finally {
+    directory.close()
+  }
+}
+
+/**
+ * Returns the addresses of sockets. Their length is limited, so a long path goes through the open
+ * directory on Linux, and through a temporary link elsewhere.
+ */
+class SocketDirectory {
+  readonly #path: string
+  #descriptor: number | null = null
+  /** A private folder with the link. */
+  #folder: string | null = null
+
+  constructor(path: string) {
+    this.#path = resolve(path)
+  }
+
+  address(name: string): string {
+    const direct = join(this.#path, name)
+    if (Buffer.byteLength(direct) <= socketPathBytesMax) return direct
+    if (process.platform !== 'linux') return join(this.#link(), name)
+    this.#descriptor ??= fs.openSync(this.#path, 'r')
+    return `/proc/self/fd/${this.#descriptor}/${name}`
+  }
+
+  close(): void {
+    if (this.#descriptor !== null) fs.closeSync(this.#descriptor)
+    if (this.#folder === null) return
+    fs.unlinkSync(join(this.#folder, 'd'))
+    fs.rmdirSync(this.#folder)
+  }
+
+  #link(): string {
+    if (this.#folder === null) {
+      const isShort = Buffer.byteLength(tmpdir()) <= socketPathBytesMax / 2
+      const folder = fs.mkdtempSync(join(isShort ? tmpdir() : '/tmp', 'kontiki-'))
+      fs.symlinkSync(this.#path, join(folder, 'd'))
+      this.#folder = folder
+    }
+    return join(this.#folder, 'd')
+  }
+}
+
+function listen(address: string, accept: Accept): Promise<net.Server> {
+  return new Promise((listening, failed) => {
+    const server = net.createServer((socket) => accept(socket.on('error', () => socket.destroy())))
+    server.on('error', failed)
+    server.listen({ path: address, exclusive: true }, () => listening(server.unref()))
+  })
+}
+
+function sendPid(socket: net.Socket): void {
+  socket.end(String(process.pid)).on('data', () => {})
+  socket.unref()
+}
+
+/**
+ * Returns the process id that the holder sends. Null if it does not answer, for example while it is
+ * stopped.
+ */
+function askPid(address: string): Promise<number | null> {
+  return new Promise((answered) => {
+    const socket = net.connect(address).setEncoding('utf8').setTimeout(500)
+    let text = ''
+    socket.on('data', (piece) => {
+      text += piece
+      // Another program may have taken the name, and may never end its answer.
+      if (!isPid(text)) socket.destroy()
+    })
+    socket.on('timeout', () => socket.destroy())
+    socket.on('error', () => socket.destroy())
+    socket.on('close', () => answered(isPid(text) ? Number(text) : null))
+  })
+}
+
+function isPid(text: string): boolean {
+  return /^\d{1,10}$/.test(text)
+}

@@ -1,0 +1,134 @@
+/**
+ * Takes a directory from a holder on another host, which may be dead or only paused. See
+ * docs/decisions/0049-one-holder-across-hosts.md.
+ */
+import * as fs from 'node:fs'
+import { hostname } from 'node:os'
+import { dirname, join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { syncPath } from './durable-names.ts'
+import { askHolder, endings, type LockTimes, mountOfHolder } from './lock-record.ts'
+import { fileMode } from './node-file.ts'
+import { hasCode } from './system.ts'
+
+export interface Waiting extends LockTimes {
+  readonly signal?: AbortSignal | undefined
+}
+
+/** A holder that is paused for longer does not learn from the lock that it was replaced. */
+const fencedKeptMs = 30 * 24 * 3600 * 1000
+
+/** The log writes to its current segment, to the one before, and to the prepared next one. */
+const openSegments = 3
+
+/** Waits until the holder of a lock shows that it runs, releases it, or has had its time. */
+export async function observeHolder(
+  lock: string,
+  { pollMs, silenceMs, signal }: Waiting,
+): Promise<'running' | 'released' | 'silent'> {
+  const look = mountOfHolder(lock) === null ? latestWrite : askHolder
+  const first = look(lock)
+  const stepMs = pollMs / 5
+  // Steps are counted, so that a pause of this process does not count as silence.
+  for (let waitedMs = 0; waitedMs < silenceMs; waitedMs += stepMs) {
+    await delay(stepMs, null, { signal })
+    const sign = look(lock)
+    if (sign === null) return 'released'
+    if (sign !== first) return 'running'
+  }
+  return 'silent'
+}
+
+/** A holder without a record cannot answer. Only its writes show that it runs. */
+function latestWrite(lock: string): string | null {
+  if (!fs.existsSync(lock) && !fs.existsSync(lock + endings.record)) return null
+  return [lock + endings.record, ...lastSegments(dirname(lock))].map(versionOf).join()
+}
+
+export function revoke(lock: string): void {
+  try {
+    const taker = `process ${process.pid} on ${hostname()}`
+    fs.writeFileSync(lock + endings.revoked, taker, { mode: fileMode })
+  } catch (error) {
+    // On a full disk, an empty file is enough.
+    if (!fs.existsSync(lock + endings.revoked)) throw error
+  }
+  removeLock(lock)
+}
+
+/** Removes the files by which a process holds a directory. */
+export function removeLock(lock: string): void {
+  for (const ending of [endings.copy, endings.record, '']) fs.rmSync(lock + ending, { force: true })
+}
+
+/**
+ * Makes sure that the holders of revoked locks can no longer change the data. `own` is the lock of
+ * this process, and `confirm` throws if that was revoked too.
+ */
+export async function fenceRevoked(
+  own: string,
+  confirm: () => void,
+  { leaseMs, signal }: Waiting,
+): Promise<void> {
+  const directory = dirname(own)
+  const locks = pathsIn(directory, /^lock\.\d+\./)
+  const revoked = locks.filter((path) => path.endsWith(endings.revoked))
+  if (revoked.length === 0) return
+  // After its lease, a former holder acknowledges nothing. Twice that allows for unequal clocks.
+  await delay(2 * leaseMs, null, { signal })
+  for (const path of [...lastSegments(directory), ...filesBelow(join(directory, 'machines'))]) {
+    signal?.throwIfAborted()
+    await replaceByCopy(path, own + endings.copy, confirm)
+  }
+  for (const path of locks.filter((one) => one.endsWith(endings.fenced))) {
+    const since = fs.statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0
+    if (Date.now() - since > fencedKeptMs) fs.rmSync(path, { force: true })
+  }
+  for (const path of revoked) {
+    fs.renameSync(path, path.slice(0, -endings.revoked.length) + endings.fenced)
+  }
+}
+
+/** A write that a paused process has begun then goes to a file that no longer has a name. */
+async function replaceByCopy(path: string, copy: string, confirm: () => void): Promise<void> {
+  try {
+    // The former holder may wake up and close its database meanwhile.
+    for (let copied: string | null = null; copied !== versionOf(path); ) {
+      copied = versionOf(path)
+      await fs.promises.copyFile(path, copy, fs.constants.COPYFILE_FICLONE)
+      await syncPath(copy)
+      confirm()
+    }
+    await syncPath(dirname(path), async () => fs.renameSync(copy, path))
+  } catch (error) {
+    fs.rmSync(copy, { force: true })
+    // A server must start on a full disk. Then only the lease protects this file.
+    if (!hasCode(error, 'ENOENT', 'ENOSPC', 'EDQUOT', 'EXDEV')) throw error
+  }
+}
+
+/** Returns a text that changes with each write. NFS checks its cache when a file is opened. */
+function versionOf(path: string): string {
+  try {
+    fs.closeSync(fs.openSync(path, 'r'))
+    const { size, mtimeMs } = fs.statSync(path)
+    return `${size} ${mtimeMs}`
+  } catch {
+    return ''
+  }
+}
+
+function lastSegments(directory: string): string[] {
+  return pathsIn(directory, /^segment-\d+\.log$/).slice(-openSegments)
+}
+
+function filesBelow(path: string): string[] {
+  const stats = fs.lstatSync(path, { throwIfNoEntry: false })
+  if (stats?.isDirectory()) return pathsIn(path, /^[^.]/).flatMap(filesBelow)
+  return stats?.isFile() ? [path] : []
+}
+
+function pathsIn(directory: string, pattern: RegExp): string[] {
+  const names = fs.readdirSync(directory).filter((name) => pattern.test(name))
+  return names.sort().map((name) => join(directory, name))
+}
