@@ -110,6 +110,16 @@ export class DiskMachines implements DiskHost {
     return this.#runners.some((runner) => runner.storedIndex === index)
   }
 
+  /** Whether the results through this entry have covered all files since they were last copied. */
+  areComparedAt(index: LogIndex): boolean {
+    return this.#runners.every((runner) => runner.comparedIndex <= index)
+  }
+
+  /** Whether the last restore has kept files, although its snapshot had others. */
+  get haveKeptFiles(): boolean {
+    return this.#runners.some((runner) => runner.hasKeptFiles)
+  }
+
   /** The last command that any files contain. */
   get storedIndex(): LogIndex {
     return Math.max(...this.#runners.map((runner) => runner.storedIndex))

@@ -52,7 +52,12 @@ import { Observations } from './observer.ts'
 import type { Reply } from './responses.ts'
 import { type GivenSnapshotOptions, type SnapshotParts, snapshotOptions } from './snapshots.ts'
 import { StateComparison } from './state-comparison.ts'
-import { Digests, defaultDigestEveryEntries, versionedDigestEveryMs } from './state-digests.ts'
+import {
+  Digests,
+  defaultDigestEveryEntries,
+  mixedOrigin,
+  versionedDigestEveryMs,
+} from './state-digests.ts'
 import {
   type ClusterStatus,
   digestText,
@@ -436,6 +441,8 @@ export class Replica {
       everyMs: this.#runner.features === undefined ? Infinity : versionedDigestEveryMs,
       send: (to, report) => transport.send(to, encodeDigestReport(report)),
       diverged: (error) => this.#server.fail(error),
+      undecided: (text) => this.#events.statesDiffer?.(text),
+      coversState: (index) => this.#disks?.areComparedAt(index) ?? true,
     })
   }
 
@@ -493,7 +500,8 @@ export class Replica {
     const origin = (yield* this.#machine.restoreInSteps(chunks, read)) ?? sender
     this.#isRestoring = false
     this.#disks?.restoring(null)
-    this.#digests?.restored(origin)
+    const isMixed = origin !== this.id && this.#disks?.haveKeptFiles === true
+    this.#digests?.restored(isMixed ? mixedOrigin : origin)
     this.#comparison?.restored(origin, snapshot.size)
     this.#applier.restored(snapshot.lastIndex, snapshot.lastTerm)
     this.#events.restored?.(snapshot)

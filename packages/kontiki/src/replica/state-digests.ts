@@ -24,6 +24,9 @@ import { digestText } from './status.ts'
 /** Number of indexes whose reports are kept. A server that is further behind is not checked. */
 const reportsMax = 64
 
+/** The origin of a state whose parts come from two servers. Such a state is no witness. */
+export const mixedOrigin = '*'
+
 /** Frequent enough to find a difference soon, and cheap compared with applying so many entries. */
 export const defaultDigestEveryEntries = 1024
 
@@ -63,6 +66,13 @@ interface DigestsParts {
   readonly everyMs: Milliseconds
   readonly send: (to: ServerId, report: DigestReport) => void
   readonly diverged: (error: DivergenceError) => void
+  /** The digests differ, and no independent majority decides. Called once for each division. */
+  readonly undecided: (text: string) => void
+  /**
+   * Whether the digest at this index vouches for the whole state. Files on disk can have damage
+   * that no result has shown yet.
+   */
+  readonly coversState: (index: LogIndex) => boolean
 }
 
 /** A server's digest at one index, and the server from which its state originates. */
@@ -79,6 +89,8 @@ export class Digests {
   readonly #told = new Map<LogIndex, Map<ServerId, Voice>>()
   #origin: ServerId
   #period = 0
+  /** The groups of servers that were last reported as undecided. */
+  #division = ''
 
   constructor(parts: DigestsParts) {
     this.#parts = parts
@@ -135,7 +147,11 @@ export class Digests {
     const own = this.#own.get(index)
     if (own !== undefined) all.set(state.id, { digest: own, origin: this.#origin })
     const right = rightOf(state.configuration, all)
-    if (right === null) return
+    if (right === null) {
+      this.#reportUndecided(index, all)
+      return
+    }
+    if (all.size >= votersOf(state.configuration).length) this.#division = ''
     for (const [id, { digest, origin }] of all) {
       if (id === state.id || (digest === right && origin === id)) continue
       send(id, { index, digest: right, isVerdict: true, origin: null })
@@ -143,11 +159,28 @@ export class Digests {
     this.#compare(index, right)
   }
 
+  #reportUndecided(index: LogIndex, all: ReadonlyMap<ServerId, Voice>): void {
+    const { configuration } = this.#parts.state
+    const groups = new Map<number, Set<ServerId>>()
+    for (const [id, { digest }] of all) groups.set(digest, new Set(groups.get(digest)).add(id))
+    if (groups.size < 2 || !votersOf(configuration).every((id) => all.has(id))) return
+    const names = [...groups.values()].map((ids) => [...ids].sort().join(', '))
+    const division = names.sort().join(' against ')
+    if (division === this.#division) return
+    this.#division = division
+    this.#parts.undecided(
+      `the members have different results by entry ${index}: ${division}; no side has a majority ` +
+        'without counting copies of one state, so nothing is discarded; compare their data, and ' +
+        'let the members with the wrong data join again',
+    )
+  }
+
   #compare(index: LogIndex, right: number): void {
     const own = this.#own.get(index)
-    const { state, diverged } = this.#parts
-    if (own === right) this.#origin = state.id
-    else if (own !== undefined) {
+    const { state, diverged, coversState } = this.#parts
+    if (own === right) {
+      if (coversState(index)) this.#origin = state.id
+    } else if (own !== undefined) {
       diverged(new DivergenceError(state.id, index, digestText(own), digestText(right)))
     }
   }
@@ -182,6 +215,7 @@ function independentOf(
     const voice = all.get(id)
     if (voice?.digest === digest) byOrigin.set(voice.origin, id)
   }
+  byOrigin.delete(mixedOrigin)
   return new Set(byOrigin.values())
 }
 

@@ -52,6 +52,7 @@ export interface DiskPort {
   snapshot(done: Done<StateStream>): void
   /** Reads one chunk in each turn at most. */
   restore(chunks: Iterable<Uint8Array>, done: Done<StoredCommands>): void
+  comparedIndex?(): LogIndex | null
   describe(): MachineStats
   /** Returns the time of day and a seed for a new command. */
   stamp(): Pick<DiskCommand, 'dateMs' | 'seed'>

@@ -77,6 +77,8 @@ export class DiskRunner extends Runner {
   copy: { bytes: number; readonly total: number } | null = null
   /** The size of the results since the last snapshot. */
   resultBytes = 0
+  /** Whether the last restored snapshot had files, and the present ones made them needless. */
+  hasKeptFiles = false
   #port!: DiskPort
   /** The last command that the files contain. */
   #storedIndex: LogIndex = 0
@@ -131,6 +133,11 @@ export class DiskRunner extends Runner {
   /** The last command that the files contain. */
   get storedIndex(): LogIndex {
     return this.#storedIndex
+  }
+
+  /** See `DiskState.comparedIndex`. Infinity if there is no such command. */
+  get comparedIndex(): LogIndex {
+    return this.#port.comparedIndex?.() ?? Number.POSITIVE_INFINITY
   }
 
   override diskRunners(): ReadonlyMap<string, DiskRunner> {
@@ -210,6 +217,7 @@ export class DiskRunner extends Runner {
     if (mark.hasFiles) this.host.foundFiles()
     // After a crash, new files would not fit the old log.
     while (this.#calls > 0 || !this.host.isRestoredDurable) yield this.host.wait()
+    this.hasKeptFiles = mark.hasFiles && this.#storedIndex >= Math.max(1, mark.index)
     if (mark.hasFiles && this.#storedIndex < mark.index) yield* this.#replaceFiles(rest)
     if (this.#failure !== null) throw this.#failure
     if (this.#storedIndex < mark.index) {

@@ -23,12 +23,16 @@ import type { CounterServer, Settings } from './servers.ts'
 
 const disk = { syncMinMs: 1, syncMeanMs: 1, writeMs: 0.1, loss: { keepChance: 1, tearChance: 0 } }
 
+type Adapt = (parts: GivenParts, process: ClusterProcess) => GivenParts
+
 export class Cluster extends Simulation {
   readonly addresses: Readonly<Record<string, string>>
   readonly running = new Map<string, CounterServer>()
   readonly machines = new Map<string, Counter>()
   readonly connections: SimConnections
   readonly lines: ServerLines
+  /** Can change the parts of each process. */
+  adapt: Adapt = (parts) => parts
   readonly #random = new Random(1)
   readonly #servers = new Map<string, Server>()
   #lastPort = 4000
@@ -62,13 +66,18 @@ export class Cluster extends Simulation {
     this.machines.set(id, stateMachine)
     const defaults = { id, servers: this.addresses, dataDir: id, timeoutMs: 60_000, stateMachine }
     const given = { ...defaults, bootstrap: settings.join !== true, ...settings }
-    const server = this.#serverOf(id).open(serverPlan(given as ServerSettings)) as CounterServer
+    const server = this.#serverOf(id).open(serverPlan(given as ServerSettings), this.adapt)
     this.running.set(id, server)
     return server
   }
 
   async close(id: string): Promise<void> {
     await this.running.get(id)?.close()
+    this.running.delete(id)
+  }
+
+  kill(id: string): void {
+    this.#serverOf(id).crash('kill')
     this.running.delete(id)
   }
 
@@ -144,9 +153,11 @@ export class Cluster extends Simulation {
 
 class Server extends SimHost {
   #plan!: ServerPlan
+  #adapt!: Adapt
   #events = new Events()
 
-  open(plan: ServerPlan): CounterServer {
+  open(plan: ServerPlan, adapt: Adapt): CounterServer {
+    this.#adapt = adapt
     this.#plan = plan
     this.address = plan.servers.get(plan.id) as string
     this.#events = new Events()
@@ -172,7 +183,7 @@ class Server extends SimHost {
   protected prepare(process: ClusterProcess, random: Random): GivenParts {
     const [plan, events] = [this.#plan, this.#events]
     const data = this.openData(process, { ...plan, segmentBytes: 64 * 1024 }, random)
-    return { plan, servers: plan.servers, data, emit: events.forward }
+    return this.#adapt({ plan, servers: plan.servers, data, emit: events.forward }, process)
   }
 }
 

@@ -1,0 +1,100 @@
+/** Three simulated servers with a machine on disk, whose files a test can change or delete. */
+import { expect } from 'vitest'
+import { bytesOfNumber, LedgerFiles } from '../../../testing/src/sim/workloads/ledger-files.ts'
+import { defineDiskMachine } from '../../src/index.ts'
+import type { MachineFiles } from '../../src/member/index.ts'
+import { lostFiles } from '../../src/state-machine/index.ts'
+import { Cluster } from './simulated.ts'
+
+export class Ledgers {
+  readonly cluster: Cluster
+  /** Each has the server, the code and the text. */
+  readonly warnings: string[] = []
+  /** The servers whose files were set aside, in that order. */
+  readonly replaced: string[] = []
+  /** What the files of all servers return from `comparedIndex`. */
+  comparedIndex: number | null = null
+  readonly #files = new Map<string, LedgerFiles>()
+
+  private constructor(cluster: Cluster) {
+    this.cluster = cluster
+    cluster.adapt = (parts, process) => {
+      const { id } = parts.plan
+      const machine = defineDiskMachine({ version: 1, open: () => expect.fail() }).create()
+      const opener = { schedule: process.after.bind(process), added() {}, restored() {} }
+      let opened = this.filesOf(id)
+      const open = (files: LedgerFiles, done = (_: null): void => {}): void => {
+        opened = files
+        machine.reset()
+        machine.open(
+          { ...files.port(opener), comparedIndex: () => this.comparedIndex },
+          files.stored,
+        )
+        process.after(1, () => done(null))
+      }
+      open(opened)
+      const machineFiles: MachineFiles = {
+        damage: null,
+        check: () => {
+          if (opened !== this.filesOf(id)) throw lostFiles('were deleted')
+        },
+        suspend: (done) => open(new LedgerFiles(cluster.diskOf(id)), done),
+        replace: (done) => {
+          this.replaced.push(id)
+          open(this.loseFiles(id), done)
+        },
+      }
+      return { ...parts, plan: { ...parts.plan, machine }, data: { ...parts.data, machineFiles } }
+    }
+  }
+
+  /** Server a leads, and each server has three lines, and a snapshot. */
+  static async start(): Promise<Ledgers> {
+    const ledgers = new Ledgers(await Cluster.start(3, {}, 0))
+    const { cluster } = ledgers
+    await ledgers.open('a', 'b', 'c')
+    const leader = await cluster.leader()
+    await cluster.waitFor('the machine', () => leader.status().features?.active)
+    await cluster.admin().transferLeadership('a')
+    await ledgers.add(3)
+    for (const address of Object.values(cluster.addresses))
+      await cluster.admin().takeSnapshot(address)
+    return ledgers
+  }
+
+  async open(...ids: string[]): Promise<void> {
+    for (const id of ids) {
+      const server = await this.cluster.open(id, { raft: { trailingEntriesMax: 0 } })
+      server.on('warning', ({ code, text }) => this.warnings.push(`${id} ${code} ${text}`))
+    }
+  }
+
+  /** Adds lines, so slowly that the servers compare their results. */
+  async add(count: number): Promise<void> {
+    const client = this.cluster.core()
+    for (let i = 0; i < count; i++) {
+      const result = await new Promise((resolve) => client.request(bytesOfNumber(i), {}, resolve))
+      expect(result).toMatchObject({ error: null })
+      await this.cluster.sleep(600)
+    }
+  }
+
+  filesOf(id: string): LedgerFiles {
+    return this.#files.get(id) ?? this.loseFiles(id)
+  }
+
+  loseFiles(id: string): LedgerFiles {
+    const files = new LedgerFiles(this.cluster.diskOf(id))
+    this.#files.set(id, files)
+    return files
+  }
+
+  /** Waits until all running servers have so many lines, and no repair is pending. */
+  async reach(lines: number): Promise<void> {
+    await this.cluster.waitFor(`${lines} lines`, () => {
+      return [...this.cluster.running].every(([id, server]) => {
+        return this.filesOf(id).lines.length === lines && !server.status().cluster?.repairs?.pending
+      })
+    })
+  }
+}
