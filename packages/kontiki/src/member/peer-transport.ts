@@ -283,7 +283,7 @@ export class PeerTransport implements Transport {
   /**
    * Changes this server's identity, and closes the connections that it no longer allows. If the
    * cluster's id or the number of the start has changed, the outgoing connections are made again
-   * with a new hello.
+   * with a new hello. After a repair, the incoming connections need a new welcome too.
    */
   become(identity: ServerIdentity): void {
     const { clusterId, boot } = this.#identity
@@ -291,6 +291,10 @@ export class PeerTransport implements Transport {
     this.#identity = identity
     this.#recheck()
     if (!isNews || this.#isStopped) return
+    const isRepair = boot.startId !== 0 && identity.boot.start !== boot.start
+    for (const { connection } of isRepair ? this.#incoming.all : []) {
+      connection.refuse('REPLACED', `server ${identity.serverId} continues with other data`)
+    }
     for (const { links } of this.#peers.values()) for (const lane of lanes) links[lane].renew()
   }
 
