@@ -34,6 +34,7 @@ import {
   problemOf,
   readClusterRecord,
   readCommitted,
+  readStartRecord,
   readTermBound,
   type SegmentedLog,
   type SegmentedLogOptions,
@@ -96,6 +97,8 @@ type Done = (error: Error | null) => void
 export class DataDirectory {
   /** The damage that was repaired at the start, one line each. */
   readonly mended: string[] = []
+  /** The unfinished writes that were truncated at the start, one line each. */
+  truncated: readonly string[] = []
   /** Tells this process from others that use the directory, or a copy of it. */
   readonly startId: number
   /** An entry that was committed before this start; null if none is known. */
@@ -108,13 +111,17 @@ export class DataDirectory {
   readonly #options: SegmentedLogOptions
   #log: SegmentedLog | null = null
   #logId = ''
+  /** The count of starts that this process has written. */
+  #start = Number.POSITIVE_INFINITY
   #limit: TermLimit | null = null
   #isClosed = false
   /** The changes of the directory that are in progress beside the log, and what waits for them. */
   #underWay = 0
-  #whenQuiet: (() => void) | null = null
-  /** The index that the file `committed` has, or will have. */
-  #committedIndex: LogIndex = 0
+  readonly #whenQuiet: (() => void)[] = []
+  /** The latest entry that is known to be committed. */
+  #committedEntry: CommittedEntry
+  /** What the file `committed` has, or will have. */
+  #recorded = { index: 0, sequence: 0 }
 
   constructor(disk: SmallFiles, plan: DirectoryPlan, parts: DataParts) {
     const { clock, random, checksum, later, failed } = parts
@@ -139,6 +146,7 @@ export class DataDirectory {
       },
     }
     this.committed = readCommitted(disk, checksum)
+    this.#committedEntry = this.committed ?? { index: 0, term: 0 }
     this.startId = random.uint32() || 1
   }
 
@@ -199,8 +207,10 @@ export class DataDirectory {
   /** Counts the start, and begins to protect the files. Call it when the open log is accepted. */
   begin(log: SegmentedLog, startMin = 1): StartRecord {
     const start = countStart(this.#disk, log.logId, this.startId, this.#parts.checksum, startMin)
+    this.#start = start.start
     this.#disk.remember()
     this.#log = log
+    this.truncated = log.notes
     this.#logId = log.logId
     this.repair = new FileRepair(this.#disk, log, this.#parts.checksum)
     return start
@@ -254,12 +264,13 @@ export class DataDirectory {
     return this.#log?.snapshots ?? null
   }
 
-  /** Stores in the background that this entry is committed, unless a write is in progress. */
-  noteCommitted(entry: CommittedEntry): void {
-    if (this.#underWay > 0 || this.#isClosed || entry.index === this.#committedIndex) return
-    if (this.#foreignDirectory() !== null) return
-    this.#committedIndex = entry.index
-    writeCommitted(this.#disk, entry, this.#parts.checksum, this.#began())
+  /**
+   * Records in the background how far the log is durable, unless a write is in progress. `entry`
+   * is committed; null if no new entry is known to be.
+   */
+  recordProgress(entry: CommittedEntry | null): void {
+    this.#committedEntry = entry ?? this.#committedEntry
+    if (this.#log !== null && this.#underWay === 0) this.#record(this.#log)
   }
 
   /** Copies the segments with the entries from `from` on. Returns the copies' paths. */
@@ -271,17 +282,33 @@ export class DataDirectory {
   /** Closes the open log, if there is one. `done` may be called at once. */
   close(done: Done): void {
     this.#isClosed = true
+    const log = this.#log
     this.#closeLog((error) => {
-      if (this.#underWay === 0) done(error)
-      else this.#whenQuiet = () => done(error)
+      this.#onceQuiet(() => {
+        if (log !== null && error === null) this.#record(log)
+        this.#onceQuiet(() => done(error))
+      })
     })
+  }
+
+  #record({ extent: { sequence, active } }: SegmentedLog): void {
+    const progress = { ...this.#committedEntry, sequence, salt: active.salt }
+    const isKnown = progress.index === this.#recorded.index && sequence === this.#recorded.sequence
+    if (isKnown || sequence === 1 || this.#foreignDirectory() !== null) return
+    this.#recorded = progress
+    writeCommitted(this.#disk, progress, this.#parts.checksum, this.#began())
+  }
+
+  #onceQuiet(then: () => void): void {
+    if (this.#underWay === 0) then()
+    else this.#whenQuiet.push(then)
   }
 
   /** Counts a change of the directory until the returned function is called. */
   #began(): () => void {
     this.#underWay += 1
     return () => {
-      if (--this.#underWay === 0) this.#whenQuiet?.()
+      if (--this.#underWay === 0) for (const then of this.#whenQuiet.splice(0)) then()
     }
   }
 
@@ -311,18 +338,27 @@ export class DataDirectory {
     mendSmallFiles(this.#disk, this.#parts.checksum)
   }
 
-  /** Returns an error if `identity.json` is whole, and belongs to another log; otherwise null. */
+  /** Returns an error if whole files show that the directory is not this process's; or null. */
   #foreignDirectory(): StorageError | null {
     const { path } = this.#disk
     try {
       const { logId } = decodeIdentity(path, this.#disk.read(identityName), this.#parts.checksum)
-      if (logId === this.#logId) return null
+      if (logId === this.#logId) return this.#laterStart()
     } catch {
       return null
     }
     const problem = `${path} was replaced by another data directory while the server ran`
     const remedy = 'put its own directory back, and start it again'
     return new StorageError('IDENTITY_MISMATCH', `${problem}; ${remedy}`, identityName)
+  }
+
+  /** A lock can fail on a network volume. The other process's writes are no damage to repair. */
+  #laterStart(): StorageError | null {
+    const found = readStartRecord(this.#disk, this.#logId, this.#parts.checksum)
+    if (found === null || found.start < this.#start) return null
+    if (found.startId === 0 || found.startId === this.startId) return null
+    const problem = `another process has started with ${this.#disk.path} while the server ran`
+    return new StorageError('IDENTITY_MISMATCH', `${problem}; run only one of them`)
   }
 
   #readableLog(): InspectedLog | null {
@@ -349,7 +385,7 @@ export class DataDirectory {
     } catch (error) {
       if (!isUnusableLog(error)) throw error
       if (!setNeedlessAside(this.#disk, this.#logId, this.#parts.checksum)) throw error
-      this.mended.push(`${problemOf(error)}; it was set aside, since other files hold its entries`)
+      this.mended.push(`${problemOf(error)}; it was set aside, since other files hold all entries`)
       return this.#open()
     }
   }

@@ -139,6 +139,7 @@ export class Repairs {
     const { damage, directory, machineFiles } = this.#parts.data
     if (directory === undefined) return
     for (const line of directory.mended) this.#report('DAMAGE', line, line)
+    for (const line of directory.truncated) this.#warn('LOG_TRUNCATED', line)
     if (this.#isRebuilding) this.#rebuiltFor = 'the log was damaged before this start'
     if (damage !== null) this.#wait(problemOf(damage), false).probe = this.#newProbe()
     else if (machineFiles?.damage != null) this.#member.replica()?.fail(machineFiles.damage)
@@ -146,8 +147,8 @@ export class Repairs {
   }
 
   /**
-   * Checks the files once more before the member closes. The only voter also waits for the end of a
-   * repair, because no other member has its data. `done` may be called at once.
+   * Checks the files once more before the member closes, and waits for the end of a repair. The
+   * other members may be closing with the same damage. `done` may be called at once.
    */
   finish(done: () => void, attemptsLeft: number = closingAttemptsMax): void {
     const { data, dialer, warn } = this.#parts
@@ -159,12 +160,16 @@ export class Repairs {
     const check = (error: Error | null): void => {
       try {
         if (error !== null) throw error
-        if (!this.#isClosed) this.#checkFiles(directory as DataDirectory)
+        if (!this.#isClosed) {
+          if (attemptsLeft === closingAttemptsMax) directory?.repair?.checkAllHeaders()
+          this.#checkFiles(directory as DataDirectory)
+          data.machineFiles?.check()
+        }
       } catch (failure) {
         giveUp(problemOf(failure as Error))
         return
       }
-      if (this.#isClosed || this.#rewriting === null || !this.#isOnlyVoter) done()
+      if (this.#isClosed || this.#rewriting === null) done()
       else if (attemptsLeft === 0) giveUp(this.#rewriting.problem)
       else dialer.later(closingPauseMs, () => this.finish(done, attemptsLeft - 1))
     }
@@ -291,9 +296,10 @@ export class Repairs {
 
   #noteCommitted(): void {
     const state = this.#member.replica()?.state
-    if (state === undefined || state.commitIndex <= state.committedBeforeStart) return
-    const { commitIndex: index, log } = state
-    this.#parts.data.directory?.noteCommitted({ index, term: log.termAt(index) })
+    if (state === undefined) return
+    const { commitIndex: index, committedBeforeStart, log } = state
+    const entry = index > committedBeforeStart ? { index, term: log.termAt(index) } : null
+    this.#parts.data.directory?.recordProgress(entry)
   }
 
   /** A rebuilding founder may be the only voter of its log so far, but it does not campaign. */
@@ -410,7 +416,7 @@ export class Repairs {
     }
   }
 
-  /** Causes the save and the snapshot that a repair from memory needs. Each needs a new entry. */
+  /** Causes the save and the snapshot that a repair from memory needs. */
   #supply({ save, snapshotThrough }: RepairNeeds): void {
     const replica = this.#member.replica()
     const checks = this.#rewriting === null ? 0 : this.#rewriting.checks++

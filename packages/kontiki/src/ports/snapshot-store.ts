@@ -49,6 +49,8 @@ export interface SnapshotReader {
 export interface SnapshotStore {
   /** The latest durable snapshot; null before the first. */
   readonly latest: Snapshot | null
+  /** Whether the latest snapshot is damaged. A snapshot with the same index may replace it. */
+  readonly isLatestDamaged?: boolean
   /**
    * Begins to write a snapshot: `own` for this server's state, `received` for a leader's. There can
    * be one of each at a time. A received one comes into use with the save that contains it

@@ -177,8 +177,9 @@ export class Snapshots {
     const { raft } = this.#driver
     const covered = this.#parts.store.latest?.lastIndex ?? 0
     const point = raft.snapshotPoint
-    // Without a majority there is no new entry, so a full snapshot may repeat the last index.
-    const newEntriesMin = disks?.repeatsIndex === true ? 0 : 1
+    // Without a majority there is no new entry, so a needed snapshot may repeat the last index.
+    const repeatsIndex = disks?.repeatsIndex === true || this.#parts.store.isLatestDamaged === true
+    const newEntriesMin = repeatsIndex ? 0 : 1
     if (this.#taker.isTaking || Math.min(point.lastIndex, to) < covered + newEntriesMin) return
     if (point.lastIndex < (raft.state.snapshot?.lastIndex ?? 0) + newEntriesMin) return
     this.#taker.take(point)

@@ -1,7 +1,8 @@
 /**
- * Lets a server notice that it must drop committed entries, which happens only if other servers
- * have lost data. The file `committed` names an entry that was committed. It is only a hint: it is
- * not synced, and a damaged or missing one is ignored.
+ * The file `committed` records how far the log had come, outside of the log. Its frame lets a start
+ * tell damage at the end of the log from an unfinished write. Its entry lets a server notice that
+ * it must drop committed entries. The file is not synced, so it may be behind, but it is never
+ * ahead. A damaged or missing file is ignored.
  */
 import type { Checksum } from '../base/crc32.ts'
 import type { Disk, ReadableDisk } from '../ports/index.ts'
@@ -14,19 +15,37 @@ export interface CommittedEntry {
   readonly term: Term
 }
 
-const committedName = 'committed'
+/** The frames below `sequence` were durable when the segment with this salt was in use. */
+export interface DurableFrames {
+  readonly sequence: number
+  readonly salt: number
+}
 
-/** The index and the term precede the checksum. */
+export const committedName = 'committed'
+
+/** The file has two records. Each has two numbers, followed by their checksum. */
+const [entryAt, framesAt] = [0, 20]
 const checkedBytes = 16
 
 /** Returns the entry that the file names; null if it names none. */
 export function readCommitted(disk: ReadableDisk, checksum: Checksum): CommittedEntry | null {
+  const numbers = readRecord(disk, entryAt, checksum)
+  return numbers && { index: numbers[0], term: numbers[1] }
+}
+
+/** Returns the frames that the file names; null if it names none. */
+export function readDurableFrames(disk: ReadableDisk, checksum: Checksum): DurableFrames | null {
+  const numbers = readRecord(disk, framesAt, checksum)
+  return numbers && { sequence: numbers[0], salt: numbers[1] }
+}
+
+function readRecord(disk: ReadableDisk, at: number, checksum: Checksum): [number, number] | null {
   try {
-    const bytes = disk.read(committedName)
+    const bytes = disk.read(committedName).subarray(at)
     const view = viewOf(bytes)
     const sum = checksum(bytes.subarray(0, checkedBytes), 0)
     if (view.getUint32(checkedBytes, true) !== sum) return null
-    return { index: getUint64(view, 0), term: getUint64(view, 8) }
+    return [getUint64(view, 0), getUint64(view, 8)]
   } catch {
     return null
   }
@@ -35,15 +54,19 @@ export function readCommitted(disk: ReadableDisk, checksum: Checksum): Committed
 /** Writes the file in the background. Calls `done` afterwards, or at once, even after a failure. */
 export function writeCommitted(
   disk: Disk,
-  { index, term }: CommittedEntry,
+  { index, term, sequence, salt }: CommittedEntry & DurableFrames,
   checksum: Checksum,
   done: () => void,
 ): void {
   const bytes = new Uint8Array(sectorBytes)
   const view = viewOf(bytes)
-  setUint64(view, 0, index)
-  setUint64(view, 8, term)
-  view.setUint32(checkedBytes, checksum(bytes.subarray(0, checkedBytes), 0), true)
+  const putRecord = (at: number, first: number, second: number): void => {
+    setUint64(view, at, first)
+    setUint64(view, at + 8, second)
+    view.setUint32(at + checkedBytes, checksum(bytes.subarray(at, at + checkedBytes), 0), true)
+  }
+  putRecord(entryAt, index, term)
+  putRecord(framesAt, sequence, salt)
   try {
     const file = disk.open(committedName)
     file.write([bytes], 0, done)

@@ -16,6 +16,9 @@ import { snapshotName } from './snapshot-files.ts'
 const piecesInStep = 4
 const pieceBytes = 256 * 1024
 
+/** One step checks the headers of so many older segments, in turn. */
+const headersInStep = 32
+
 /** The steps that are skipped after all files were read. Small logs would be read in each step. */
 const restingSteps = 4
 
@@ -40,6 +43,7 @@ export class FileCheck {
   /** The read with which the next step begins; null while a read is in progress. */
   #due: Read | null = null
   #restLeft = 0
+  #steps = 0
 
   constructor(
     disk: ReadableDisk,
@@ -53,12 +57,19 @@ export class FileCheck {
     this.#found = found
   }
 
-  /** Checks the headers and sizes of the files that are in use, and reads on in all files. */
-  step(): void {
-    const { kept, spare } = this.#log.extent
-    for (const { number } of [...kept.slice(-1), ...(spare === null ? [] : [spare])]) {
-      this.#attempt(segmentName(number), () => this.#open(number).file.close())
+  /** Checks the header and the size of one in `every` segments, and of the newest two. */
+  checkHeaders(every: number): void {
+    const { kept, spare, active } = this.#log.extent
+    for (const { number } of [...kept, ...(spare === null ? [] : [spare])]) {
+      if (number < active.number && (number + this.#steps) % every !== 0) continue
+      this.#attempt(segmentName(number), () => this.#checkSegment(number))
     }
+  }
+
+  /** Checks that the files are still there, and reads on in all of them. */
+  step(): void {
+    this.#steps += 1
+    this.checkHeaders(Math.ceil(this.#log.extent.kept.length / headersInStep))
     const { snapshots } = this.#log
     // A snapshot with the same index replaces the file a moment before it becomes the latest.
     const index = snapshots.isBusy ? undefined : snapshots.latest?.lastIndex
@@ -75,6 +86,21 @@ export class FileCheck {
   close(): void {
     this.#pass?.return()
     this.#pass = null
+  }
+
+  /** If a copy has replaced the open segment, the file with its name lacks the last frame. */
+  #checkSegment(number: number): void {
+    const { lastFrame, sequence } = this.#log.extent
+    const { file, salt } = this.#open(number)
+    try {
+      if (lastFrame?.number !== number) return
+      const bytes = file.readNow(lastFrame.position, sectorBytes)
+      if (readMark(bytes, viewOf(bytes), 0, salt, this.#checksum)?.kind === 'frame') return
+      const what = `frame ${sequence - 1} is damaged`
+      throw corrupt(this.#disk.path, segmentName(number), lastFrame.position, what)
+    } finally {
+      file.close()
+    }
   }
 
   #continue(pass: Reading<void>, next: IteratorResult<Read, void>, pieces: number): void {

@@ -32,8 +32,6 @@ export class FileRepair {
   #removedThrough = 0
   /** The log has to continue in a segment after this one. */
   #left = 0
-  /** The last index of the damaged snapshot; -1 if there is none. */
-  #snapshotIndex: LogIndex = -1
   /** The small files that wait for space. */
   #unwritten: readonly string[] = []
   #wasFull = false
@@ -60,6 +58,11 @@ export class FileRepair {
     if (space.isFull && !this.#wasFull) removeSetAside(this.#disk)
     this.#wasFull = space.isFull
     return { problems: this.#problems.splice(0), needs: this.#advance() }
+  }
+
+  /** Checks that no segment is gone. The next step returns the problems. */
+  checkAllHeaders(): void {
+    this.#check.checkHeaders(1)
   }
 
   close(): void {
@@ -89,9 +92,10 @@ export class FileRepair {
   }
 
   #noteSnapshot(index: LogIndex | undefined): boolean {
-    if (index === this.#snapshotIndex || index === undefined) return false
-    if (index !== this.#log.snapshots.latest?.lastIndex) return false
-    this.#snapshotIndex = index
+    const { snapshots } = this.#log
+    if (snapshots.isLatestDamaged || index === undefined) return false
+    if (index !== snapshots.latest?.lastIndex) return false
+    snapshots.isLatestDamaged = true
     return true
   }
 
@@ -116,7 +120,8 @@ export class FileRepair {
     const doomed = kept.filter(({ number }) => number <= this.#removedThrough).length
     // A log may begin after its first segment only if it has a snapshot.
     const starts = kept.slice(1, doomed + 1).map(({ startIndex }) => Math.max(1, startIndex))
-    const needed = Math.max(covered === this.#snapshotIndex ? covered + 1 : 0, ...starts)
+    const needed = Math.max(0, ...starts)
+    if (snapshots.isLatestDamaged) return { save, snapshotThrough: covered }
     if (needed > covered) return { save, snapshotThrough: needed }
     if (needed > 0) snapshots.discardPrefix(needed)
     return save || doomed > 0 || this.#unwritten.length > 0 ? { save, snapshotThrough: 0 } : null

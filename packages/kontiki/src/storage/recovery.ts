@@ -9,6 +9,7 @@ import { assert } from '../base/assert.ts'
 import type { Checksum } from '../base/crc32.ts'
 import type { ReadableDisk, Recovered } from '../ports/index.ts'
 import type { Entry, LogIndex, Snapshot, Term } from '../raft/index.ts'
+import { committedName, readDurableFrames } from './committed.ts'
 import { corrupt, StorageError } from './errors.ts'
 import {
   contentHolds,
@@ -49,6 +50,8 @@ export interface RecoveredLog {
   /** The segment in which the log continues, and the position of the next frame. */
   readonly active: SegmentHeader
   readonly position: number
+  /** Whether a seal follows the last frame. */
+  readonly isSealed: boolean
   /** The next segment, if it had been made already. */
   readonly spare: SegmentHeader | null
   /** Writes that have to be durable before the recovered state is used. */
@@ -72,6 +75,8 @@ export function recoverLog(
     const number = numbers[at]
     return number === undefined ? null : readSegment(disk, number, logId, checksum)
   }
+  // Read first, so that the record is not ahead of the segments of a running server.
+  const durable = readDurableFrames(disk, checksum)
   const replay = new Replay(disk.path, checksum, tailBytes)
   let at = 0
   let segment = read(0) as Segment
@@ -86,7 +91,14 @@ export function recoverLog(
   requireOneSpare(disk, numbers, replay.hasFrames ? at + 1 : at, replay.sequence)
   const { position, sequence, lastFrameAt } = replay
   const tail = examineTail(disk.path, segment, position, sequence, next, checksum)
+  // The record of a log that a rebuild has replaced has another salt.
+  const isOfThisLog = [segment, next].some((one) => one?.header.salt === durable?.salt)
+  if (durable !== null && isOfThisLog && sequence < durable.sequence) {
+    const proof = `the file ${committedName} shows that it was durable`
+    throw damaged({ path: disk.path, segment, position, sequence, checksum }, proof)
+  }
   return {
+    isSealed: tail.sealed,
     entries: replay.entries.tail,
     configurations: replay.entries.configurations,
     kept: replay.kept,

@@ -55,6 +55,7 @@ export class SegmentedLog implements Storage {
   #sequence: number
   /** The sequence number in the last seal. It equals `#sequence` until a frame follows the seal. */
   #sealed: number
+  #lastFrame: LogExtent['lastFrame'] = null
   #isSealPlanned = false
   #failure: StorageError | null = null
   #isSaving = false
@@ -125,7 +126,8 @@ export class SegmentedLog implements Storage {
   /** The files of the log at this moment, and the sequence number of the next frame. */
   get extent(): LogExtent {
     const { header: active } = this.#active
-    return { kept: this.#kept.all, spare: this.#supply.spare, active, sequence: this.#sequence }
+    const [sequence, lastFrame] = [this.#sequence, this.#lastFrame]
+    return { kept: this.#kept.all, spare: this.#supply.spare, active, sequence, lastFrame }
   }
 
   /** Makes the next frame begin a new segment, because the present or the next one is damaged. */
@@ -267,6 +269,7 @@ export class SegmentedLog implements Storage {
         this.#failedOrFull(failure, done, () => this.#write(save, first, segment, left, done))
         return
       }
+      this.#lastFrame = { number: segment.header.number, position: segment.position }
       segment.position += extent
       this.#supply.wrote(extent)
       this.#sequence = sequence + 1
@@ -380,6 +383,8 @@ export interface LogExtent {
   readonly spare: SegmentHeader | null
   readonly active: SegmentHeader
   readonly sequence: number
+  /** The place of the last frame that was written since the opening; null if there is none. */
+  readonly lastFrame: { readonly number: number; readonly position: number } | null
 }
 
 interface LogFiles {

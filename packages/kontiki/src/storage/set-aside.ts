@@ -7,6 +7,7 @@ import { concatBytes } from '../base/bytes.ts'
 import type { Checksum } from '../base/crc32.ts'
 import type { Disk, ReadableDisk } from '../ports/index.ts'
 import type { Snapshot, Term } from '../raft/index.ts'
+import { readDurableFrames } from './committed.ts'
 import { type TermBound, termMargin, writeTermBound } from './directory-files.ts'
 import { reserveName } from './disk-full.ts'
 import { isDamage, isFull, isMissing, isUnreadable, StorageError } from './errors.ts'
@@ -74,8 +75,8 @@ function wholeSnapshot(disk: ReadableDisk, logId: LogId, checksum: Checksum): Sn
 
 /**
  * Sets damaged files aside if the other files hold everything: old segments that the snapshot
- * covers, or a snapshot beside a log that begins with the first entry. Otherwise it changes
- * nothing, and returns false.
+ * covers, a snapshot beside a log that begins with the first entry, or the unused next segment.
+ * Otherwise it changes nothing, and returns false.
  */
 export function setNeedlessAside(disk: Disk, logId: LogId, checksum: Checksum): boolean {
   const snapshot = wholeSnapshot(disk, logId, checksum)
@@ -85,13 +86,36 @@ export function setNeedlessAside(disk: Disk, logId: LogId, checksum: Checksum): 
     if (broken === null) {
       removeSetAside(disk)
       if (snapshot === null) setSnapshotsAside(disk)
-      setAside(disk, all.slice(0, -numbers.length).map(segmentName))
+      setAside(disk, all.filter((number) => !numbers.includes(number)).map(segmentName))
       return true
     }
-    if (snapshot === null || broken < (numbers[0] as number)) break
-    numbers = numbers.filter((number) => number > broken)
+    const others = numbers.slice(0, -1)
+    if (broken === all.at(-1) && endsIn(disk, others, logId, checksum)) numbers = others
+    else if (snapshot === null || broken < (numbers[0] as number)) break
+    else numbers = numbers.filter((number) => number > broken)
   }
   return false
+}
+
+/**
+ * Whether the log ends in these segments. After the first frame of a later segment, the mark
+ * `continued` would have replaced their seal.
+ */
+function endsIn(
+  disk: ReadableDisk,
+  numbers: readonly number[],
+  logId: LogId,
+  checksum: Checksum,
+): boolean {
+  if (numbers.length === 0) return false
+  try {
+    const { isSealed, spare, sequence } = recoverLog(disk, numbers, logId, checksum, 0)
+    const recorded = readDurableFrames(disk, checksum)?.sequence ?? 0
+    return isSealed && spare === null && recorded <= sequence
+  } catch (error) {
+    if (isUnusableLog(error)) return false
+    throw error
+  }
 }
 
 /** Returns the number of a damaged or missing segment; null if these segments are a whole log. */

@@ -63,6 +63,8 @@ export class SnapshotFiles implements SnapshotStore {
   lacking: () => void = () => {}
   /** Called when a snapshot was found damaged; null if nothing repairs it. */
   onDamage: ((damage: StorageError) => void) | null = null
+  /** Set by the repair of the files, and cleared by the next snapshot. */
+  isLatestDamaged = false
   /** The number of disk calls that have not ended. */
   #underWay = 0
   #isClosed = false
@@ -198,6 +200,7 @@ export class SnapshotFiles implements SnapshotStore {
     const before = this.#latest
     const isLater = before === null || snapshot.lastIndex >= before.lastIndex
     if (isLater) this.#latest = snapshot
+    this.isLatestDamaged &&= !isLater
     const old = isLater ? before : snapshot
     // A snapshot with the same index has replaced the file of the old one.
     if (old === null || before?.lastIndex === snapshot.lastIndex) return
