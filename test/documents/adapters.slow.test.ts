@@ -19,11 +19,11 @@ function startNode(...args: string[]): Program {
   return program
 }
 
-test("Keyv's own test suite passes", async () => {
+test("Keyv's own test suite passes, and so do the tests with each library's versions", async () => {
   const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--testTimeout', '60000']
   const { status, stdout, stderr } = await startNode(...vitest).ended
   expect(status, stdout + stderr).toBe(0)
-  expect(stdout).toMatch(/Tests +44 passed \(44\)/)
+  expect(stdout).toMatch(/Tests +50 passed \(50\)/)
 })
 
 test('the adapters fit the types of their libraries', async () => {

@@ -84,6 +84,62 @@ describe('a session store', () => {
     expect(await sessions.get('id')).toEqual({ cookie: long })
   })
 
+  const cookieOf = (ms: number | null, aheadMs = 0) => {
+    return { originalMaxAge: ms, expires: ms && new Date(Date.now() + aheadMs + ms).toISOString() }
+  }
+
+  test.each([
+    [null, 30 * 86_400_000],
+    [null, 3_600_000],
+    [60_000, 3_600_000],
+    [60_000, null],
+  ])('a slow touch with maxAge %s does not undo a login with %s', async (before, after) => {
+    const sessions = sessionsOf(open().ada)
+    const login = { cookie: cookieOf(after), user: 'ada' }
+    await sessions.set('id', login)
+    await sessions.touch('id', { cookie: cookieOf(before) })
+    expect(await sessions.get('id')).toEqual(login)
+  })
+
+  test('keeps the longer life of two concurrent touches', async () => {
+    const { ada, bob } = open()
+    const [one, other] = [sessionsOf(ada), sessionsOf(bob)]
+    const [short, long] = [{ cookie: cookieOf(60_000) }, { cookie: cookieOf(3_600_000) }]
+    for (let round = 0; round < 8; round++) {
+      await one.set('id', short)
+      await Promise.all([one.touch('id', short), other.touch('id', long)])
+      expect(await one.get('id')).toEqual(long)
+    }
+  })
+
+  test('extends a session that an instance with a clock ahead has stored', async () => {
+    const { cluster, ada } = open()
+    await ada.put('sessions/id', { cookie: cookieOf(5000, 7_200_000) }, { ttl: 5 })
+    await cluster.run(4000)
+    await sessionsOf(ada).touch('id', { cookie: cookieOf(5000) })
+    await cluster.run(1500)
+    expect(await ada.get('sessions/id')).not.toBeNull()
+  })
+
+  test('saves concurrent requests of one generation, and only one regeneration', async () => {
+    const { ada, bob } = open()
+    await sessionsOf(ada).set('id', {})
+    const save = (generation: string) => {
+      const session = { __fastifySessionMetadata: { generation } }
+      const saves = [ada, bob, ada].map((one) => sessionsOf(one).compareAndSet('id', 'id', session))
+      return Promise.all(
+        saves.map((one) =>
+          one.then(
+            () => 'saved',
+            ({ code }) => code,
+          ),
+        ),
+      )
+    }
+    expect(await save('id')).toEqual(['saved', 'saved', 'saved'])
+    expect((await save('next')).sort()).toEqual(['ENOENT', 'ENOENT', 'saved'])
+  })
+
   test('does not bring a session back that is destroyed during a touch', async () => {
     const { ada, bob } = open()
     const [one, other] = [sessionsOf(ada), sessionsOf(bob)]

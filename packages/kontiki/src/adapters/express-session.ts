@@ -32,6 +32,12 @@ export interface SessionStore {
   clear(callback?: Callback): void
 }
 
+/** A session store with the method that @fastify/session needs since its version 11.2. */
+export interface FastifySessionStore extends SessionStore {
+  /** Replaces a session of this generation. Reports the code `ENOENT` if there is none. */
+  compareAndSet(id: string, generation: string, session: object, callback?: Callback): void
+}
+
 /**
  * Returns a store for express-session. Pass the module as the first argument, because a store must
  * extend its class `Store`.
@@ -66,7 +72,7 @@ export function expressSessionStore<Base extends object>(
 export function fastifySessionStore(
   store: AdapterStore,
   settings: SessionSettings = {},
-): SessionStore {
+): FastifySessionStore {
   checkNames('a session store', settings, ['prefix', 'ttl'])
   const { prefix = 'sessions/', ttl = '1d' } = settings
   const keys = adapterKeys(store, prefix) as Keyspace<StoredSession>
@@ -74,6 +80,9 @@ export function fastifySessionStore(
   return {
     get: (id, callback) => report(sessions.get(id), callback),
     set: (id, session, callback) => report(sessions.set(id, session), callback),
+    compareAndSet: (id, generation, session, callback) => {
+      report(sessions.compareAndSet(id, generation, session), callback)
+    },
     touch: (id, session, callback) => report(sessions.touch(id, session), callback),
     destroy: (id, callback) => report(sessions.delete(String(id)), callback),
     all: (callback) => report(sessions.all(), callback),
@@ -83,8 +92,17 @@ export function fastifySessionStore(
 }
 
 interface StoredSession {
-  readonly cookie?: { readonly expires?: string | null } | undefined
+  readonly cookie?:
+    | { readonly expires?: string | null; readonly originalMaxAge?: number | null }
+    | undefined
+  readonly __fastifySessionMetadata?: { readonly generation?: string }
 }
+
+/** Lifetimes that differ by less are the same. express-session computes them from its clock. */
+const sameLifeMs = 100
+
+/** Ends an update without a write. */
+const unchanged = new Error('the session stays as it is')
 
 class Sessions {
   readonly #keys: Keyspace<StoredSession>
@@ -101,23 +119,55 @@ class Sessions {
 
   async set(id: string, session: object): Promise<void> {
     const value = toPlain(session)
-    const ttl = this.#ttlOf(value)
-    await (ttl === null ? this.#keys.delete(id) : this.#keys.put(id, value, { ttl }))
+    const leftMs = this.#leftMs(value)
+    await (leftMs > 0 ? this.#keys.put(id, value, { ttl: ttlFor(leftMs) }) : this.#keys.delete(id))
+  }
+
+  async compareAndSet(id: string, generation: string, session: object): Promise<void> {
+    const value = toPlain(session)
+    const isReplaced = await this.#replace(id, this.#leftMs(value), (stored) => {
+      return (stored.__fastifySessionMetadata?.generation ?? id) === generation ? value : null
+    })
+    if (isReplaced) return
+    throw Object.assign(new Error('the session has ended, or was regenerated'), { code: 'ENOENT' })
   }
 
   /** Another request may have changed or destroyed the session, and that must not be undone. */
   async touch(id: string, session: object): Promise<void> {
-    const { cookie } = toPlain(session)
-    const entry = await this.#keys.get(id)
-    if (entry === null) return
-    // Another request may have given the cookie a longer life since this request read it.
-    if (Date.parse(entry.value.cookie?.expires ?? '') > Date.parse(cookie?.expires ?? '')) return
-    const value = { ...entry.value, cookie }
-    const ttl = this.#ttlOf(value)
-    await this.#keys.transaction({
-      if: [{ key: id, modRevision: entry.modRevision }],
-      do: [ttl === null ? { delete: id } : { put: id, value, ttl }],
+    const seen = toPlain(session)
+    const leftMs = this.#leftMs(seen)
+    await this.#replace(id, leftMs, (stored) => {
+      const value = { ...stored, cookie: seen.cookie }
+      const [storedAge, seenAge] = [stored, seen].map(({ cookie }) => cookie?.originalMaxAge)
+      // The dates are not compared then, because another instance may have a wrong clock.
+      if (storedAge && seenAge && Math.abs(storedAge - seenAge) < sameLifeMs) return value
+      if (!stored.cookie?.expires && !seen.cookie?.expires) return value
+      const isOutdated = JSON.stringify(value) !== JSON.stringify(seen)
+      const isShorter = this.#leftMs(stored) > leftMs
+      // A request that has seen the present session may give a browser session a `maxAge`.
+      if (!stored.cookie?.expires) return isShorter && isOutdated ? null : value
+      return isShorter || (isOutdated && !seen.cookie?.expires) ? null : value
     })
+  }
+
+  /** Changes a session that exists, unless `change` returns null. Resolves with whether it has. */
+  async #replace(
+    id: string,
+    leftMs: number,
+    change: (stored: StoredSession) => StoredSession | null,
+  ): Promise<boolean> {
+    const changeOrThrow = (stored: StoredSession | undefined): StoredSession => {
+      const value = stored && change(stored)
+      if (value) return value
+      throw unchanged
+    }
+    try {
+      await this.#keys.update(id, changeOrThrow, { ttl: ttlFor(leftMs > 0 ? leftMs : 1) ?? null })
+      return true
+    } catch (error) {
+      if (error === unchanged) return false
+      throw error
+    }
   }
 
   async delete(keys: string | { prefix: string }): Promise<void> {
@@ -136,10 +186,8 @@ class Sessions {
     return count
   }
 
-  /** Returns null if the cookie has expired. */
-  #ttlOf({ cookie }: StoredSession): string | undefined | null {
-    const leftMs = cookie?.expires ? Date.parse(cookie.expires) - Date.now() : this.#defaultTtlMs
-    return leftMs > 0 ? ttlFor(leftMs) : null
+  #leftMs({ cookie }: StoredSession): number {
+    return cookie?.expires ? Date.parse(cookie.expires) - Date.now() : this.#defaultTtlMs
   }
 }
 

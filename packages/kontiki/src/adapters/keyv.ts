@@ -10,6 +10,12 @@ export interface KeyvSettings {
   readonly prefix?: string | undefined
 }
 
+/** Keyv 6 writes the namespace and this separator before each key. */
+const separator = '::'
+
+/** Calls for many keys have so many requests in progress. The store batches them. */
+const concurrency = 256
+
 /**
  * Keeps the entries of a Keyv in the store. Create one adapter for each Keyv, because Keyv writes
  * its namespace into the adapter. Keyv's `disconnect` leaves the store open.
@@ -26,11 +32,31 @@ export class KeyvKontiki extends EventEmitter {
   /** Keyv sets this. */
   namespace?: string | undefined
   readonly #keys: Keyspace
+  #servesKeyv6 = false
 
   constructor(store: AdapterStore, settings: KeyvSettings = {}) {
     super()
     checkNames('KeyvKontiki', settings, ['prefix'])
     this.#keys = adapterKeys(store, settings.prefix ?? 'keyv/')
+  }
+
+  /**
+   * Only Keyv 6 reads this property, before it looks for the optional methods. Without those, it
+   * would wait for each key in turn. Keyv 5 must not find them: it would skip its hooks, and throw
+   * in an outage. With `has` as well, Keyv 6 would change the names of the stored keys.
+   */
+  get capabilities(): undefined {
+    this.#servesKeyv6 = true
+    Object.assign(this, {
+      getMany: (keys: string[]) => inGroups(keys, (key) => this.get(key)),
+      hasMany: (keys: string[]) =>
+        inGroups(keys, async (key) => ((await this.get(key)) ?? null) !== null),
+      deleteMany: (keys: string[]) => inGroups(keys, (key) => this.delete(key)),
+      setMany: (entries: { key: string; value: unknown; ttl?: number }[]) => {
+        return inGroups(entries, ({ key, value, ttl }) => this.set(key, value, ttl))
+      },
+    })
+    return undefined
   }
 
   /** Resolves with the stored value, or with undefined. */
@@ -52,13 +78,19 @@ export class KeyvKontiki extends EventEmitter {
 
   /** Deletes all keys of the namespace. */
   async clear(): Promise<void> {
-    await this.#own.delete({ prefix: '' })
+    if (!this.#servesKeyv6) return void (await this.#own.delete({ prefix: '' }))
+    // Keyv 6 calls this method only if it has no namespace.
+    const keys: string[] = []
+    for await (const [key] of this.iterator()) keys.push(key)
+    await inGroups(keys, (key) => this.delete(key))
   }
 
   /** Iterates over the keys of the namespace with their values. */
-  async *iterator<Value>(): AsyncGenerator<[string, Awaited<Value>], void> {
-    for await (const { key, value } of this.#own.entries({ prefix: '' })) {
-      yield [key, value as Awaited<Value>]
+  async *iterator<Value>(namespace?: string): AsyncGenerator<[string, Awaited<Value>], void> {
+    const prefix = this.#servesKeyv6 && namespace ? namespace + separator : ''
+    for await (const { key, value } of this.#own.entries({ prefix })) {
+      const isOfAnother = this.#servesKeyv6 && !namespace && key.includes(separator)
+      if (!isOfAnother) yield [key, value as Awaited<Value>]
     }
   }
 
@@ -66,4 +98,15 @@ export class KeyvKontiki extends EventEmitter {
   get #own(): Keyspace {
     return this.#keys.typed(`${encodeURIComponent(this.namespace ?? '')}/`)
   }
+}
+
+async function inGroups<Item, Result>(
+  items: readonly Item[],
+  action: (item: Item) => Promise<Result>,
+): Promise<Result[]> {
+  const results: Result[] = []
+  for (let at = 0; at < items.length; at += concurrency) {
+    results.push(...(await Promise.all(items.slice(at, at + concurrency).map(action))))
+  }
+  return results
 }
