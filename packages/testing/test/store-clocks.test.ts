@@ -88,10 +88,14 @@ describe.each([2 * hourMs, -2 * hourMs])('a clock that is %i ms ahead', (ms) => 
         reply({ ...response, json: response.json.replace('"clock"', '"unknown"') })
       })
     })
-    await expectRightTime(() => {
-      ahead.set(follower, ms)
-      for (const id of cluster.serverIds) cluster.restart(id)
-    })
+    for (let round = 0, leads = 0; leads < 3; round++) {
+      expect(round, 'the wrong member leads now and then').toBeLessThan(60)
+      await expectRightTime(() => {
+        ahead.set(follower, ms)
+        for (const id of cluster.serverIds) cluster.restart(id)
+      })
+      if (cluster.leader === follower) leads += 1
+    }
     expect(warnings().join()).toMatch(`the clock of ${follower} is 7200 s`)
   })
 })

@@ -58,6 +58,8 @@ export class ClusterDate {
   readonly #answers = new Map<ServerId, ClockAnswer>()
   readonly #held: (readonly [ClientRequestMessage, Reply])[] = []
   readonly #warned = new Set<ServerId>()
+  /** The members that have not answered their last question. */
+  readonly #silent = new Set<ServerId>()
   /** The members whose answers are awaited. A new set makes those answers void. */
   #asked = new Set<ServerId>()
   #user: DateUser | null = null
@@ -154,6 +156,7 @@ export class ClusterDate {
     if (Math.abs(jumpMs) > toleranceMs) {
       this.#correctionMs -= jumpMs
       this.#answers.clear()
+      this.#silent.clear()
       this.#asked = new Set()
       this.#isCompared = false
       this.#waitedInTerm = null
@@ -177,15 +180,11 @@ export class ClusterDate {
       client.call('status', {}, { address, timeoutMs: askMs }, (result) => {
         const answeredAt = this.#ownDate()
         asked.delete(id)
-        if (result.error !== null || asked !== this.#asked) return
-        const { dateMs, aheadMs } = parseClock(result.json)
-        const clock = { id, leastMs: dateMs - answeredAt, mostMs: dateMs - ownDateMs }
-        const correctionMs = aheadMs === null ? null : clock.leastMs - aheadMs
-        this.#answers.set(id, {
-          askedAtMs,
-          clock: Number.isFinite(dateMs) ? clock : null,
-          correctionMs,
-        })
+        if (asked !== this.#asked) return
+        if (result.error === null) {
+          this.#silent.delete(id)
+          this.#answers.set(id, { askedAtMs, ...readClock(id, result.json, ownDateMs, answeredAt) })
+        } else this.#silent.add(id)
         this.#parts.defer(() => {
           this.#compare()
           if (this.#isCompared) this.release()
@@ -217,20 +216,23 @@ export class ClusterDate {
     }
     this.#hadQuorum ||= agreed !== undefined
     // In a deploy, one member is down, and one of an earlier release reports no clock.
-    const isDecided = answers.some(({ clock }) => clock === null || earlierMs !== null)
+    const isMixed = answers.some(({ clock }) => clock === null)
+    const hasAskedAll = others.every((id) => this.#answers.has(id) || this.#silent.has(id))
+    const isDecided = (isMixed && hasAskedAll) || (earlierMs !== null && clocks.length > 1)
     this.#isCompared = agreed !== undefined || isComplete || isDecided
     return { clocks, chosen, isAgreed: agreed !== undefined }
   }
 }
 
-/** Returns the clock in a status. Its date is NaN if the status has no valid one. */
-function parseClock(json: string): NonNullable<ServerStatus['clock']> {
+/** Reads the clock in a status, which was written between two dates of the own clock. */
+function readClock(id: ServerId, json: string, askedAt: number, answeredAt: number) {
+  const none = { clock: null, correctionMs: null }
   try {
-    const { dateMs, aheadMs } = JSON.parse(json).clock
-    if (Number.isFinite(dateMs))
-      return { dateMs, aheadMs: Number.isFinite(aheadMs) ? aheadMs : null }
+    const { dateMs, aheadMs } = JSON.parse(json).clock ?? {}
+    if (!Number.isFinite(dateMs)) return none
+    const clock = { id, leastMs: dateMs - answeredAt, mostMs: dateMs - askedAt }
+    return { clock, correctionMs: Number.isFinite(aheadMs) ? clock.leastMs - aheadMs : null }
   } catch {
-    // A member of an earlier release reports no clock.
+    return none
   }
-  return { dateMs: Number.NaN, aheadMs: null }
 }
