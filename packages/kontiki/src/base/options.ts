@@ -59,7 +59,16 @@ export function checkCount(option: string, value: unknown): void {
 
 /** Returns a value for a message. A string has quotes, so that it does not look like a number. */
 export function shown(value: unknown): string {
-  return typeof value === 'string' ? `'${value}'` : String(value)
+  return typeof value === 'string' ? `'${value}'` : plainText(value)
+}
+
+/** Like `String`, which throws for an object without a prototype, such as a parsed query string. */
+export function plainText(value: unknown): string {
+  try {
+    return String(value)
+  } catch {
+    return 'an object'
+  }
 }
 
 /** Returns the known name that a user may have meant; null if none is similar. */

@@ -23,6 +23,7 @@ import {
   type TlsSetting,
   tlsOf,
 } from '../settings/index.ts'
+import { inThisContext } from './async-context.ts'
 import { realClock } from './clock.ts'
 import { Deadline } from './deadline.ts'
 import {
@@ -208,7 +209,7 @@ export class TcpClient<Command, Query, Result, Answer>
       openChannel: channelsOf(tlsOf(settings), settings.login),
       preferred: preferredAddress(this.#cluster.listed, settings.preferred),
       options,
-      trace,
+      trace: trace && inThisContext(trace),
     })
     this.#operations = new Operations(this.#core, codecsOf(settings.codecs), session)
     reportOperations(this, settings.telemetry)

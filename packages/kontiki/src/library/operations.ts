@@ -6,7 +6,7 @@
 
 import { inspect } from 'node:util'
 import { copyError } from '../base/errors.ts'
-import { checkNames, checkSwitch, OptionError } from '../base/options.ts'
+import { checkNames, checkSwitch, OptionError, plainText } from '../base/options.ts'
 import {
   type CallOptions,
   type Cancel,
@@ -19,6 +19,7 @@ import {
 import { knownOptions } from '../settings/index.ts'
 import { bytesCodec, type Codec, codecFor, type MachineCodecs } from '../state-machine/index.ts'
 import type { ClientMethod, Consistency, RequestFields, ResultFields } from '../wire/index.ts'
+import { inThisContext } from './async-context.ts'
 import { onAbort } from './signals.ts'
 
 /** Settings of a single operation. */
@@ -98,12 +99,24 @@ export function codecsOf<Command, Query, Result, Answer>(
     if (typeof codec?.encode === 'function' && typeof codec.decode === 'function') continue
     if (codec !== undefined) throw new OptionError(name, 'must have methods encode and decode')
   }
-  return {
+  const codecs = {
     command: codecFor('command', given.command),
     query: codecFor('query', given.query),
     result: codecFor('result', given.result),
     answer: codecFor('result', given.answer),
   }
+  for (const name of ['result', 'answer'] as const) {
+    if (given[name] !== undefined && given[name] !== bytesCodec) givenCodecs.add(codecs[name])
+  }
+  return codecs
+}
+
+/** The codecs that may run a program's code. */
+const givenCodecs = new WeakSet<object>()
+
+/** Returns a decoder that runs in the async context of the present call. */
+function decoderOf<T>(codec: Codec<T>): Pick<Codec<T>, 'decode'> {
+  return givenCodecs.has(codec) ? { decode: inThisContext((bytes) => codec.decode(bytes)) } : codec
 }
 
 /**
@@ -154,7 +167,7 @@ export class Operations<Command, Query, Result, Answer> {
   propose(command: Command, settings: ProposeSettings = noSettings): Promise<Result> {
     return new Promise((resolve) => {
       const bytes = encodeValue(this.#codecs.command, command, 'the command')
-      const codec = this.#codecs.result
+      const codec = decoderOf(this.#codecs.result)
       if (settings === noSettings) {
         this.#core.request(bytes, this.#plain, (result) => {
           settle(result, codec, 'unknown', resolve)
@@ -176,7 +189,7 @@ export class Operations<Command, Query, Result, Answer> {
   query(query: Query, settings: QuerySettings = noSettings): Promise<Answer> {
     return new Promise((resolve) => {
       const bytes = encodeValue(this.#codecs.query, query, 'the query')
-      const codec = this.#codecs.answer
+      const codec = decoderOf(this.#codecs.answer)
       if (settings === noSettings) {
         this.#core.query(bytes, noSettings, (result) => {
           settle(result, codec, 'notApplied', resolve)
@@ -187,7 +200,7 @@ export class Operations<Command, Query, Result, Answer> {
       const { timeoutMs, signal, consistency = 'linearizable' } = known
       if (timeoutMs !== undefined) checkTime('timeoutMs', timeoutMs)
       if (!consistencies.includes(consistency)) {
-        const problem = `must be linearizable, lease or stale; it is ${String(consistency)}`
+        const problem = `must be linearizable, lease or stale; it is ${plainText(consistency)}`
         throw new OptionError('consistency', problem)
       }
       const options = timeoutMs === undefined ? { consistency } : { consistency, timeoutMs }
@@ -271,7 +284,7 @@ function run<Result extends { readonly error: KontikiError | null }>(
  */
 function settle<T>(
   result: RequestResult,
-  codec: Codec<T>,
+  codec: Pick<Codec<T>, 'decode'>,
   undecodable: KontikiError['outcome'],
   resolve: (value: T | Promise<T>) => void,
 ): void {

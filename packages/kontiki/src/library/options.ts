@@ -37,6 +37,7 @@ import {
   defaultTcpListenerOptions,
 } from '../transport/index.ts'
 import { clientMessageBytesMax, clientPayloadBytesMax, forwardedBytesMax } from '../wire/index.ts'
+import { inThisContext } from './async-context.ts'
 import type { Machine } from './define-machine.ts'
 import {
   type DiscoverySettings,
@@ -460,7 +461,7 @@ export function checkMachine<Command, Query, Result, Answer>(
       throw new OptionError('stateMachine', `must have a method ${method}`)
     }
   }
-  return withCodecs(machine, codecsOf(codecs))
+  return withCodecs(machine, codecsOf(codecs), inThisContext)
 }
 
 /* Random numbers that differ between processes and between starts. */

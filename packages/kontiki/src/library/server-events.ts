@@ -1,8 +1,9 @@
 /** The listeners for the events of a server. */
 
-import { OptionError } from '../base/options.ts'
+import { OptionError, plainText } from '../base/options.ts'
 import { printable } from '../base/printable.ts'
 import type { ServerEvents } from '../host/index.ts'
+import { inThisContext } from './async-context.ts'
 
 export type { ServerEvents }
 
@@ -26,14 +27,15 @@ const minorWarnings: ReadonlySet<string> = new Set([
 export class ServerEmitter {
   /** The codes that have become warnings of the process. */
   readonly #warned = new Set<string>()
-  readonly #listeners = new Map<keyof ServerEvents, Set<(event: never) => void>>()
+  /** Each listener is mapped to a function that calls it in the async context of `on`. */
+  readonly #listeners = new Map<keyof ServerEvents, Map<unknown, (event: never) => void>>()
 
   on<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
     if (typeof listener !== 'function') {
-      throw new OptionError('listener', `must be a function; it is ${String(listener)}`)
+      throw new OptionError('listener', `must be a function; it is ${plainText(listener)}`)
     }
-    const listeners = this.#listeners.get(name) ?? new Set()
-    listeners.add(listener)
+    const listeners = this.#listeners.get(name) ?? new Map()
+    listeners.set(listener, inThisContext(listener))
     this.#listeners.set(name, listeners)
   }
 
@@ -52,7 +54,7 @@ export class ServerEmitter {
   protected emit<Name extends keyof ServerEvents>(name: Name, event: ServerEvents[Name]): void {
     if (name === 'error' && !this.has(name)) raise(event)
     if (name === 'warning' && !this.has(name)) this.#warnProcess(event as ServerEvents['warning'])
-    for (const listener of [...(this.#listeners.get(name) ?? [])]) {
+    for (const listener of [...(this.#listeners.get(name)?.values() ?? [])]) {
       try {
         ;(listener as Listener<Name>)(event)
       } catch (error) {

@@ -58,17 +58,19 @@ export const textCodec: Codec<string> = {
 /**
  * Turns a machine that works with values into one that works with bytes. Commands that cannot be
  * decoded are refused on every server, and never reach the machine. If a result cannot be encoded,
- * this counts as an exception of the machine.
+ * this counts as an exception of the machine. `around` wraps the functions that execute commands
+ * and queries.
  */
 export function withCodecs<Command, Query, Result, Answer>(
   machine: StateMachine<Command, Query, Result, Answer>,
   codecs: MachineCodecs<Command, Query, Result, Answer>,
+  around: Wrapper = (action) => action,
 ): ByteMachine {
   const bytes = machine as Partial<ByteMachine>
-  const apply = (bytes: Uint8Array, context: ApplyContext): Uint8Array => {
+  const apply = around((bytes: Uint8Array, context: ApplyContext): Uint8Array => {
     const result = machine.apply(decodeCommand(codecs.command, bytes), context)
     return encodeResult(codecs.result, result, 'apply')
-  }
+  })
   const stepsBefore = (machine as Partial<Preparing>).stepsBeforeApply?.bind(machine)
   function* applyInSteps(bytes: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
     yield* stepsBefore?.() ?? []
@@ -77,8 +79,9 @@ export function withCodecs<Command, Query, Result, Answer>(
   return {
     apply,
     ...(stepsBefore === undefined ? {} : { applyInSteps }),
-    query: (bytes: Uint8Array) =>
+    query: around((bytes: Uint8Array) =>
       encodeResult(codecs.answer, machine.query(codecs.query.decode(bytes)), 'query'),
+    ),
     snapshot: () => synchronous(machine.snapshot(), 'snapshot'),
     restore: (chunks) => synchronous(machine.restore(chunks), 'restore'),
     describe: () => ({ ...machine.describe?.() }),
@@ -90,6 +93,8 @@ export function withCodecs<Command, Query, Result, Answer>(
     ...methodsOfBytes(machine),
   }
 }
+
+type Wrapper = <Given extends unknown[]>(action: (...given: Given) => Uint8Array) => typeof action
 
 /** A machine whose commands can have to wait for other work, such as its snapshot. */
 interface Preparing {

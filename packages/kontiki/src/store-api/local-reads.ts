@@ -5,7 +5,7 @@
  */
 import { assert } from '../base/assert.ts'
 import { Slab } from '../base/slab.ts'
-import type { QuerySettings } from '../library/index.ts'
+import { onAbort, type QuerySettings } from '../library/index.ts'
 import type { ClusterMember } from '../member/index.ts'
 import { readBarrier } from '../replica/index.ts'
 import {
@@ -54,16 +54,25 @@ export class LocalReads {
   ): Promise<RangeResult | null> | null {
     if (query.kind !== 'range' || query.keys.kind !== 'key' || problemOf(query) !== null)
       return null
-    if (signal !== undefined && signal?.aborted !== false) return null
+    if (signal !== undefined && (!signal?.addEventListener || signal.aborted)) return null
     if (consistency !== 'linearizable') return null
     if (this.#isSlow) {
       // This confirmation only shows whether the member has recovered.
       if (this.#pending === 0) void this.#confirm()
       return null
     }
-    return this.#confirm().then((isCurrent) => {
+    return this.#confirmUnless(signal).then((isCurrent) => {
       const canRead = isCurrent && signal?.aborted !== true && !this.#mustWait(query)
       return canRead ? this.#answer(query) : null
+    })
+  }
+
+  /** Resolves with false as soon as the signal aborts. The other reads continue to wait. */
+  #confirmUnless(signal: AbortSignal | undefined): Promise<boolean> {
+    if (signal === undefined) return this.#confirm()
+    return new Promise((resolve) => {
+      const forget = onAbort(signal, () => resolve(false))
+      void this.#confirm().then(resolve).then(forget)
     })
   }
 

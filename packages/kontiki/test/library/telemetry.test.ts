@@ -97,6 +97,19 @@ test('puts that share a command have their spans in their own traces', async () 
   expect(all['kontiki.server.has_leader']).toMatchObject([{ value: 1 }])
 })
 
+test('updates and increments that share a command have spans in their own traces', async () => {
+  const { telemetry, spansOf } = startSdk()
+  const store = closing(await openStore<number>({ ...alone, telemetry }))
+  await store.increment('activates the feature')
+  const namesOf = async (call: () => Promise<unknown>) => {
+    const traces = await Promise.all([call, call, call].map(spansOf))
+    return traces.map((spans) => spans.map(({ name }) => name.split('.').at(-1)).join())
+  }
+  const updates = await namesOf(() => store.update('n', (n = 0) => n + 1))
+  expect(updates).toEqual(Array(3).fill('range,transaction'))
+  expect(await namesOf(() => store.increment('n'))).toEqual(Array(3).fill('increment'))
+})
+
 test('a failure is reported with its code and outcome, and without its content', async () => {
   const { telemetry, metrics, spansOf } = startSdk()
   const client = closing(openClient({ servers: '127.0.0.1:1', telemetry }))

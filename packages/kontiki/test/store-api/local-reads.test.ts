@@ -65,6 +65,17 @@ test('a program that changes the bytes of a value does not change the store', as
   }
 })
 
+test('an aborted read does not wait for the read index that it shares', async () => {
+  const { reads, replies, put, read } = setUp()
+  put(1)
+  const abort = new AbortController()
+  const [aborted, other] = [reads.read(get, { signal: abort.signal }), read()]
+  abort.abort()
+  expect(await aborted).toBeNull()
+  replies[0]?.('ok')
+  expect(await other).toEqual(Uint8Array.of(1))
+})
+
 test('after a refusal, the read goes to the leader', async () => {
   const { replies, put, read } = setUp()
   put(1)

@@ -1,0 +1,14 @@
+/**
+ * Sockets, timers and batches serve many calls, and have the async context of any one of them. A
+ * program's function must not run in that context: its `AsyncLocalStorage` would have the values of
+ * another request.
+ */
+import { AsyncResource } from 'node:async_hooks'
+
+/** Binds a function to the present async context. It is much cheaper than `AsyncResource.bind`. */
+export function inThisContext<Given extends unknown[], Result>(
+  action: (...given: Given) => Result,
+): (...given: Given) => Result {
+  const context = new AsyncResource('kontiki')
+  return (...given) => context.runInAsyncScope(action, undefined, ...given)
+}
