@@ -459,8 +459,8 @@ export const mutantsOfPrograms = [
   {
     name: 'close-keeps-leases',
     file: storeApi('connection'),
-    replace: 'if (this.#leases.size + spares.length > 0) {',
-    by: 'if (false) {',
+    replace: '!this.leases.isEmpty',
+    by: 'false',
     bug: 'a lock stays taken for its time to live after its holder has closed the store',
     overrides: ofPrograms,
   },
@@ -474,7 +474,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'page-skips-longer-keys',
-    file: storeApi('connection'),
+    file: storeApi('pages'),
     replace: 'concatBytes([last.key, Uint8Array.of(0)])',
     by: 'concatBytes([last.key, Uint8Array.of(0xff)])',
     bug: 'after a page that ends with user/1, entries leaves out user/10',

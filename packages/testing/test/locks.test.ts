@@ -4,6 +4,7 @@ import { decodeHolder, RemoteConnection } from 'kontiki/internal/store-api'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { collectWarnings } from '../../../test/harness/warnings.ts'
 import { openCluster, type SimulatedStore } from '../src/index.ts'
+import { SimulatedProgram } from '../src/simulated-program.ts'
 
 function open(seed = 1) {
   const cluster = openCluster(3, { store: true, seed })
@@ -85,6 +86,94 @@ describe('a lost lock', () => {
     ada.pause()
     expect([(await bob.election('job').campaign()).isHeld(), isHeld()]).toEqual([true, false])
   })
+})
+
+describe('an action that deletes the prefix of its own lock', () => {
+  const all = { prefix: 'cart/' }
+
+  test.each([0, 500])('succeeds in one run, also if it continues for %i ms', async (restMs) => {
+    const { ada } = open()
+    let runs = 0
+    const action = async () => {
+      if (++runs > 1) return 'repeated'
+      await (restMs === 0 ? ada.delete(all) : ada.transaction({ do: [{ delete: all }] }))
+      if (restMs > 0) await ada.sleep(restMs)
+      return 'paid'
+    }
+    expect(await ada.retry(() => ada.lock('cart', action))).toBe('paid')
+  })
+
+  test('succeeds as the last step while others wait', async () => {
+    const { ada, bob } = open()
+    const calls = [ada, bob, ada, bob].map((store, at) => {
+      return store.lock('cart', () =>
+        store
+          .sleep(200)
+          .then(() => store.delete(all))
+          .then(() => at),
+      )
+    })
+    expect(await Promise.all(calls)).toEqual([0, 1, 2, 3])
+  })
+
+  test('ends the run of an election', async () => {
+    const { ada } = open()
+    let runs = 0
+    await ada.election('cart').run(async () => ++runs === 1 && ada.delete(all))
+    expect(runs).toBe(1)
+  })
+
+  test.each(['another holder follows', 'it was lost before', 'it sees the loss'])(
+    'rejects, and is not repeated, if %s',
+    async (event) => {
+      const { ada, bob } = open()
+      let runs = 0
+      const action = async ({ isHeld }: LockHandle) => {
+        if (++runs > 1) return
+        if (event === 'it was lost before') await bob.delete(all)
+        await ada.put('cart/draft', 1)
+        await ada.delete(all)
+        if (event === 'another holder follows') await bob.lock('cart', () => {})
+        while (event === 'it sees the loss' && isHeld()) await ada.sleep(10)
+      }
+      const call = ada.retry(() => ada.lock('cart', action))
+      await expect(call).rejects.toMatchObject({ code: 'LOCK_LOST' })
+    },
+  )
+})
+
+describe('a jump of the time of day', () => {
+  function jumping(): () => undefined {
+    let missedMs = 0
+    Object.assign(SimulatedProgram.prototype, { suspendedMs: () => missedMs })
+    onTestFinished(() => void Reflect.deleteProperty(SimulatedProgram.prototype, 'suspendedMs'))
+    return () => {
+      missedMs += 3_600_000
+    }
+  }
+
+  test('may be a suspend, so isHeld does not confirm the lock', async () => {
+    const [{ ada }, jump] = [open(), jumping()]
+    const call = ada.lock('job', ({ isHeld }) => [isHeld(), jump() ?? isHeld()])
+    await expect(call).rejects.toMatchObject({ code: 'LOCK_LOST', result: [true, false] })
+  })
+
+  test('costs no lock that the cluster confirms', async () => {
+    const [{ ada }, jump] = [open(), jumping()]
+    await ada.lock('job', jump)
+    const action = async ({ isHeld }: LockHandle) => {
+      jump()
+      await ada.sleep(3000)
+      return isHeld()
+    }
+    expect(await ada.lock('job', action, { ttl: 2 })).toBe(true)
+  })
+})
+
+test('an action can replace the signal of its handle', async () => {
+  const { signal } = new AbortController()
+  const copy = await open().ada.lock('job', (lock) => ({ ...Object.assign(lock, { signal }) }))
+  expect(copy.signal).toBe(signal)
 })
 
 describe('a list of locks', () => {
@@ -170,11 +259,14 @@ test.each([[undefined], [null], [{ id: 7 }], [Number.NaN], [[]], [['a', undefine
   },
 )
 
-test('a number names the same lock as its digits', async () => {
-  const { ada, bob } = open()
-  const call = ada.lock(17 as never, () => bob.lock('17', () => {}, { wait: false }))
-  await expect(call).rejects.toMatchObject({ code: 'LOCK_BUSY' })
-})
+test.each([17, 17n, { toString: () => '17' }])(
+  'an id names the lock of its text (%#)',
+  async (id) => {
+    const { ada, bob } = open()
+    const call = ada.lock(id as never, () => bob.lock('17', () => {}, { wait: false }))
+    await expect(call).rejects.toMatchObject({ code: 'LOCK_BUSY' })
+  },
+)
 
 describe('a wait for the same program', () => {
   test('warns if one action keeps it waiting', async () => {

@@ -1,5 +1,6 @@
 /** Calls that share a command, a lease or a key behave as if each were alone. */
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { KontikiError } from 'kontiki'
 import { expect, onTestFinished, test } from 'vitest'
 import { openCluster } from '../src/index.ts'
 
@@ -31,6 +32,14 @@ test('an update can leave a missing key missing, also among others that create i
   expect(await ada.get('n')).toBeNull()
   const calls = [double(), double(), ada.update('n', () => 1), double()]
   expect(await Promise.all(calls)).toEqual([undefined, undefined, 1, 2])
+})
+
+test('an update rejects with the very error that its function throws', async () => {
+  const error = new KontikiError('REFUSED', 'notApplied', 'sold out')
+  const refuse = (): never => {
+    throw error
+  }
+  await expect(open().ada.update('n', refuse)).rejects.toBe(error)
 })
 
 /** Ada updates a key without a pause. Bob receives his answers only every 80 ms. */

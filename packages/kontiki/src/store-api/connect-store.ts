@@ -14,7 +14,7 @@ import {
 } from '../library/index.ts'
 import { parseSettings } from '../settings/index.ts'
 import { type Codec, jsonCodec } from '../state-machine/index.ts'
-import type { HistoryPosition, KeyRange, KeyValue } from '../store/index.ts'
+import type { ChangesRequest, HistoryPosition, KeyRange, KeyValue } from '../store/index.ts'
 import { asMember } from './as-member.ts'
 import {
   encoded,
@@ -110,8 +110,8 @@ export abstract class RemoteConnection extends StoreConnection {
   ): AsyncGenerator<Item, void> {
     let from: HistoryPosition = { revision: await fromRevision, skip: 0 }
     for (;;) {
-      const query = encoded({ kind: 'changes', keys, from })
-      const answer = await this.until(signal, (ended) => this.#client.watch(query, ended))
+      const query: ChangesRequest = { kind: 'changes', keys, from }
+      const answer = await this.until(signal, (ended) => this.nextChanges(query, ended))
       const result = resultOf(answer, 'notApplied')
       if (result.kind !== 'changes') return unexpected(result)
       for (const change of result.changes) {
@@ -121,6 +121,11 @@ export abstract class RemoteConnection extends StoreConnection {
       }
       from = result.next
     }
+  }
+
+  /** Waits for the next part of a watch. */
+  protected nextChanges(query: ChangesRequest, signal: AbortSignal): Promise<Uint8Array> {
+    return this.#client.watch(encoded(query), signal)
   }
 
   protected disconnect(): Promise<void> {

@@ -1,28 +1,12 @@
 /** What the parts of a store share: requests to the cluster, their time, and its end. */
 import { randomBytes } from 'node:crypto'
 import { hostname } from 'node:os'
-import { BusyMap } from '../base/busy-map.ts'
-import { concatBytes, utf8Encode } from '../base/bytes.ts'
+import { utf8Encode } from '../base/bytes.ts'
 import { OptionError } from '../base/options.ts'
-import { parseDuration } from '../base/quantities.ts'
 import { StepQueue, type Steps } from '../base/steps.ts'
 import { defaultClientOptions, KontikiError, type Outcome } from '../client/index.ts'
-import type {
-  ByteClient,
-  OperationSettings,
-  ProposeSettings,
-  QuerySettings,
-} from '../library/index.ts'
-import {
-  type CallClock,
-  onAbort,
-  realClock,
-  sleep,
-  timerMsMax,
-  waitAtMost,
-  warnOnce,
-  withFirstOf,
-} from '../library/index.ts'
+import type { ByteClient, ProposeSettings, QuerySettings } from '../library/index.ts'
+import { type CallClock, onAbort, realClock, sleep, withFirstOf } from '../library/index.ts'
 import type { LogIndex } from '../raft/index.ts'
 import {
   decodeStoreResult,
@@ -32,7 +16,6 @@ import {
   type KeyRange,
   type KeyValue,
   type ListedResult,
-  leasePageMax,
   type PageRequest,
   type PutRequest,
   problemOf,
@@ -44,13 +27,14 @@ import {
   type StoreResult,
   withArrays,
 } from '../store/index.ts'
+import { suspendedMs } from '../transport/index.ts'
 import { StoreError } from './errors.ts'
 import { IncrementBatches } from './increment-batches.ts'
-import { lockLeaseId } from './internal-keys.ts'
-import { Lease } from './lease.ts'
+import { Leases } from './leases.ts'
 import { confirmationMsMax, LocalReads, type ReadingMember } from './local-reads.ts'
+import { OwnDeletions } from './own-deletions.ts'
+import { readEntries, readLeaseIds } from './pages.ts'
 import { PutBatches, type PutCaller } from './put-batches.ts'
-import { type Grant, needsRenewal, SpareLeases } from './spare-leases.ts'
 import { WatchBeginnings } from './watch-beginnings.ts'
 
 /** The longest request: a value of 1.5 MiB with its key, as in etcd. */
@@ -59,16 +43,12 @@ export const requestBytesMax: number = 1.5 * 1024 * 1024
 /** After a server of an earlier release has refused to read expiries, none are read so long. */
 const noExpiriesMs = 1000
 
-/** How long `close` waits for the holders of locks, whose signals it has aborted. */
-const holdersMs = 5000
-
-/** How long `close` waits for the revocation of the leases. Otherwise they expire. */
-const revocationsMs = 1000
-
 /** The clocks and random numbers of a store's client. Simulated clusters have their own. */
 export interface StoreRuntime extends CallClock {
   /** Milliseconds since 1970. */
   date(): number
+  /** The total time that `now` has missed, because the host was suspended. */
+  suspendedMs?(): number
   leaseId(): bigint
   /** The process, which the keys of its locks name. A simulated program has none. */
   readonly instance?: { readonly host: string; readonly pid: number }
@@ -77,23 +57,9 @@ export interface StoreRuntime extends CallClock {
 const nodeRuntime: StoreRuntime = {
   ...realClock,
   date: () => Date.now(),
+  suspendedMs,
   leaseId: randomLeaseId,
   instance: { host: hostname(), pid: process.pid },
-}
-
-/** The lock or election that a lease is for. */
-export interface LockOfLease {
-  /** A renewal counts only if this resolves too. The code `leaseNotFound` ends the lease. */
-  confirm(timeoutMs: number): Promise<void>
-  /**
-   * Deletes the keys of the lease, in place of a revocation. Resolves with true if no key is left,
-   * and no command that would put one is on its way. Another lock can then use the lease.
-   */
-  readonly release?: (() => Promise<boolean>) | undefined
-  /** Called when the lease is closed or lost. */
-  stopped(): void
-  /** If true, the lock gets a new lease even if there is a spare one. */
-  readonly needsGrant: boolean
 }
 
 /** How a store reaches its cluster: through a member in this process, or as a client. */
@@ -132,9 +98,8 @@ export abstract class StoreConnection {
     },
   })
   protected readonly beginnings: WatchBeginnings = new WatchBeginnings()
-  /** The leases that may still exist. Those of locks are mapped to the end of their use. */
-  readonly #leases = new BusyMap<Lease, Promise<unknown> | null>()
-  readonly #spares = new SpareLeases()
+  readonly leases: Leases = new Leases(this, this.beginnings)
+  readonly ownDeletions: OwnDeletions = new OwnDeletions()
   readonly #steps = new StepQueue((step) => this.soon(step))
   #seenRevision = 0
   #noExpiriesUntilMs = -Infinity
@@ -253,6 +218,7 @@ export abstract class StoreConnection {
     const answered = proposed.then<StoreResult | Large>((response) => {
       const result = resultOf(response, 'unknown')
       this.answered(result.revision)
+      this.ownDeletions.note(command, result)
       return result.kind === 'large' ? this.largeResult(result.index).then(ofLarge) : result
     })
     return this.beginnings.follow(answered)
@@ -318,53 +284,20 @@ export abstract class StoreConnection {
     }
   }
 
-  /**
-   * Iterates over the keys of a range in their order, all as of the same revision. It reads up to
-   * `limit` keys at a time, or fewer if the answer would be too large.
-   */
-  async *entries(
+  /** Iterates over the keys of a range in their order, all as of the same revision. */
+  entries(
     range: RangeRequest,
     settings: () => QuerySettings | undefined,
   ): AsyncGenerator<KeyValue, void> {
-    let { keys, limit, revision } = range
-    let kind: 'page' | 'range' = 'page'
-    for (;;) {
-      let page: RangeResult
-      try {
-        page = await this.range({ ...range, kind, keys, limit, revision }, settings())
-      } catch (error) {
-        // Servers of earlier releases have no pages.
-        if (kind === 'page' && error instanceof StoreError && error.code === 'malformed')
-          kind = 'range'
-        else if (!isTooLarge(error) || limit === 1) throw error
-        else limit = Math.ceil(limit / 4)
-        continue
-      }
-      yield* page.entries
-      const last = page.entries.at(-1)
-      if (!page.more || last === undefined || keys.kind === 'key') return
-      if (revision === 0) revision = page.revision
-      keys = { ...keys, first: concatBytes([last.key, Uint8Array.of(0)]) }
-    }
+    return readEntries((page) => this.range(page, settings()), range)
   }
 
-  /** Returns the ids of all leases. If they do not fit into one answer, it reads them in parts. */
-  async leaseIds(settings: QuerySettings): Promise<{ revision: number; leaseIds: bigint[] }> {
-    let leaseIds: bigint[] = []
-    for (let query: StoreQuery = { kind: 'leases' }; ; ) {
-      try {
-        const page: StoreResult = await this.ask(query, settings)
-        if (page.kind !== 'leases') return unexpected(page)
-        leaseIds = leaseIds.concat(page.leaseIds)
-        const last = leaseIds.at(-1) ?? 0n
-        const isFull = page.leaseIds.length === leasePageMax && last < 2n ** 63n - 1n
-        if (query.from === undefined || !isFull) return { revision: page.revision, leaseIds }
-        query = { kind: 'leases', from: last + 1n }
-      } catch (error) {
-        if (!isTooLarge(error) || query.from !== undefined) throw error
-        query = { kind: 'leases', from: -(2n ** 63n) }
-      }
-    }
+  /** Returns the ids of all leases. */
+  leaseIds(settings: QuerySettings): Promise<{ revision: number; leaseIds: bigint[] }> {
+    return readLeaseIds(async (query) => {
+      const page = await this.ask(query, settings)
+      return page.kind === 'leases' ? page : unexpected(page)
+    })
   }
 
   /** Resolves with the revision of the change. Puts at the same time share a command. */
@@ -397,93 +330,6 @@ export abstract class StoreConnection {
   /** Resolves after some time, or rejects with the reason of the signal. */
   sleep(ms: number, signal: AbortSignal): Promise<void> {
     return sleep(this.runtime, ms, signal)
-  }
-
-  /** Grants a lease, and renews it until it is closed. */
-  async lease(
-    ttl: number | string,
-    settings?: OperationSettings,
-    lock?: LockOfLease,
-  ): Promise<Lease> {
-    const ttlSeconds = secondsOf('ttl', ttl)
-    this.closed.throwIfAborted()
-    const takesSpare = lock?.release !== undefined && !lock.needsGrant
-    const spare = takesSpare ? await this.#takeSpare(ttlSeconds, settings) : null
-    const grant = spare ?? (await this.#grant(ttlSeconds, lock !== undefined, settings))
-    // The lease has no keys, and expires.
-    this.closed.throwIfAborted()
-    const lease = new Lease(grant.id, ttlSeconds * 1000, grant.renewedAt, this.closed, {
-      runtime: this.runtime,
-      renew: async (timeoutMs) => {
-        await Promise.all([this.#renew(grant, { timeoutMs }), lock?.confirm(timeoutMs)])
-      },
-      revoke: () => this.#endLease(grant, lock),
-      stopped: lock?.stopped,
-      ended: () => this.#leases.delete(lease),
-    })
-    this.#leases.set(lease, null)
-    return lease
-  }
-
-  async #grant(
-    ttlSeconds: number,
-    isOfLock: boolean,
-    settings?: OperationSettings,
-  ): Promise<Grant> {
-    const id = isOfLock ? lockLeaseId(this.runtime.leaseId()) : this.runtime.leaseId()
-    const grantedAt = this.runtime.now()
-    await this.propose({ kind: 'grantLease', leaseId: id, ttlSeconds }, settings)
-    return { id, ttlSeconds, grantedAt, renewedAt: grantedAt }
-  }
-
-  async #renew(grant: Grant, settings?: OperationSettings): Promise<void> {
-    const sentAt = this.runtime.now()
-    await this.ask({ kind: 'renewLease', leaseId: grant.id }, settings)
-    grant.renewedAt = sentAt
-  }
-
-  async #takeSpare(ttlSeconds: number, settings?: OperationSettings): Promise<Grant | null> {
-    const grant = this.#spares.take(ttlSeconds, this.runtime.now())
-    if (grant === null || !needsRenewal(grant, this.runtime.now())) return grant
-    try {
-      await this.#renew(grant, settings)
-      return grant
-    } catch (error) {
-      if (error instanceof StoreError) return null
-      throw error
-    }
-  }
-
-  async #endLease(grant: Grant, lock: LockOfLease | undefined): Promise<void> {
-    if (lock?.release !== undefined && !this.closed.aborted) {
-      const hasNoKeys = await lock.release().catch(() => null)
-      // The caller has already waited for one request that the cluster has not answered.
-      if (hasNoKeys === null) return void this.#revoke(grant).catch(() => {})
-      if (hasNoKeys && !this.closed.aborted && this.#spares.add(grant, this.runtime.now())) return
-    }
-    await this.#revoke(grant)
-  }
-
-  async #revoke({ id: leaseId }: Grant): Promise<void> {
-    // A watch that is beginning must report the deleted keys. The result of a revocation does not
-    // show whether it has deleted any, so the watch first gets the revision before it.
-    if (this.beginnings.isWaiting) await this.ask({ kind: 'stats' })
-    await this.propose({ kind: 'revokeLease', leaseId, term: null })
-  }
-
-  /** Runs an action, and then closes the lease. `close` does not revoke it before that. */
-  async holding<Result>(lease: Lease, action: () => Promise<Result> | Result): Promise<Result> {
-    let end = (): void => {}
-    const used = new Promise<void>((resolve) => {
-      end = resolve
-    })
-    if (this.#leases.has(lease)) this.#leases.set(lease, used)
-    try {
-      return await action()
-    } finally {
-      end()
-      await lease.close()
-    }
   }
 
   /**
@@ -522,26 +368,11 @@ export abstract class StoreConnection {
     this.#closed.abort(new KontikiError('CLOSED', 'notApplied', problem))
   }
 
-  /** The waits are limited, because an action can ignore its signal or wait for `close` itself. */
   async #close(): Promise<void> {
     this.ended('the store was closed')
-    const spares = this.#spares.takeAll(this.runtime.now())
-    if (this.#leases.size + spares.length > 0) {
-      const leases = this.#leases.entries()
-      const revocations = spares.map((grant) => this.#revoke(grant).catch(() => {}))
-      const released = leases.map(async ([lease, used]) => {
-        await used
-        revocations.push(lease.close())
-      })
-      await waitAtMost(this.runtime, holdersMs, Promise.all(released))
-      await waitAtMost(this.runtime, revocationsMs, Promise.all(revocations))
-    }
+    if (!this.leases.isEmpty) await this.leases.close()
     await this.disconnect()
   }
-}
-
-function isTooLarge(error: unknown): boolean {
-  return error instanceof KontikiError && error.code === 'TOO_LARGE'
 }
 
 /** Encodes a request. Throws a {@link StoreError} if it is invalid. */
@@ -581,8 +412,8 @@ const loneSurrogate = /\p{Surrogate}/u
 
 /** Encodes a key with its prefix. */
 export function bytesOf(key: string, prefix = ''): Uint8Array {
-  const whole = prefix + key
-  if (typeof key === 'string' && !loneSurrogate.test(whole)) return utf8Encode(whole)
+  const whole = typeof key === 'string' ? prefix + key : null
+  if (whole !== null && !loneSurrogate.test(whole)) return utf8Encode(whole)
   throw new OptionError('key', 'must be a string of whole characters (well-formed Unicode)')
 }
 
@@ -591,39 +422,6 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 /** Decodes UTF-8. A byte order mark stays, and invalid bytes become U+FFFD. */
 export function textOf(bytes: Uint8Array): string {
   return decoder.decode(bytes)
-}
-
-/** The limit of times that no timer of this process measures. */
-export const longDaysMax = 36_500
-
-/** Returns the seconds of an option such as `10s`. */
-export function secondsOf(option: string, given: number | string, daysMax?: number): number {
-  const secondsMax = daysMax === undefined ? timerMsMax / 1000 : daysMax * 86_400
-  const ms = typeof given === 'number' ? given * 1000 : parseDuration(String(given), 1000)
-  const seconds = (ms ?? Number.NaN) / 1000
-  if (Number.isSafeInteger(seconds) && seconds > 0 && seconds <= secondsMax) {
-    if (option === 'ttl') warnOfMilliseconds(given)
-    return seconds
-  }
-  const problem = "must be whole seconds, or a text such as '10s', '5m' or '1h'"
-  throw new OptionError(option, `${problem}, up to ${daysMax ?? 24} days; it is ${String(given)}`)
-}
-
-/**
- * Warns of a `ttl` that is a round number of milliseconds, but no usual number of seconds: neither
- * whole hours up to two days, nor whole days up to a year, nor a few years.
- */
-export function warnOfMilliseconds(ttl: number | string): void {
-  if (typeof ttl !== 'number' || ttl % 1000 !== 0) return
-  const [hours, days] = [ttl / 3600, ttl / 86_400]
-  const isUpTo = (count: number, most: number): boolean => Number.isInteger(count) && count <= most
-  if (isUpTo(hours, 48) || isUpTo(days, 366) || isUpTo(days / 365, 10)) return
-  const length = days >= 2 ? `${Math.round(days)} days` : `${Number(hours.toFixed(1))} hours`
-  warnOnce(
-    'KONTIKI_TTL_IN_SECONDS',
-    `ttl: ${ttl} means seconds, which is ${length}; write '${ttl}ms' for milliseconds, or ` +
-      `'${ttl}s' to end this warning`,
-  )
 }
 
 /** Returns a positive number of 63 bits, as other clients of etcd do. */

@@ -2,9 +2,9 @@
  * Sends the commands that need the feature `expiringKeys`: puts with a time to live, and
  * increments. Until all members have that feature, the same calls work with leases and updates.
  */
-import { OptionError } from '../base/options.ts'
+import { OptionError, plainText } from '../base/options.ts'
 import { parseDuration } from '../base/quantities.ts'
-import { type ProposeSettings, pick, proposeOptions, quoted } from '../library/index.ts'
+import { Deadline, type ProposeSettings, pick, proposeOptions, quoted } from '../library/index.ts'
 import {
   addToCounter,
   encodeCounter,
@@ -16,7 +16,8 @@ import {
   type StoreResult,
   type TransactionRequest,
 } from '../store/index.ts'
-import { longDaysMax, type StoreConnection, warnOfMilliseconds } from './connection.ts'
+import type { StoreConnection } from './connection.ts'
+import { longDaysMax, warnOfMilliseconds } from './durations.ts'
 import { StoreError } from './errors.ts'
 import type { EndOfPut } from './key-end.ts'
 import type { Updates } from './updates.ts'
@@ -32,7 +33,9 @@ const pauseMsMax = 320
 export function parseTtl(given: number | string): number {
   const isNumber = typeof given === 'number'
   // Without the rounding, 1.1 seconds would be more than 1100 ms.
-  const ms = isNumber ? Number((given * 1000).toPrecision(15)) : parseDuration(String(given), 1000)
+  const ms = isNumber
+    ? Number((given * 1000).toPrecision(15))
+    : parseDuration(plainText(given), 1000)
   if (ms !== null && ms > 0 && ms <= longDaysMax * 86_400_000) {
     warnOfMilliseconds(given)
     return Math.ceil(ms)
@@ -46,6 +49,9 @@ export function endOfTtl(ttl: number | string | null): EndOfPut {
   return ttl === null ? { leaseId: 0n } : { leaseId: 0n, ttlMs: parseTtl(ttl) }
 }
 
+/** Returns the settings for the next request of a call. */
+type Left = () => ProposeSettings
+
 export class ExpiringWrites {
   readonly #connection: StoreConnection
   readonly #updates: Updates
@@ -58,21 +64,23 @@ export class ExpiringWrites {
   }
 
   put(put: PutRequest, settings: ProposeSettings): Promise<{ revision: number }> {
-    const send = (request: PutRequest) => this.#connection.put(request, settings)
-    const withLease = async () => send(await this.#leased(put, settings))
-    return this.#ifActive(() => send(put), withLease, settings)
+    const send = (left: Left) => this.#connection.put(put, left())
+    const withLease = async (left: Left) => {
+      return this.#connection.put(await this.#leased(put, left()), left())
+    }
+    return this.#ifActive(send, withLease, settings)
   }
 
   transaction(command: TransactionRequest, settings: ProposeSettings): Promise<StoreResult> {
-    const send = () => this.#connection.propose(command, settings)
+    const send = (left: Left) => this.#connection.propose(command, left())
     // An invalid condition is `malformed` too, which must not look like an inactive feature.
-    if (!needsDate(command) || problemOf(command) !== null) return send()
-    return this.#ifActive(send, () => this.#transactWithLeases(command, settings), settings)
+    if (!needsDate(command) || problemOf(command) !== null) return send(() => settings)
+    return this.#ifActive(send, (left) => this.#transactWithLeases(command, left), settings)
   }
 
   increment(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
-    const send = () => this.#connection.increment(command, settings)
-    return this.#ifActive(send, () => this.#incrementByUpdate(command, settings), settings)
+    const send = (left: Left) => this.#connection.increment(command, left())
+    return this.#ifActive(send, (left) => this.#incrementByUpdate(command, left()), settings)
   }
 
   /** Like `increment`, but a missing key stays missing, and its count is 0. */
@@ -82,21 +90,25 @@ export class ExpiringWrites {
 
   /** Makes an attempt, and calls `fallback` if the cluster refuses it for lack of the feature. */
   async #ifActive<Result>(
-    attempt: () => Promise<Result>,
-    fallback: () => Promise<Result>,
-    { timeoutMs = this.#connection.timeoutMs }: ProposeSettings,
+    attempt: (left: Left) => Promise<Result>,
+    fallback: (left: Left) => Promise<Result>,
+    settings: ProposeSettings,
   ): Promise<Result> {
-    const { runtime } = this.#connection
+    const { runtime, timeoutMs } = this.#connection
+    const deadline = Deadline.start(settings, runtime, timeoutMs)
+    // Calls share their first command only if their settings are equal.
+    let left: Left = () => settings
     for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
       try {
-        return await attempt()
+        return await attempt(left)
       } catch (error) {
         if (!(error instanceof StoreError && error.code === 'malformed')) throw error
       }
+      left = () => ({ ...settings, ...deadline.settings })
       this.#refusedAtMs ??= runtime.now()
       const waitedMs = runtime.now() + pauseMs - this.#refusedAtMs
-      if (waitedMs > Math.min(activationMs, timeoutMs / 2)) return await fallback()
-      await new Promise<void>((resolve) => runtime.after(pauseMs, resolve))
+      if (waitedMs > Math.min(activationMs, deadline.timeoutMs / 2)) return await fallback(left)
+      await deadline.pause(pauseMs)
     }
   }
 
@@ -112,17 +124,14 @@ export class ExpiringWrites {
     return leaseId
   }
 
-  async #transactWithLeases(
-    command: TransactionRequest,
-    settings: ProposeSettings,
-  ): Promise<StoreResult> {
+  async #transactWithLeases(command: TransactionRequest, left: Left): Promise<StoreResult> {
     const leased = (operations: readonly Operation[]): Promise<Operation[]> => {
       return Promise.all(
-        operations.map((one) => (one.kind === 'put' ? this.#leased(one, settings) : one)),
+        operations.map((one) => (one.kind === 'put' ? this.#leased(one, left()) : one)),
       )
     }
     const [success, failure] = await Promise.all([leased(command.success), leased(command.failure)])
-    const result = await this.#connection.propose({ ...command, success, failure }, settings)
+    const result = await this.#connection.propose({ ...command, success, failure }, left())
     if (result.kind !== 'transaction') return result
     const [given, unused] = result.succeeded
       ? [command.failure, failure]

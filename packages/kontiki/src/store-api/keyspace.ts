@@ -157,7 +157,8 @@ export function optional<Settings extends object>(
 
 /** Throws an {@link OptionError} for a value that is certainly no codec. */
 export function checkValues(values: unknown): void {
-  if (typeof values === 'object' || typeof values === 'function') return
+  const { encode, decode } = Object(values)
+  if (values === null || [values, encode, decode].some((one) => typeof one === 'function')) return
   throw new OptionError('values', `must be a codec, such as textCodec; it is ${quoted(values)}`)
 }
 
@@ -256,6 +257,7 @@ export class Keyspace<Value = unknown> {
       .#values as Codec<unknown> as Codec<Other>,
   ): Keyspace<Other> {
     bytesOf(prefix)
+    checkValues(values)
     const codec = typeof values === 'function' ? codecWithCheck(values) : values
     return new Keyspace(this.#connection, this.#prefix + prefix, codec, this.#writers)
   }
@@ -446,12 +448,18 @@ export class Keyspace<Value = unknown> {
   ): Promise<Value> {
     const known = optional('update', settings, ['ttl', ...proposeOptions]) ?? {}
     let value: Value | undefined
+    let thrown: unknown
     try {
       const bytes = this.#bytesOf(key)
       checkFunction('change', change ?? null)
       const changeBytes = (stored: Uint8Array | null): Uint8Array | null => {
         const before = stored === null ? undefined : decodeValue(this.#values, bytes, stored)
-        value = change(before)
+        try {
+          value = change(before)
+        } catch (error) {
+          thrown = error
+          throw error
+        }
         if (value === undefined && before === undefined) return null
         checkChanged(value)
         return this.#values.encode(value)
@@ -460,7 +468,7 @@ export class Keyspace<Value = unknown> {
       await this.#writers.updates.run(bytes, { change: changeBytes, end }, known)
       return value as Value
     } catch (error) {
-      throw this.#named(error, 'update', key)
+      throw error === thrown ? error : this.#named(error, 'update', key)
     }
   }
 
@@ -481,6 +489,9 @@ export class Keyspace<Value = unknown> {
     settings?: ProposeSettings,
   ): Promise<TransactionOutcome<Value>> {
     checkNames('transaction', transaction, ['if', 'do', 'else'])
+    for (const [name, list = []] of Object.entries(transaction)) {
+      if (!Array.isArray(list)) throw new OptionError(name, `must be a list; it is ${quoted(list)}`)
+    }
     const operations = (given: readonly StoreOperation<Value>[] = []) => {
       return given.map((one) => this.#operationOf(one))
     }
@@ -568,7 +579,6 @@ export class Keyspace<Value = unknown> {
   ): AsyncGenerator<StoreEntry<Value>[], void> {
     const connection = this.#connection
     const { signal, onError, internal } = knownOptions('observe', settings, observeOptions)
-    checkSignal(signal)
     checkFunction('onError', onError)
     const range = { ...datedRange, keys: this.#rangeOf(keys), limit: defaultPageSize }
     const isDataOnly = this.#isDataOnly(keys, internal)

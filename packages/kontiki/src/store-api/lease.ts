@@ -1,9 +1,9 @@
 /** A lease as its owner sees it: renewed in the background, with a signal for its loss. */
-import { onAbort } from '../library/index.ts'
+import { type CallClock, onAbort } from '../library/index.ts'
 import { StoreError } from './errors.ts'
 
 interface LeaseActions {
-  readonly runtime: { now(): number; after(ms: number, action: () => void): () => void }
+  readonly runtime: CallClock
   /** Rejects if the lease was not renewed. */
   renew(timeoutMs: number): Promise<void>
   revoke(): Promise<void>
@@ -62,7 +62,7 @@ export class Lease {
 
   /**
    * Whether the lease cannot have expired. It reads the clock, so it is right immediately after a
-   * pause of the process, when the timer of the signal has yet to fire.
+   * pause of the process or a suspend of the host, when the timer of the signal has yet to fire.
    */
   get isValid(): boolean {
     if (this.#end === null && this.#actions.runtime.now() >= this.#validUntil) this.#lose()
@@ -87,7 +87,8 @@ export class Lease {
   async #renew(): Promise<void> {
     const sentAt = this.#actions.runtime.now()
     try {
-      await this.#actions.renew(Math.max(1, this.#validUntil - sentAt))
+      // The lease seems to be over after the time of day was set forward. A renewal corrects that.
+      await this.#actions.renew(Math.max(this.#ttlMs / 3, this.#validUntil - sentAt))
       if (this.#end === null) this.#extend(sentAt)
     } catch (error) {
       if (this.#end !== null) return

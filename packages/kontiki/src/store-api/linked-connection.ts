@@ -3,16 +3,29 @@
  * The program is a client of that member: it encodes the values, and renews its own leases.
  */
 import { OptionError } from '../base/options.ts'
+import { Pace } from '../base/steps.ts'
 import { MemberThread, onAbort, type RemoteServer, warnOnce } from '../library/index.ts'
 import type { LogIndex } from '../raft/index.ts'
-import type { ListedResult } from '../store/index.ts'
+import {
+  type ChangesRequest,
+  clusterMember,
+  encodeInSteps,
+  type ListedResult,
+  type StoreQuery,
+} from '../store/index.ts'
 import { RemoteConnection, withMemberRights } from './connect-store.ts'
 import { resultOf, type StoreRuntime } from './connection.ts'
 import type { RunningStore } from './open-store.ts'
+import { isTooLarge } from './pages.ts'
 import type { StoreCall } from './thread-main.ts'
 
 /** A member that this process has started. */
 export type OwnStore = RunningStore | { readonly server: MemberThread<StoreCall> }
+
+/** Answers a query from a member's own store, without a limit for the size of the answer. */
+export async function readEncoded(member: RunningStore, query: StoreQuery): Promise<Uint8Array> {
+  return member.inTurns(encodeInSteps(await member.read(query, clusterMember), new Pace()))
+}
 
 export class LinkedConnection extends RemoteConnection {
   readonly name: string
@@ -69,6 +82,15 @@ export class LinkedConnection extends RemoteConnection {
     if (own === null) return super.largeResult(index)
     if ('largeResult' in own) return own.largeResult(index)
     return resultOf(await own.server.call('largeResult', undefined, index), 'applied')
+  }
+
+  /** A value that is too large for a message comes directly from the member of this process. */
+  protected override nextChanges(query: ChangesRequest, signal: AbortSignal): Promise<Uint8Array> {
+    return super.nextChanges(query, signal).catch((error) => {
+      const { own } = this.server
+      if (own === null || !isTooLarge(error)) throw error
+      return 'read' in own ? readEncoded(own, query) : own.server.call('read', signal, query)
+    })
   }
 
   get #thread(): MemberThread<StoreCall> | null {

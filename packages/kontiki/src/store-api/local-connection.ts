@@ -1,5 +1,6 @@
 /** The connection of a store whose server is in this process. */
 
+import { plainText } from '../base/options.ts'
 import type { Host } from '../host/index.ts'
 import type { ByteClient, KontikiServer } from '../library/index.ts'
 import { onAbort } from '../library/index.ts'
@@ -129,6 +130,8 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     let resume = (): void => {}
     const wake = (): void => resume()
     const wanted = { ...wholeWatch, keys, fromRevision: await fromRevision }
+    // The digits of a revision, such as those of an HTTP header, work too.
+    if (!/^\d+$/.test(plainText(wanted.fromRevision ?? 0))) throw new StoreError('malformed')
     const watch = this.machine.watches.open(wanted, wake)
     const cancellations = [onAbort(this.closed, wake), onAbort(signal, wake)]
     let yielded = 0

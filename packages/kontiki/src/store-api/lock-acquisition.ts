@@ -1,7 +1,7 @@
 /** Acquires one or several locks with one lease, and ends that lease if a lock is lost. */
 import { assert } from '../base/assert.ts'
 import { BusyMap } from '../base/busy-map.ts'
-import { OptionError } from '../base/options.ts'
+import { OptionError, plainText } from '../base/options.ts'
 import { parseDuration } from '../base/quantities.ts'
 import { KontikiError } from '../client/index.ts'
 import {
@@ -18,6 +18,7 @@ import { StoreError } from './errors.ts'
 import type { Lease } from './lease.ts'
 import { LockBusyError } from './lock-errors.ts'
 import { type EnteredPlace, LockQueue, type Place } from './lock-queue.ts'
+import type { HeldKeys } from './own-deletions.ts'
 import { isTemporary, retryMs } from './retry.ts'
 
 /** Settings of `lock`. */
@@ -38,10 +39,14 @@ export interface LockSettings {
 }
 
 /** The key of a holder, or the first of several. It is deleted and lost with the lease. */
-export interface Holding extends Place {
+export interface Holding extends Place, HeldKeys {
   readonly lease: Lease
   /** Resolves with false if a lock was lost. In an outage, the clock decides. */
   wasKept(): Promise<boolean>
+  /** Whether the lease is valid, and the clock has not jumped since the locks were acquired. */
+  seemsKept(): boolean
+  /** Resolves with whether a revision has deleted all keys, and the locks are unused since. */
+  areUnusedSince(revision: number): Promise<boolean>
   /** After a lease of `sharesLease` has been closed: whether a key was gone before its release. */
   readonly wasGoneAtRelease: () => boolean
 }
@@ -101,7 +106,7 @@ export async function acquire(
 
 function waitMsOf(wait: LockSettings['wait'] = true): number {
   if (typeof wait === 'boolean') return wait ? Infinity : 0
-  const ms = typeof wait === 'number' ? wait * 1000 : parseDuration(String(wait), 1000)
+  const ms = typeof wait === 'number' ? wait * 1000 : parseDuration(plainText(wait), 1000)
   if (ms !== null && ms >= 0 && (ms <= timerMsMax || ms === Infinity)) return ms
   const forms = "must be true, false, seconds, or a text such as '500ms', up to 24 days"
   throw new OptionError('wait', `${forms}; it is ${quoted(wait)}`)
@@ -168,7 +173,7 @@ class Attempt {
     const { names, ttl, signal, sharesLease } = this.#request
     const { requested } = this.#own
     const earlier = names.filter((name) => requested.has(name)).map((name) => requested.get(name))
-    const own = this.#connection.lease(ttl, this.#settings(signal), {
+    const own = this.#connection.leases.open(ttl, this.#settings(signal), {
       // The watch of `guard` can be on a server that is behind, so each renewal reads the keys too.
       confirm: (timeoutMs) => this.#confirm(timeoutMs),
       release: sharesLease ? () => this.#release() : undefined,
@@ -295,8 +300,15 @@ class Attempt {
     assert(this.#waiting.size === 0, 'a holder is the first in the queue of each lock')
     this.#heldWith = lease
     for (const name of this.#request.names) this.#own.held.set(name, lease)
+    const { closed, leases } = this.#connection
+    const { suspendedMs } = leases
+    const hasJumped = (): boolean => leases.suspendedMs > suspendedMs
     const wasKept = async (): Promise<boolean> => {
-      const { closed } = this.#connection
+      // Only the cluster can tell a suspend from a time of day that was set forward.
+      if (hasJumped() && !lease.signal.aborted) {
+        const [{ status }] = await Promise.allSettled([this.#confirm(requestMs)])
+        if (status === 'fulfilled') return true
+      }
       // A program that closes its store gives its locks up, and must not fail because of that.
       if (!lease.isValid) return closed.aborted && lease.signal.reason === closed.reason
       // The watch may not have reported a deletion yet, for example after a synchronous action.
@@ -306,7 +318,24 @@ class Attempt {
       )
     }
     const [{ key, revision }] = [...this.#places.values()] as [EnteredPlace]
-    return { key, revision, lease, wasKept, wasGoneAtRelease: () => this.#wasGoneAtRelease }
+    return {
+      key,
+      revision,
+      lease,
+      prefixes: this.#request.queues.map((queue) => queue.prefix),
+      deletedAt: null,
+      wasKept,
+      seemsKept: () => !hasJumped() && lease.isValid,
+      areUnusedSince: (deletedAt) => this.#areUnusedSince(deletedAt),
+      wasGoneAtRelease: () => this.#wasGoneAtRelease,
+    }
+  }
+
+  async #areUnusedSince(revision: number): Promise<boolean> {
+    const answers = [...this.#places].map(([queue, place]) => {
+      return queue.isUnusedSince(place, revision).catch(() => false)
+    })
+    return !(await Promise.all(answers)).includes(false)
   }
 
   async #release(): Promise<boolean> {

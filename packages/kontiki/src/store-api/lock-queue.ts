@@ -53,6 +53,7 @@ const searchPageKeys = 1000
 
 /** The candidates for one lock or election. */
 export class LockQueue {
+  readonly prefix: Uint8Array
   /** All keys below the name. */
   readonly keys: KeyRange
   /** Reads the oldest key below the name. */
@@ -65,7 +66,8 @@ export class LockQueue {
     this.#connection = connection
     this.#name = name
     this.#blockers = blockers
-    this.keys = keysWithPrefix(concatBytes([name, utf8Encode('/')]))
+    this.prefix = concatBytes([name, utf8Encode('/')])
+    this.keys = keysWithPrefix(this.prefix)
     this.oldest = { ...wholeRange, keys: this.keys, limit: 1, sortBy: 'createRevision' }
   }
 
@@ -196,6 +198,21 @@ export class LockQueue {
       await this.#connection.changed({ kind: 'key', key: place.key }, revision, signal)
       revision = await this.find(place, { signal, timeoutMs: Infinity })
     }
+  }
+
+  /** Resolves with whether a revision has deleted a key, and no candidate has entered since. */
+  async isUnusedSince(place: Place, revision: number): Promise<boolean> {
+    let [isDeleted, last] = [false, Infinity]
+    for (let from = { revision, skip: 0 }; from.revision <= last; ) {
+      const page = await this.#connection.ask({ kind: 'changes', keys: this.keys, from })
+      if (page.kind !== 'changes') return unexpected(page)
+      for (const change of page.changes) {
+        if (change.createRevision !== 0 && this.isCandidate(change)) return false
+        isDeleted ||= change.modRevision === revision && bytesEqual(change.key, place.key)
+      }
+      ;[from, last] = [page.next, Math.min(last, page.revision)]
+    }
+    return isDeleted
   }
 
   /** Resolves with the revision of the store if a key exists, and otherwise with null. */

@@ -16,7 +16,7 @@ import { type StoreConnection, textOf } from './connection.ts'
 import { encodeHolder, ownHolder } from './holder.ts'
 import { acquire, type Holding, type LockSettings, queueNamed } from './lock-acquisition.ts'
 import { LockBusyError, LockLostError } from './lock-errors.ts'
-import { changedOrFailed, patiently } from './retry.ts'
+import { changedOrFailed, notTemporary, patiently } from './retry.ts'
 
 export type { Holding, LockSettings }
 export { LockBusyError, LockLostError }
@@ -44,10 +44,16 @@ export interface LockHandle extends HeldLock {
 /** A transaction has 128 operations, and entering a queue takes two. */
 const namesMax = 64
 
+/** Whether a value, such as the id of a record, has a text that tells it from other values. */
+function hasOwnText(name: unknown): boolean {
+  if (name == null || typeof name === 'function' || Array.isArray(name)) return false
+  if (typeof name === 'number') return Number.isFinite(name)
+  return typeof name.toString === 'function' && !String(name).startsWith('[object ')
+}
+
 function checkedName(what: string, name: unknown): string {
   if (typeof name === 'string') return name
-  // Earlier releases accept the id of a record as a number.
-  if (Number.isFinite(name) || typeof name === 'bigint') return String(name)
+  if (hasOwnText(name)) return String(name)
   throw new OptionError(`the name of ${what}`, `must be a string; it is ${quoted(name)}`)
 }
 
@@ -63,23 +69,39 @@ function checkAction(action: unknown): void {
   throw new OptionError('action', `must be a function; it is ${quoted(action)}`)
 }
 
-const leaseKey = Symbol('lease')
+const useKey = Symbol('use')
+
+/** The lease of a handle, and whether the action has used the handle to look for a loss. */
+interface Use {
+  readonly lease: Holding['lease']
+  isWatchful: boolean
+}
 
 /**
  * All handles share this getter. V8 stores each new getter in the old generation, where it would
  * keep all objects of its lock alive until a full garbage collection.
  */
 const lazySignal: PropertyDescriptor = {
-  get(this: { [leaseKey]: Holding['lease'] }): AbortSignal {
-    return this[leaseKey].signal
+  get(this: { [useKey]: Use }): AbortSignal {
+    this[useKey].isWatchful = true
+    return this[useKey].lease.signal
+  },
+  set(value: unknown) {
+    Object.defineProperty(this, 'signal', { value, writable: true })
   },
   enumerable: true,
   configurable: true,
 }
 
-function handleFor({ revision: fencingToken, lease }: Holding): LockHandle {
-  const handle = { fencingToken, isHeld: () => lease.isValid }
-  Object.defineProperty(handle, leaseKey, { value: lease })
+function handleFor(
+  { revision, lease }: Holding,
+  use: Use = { lease, isWatchful: false },
+): LockHandle {
+  const isHeld = (): boolean => {
+    use.isWatchful = true
+    return lease.isValid
+  }
+  const handle = Object.defineProperty({ fencingToken: revision, isHeld }, useKey, { value: use })
   return Object.defineProperty(handle, 'signal', lazySignal) as LockHandle
 }
 
@@ -100,13 +122,21 @@ export async function runLocked<Result>(
     if (error === settings.signal?.reason) throw error
     throw withSubject(error, `lock ${names.map(quoted).join(', ')}`)
   }
-  const { result, seemsKept } = await connection.holding(held.lease, async () => {
-    const result = await action(handleFor(held))
+  const use: Use = { lease: held.lease, isWatchful: false }
+  const { result, seemsKept } = await connection.leases.holding(held.lease, async () => {
+    const result = await connection.ownDeletions.during(held, () => action(handleFor(held, use)))
+    if (held.deletedAt !== null) {
+      const mayHaveStopped = use.isWatchful && !held.lease.isValid
+      return { result, seemsKept: !mayHaveStopped && (await held.areUnusedSince(held.deletedAt)) }
+    }
     // While the lease is valid, the release finds out whether the keys still exist.
-    return { result, seemsKept: held.lease.isValid || (await held.wasKept()) }
+    return { result, seemsKept: held.seemsKept() || (await held.wasKept()) }
   })
   if (seemsKept && !held.wasGoneAtRelease()) return result
-  throw new LockLostError(names, result)
+  if (held.deletedAt === null) throw new LockLostError(names, result)
+  if (seemsKept) return result
+  // Another run of the action would delete the key again.
+  throw notTemporary(new LockLostError(names, result))
 }
 
 /** Runs an action with a lock. The action receives its key and lease, and handles their loss. */
@@ -117,7 +147,7 @@ export async function holdLock<Result>(
   settings: LockSettings,
 ): Promise<Result> {
   const held = await acquire(connection, [name], encodeHolder(ownHolder(connection)), settings)
-  return await connection.holding(held.lease, () => action(handleFor(held), held))
+  return await connection.leases.holding(held.lease, () => action(handleFor(held), held))
 }
 
 /** Settings of `campaign` and `run`. */
@@ -153,7 +183,8 @@ export class Election {
   /** Use `store.election`. */
   constructor(connection: StoreConnection, name: string) {
     this.#connection = connection
-    this.#name = checkedName('an election', name)
+    const isPath = Array.isArray(name) && name.length > 0 && name.every(hasOwnText)
+    this.#name = checkedName('an election', isPath ? String(name) : name)
   }
 
   /**
@@ -196,10 +227,12 @@ export class Election {
       const held = await this.#win(known)
       const { lease } = held
       const outcome = await withFirstOf([lease.signal, known.signal], (signal) => {
-        return this.#connection.holding(lease, async () => {
+        return this.#connection.leases.holding(lease, async () => {
           try {
-            const result = await action({ ...handleFor(held), signal })
-            if (lease.isValid && (await held.wasKept())) return { result }
+            const run = () => action({ ...handleFor(held), signal })
+            const result = await this.#connection.ownDeletions.during(held, run)
+            if (lease.signal.aborted) return null
+            if (held.deletedAt !== null || (await held.wasKept())) return { result }
           } catch (error) {
             if (lease.isValid) throw error
           }

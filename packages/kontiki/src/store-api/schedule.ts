@@ -3,7 +3,7 @@ import { Cron } from 'croner'
 import { OptionError } from '../base/options.ts'
 import { parseDuration } from '../base/quantities.ts'
 import { quoted, warnOfIgnored } from '../library/index.ts'
-import { longDaysMax, secondsOf } from './connection.ts'
+import { longDaysMax, secondsOf } from './durations.ts'
 
 /** All times are milliseconds since 1970. */
 export interface Schedule {

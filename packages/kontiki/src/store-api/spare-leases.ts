@@ -20,6 +20,10 @@ export class SpareLeases {
   /** The lease that was released last is at the end. */
   #grants: Grant[] = []
 
+  get isEmpty(): boolean {
+    return this.#grants.length === 0
+  }
+
   /** Keeps a lease for the next lock. Returns false if the caller must revoke the lease. */
   add(grant: Grant, now: number): boolean {
     if (this.#grants.length >= sparesMax) this.#grants = this.#usable(now)

@@ -55,12 +55,13 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    * await store.retry(() => store.put('config/theme', 'dark'), { signal })
    * ```
    */
-  retry<Result>(
+  async retry<Result>(
     action: () => Promise<Result>,
     settings: { readonly signal?: AbortSignal | undefined } = {},
   ): Promise<Result> {
     const { signal } = knownOptions('retry', settings, ['signal'])
-    return patiently(this.#connection, signal, () => action())
+    checkFunction('action', action ?? null)
+    return await patiently(this.#connection, signal, () => action())
   }
 
   /**
@@ -74,7 +75,7 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    * ```
    */
   lease(ttl: number | string, settings?: OperationSettings): Promise<Lease> {
-    return this.#connection.lease(ttl, optional('lease', settings, operationOptions))
+    return this.#connection.leases.open(ttl, optional('lease', settings, operationOptions))
   }
 
   /**
@@ -141,6 +142,7 @@ export class Store<Value = unknown> extends Keyspace<Value> {
     const known = knownOptions('every', settings, ['signal', 'onError', 'timeZone'])
     const { signal, onError } = known
     const schedule = scheduleOf(interval, known.timeZone)
+    checkFunction('task', task ?? null)
     checkSignal(signal)
     checkFunction('onError', onError)
     const periodic = new PeriodicTask(this.#connection, name, schedule, task, onError)

@@ -2,10 +2,11 @@
 import { Pace } from '../base/steps.ts'
 import { serveThread } from '../library/index.ts'
 import type { LogIndex } from '../raft/index.ts'
-import { encodeInSteps } from '../store/index.ts'
+import { encodeInSteps, type StoreQuery } from '../store/index.ts'
+import { readEncoded } from './linked-connection.ts'
 import { openStoreMember, type StoreMemberSettings } from './open-store.ts'
 
-export type StoreCall = 'nextRevision' | 'knownNextRevision' | 'largeResult' | 'extend'
+export type StoreCall = 'nextRevision' | 'knownNextRevision' | 'largeResult' | 'read' | 'extend'
 
 serveThread<StoreMemberSettings, StoreCall>(async (settings, sharing) => {
   const member = await openStoreMember(settings, {}, sharing)
@@ -22,6 +23,7 @@ serveThread<StoreMemberSettings, StoreCall>(async (settings, sharing) => {
       largeResult: async (_, index: LogIndex) => {
         return member.inTurns(encodeInSteps(await member.largeResult(index), new Pace()))
       },
+      read: (_, query: StoreQuery) => readEncoded(member, query),
       extend: (_, moduleUrl: string, given: unknown) => member.extend(moduleUrl, given),
     },
   }

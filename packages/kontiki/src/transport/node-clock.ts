@@ -47,6 +47,9 @@ const timeoutMaxMs = 2 ** 31 - 1
 /** Read once, because it is a getter, and each request reads the clock several times. */
 const { timeOrigin } = performance
 
+/** The fake timers of a test replace the global class, and their jumps are no suspends. */
+const RealDate = Date
+
 /** How far the wall clock was ahead of the monotonic one at the last reading, at most. */
 let leadMaxMs = Number.POSITIVE_INFINITY
 let missedMs = 0
@@ -58,7 +61,7 @@ let missedMs = 0
  */
 export function suspendedMs(): number {
   const before = performance.now()
-  const wallMs = Date.now()
+  const wallMs = RealDate.now()
   // Only a certain difference counts: the process may be interrupted between these readings, and
   // the wall clock has no fractions.
   missedMs += Math.max(0, wallMs - performance.now() - leadMaxMs)

@@ -16,7 +16,7 @@ test.each([
   const member = await openStoreMember({ id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory' })
   onTestFinished(() => member.close())
   const queue = new LockQueue(member, utf8Encode('lock'))
-  const [holder, waiter] = [await member.lease('1m', {}), await member.lease('1m', {})]
+  const [holder, waiter] = [await member.leases.open('1m', {}), await member.leases.open('1m', {})]
   await queue.enter(holder.id, noBytes, {})
   const place = await queue.enter(waiter.id, noBytes, {})
   const { header, entries } = readStoreSnapshot([...member.machine.snapshot()])
@@ -35,7 +35,7 @@ test("etcd's rule also waits for data, with a warning, and the library's does no
   const name = utf8Encode('shared')
   const [ofEtcd, own] = [new LockQueue(member, name), new LockQueue(member, name, 'candidates')]
   await member.put(putOf(utf8Encode('shared/\u001b[2J'), noBytes, 0n))
-  const [first, second] = [await member.lease('1m', {}), await member.lease('1m', {})]
+  const [first, second] = [await member.leases.open('1m', {}), await member.leases.open('1m', {})]
   const place = await ofEtcd.enter(first.id, noBytes, {})
   expect(place.isFirst).toBe(false)
   expect(warnings).toContainEqual(expect.stringContaining("waits for the key 'shared/\\x1B[2J'"))

@@ -159,7 +159,7 @@ export async function holdLeases(
   for (let number = 1; !over.aborted; number++) {
     const client = new StoreClient({ servers })
     try {
-      const lease = await client.lease(leaseSeconds)
+      const lease = await client.leases.open(leaseSeconds)
       // The leader may end it at any time from now on.
       recorder.call(`lease ${number}`, { kind: 'revokeLease', leaseId: lease.id, term: null })
       const key = utf8Encode(`lease/${number}`)
