@@ -40,7 +40,8 @@ export function whenReady(
   let step = client.call('register', {}, { timeoutMs }, (session) => {
     if (session.error !== null) return done(session)
     const { clientId } = session
-    step = client.call('closeSession', { clientId }, { timeoutMs }, (closed) => {
+    const left = { timeoutMs: Math.max(1, deadline - clock.now()) }
+    step = client.call('closeSession', { clientId }, left, (closed) => {
       if (closed.error !== null || discovery === null) return done(closed)
       // The id of a session is the index of its entry. Members that have it were running just now.
       step = untilSafe(discovery, clientId)

@@ -5,7 +5,7 @@
 
 import { createHash, randomBytes } from 'node:crypto'
 import { invitationFor, joinTokenBytes } from '../base/invitation.ts'
-import { OptionError } from '../base/options.ts'
+import { OptionError, plainText } from '../base/options.ts'
 import { plainAddress } from '../base/server-address.ts'
 import {
   type ClientCore,
@@ -404,7 +404,7 @@ function idIn(json: string): ServerId | null {
 }
 
 function checkAddress(given: string): string {
-  const address = plainAddress(String(given))
+  const address = plainAddress(plainText(given))
   const { port } = parseAddress('address', address)
   if (port > 0) return address
   throw new OptionError('address', `must have a port from 1 to 65535; ${address} has none`)
@@ -413,7 +413,7 @@ function checkAddress(given: string): string {
 /** Accepts any non-empty name: a server to remove may have a name that is no longer valid. */
 function checkText(option: string, name: unknown): string {
   if (typeof name === 'string' && name !== '') return name
-  throw new OptionError(option, `must be the name of a server; it is ${String(name)}`)
+  throw new OptionError(option, `must be the name of a server; it is ${plainText(name)}`)
 }
 
 /* Single administrative requests, as promises. */

@@ -1,5 +1,5 @@
 /** Parsers for names, addresses and lists of servers. Their errors name the setting. */
-import { OptionError } from '../base/options.ts'
+import { OptionError, plainText } from '../base/options.ts'
 import {
   addressesIn,
   addressProblem,
@@ -72,5 +72,5 @@ export function checkName(option: string, name: unknown): string {
 
 function nameRule(name: unknown): string {
   const rule = `have names of 1 to ${nameBytesMax} bytes without spaces, commas and '='`
-  return `${rule}; ${quoted(String(name))} is none`
+  return `${rule}; ${quoted(plainText(name))} is none`
 }
