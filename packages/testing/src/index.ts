@@ -6,12 +6,11 @@
 export { OptionError } from 'kontiki/internal/base/options.js'
 export type {
   ClusterSettings,
-  DatabaseCluster,
   DatabaseClusterSettings,
-  MachineCluster,
   MachineClusterSettings,
-  SimulatedCluster,
-} from './open-cluster.ts'
-export { ClusterError, openCluster } from './open-cluster.ts'
+} from './cluster-settings.ts'
+export type { DatabaseCluster, MachineCluster, SimulatedCluster } from './cluster-types.ts'
+export { ClusterError } from './cluster-types.ts'
+export { openCluster } from './open-cluster.ts'
 export { startEtcd, type TestEtcd, type TestEtcdSettings } from './start-etcd.ts'
 export type { SimulatedStore, StoreCluster, StoreClusterSettings } from './store-cluster.ts'

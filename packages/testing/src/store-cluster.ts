@@ -19,7 +19,8 @@ import {
   storeWith,
   withMachines,
 } from 'kontiki/internal/store-api'
-import type { ClusterSettings, SimulatedCluster, UncheckedClusterSettings } from './open-cluster.ts'
+import type { ClusterSettings, UncheckedClusterSettings } from './cluster-settings.ts'
+import type { SimulatedCluster } from './cluster-types.ts'
 import type { TestCluster } from './sim/index.ts'
 import { SimulatedConnection, SimulatedMember, SimulatedProgram } from './simulated-program.ts'
 import { SimulatedStamps } from './simulated-stamps.ts'

@@ -5,7 +5,8 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { defineMachine } from 'kontiki/internal/library'
-import { ClusterError, openCluster } from '../open-cluster.ts'
+import { ClusterError } from '../cluster-types.ts'
+import { openCluster } from '../open-cluster.ts'
 import type { Stage } from './stage.ts'
 
 interface Account {

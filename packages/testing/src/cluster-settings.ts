@@ -1,0 +1,180 @@
+/** The settings of `openCluster`. They are checked once, before the cluster is created. */
+import type { DatabaseDefinition } from '@kontiki/sqlite'
+import { checkNames, checkSwitch, OptionError } from 'kontiki/internal/base/options.js'
+import {
+  type CodecsForBytes,
+  checkMachine,
+  type GivenCodecs,
+  type Machine,
+  ownClientOptions,
+  replicaOptions,
+  type Synchronous,
+} from 'kontiki/internal/library'
+import type { RaftOptions, ServerId } from 'kontiki/internal/raft'
+import type { GivenServiceOptions, GivenSnapshotOptions } from 'kontiki/internal/replica'
+import type { ByteMachine, StateMachine } from 'kontiki/internal/state-machine'
+import type { TestClusterOptions } from './sim/index.ts'
+
+/**
+ * The settings of `openCluster`. `codecs` is required if the state machine uses `Uint8Array` for
+ * commands, queries, results or answers.
+ */
+export type ClusterSettings<
+  Command = unknown,
+  Query = unknown,
+  Result = unknown,
+  Answer = Result,
+> = UncheckedClusterSettings<Command, Query, Result, Answer> &
+  CodecsForBytes<Command, Query, Result, Answer> &
+  Synchronous<Result, Answer>
+
+/** The settings of `openCluster` for a machine that was defined with `defineMachine`. */
+export type MachineClusterSettings<Commands, Queries> = Omit<
+  UncheckedClusterSettings<unknown, unknown, unknown, unknown>,
+  'stateMachine' | 'codecs'
+> & {
+  /** The machine that the client calls. */
+  readonly machine: Machine<Commands, Queries>
+  /**
+   * Returns the machine of a server that starts, to test servers with different programs. Default:
+   * `machine` on all servers. With this setting, every other server restarts from a snapshot of its
+   * former program, and the rest replay their whole logs.
+   */
+  readonly machineOn?: (id: ServerId) => Machine<unknown, unknown>
+}
+
+/** The settings of `openCluster` for a SQLite database. */
+export type DatabaseClusterSettings = Omit<
+  UncheckedClusterSettings<unknown, unknown, unknown, unknown>,
+  'stateMachine' | 'codecs'
+> & {
+  /** The migrations and the procedures, as for `openDatabase`. */
+  readonly database: DatabaseDefinition
+}
+
+export interface UncheckedClusterSettings<Command, Query, Result, Answer> {
+  /**
+   * Creates a new, empty state machine. It is called for each start of a server, and for some
+   * additional machines that check snapshots.
+   */
+  readonly stateMachine: (id: ServerId) => StateMachine<Command, Query, Result, Answer>
+  /** Converts commands, queries, results and answers to bytes and back. Default: JSON. */
+  readonly codecs?: GivenCodecs<Command, Query, Result, Answer>
+  /**
+   * The seed of all randomness. The same program with the same seed repeats the same run. Default:
+   * 1.
+   */
+  readonly seed?: number | string
+  /**
+   * Injects random faults until the cluster is closed: servers crash and restart, pause, or are
+   * partitioned, and messages and connections are lost. A majority is up at any time. Default:
+   * false.
+   */
+  readonly faults?: boolean
+  /**
+   * After this number of applied entries, snapshots are taken, compared between the servers, and
+   * restored. Default: 16. Infinity: never.
+   */
+  readonly snapshotEveryEntries?: number
+  /** Timeout of operations that set none themselves, in simulated time. Default: 30 s. */
+  readonly timeoutMs?: number
+  /** Receives one line of text for each event: server starts, elections, partitions. */
+  readonly trace?: (line: string) => void
+  /** Options of the Raft algorithm, such as the election timeout. */
+  readonly raft?: Partial<Omit<RaftOptions, 'sizeOfEntry'>>
+  /** Limits for the requests and sessions of clients. */
+  readonly service?: GivenServiceOptions
+  /** When servers take snapshots and trim their logs. By default far sooner than in production. */
+  readonly snapshots?: GivenSnapshotOptions
+}
+
+/**
+ * Small enough that, after a few hundred commands, servers restart from snapshots or receive one.
+ */
+const trailingEntriesMax = 16
+const snapshotDefaults: GivenSnapshotOptions = { logEntriesMax: 48 }
+
+/**
+ * In the test of a deploy, s1, s3 and so on restart from a snapshot of their former program. The
+ * other servers replay their logs from the first entry.
+ */
+function snapshotsOn(id: ServerId): GivenSnapshotOptions {
+  return { logEntriesMax: Number(id.slice(1)) % 2 === 1 ? 1 : Number.MAX_SAFE_INTEGER }
+}
+
+/** Simulated servers cost time and memory, and a cluster rarely needs more voters than this. */
+const clusterServersMax = 9
+
+/** Long enough for several elections with faults. Simulated time costs little real time. */
+export const clusterTimeoutMs = 30_000
+
+const snapshotEveryEntriesDefault = 16
+
+/** How often a leader looks for new features in a deploy: tests are shorter than real deploys. */
+const featuresEveryMs = 10
+
+/** Returns the options of a cluster whose servers can run different programs. */
+export function deployOptions({ snapshots }: { snapshots?: unknown }): Partial<TestClusterOptions> {
+  return { checkEveryMs: featuresEveryMs, ...(snapshots === undefined && { snapshotsOn }) }
+}
+
+/** Checks the settings. `made` is called with each state machine that a server is started with. */
+export function testClusterOptions<Command, Query, Result, Answer>(
+  servers: number,
+  settings: ClusterSettings<Command, Query, Result, Answer>,
+  made: (id: ServerId, machine: StateMachine<Command, Query, Result, Answer>) => void,
+): TestClusterOptions {
+  checkNames('openCluster', settings, settingNames)
+  const options = replicaOptions(settings, {
+    raft: { trailingEntriesMax },
+    snapshots: snapshotDefaults,
+  })
+  checkSwitch('faults', settings.faults)
+  const { stateMachine, codecs, seed = 1, timeoutMs = clusterTimeoutMs, faults } = settings
+  if (!Number.isSafeInteger(servers) || servers < 1 || servers > clusterServersMax) {
+    const problem = `must be a whole number from 1 to ${clusterServersMax}; it is ${servers}`
+    throw new OptionError('servers', problem)
+  }
+  if (typeof stateMachine !== 'function') {
+    throw new OptionError('stateMachine', 'must be a function that makes a state machine')
+  }
+  if (typeof seed !== 'string' && !Number.isSafeInteger(seed)) {
+    throw new OptionError('seed', `must be a whole number or a text; it is ${String(seed)}`)
+  }
+  return {
+    seed,
+    servers,
+    ...options,
+    client: ownClientOptions({ timeoutMs }),
+    snapshotEveryEntries: checkedEvery(settings.snapshotEveryEntries),
+    isLossy: faults ?? false,
+    makeMachine: (id) => {
+      const machine = stateMachine(id)
+      const checked = checkMachine(machine, codecs) as ByteMachine
+      made(id, machine)
+      return checked
+    },
+    anotherMachine: () => checkMachine(stateMachine('s1'), codecs) as ByteMachine,
+    trace: settings.trace ?? null,
+  }
+}
+
+const settingNames = Object.keys({
+  stateMachine: 0,
+  codecs: 0,
+  seed: 0,
+  faults: 0,
+  snapshotEveryEntries: 0,
+  timeoutMs: 0,
+  trace: 0,
+  raft: 0,
+  service: 0,
+  snapshots: 0,
+} satisfies Record<keyof ClusterSettings<unknown, unknown, unknown, unknown>, 0>)
+
+function checkedEvery(given: number = snapshotEveryEntriesDefault): number {
+  const isNever = given === Number.POSITIVE_INFINITY
+  if (isNever || (Number.isSafeInteger(given) && given >= 1)) return given
+  const problem = `must be a whole number from 1 up, or Infinity; it is ${String(given)}`
+  throw new OptionError('snapshotEveryEntries', problem)
+}
