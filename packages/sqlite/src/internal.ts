@@ -2,6 +2,8 @@
 
 export { ShellSession } from './adapters/shell-session.ts'
 export { loadLeadingDump, type ScriptStatement } from './client/dump.ts'
+export { definitionNames } from './engine/definition.ts'
+export type { Runtime } from './engine/runtime.ts'
 export { isRead, splitScript, tokensOf } from './engine/sql-text.ts'
 export { malformed } from './engine/values.ts'
-export { SimulatedDatabase, simulatedCalls } from './member/simulated.ts'
+export { isDatabase, openSimulated, simulatedClient, withRuntime } from './member/simulated.ts'

@@ -6,6 +6,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { realClock } from 'kontiki/internal/library'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../test/harness/waiting.ts'
@@ -15,7 +16,7 @@ import { openDriver } from '../src/engine/driver.ts'
 import { Engine } from '../src/engine/engine.ts'
 import { decodeResponse, encode } from '../src/engine/values.ts'
 import type { Transaction } from '../src/index.ts'
-import { HelperPool } from '../src/member/helper-pool.ts'
+import { HelperPool, helperProcesses } from '../src/member/helper-pool.ts'
 import { Copy, newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
@@ -93,7 +94,8 @@ test('a snapshot restarts a query that reads an earlier state', async () => {
 })
 
 test('a query can be restarted any number of times', async () => {
-  const pool = new HelperPool(join(newFolder(), 'file'))
+  const path = join(newFolder(), 'file')
+  const pool = new HelperPool(() => helperProcesses()(path), realClock)
   onTestFinished(() => pool.close())
   const reading = pool.run(['read', ['SELECT 7', [], false, 1000], 1000])
   for (let i = 0; i < 3; i++) {

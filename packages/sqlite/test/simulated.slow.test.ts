@@ -2,7 +2,7 @@
 import { openCluster } from '@kontiki/testing'
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
-import type { Transaction } from '../src/index.ts'
+import { defineDatabase, type Transaction } from '../src/index.ts'
 import { bank, checkBank, transfer } from './bank.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
@@ -83,4 +83,45 @@ test('transactions are serializable beside plain writes and under faults', async
 
 test('without faults, no transaction has to run twice', async () => {
   expect((await runBank(1, false))[1]).toBe(48)
+})
+
+async function runService(seed: number): Promise<unknown> {
+  const machines = { db: defineDatabase({ migrations: [bank] }) }
+  await using cluster = openCluster(3, { store: true, machines, seed, faults: true })
+  const done: number[] = []
+  const work = async (name: string): Promise<void> => {
+    const store = cluster.connect(name)
+    for (let i = 0; i < 10; i++) {
+      const pay = () => store.machines.db.transaction((tx) => transfer(tx, i % 3, 3, i))
+      done.push(await store.lock('payments', pay, { ttl: '1m' }))
+      await store.sleep(500)
+    }
+  }
+  await Promise.all(['ada', 'bob'].map(work))
+  await cluster.settle()
+  await checkBank(cluster.connect('auditor').machines.db, done)
+  return [done, cluster.nowMs]
+}
+
+test('a store with a database runs locks and transactions, and a seed repeats its run', async () => {
+  expect(await runService(1)).toEqual(await runService(1))
+})
+
+test('a procedure beside the store that is not deterministic is found', async () => {
+  const add = (tx: Transaction): void =>
+    void tx.run('INSERT INTO t (n) VALUES (?)', [Math.random()])
+  const machines = { db: defineDatabase({ migrations, procedures: { add: { 1: add } } }) }
+  await using cluster = openCluster(3, { store: true, machines })
+  await cluster.connect('ada').machines.db.call('add')
+  await expect(cluster.settle()).rejects.toMatchObject({ name: 'ClusterError' })
+})
+
+test('endless statements fail, and queries have the simulated time', async () => {
+  await using cluster = openCluster(1, { database: { migrations } })
+  const endless = 'WITH n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n'
+  for (const sql of [endless, `INSERT INTO t (n) ${endless}`]) {
+    await expect(cluster.db.all(sql)).rejects.toMatchObject({ code: 'TOO_MUCH_WORK' })
+  }
+  const today = await cluster.db.get('SELECT date() AS day, count(n) AS count FROM t')
+  expect(today).toEqual({ day: '2030-01-01', count: 0 })
 })

@@ -15,16 +15,20 @@ import { featuresToActivate, type StateMachine } from 'kontiki/internal/state-ma
 import { type ClusterSettings, clusterTimeoutMs, testClusterOptions } from './cluster-settings.ts'
 import { ClusterError, type SimulatedCluster, whereabouts } from './cluster-types.ts'
 import { RandomFaults, TestCluster, type TestClusterOptions } from './sim/index.ts'
+import { SimulatedFiles } from './simulated-files.ts'
+import { background, ProcessRuntime } from './simulated-program.ts'
 import type { SimulatedStamps } from './simulated-stamps.ts'
 import { SimulatedTime } from './simulated-time.ts'
-import type { StoreCluster, StoreSimulation } from './store-cluster.ts'
 
 export class Cluster<Command, Query, Result, Answer>
   implements SimulatedCluster<Command, Query, Result, Answer>
 {
   readonly seed: number | string
   readonly serverIds: readonly ServerId[]
+  /** Makes the servers compare the contents of their databases. */
+  compareDatabases: () => Promise<void> = async () => {}
   readonly #world: TestCluster
+  readonly #files = new Map<ServerId, SimulatedFiles>()
   readonly #machines = new Map<ServerId, StateMachine<Command, Query, Result, Answer>>()
   readonly #operations: Operations<Command, Query, Result, Answer>
   readonly #time: SimulatedTime
@@ -44,7 +48,7 @@ export class Cluster<Command, Query, Result, Answer>
     })
     this.seed = options.seed
     this.#time = new SimulatedTime(() => this.#step())
-    this.#world = new TestCluster({ ...options, ...additions })
+    this.#world = new TestCluster({ ...options, ...additions, openFiles: this.#openFiles })
     this.serverIds = this.#world.servers.map(({ id }) => id)
     this.#operations = new Operations(this.#timedCore(), codecsOf(settings.codecs), true)
     this.#faults = settings.faults === true ? new RandomFaults(this.#world) : null
@@ -139,6 +143,13 @@ export class Cluster<Command, Query, Result, Answer>
   }
 
   async settle(): Promise<void> {
+    await this.#settle()
+    if (this.#files.size === 0) return
+    await this.compareDatabases().catch((error) => Promise.reject(this.#failure ?? error))
+    await this.#settle()
+  }
+
+  async #settle(): Promise<void> {
     const { servers } = this.#world
     this.#faults?.end()
     this.heal()
@@ -155,7 +166,7 @@ export class Cluster<Command, Query, Result, Answer>
     if (this.#failure !== null) throw this.#failure
   }
 
-  close(): Promise<void> {
+  async close(): Promise<void> {
     if (!this.#isClosed) {
       this.#isClosed = true
       this.#faults?.end()
@@ -164,17 +175,33 @@ export class Cluster<Command, Query, Result, Answer>
       const closed = new KontikiError('CLOSED', 'notApplied', 'the cluster was closed')
       for (const end of [...this.#waits]) end(closed)
     }
-    return Promise.resolve()
+    for (const { closed } of this.#files.values()) await closed
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close()
   }
 
-  /** Runs a store until the cluster is closed or fails. Returns the function that adds clients. */
-  runStore(store: StoreSimulation): StoreCluster['connect'] {
-    this.#waits.add((error) => store.end(error))
-    return store.start(this.#world, this.#time, this.#machines)
+  /** Adds programs to the simulation. `end` is called when the cluster is closed or fails. */
+  extend<Result>(
+    start: (world: TestCluster, time: SimulatedTime) => Result,
+    end?: (error: Error) => void,
+  ): Result {
+    if (end !== undefined) this.#waits.add(end)
+    return start(this.#world, this.#time)
+  }
+
+  readonly #openFiles: NonNullable<TestClusterOptions['openFiles']> = (
+    world,
+    server,
+    machine,
+    process,
+  ) => {
+    const files = this.#files.get(server.id) ?? new SimulatedFiles(server.disk)
+    this.#files.set(server.id, files)
+    this.#time.hasFiles = true
+    files.open(machine, new ProcessRuntime(world, background, process))
+    return (kind) => files.close(kind)
   }
 
   /** Gives the state machines their time and random numbers. */

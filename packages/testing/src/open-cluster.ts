@@ -4,8 +4,7 @@
  * simulated, and all randomness comes from a seed.
  */
 
-import { SimulatedDatabase, simulatedCalls } from '@kontiki/sqlite/internal'
-import { bytesCodecs, hasMachine, machineOf } from 'kontiki/internal/library'
+import { hasMachine, machineOf } from 'kontiki/internal/library'
 import type { ServerId } from 'kontiki/internal/raft'
 import type { WithMachines } from 'kontiki/internal/store-api'
 import { Cluster } from './cluster.ts'
@@ -17,6 +16,7 @@ import {
   type MachineClusterSettings,
 } from './cluster-settings.ts'
 import type { DatabaseCluster, MachineCluster, SimulatedCluster } from './cluster-types.ts'
+import { openDatabaseCluster } from './database-cluster.ts'
 import { SimulatedStamps } from './simulated-stamps.ts'
 import {
   type SimulatedMachines,
@@ -50,7 +50,7 @@ export function openCluster<Commands, Queries>(
 ): MachineCluster<Commands, Queries>
 /**
  * Creates a simulated cluster with the store, to test programs that use it. With `machines`, its
- * clients also have the calls of these state machines.
+ * clients also have the calls of these state machines and databases.
  *
  * @example
  * ```ts
@@ -69,7 +69,7 @@ export function openCluster<Machines extends SimulatedMachines>(
 /** Creates a simulated cluster with the store, and no state machines beside it. */
 export function openCluster(servers: number, settings: StoreClusterSettings): StoreCluster
 /**
- * Creates a simulated cluster with a SQLite database in memory.
+ * Creates a simulated cluster with a SQLite database in temporary files.
  *
  * @example
  * ```ts
@@ -111,13 +111,6 @@ function hasDatabase(settings: unknown): settings is DatabaseClusterSettings {
   return (settings as Partial<DatabaseClusterSettings> | null)?.database !== undefined
 }
 
-function openDatabaseCluster(servers: number, settings: DatabaseClusterSettings): DatabaseCluster {
-  const { database, ...others } = settings
-  const stateMachine = () => new SimulatedDatabase(database, settings.seed ?? 1)
-  const cluster = new Cluster(servers, { ...others, stateMachine, codecs: bytesCodecs })
-  return Object.assign(cluster, { db: simulatedCalls(cluster, database) })
-}
-
 function hasStore(settings: unknown): settings is StoreClusterSettings {
   return (settings as Partial<StoreClusterSettings> | null)?.store !== undefined
 }
@@ -130,5 +123,10 @@ function openStoreCluster(servers: number, settings: StoreClusterSettings): Stor
     store.isDeploy ? deployOptions(settings) : {},
   )
   cluster.supply(store.stamps)
-  return Object.assign(cluster, { connect: cluster.runStore(store) })
+  cluster.compareDatabases = () => store.compareDatabases()
+  const connect = cluster.extend(
+    (world, time) => store.start(world, time, (id) => cluster.machine(id)),
+    (error) => store.end(error),
+  )
+  return Object.assign(cluster, { connect })
 }

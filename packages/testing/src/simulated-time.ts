@@ -13,7 +13,18 @@ import { setImmediate } from 'node:timers'
  */
 const eventsAtOnceMax = 5000
 
+const neverNotified = new Int32Array(new SharedArrayBuffer(4))
+
+/** Whether a request to the file system is in progress. If so, this thread sleeps for a moment. */
+export function isUsingFiles(): boolean {
+  const isUsing = process.getActiveResourcesInfo().some((kind) => /^FSReq|CloseReq$/.test(kind))
+  if (isUsing) Atomics.wait(neverNotified, 0, 0, 0.05)
+  return isUsing
+}
+
 export class SimulatedTime {
+  /** If true, the next event waits for the promises and the file operations of the last one. */
+  hasFiles = false
   readonly #step: () => void
   readonly #lookers = new Set<() => void>()
   #waiting = 0
@@ -57,7 +68,8 @@ export class SimulatedTime {
 
   #pass(): void {
     const before = this.#ended
-    for (let events = 0; events < eventsAtOnceMax; events++) {
+    const eventsMax = this.hasFiles ? Number(!isUsingFiles()) : eventsAtOnceMax
+    for (let events = 0; events < eventsMax; events++) {
       if (this.#waiting === 0 || this.#ended !== before) break
       this.#step()
       for (const look of [...this.#lookers]) look()

@@ -3,6 +3,8 @@
  * process that can crash or pause. Leases, locks and periodic tasks use the simulated time.
  */
 
+import type { Database } from '@kontiki/sqlite'
+import { isDatabase } from '@kontiki/sqlite/internal'
 import { checkCount, OptionError } from 'kontiki/internal/base/options.js'
 import { checkTime } from 'kontiki/internal/client'
 import { bytesCodecs, checkName, DiskMachine, type Machine } from 'kontiki/internal/library'
@@ -17,12 +19,12 @@ import {
   type StoreLimits,
   storeServerSettings,
   storeWith,
-  withMachines,
 } from 'kontiki/internal/store-api'
 import type { ClusterSettings, UncheckedClusterSettings } from './cluster-settings.ts'
 import type { SimulatedCluster } from './cluster-types.ts'
-import type { TestCluster } from './sim/index.ts'
-import { SimulatedConnection, SimulatedMember, SimulatedProgram } from './simulated-program.ts'
+import type { RunningHost, TestCluster } from './sim/index.ts'
+import { EmbeddedServer, SimulatedMember } from './simulated-member.ts'
+import { SimulatedConnection, SimulatedProgram } from './simulated-program.ts'
 import { SimulatedStamps } from './simulated-stamps.ts'
 import type { SimulatedTime } from './simulated-time.ts'
 
@@ -37,11 +39,13 @@ export type StoreClusterSettings = Omit<
   }
 
 /** The state machines that can run beside a simulated store, by their names. */
-export type SimulatedMachines = Readonly<Record<string, Machine<unknown, unknown>>>
+export type SimulatedMachines = Readonly<
+  Record<string, Machine<unknown, unknown> | DiskMachine<Database>>
+>
 
 /** The settings of `openCluster` for state machines beside the store. */
 export interface StoreMachinesSettings<Machines> {
-  /** The state machines of `defineMachine` that the clients call, as for `openStore`. */
+  /** The results of `defineMachine` and `defineDatabase` that the clients call. */
   readonly machines: Machines
   /** Returns those of a server that starts, to test a deploy. Default: `machines`. */
   readonly machinesOn?: ((id: ServerId) => SimulatedMachines) | undefined
@@ -75,6 +79,10 @@ export class StoreSimulation {
   readonly #machines: SimulatedMachines | undefined
   readonly #limits: UpkeepLimits
   readonly #connections: SimulatedConnection[] = []
+  /** The state machines of each server's program, by the state machine that contains them. */
+  readonly #programs = new WeakMap<object, SimulatedMachines | undefined>()
+  /** A client of each database. */
+  #databases: readonly Database[] = []
   #ended: Error | null = null
 
   constructor(settings: StoreClusterSettings & Partial<StoreMachinesSettings<SimulatedMachines>>) {
@@ -99,25 +107,49 @@ export class StoreSimulation {
       ...storeServerSettings(others),
       codecs: bytesCodecs,
       stateMachine: (id) => {
+        const own = checkedMachines(machinesOn(id))
+        const machine = storeWith(own, this.stamps)
+        this.#programs.set(machine, own)
         // `checkMachine` also accepts the router of a store with guests.
-        return storeWith(checkedMachines(machinesOn(id)), this.stamps) as StoreMachine
+        return machine as StoreMachine
       },
     }
   }
 
-  /** `machines` has the latest machine of each server. Returns the function that adds clients. */
+  /** Starts the members. Returns the function that adds clients. */
   start(
     world: TestCluster,
     time: SimulatedTime,
-    machines: ReadonlyMap<ServerId, unknown>,
+    machineOn: (id: ServerId) => unknown,
   ): StoreCluster['connect'] {
+    const { timeoutMs } = world.options.client
     world.onStart = (server) => {
-      const machine = machines.get(server.id) as StoreMachine | { readonly store: StoreMachine }
-      const store = 'store' in machine ? machine.store : machine
-      SimulatedMember.start(world, time, server, store, this.#limits)
+      const machine = machineOn(server.id) as StoreMachine
+      const program = new EmbeddedServer(world, time, server.running as RunningHost)
+      const member = new SimulatedMember(program, machine, this.#limits)
+      server.program = program
+      // The calls of a member also decide who gives out turns, and compare the databases.
+      program.addMachines({}, member.bytes, this.#programs.get(machine), timeoutMs, member)
     }
     for (const server of world.servers) world.onStart(server)
+    const databases = Object.entries(this.#machines ?? {}).filter(
+      ([, one]) => one instanceof DiskMachine,
+    )
+    if (databases.length > 0) {
+      const client = SimulatedProgram.connect(world, time, 'client')
+      this.#connections.push(new SimulatedConnection(client))
+      const { machines } = client.addMachines({}, client, Object.fromEntries(databases), timeoutMs)
+      this.#databases = Object.values(machines) as Database[]
+    }
     return (name, values = jsonCodec()) => this.#connect(world, time, name, values)
+  }
+
+  /** Makes the servers compare the contents of their databases. */
+  async compareDatabases(): Promise<void> {
+    // In the middle of a deploy, a new database has no contents yet.
+    const unlessInactive = (error: { code?: string }) =>
+      error.code === 'NOT_ACTIVE' || Promise.reject(error)
+    for (const db of this.#databases) await db.compare().catch(unlessInactive)
   }
 
   /** Ends all clients, because the cluster was closed or has failed. */
@@ -138,15 +170,14 @@ export class StoreSimulation {
       throw new OptionError('name', `must differ from those of servers and clients; it is ${name}`)
     }
     world.clientHosts.push(name)
-    const program = new SimulatedProgram(world, time, name)
+    const program = SimulatedProgram.connect(world, time, name)
     const connection = new SimulatedConnection(program)
     this.#connections.push(connection)
     const { timeoutMs } = world.options.client
     connection.timeoutMs = timeoutMs
     const pause = (ms: number) => connection.sleep(ms, connection.closed)
-    const calls = { timeoutMs, now: () => world.now, pause }
     const store = new Store(connection, values)
-    withMachines(store, program, this.#machines, timeoutMs, undefined, calls)
+    program.addMachines(store, program, this.#machines, timeoutMs)
     return Object.assign(store, {
       sleep: (ms: number) => {
         checkTime('ms', ms)
@@ -164,8 +195,10 @@ export class StoreSimulation {
 
 function checkedMachines(machines: SimulatedMachines | undefined): SimulatedMachines | undefined {
   checkMachines(machines)
-  const onDisk = Object.entries(machines ?? {}).find(([, one]) => one instanceof DiskMachine)
+  const onDisk = Object.entries(machines ?? {}).find(
+    ([, one]) => one instanceof DiskMachine && !isDatabase(one),
+  )
   if (onDisk === undefined) return machines
-  const problem = 'has its state on disk, which openCluster does not simulate'
+  const problem = 'has its state on disk, which openCluster simulates only for SQLite'
   throw new OptionError(`machines.${onDisk[0]}`, `${problem}: test it with openStore`)
 }

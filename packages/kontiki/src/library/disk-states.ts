@@ -148,7 +148,8 @@ async function makeDurably(directory: string): Promise<void> {
   await syncPath(dirname(directory))
 }
 
-function portOf(state: DiskState): DiskPort {
+/** Converts the promises of a state to callbacks. A restore awaits `pause` after each chunk. */
+export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn): DiskPort {
   return {
     apply: (batch, done) => {
       const checked = (results: readonly Uint8Array[]): readonly Uint8Array[] => {
@@ -163,7 +164,7 @@ function portOf(state: DiskState): DiskPort {
     sync: (forgetThrough, done) => settle(() => state.sync(forgetThrough), done),
     snapshot: (done) => settle(async () => streamOf(await state.snapshot()), done),
     restore: (chunks, done) => {
-      settle(() => state.restore(inTurns(chunks)).then(() => state.stored()), done)
+      settle(() => state.restore(inTurns(chunks, pause)).then(() => state.stored()), done)
     },
     describe: () => state.describe?.() ?? {},
     stamp: realStamp,
@@ -215,9 +216,12 @@ function streamOf({ chunks, bytes = 0 }: DiskSnapshot): StateStream {
   }
 }
 
-async function* inTurns(chunks: Iterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+async function* inTurns(
+  chunks: Iterable<Uint8Array>,
+  pause: () => Promise<void>,
+): AsyncGenerator<Uint8Array> {
   for (const chunk of chunks) {
     yield chunk
-    await nextTurn()
+    await pause()
   }
 }

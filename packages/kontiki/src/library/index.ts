@@ -56,7 +56,7 @@ export type {
   MaybePromise,
 } from './disk-machine.ts'
 export { DefinedRunner, DiskMachine, defineDiskMachine, diskCodecs } from './disk-machine.ts'
-export { machinesFolder } from './disk-states.ts'
+export { machinesFolder, portOf } from './disk-states.ts'
 export type { DiscoverSetting } from './look-up.ts'
 export { addressSource } from './look-up.ts'
 export { hasGuests } from './machine-kind.ts'
@@ -96,6 +96,7 @@ export {
   encodeValue,
   Operations,
   operationOptions,
+  promised,
   proposeOptions,
   queryOptions,
   rejectionFor,

@@ -4,7 +4,13 @@
  * sender, and the store checks them. All other requests are checked here.
  */
 
-import type { ByteClient, GuardedServer, ServerGuard } from '../library/index.ts'
+import {
+  type ByteClient,
+  type CallClock,
+  type GuardedServer,
+  realClock,
+  type ServerGuard,
+} from '../library/index.ts'
 import type { Connection } from '../ports/index.ts'
 import type { Entry, RaftState } from '../raft/index.ts'
 import { type ClientReplica, failure, type Reply } from '../replica/index.ts'
@@ -47,30 +53,29 @@ export interface GuardSettings extends PasswordSettings {
 /** How long a login waits for the newest users. A login must also work without a majority. */
 const refreshMs = 250
 
-/** A login that waits must not keep the process of a closed server alive. */
-const backgroundTimers = {
-  after(ms: number, action: () => void): () => void {
-    const timer = setTimeout(action, ms).unref()
-    return () => clearTimeout(timer)
-  },
-}
-
 export class StoreGuard implements ServerGuard {
   readonly access: AccessControl
   readonly passwords: Passwords
   readonly tokens: Tokens
   readonly onMembers: NonNullable<GuardSettings['onMembers']>
   readonly #server: GuardedServer
+  readonly #clock: CallClock
   readonly #exceptions: ((question: AdminQuestion) => boolean)[] = []
   /** Where the search of `hasOldUsers` continues in the log; null once it has ended. */
   #searchedIndex: number | null = 0
   #searchedState: RaftState | undefined
   #refreshed: Promise<void> | null = null
 
-  constructor(server: GuardedServer, access: AccessControl, settings: GuardSettings) {
+  constructor(
+    server: GuardedServer,
+    access: AccessControl,
+    settings: GuardSettings,
+    clock: CallClock = realClock,
+  ) {
+    this.#clock = clock
     this.#server = server
     this.access = access
-    this.passwords = new Passwords(access, settings)
+    this.passwords = new Passwords(access, settings, () => clock.now())
     this.tokens = new Tokens(access, Date.now, settings.tokenTtlMs, settings.renewsTokens)
     this.onMembers = settings.onMembers ?? (() => {})
   }
@@ -95,11 +100,13 @@ export class StoreGuard implements ServerGuard {
 
   /** Resolves with true when a change of the users is applied here, or with false after a time. */
   async hasUsersOf(accessRevision: number, timeoutMs: number): Promise<boolean> {
-    const deadline = performance.now() + timeoutMs
+    // A login that waits must not keep the process of a closed server alive.
+    const after: CallClock['after'] = (ms, action) => this.#clock.after(ms, action, true)
+    const deadline = this.#clock.now() + timeoutMs
     while (this.access.revision < accessRevision) {
-      const leftMs = deadline - performance.now()
+      const leftMs = deadline - this.#clock.now()
       if (leftMs <= 0) return false
-      await nextCommit(this.#server, backgroundTimers, leftMs)
+      await nextCommit(this.#server, { after }, leftMs)
     }
     return true
   }

@@ -263,7 +263,7 @@ export class Database extends Statements {
   #migrated({ timeoutMs = this.#route.timeoutMs, signal }: OperationSettings): Promise<void> {
     this.#migrating ??= this.#migrate()
     const problem = 'the migrations have not ended: they take long, or there is no majority'
-    return within(this.#migrating, timeoutMs, signal, problem)
+    return within(this.#route, this.#migrating, timeoutMs, signal, problem)
   }
 
   async #migrate(): Promise<void> {

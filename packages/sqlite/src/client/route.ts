@@ -1,5 +1,5 @@
 /** How a database reaches its cluster, and the waits that all of its calls share. */
-import { setTimeout as delay } from 'node:timers/promises'
+
 import { type DiskCalls, KontikiError, type OperationSettings, type QuerySettings } from 'kontiki'
 import { onAbort } from 'kontiki/internal/library'
 import type { Query } from '../engine/commands.ts'
@@ -11,6 +11,7 @@ import {
   type TrialAnswer,
   type TrialRequest,
 } from '../engine/requests.ts'
+import { type Runtime, realRuntime } from '../engine/runtime.ts'
 import { decode, decodeResponse, malformed, type PackedTable } from '../engine/values.ts'
 
 /** How a database reaches its cluster. */
@@ -31,15 +32,10 @@ export interface Route extends DiskCalls {
   readonly migrated?: readonly unknown[]
   /** Answers a request from a member's own copy. Without it, requests go through `query`. */
   readonly answer?: (request: Request) => Promise<unknown>
-  /** The name of this client and its clock, in a simulation. */
-  readonly simulation?: Clock & { readonly name: string }
+  /** The clocks of this client. Default: the real ones. */
+  readonly runtime?: Runtime
   /** Waits for the activation of a procedure. Without it, the call fails at once. */
   readonly pauseFor?: (name: string) => Promise<void> | undefined
-}
-
-export interface Clock {
-  now(): number
-  pause(ms: number): Promise<void>
 }
 
 /** The settings of an operation, with its timeout filled in. */
@@ -47,13 +43,12 @@ export interface Limits extends OperationSettings {
   readonly timeoutMs: number
 }
 
-const realClock: Clock = { now: () => performance.now(), pause: delay }
 const noBytes = new Uint8Array(0)
 const lateMs = 1000
 const malformedMessage = malformed().message
 
-export function clockOf(route: Route): Clock {
-  return route.simulation ?? realClock
+export function clockOf(route: Route): Runtime {
+  return route.runtime ?? realRuntime
 }
 
 /** Returns a function that gives the settings with the time that is left of their timeout. */
@@ -80,6 +75,7 @@ export function isUnknownToServer(error: unknown): boolean {
 
 /** Waits for a promise until the timeout or the signal. */
 export function within<Result>(
+  route: Route,
   promise: Promise<Result>,
   timeoutMs: number,
   signal: AbortSignal | undefined,
@@ -87,14 +83,15 @@ export function within<Result>(
 ): Promise<Result> {
   return new Promise((resolve, reject) => {
     const end = (): void => {
-      clearTimeout(timer)
+      cancelTimer?.()
       stopListening()
     }
     const giveUp = (code: 'TIMEOUT' | 'ABORTED') => () => {
       reject(new KontikiError(code, 'notApplied', problem))
       queueMicrotask(end)
     }
-    const timer = timeoutMs < 2 ** 31 ? setTimeout(giveUp('TIMEOUT'), timeoutMs) : undefined
+    const cancelTimer =
+      timeoutMs < 2 ** 31 ? clockOf(route).after(timeoutMs, giveUp('TIMEOUT')) : null
     const stopListening = onAbort(signal, giveUp('ABORTED'))
     void promise.then(resolve, reject).then(end)
   })
@@ -103,10 +100,10 @@ export function within<Result>(
 /** Waits until the cluster answers, and a member's own copy has all writes that were completed. */
 export async function catchUp(route: Route, settings: QuerySettings = {}): Promise<void> {
   const { timeoutMs = route.timeoutMs, signal } = settings
-  const deadline = performance.now() + timeoutMs
+  const deadline = clockOf(route).now() + timeoutMs
   const index = await route.query(noBytes, settings)
   if (route.reaching === undefined) return
-  const leftMs = Math.max(1, deadline - performance.now())
+  const leftMs = Math.max(1, deadline - clockOf(route).now())
   await reach(route, decode(index) as number, { timeoutMs: leftMs, signal })
 }
 
@@ -114,7 +111,7 @@ export async function catchUp(route: Route, settings: QuerySettings = {}): Promi
 export function reach(route: Route, index: number, limits: Limits): Promise<void> | undefined {
   const reaching = route.reaching?.(index)
   const problem = 'this server has not applied the latest writes yet'
-  return reaching ? within(reaching, limits.timeoutMs, limits.signal, problem) : undefined
+  return reaching ? within(route, reaching, limits.timeoutMs, limits.signal, problem) : undefined
 }
 
 /** Runs a trial, on a member's own copy if there is one. `make` returns each request. */
@@ -131,7 +128,7 @@ export async function runTrial(
       route.answer?.(request) ?? ask(route, request, { timeoutMs: timeoutMs + lateMs, signal })
     const answer = (await (signal === undefined
       ? answering
-      : within(answering, Infinity, signal, 'the trial was aborted'))) as TrialAnswer
+      : within(route, answering, Infinity, signal, 'the trial was aborted'))) as TrialAnswer
     if (answer[0] !== 'again') return answer
     if (left().timeoutMs <= 1) {
       throw new KontikiError(

@@ -49,7 +49,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   readonly #ticket: Ticket
   readonly #settings: OperationSettings
   readonly #recorded: Recorded[] = []
-  readonly #renewal: NodeJS.Timeout | undefined
+  readonly #stopRenewal: () => void
   readonly #stopListening: () => void
   #start: Start
   #recordedBytes = 0
@@ -74,7 +74,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     this.#settings = others
     this.#start = [ticket, dateMs, true]
     this.#idleSince = clock.now()
-    this.#renewal = keepTurn(route, ticket, () => {
+    this.#stopRenewal = keepTurn(route, ticket, () => {
       return this.#calls > 0 || clock.now() - this.#idleSince < holdMs
     })
     this.#stopListening = onAbort(settings.signal, () => {
@@ -240,7 +240,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   #finish(end: Error): void {
     if (this.#end !== null) return
     this.#end = end
-    clearInterval(this.#renewal)
+    this.#stopRenewal()
     this.#stopListening()
     leaveTurn(this.#route, this.#ticket)
   }

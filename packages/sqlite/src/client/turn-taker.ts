@@ -2,10 +2,12 @@
  * The client's side of turns. A transaction waits for its turn at the leader, and makes sure that
  * the log holds plain writes back. A plain write that the log has held back waits for a turn too.
  */
-import { randomUUID } from 'node:crypto'
+
 import { KontikiError, type OperationSettings } from 'kontiki'
+import { sleep } from 'kontiki/internal/library'
 import { SqlError } from '../engine/errors.ts'
 import type { Grant, Ticket, TurnAnswer } from '../engine/requests.ts'
+import { repeat } from '../engine/runtime.ts'
 import { leaseMs } from '../engine/turns.ts'
 import { decodeResponse, encode } from '../engine/values.ts'
 import {
@@ -29,8 +31,6 @@ interface SharedTurn {
 /** The activation follows the last upgrade in seconds. A longer wait could block a deploy. */
 const activationAttempts = 12
 const activationPauseMs = 250
-/** A simulated server answers at once, whereas a real one keeps the request for a while. */
-const simulatedPauseMs = 10
 
 export class TurnTaker {
   readonly #route: Route
@@ -40,7 +40,7 @@ export class TurnTaker {
 
   constructor(route: Route) {
     this.#route = route
-    this.#name = route.simulation?.name ?? randomUUID()
+    this.#name = clockOf(route).newId()
   }
 
   newTicket(): Ticket {
@@ -52,7 +52,7 @@ export class TurnTaker {
     const left = countDown(this.#route, settings)
     for (let attempt = 1; ; attempt++) {
       const ticket = this.newTicket()
-      const renewal = keepTurn(this.#route, ticket)
+      const stopRenewal = keepTurn(this.#route, ticket)
       try {
         const [index, dateMs, isHeld] = await this.#take(ticket, false, left)
         await reach(this.#route, isHeld ? index : await this.#hold(left()), left())
@@ -61,13 +61,13 @@ export class TurnTaker {
         leaveTurn(this.#route, ticket)
         if (!isUnknownToServer(error)) throw error
       } finally {
-        clearInterval(renewal)
+        stopRenewal()
       }
       if (attempt === activationAttempts || left().timeoutMs <= 2 * activationPauseMs) {
         const remedy = 'all members must run a release of Kontiki that has them'
         throw new SqlError('NOT_ACTIVE', `interactive transactions are not active yet: ${remedy}`)
       }
-      await clockOf(this.#route).pause(activationPauseMs)
+      await sleep(clockOf(this.#route), activationPauseMs)
     }
   }
 
@@ -77,7 +77,9 @@ export class TurnTaker {
     else this.#shared.writes += 1
     const shared = this.#shared
     try {
-      await within(shared.waited, limits.timeoutMs / 2, limits.signal, '').catch(() => {})
+      await within(this.#route, shared.waited, limits.timeoutMs / 2, limits.signal, '').catch(
+        () => {},
+      )
       return await send()
     } finally {
       if (--shared.writes === 0) void shared.waited.then(() => this.#leaveShared(shared))
@@ -111,7 +113,6 @@ export class TurnTaker {
       if (left().timeoutMs <= 1) throw noTurn()
       // Only a command makes the client look for the leader.
       if (!hasWaited) await this.#hold(left())
-      else await route.simulation?.pause(simulatedPauseMs)
     }
   }
 
@@ -127,19 +128,18 @@ export class TurnTaker {
   }
 }
 
-/** Renews a turn until the returned timer is cleared. In a simulation, each statement renews it. */
+/** Renews a turn until the returned function is called. */
 export function keepTurn(
   route: Route,
   ticket: Ticket,
   isNeeded: () => boolean = () => true,
-): NodeJS.Timeout | undefined {
-  if (route.simulation !== undefined) return undefined
-  const timer = setInterval(() => {
+): () => void {
+  const stop = repeat(clockOf(route), leaseMs / 8, () => {
     if (isNeeded()) return void ask(route, ['keep', ticket]).catch(() => {})
-    clearInterval(timer)
+    stop()
     leaveTurn(route, ticket)
-  }, leaseMs / 8)
-  return timer.unref()
+  })
+  return stop
 }
 
 /** Gives up a turn and its trial. If the request is lost, the lease ends the turn. */

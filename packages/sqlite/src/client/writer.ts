@@ -86,8 +86,6 @@ export class Writer {
     bytes: number,
     settings: OperationSettings,
   ): boolean | Promise<boolean> {
-    // Nothing can stop a statement in a simulation, so its writes keep the estimates of their work.
-    if (this.#route.simulation !== undefined) return false
     const limitMs = Math.max(settings.timeoutMs ?? this.#route.timeoutMs, smallMs)
     const isLong = (estimates: ReadonlyMap<string, number>): boolean =>
       sumEstimates(statements, estimates, bytes) >= limitMs
@@ -131,7 +129,7 @@ export class Writer {
     if (earlier === null) return
     const { timeoutMs = this.#route.timeoutMs, signal } = settings
     const ended = earlier.catch(() => {})
-    await within(ended, timeoutMs, signal, 'the write has waited for an earlier write')
+    await within(this.#route, ended, timeoutMs, signal, 'the write has waited for an earlier write')
   }
 
   async #try(bytes: Uint8Array, settings: OperationSettings): Promise<void> {
@@ -142,14 +140,14 @@ export class Writer {
     await this.#after(this.#lastSent, settings)
     if (route.answer !== undefined) await catchUp(route, left())
     // A client that hears nothing from a server would send the trial to the next server too.
-    const renewal = route.answer === undefined ? keepTurn(route, ticket) : undefined
+    const stopRenewal = route.answer === undefined ? keepTurn(route, ticket) : undefined
     try {
       await runTrial(route, left, (place, ms) => ['write', ticket, place ?? 'helper', ms, bytes])
     } catch (error) {
       if (settings.signal?.aborted) leaveTurn(route, ticket)
       throw error
     } finally {
-      clearInterval(renewal)
+      stopRenewal?.()
     }
   }
 

@@ -17,6 +17,7 @@ import type { Entry } from './functions.ts'
 import { dropStatistics } from './imported-file.ts'
 import { buildRun, noteBuild, readNote, writeNote } from './notes.ts'
 import { activeProcedure, callProcedure, type Procedures } from './procedures.ts'
+import { type Runtime, realRuntime } from './runtime.ts'
 import { statementsOf, tokensOf } from './sql-text.ts'
 import { type Executor, executeTransactionCommand } from './transaction-commands.ts'
 import {
@@ -35,11 +36,12 @@ export interface Work {
 
 export interface EngineSettings {
   /** `server` leaves long statements and imports to a helper, and `helper` leaves it the code. */
-  readonly role: 'server' | 'helper' | 'alone'
+  readonly role: 'server' | 'helper'
   readonly procedures?: Procedures | undefined
   /** The index of a command that fails without being run. */
   readonly skipEntry?: number | undefined
   readonly driver?: DriverName | undefined
+  readonly runtime?: Runtime | undefined
   readonly warn?: (code: string, text: string) => void
 }
 
@@ -64,6 +66,7 @@ const notHere = Symbol('not here')
 
 export class Engine {
   readonly connection: Connection
+  readonly runtime: Runtime
   readonly #settings: EngineSettings
   /** Whether the running command is the first of its transaction, and must be the last. */
   #isFirst = false
@@ -80,6 +83,7 @@ export class Engine {
 
   constructor(path: string, settings: EngineSettings) {
     this.connection = new Connection(path, settings.driver)
+    this.runtime = settings.runtime ?? realRuntime
     this.#settings = settings
   }
 
@@ -96,7 +100,7 @@ export class Engine {
     const results: Uint8Array[] = []
     this.#isFirst = true
     this.#isLast = false
-    this.#endsAt = performance.now() + transactionMs
+    this.#endsAt = this.runtime.now() + transactionMs
     try {
       this.#begin(commands[0]?.index ?? 0, features)
       for (const entry of commands) {
@@ -109,7 +113,7 @@ export class Engine {
         }
         results.push(result)
         if (this.#isLast || this.connection.hasChangedSchema) break
-        if (performance.now() > this.#endsAt) break
+        if (this.runtime.now() > this.#endsAt) break
       }
       this.commit(commands, results)
       const mayHaveChanged = this.#isLast || this.connection.hasChangedSchema
@@ -147,7 +151,7 @@ export class Engine {
     this.connection.revise(true)
     this.#dropStatistics()
     this.#isFirst = true
-    this.#endsAt = performance.now() + transactionMs
+    this.#endsAt = this.runtime.now() + transactionMs
     try {
       return work(this.#executor([revision2, revision3]))
     } catch (error) {
@@ -166,21 +170,15 @@ export class Engine {
   }
 
   /** Runs a query. Returns null if it is not for this role. */
-  read(
-    sql: string,
-    params: unknown,
-    isFirstOnly: boolean,
-    bytesMax: number,
-    dateMs: number | null = null,
-  ): PackedTable | null {
+  read(sql: string, params: unknown, isFirstOnly: boolean, bytesMax: number): PackedTable | null {
     const { connection } = this
     const { role } = this.#settings
     if (role === 'server' && sql.length > quickLengthMax) return null
     try {
-      const statement = connection.query(sql, role === 'alone')
+      const statement = connection.query(sql, this.runtime.isSimulated)
       if (role === 'server' && !statement.isQuick) return null
-      connection.functions.begin(null, dateMs)
-      if (role === 'alone') connection.limit(statement)
+      connection.functions.begin(null, this.runtime.date())
+      if (this.runtime.isSimulated) connection.limit(statement)
       return connection.run(statement, params, bytesMax, isFirstOnly ? 1 : Infinity)
     } catch (error) {
       throw sharedError(error) ?? error
@@ -209,7 +207,7 @@ export class Engine {
   #findExhaustedRowids({ commands, features }: Work): SqlError | null | typeof notHere {
     const [entry] = commands as [Work['commands'][number]]
     this.connection.watchesRowids = true
-    this.#endsAt = performance.now() + transactionMs
+    this.#endsAt = this.runtime.now() + transactionMs
     try {
       this.#begin(entry.index, features)
       this.#executeEntry(entry, features)
@@ -314,8 +312,7 @@ export class Engine {
         this.#leaveIf('server')
         return this.#storePart(command[1], BigInt(command[2]), command[3])
       case 'import':
-        if (this.#settings.role !== 'alone') throw notHere
-        throw new SqlError('REFUSED', 'a simulated database imports no file')
+        throw notHere
       default:
         return executeTransactionCommand(this.#executor(features), entry, command)
     }
@@ -324,13 +321,13 @@ export class Engine {
   #run(sql: string, params: unknown, mayBeLong: boolean, rowsMax = Infinity): PackedTable {
     if (!mayBeLong && sql.length > quickLengthMax) this.#leaveIf('server')
     const statement = this.connection.write(sql)
-    if (!mayBeLong && (!statement.isQuick || performance.now() > this.#endsAt + transactionMs)) {
+    if (!mayBeLong && (!statement.isQuick || this.runtime.now() > this.#endsAt + transactionMs)) {
       this.#leaveIf('server')
     }
     if (statement.actsAtCommit) this.#runAlone()
     this.#hasWritten ||= !statement.isRead
     // A simulation has no time limit, so it keeps the estimates.
-    const isEstimated = !this.#isTried || this.#settings.role === 'alone'
+    const isEstimated = !this.#isTried || this.runtime.isSimulated
     this.connection.limit(isEstimated ? statement : { ...statement, nests: [] })
     return this.connection.run(statement, params, resultBytesMax, rowsMax)
   }

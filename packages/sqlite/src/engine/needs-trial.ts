@@ -3,6 +3,7 @@
  * and small bound. Only the client acts on this decision, so it may differ between servers.
  */
 import type { Connection } from './connection.ts'
+import type { Engine } from './engine.ts'
 import { tokensOf } from './sql-text.ts'
 
 /** The most milliseconds that each statement is expected to take; `true` if one has no bound. */
@@ -31,13 +32,13 @@ export function isUnbounded(statements: readonly string[]): boolean {
 
 /** With `areRepeated`, the write has so many statements that one loop in each is too much. */
 export function estimate(
-  connection: Connection,
+  { connection, runtime }: Engine,
   statements: readonly string[],
   areRepeated: boolean,
   limitMs: number = Infinity,
 ): Estimates {
   if (isUnbounded(statements)) return true
-  const endsAt = performance.now() + judgingMsMax
+  const endsAt = runtime.now() + judgingMsMax
   connection.refresh()
   const read = (pragma: string): number => Number(connection.own(`PRAGMA ${pragma}`).get()?.[0])
   const bytes = (read('page_count') - read('freelist_count')) * read('page_size')
@@ -45,7 +46,7 @@ export function estimate(
   const estimates = statements.map((sql, i) => {
     // Preparing a pragma would change the server's connection.
     if (isOfSchema(sql)) return estimateSchemaChange(connection, sql, scanMs)
-    if (i > 0 && performance.now() > endsAt) return Infinity
+    if (i > 0 && runtime.now() > endsAt) return Infinity
     return estimateStatement(connection, sql, areRepeated ? Infinity : scanMs)
   })
   return estimates.some((ms) => ms >= limitMs) || estimates

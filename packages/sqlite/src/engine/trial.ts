@@ -2,7 +2,7 @@
  * A trial runs statements in a SQLite transaction that is never committed. The transaction stays
  * open between the statements of an interactive transaction, until `end` rolls it back.
  */
-import { randomBytes } from 'node:crypto'
+import type { Runtime } from '../engine/runtime.ts'
 import type { Engine } from './engine.ts'
 import { codeOf, SqlError, sharedError } from './errors.ts'
 import type { Ticket, TrialAnswer, TrialRequest } from './requests.ts'
@@ -70,7 +70,7 @@ export class Trial {
 
   #attempt(request: TrialRequest): TrialAnswer {
     const [kind, ticket, place] = request
-    const { connection } = this.#engine
+    const { connection, runtime } = this.#engine
     const from = kind === 'step' ? request[5] : 0
     if (from === 0) {
       this.end()
@@ -88,7 +88,7 @@ export class Trial {
     const hadChangedSchema = from > 0 && connection.hasChangedSchema
     if (hadChangedSchema) connection.hasChangedSchema = false
     try {
-      const answer = this.#engine.attempt((executor) => runRequest(executor, request))
+      const answer = this.#engine.attempt((executor) => runRequest(executor, request, runtime))
       if (kind === 'step') open.count += request[6].length + 1
       if (answer?.[0] === 'result' || answer?.[0] === 'failed') open.digest = answer[1]
       return answer ?? ['again', 'helper']
@@ -98,9 +98,9 @@ export class Trial {
   }
 }
 
-function runRequest(executor: Executor, request: TrialRequest): TrialAnswer {
+function runRequest(executor: Executor, request: TrialRequest, runtime: Runtime): TrialAnswer {
   if (request[0] === 'write') {
-    const entry = { index: 0, dateMs: Date.now(), seed: randomBytes(16) }
+    const entry = { index: 0, dateMs: runtime.date(), seed: Buffer.from(runtime.newId()) }
     executor.execute(entry, decodeWrapped(request[4]), true)
     return ['passed']
   }

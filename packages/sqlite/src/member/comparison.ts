@@ -4,13 +4,14 @@
  * of all parts into the database, where the caller finds it.
  */
 import { createHash } from 'node:crypto'
-import { setTimeout as delay } from 'node:timers/promises'
 import { type DiskCalls, type DiskMember, KontikiError, type OperationSettings } from 'kontiki'
+import { type CallClock, sleep } from 'kontiki/internal/library'
 import { comparePart, propose, runChecksums } from '../client/database.ts'
 import type { Checksum, Position } from '../engine/checksum.ts'
 import { SqlError } from '../engine/errors.ts'
 import { revision2 } from '../engine/features.ts'
 import { buildRun } from '../engine/notes.ts'
+import { repeat } from '../engine/runtime.ts'
 import { remembered } from '../engine/sql-text.ts'
 import { decode, decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { type DatabaseFile, queryTimeoutMsMax } from './database-file.ts'
@@ -50,7 +51,7 @@ export function keepComparing(
       const { voters } = server.status()
       const agreeing = [server.id, ...file.reporters(run, code)]
       if (2 * voters.filter((id) => agreeing.includes(id)).length > voters.length) return
-      await delay(lookEveryMs)
+      await sleep(file.runtime, lookEveryMs)
     }
   }
   const runs = new Map<string, ReturnType<typeof createHash>>()
@@ -65,13 +66,13 @@ export function keepComparing(
     propose(calls, ['report', run, server.id, hash.digest('hex'), members], endless).catch(() => {})
   }
   let position: Position = ['']
-  const timer = setInterval(async () => {
+  const stop = repeat(file.runtime, compareEveryMs, async () => {
     // After a repair, the new file has its own timers.
-    if (file.isClosed) return clearInterval(timer)
+    if (file.isClosed) return stop()
     if (server.status().role !== 'leader') return
     position = (await comparePart(calls, position, '').catch(() => position)) ?? ['']
-  }, compareEveryMs).unref()
-  server.on('closed', () => clearInterval(timer))
+  })
+  server.on('closed', stop)
   return keepAnnouncing(calls, server, file)
 }
 
@@ -103,21 +104,25 @@ function keepAnnouncing(
     isRunning = false
   }
   const first = announce([]).then(ended)
-  const timer = setInterval(() => {
-    if (file.isClosed) return clearInterval(timer)
+  const stop = repeat(file.runtime, announceEveryMs, () => {
+    if (file.isClosed) return stop()
     if (isRunning) return
     isRunning = true
     check().then(ended, ended)
-  }, announceEveryMs).unref()
-  server.on('closed', () => clearInterval(timer))
+  })
+  server.on('closed', stop)
   return first
 }
 
 /** Resolves if all members have the same content. */
-export async function compareMembers(calls: DiskCalls, settings: Limits): Promise<void> {
+export async function compareMembers(
+  calls: DiskCalls,
+  settings: Limits,
+  clock: CallClock,
+): Promise<void> {
   const { timeoutMs } = settings
   const compareFrom = async (table: string, waitMs: number): Promise<string[]> =>
-    missingOf(calls, await runChecksums(calls, [table], settings), waitMs, settings)
+    missingOf(calls, await runChecksums(calls, [table], settings), waitMs, settings, clock)
   // A member that is far behind gets a snapshot, and skips entries. So empty runs find it first.
   let missing = await compareFrom(noTable, Math.min(firstWaitMs, timeoutMs))
   for (let waitedMs = firstWaitMs; missing.length > 0 && waitedMs < timeoutMs; waitedMs *= 2) {
@@ -135,17 +140,18 @@ async function missingOf(
   run: string,
   waitMs: number,
   settings: Limits,
+  clock: CallClock,
 ): Promise<string[]> {
   const sql = `SELECT json_group_array(member), members FROM _kontiki_reports
     WHERE run = ? GROUP BY sum`
   const query = encode([sql, [run], false, queryTimeoutMsMax])
   const namesOf = (json: unknown): string[] => JSON.parse(String(json)).sort()
-  for (const deadline = performance.now() + waitMs; ; await delay(lookEveryMs)) {
+  for (const deadline = clock.now() + waitMs; ; await sleep(clock, lookEveryMs)) {
     const [, rows] = decodeResponse(await calls.query(query, settings)) as PackedTable
     const groups = rows.map(([names]) => namesOf(names))
     const members = namesOf(rows[0]?.[1] ?? '["any member"]')
     const missing = members.filter((id) => !groups.flat().includes(id))
-    if (missing.length > 0 && performance.now() < deadline) continue
+    if (missing.length > 0 && clock.now() < deadline) continue
     if (groups.length <= 1) return missing
     const contents = groups.map((ids) => ids.join(', ')).sort()
     throw new SqlError('DIVERGED', `these members have different contents: ${contents.join('; ')}`)

@@ -13,7 +13,7 @@ import { join } from 'node:path'
 import { type DiskBatch, type DiskState, KontikiError } from 'kontiki'
 import { assert } from 'kontiki/internal/base/assert.js'
 import { renameDurably, syncFile, withDescriptors } from 'kontiki/internal/disk'
-import { onAbort, packageFile, warnOnce } from 'kontiki/internal/library'
+import { onAbort, warnOnce } from 'kontiki/internal/library'
 import { describeBuild } from '../engine/builds.ts'
 import type { Position } from '../engine/checksum.ts'
 import { decodeCommand, decodeQuery, type Query } from '../engine/commands.ts'
@@ -22,6 +22,7 @@ import { Engine, ownTables } from '../engine/engine.ts'
 import { codeOf, isDoubtful, SqlError } from '../engine/errors.ts'
 import { readBuilds } from '../engine/notes.ts'
 import { isRequest } from '../engine/requests.ts'
+import { type Runtime, realRuntime } from '../engine/runtime.ts'
 import {
   encode,
   encodeError,
@@ -30,7 +31,7 @@ import {
   type PackedTable,
   resultBytesMax,
 } from '../engine/values.ts'
-import { HelperPool } from './helper-pool.ts'
+import { type Helper, HelperPool, helperProcesses } from './helper-pool.ts'
 import { JobQueue, withSystemCode } from './job-queue.ts'
 import { fileSettings, walBytesMax } from './jobs.ts'
 import { QueryGate } from './query-gate.ts'
@@ -47,7 +48,11 @@ const chunkBytes = 256 * 1024
 /** One sync of gigabytes would keep the disk from the log, and from the event loop's reads. */
 const unsyncedBytesMax = 16 * 1024 * 1024
 
-type FileSettings = Omit<DatabaseDefinition, 'migrations'>
+interface FileSettings extends Omit<DatabaseDefinition, 'migrations'> {
+  readonly runtime?: Runtime | undefined
+  /** Starts a helper for the file at a path. Default: a child process. */
+  readonly startHelper?: (path: string) => Helper
+}
 
 interface Generation {
   readonly number: number
@@ -66,6 +71,8 @@ export class DatabaseFile implements DiskState {
   confirmFailure: (index: number, code: string) => Promise<void> = async () => {}
   /** Answers the requests for turns and trials. */
   readonly requests: RequestServer
+  readonly runtime: Runtime
+  readonly #startHelper: (path: string) => Helper
   readonly #directory: string
   readonly #settings: FileSettings
   #current: Generation
@@ -74,7 +81,7 @@ export class DatabaseFile implements DiskState {
   readonly #syncs = new JobQueue()
   /** Queries wait for these confirmations, because this copy may lack a write that others have. */
   readonly #doubts = new JobQueue()
-  readonly #queries = new QueryGate()
+  readonly #queries: QueryGate
   /** A snapshot reads the file, so no checkpoint may change it. */
   #isPinned = false
   #checkpointAtBytes = walBytesMax
@@ -90,7 +97,9 @@ export class DatabaseFile implements DiskState {
 
   constructor(directory: string, settings: FileSettings) {
     // Throws in a bundle, which has neither the driver nor the program of the helpers.
-    packageFile(import.meta.url, '../../dist/index.js', 'kontiki/sqlite')
+    this.#startHelper = settings.startHelper ?? helperProcesses(settings.driver)
+    this.runtime = settings.runtime ?? realRuntime
+    this.#queries = new QueryGate(this.runtime)
     this.#directory = directory
     this.#settings = settings
     const names = readdirSync(directory)
@@ -105,6 +114,7 @@ export class DatabaseFile implements DiskState {
     this.#current = this.#open(number)
     this.requests = new RequestServer({
       ...settings,
+      runtime: this.runtime,
       directory,
       current: () => {
         this.#checkOpen()
@@ -341,7 +351,8 @@ export class DatabaseFile implements DiskState {
       throw withSystemCode(error)
     }
     const inode = statSync(path).ino
-    return { number, path, inode, engine, helpers: new HelperPool(path, this.#settings.driver) }
+    const helpers = new HelperPool(() => this.#startHelper(path), this.runtime)
+    return { number, path, inode, engine, helpers }
   }
 
   async #replace(): Promise<void> {
@@ -373,11 +384,11 @@ export class DatabaseFile implements DiskState {
   async #applyInHelper({ commands, features }: DiskBatch): Promise<Uint8Array[]> {
     const { helpers } = this.#current
     const [first] = commands as [DiskBatch['commands'][number]]
-    const timer = setTimeout(() => {
+    const cancelTimer = this.runtime.after(longWriteMs, () => {
       const advice = 'if it is endless, see skipEntry in docs/guide/sqlite.md'
       const text = `the write at entry ${first.index} has run for ${longWriteMs} ms; ${advice}`
       warnOnce('KONTIKI_LONG_WRITE', text)
-    }, longWriteMs)
+    })
     try {
       const command = decodeCommand(first.command)
       if (command[0] !== 'import') {
@@ -394,7 +405,7 @@ export class DatabaseFile implements DiskState {
       // If the helper crashes whatever it runs, this job fails too, and the server stops.
       return [await helpers.run(['storeCrash', first])]
     } finally {
-      clearTimeout(timer)
+      cancelTimer()
       if (!this.#isClosed) {
         this.#current.engine.connection.refresh()
         this.#countMigrations(this.#current.engine)
@@ -413,10 +424,9 @@ export class DatabaseFile implements DiskState {
     const timeoutMs = Math.min(query[3], queryTimeoutMsMax)
     const stop = new AbortController()
     const late = `the query was stopped after ${timeoutMs} ms`
-    const timer = setTimeout(
-      () => stop.abort(new KontikiError('TIMEOUT', 'notApplied', late)),
-      timeoutMs,
-    )
+    const cancelTimer = this.runtime.after(timeoutMs, () => {
+      stop.abort(new KontikiError('TIMEOUT', 'notApplied', late))
+    })
     const aborted = (): void =>
       stop.abort(new KontikiError('ABORTED', 'notApplied', 'the query was aborted', signal?.reason))
     const stopListening = onAbort(signal, aborted)
@@ -431,7 +441,7 @@ export class DatabaseFile implements DiskState {
       if (current === this.#current || stop.signal.aborted) throw error
       return this.read(query, bytesMax, signal)
     } finally {
-      clearTimeout(timer)
+      cancelTimer()
       stopListening()
     }
   }

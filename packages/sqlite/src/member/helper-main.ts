@@ -1,14 +1,10 @@
 /** The program of a helper process: it runs the jobs of its server, one at a time. */
+import { dirname } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import type { DriverName } from '../engine/driver.ts'
 import { Engine } from '../engine/engine.ts'
-import { codeOf, SqlError } from '../engine/errors.ts'
-import { Jobs } from './jobs.ts'
-import { TrialJobs } from './trial-jobs.ts'
-
-export type Reply =
-  | { readonly value: unknown }
-  | { readonly code: string | undefined; readonly message: string; readonly isShared: boolean }
+import type { SqlError } from '../engine/errors.ts'
+import { HelperJobs, type Reply } from './helper-jobs.ts'
 
 /** Other code uses the same channel, so each message has a mark, and each job a number. */
 export interface ToHelper {
@@ -43,28 +39,19 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => {
 // Closing the connection could write to the database after the next server has opened it.
 for (const end of ['disconnect', 'error']) process.on(end, die)
 
-let owners: [Jobs, TrialJobs] | undefined
-
-function runJob(name: string, args: unknown[]): unknown {
-  if (owners === undefined) {
-    const engine = new Engine(path, { role: 'helper', driver })
-    owners = [new Jobs(engine), new TrialJobs(engine)]
-  }
-  const owner = owners[name in owners[0] ? 0 : 1]
-  return Reflect.apply(Reflect.get(owner, name), owner, args)
-}
+const jobs = new HelperJobs(() => {
+  const engine = new Engine(path, { role: 'helper', driver })
+  // A sort can exceed the memory, and only the data directory is certainly writable. This pragma
+  // applies to the whole process, which is why the server's own connection does not use it.
+  const folder = dirname(path).replaceAll("'", "''")
+  engine.connection.driver.exec(
+    `PRAGMA temp_store = FILE; PRAGMA temp_store_directory = '${folder}'`,
+  )
+  return engine
+})
 
 process.on('message', (received: ToHelper | null) => {
   if (received?.kontiki !== 'job') return
-  const [name, ...args] = received.job
-  let reply: Reply
-  try {
-    reply = { value: runJob(name as string, args) }
-  } catch (error) {
-    const { code, message } = error as SqlError
-    const isShared = error instanceof SqlError
-    reply = { code: isShared ? code : (codeOf(error) ?? code), message, isShared }
-  }
-  send({ kontiki: 'reply', number: received.number, reply })
+  send({ kontiki: 'reply', number: received.number, reply: jobs.run(received.job) })
 })
 send({ kontiki: 'ready' })

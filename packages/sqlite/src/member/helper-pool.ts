@@ -3,10 +3,10 @@
  * end of its process can stop a running statement.
  */
 
-import { packageFile } from 'kontiki/internal/library'
+import { type CallClock, packageFile } from 'kontiki/internal/library'
 import type { DriverName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
-import type { Reply } from './helper-main.ts'
+import type { Reply } from './helper-jobs.ts'
 import { HelperProcess } from './helper-process.ts'
 import type { Jobs } from './jobs.ts'
 import type { TrialJobs } from './trial-jobs.ts'
@@ -26,25 +26,28 @@ export interface LentProcess {
 const queriesMax = 4
 const idleMs = 60_000
 
+export type Helper = Pick<HelperProcess, keyof HelperProcess>
+
+/** Returns the function that starts the helper processes of a file. Throws in a bundle. */
+export function helperProcesses(driver?: DriverName): (path: string) => Helper {
+  // This path also leads from the sources to the compiled program.
+  const program = packageFile(import.meta.url, '../../dist/member/helper-main.js', 'kontiki/sqlite')
+  return (path) => new HelperProcess(program, [path, String(process.pid), driver ?? ''])
+}
+
 export class HelperPool {
-  /** This path also leads from the sources to the compiled program. */
-  readonly #program = packageFile(
-    import.meta.url,
-    '../../dist/member/helper-main.js',
-    'kontiki/sqlite',
-  )
-  readonly #path: string
-  readonly #driver: DriverName | undefined
-  readonly #all = new Set<HelperProcess>()
-  readonly #idle = new Map<HelperProcess, NodeJS.Timeout>()
-  readonly #reading = new Set<HelperProcess>()
+  readonly #create: () => Helper
+  readonly #clock: CallClock
+  readonly #all = new Set<Helper>()
+  readonly #idle = new Map<Helper, () => void>()
+  readonly #reading = new Set<Helper>()
   readonly #waiting = new Set<() => void>()
   #queries = 0
   #isClosed = false
 
-  constructor(path: string, driver?: DriverName) {
-    this.#path = path
-    this.#driver = driver
+  constructor(create: () => Helper, clock: CallClock) {
+    this.#create = create
+    this.#clock = clock
   }
 
   /** Runs a job at once, and a second time if its helper is killed. The signal ends it. */
@@ -114,13 +117,15 @@ export class HelperPool {
     return reply
   }
 
-  #makeIdle(child: HelperProcess): void {
+  #makeIdle(child: Helper): void {
     if (!child.isUsable) return
-    const timer = setTimeout(() => this.#take(child).kill(), idleMs)
-    this.#idle.set(child, timer.unref())
+    this.#idle.set(
+      child,
+      this.#clock.after(idleMs, () => this.#take(child).kill(), true),
+    )
   }
 
-  #takeAny(): HelperProcess {
+  #takeAny(): Helper {
     if (this.#isClosed) throw new Error('the database is closed')
     return this.#take([...this.#idle.keys()].at(-1) ?? this.#start())
   }
@@ -138,15 +143,14 @@ export class HelperPool {
     })
   }
 
-  #take(child: HelperProcess): HelperProcess {
-    clearTimeout(this.#idle.get(child))
+  #take(child: Helper): Helper {
+    this.#idle.get(child)?.()
     this.#idle.delete(child)
     return child
   }
 
-  #start(): HelperProcess {
-    const args = [this.#path, String(process.pid), this.#driver ?? '']
-    const child = new HelperProcess(this.#program, args)
+  #start(): Helper {
+    const child = this.#create()
     this.#all.add(child)
     void child.ended.then(() => this.#all.delete(this.#take(child)))
     return child

@@ -4,7 +4,8 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { hasCode } from 'kontiki/internal/disk'
 import { onAbort, warnOnce } from 'kontiki/internal/library'
-import type { FromHelper, Reply, ToHelper } from './helper-main.ts'
+import type { Reply } from './helper-jobs.ts'
+import type { FromHelper, ToHelper } from './helper-main.ts'
 
 /** The system lacks descriptors, processes or memory for now. */
 const shortages = ['EMFILE', 'ENFILE', 'EAGAIN', 'ENOMEM']

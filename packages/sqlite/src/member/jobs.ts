@@ -1,6 +1,5 @@
 /** The work that a server leaves to a helper process, because it could block the event loop. */
 import { appendFileSync, closeSync, fsyncSync, openSync, rmSync, writeFileSync } from 'node:fs'
-import { dirname } from 'node:path'
 import { decodeCommand, type Query } from '../engine/commands.ts'
 import { Connection } from '../engine/connection.ts'
 import { type Driver, lockTimeoutMs, openDriver } from '../engine/driver.ts'
@@ -36,12 +35,6 @@ export class Jobs {
     this.#engine = engine
     // Each write of another process empties the cache, so a small one is enough.
     engine.connection.driver.exec(`${fileSettings}; PRAGMA cache_size = -4000`)
-    // A sort can exceed the memory, and only the data directory is certainly writable. This pragma
-    // applies to the whole process, which is why the server's own connection does not use it.
-    const folder = dirname(engine.connection.path).replaceAll("'", "''")
-    engine.connection.driver.exec(
-      `PRAGMA temp_store = FILE; PRAGMA temp_store_directory = '${folder}'`,
-    )
   }
 
   apply(entry: Entry, features: Work['features']): Uint8Array {
@@ -57,6 +50,11 @@ export class Jobs {
   }
 
   read([sql, params, isFirstOnly]: Query, bytesMax: number): PackedTable {
+    if (this.#engine.runtime.isSimulated) {
+      // Only this connection has the simulated time of day, and can limit the work of a query.
+      this.#engine.connection.refresh()
+      return this.#engine.read(sql, params, isFirstOnly, bytesMax) as PackedTable
+    }
     const { path, driverName } = this.#engine.connection
     this.#reader ??= new Connection(path, driverName, 'queries')
     const connection = this.#reader

@@ -1,25 +1,30 @@
 /** The state machine of a database, and the route from a `Database` to its member. */
-import { setTimeout as delay } from 'node:timers/promises'
+
 import {
   type DiskCalls,
   type DiskMachine,
+  type DiskMachineDefinition,
   type DiskMember,
   type DiskServerSettings,
   defineDiskMachine,
   type KontikiServer,
 } from 'kontiki'
 import { defaultClientOptions } from 'kontiki/internal/client'
-import { parseValues } from 'kontiki/internal/library'
-import { activationPauseMs } from '../client/database.ts'
+import { parseValues, sleep } from 'kontiki/internal/library'
+import { activationPauseMs, Database } from '../client/database.ts'
 import { countDown, type Route, within } from '../client/route.ts'
 import { checkDefinition, type DatabaseDefinition } from '../engine/definition.ts'
 import { databaseFeatures } from '../engine/features.ts'
+import { type Runtime, realRuntime } from '../engine/runtime.ts'
 import { compareMembers, keepComparing } from './comparison.ts'
 import { DatabaseFile } from './database-file.ts'
 
 export type MemberSettings = Omit<DiskServerSettings, 'machine'> & DatabaseDefinition
 
 type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array>
+
+/** The definition of each database, by that of its state machine. Simulations need it. */
+export const definitions: WeakMap<object, DatabaseDefinition> = new WeakMap()
 
 /** The size of a result that a member reads from its own copy. */
 const ownResultBytesMax = 32 * 1024 * 1024
@@ -58,7 +63,7 @@ export function machineOf<Calls>(
   opened?: (file: DatabaseFile) => void,
 ): DiskMachine<Calls> {
   checkDefinition(definition)
-  return defineDiskMachine({
+  const machine: DiskMachineDefinition<Calls> = {
     version: 1,
     features: databaseFeatures(definition.procedures ?? {}),
     open(directory) {
@@ -67,13 +72,26 @@ export function machineOf<Calls>(
       return file
     },
     calls,
+  }
+  definitions.set(machine, definition)
+  return defineDiskMachine(machine)
+}
+
+/** Returns the state machine of a database beside the store. */
+export function databaseOf(
+  definition: DatabaseDefinition,
+  runtime: Runtime = realRuntime,
+): DiskMachine<Database> {
+  const { migrations = [] } = definition
+  return machineOf(definition, (raw, member, timeoutMs) => {
+    return new Database(routeOf(raw, { ...definition, runtime }, timeoutMs, member), migrations)
   })
 }
 
 /** Returns the route of a database. With a member, the database reads that member's copy. */
 export function routeOf(
   calls: DiskCalls & Pick<Route, 'ready'>,
-  { procedures = {} }: DatabaseDefinition,
+  { procedures = {}, runtime = realRuntime }: DatabaseDefinition & { readonly runtime?: Runtime },
   timeoutMs: number = defaultClientOptions.timeoutMs,
   member?: DiskMember,
 ): Route {
@@ -81,9 +99,11 @@ export function routeOf(
     ...(calls.ready && { ready: calls.ready.bind(calls) }),
     propose: (command, settings) => calls.propose(command, settings),
     query: (query, settings) => calls.query(query, settings),
-    compare: (settings) => compareMembers(calls, settings),
-    pauseFor: (name) => (Object.hasOwn(procedures, name) ? delay(activationPauseMs) : undefined),
+    compare: (settings) => compareMembers(calls, settings, runtime),
+    pauseFor: (name) =>
+      Object.hasOwn(procedures, name) ? sleep(runtime, activationPauseMs) : undefined,
     timeoutMs,
+    runtime,
   }
   return member === undefined ? route : withOwnCopy(route, member)
 }
@@ -107,7 +127,13 @@ function withOwnCopy(route: Route, member: DiskMember): Route {
       const left = countDown(route, settings)
       await ready?.(settings)
       const { timeoutMs, signal } = left()
-      await within(announced, timeoutMs, signal, 'this member has not announced its SQLite yet')
+      await within(
+        route,
+        announced,
+        timeoutMs,
+        signal,
+        'this member has not announced its SQLite yet',
+      )
     }
     Object.assign(route, { ready: readyAndAnnounced })
   })

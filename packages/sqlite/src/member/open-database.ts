@@ -11,7 +11,7 @@ import { checkNames } from 'kontiki/internal/base/options.js'
 import { parseValues } from 'kontiki/internal/library'
 import { Database } from '../client/database.ts'
 import { type DatabaseDefinition, definitionNames } from '../engine/definition.ts'
-import { machineOf, openMember, routeOf } from './member.ts'
+import { databaseOf, machineOf, openMember, routeOf } from './member.ts'
 import { openInThread } from './thread.ts'
 
 /** The settings of `openDatabase`: those of `openServer`, and the definition. */
@@ -103,10 +103,7 @@ export function connectDatabase(settings: DatabaseClientSettings): DatabaseClien
  */
 export function defineDatabase(definition: DatabaseDefinition = {}): DiskMachine<Database> {
   checkNames('defineDatabase', definition, definitionNames)
-  const { migrations = [] } = definition
-  return machineOf(definition, (raw, member, timeoutMs) => {
-    return new Database(routeOf(raw, definition, timeoutMs, member), migrations)
-  })
+  return databaseOf(definition)
 }
 
 function closing(db: Database, owner: { close(): Promise<void> }): DatabaseClient {

@@ -3,11 +3,13 @@
  * query reads it, and queries that overlap would let the log grow without limit.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
+import { type CallClock, waitAtMost } from 'kontiki/internal/library'
 
 /** The least time for which new queries wait, so that the running ones can end. */
 const patienceMsMin = 250
 
 export class QueryGate {
+  readonly #clock: CallClock
   #running = 0
   /** The duration of the longest query since the last gap. */
   #longestMs = 0
@@ -15,19 +17,23 @@ export class QueryGate {
   #closed: Promise<void> | null = null
   #onIdle: () => void = () => {}
 
+  constructor(clock: CallClock) {
+    this.#clock = clock
+  }
+
   get isClosed(): boolean {
     return this.#closed !== null
   }
 
   /** Runs a query when the gate is open, or after `waitMsMax`. */
   async pass<Result>(query: () => Promise<Result>, waitMsMax: number): Promise<Result> {
-    if (this.#closed !== null) await endOrTimeout(this.#closed, waitMsMax)
-    const startMs = performance.now()
+    if (this.#closed !== null) await waitAtMost(this.#clock, waitMsMax, this.#closed)
+    const startMs = this.#clock.now()
     this.#running += 1
     try {
       return await query()
     } finally {
-      this.#longestMs = Math.max(this.#longestMs, performance.now() - startMs)
+      this.#longestMs = Math.max(this.#longestMs, this.#clock.now() - startMs)
       if (--this.#running === 0) this.#onIdle()
     }
   }
@@ -42,7 +48,8 @@ export class QueryGate {
       this.#onIdle = resolve
       if (this.#running === 0) resolve()
     })
-    const ended = endOrTimeout(idle, Math.max(patienceMsMin, 2 * this.#longestMs)).then(() => {
+    const patienceMs = Math.max(patienceMsMin, 2 * this.#longestMs)
+    const ended = waitAtMost(this.#clock, patienceMs, idle).then(() => {
       if (this.#running === 0) this.#longestMs = 0
       return job()
     })
@@ -52,15 +59,4 @@ export class QueryGate {
     this.#closed = ended.then(open, open)
     return ended
   }
-}
-
-/** Resolves when the promise does, or after the timeout. */
-function endOrTimeout(promise: Promise<unknown>, timeoutMs: number): Promise<void> {
-  return new Promise((resolve) => {
-    const timer = setTimeout(resolve, timeoutMs)
-    void promise.then(() => {
-      clearTimeout(timer)
-      resolve()
-    })
-  })
 }

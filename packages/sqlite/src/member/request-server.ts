@@ -42,10 +42,10 @@ export class RequestServer {
       case 'take':
         return this.#take(request[1], request[2])
       case 'keep':
-        this.#turns.keep(request[1], performance.now())
+        this.#turns.keep(request[1], this.#host.runtime.now())
         return null
       case 'leave':
-        this.#turns.leave(request[1], performance.now())
+        this.#turns.leave(request[1], this.#host.runtime.now())
         this.#wakeHolder()
         this.trials.end(request[1])
         return null
@@ -54,7 +54,7 @@ export class RequestServer {
         return null
       case 'judge':
         return estimate(
-          this.#host.current().engine.connection,
+          this.#host.current().engine,
           request[1],
           request[2],
           this.#host.trialTimeoutMs,
@@ -72,23 +72,27 @@ export class RequestServer {
 
   async #take(ticket: Ticket, isWrite: boolean): Promise<TurnAnswer> {
     if (!this.isLeader()) return 'notLeader'
-    if (!this.#turns.take(ticket, isWrite, performance.now())) {
+    if (!this.#turns.take(ticket, isWrite, this.#host.runtime.now())) {
       this.#wakeHolder()
       await this.#wait(ticket)
       if (this.#turns.holder !== ticket) return 'wait'
     }
-    return [this.#host.index(), Date.now(), isHeld(this.#host.current().engine.connection)]
+    return [
+      this.#host.index(),
+      this.#host.runtime.date(),
+      isHeld(this.#host.current().engine.connection),
+    ]
   }
 
   #wait(ticket: Ticket): Promise<void> {
     this.#waiting.get(ticket)?.()
     return new Promise((resolve) => {
       const wake = (): void => {
-        clearTimeout(timer)
+        cancelTimer()
         this.#waiting.delete(ticket)
         resolve()
       }
-      const timer = setTimeout(wake, askEveryMs)
+      const cancelTimer = this.#host.runtime.after(askEveryMs, wake)
       this.#waiting.set(ticket, wake)
     })
   }

@@ -28,7 +28,9 @@ export async function openInThread(
       given?: unknown,
     ): Promise<never> => {
       const answer = thread.call<Uint8Array>(name, signal, given)
-      return decodeResponse(await within(answer, Infinity, signal, 'the call was aborted')) as never
+      return decodeResponse(
+        await within(route, answer, Infinity, signal, 'the call was aborted'),
+      ) as never
     }
     Object.assign(route, {
       read: (query, signal): Promise<PackedTable> => call('read', signal, encode(query)),

@@ -7,6 +7,7 @@ import { Trial, type TrialEnd } from '../engine/trial.ts'
 export class TrialJobs {
   readonly #engine: Engine
   #trial: Trial
+  #copy: Engine | null = null
 
   constructor(engine: Engine) {
     this.#engine = engine
@@ -20,7 +21,12 @@ export class TrialJobs {
     // The copy need not survive a crash. Unlike VACUUM, VACUUM INTO keeps all rowids.
     driver.exec('PRAGMA synchronous = OFF')
     driver.prepare('VACUUM INTO ?').run(path)
-    const copy = new Engine(path, { role: 'helper', driver: driverName })
+    const copy = new Engine(path, {
+      role: 'helper',
+      driver: driverName,
+      runtime: this.#engine.runtime,
+    })
+    this.#copy = copy
     copy.connection.driver.exec('PRAGMA synchronous = OFF')
     this.#trial = new Trial(copy)
   }
@@ -31,5 +37,10 @@ export class TrialJobs {
 
   endTrial(): void {
     this.#trial.end()
+  }
+
+  close(): void {
+    this.#copy?.connection.close()
+    this.#engine.connection.close()
   }
 }

@@ -6,20 +6,22 @@
  * - A running statement gets a time of grace. Then its helper is killed, and the client asks for a
  *   trial in a copy of the file, where the statement delays nothing.
  */
-import { randomUUID } from 'node:crypto'
+
 import { readdirSync, rmSync, statSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises'
+import { sleep } from 'kontiki/internal/library'
 import type { DriverName } from '../engine/driver.ts'
 import { Engine } from '../engine/engine.ts'
 import type { Place, Ticket, TrialRequest } from '../engine/requests.ts'
+import type { Runtime } from '../engine/runtime.ts'
 import { Trial, type TrialEnd } from '../engine/trial.ts'
 import type { HelperPool, LentProcess } from './helper-pool.ts'
 
 /** What trials use of a server's copy of the database. */
 export interface TrialHost {
   readonly directory: string
+  readonly runtime: Runtime
   readonly driver?: DriverName | undefined
   readonly trialTimeoutMs?: number | undefined
   /** The file of the database, which a restore or an import replaces. */
@@ -55,8 +57,8 @@ class Session {
   /** Whether something waits for the lock that this session has or is about to get. */
   isInTheWay = false
   spentMs = 0
-  /** Ends the session after its time of grace, or when it is idle. */
-  timer: NodeJS.Timeout | undefined
+  /** Cancels the timer that ends the session after its time of grace, or when it is idle. */
+  cancelTimer = (): void => {}
 
   constructor(ticket: Ticket, place: Place) {
     this.ticket = ticket
@@ -130,8 +132,11 @@ export class Trials {
 
   async #answer(session: Session, request: TrialRequest): Promise<TrialEnd> {
     const timeoutMs = Math.min(request[3], 2 ** 31 - 1)
-    const timer = setTimeout(() => this.#close(session, late(session, timeoutMs)), timeoutMs)
-    clearTimeout(session.timer)
+    const { runtime } = this.#host
+    const cancelTimer = runtime.after(timeoutMs, () =>
+      this.#close(session, late(session, timeoutMs)),
+    )
+    session.cancelTimer()
     const work = this.#work(session, request).catch((error): TrialEnd => {
       // A helper that was killed from outside is replaced once.
       if (error.code === 'SIGKILL' && this.#killed !== session.ticket && !session.isClosed) {
@@ -142,12 +147,12 @@ export class Trials {
       return ['fatal', code, `the trial has failed on its server: ${error.message}`, null]
     })
     const end = await Promise.race([session.interrupted, work])
-    clearTimeout(timer)
-    clearTimeout(session.timer)
+    cancelTimer()
+    session.cancelTimer()
     session.request = null
     const goesOn = (end[0] === 'result' || end[0] === 'failed') && !session.isInTheWay
     if (!goesOn) this.#close(session)
-    else session.timer = setTimeout(() => this.#close(session), idleMs).unref()
+    else session.cancelTimer = runtime.after(idleMs, () => this.#close(session), true)
     return end
   }
 
@@ -156,26 +161,28 @@ export class Trials {
       await (session.place === 'copy' ? this.#openCopy(session) : this.#openInFile(session))
     }
     if (session.isClosed || session.run === null) return ['again', session.place]
-    const { trialTimeoutMs = defaultTrialTimeoutMs } = this.#host
+    const { trialTimeoutMs = defaultTrialTimeoutMs, runtime } = this.#host
     const leftMs = Math.min(trialTimeoutMs - session.spentMs, 2 ** 31 - 1)
     const tooLong = (): void => this.#close(session, tooMuchWork('trialTimeoutMs', trialTimeoutMs))
-    const timer = setTimeout(tooLong, Math.max(1, leftMs))
-    const startedAt = performance.now()
+    const cancelTimer = runtime.after(Math.max(1, leftMs), tooLong)
+    const startedAt = runtime.now()
     session.isRunning = true
     if (session.isInTheWay) this.#startGrace(session)
     try {
       return await session.run(request)
     } finally {
-      clearTimeout(timer)
+      cancelTimer()
       session.isRunning = false
-      session.spentMs += performance.now() - startedAt
+      session.spentMs += runtime.now() - startedAt
     }
   }
 
   #startGrace(session: Session): void {
     const bytes = statSync(this.#host.current().path, { throwIfNoEntry: false })?.size ?? 0
     const graceMs = Math.min(Math.max(bytes / copiedBytesPerMs, graceMsMin), graceMsMax)
-    session.timer = setTimeout(() => this.#close(session, ['again', 'copy']), graceMs)
+    session.cancelTimer = this.#host.runtime.after(graceMs, () =>
+      this.#close(session, ['again', 'copy']),
+    )
   }
 
   /** Resolves when the session has the lock, or is closed. Only one session at a time asks. */
@@ -196,16 +203,17 @@ export class Trials {
         await returned
         this.#holder = null
         // Waiting entries are applied before the next trial takes the lock.
-        await nextTurn()
+        await new Promise<void>((resolve) => this.#host.runtime.soon(resolve))
       }
       this.#queueEnd = this.#queueEnd.then(hold).catch(failed)
     })
   }
 
   async #openCopy(session: Session): Promise<void> {
-    while (this.#copies >= copiesMax && !session.isClosed) await delay(graceMsMin)
+    const { runtime } = this.#host
+    while (this.#copies >= copiesMax && !session.isClosed) await sleep(runtime, graceMsMin)
     if (session.isClosed) return
-    const path = join(this.#host.directory, `${copyPrefix}${randomUUID()}`)
+    const path = join(this.#host.directory, `${copyPrefix}${runtime.newId()}`)
     this.#copies += 1
     session.cleanUps.push(async () => {
       this.#copies -= 1
@@ -216,8 +224,8 @@ export class Trials {
 
   #useOwnConnection(session: Session): void {
     if (this.#own === null) {
-      const { driver } = this.#host
-      const engine = new Engine(this.#host.current().path, { role: 'server', driver })
+      const { driver, runtime } = this.#host
+      const engine = new Engine(this.#host.current().path, { role: 'server', driver, runtime })
       engine.connection.driver.exec('PRAGMA cache_size = -4000')
       this.#own = { engine, trial: new Trial(engine) }
     }
@@ -240,7 +248,7 @@ export class Trials {
     if (session.isClosed) return
     session.isClosed = true
     session.interrupt(end)
-    clearTimeout(session.timer)
+    session.cancelTimer()
     this.#sessions.delete(session.ticket)
     const cleanUp = async (): Promise<void> => {
       // The lock must be returned even if an earlier step fails.

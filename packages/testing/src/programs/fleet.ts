@@ -4,8 +4,9 @@
  */
 import type { Milliseconds } from 'kontiki/internal/raft'
 import { firstQuotaBytes, type StoreMachine } from 'kontiki/internal/store'
-import type { TestServer } from '../sim/index.ts'
-import { SimulatedConnection, SimulatedMember, SimulatedProgram } from '../simulated-program.ts'
+import type { RunningHost, TestServer } from '../sim/index.ts'
+import { EmbeddedServer, SimulatedMember } from '../simulated-member.ts'
+import { SimulatedConnection, SimulatedProgram } from '../simulated-program.ts'
 import { Checks, Program } from './program.ts'
 import type { Stage } from './stage.ts'
 
@@ -69,7 +70,12 @@ export class Fleet {
     }
     const machine = machines.get(server.id) as StoreMachine
     this.#stage.addOldWorker(server)
-    const member = SimulatedMember.start(world, time, server, machine, limits)
+    const member = new SimulatedMember(
+      new EmbeddedServer(world, time, server.running as RunningHost),
+      machine,
+      limits,
+    )
+    server.program = member.server
     const program = new Program(this.#stage, this.checks, member, member.server)
     this.#programs.set(server.id, program)
     program.start(options.activities.filter(() => random.chance(1.5 / options.servers)))
@@ -77,7 +83,7 @@ export class Fleet {
 
   #startRemote(name: string): void {
     const { world, time, options, random } = this.#stage
-    const runtime = new SimulatedProgram(world, time, name)
+    const runtime = SimulatedProgram.connect(world, time, name)
     const program = new Program(this.#stage, this.checks, new SimulatedConnection(runtime), runtime)
     this.#programs.set(name, program)
     program.onMoment = (moment) => {

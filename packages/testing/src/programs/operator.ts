@@ -32,7 +32,7 @@ export class Operator {
   constructor(stage: Stage) {
     const { world, time } = stage
     this.#stage = stage
-    this.#connection = new SimulatedConnection(new SimulatedProgram(world, time, 'operator'))
+    this.#connection = new SimulatedConnection(SimulatedProgram.connect(world, time, 'operator'))
     this.#store = new Store(this.#connection, jsonCodec())
   }
 

@@ -14,7 +14,7 @@ import {
 } from 'kontiki/internal/base/bytes.js'
 import { finish } from 'kontiki/internal/base/steps.js'
 import type { Entry, LogIndex, ServerId } from 'kontiki/internal/raft'
-import type { Outcome, Runner } from 'kontiki/internal/state-machine'
+import { DiskRunner, type Outcome, type Runner } from 'kontiki/internal/state-machine'
 
 interface ExaminerParts {
   readonly id: ServerId
@@ -72,6 +72,8 @@ export class Examiner {
   look(index: LogIndex): void {
     this.#readOn()
     const { id, machine, agreement, guest } = this.#parts
+    // Equal databases can have different files, so checksums in the log compare them.
+    if (machine instanceof DiskRunner) return
     if (guest !== undefined && machine.features?.active == null) return
     for (const one of this.#guests) one.look(index)
     const chunks = [...machine.snapshot()].map((chunk) => chunk.slice())

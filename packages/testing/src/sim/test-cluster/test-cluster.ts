@@ -13,7 +13,8 @@ import {
   type ServerId,
 } from 'kontiki/internal/raft'
 import type { GivenServiceOptions, GivenSnapshotOptions } from 'kontiki/internal/replica'
-import { type ByteMachine, runnerOf } from 'kontiki/internal/state-machine'
+import { type ByteMachine, type Runner, runnerOf } from 'kontiki/internal/state-machine'
+import type { CrashKind } from '../disk/disk.ts'
 import type { HostSimulation } from '../hosts/sim-host.ts'
 import type { ServerLines } from '../network/server-lines.ts'
 import { ClusterProcess } from '../time/process.ts'
@@ -44,6 +45,15 @@ export interface TestClusterOptions {
   readonly makeMachine: (id: ServerId) => ByteMachine
   /** Creates a machine that is used only for comparison. */
   readonly anotherMachine: () => ByteMachine
+  /** Opens the files of a state machine on disk. The result is called when the process ends. */
+  readonly openFiles?: (
+    world: TestCluster,
+    server: TestServer,
+    machine: Runner,
+    process: ClusterProcess,
+  ) => (kind: CrashKind) => void
+  /** The time of day at the start, in milliseconds since 1970. Default: 0. */
+  readonly startDateMs?: number
   /** Receives a line for each event. */
   readonly trace: ((line: string) => void) | null
 }
@@ -96,6 +106,10 @@ export class TestCluster extends Simulation implements HostSimulation {
       this.problem(cause.message, cause)
       return true
     }
+  }
+
+  get startDateMs(): number {
+    return this.options.startDateMs ?? 0
   }
 
   server(id: ServerId): TestServer | null {

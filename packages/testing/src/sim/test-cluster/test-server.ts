@@ -6,6 +6,7 @@ import type { HostParts, HostPlan } from 'kontiki/internal/host'
 import type { SnapshotStore } from 'kontiki/internal/ports'
 import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
 import type { Replica } from 'kontiki/internal/replica'
+import { runnerOf } from 'kontiki/internal/state-machine'
 import {
   type ClusterRecord,
   type Founder,
@@ -54,6 +55,7 @@ export class TestServer extends SimHost {
   readonly #world: TestCluster
   readonly #random: Random
   #examiner: Examiner | null = null
+  #closeFiles: ((kind: CrashKind) => void) | undefined
   #logId: SegmentedLog['logId'] | null = null
 
   constructor(world: TestCluster, id: ServerId, random: Random) {
@@ -135,6 +137,9 @@ export class TestServer extends SimHost {
     const { machine, ...settings } = this.#plan()
     const examiner = world.examine(id, machine)
     this.#examiner = examiner
+    if (runnerOf(machine).diskRunners().size > 0) {
+      this.#closeFiles = world.options.openFiles?.(world, this, runnerOf(machine), process)
+    }
     return {
       plan: { ...settings, machine },
       servers: world.configuration.addresses,
@@ -161,6 +166,7 @@ export class TestServer extends SimHost {
 
   protected override ended(kind: CrashKind): void {
     this.#examiner = null
+    this.#closeFiles?.(kind)
     this.program?.crash(kind)
     this.program = null
   }

@@ -1,0 +1,32 @@
+/** The clocks and the unique names that a database uses. A simulation passes its own. */
+import { randomUUID } from 'node:crypto'
+import { type CallClock, realClock } from 'kontiki/internal/library'
+
+export interface Runtime extends CallClock {
+  /** Milliseconds since 1970. */
+  date(): number
+  /** Returns a name that no other process uses. */
+  newId(): string
+  /** Calls `action` after the events that are already waiting. */
+  soon(action: () => void): void
+  /** A simulated clock stands still during a statement, so estimates limit the work instead. */
+  readonly isSimulated: boolean
+}
+
+export const realRuntime: Runtime = {
+  ...realClock,
+  date: () => Date.now(),
+  newId: () => randomUUID(),
+  soon: (action) => void setImmediate(action),
+  isSimulated: false,
+}
+
+/** Calls `action` regularly in the background. Returns the function that stops the calls. */
+export function repeat(clock: CallClock, everyMs: number, action: () => void): () => void {
+  const tick = (): void => {
+    cancel = clock.after(everyMs, tick, true)
+    action()
+  }
+  let cancel = clock.after(everyMs, tick, true)
+  return () => cancel()
+}

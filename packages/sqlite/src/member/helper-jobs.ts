@@ -1,0 +1,39 @@
+/** Runs the jobs of one helper on one connection, and converts their errors to replies. */
+import type { Engine } from '../engine/engine.ts'
+import { codeOf, SqlError } from '../engine/errors.ts'
+import { Jobs } from './jobs.ts'
+import { TrialJobs } from './trial-jobs.ts'
+
+export type Reply =
+  | { readonly value: unknown }
+  | { readonly code: string | undefined; readonly message: string; readonly isShared: boolean }
+
+export class HelperJobs {
+  readonly #open: () => Engine
+  #owners: [Jobs, TrialJobs] | undefined
+
+  /** The first job calls `open`, so that a failure becomes the reply to that job. */
+  constructor(open: () => Engine) {
+    this.#open = open
+  }
+
+  run([name, ...args]: readonly unknown[]): Reply {
+    try {
+      if (this.#owners === undefined) {
+        const engine = this.#open()
+        this.#owners = [new Jobs(engine), new TrialJobs(engine)]
+      }
+      const owner = this.#owners[String(name) in this.#owners[0] ? 0 : 1]
+      return { value: Reflect.apply(Reflect.get(owner, String(name)), owner, args) }
+    } catch (error) {
+      const { code, message } = error as SqlError
+      const isShared = error instanceof SqlError
+      return { code: isShared ? code : (codeOf(error) ?? code), message, isShared }
+    }
+  }
+
+  /** Closes the connections, for a helper that is no process. */
+  close(): void {
+    this.#owners?.[1].close()
+  }
+}

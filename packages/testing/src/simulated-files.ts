@@ -1,0 +1,143 @@
+/**
+ * The databases of one simulated server. SQLite needs real files, so they are in a temporary
+ * directory. Their operations take no simulated time, but fail with the server's simulated disk.
+ */
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { openSimulated, type Runtime } from '@kontiki/sqlite/internal'
+import { type DefinedRunner, type DiskState, portOf } from 'kontiki/internal/library'
+import type { DiskPort, Done, Runner, StoredCommands } from 'kontiki/internal/state-machine'
+import type { CrashKind, SimHost } from './sim/index.ts'
+
+/** The contents of files, by their paths below a directory. */
+type Image = ReadonlyMap<string, Uint8Array>
+
+/** The directories to delete if the process ends with an open cluster. */
+const directories = new Set<string>()
+
+/** The space that a batch or a sync needs on the simulated disk. */
+const pageBytes = 4096
+
+export class SimulatedFiles {
+  /** Resolves when the files of all ended processes are closed and deleted. */
+  closed: Promise<unknown> = Promise.resolve()
+  readonly #disk: SimHost['disk']
+  /** Null while no process uses the files. They are then in `#written`. */
+  #open: { directory: string; states: DiskState[]; ending: AbortController } | null = null
+  #written: Image = new Map()
+  /** The files as of the last sync. */
+  #durable: Image = new Map()
+
+  constructor(disk: SimHost['disk']) {
+    this.#disk = disk
+  }
+
+  /** Opens the databases of a state machine. After an exception, call `close`. */
+  open(machine: Runner, runtime: Runtime): void {
+    const ending = new AbortController()
+    const open = { directory: unpack(this.#written), states: [] as DiskState[], ending }
+    const process = { runtime, ended: ending.signal, helperMs: () => this.#disk.syncMs() }
+    this.#open = open
+    for (const [name, runner] of machine.diskRunners() as Map<string, DefinedRunner>) {
+      const directory = join(open.directory, name || 'main')
+      mkdirSync(directory, { recursive: true })
+      const state = openSimulated(runner, directory, process)
+      open.states.push(state)
+      runner.open(this.#portOf(state, runtime, ending.signal), state.stored() as StoredCommands)
+      runner.opened(state)
+    }
+  }
+
+  /** Keeps the files as a crash leaves them. A power failure may undo all unsynced writes. */
+  close(kind: CrashKind): void {
+    if (this.#open === null) return
+    const { directory, states, ending } = this.#open
+    const isUndone = kind === 'power' && this.#disk.random.chance(0.5)
+    this.#written = isUndone ? this.#durable : pack(directory)
+    this.#open = null
+    ending.abort()
+    const closings = [this.closed, ...states.map((state) => state.close())]
+    this.closed = Promise.allSettled(closings).then(() => remove(directory))
+  }
+
+  /** Throws if a database finds that its files are gone. */
+  check(): void {
+    for (const state of this.#open?.states ?? []) state.check?.()
+  }
+
+  /** Passes the paths of all files to a function that changes the files for good. */
+  change<Result>(action: (paths: readonly string[]) => Result): Result {
+    const directory = this.#open?.directory ?? unpack(this.#written)
+    const result = action(namesIn(directory).map((name) => join(directory, name)))
+    this.#written = this.#durable = pack(directory)
+    if (this.#open === null) remove(directory)
+    return result
+  }
+
+  #portOf(state: DiskState, runtime: Runtime, ended: AbortSignal): DiskPort {
+    const disk = this.#disk
+    // An answer is an event of the process, which may be paused or gone by then.
+    const inProcess = <Value>(done: Done<Value>, isSync = false): Done<Value> => {
+      return (end) => {
+        if (ended.aborted || this.#open === null) return
+        if (isSync && 'value' in end) this.#durable = pack(this.#open.directory)
+        runtime.soon(() => done(end))
+      }
+    }
+    const fails = (done: Done<never>): boolean => {
+      const code = disk.lacks(pageBytes) ? 'ENOSPC' : disk.takeFailure() ? 'EIO' : null
+      if (code !== null) done({ error: disk.error(code, 'in the database') })
+      return code !== null
+    }
+    const port = portOf(state, async () => ended.throwIfAborted())
+    return {
+      ...port,
+      apply: (batch, done) => fails(done) || port.apply(batch, inProcess(done)),
+      query: (query, done) => port.query(query, inProcess(done)),
+      sync: (index, done) => fails(done) || port.sync(index, inProcess(done, true)),
+      snapshot: (done) => port.snapshot(inProcess(done, true)),
+      restore: (chunks, done) => port.restore(chunks, inProcess(done, true)),
+      stamp: () => {
+        const seed = Uint8Array.from({ length: 16 }, () => disk.random.integer(0, 255))
+        return { dateMs: runtime.date(), seed }
+      },
+    }
+  }
+}
+
+/** Leaves out the shared memory, which SQLite builds again from the write-ahead log. */
+function namesIn(directory: string): string[] {
+  const names = readdirSync(directory).flatMap((folder) => {
+    return readdirSync(join(directory, folder)).map((name) => join(folder, name))
+  })
+  return names.filter((name) => !name.endsWith('-shm')).sort()
+}
+
+function pack(directory: string): Image {
+  return new Map(namesIn(directory).map((name) => [name, readFileSync(join(directory, name))]))
+}
+
+function unpack(image: Image): string {
+  const directory = mkdtempSync(join(tmpdir(), 'kontiki-simulated-'))
+  if (directories.add(directory).size === 1) process.on('exit', removeAll)
+  for (const [name, bytes] of image) {
+    mkdirSync(dirname(join(directory, name)), { recursive: true })
+    writeFileSync(join(directory, name), bytes)
+  }
+  return directory
+}
+
+function remove(directory: string): void {
+  directories.delete(directory)
+  if (directories.size === 0) process.off('exit', removeAll)
+  try {
+    rmSync(directory, { recursive: true, force: true })
+  } catch {
+    // Windows refuses to delete the files of a cluster that is still open.
+  }
+}
+
+function removeAll(): void {
+  for (const directory of directories) remove(directory)
+}

@@ -1,0 +1,101 @@
+/** The member of `openStore` on a simulated host. */
+import { EventEmitter } from 'node:events'
+import type { Host } from 'kontiki/internal/host'
+import { type OperationSettings, promised } from 'kontiki/internal/library'
+import type { ServerId } from 'kontiki/internal/raft'
+import type { ServerStatus } from 'kontiki/internal/replica'
+import { runnerOf } from 'kontiki/internal/state-machine'
+import type { StoreMachine } from 'kontiki/internal/store'
+import {
+  type ByteServer,
+  type GuardSettings,
+  RunningStore,
+  StoreGuard,
+  StoreRouter,
+  type UpkeepLimits,
+} from 'kontiki/internal/store-api'
+import type { RunningHost, ServerProgram } from './sim/index.ts'
+import { type ProgramWorld, SimulatedProgram } from './simulated-program.ts'
+import type { SimulatedTime } from './simulated-time.ts'
+
+/** A host with the promises and the listeners that `openServer` adds to it. */
+export class EmbeddedServer extends SimulatedProgram implements ByteServer, ServerProgram {
+  readonly id: ServerId
+  readonly running: RunningHost
+  readonly host: Host
+  readonly member: Host['member']
+  /** Only TCP ports have connection slots. */
+  readonly places = null as never
+  readonly #time: Pick<SimulatedTime, 'interrupt'> | null
+  readonly #events = new EventEmitter().setMaxListeners(0)
+
+  /** `time` is null in a simulation that runs the promises after each event. */
+  constructor(world: ProgramWorld, time: SimulatedTime | null, running: RunningHost) {
+    // A member always has a timer. That alone must not let time pass.
+    const waits = { begin: () => {}, end: () => time?.interrupt() }
+    super(world, waits, running.process, () => running.host.client)
+    this.id = running.parts.plan.id
+    this.running = running
+    this.host = running.host
+    this.member = running.host.member
+    this.#time = time
+  }
+
+  get address(): string {
+    return this.host.address
+  }
+
+  get leadsWithOldState(): boolean {
+    return this.host.leadsWithOldState
+  }
+
+  readonly on: ByteServer['on'] = (name, listener) => void this.#events.on(name, listener)
+
+  readonly off: ByteServer['off'] = (name, listener) => void this.#events.off(name, listener)
+
+  readonly emit: ServerProgram['emit'] = (name, event) => {
+    if (name !== 'error') this.#events.emit(name, event)
+    // The event may end a wait of the program, or give one of its watches a change to report.
+    this.#time?.interrupt()
+  }
+
+  warn(code: string, text: string): void {
+    this.running.parts.emit('warning', { code, text })
+  }
+
+  status(): ServerStatus {
+    return this.member.status()
+  }
+
+  async ready({ timeoutMs = Infinity, signal }: OperationSettings = {}): Promise<void> {
+    await promised((done) => this.host.ready(timeoutMs, done), signal)
+  }
+
+  override close(): Promise<void> {
+    return new Promise((resolve) => this.soon(() => this.host.close(resolve)))
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+}
+
+export class SimulatedMember extends RunningStore {
+  declare readonly server: EmbeddedServer
+
+  constructor(
+    server: EmbeddedServer,
+    machine: StoreMachine | StoreRouter,
+    limits: UpkeepLimits,
+    settings: GuardSettings = {},
+  ) {
+    const store = machine instanceof StoreRouter ? machine.store : machine
+    const guard = new StoreGuard(server, store.access, settings, server)
+    const disks = runnerOf(machine).diskRunners()
+    super(server, store, limits, { guarded: server, guard, tls: undefined, disks }, server)
+  }
+
+  override soon(send: () => void): void {
+    this.runtime.after(0, send)
+  }
+}
