@@ -23,4 +23,4 @@ export const corrections: Readonly<Record<string, Correction>> = {
 }
 
 /** Fields that the results of calls have gained. The comparison leaves them out. */
-export const addedFields: readonly string[] = []
+export const addedFields: readonly string[] = ['expiresAt']

@@ -114,6 +114,23 @@ export const keyCases: Cases<Store> = {
       () => store.put(key, 'text'),
       () => store.increment(key),
     ),
+  async 'an entry with a ttl'(store, key) {
+    await store.put(key, 1, { ttl: '1h' })
+    return store.get(key)
+  },
+  setTtl(store, key) {
+    const hoursLeft = async () => {
+      const expiresAt = (await store.get(key))?.expiresAt
+      return expiresAt && Math.round((expiresAt - Date.now()) / 3_600_000)
+    }
+    return inTurn(
+      () => store.setTtl(key, '1h'),
+      () => store.update(key, () => 1, { ttl: '2h' }).then(hoursLeft),
+      () => store.setTtl(key, '3h').then(hoursLeft),
+      () => store.setTtl(key, null).then(hoursLeft),
+      () => store.setTtl(key, 'soon'),
+    )
+  },
   async 'a key expires, unless it is put again'(store, key) {
     const changes = store.watch(key)
     await store.put(`${key}kept`, 1, { ttl: 1 })

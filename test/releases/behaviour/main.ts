@@ -30,7 +30,7 @@ async function run<Subject>(
   for (const [title, observe] of Object.entries(cases)) {
     const name = prefix + title
     // If a case hangs, the test shows this line.
-    console.error(name)
+    process.stderr.write(`${name}\n`)
     try {
       results[name] = textOf(await observe(await subject(), `${name}/`, open.kontiki))
     } catch (error) {
@@ -50,8 +50,12 @@ async function runMachines(): Promise<void> {
 }
 
 if (plan.placement === 'holder') {
-  await Promise.all(clusters.map((name) => open[name]()))
-  console.log('holding')
+  const others = clusters.filter((name) => name !== 'database').map((name) => open[name]())
+  const [database] = await Promise.all([open.database(), ...others])
+  // Only the holder can write the backup that the other process imports.
+  await database.run("INSERT INTO seats (name) VALUES ('ada')")
+  await database.backup('copy.sqlite')
+  process.stdout.write('holding')
 } else {
   const store = tracked('MemberStore', await open.store())
   await store.ready()
@@ -70,5 +74,5 @@ if (plan.placement === 'holder') {
     },
     'SQL: ',
   )
-  console.log(JSON.stringify({ results, failures, used: [...used] } satisfies Report))
+  process.stdout.write(JSON.stringify({ results, failures, used: [...used] } satisfies Report))
 }

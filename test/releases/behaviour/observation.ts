@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { addedFields } from './corrections.ts'
 
 /** The values of these fields depend on timing. Cases compare such values with each other. */
-const varying = /^(revision|createRevision|modRevision|fencingToken)$/
+const varying = /^(revision|createRevision|modRevision|fencingToken|expiresAt)$/
 
 /** The fields of an error on which programs decide. Messages may be reworded. */
 const errorFields = ['code', 'outcome', 'reason', 'result', 'statement']
