@@ -177,7 +177,7 @@ export class ClusterDate {
       const address = member.addressOf(id)
       if (asked.has(id) || address === '') continue
       asked.add(id)
-      client.call('status', {}, { address, timeoutMs: askMs }, (result) => {
+      client.call('status', { isBrief: true }, { address, timeoutMs: askMs }, (result) => {
         const answeredAt = this.#ownDate()
         asked.delete(id)
         if (asked !== this.#asked) return

@@ -265,8 +265,9 @@ export class Replica {
     return { ...status, ...moved, ...measured, reads, addresses: Object.fromEntries(reached) }
   }
 
-  #briefStatus(): { cluster: Pick<ClusterStatus, 'clusterId'> } {
-    return { cluster: { clusterId: this.#parts.cluster?.().clusterId ?? null } }
+  #briefStatus(): { cluster: Pick<ClusterStatus, 'clusterId'>; clock: ServerStatus['clock'] } {
+    const cluster = { clusterId: this.#parts.cluster?.().clusterId ?? null }
+    return { cluster, clock: this.#parts.measured?.().clock }
   }
 
   /**
@@ -585,7 +586,9 @@ export interface ReplicaParts {
   /** Delays of the event loop, if they are measured. */
   readonly eventLoop?: () => EventLoopStatus
   /** The parts of the status that only a real server has. */
-  readonly measured?: (() => Pick<ServerStatus, 'syncs' | 'certificateExpiresAt'>) | undefined
+  readonly measured?:
+    | (() => Pick<ServerStatus, 'syncs' | 'certificateExpiresAt' | 'clock'>)
+    | undefined
   /** The cluster's identity, if the servers have one. */
   readonly cluster?: () => ClusterStatus
   readonly events?: Partial<ReplicaEvents>
