@@ -20,6 +20,22 @@ export const corrections: Readonly<Record<string, Correction>> = {
     fault: 'The call was refused, although it worked in 0.2.1.',
     result: '[undefined, undefined]',
   },
+  'watch of a value of 3 MiB': {
+    fault: 'With a thread, the watch ended at a value that the store had accepted.',
+    result: '["put", "delete"]',
+  },
+  'a lock named by an object with toString': {
+    fault: 'The name was refused, although it worked in 0.2.1.',
+    result: '"held"',
+  },
+  'an assignment to the signal of a lock': {
+    fault: 'The assignment threw, although it worked in 0.2.1.',
+    result: 'true',
+  },
+  'retry of an action that deletes its own lock': {
+    fault: 'The finished action was repeated without end.',
+    result: '{result: {deleted: 1, revision: number}, runs: 1}',
+  },
 }
 
 /** Fields that the results of calls have gained. The comparison leaves them out. */
