@@ -1,4 +1,5 @@
 /** What the parts of a store share: requests to the cluster, their time, and its end. */
+
 import { randomBytes } from 'node:crypto'
 import { hostname } from 'node:os'
 import { utf8Encode } from '../base/bytes.ts'
@@ -6,7 +7,14 @@ import { OptionError } from '../base/options.ts'
 import { StepQueue, type Steps } from '../base/steps.ts'
 import { defaultClientOptions, KontikiError, type Outcome } from '../client/index.ts'
 import type { ByteClient, ProposeSettings, QuerySettings } from '../library/index.ts'
-import { type CallClock, onAbort, realClock, sleep, withFirstOf } from '../library/index.ts'
+import {
+  type CallClock,
+  onAbort,
+  realClock,
+  sleep,
+  warnOnce,
+  withFirstOf,
+} from '../library/index.ts'
 import type { LogIndex } from '../raft/index.ts'
 import {
   decodeStoreResult,
@@ -50,6 +58,8 @@ export interface StoreRuntime extends CallClock {
   /** The total time that `now` has missed, because the host was suspended. */
   suspendedMs?(): number
   leaseId(): bigint
+  /** Reports what has happened to a task. A simulated program has no process that could warn. */
+  readonly warn?: typeof warnOnce
   /** The process, which the keys of its locks name. A simulated program has none. */
   readonly instance?: { readonly host: string; readonly pid: number }
 }
@@ -59,6 +69,7 @@ const nodeRuntime: StoreRuntime = {
   date: () => Date.now(),
   suspendedMs,
   leaseId: randomLeaseId,
+  warn: warnOnce,
   instance: { host: hostname(), pid: process.pid },
 }
 

@@ -3,28 +3,23 @@
  * has the time of the last slot. A client runs a slot only after it has written that record. An
  * operator can request an extra run, which takes the same lock and leaves the record as it is.
  */
+import { checkCount } from '../base/options.ts'
 import { KontikiError } from '../client/index.ts'
 import { onAbort, quoted, withFirstOf } from '../library/index.ts'
 import { jsonCodec } from '../state-machine/index.ts'
 import type { Condition, KeyValue, StoreCommand, StoreResult } from '../store/index.ts'
 import { bytesOf, putOf, type StoreConnection, unexpected } from './connection.ts'
+import { secondsOf } from './durations.ts'
 import { StoreError } from './errors.ts'
 import { exists } from './lock-queue.ts'
 import { type HeldLock, type Holding, holdLock } from './locks.ts'
 import { patiently } from './retry.ts'
 import type { Schedule } from './schedule.ts'
-import { readKey, StatusWriter, taskKeys } from './task-status.ts'
+import { type Attempt, ifWrittenAt, restoring, TaskAttempts } from './task-attempts.ts'
+import { type Slot, TaskRunner } from './task-runner.ts'
+import { readKey, taskKeys } from './task-status.ts'
 
-/** One run of a periodic task, which no other client of the store gets. */
-export interface Slot extends HeldLock {
-  /**
-   * When the slot began: a multiple of the interval since 1970, or a time of the expression. A run
-   * that an operator has requested in the console gets the time of the present slot.
-   */
-  readonly time: Date
-  /** Whether this instance still has the task's lock. The answer is right even after a pause. */
-  isHeld(): boolean
-}
+export type { Slot }
 
 /** Settings of `every`. */
 export interface EverySettings {
@@ -37,6 +32,16 @@ export interface EverySettings {
    * a run. Default: the error becomes a warning of the process.
    */
   readonly onError?: (error: unknown) => void
+  /**
+   * How often the run of one slot may begin. A run that fails or is interrupted is tried again, on
+   * any instance, until the slot ends. The delays double from 5 seconds to 10 minutes. Default: 1.
+   */
+  readonly attempts?: number | undefined
+  /**
+   * The longest time for one run, in seconds or as a text such as `10m`. After that time the run's
+   * signal aborts, its lock is released, and the run has failed. Default: no limit.
+   */
+  readonly timeLimit?: number | string | undefined
 }
 
 /** Intervals of a periodic task had no run. They are not made up for. */
@@ -77,9 +82,6 @@ const sleepMaxMs = 60_000
 /** A task that is stopped waits this long for its claim, and again for giving the slot back. */
 const stopMs = 2000
 
-/** After a run, the lock is kept at most this long while the status of the run is written. */
-const statusMs = 1000
-
 const times = jsonCodec<string>()
 
 /** Returns NaN for a record that has no time. The next run replaces such a record. */
@@ -96,12 +98,12 @@ export class PeriodicTask {
   readonly #connection: StoreConnection
   readonly #name: string
   readonly #schedule: Schedule
-  readonly #task: (slot: Slot) => unknown
   readonly #onError: (error: unknown) => void
   /** The name of the lock, and the key of the record. */
   readonly #key: string
   readonly #requestKey: string
-  readonly #status: StatusWriter
+  readonly #runner: TaskRunner
+  readonly #attempts: TaskAttempts
   /** A task without a record runs no earlier slot. */
   readonly #firstMs: number
   /** Earlier slots are from before this client began, or it has seen them recorded. */
@@ -114,19 +116,22 @@ export class PeriodicTask {
     name: string,
     schedule: Schedule,
     task: (slot: Slot) => unknown,
-    onError: (error: unknown) => void = warn,
+    { onError = warn, attempts = 1, timeLimit }: EverySettings,
   ) {
+    checkCount('attempts', attempts)
+    const timeLimitMs = timeLimit === undefined ? null : secondsOf('timeLimit', timeLimit) * 1000
     this.#connection = connection
     this.#name = name
     this.#schedule = schedule
-    this.#task = task
     this.#onError = onError
-    const { record, request, status } = taskKeys(name)
+    const { record, request, attempt } = taskKeys(name)
     this.#key = record
     this.#requestKey = request
     this.#firstMs = schedule.firstAt(connection.runtime.date())
     this.#dueMs = this.#firstMs
-    this.#status = new StatusWriter(connection, status, schedule, this.#firstMs)
+    const definition = { name, schedule, task, onError, attempts, timeLimitMs }
+    this.#runner = new TaskRunner(connection, definition, this.#firstMs)
+    this.#attempts = new TaskAttempts(connection, attempt, attempts)
   }
 
   /** Tries to get each slot and each requested run, until the signal aborts. */
@@ -154,6 +159,7 @@ export class PeriodicTask {
         if (error instanceof KontikiError && error.code === 'CLOSED') return
         // A full store can have space again in the next slot.
         if (!ended.aborted) this.#onError(error)
+        this.#attempts.postpone()
       }
       // If another slot has begun in the meantime, it is not left out.
       await this.#leaveSlot(this.#triedMs, ended)
@@ -173,7 +179,7 @@ export class PeriodicTask {
     }
     while (!ended.aborted) {
       try {
-        await patiently(connection, ended, () => this.#status.announce())
+        await patiently(connection, ended, () => this.#runner.status.announce())
         for (;;) await patiently(connection, ended, followOne)
       } catch (error) {
         if (!ended.aborted && !(error instanceof KontikiError)) throw error
@@ -199,16 +205,18 @@ export class PeriodicTask {
     await withFirstOf([lock.signal, ended], async (signal) => {
       if (!held.lease.isValid || signal.aborted) return
       const slot = { time: new Date(slotMs), fencingToken: claim.revision, signal }
-      await this.#run(slot, held, true, ended)
+      await this.#runner.run(slot, held, true, ended).finally(() => release(held))
     })
   }
 
+  /** Waits until the slot has ended, or its next attempt is due. */
   async #leaveSlot(slotMs: number, ended: AbortSignal): Promise<void> {
     let now = this.#connection.runtime.date()
     if (this.#schedule.slotAt(now) !== slotMs) return
     const endMs = this.#schedule.after(now)
-    while (slotMs <= now && now < endMs && !ended.aborted) {
-      await this.#connection.sleep(Math.min(endMs - now, sleepMaxMs), ended).catch(() => {})
+    while (slotMs <= now && now < endMs && this.#attempts.leftMs > 0 && !ended.aborted) {
+      const ms = Math.min(endMs - now, Math.ceil(this.#attempts.leftMs), sleepMaxMs)
+      await this.#connection.sleep(ms, ended).catch(() => {})
       now = this.#connection.runtime.date()
     }
   }
@@ -223,51 +231,50 @@ export class PeriodicTask {
     const lastMs = last === undefined ? Number.NaN : recordedTime(last.value)
     const nextMs = this.#schedule.after(now)
     const isBeforeFirst = last === undefined && slotMs < this.#firstMs
-    if (isBeforeFirst || (lastMs >= slotMs && lastMs <= now + clockErrorMaxMs)) {
+    const isTaken = isBeforeFirst || (lastMs >= slotMs && lastMs <= now + clockErrorMaxMs)
+    let attempt = isTaken ? null : this.#attempts.first()
+    if (last !== undefined && lastMs === slotMs) attempt = await this.#attempts.after(last)
+    else this.#attempts.forget()
+    if (attempt === null) {
       this.#dueMs = nextMs
+      void this.#runner.status.noteLock(held.revision)
       return
     }
     const operand = last?.modRevision ?? 0
     const isUnchanged = { keys, comparison: 'equal', target: 'modRevision', operand } as const
     const afterLastMs = lastMs < slotMs ? this.#schedule.after(lastMs) : 0
-    const dueMs = Math.min(slotMs, Math.max(afterLastMs, this.#dueMs))
-    const fencingToken = await this.#claim(dueMs, slotMs, [exists(held), isUnchanged], ended)
-    if (ended.aborted && (await this.#giveBack(fencingToken, last))) return
+    // A slot that has had an attempt is not missed.
+    const ownMs = isTaken ? nextMs : slotMs
+    const dueMs = isTaken ? nextMs : Math.min(slotMs, Math.max(afterLastMs, this.#dueMs))
+    const conditions = [exists(held), isUnchanged]
+    const fencingToken = await this.#claim(dueMs, slotMs, conditions, attempt, ended)
+    this.#attempts.forget()
+    if (ended.aborted && (await this.#giveBack(fencingToken, last, attempt))) return
     this.#dueMs = nextMs
     const why = 'the store was not available, a run took longer, or its instance has crashed'
-    this.#reportMissed(dueMs, slotMs, why)
+    this.#reportMissed(dueMs, ownMs, why)
     await withFirstOf([lock.signal, ended], async (signal) => {
       if (!held.lease.isValid || signal.aborted) {
         const why = 'the lock was lost or the task was stopped before the run began'
-        this.#reportMissed(slotMs, nextMs, why, signal.reason)
+        this.#reportMissed(ownMs, nextMs, why, signal.reason)
+        this.#attempts.failed(attempt.number, fencingToken)
         return
       }
-      await this.#run({ time: new Date(slotMs), fencingToken, signal }, held, false, ended)
+      const slot = { time: new Date(slotMs), fencingToken, signal }
+      await this.#runAttempt(slot, attempt, held, ended).finally(() => release(held))
     })
   }
 
-  async #run(
+  async #runAttempt(
     slot: Omit<Slot, 'isHeld'>,
+    { number }: Attempt,
     held: Holding,
-    isRequested: boolean,
     ended: AbortSignal,
   ): Promise<void> {
-    const end = this.#status.begin({ lock: held.revision, slotAt: +slot.time, isRequested })
-    let written: Promise<void> | undefined
-    try {
-      written = end('ok', await this.#task({ ...slot, isHeld: () => held.lease.isValid }))
-    } catch (error) {
-      written = end(ended.aborted ? 'stopped' : 'failed', error)
-      if (!ended.aborted) this.#onError(error)
-    } finally {
-      // The console takes a run that has neither its lock nor a result for lost.
-      await new Promise<void>((resolve) => {
-        const cancel = this.#connection.runtime.after(statusMs, resolve)
-        void written?.then(cancel).then(resolve)
-      })
-      // This aborts the signal, which ends what the task has left running.
-      void held.lease.close()
-    }
+    if (await this.#runner.run(slot, held, false, ended)) {
+      const command = this.#attempts.succeeded(slot.fencingToken)
+      if (command !== null) await this.#propose(command, ended)
+    } else this.#attempts.failed(number, slot.fencingToken)
   }
 
   /** Records a slot, which takes it and those from `dueMs` away from all other clients. */
@@ -275,10 +282,16 @@ export class PeriodicTask {
     dueMs: number,
     slotMs: number,
     conditions: readonly Condition[],
+    attempt: Attempt,
     ended: AbortSignal,
   ): Promise<number> {
     const put = putOf(bytesOf(this.#key), times.encode(new Date(slotMs).toISOString()), 0n)
-    const claim = { kind: 'transaction', conditions, success: [put], failure: [] } as const
+    const claim = {
+      kind: 'transaction',
+      conditions,
+      success: [put, ...attempt.claim],
+      failure: [],
+    } as const
     ended.throwIfAborted()
     const result = await this.#propose(claim, ended).catch((error) => {
       if (error instanceof KontikiError && error.outcome !== 'notApplied') {
@@ -294,12 +307,13 @@ export class PeriodicTask {
   }
 
   /** Restores the record, so that another client gets the slot. Resolves with whether it has. */
-  async #giveBack(claimedAt: number, last: KeyValue | undefined): Promise<boolean> {
-    const keys = { kind: 'key', key: bytesOf(this.#key) } as const
-    const isOwn = { keys, comparison: 'equal', target: 'modRevision', operand: claimedAt } as const
-    const deletion = { kind: 'delete', keys, withPrevious: false } as const
-    const success = [last === undefined ? deletion : putOf(keys.key, last.value, 0n)]
-    const undo = { kind: 'transaction', conditions: [isOwn], success, failure: [] } as const
+  async #giveBack(
+    claimedAt: number,
+    last: KeyValue | undefined,
+    attempt: Attempt,
+  ): Promise<boolean> {
+    const key = bytesOf(this.#key)
+    const undo = ifWrittenAt(key, claimedAt, [restoring(key, last), ...attempt.undo])
     const result = await this.#connection.propose(undo, { timeoutMs: stopMs }).catch(() => null)
     return result?.kind === 'transaction' && result.succeeded
   }
@@ -325,6 +339,11 @@ export class PeriodicTask {
     const options = cause === undefined ? {} : { cause }
     this.#onError(new MissedRunsError(this.#name, new Date(fromMs), count, why, options))
   }
+}
+
+/** Aborts the signal of a run, which ends what the task has left running. */
+function release(held: Holding): void {
+  void held.lease.close()
 }
 
 function warn(error: unknown): void {

@@ -2,6 +2,7 @@
  * The replicated store that `openStore` and `connectStore` return. It adds leases, locks, elections
  * and scheduled tasks to the keys of a {@link Keyspace}.
  */
+
 import {
   checkFunction,
   checkSignal,
@@ -15,12 +16,13 @@ import {
 } from '../library/index.ts'
 import type { Codec } from '../state-machine/index.ts'
 import type { StoreConnection } from './connection.ts'
-import { type EverySettings, PeriodicTask, type Slot } from './every.ts'
+import { type EverySettings, PeriodicTask } from './every.ts'
 import { Keyspace, optional } from './keyspace.ts'
 import type { Lease } from './lease.ts'
 import { Election, type LockHandle, type LockSettings, runLocked } from './locks.ts'
 import { patiently } from './retry.ts'
 import { scheduleOf } from './schedule.ts'
+import type { Slot } from './task-runner.ts'
 
 /** A replicated store, returned by `openStore` and `connectStore`. */
 export class Store<Value = unknown> extends Keyspace<Value> {
@@ -139,13 +141,19 @@ export class Store<Value = unknown> extends Keyspace<Value> {
     task: (slot: Slot) => unknown,
     settings: EverySettings = {},
   ): Promise<void> {
-    const known = knownOptions('every', settings, ['signal', 'onError', 'timeZone'])
+    const known = knownOptions('every', settings, [
+      'signal',
+      'onError',
+      'timeZone',
+      'attempts',
+      'timeLimit',
+    ])
     const { signal, onError } = known
     const schedule = scheduleOf(interval, known.timeZone)
     checkFunction('task', task ?? null)
     checkSignal(signal)
     checkFunction('onError', onError)
-    const periodic = new PeriodicTask(this.#connection, name, schedule, task, onError)
+    const periodic = new PeriodicTask(this.#connection, name, schedule, task, known)
     return withFirstOf([this.#connection.closed, signal], (ended) => periodic.repeat(ended))
   }
 

@@ -17,6 +17,8 @@ export interface TaskKeys {
   readonly status: string
   /** Exists while an operator's request for an extra run waits. */
   readonly request: string
+  /** With the setting `attempts`: their number, until one has succeeded. */
+  readonly attempt: string
 }
 
 /**
@@ -25,7 +27,12 @@ export interface TaskKeys {
  */
 export function taskKeys(name: string): TaskKeys {
   const record = tasksPrefix + encodeURIComponent(name)
-  return { record, status: `${record}:status`, request: `${record}:request` }
+  return {
+    record,
+    status: `${record}:status`,
+    request: `${record}:request`,
+    attempt: `${record}:attempt`,
+  }
 }
 
 /** All times are milliseconds since 1970, on the clock of the instance that has written them. */
@@ -113,8 +120,17 @@ export class StatusWriter {
   readonly #connection: StoreConnection
   readonly #key: string
   readonly #definition: Pick<TaskStatus, 'schedule' | 'timeZone' | 'firstAt'>
+  readonly #onLost: (run: TaskRun) => void
 
-  constructor(connection: StoreConnection, key: string, schedule: Schedule, firstAt: number) {
+  /** `onLost` is called in the one client that records that a run has not reported its end. */
+  constructor(
+    connection: StoreConnection,
+    key: string,
+    schedule: Schedule,
+    firstAt: number,
+    onLost: (run: TaskRun) => void,
+  ) {
+    this.#onLost = onLost
     this.#connection = connection
     this.#key = key
     this.#definition = { schedule: schedule.text, timeZone: schedule.timeZone, firstAt }
@@ -123,6 +139,15 @@ export class StatusWriter {
   /** Writes the schedule, so that the task is visible before its first run. */
   announce(): Promise<void> {
     return this.#change((status) => status)
+  }
+
+  /** Records that a run with an earlier lock than this one is lost. Never rejects. */
+  async noteLock(lock: number): Promise<void> {
+    await this.#change((status) => {
+      const { running } = status
+      if (running === null || running.lock >= lock) return null
+      return { ...status, running: null, last: lostRun(running) }
+    }).catch(() => {})
   }
 
   /** Writes the beginning of a run. The returned function writes its end, and never rejects. */
@@ -141,14 +166,15 @@ export class StatusWriter {
     }
   }
 
-  async #change(change: (status: TaskStatus) => TaskStatus): Promise<void> {
+  async #change(change: (status: TaskStatus) => TaskStatus | null): Promise<void> {
     const keys = { kind: 'key', key: bytesOf(this.#key) } as const
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const { entry } = await readKey(this.#connection, this.#key)
       const stored = entry === undefined ? null : decodeTaskStatus(entry.value)
       const status = { running: null, last: null, failures: 0, ...stored, ...this.#definition }
-      const json = JSON.stringify(change(status))
-      if (json === JSON.stringify(stored)) return
+      const changed = change(status)
+      const json = JSON.stringify(changed)
+      if (changed === null || json === JSON.stringify(stored)) return
       const operand = entry?.modRevision ?? 0
       const result = await this.#connection.propose({
         kind: 'transaction',
@@ -156,7 +182,10 @@ export class StatusWriter {
         success: [putOf(keys.key, bytesOf(json), 0n)],
         failure: [],
       })
-      if (result.kind === 'transaction' && result.succeeded) return
+      if (result.kind !== 'transaction' || !result.succeeded) continue
+      if (changed.last !== status.last && changed.last?.outcome === 'lost')
+        this.#onLost(changed.last)
+      return
     }
   }
 }

@@ -242,6 +242,8 @@ export interface TaskRow {
   readonly timeZone: string | null
   readonly nextAt: number | null
   readonly isOverdue: boolean
+  /** Whether the present run has taken much longer than a slot. */
+  readonly isOverrunning: boolean
   /** Whether a request for an extra run waits for an instance. */
   readonly isRequested: boolean
   readonly running: ShownRun | null

@@ -58,12 +58,14 @@ export class TaskSearch {
       const runs = latestRuns(status, record, candidates[0])
       let nextAt = status?.firstAt ?? null
       if (status !== null && record !== null) nextAt = yield* this.#nextTime(status, record.slotAt)
+      const longMs = (nextAt ?? Infinity) - (record?.slotAt ?? 0) + overdueAfterMs
       rows.push({
         name,
         schedule: status?.schedule ?? null,
         timeZone: status?.timeZone ?? null,
         nextAt,
         isOverdue: runs.running === null && (nextAt ?? Infinity) < Date.now() - overdueAfterMs,
+        isOverrunning: runs.running !== null && Date.now() > runs.running.beganAt + longMs,
         isRequested: entries.has(':request'),
         failures: runs.last?.outcome === 'unknown' ? 0 : (status?.failures ?? 0),
         ...runs,
@@ -161,6 +163,7 @@ export function taskFindings(task: TaskRow): ShownFinding[] {
     return [{ server: null, weight, task: task.name, text: `${taskTitle(task)} ${text}` }]
   }
   if (isOverdue) return found('note', 'is overdue: no instance has begun its run')
+  if (task.isOverrunning) return found('fault', 'has a run that outlasts its slot: later runs wait')
   if (failures === 0) return []
   return found('fault', failures === 1 ? 'has failed' : `has failed ${failures} times in a row`)
 }

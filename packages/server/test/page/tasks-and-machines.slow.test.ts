@@ -89,6 +89,20 @@ test('tasks of earlier releases, removed tasks and foreign keys are told apart',
   expect(findings).toContainEqual(expect.objectContaining({ task: 'removed', weight: 'note' }))
 })
 
+test('a run that outlasts its slot is a fault', async () => {
+  const { store, call } = await open()
+  await store.put('every/hung', new Date(0).toISOString())
+  await store.put('every/hung/1', '')
+  const lock = (await store.get('every/hung/1'))?.createRevision
+  const running = { lock, slotAt: 0, beganAt: 0, instance: { host: 'web-1', pid: 7 } }
+  const status = { schedule: '1h', timeZone: null, firstAt: 0, running, last: null, failures: 0 }
+  await store.put('every/hung:status', status)
+  const finding = await waitFor('the task has a finding', async () => {
+    return (await call('health', { after: 0 })).findings.find(({ task }) => task === 'hung')
+  })
+  expect(finding).toMatchObject({ weight: 'fault', text: expect.stringContaining('outlasts') })
+})
+
 test('state machines and databases have their version and their size', async () => {
   const { store, call } = await open()
   await store.machines.seats.commands.take('x'.repeat(5000))
