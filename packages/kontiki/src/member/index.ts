@@ -9,8 +9,8 @@ export { continuationOf, revisionIn, snapshotAfter, withRevision } from './conti
 export type { DataPlan, MachineFiles, MemberData, Start } from './data.ts'
 export { openData, withStorage } from './data.ts'
 export type { DataParts } from './directory.ts'
-export type { MemberParts, MemberPlan, Migration } from './member.ts'
 export { ClusterMember } from './member.ts'
+export type { MemberParts, MemberPlan, Migration } from './parts.ts'
 export type {
   KnownPeer,
   PeerConnections,

@@ -4,13 +4,10 @@
  * help, the member goes silent, waits for a leader, and is then rebuilt from the other servers.
  * docs/decisions/0010-damaged-logs-are-rebuilt.md explains why that is safe.
  */
-import type { Random } from '../base/random.ts'
-import type { Clock, ServerDialer } from '../ports/index.ts'
 import {
   damagedReadIdMin,
   isRebuilding,
   type Notice,
-  type RaftOptions,
   raftOptions,
   type Term,
   votersOf,
@@ -21,7 +18,7 @@ import {
   isBelievable,
   type Replica,
 } from '../replica/index.ts'
-import { isDamage, type Runnable, runnerOf } from '../state-machine/index.ts'
+import { isDamage, runnerOf } from '../state-machine/index.ts'
 import {
   isLogDamage,
   problemOf,
@@ -31,26 +28,9 @@ import {
   termMargin,
 } from '../storage/index.ts'
 import { decodeFromReplica, MessageEncoder } from '../wire/index.ts'
-import type { MemberData } from './data.ts'
 import type { DataDirectory, NewLog } from './directory.ts'
 import { LeaderProbe } from './leader-probe.ts'
-
-/** The parts that a member shares with its repairs. */
-interface SharedParts {
-  readonly plan: {
-    readonly id: string
-    readonly rebuild: boolean
-    readonly machine: Runnable
-    readonly raft: Partial<RaftOptions>
-  }
-  readonly data: MemberData
-  readonly clock: Clock
-  readonly dialer: Pick<ServerDialer, 'later'>
-  readonly random: Random
-  readonly appendEntry?: () => void
-  readonly warn: (code: string, text: string) => void
-  readonly failed: (error: Error) => void
-}
+import type { MemberParts } from './parts.ts'
 
 /** What the repairs do to their member. */
 interface RepairedMember {
@@ -87,7 +67,7 @@ const eagerChecks = 5
 const lateCheckEvery = 15
 
 export class Repairs {
-  readonly #parts: SharedParts
+  readonly #parts: MemberParts
   readonly #member: RepairedMember
   #waiting: Waiting | null = null
   /** The damage for which the log is being filled again; null if the log is complete. */
@@ -102,7 +82,7 @@ export class Repairs {
   #cancelCheck = (): void => {}
   #isClosed = false
 
-  constructor(parts: SharedParts, member: RepairedMember) {
+  constructor(parts: MemberParts, member: RepairedMember) {
     this.#parts = parts
     this.#member = member
   }

@@ -1,0 +1,144 @@
+/** Decides when a server founds its cluster, and keeps it from founding a second one. */
+import type { ServerIdentity } from '../ports/index.ts'
+import type { ClusterRecord } from '../storage/index.ts'
+import type { ClusterIdentity } from './cluster-identity.ts'
+import type { MemberParts } from './parts.ts'
+import { defaultBackoff, type RefusedServer } from './peer-transport.ts'
+import type { MemberPhase } from './phase.ts'
+import { secondClusterError } from './refusals.ts'
+
+/**
+ * Time that a server waits before it founds a cluster alone. If its directory was emptied, it would
+ * otherwise found a second cluster beside its first, and there is no other founder to object.
+ * Members of the first cluster still try to connect to it, each at least once within
+ * `backoffMaxMs`. Half of that time is added for the connection itself. If a member connects, the
+ * server stops.
+ */
+const listeningMs = 1.5 * defaultBackoff.backoffMaxMs
+
+/** Makes the server a member of this cluster. */
+type Settle = (record: ClusterRecord, isMigrated?: boolean) => void
+
+export class Founding {
+  readonly #parts: MemberParts
+  readonly #phase: MemberPhase
+  readonly #identity: ClusterIdentity
+  readonly #settle: Settle
+  #hasMetOthers: boolean
+  #isFoundingLater = false
+  #isSecondClusterReported = false
+
+  constructor(parts: MemberParts, phase: MemberPhase, identity: ClusterIdentity, settle: Settle) {
+    this.#parts = parts
+    this.#phase = phase
+    this.#identity = identity
+    this.#settle = settle
+    this.#hasMetOthers = parts.data.hasMetCluster
+  }
+
+  /** Founds the cluster if no other founder is needed. Returns false if it does not. */
+  start(): boolean {
+    const record = this.#identity.founded()
+    if (record !== null) this.#foundAlone(record)
+    return record !== null
+  }
+
+  /** Handles an accepted connection, which may complete the founders or show the cluster. */
+  identified(peer: ServerIdentity, by: 'us' | 'peer'): void {
+    const record = this.#identity.identified(peer, by)
+    if (record === null || this.#phase.isClosed) return
+    // Another founder already belongs to the cluster, so the cluster exists.
+    if (peer.standing === 'member') this.#settle(record, peer.isMigrated)
+    else if (this.#isFoundingLater) return
+    else if (this.#identity.takeDispute()) this.#foundLater()
+    else this.#settle(record)
+  }
+
+  /** Handles a refusal, which may show that a cluster exists already. */
+  refused(refusal: RefusedServer): void {
+    if (this.#showsCluster(refusal)) this.noteCluster()
+    this.#noteFormerCluster(refusal)
+  }
+
+  /** Stores that a cluster exists, if this server has none yet. It then never founds one. */
+  noteCluster(): void {
+    if (this.#identity.standing === 'member' || this.#identity.hasMetCluster) return
+    this.#identity.hasMetCluster = true
+    try {
+      this.#parts.data.noteCluster()
+    } catch (error) {
+      this.#parts.failed(error as Error)
+    }
+  }
+
+  /** Stores that a lone founder has other members, which can rebuild its log after damage. */
+  noteOthers(founders: ClusterRecord['founders']): void {
+    if (this.#hasMetOthers || founders?.length !== 1) return
+    try {
+      this.#parts.data.noteCluster()
+      this.#hasMetOthers = true
+    } catch {
+      // The next configuration or start tries again. Until then, damage stops the start.
+    }
+  }
+
+  /**
+   * Whether a refusal shows that a listed server has a cluster. Only answers count, because any
+   * program can send a hello. A restored backup is meant to replace that cluster.
+   */
+  #showsCluster({ by, code }: RefusedServer): boolean {
+    if (by !== 'peer' || this.#identity.standing !== 'founding' || this.#parts.data.backup !== null)
+      return false
+    // Two founders with different ids in their settings have no cluster yet.
+    if (code === 'OTHER_CLUSTER') return this.#parts.plan.clusterId === ''
+    return code === 'DATA_LOST' || code === 'NAME_TAKEN'
+  }
+
+  /**
+   * Handles a member of another cluster that expects this server with another data directory. This
+   * matters only if this server founds its cluster alone. If it has not done so yet, it stops.
+   * Otherwise it logs a warning and continues, because a claim from the network must not stop a
+   * working server.
+   */
+  #noteFormerCluster(refusal: RefusedServer): void {
+    const { configuration } = this.#phase
+    const { id } = this.#parts.plan
+    const address = this.#parts.servers.get(id) as string
+    const { isLoneFounder, standing, clusterId } = this.#identity
+    const founded = standing === 'member' ? clusterId : null
+    const error = secondClusterError(refusal, { id, address, founded, configuration })
+    if (!isLoneFounder || error === null) return
+    if (founded === null) {
+      if (this.#parts.data.backup === null) this.noteCluster()
+      this.#parts.failed(error)
+    } else if (!this.#isSecondClusterReported) {
+      this.#isSecondClusterReported = true
+      this.#parts.warn('SECOND_CLUSTER', error.message)
+    }
+  }
+
+  /**
+   * Founds a cluster with this server only. It first waits for members of a former cluster, unless
+   * it has no port, or stores nothing on disk and so has no data to lose.
+   */
+  #foundAlone(record: ClusterRecord): void {
+    if (this.#parts.data.start === null || this.#parts.plan.start === 'alone') this.#settle(record)
+    else this.#foundLater()
+  }
+
+  /**
+   * Founds the cluster after a waiting time in which no server with another list of founders has
+   * connected.
+   */
+  #foundLater(): void {
+    const { clock } = this.#parts
+    this.#isFoundingLater = true
+    clock.wakeAt(clock.now() + listeningMs, () => {
+      this.#isFoundingLater = false
+      const record = this.#identity.founded()
+      if (record === null) return
+      if (this.#identity.takeDispute()) this.#foundLater()
+      else this.#settle(record)
+    })
+  }
+}

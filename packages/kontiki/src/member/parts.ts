@@ -1,0 +1,65 @@
+/** The options of a member, and the ports and functions through which it reaches its environment. */
+import type { Checksum } from '../base/crc32.ts'
+import type { Random } from '../base/random.ts'
+import type { Clock, ServerDialer } from '../ports/index.ts'
+import type { RaftOptions } from '../raft/index.ts'
+import type {
+  ClusterStatus,
+  EventLoopStatus,
+  GivenServiceOptions,
+  GivenSnapshotOptions,
+  ReplicaEvents,
+  Reply,
+  ServerStatus,
+} from '../replica/index.ts'
+import type { Runnable } from '../state-machine/index.ts'
+import type { ClientRequestMessage } from '../wire/index.ts'
+import type { DataPlan, MemberData } from './data.ts'
+
+/** The options of a member. */
+export interface MemberPlan extends DataPlan {
+  readonly joinToken?: string | undefined
+  readonly machine: Runnable
+  readonly raft: Partial<RaftOptions>
+  readonly service: GivenServiceOptions
+  readonly snapshots: GivenSnapshotOptions
+}
+
+/** The migration of a cluster from the key-value machine to the store. */
+export interface Migration {
+  /** See `ServerIdentity.isMigrated`. */
+  readonly isMigrated: boolean
+  /** Whether this server has not applied the conversion yet. Until then it serves no clients. */
+  readonly isPending: boolean
+  /** Stores that this server joins a migrated cluster. Throws if its machine is not the store. */
+  join(): void
+}
+
+/** The parts of a member. All access to its environment goes through these ports and functions. */
+export interface MemberParts {
+  readonly plan: MemberPlan
+  /** Names and addresses of the listed servers. This server's own address has its actual port. */
+  readonly servers: ReadonlyMap<string, string>
+  readonly clock: Clock
+  readonly dialer: ServerDialer
+  readonly data: MemberData
+  readonly random: Random
+  /** Computes a CRC-32. */
+  readonly checksum: Checksum
+  /** Returns the SHA-256 of a text, in hexadecimal. */
+  readonly hash: (text: string) => string
+  readonly migration?: Migration
+  readonly eventLoop?: () => EventLoopStatus
+  readonly measured?: () => Pick<ServerStatus, 'syncs' | 'certificateExpiresAt' | 'clock'>
+  /** Returns true if it keeps a request, to pass it to `handleClient` again later. */
+  readonly holds?: (request: ClientRequestMessage, reply: Reply) => boolean
+  /** Adds to the status of the cluster. */
+  readonly described?: (status: ClusterStatus) => ClusterStatus
+  readonly events: Partial<ReplicaEvents>
+  /** Makes the cluster append an entry without effect. A failure is ignored. */
+  readonly appendEntry?: () => void
+  /** Reports a problem to the operator. */
+  readonly warn: (code: string, text: string) => void
+  /** Called when the server cannot continue. */
+  readonly failed: (error: Error) => void
+}

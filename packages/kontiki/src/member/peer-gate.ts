@@ -1,0 +1,131 @@
+/**
+ * Decides which servers a member accepts, by what its log knows of them, and handles the refusals
+ * of both sides. admission.ts has the rules that need only the two identities.
+ */
+import type { Objection, ServerIdentity } from '../ports/index.ts'
+import { acknowledgedBy, incarnationOf, serversOf } from '../raft/index.ts'
+import { StaleCopyDetector } from './admission.ts'
+import type { ClusterIdentity, PeerPlace } from './cluster-identity.ts'
+import type { Founding } from './founding.ts'
+import { hasValidToken, missingToken, waitsForLog } from './joining.ts'
+import type { MemberParts } from './parts.ts'
+import type { PeerTransport, RefusedServer } from './peer-transport.ts'
+import type { MemberPhase } from './phase.ts'
+import { isLossOfOurs, Refusals } from './refusals.ts'
+import type { Repairs } from './repairs.ts'
+
+/** Refusals that discovery ends by itself: a server has moved, was removed, or is a new one. */
+const passingWithDiscovery = ['NOT_MEMBER', 'OTHER_SERVER', 'OTHER_INCARNATION', 'DATA_LOST']
+
+interface GatedMember {
+  readonly identity: ClusterIdentity
+  readonly transport: PeerTransport
+  readonly founding: Founding
+  readonly repairs: Repairs
+}
+
+export class PeerGate {
+  readonly refusals: Refusals
+  readonly #parts: MemberParts
+  readonly #phase: MemberPhase
+  readonly #member: GatedMember
+  /** The peers that have accepted this process with its present count of starts. */
+  readonly #acceptedBy = new Set<string>()
+  readonly #staleCopies = new StaleCopyDetector((id) => {
+    const { replica } = this.#phase
+    return replica === null ? null : acknowledgedBy(replica.state, id)
+  })
+
+  constructor(parts: MemberParts, phase: MemberPhase, member: GatedMember) {
+    this.refusals = new Refusals(parts.plan.id, parts.servers.get(parts.plan.id) as string)
+    this.#parts = parts
+    this.#phase = phase
+    this.#member = member
+  }
+
+  /** Returns why a connection is refused; null if it is accepted. */
+  objection(peer: ServerIdentity, wanted: number | null): Objection | null {
+    const objection =
+      this.#member.identity.objection(peer, wanted, this.placeOf(peer)) ??
+      this.#checkJoining(peer, wanted)
+    // If this server made the connection, the peer is checked later, when it connects or sends
+    // a message.
+    if (objection !== null || wanted === null) return objection
+    const isAnswering = this.#member.transport.openAddressOf(peer.serverId) !== null
+    const running = isAnswering ? this.#member.transport.connectedAs(peer.serverId) : null
+    return this.#staleCopies.admit(peer, running)
+  }
+
+  placeOf({ serverId, incarnation }: ServerIdentity): PeerPlace {
+    const { current, replica } = this.#phase
+    if (replica === null) {
+      const isKnown =
+        current.kind === 'damaged' && incarnationOf(current.members, serverId) === incarnation
+      return { isExpected: isKnown, isMember: isKnown }
+    }
+    const { configurations } = replica.state
+    const isExpected = incarnationOf(configurations.newest, serverId) === incarnation
+    return { isExpected, isMember: configurations.involves(serverId, incarnation) }
+  }
+
+  accepted(id: string, by: 'us' | 'peer'): void {
+    this.refusals.settled(id, by)
+    if (by === 'peer') this.#acceptedBy.add(id)
+  }
+
+  /** Must be called when this server's hello begins to describe other data. */
+  renewed(): void {
+    this.#acceptedBy.clear()
+  }
+
+  /** Reports a refusal by either side, and draws the conclusions from it. */
+  refused(refusal: RefusedServer): void {
+    const { by, peer, code } = refusal
+    // An operator still has to add the server. The server that waits logs this itself.
+    if (code === 'NOT_ADDED' || (this.#discovers && passingWithDiscovery.includes(code))) return
+    if (this.#repairsOlderCopy(refusal)) return
+    const members = serversOf(this.#phase.configuration)
+    const isStranger = by === 'us' && !this.#parts.servers.has(peer) && !members.includes(peer)
+    const text = this.refusals.refused(refusal, isStranger, this.#parts.clock.now())
+    if (by === 'peer' && code === 'DATA_OLD' && this.#phase.takesPart)
+      this.#phase.continueAs('outdated')
+    if (text !== null) this.#parts.warn(isLossOfOurs(refusal) ? 'DATA_LOST' : code, text)
+    if (!this.#phase.isClosed) this.#member.founding.refused(refusal)
+  }
+
+  /**
+   * Begins a repair if a refusal shows that the data directory is an older copy. A peer that has
+   * accepted this process before refuses it only because a second copy has started since. That copy
+   * runs, so it must not be displaced in turn.
+   */
+  #repairsOlderCopy({ by, peer, code, text }: RefusedServer): boolean {
+    const isFirstContact = !this.#acceptedBy.has(peer) && !this.#member.repairs.isWaiting
+    const isOlder = code === 'DATA_OLD' || (code === 'OTHER_COPY' && isFirstContact)
+    const problem = `its data directory is an older copy, as server ${peer} reports: ${text}`
+    return (
+      by === 'peer' &&
+      isOlder &&
+      !this.#phase.isClosed &&
+      this.#member.repairs.foundOlderCopy(problem)
+    )
+  }
+
+  /** Returns why one of the two servers has not joined yet. A valid token is used here. */
+  #checkJoining(peer: ServerIdentity, wanted: number | null): Objection | null {
+    const { plan, hash, clock } = this.#parts
+    const { own } = this.#member.identity
+    const { current, replica } = this.#phase
+    if (current.kind === 'damaged') return null
+    // A hello does not show whether this server is one of the founders.
+    if (replica === null && this.#discovers) return ['NOT_ADDED', `${plan.id} has no cluster yet`]
+    if (replica === null || !waitsForLog(replica.state, own, peer, clock.now())) {
+      return missingToken(own, peer, wanted ?? 0, plan.joinToken, hash)
+    }
+    if (hasValidToken(replica.state, peer, hash)) replica.admit(peer.serverId, peer.incarnation)
+    return ['NOT_ADDED', `the log of ${plan.id} does not list this server ${peer.serverId} yet`]
+  }
+
+  get #discovers(): boolean {
+    return this.#parts.plan.start === 'discover'
+  }
+}
