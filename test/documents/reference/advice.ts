@@ -200,6 +200,8 @@ export const serverWarnings: Advice = {
     warning repeats.`,
   'REBUILD REPAIRED': `The member gets its data from the other members, and does not vote
     meanwhile; or it is whole again.`,
+  LOG_TRUNCATED: `The start has removed an unfinished last write from the log. That is normal after
+    a crash. After a clean stop, check the disk.`,
   ENTRIES_LOST: `This member has dropped committed entries, because other members have lost data.
     The text names a file with a copy of the entries.`,
   CONTRADICTION: `Another member has sent something that Raft rules out, so a member may have lost

@@ -1,9 +1,12 @@
 /** Repairs in which a wrong step would lose data, in simulated time. */
+import { isDeepStrictEqual } from 'node:util'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { value } from '../../../../test/harness/machines.ts'
 import { DiskSession } from '../../../testing/src/sim/disk/session.ts'
 import { LeaderProbe } from '../../src/member/leader-probe.ts'
+import { PeerTransport } from '../../src/member/peer-transport.ts'
 import { appendEntriesRequest, type Message } from '../../src/raft/index.ts'
+import { termMargin } from '../../src/storage/index.ts'
 import { identityOf } from './identities.ts'
 import type { CounterServer } from './servers.ts'
 import { Cluster } from './simulated.ts'
@@ -46,6 +49,54 @@ test('an older copy in which the server was the only voter stops, and keeps no f
   expect(again.status().lastLogIndex).toBe(0)
   await whole(cluster, again)
   expect(await again.query(value)).toBe(11)
+})
+
+/** Starts b from an older copy, and waits until the others have refused it. */
+async function startOlderCopy(): Promise<[Cluster, CounterServer]> {
+  const [cluster, a] = await start()
+  const image = cluster.diskOf('b').copy()
+  await a.propose({ add: 10 })
+  await cluster.sleep(100)
+  await cluster.close('b')
+  cluster.diskOf('b').putBack(image)
+  const b = await cluster.open('b')
+  await cluster.waitFor('the refusal', () => identityOf(b).waiting)
+  return [cluster, b]
+}
+
+/** Kills b as soon as it has its rebuild term, before it has sent a message in that term. */
+async function killWhenRebuilding(cluster: Cluster, b: CounterServer): Promise<void> {
+  while (!identityOf(b).waiting?.includes('is rebuilding')) await cluster.sleep(0.5)
+  cluster.kill('b')
+}
+
+test('an older copy asks for no vote while it waits for a leader', async () => {
+  const [cluster, b] = await startOlderCopy()
+  for (const id of ['a', 'c']) cluster.kill(id)
+  const send = vi.spyOn(PeerTransport.prototype, 'send')
+  onTestFinished(() => send.mockRestore())
+  await cluster.sleep(3000)
+  expect(b.status().role).not.toBe('follower')
+  expect(send).not.toHaveBeenCalled()
+})
+
+test('an older copy that restarts during its rebuild still does not vote', async () => {
+  const [cluster, b] = await startOlderCopy()
+  await killWhenRebuilding(cluster, b)
+  for (const id of ['a', 'c']) cluster.kill(id)
+  expect(identityOf(await cluster.open('b')).waiting).toMatch(/is rebuilding/)
+})
+
+test('a second rebuild skips the terms of the first, of which no leader has heard', async () => {
+  const [cluster, a] = await start()
+  const { term } = a.status()
+  await cluster.close('b')
+  for (let rebuilds = 0; rebuilds < 2; rebuilds++) {
+    cluster.diskOf('b').files.delete('segment-0000000001.log')
+    await killWhenRebuilding(cluster, await cluster.open('b'))
+  }
+  expect(a.status().term).toBe(term)
+  expect((await cluster.open('b')).status().term).toBeGreaterThan(2 * termMargin)
 })
 
 test('an older copy still does not vote after all servers have restarted', async () => {
@@ -113,7 +164,7 @@ test("a running server does not overwrite another server's directory", async () 
   cluster.diskOf('b').putBack(other)
   expect(await stopped).toMatchObject({ code: 'IDENTITY_MISMATCH' })
   await cluster.sleep(2000)
-  expect(cluster.diskOf('b').copy()).toEqual(other)
+  expect(isDeepStrictEqual(cluster.diskOf('b').copy(), other)).toBe(true)
 })
 
 test.each(['segment-0000000001.log', 'identity.json', 'identity.copy', 'terms.json', 'starts'])(

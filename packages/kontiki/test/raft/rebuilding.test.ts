@@ -3,9 +3,16 @@
  * It neither votes nor becomes candidate before it has an entry of its term or a later one.
  */
 import { describe, expect, test } from 'vitest'
-import { isRebuilding, preVoteRequest, timeoutNowRequest } from '../../src/raft/index.ts'
+import {
+  damagedReadIdMin,
+  isRebuilding,
+  preVoteRequest,
+  readIndexRequest,
+  timeoutNowRequest,
+} from '../../src/raft/index.ts'
 import { Bench, type BenchSetup } from './harness.ts'
 import { appendEntries, requestVote } from './messages.ts'
+import { ledCluster } from './timed-cluster.ts'
 
 const rebuildTerm = 100
 
@@ -90,4 +97,18 @@ test('the former names of the rebuild term and of an option still count', () => 
   const bench = new Bench({ disk, options: { preVote: false, diskSilenceMaxMs: 700 } })
   expect(votes(bench, rebuildTerm + 1)).toBe(false)
   expect(bench.state.options.diskStallTimeoutMs).toBe(700)
+})
+
+test("a damaged server's request for a read index is no part of the leader's majority", () => {
+  const cluster = ledCluster()
+  cluster.run(200)
+  const { leader, followers } = cluster
+  const isGrantedAtOnce = (requestId: number): boolean => {
+    const from = followers[0]?.id as string
+    const message = readIndexRequest(from, leader.id, leader.state.currentTerm, requestId)
+    return leader.step({ kind: 'receive', message }).sent.some((one) => {
+      return one.kind === 'readIndexResponse' && one.requestId === requestId
+    })
+  }
+  expect([7, damagedReadIdMin].map(isGrantedAtOnce)).toEqual([true, false])
 })

@@ -67,6 +67,22 @@ describe('data that is arriving', () => {
   })
 })
 
+it('an answer that may have waited behind data does not extend a lease', () => {
+  const cluster = ledCluster(3, 1, { leaseClockDriftMax: 0.01 })
+  const { leader } = cluster
+  cluster.latencyMs = 40
+  cluster.run(300)
+  leader.propose(large)
+  let longestMs = 0
+  cluster.run(300, () => {
+    const { role } = leader.state
+    if (role.kind !== 'leader') return
+    longestMs = Math.max(longestMs, leaseDeadline(leader.state, role) - cluster.now)
+  })
+  expect(longestMs).toBeGreaterThan(0)
+  expect(longestMs).toBeLessThan(leader.state.options.electionTimeoutMinMs - cluster.latencyMs)
+})
+
 describe('a leader whose links carry only pings', () => {
   it('is replaced once the slowest supported link would have delivered the entry', () => {
     const cluster = ledCluster()
