@@ -8,6 +8,7 @@ import type { Command } from '../src/engine/commands.ts'
 import type { DatabaseDefinition } from '../src/engine/definition.ts'
 import type { Work } from '../src/engine/engine.ts'
 import { databaseFeatures } from '../src/engine/features.ts'
+import { realRuntime } from '../src/engine/runtime.ts'
 import { decodeResponse, encode } from '../src/engine/values.ts'
 import { DatabaseFile } from '../src/member/database-file.ts'
 
@@ -36,7 +37,8 @@ export class Copy {
       return this.results.at(-1) as Uint8Array
     }
     const query = async (bytes: Uint8Array) => file.query(bytes)
-    this.db = new Database({ propose, query, timeoutMs: 60_000 }, definition.migrations ?? [])
+    const route = { propose, query, timeoutMs: 60_000, runtime: realRuntime, copy: null }
+    this.db = new Database(route, definition.migrations ?? [])
   }
 
   /** Applies entries in as few transactions as the database likes. */

@@ -14,6 +14,7 @@ import { Database } from '../src/client/database.ts'
 import type { Route } from '../src/client/route.ts'
 import { openDriver } from '../src/engine/driver.ts'
 import { Engine } from '../src/engine/engine.ts'
+import { realRuntime } from '../src/engine/runtime.ts'
 import { decodeResponse, encode } from '../src/engine/values.ts'
 import type { Transaction } from '../src/index.ts'
 import { HelperPool, helperProcesses } from '../src/member/helper-pool.ts'
@@ -198,16 +199,23 @@ test('a member reads its copy only when that is as new as the one that has answe
   const route: Route = {
     propose: () => Promise.reject(new Error('nothing is written')),
     query: async (bytes) => leader.file.query(bytes),
-    read: (query) => follower.file.read(query, 1000),
-    reaching: (index) => follower.file.reaching(index),
+    runtime: realRuntime,
+    copy: {
+      read: (query) => follower.file.read(query, 1000),
+      reaching: (index) => follower.file.reaching(index),
+      backup: async () => {},
+      announced: async () => {},
+      migrated: [],
+      requests: null,
+    },
     timeoutMs: 60_000,
   }
   const db = new Database(route, [])
-  await follower.apply(leader.log.slice(0, 1))
+  await follower.apply(leader.log.slice(0, -1))
   const sql = 'SELECT x FROM t WHERE rowid = 1'
   const reading = db.get(sql)
   await expect(db.get(sql, [], { timeoutMs: 1 })).rejects.toMatchObject({ code: 'TIMEOUT' })
-  await follower.apply(leader.log.slice(1))
+  await follower.apply(leader.log.slice(-1))
   expect(await reading).toEqual({ x: 1 })
 })
 

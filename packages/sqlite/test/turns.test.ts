@@ -1,6 +1,6 @@
 /** The leader's queue of transactions. */
 import { expect, test } from 'vitest'
-import { askEveryMs, leaseMs, Turns } from '../src/engine/turns.ts'
+import { askEveryMs, inheritMs, leaseMs, Turns } from '../src/engine/turns.ts'
 
 /** Lets a ticket ask as a waiting client does. Returns the time at which it gets the turn. */
 function waitForTurn(turns: Turns, ticket: string, fromMs: number): number {
@@ -37,4 +37,22 @@ test("a pause of the leader does not end the holder's lease", () => {
   turns.take('a/1', false, 0)
   turns.take('b/1', false, 0)
   expect(turns.take('b/1', false, 60_000)).toBe(false)
+})
+
+test('a new leader keeps the turn free for its earlier holder, but not for long', () => {
+  const turns = new Turns()
+  turns.reserve(0)
+  expect(turns.take('b/1', true, 0)).toBe(false)
+  turns.reclaim('a/1', 'a migration', 100)
+  expect([turns.holder, turns.claim]).toEqual(['a/1', 'a migration'])
+  turns.reserve(1000)
+  expect(waitForTurn(turns, 'b/2', 1000)).toBe(1000 + inheritMs)
+  turns.reclaim('a/1', 'a migration', 2000)
+  expect([turns.holder, turns.claim]).toEqual(['b/2', ''])
+})
+
+test('the turn of a stopped client is exclusive only until its lease ends', () => {
+  const turns = new Turns()
+  turns.reclaim('a/1', 'a migration', 0)
+  expect([turns.isExclusive(leaseMs - 1), turns.isExclusive(leaseMs)]).toEqual([true, false])
 })

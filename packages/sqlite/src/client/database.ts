@@ -3,8 +3,7 @@ import { randomUUID } from 'node:crypto'
 import { createReadStream, statSync } from 'node:fs'
 import { resolve as absolute } from 'node:path'
 import type { DiskCalls, OperationSettings, QuerySettings } from 'kontiki'
-import { checkTime } from 'kontiki/internal/client'
-import { knownOptions, operationOptions, queryOptions } from 'kontiki/internal/library'
+import { Deadline, knownOptions, operationOptions, queryOptions } from 'kontiki/internal/library'
 import type { Checksum, Position } from '../engine/checksum.ts'
 import {
   type Command,
@@ -23,13 +22,15 @@ import {
   type PackedTable,
   type Params,
 } from '../engine/values.ts'
-import { catchUp, type Route, within } from './route.ts'
+import { OuterWrites, type Written } from './outer-writes.ts'
+import { catchUp, type Route, startDeadline } from './route.ts'
 import { noParams, Statements } from './statements.ts'
 import {
   type InteractiveTransaction,
   OpenTransaction,
   type TransactionSettings,
   transactionOptions,
+  turnSettingsOf,
 } from './transaction.ts'
 import { TurnTaker } from './turn-taker.ts'
 import { type WriteCommand, Writer } from './writer.ts'
@@ -64,6 +65,7 @@ export class Database extends Statements {
   readonly #route: Route
   readonly #turns: TurnTaker
   readonly #writer: Writer
+  readonly #outerWrites = new OuterWrites()
   readonly #migrations: readonly string[]
   /** Whether a text of SQL is a query. */
   readonly #reads = new Map<string, boolean>()
@@ -77,7 +79,7 @@ export class Database extends Statements {
     this.#turns = new TurnTaker(route)
     this.#writer = new Writer(route, this.#turns)
     this.#migrations = migrations
-    this.#isMigrated = this.#countRun(route.migrated ?? []) === migrations.length
+    this.#isMigrated = this.#countRun(route.copy?.migrated ?? []) === migrations.length
   }
 
   /**
@@ -99,10 +101,11 @@ export class Database extends Statements {
     if (typeof callback !== 'function') {
       throw new SqlError('BAD_INPUT', 'transaction takes a function; db.begin() needs none')
     }
+    const written: Written = new Map()
     for (let attempt = 1; ; attempt++) {
       const tx = await this.begin(settings)
       try {
-        const result = await callback(tx)
+        const result = await this.#outerWrites.watch(written, () => callback(tx))
         await tx.commit()
         return result
       } catch (error) {
@@ -119,12 +122,11 @@ export class Database extends Statements {
    */
   async begin(given: TransactionSettings = {}): Promise<OpenTransaction> {
     const settings = knownOptions('a transaction', given, transactionOptions)
-    const { timeoutMs, holdMs = Infinity } = settings
-    if (timeoutMs !== undefined) checkTime('timeoutMs', timeoutMs)
-    if (holdMs !== Infinity) checkTime('holdMs', holdMs)
+    const turnSettings = turnSettingsOf(settings)
     if (!this.#isMigrated) await this.#migrated(settings)
-    const { ticket, dateMs } = await this.#turns.beginTransaction(settings)
-    return new OpenTransaction(this.#route, ticket, dateMs, settings)
+    const deadline = startDeadline(this.#route, settings)
+    const turn = await this.#turns.beginTransaction(deadline, turnSettings)
+    return new OpenTransaction(this.#route, turn, this.#outerWrites, settings)
   }
 
   /** Runs a procedure of the members in one transaction, and resolves with its result. */
@@ -137,12 +139,12 @@ export class Database extends Statements {
     if (typeof name !== 'string' || !Array.isArray(args)) {
       throw new SqlError('BAD_INPUT', 'call takes the name of a procedure, and an array')
     }
-    for (let waitedMs = activationPauseMs; ; waitedMs += activationPauseMs) {
+    for (const deadline = startDeadline(this.#route, settings); ; ) {
       try {
         return (await this.#write(['call', name, version, args], settings)) as Result
       } catch (error) {
         const isEarly = error instanceof SqlError && error.code === 'NOT_ACTIVE'
-        const hasTime = waitedMs < (settings.timeoutMs ?? this.#route.timeoutMs)
+        const hasTime = deadline.leftMs > activationPauseMs
         const pause = isEarly && hasTime ? this.#route.pauseFor?.(name) : undefined
         if (pause === undefined) throw error
         await pause
@@ -152,10 +154,13 @@ export class Database extends Statements {
 
   /** Resolves when the cluster answers and the migrations have run. By default, without a limit. */
   async ready(given: OperationSettings = {}): Promise<void> {
-    const settings = { ...endless, ...knownOptions('ready', given, operationOptions) }
-    await catchUp(this.#route, settings)
-    if (!this.#isMigrated) await this.#migrated(settings)
-    await this.#route.ready?.(settings)
+    const route = this.#route
+    const deadline = Deadline.start(knownOptions('ready', given, operationOptions), route.runtime)
+    await catchUp(route, deadline.settings)
+    if (!this.#isMigrated) await this.#migrated(deadline.settings)
+    await route.ready?.(deadline.settings)
+    if (route.copy === null) return
+    await deadline.within(route.copy.announced(), 'this member has not announced its SQLite yet')
   }
 
   /**
@@ -164,9 +169,10 @@ export class Database extends Statements {
    */
   async compare(given: OperationSettings = {}): Promise<void> {
     const settings = knownOptions('compare', given, operationOptions)
-    const { compare, timeoutMs } = this.#route
+    const { timeoutMs } = startDeadline(this.#route, settings)
+    const { compare } = this.#route
     if (compare === undefined) await runChecksums(this.#route, [''], settings)
-    else await compare({ ...settings, timeoutMs: settings.timeoutMs ?? timeoutMs })
+    else await compare({ ...settings, timeoutMs })
   }
 
   /**
@@ -175,10 +181,10 @@ export class Database extends Statements {
    */
   async backup(path: string, given: OperationSettings = {}): Promise<void> {
     const settings = knownOptions('backup', given, operationOptions)
-    const { backup } = this.#route
-    if (backup === undefined) throw refusal('a backup', 'another process has the data directory')
+    const { copy } = this.#route
+    if (copy === null) throw refusal('a backup', 'another process has the data directory')
     await catchUp(this.#route, settings)
-    await backup(absolute(path), settings.signal)
+    await copy.backup(absolute(path), settings.signal)
   }
 
   /**
@@ -186,7 +192,8 @@ export class Database extends Statements {
    * and no program may use the file. There is no timeout by default.
    */
   async import(path: string, given: OperationSettings = {}): Promise<void> {
-    const settings = { ...endless, ...knownOptions('import', given, operationOptions) }
+    const known = knownOptions('import', given, operationOptions)
+    const { settings } = Deadline.start(known, this.#route.runtime)
     for (const log of [`${path}-wal`, `${path}-journal`]) {
       if (!statSync(log, { throwIfNoEntry: false })?.size) continue
       throw new SqlError('REFUSED', `${log} has changes: open and close the file with SQLite first`)
@@ -216,12 +223,11 @@ export class Database extends Statements {
       const tables = this.#write(['batch', [sql, params, null]], others) as Promise<[PackedTable]>
       return tables.then(([table]) => table)
     }
-    const { timeoutMs = this.#route.timeoutMs, signal } = settings
-    checkTime('timeoutMs', timeoutMs)
+    const { timeoutMs, signal } = startDeadline(this.#route, settings)
     const query: Query = [sql, params, isFirstOnly, Math.ceil(Math.min(timeoutMs, 2 ** 31))]
-    const { read } = this.#route
+    const { copy } = this.#route
     const isDirect = settings.consistency === 'stale' && this.#isMigrated && signal === undefined
-    if (read !== undefined && isDirect) return read(query)
+    if (copy !== null && isDirect) return copy.read(query)
     // The copy keeps later changes of the caller's values out of the query.
     const bytes = encode(query)
     if (this.#isMigrated) return this.#query(bytes, settings)
@@ -238,17 +244,17 @@ export class Database extends Statements {
 
   async #query(query: Uint8Array, settings: QuerySettings): Promise<PackedTable> {
     const route = this.#route
-    if (route.read === undefined) {
+    if (route.copy === null) {
       return decodeResponse(await route.query(query, settings)) as PackedTable
     }
     if (settings.consistency !== 'stale') await catchUp(route, settings)
-    return route.read(decodeQuery(query), settings.signal)
+    return route.copy.read(decodeQuery(query), settings.signal)
   }
 
   async #write(command: WriteCommand, settings: OperationSettings): Promise<unknown> {
     const bytes = encodeCommand(command)
     if (!this.#isMigrated) await this.#migrated(settings)
-    return await this.#writer.write(command, bytes, settings)
+    return await this.#outerWrites.once(bytes, () => this.#writer.write(command, bytes, settings))
   }
 
   /** Returns how many of the migrations have run. Throws if one of them had another text. */
@@ -260,10 +266,11 @@ export class Database extends Statements {
   }
 
   /** Waits for the migrations. They go on if this call gives up. */
-  #migrated({ timeoutMs = this.#route.timeoutMs, signal }: OperationSettings): Promise<void> {
+  #migrated(settings: OperationSettings): Promise<void> {
+    const deadline = startDeadline(this.#route, settings)
     this.#migrating ??= this.#migrate()
     const problem = 'the migrations have not ended: they take long, or there is no majority'
-    return within(this.#route, this.#migrating, timeoutMs, signal, problem)
+    return deadline.within(this.#migrating, problem)
   }
 
   async #migrate(): Promise<void> {

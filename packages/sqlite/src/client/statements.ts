@@ -32,7 +32,7 @@ export abstract class Statements {
     params?: Params,
     settings?: QuerySettings,
   ): Promise<RunResult<Shape>> {
-    return resultOf(await this.execute(sql, params, settings, false))
+    return this.present(await this.execute(sql, params, settings, false), resultOf<Shape>)
   }
 
   /** Returns all rows of a statement. */
@@ -53,7 +53,7 @@ export abstract class Statements {
 
   /** Like `run`, with each row as an array. So columns can have equal names. */
   async table(sql: string, params?: Params, settings?: QuerySettings): Promise<Table> {
-    return unpacked(await this.execute(sql, params, settings, false))
+    return this.present(await this.execute(sql, params, settings, false), unpacked)
   }
 
   /** Runs several statements, of which all take effect or none. */
@@ -61,7 +61,9 @@ export abstract class Statements {
     statements: readonly BatchStatement[],
     settings?: OperationSettings,
   ): Promise<RunResult[]> {
-    return (await this.#batch(statements, settings)).map((table) => resultOf(table))
+    return (await this.#batch(statements, settings)).map((table) =>
+      this.present(table, resultOf<Row>),
+    )
   }
 
   /** Like `batch`, with each row as an array. */
@@ -69,7 +71,15 @@ export abstract class Statements {
     statements: readonly BatchStatement[],
     settings?: OperationSettings,
   ): Promise<Table[]> {
-    return (await this.#batch(statements, settings)).map(unpacked)
+    return (await this.#batch(statements, settings)).map((table) => this.present(table, unpacked))
+  }
+
+  /** @internal Returns a result that has the counters of a table. */
+  protected present<Result extends object>(
+    table: PackedTable,
+    unpack: (table: PackedTable) => Result,
+  ): Result {
+    return unpack(table)
   }
 
   /** @internal */

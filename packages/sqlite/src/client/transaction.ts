@@ -5,26 +5,50 @@
  */
 
 import { KontikiError, type OperationSettings, type QuerySettings } from 'kontiki'
+import { OptionError } from 'kontiki/internal/base/options.js'
 import { checkTime } from 'kontiki/internal/client'
-import { knownOptions, onAbort, operationOptions, queryOptions } from 'kontiki/internal/library'
-import type { Call, Recorded, Start, Step } from '../engine/commands.ts'
+import {
+  type Deadline,
+  knownOptions,
+  onAbort,
+  operationOptions,
+  queryOptions,
+  warnOnce,
+} from 'kontiki/internal/library'
+import {
+  type Call,
+  type Correction,
+  type Recorded,
+  type Start,
+  type Step,
+  withAllSeen,
+} from '../engine/commands.ts'
 import { quotedName } from '../engine/driver.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
-import type { Place, Ticket, TrialRequest } from '../engine/requests.ts'
+import { nameLengthMax, type Place, type TrialRequest } from '../engine/requests.ts'
 import { isRead, tokensOf } from '../engine/sql-text.ts'
-import { parseSavepoint } from '../engine/transaction-commands.ts'
+import { conflict, parseSavepoint } from '../engine/transaction-commands.ts'
 import { decode, decodeResponse, encode, type PackedTable, type Params } from '../engine/values.ts'
-import { clockOf, countDown, type Route, runTrial } from './route.ts'
+import type { OuterWrites } from './outer-writes.ts'
+import { RecordedStatement } from './recorded-statement.ts'
+import { isUnknownToServer, type Route, runTrial, startDeadline } from './route.ts'
 import { noParams, Statements } from './statements.ts'
-import { keepTurn, leaveTurn } from './turn-taker.ts'
+import type { Turn, TurnSettings } from './turn.ts'
 
 /** The settings of `Database.transaction` and `Database.begin`. */
 export interface TransactionSettings extends OperationSettings {
   /**
    * How long the transaction keeps its turn while none of its statements runs. It can still commit
-   * after that, unless another write has changed one of its results. Default: 2000.
+   * after that, unless another write has changed one of its results. Default: 2000, or 600,000
+   * with `exclusive`.
    */
   readonly holdMs?: number | undefined
+  /**
+   * Makes other writes wait until the transaction ends, as they do for a migration. A write that
+   * cannot wait so long fails with `TIMEOUT`, and is not applied. A string names the transaction in
+   * that error. Default: false, so that a write goes ahead after half of its timeout.
+   */
+  readonly exclusive?: boolean | string | undefined
 }
 
 /** The database inside the callback of `Database.transaction`. */
@@ -33,27 +57,47 @@ export interface InteractiveTransaction extends Statements {
   exec(sql: string, params?: Params, settings?: OperationSettings): Promise<void>
 }
 
-export const transactionOptions = ['timeoutMs', 'signal', 'holdMs'] as const
+export const transactionOptions = ['timeoutMs', 'signal', 'holdMs', 'exclusive'] as const
 
 const readsForeignKeys = /^\s*pragma\s+(main\.)?foreign_keys[\s;]*$/i
 const cascadingTables = `SELECT name FROM sqlite_schema
   WHERE type = 'table' AND instr(lower(sql), 'cascade') ORDER BY name`
 const defaultHoldMs = 2000
+const exclusiveHoldMs = 600_000
 /** The commit must fit into one request, which has at most 1 MiB. */
 const recordedBytesMax = 1_000_000
 const digestAndFrameBytes = 20
 
+/** Checks the settings that concern the turn of a transaction, and fills in their defaults. */
+export function turnSettingsOf(settings: TransactionSettings): TurnSettings {
+  const { exclusive = false, holdMs = exclusive ? exclusiveHoldMs : defaultHoldMs } = settings
+  if (holdMs !== Infinity) checkTime('holdMs', holdMs)
+  if (typeof exclusive === 'boolean')
+    return { claim: exclusive ? 'an exclusive transaction' : '', holdMs }
+  if (typeof exclusive !== 'string' || exclusive === '' || exclusive.length > nameLengthMax) {
+    throw new OptionError(
+      'exclusive',
+      `must be a boolean, or a name of 1 to ${nameLengthMax} characters`,
+    )
+  }
+  return { claim: exclusive, holdMs }
+}
+
 /** The transaction that `Database.begin` returns. Its calls run one after the other. */
 export class OpenTransaction extends Statements implements InteractiveTransaction {
   readonly #route: Route
-  readonly #ticket: Ticket
+  readonly #turn: Turn
+  readonly #outerWrites: OuterWrites
   readonly #settings: OperationSettings
-  readonly #recorded: Recorded[] = []
-  readonly #stopRenewal: () => void
+  readonly #recorded: RecordedStatement[] = []
+  /** The statement of each result that has counters. */
+  readonly #writes = new WeakMap<PackedTable, RecordedStatement>()
   readonly #stopListening: () => void
   #start: Start
   #recordedBytes = 0
   #hasWritten = false
+  /** Whether `commit` was called. The program may read a later result during the commit. */
+  #isCommitting = false
   #place: Place = 'server'
   /** Whether the open trial has run all recorded statements, as far as this client knows. */
   #isTrialCurrent = true
@@ -65,18 +109,15 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   #end: Error | null = null
 
   /** @internal */
-  constructor(route: Route, ticket: Ticket, dateMs: number, settings: TransactionSettings) {
+  constructor(route: Route, turn: Turn, outerWrites: OuterWrites, settings: OperationSettings) {
     super()
-    const { holdMs = defaultHoldMs, ...others } = settings
-    const clock = clockOf(route)
     this.#route = route
-    this.#ticket = ticket
-    this.#settings = others
-    this.#start = [ticket, dateMs, true]
-    this.#idleSince = clock.now()
-    this.#stopRenewal = keepTurn(route, ticket, () => {
-      return this.#calls > 0 || clock.now() - this.#idleSince < holdMs
-    })
+    this.#turn = turn
+    this.#outerWrites = outerWrites
+    this.#settings = { timeoutMs: settings.timeoutMs, signal: settings.signal }
+    this.#start = [turn.ticket, turn.dateMs, true]
+    this.#idleSince = route.runtime.now()
+    turn.idleMs = () => (this.#calls > 0 ? 0 : route.runtime.now() - this.#idleSince)
     this.#stopListening = onAbort(settings.signal, () => {
       const aborted = new KontikiError('ABORTED', 'notApplied', 'the transaction was aborted')
       queueMicrotask(() => this.#finish(aborted))
@@ -97,13 +138,12 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
 
   /** Applies all statements at once. Resolves when they are on the disks of a majority. */
   commit(): Promise<void> {
+    this.#isCommitting = true
     return this.#enqueue(async () => {
       try {
         // The last statement ran on one state together with all earlier ones, so reads are done.
         if (!this.#hasWritten) return
-        this.#route.answer?.(['end', this.#ticket]).catch(() => {})
-        const command = encode(['commit', this.#start, this.#recorded])
-        decodeResponse(await this.#route.propose(command, this.#settings))
+        await this.#outerWrites.once(Buffer.from(this.#turn.ticket), () => this.#commit())
       } catch (error) {
         this.#finish(error as Error)
         throw error
@@ -148,7 +188,10 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       try {
         for (const [i, call] of calls.entries()) {
           if (parseSavepoint(call.call[0])) throw refusal('a savepoint', 'it is inside a batch')
-          tables.push(checkRows(await this.#run(call, settings), i, steps[i]?.[2] ?? null))
+          const expectRows = steps[i]?.[2] ?? null
+          const table = await this.#run(call, settings)
+          if (expectRows !== null) this.#writes.get(table)?.read('changes')
+          tables.push(checkRows(table, i, expectRows))
         }
       } catch (error) {
         if (this.#end !== null || !(error instanceof SqlError)) throw error
@@ -161,11 +204,40 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     })
   }
 
+  /** @internal */
+  protected override present<Result extends object>(
+    table: PackedTable,
+    unpack: (table: PackedTable) => Result,
+  ): Result {
+    return this.#writes.get(table)?.watch(unpack(table)) ?? unpack(table)
+  }
+
+  async #commit(): Promise<void> {
+    const route = this.#route
+    const deadline = startDeadline(route, this.#settings)
+    const send = async (all: readonly Recorded[]): Promise<unknown> =>
+      decodeResponse(await route.propose(encode(['commit', this.#start, all]), deadline.settings))
+    route.copy?.requests?.answer({ kind: 'end', ticket: this.#turn.ticket }).catch(() => {})
+    const statements = this.#recorded.map((one) => one.toRecorded())
+    const corrections = await send(statements).catch((error) => {
+      return isUnknownToServer(error) ? send(withAllSeen(statements)) : Promise.reject(error)
+    })
+    if (this.#correct(corrections as Correction[] | null) === undefined) return
+    const problem =
+      'changes or lastInsertRowid was first read during a commit, which has changed it'
+    warnOnce('KONTIKI_READ_DURING_COMMIT', `${problem}: read it before or after the commit`)
+  }
+
+  /** Returns the first position whose earlier counters the program has read meanwhile, if any. */
+  #correct(corrections: readonly Correction[] | null | undefined): number | undefined {
+    return corrections?.filter((one) => !this.#recorded[one[0]]?.correct(one))[0]?.[0]
+  }
+
   #enqueue<Result>(work: () => Promise<Result>): Promise<Result> {
     const run = (): Promise<Result> => (this.#end === null ? work() : Promise.reject(this.#end))
     const done = (): void => {
       this.#calls -= 1
-      this.#idleSince = clockOf(this.#route).now()
+      this.#idleSince = this.#route.runtime.now()
     }
     this.#calls += 1
     const result = this.#last.then(run)
@@ -174,8 +246,9 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   }
 
   async #run({ call, bytes }: CopiedCall, settings: OperationSettings): Promise<PackedTable> {
-    const [sql] = call
-    if (settings.timeoutMs !== undefined) checkTime('timeoutMs', settings.timeoutMs)
+    const [sql, , rows] = call
+    const { timeoutMs = this.#settings.timeoutMs, signal = this.#settings.signal } = settings
+    const deadline = startDeadline(this.#route, { timeoutMs, signal })
     const keys = parseForeignKeys(sql)
     if (keys === 'off' && this.#start[2]) await this.#turnKeysOff(settings)
     if (keys !== null) return [[], [], 0, 0]
@@ -183,12 +256,15 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     if (readsForeignKeys.test(sql)) return [['foreign_keys'], [[Number(this.#start[2])]], 0, 0]
     const isWrite = parseSavepoint(sql) === null && !isRead(sql)
     this.#recordedBytes += bytes + digestAndFrameBytes
-    const answer = await this.#try(call, settings).catch((error) => {
+    const answer = await this.#try(call, deadline).catch((error) => {
       this.#finish(error)
       throw error
     })
     if (answer[0] === 'passed') throw new SqlError('BAD_INPUT', 'the answer is not for a statement')
-    this.#recorded.push([call, answer[1]])
+    const hasCounters = answer[0] === 'result' && isWrite && rows !== 'none' && !this.#isCommitting
+    const statement = new RecordedStatement(call, answer[1], hasCounters ? answer[2] : null)
+    this.#recorded.push(statement)
+    if (hasCounters) this.#writes.set(answer[2], statement)
     if (answer[0] === 'failed') throw new SqlError(answer[2], answer[3])
     this.#hasWritten ||= isWrite
     return answer[2]
@@ -201,7 +277,9 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   async #turnKeysOff(settings: OperationSettings): Promise<void> {
     const run = (sql: string) => this.#run(copyCall(sql, [], 'all'), settings)
     const recordedBefore = this.#recorded.length
-    const mayCascade = this.#recorded.some(([[sql]]) => /\b(delete\s+from|replace)\b/i.test(sql))
+    const mayCascade = this.#recorded.some(({ call: [sql] }) =>
+      /\b(delete\s+from|replace)\b/i.test(sql),
+    )
     const [, children] = mayCascade ? await run(cascadingTables) : [[], []]
     for (const [name] of children) await run(`SELECT count(*) FROM ${quotedName(String(name))}`)
     this.#start = [this.#start[0], this.#start[1], false]
@@ -220,29 +298,31 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     this.#isTrialCurrent = false
   }
 
-  async #try(call: Call, settings: OperationSettings): ReturnType<typeof runTrial> {
+  async #try(next: Call, deadline: Deadline): ReturnType<typeof runTrial> {
     if (this.#recordedBytes > recordedBytesMax) {
       const problem = `a transaction has at most ${recordedBytesMax} bytes of SQL and values`
       throw new SqlError('TOO_LARGE', `${problem}: split it into several`)
     }
-    const { timeoutMs = this.#settings.timeoutMs, signal = this.#settings.signal } = settings
-    const left = countDown(this.#route, { timeoutMs, signal })
-    return runTrial(this.#route, left, (place, leftMs): TrialRequest => {
-      const isCurrent = place === null && this.#isTrialCurrent
-      const [from, replayed] = isCurrent ? [this.#recorded.length, []] : [0, [...this.#recorded]]
-      this.#place = place ?? this.#place
+    const answer = await runTrial(this.#route, deadline, (asked, timeoutMs): TrialRequest => {
+      const from = asked === null && this.#isTrialCurrent ? this.#recorded.length : 0
+      const replayed = this.#recorded.slice(from).map((one) => one.toRecorded())
+      this.#place = asked ?? this.#place
       this.#isTrialCurrent = true
-      const seen = this.#recorded.at(-1)?.[1] ?? new Uint8Array(0)
-      return ['step', this.#ticket, this.#place, leftMs, this.#start, from, replayed, call, seen]
+      const trial = { ticket: this.#turn.ticket, place: this.#place, timeoutMs, start: this.#start }
+      const seen = this.#recorded.at(-1)?.digest ?? new Uint8Array(0)
+      return { kind: 'step', ...trial, from, replayed, next, seen }
     })
+    if (answer[0] === 'passed') return answer
+    const outdated = this.#correct(answer[0] === 'result' ? answer[3] : answer[4])
+    if (outdated !== undefined) throw conflict(outdated)
+    return answer
   }
 
   #finish(end: Error): void {
     if (this.#end !== null) return
     this.#end = end
-    this.#stopRenewal()
     this.#stopListening()
-    leaveTurn(this.#route, this.#ticket)
+    this.#turn.leave()
   }
 }
 

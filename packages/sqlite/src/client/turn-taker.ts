@@ -1,32 +1,12 @@
 /**
- * The client's side of turns. A transaction waits for its turn at the leader, and makes sure that
- * the log holds plain writes back. A plain write that the log has held back waits for a turn too.
+ * The client's side of the queue of turns. A transaction waits for its turn at the leader, and sets
+ * the flag that holds plain writes back. While that flag is set, plain writes wait for a turn too.
  */
-
-import { KontikiError, type OperationSettings } from 'kontiki'
-import { sleep } from 'kontiki/internal/library'
+import { Deadline } from 'kontiki/internal/library'
 import { SqlError } from '../engine/errors.ts'
-import type { Grant, Ticket, TurnAnswer } from '../engine/requests.ts'
-import { repeat } from '../engine/runtime.ts'
-import { leaseMs } from '../engine/turns.ts'
-import { decodeResponse, encode } from '../engine/values.ts'
-import {
-  ask,
-  clockOf,
-  countDown,
-  isUnknownToServer,
-  type Limits,
-  type Route,
-  reach,
-  within,
-} from './route.ts'
-
-/** The plain writes of one client that wait together, and then run together. */
-interface SharedTurn {
-  readonly ticket: Ticket
-  readonly waited: Promise<void>
-  writes: number
-}
+import type { Grant, TakeRequest, Ticket, TurnAnswer } from '../engine/requests.ts'
+import { ask, isUnknownToServer, type Route, reach } from './route.ts'
+import { holdWrites, leaveTurn, Turn, type TurnSettings } from './turn.ts'
 
 /** The activation follows the last upgrade in seconds. A longer wait could block a deploy. */
 const activationAttempts = 12
@@ -36,120 +16,170 @@ export class TurnTaker {
   readonly #route: Route
   readonly #name: string
   #tickets = 0
-  #shared: SharedTurn | null = null
+  #writes: WaitingWrites | null = null
 
   constructor(route: Route) {
     this.#route = route
-    this.#name = clockOf(route).newId()
+    this.#name = route.runtime.newId()
+  }
+
+  /** Whether plain writes must wait; undefined if this client cannot know without a request. */
+  get areWritesHeld(): boolean | undefined {
+    try {
+      return this.#writes?.isWaiting || this.#route.copy?.requests?.isHeld()
+    } catch {
+      // A member whose file is being repaired still writes, as any client does.
+      return undefined
+    }
   }
 
   newTicket(): Ticket {
     return `${this.#name}/${++this.#tickets}`
   }
 
-  /** Resolves when a transaction has its turn, and a member's own copy has all earlier writes. */
-  async beginTransaction(settings: OperationSettings): Promise<{ ticket: Ticket; dateMs: number }> {
-    const left = countDown(this.#route, settings)
+  /** Like `take`, and waits a moment for the activation of transactions. */
+  async beginTransaction(deadline: Deadline, settings: TurnSettings): Promise<Turn> {
     for (let attempt = 1; ; attempt++) {
-      const ticket = this.newTicket()
-      const stopRenewal = keepTurn(this.#route, ticket)
       try {
-        const [index, dateMs, isHeld] = await this.#take(ticket, false, left)
-        await reach(this.#route, isHeld ? index : await this.#hold(left()), left())
-        return { ticket, dateMs }
+        return await this.take(deadline, settings)
       } catch (error) {
-        leaveTurn(this.#route, ticket)
         if (!isUnknownToServer(error)) throw error
-      } finally {
-        stopRenewal()
       }
-      if (attempt === activationAttempts || left().timeoutMs <= 2 * activationPauseMs) {
+      if (attempt === activationAttempts || deadline.leftMs <= 2 * activationPauseMs) {
         const remedy = 'all members must run a release of Kontiki that has them'
         throw new SqlError('NOT_ACTIVE', `interactive transactions are not active yet: ${remedy}`)
       }
-      await sleep(clockOf(this.#route), activationPauseMs)
+      await deadline.pause(activationPauseMs)
     }
   }
 
-  /** Sends a plain write in a turn. After half of its timeout, the write is sent anyway. */
-  async inTurn<Result>(limits: Limits, send: () => Promise<Result>): Promise<Result> {
-    if (this.#shared === null) this.#shared = this.#share()
-    else this.#shared.writes += 1
-    const shared = this.#shared
-    try {
-      await within(this.#route, shared.waited, limits.timeoutMs / 2, limits.signal, '').catch(
-        () => {},
-      )
-      return await send()
-    } finally {
-      if (--shared.writes === 0) void shared.waited.then(() => this.#leaveShared(shared))
-    }
-  }
-
-  #share(): SharedTurn {
-    const ticket = this.newTicket()
-    const ended = (): void => {
-      this.#shared = null
-    }
-    const shared = { ticket, waited: Promise.resolve(), writes: 1 }
-    // The wait has no time left when all of its writes have gone ahead.
-    const left = (): Limits => ({ timeoutMs: shared.writes > 0 ? 2 * leaseMs : 1 })
-    shared.waited = this.#take(ticket, true, left).then(ended, ended)
-    return shared
-  }
-
-  #leaveShared({ ticket, writes }: SharedTurn): void {
-    if (writes === 0) leaveTurn(this.#route, ticket)
-  }
-
-  async #take(ticket: Ticket, isWrite: boolean, left: () => Limits): Promise<Grant> {
+  /** Resolves when a transaction has its turn, and a member's own copy has all earlier writes. */
+  async take(deadline: Deadline, settings: TurnSettings): Promise<Turn> {
     const route = this.#route
-    for (let hasWaited = false; ; ) {
-      const answer = await ask(route, ['take', ticket, isWrite], left()).catch((error) => {
-        throw hasWaited && error.code === 'TIMEOUT' ? noTurn() : error
-      })
-      if (Array.isArray(answer)) return answer as unknown as Grant
-      hasWaited = (answer as TurnAnswer) === 'wait'
-      if (left().timeoutMs <= 1) throw noTurn()
-      // Only a command makes the client look for the leader.
-      if (!hasWaited) await this.#hold(left())
-    }
-  }
-
-  /** Returns the index from which plain writes are held back. */
-  async #hold(limits: Limits): Promise<number> {
+    const ticket = this.newTicket()
+    const request = { kind: 'take', ticket, isWrite: false, claim: settings.claim } as const
+    let behind: string | null = null
+    const [index, dateMs] = await queue(route, request, deadline, (name) => {
+      behind = name || 'other transactions'
+    }).catch((error) => {
+      leaveTurn(route, ticket)
+      if (behind === null || error.code !== 'TIMEOUT') throw error
+      const problem = `the transaction did not get its turn in time, and has waited for ${behind}`
+      throw deadline.error(`${problem}: keep transactions short, or raise timeoutMs`)
+    })
+    const turn = new Turn(route, ticket, dateMs, settings)
     try {
-      return decodeResponse(await this.#route.propose(encode(['hold']), limits)) as number
+      await reach(route, index, deadline)
+      return turn
     } catch (error) {
-      // The outcome that matters to the caller is that of its transaction, which has not begun.
-      if (!(error instanceof KontikiError) || error.outcome === 'notApplied') throw error
-      throw new KontikiError(error.code, 'notApplied', 'the transaction could not begin', error)
+      turn.leave()
+      throw error
     }
+  }
+
+  /**
+   * Runs a step of a plain write in a turn. After `patienceMs`, the write goes ahead of any
+   * transaction that is not exclusive.
+   */
+  inTurn<Result>(
+    deadline: Deadline,
+    patienceMs: number,
+    run: () => Promise<Result>,
+  ): Promise<Result> {
+    if (!this.#writes?.isWaiting) this.#writes = new WaitingWrites(this.#route, this.newTicket())
+    return this.#writes.add(deadline, patienceMs, run)
   }
 }
 
-/** Renews a turn until the returned function is called. */
-export function keepTurn(
+/** The plain writes of one client that wait together, and then run together. */
+class WaitingWrites {
+  isWaiting = true
+  readonly #route: Route
+  readonly #ticket: Ticket
+  readonly #stop = new AbortController()
+  /** Ends the wait of each write that has not ended. */
+  readonly #writes = new Set<(error?: unknown) => void>()
+  /** The name of the exclusive transaction ahead, or ''; null until the leader has answered. */
+  #behind: string | null = null
+  #isOverdue = false
+
+  constructor(route: Route, ticket: Ticket) {
+    this.#route = route
+    this.#ticket = ticket
+    const untilStopped = Deadline.start({ signal: this.#stop.signal }, route.runtime)
+    queue(route, { kind: 'take', ticket, isWrite: true, claim: '' }, untilStopped, (name) => {
+      // A new leader lacks the name until the transaction has renewed its turn.
+      this.#behind = name || (this.#behind ?? '')
+      this.#goAheadIfOverdue()
+    }).then(
+      () => this.#endWait(),
+      (error) => this.#endWait(error),
+    )
+  }
+
+  async add<Result>(
+    deadline: Deadline,
+    patienceMs: number,
+    run: () => Promise<Result>,
+  ): Promise<Result> {
+    let endWait = (_?: unknown): void => {}
+    const waited = new Promise<unknown>((resolve) => {
+      endWait = resolve
+    })
+    const overdue = (): void => {
+      this.#isOverdue = true
+      this.#goAheadIfOverdue()
+    }
+    const cancel = patienceMs < Infinity ? this.#route.runtime.after(patienceMs, overdue) : null
+    this.#writes.add(endWait)
+    try {
+      const error = await deadline.within(waited, '').catch(() => {
+        const what = this.#behind || 'a transaction, a migration or a leader'
+        return deadline.error(`the write has waited for ${what}, and was not applied`)
+      })
+      if (error !== undefined) throw error
+      return await run()
+    } finally {
+      cancel?.()
+      this.#writes.delete(endWait)
+      if (this.#writes.size === 0) {
+        this.#endWait()
+        leaveTurn(this.#route, this.#ticket)
+      }
+    }
+  }
+
+  /** All writes go ahead at once, so that the transaction repeats its statements only once. */
+  #goAheadIfOverdue(): void {
+    if (this.#isOverdue && this.#behind === '') this.#endWait()
+  }
+
+  #endWait(error?: unknown): void {
+    if (!this.isWaiting) return
+    this.isWaiting = false
+    this.#stop.abort()
+    for (const endWait of this.#writes) endWait(error)
+  }
+}
+
+/** Asks until the ticket has the turn. `onWait` receives the claim of the turn that is ahead. */
+async function queue(
   route: Route,
-  ticket: Ticket,
-  isNeeded: () => boolean = () => true,
-): () => void {
-  const stop = repeat(clockOf(route), leaseMs / 8, () => {
-    if (isNeeded()) return void ask(route, ['keep', ticket]).catch(() => {})
-    stop()
-    leaveTurn(route, ticket)
-  })
-  return stop
-}
-
-/** Gives up a turn and its trial. If the request is lost, the lease ends the turn. */
-export function leaveTurn(route: Route, ticket: Ticket): void {
-  route.answer?.(['end', ticket]).catch(() => {})
-  ask(route, ['leave', ticket]).catch(() => {})
-}
-
-function noTurn(): KontikiError {
-  const remedy = 'keep transactions short, or raise timeoutMs'
-  const problem = `the transaction did not get its turn in time, because others are open: ${remedy}`
-  return new KontikiError('TIMEOUT', 'notApplied', problem)
+  request: TakeRequest,
+  deadline: Deadline,
+  onWait: (claim: string) => void,
+): Promise<Grant> {
+  do {
+    const answer = (await ask(route, request, deadline.settings)) as TurnAnswer
+    if (answer === 'wait') onWait('')
+    else if (answer === 'notLeader') await holdWrites(route, deadline.settings)
+    else if ('behind' in answer) onWait(answer.behind)
+    else {
+      const [, , isHeld] = answer
+      if (isHeld || request.isWrite) return answer
+      // The client asks again afterwards, because a new leader honours only turns with the flag.
+      await holdWrites(route, deadline.settings)
+    }
+  } while (!deadline.isOver)
+  throw deadline.error('the transaction could not begin')
 }

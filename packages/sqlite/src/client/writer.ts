@@ -1,25 +1,27 @@
 /**
  * Sends the plain writes of one client. A write that may take long runs in a trial first, so that
  * it can fail by a time limit before it enters the log. A write that meets an open transaction
- * waits for a turn.
+ * waits for a turn, also before the log.
  */
 import type { OperationSettings } from 'kontiki'
-import { checkTime } from 'kontiki/internal/client'
+import type { Deadline } from 'kontiki/internal/library'
 import type { Command, Step } from '../engine/commands.ts'
 import { type Estimates, isOfSchema, isUnbounded, sumEstimates } from '../engine/needs-trial.ts'
+import { repeat } from '../engine/runtime.ts'
 import { statementsOf } from '../engine/sql-text.ts'
+import { renewEveryMs } from '../engine/turns.ts'
 import { decodeResponse, encodeCommand } from '../engine/values.ts'
 import {
   ask,
+  askNearest,
   catchUp,
-  clockOf,
-  countDown,
   isUnknownToServer,
   type Route,
   runTrial,
-  within,
+  startDeadline,
 } from './route.ts'
-import { keepTurn, leaveTurn, type TurnTaker } from './turn-taker.ts'
+import { leaveTurn } from './turn.ts'
+import type { TurnTaker } from './turn-taker.ts'
 
 export type WriteCommand = Extract<Command, readonly ['batch' | 'call' | 'migrate', ...unknown[]]>
 
@@ -28,8 +30,18 @@ const memoryMs = 1000
 const knownMax = 1000
 /** A write with this estimate needs no trial, however short its timeout is. */
 const smallMs = 5000
+/** A migration with this estimate is sent like any other write. */
+const briefMs = 250
 /** A longer batch needs a trial if any of its statements loops over a table. */
 const scansMax = 100
+
+interface Write {
+  readonly bytes: Uint8Array
+  readonly isTried: boolean
+  deadline: Deadline
+  /** How much longer the write waits for transactions that are not exclusive. */
+  patienceMs: number
+}
 
 export class Writer {
   readonly #route: Route
@@ -54,15 +66,18 @@ export class Writer {
     bytes: Uint8Array,
     settings: OperationSettings,
   ): Promise<unknown> {
-    if (settings.timeoutMs !== undefined) checkTime('timeoutMs', settings.timeoutMs)
+    const deadline = startDeadline(this.#route, settings)
     this.#forget()
     const isKnownInactive = this.#isInactive
     if (!isKnownInactive) {
       try {
-        const verdict = this.#judge(statementsIn(command), bytes.length, settings)
-        const isTried = typeof verdict === 'boolean' ? verdict : await verdict
-        if (isTried) await this.#try(bytes, settings)
-        return await this.#send(bytes, isTried, settings)
+        const verdict = this.#judge(statementsIn(command), bytes.length, deadline)
+        const estimateMs = typeof verdict === 'number' ? verdict : await verdict
+        const isTried = estimateMs >= Math.max(deadline.timeoutMs, smallMs)
+        const write = { bytes, isTried, deadline, patienceMs: deadline.leftMs / 2 }
+        if (isTried) await this.#try(write, settings)
+        const isExclusive = command[0] === 'migrate' && estimateMs > briefMs
+        return (await (isExclusive ? this.#migrate(write) : this.#send(write)))?.[0]
       } catch (error) {
         if (!isUnknownToServer(error)) throw error
       }
@@ -73,26 +88,26 @@ export class Writer {
   }
 
   #forget(): void {
-    const now = clockOf(this.#route).now()
+    const now = this.#route.runtime.now()
     if (now < this.#forgetAt && this.#estimates.size < knownMax) return
     this.#forgetAt = now + memoryMs
     this.#estimates.clear()
     this.#isInactive = false
   }
 
-  /** Returns whether a write needs a trial. */
+  /** Returns the estimate of a write, in milliseconds. */
   #judge(
     statements: readonly string[],
     bytes: number,
-    settings: OperationSettings,
-  ): boolean | Promise<boolean> {
-    const limitMs = Math.max(settings.timeoutMs ?? this.#route.timeoutMs, smallMs)
-    const isLong = (estimates: ReadonlyMap<string, number>): boolean =>
-      sumEstimates(statements, estimates, bytes) >= limitMs
+    deadline: Deadline,
+  ): number | Promise<number> {
+    const sum = (all: ReadonlyMap<string, number>): number => sumEstimates(statements, all, bytes)
     const isKnown = statements.length <= scansMax && statements.every((s) => this.#estimates.has(s))
-    if (isKnown && this.#judging === null) return isLong(this.#estimates)
-    const asked = isKnown ? isLong(this.#estimates) : this.#ask(statements, settings).then(isLong)
-    const judging = Promise.all([asked, this.#after(this.#judging, settings)])
+    if (isKnown && this.#judging === null) return sum(this.#estimates)
+    const asked = isKnown
+      ? sum(this.#estimates)
+      : this.#ask(statements, deadline.settings).then(sum)
+    const judging = Promise.all([asked, after(this.#judging, deadline)])
       .then(([verdict]) => verdict)
       .finally(() => {
         if (this.#judging === judging) this.#judging = null
@@ -106,15 +121,14 @@ export class Writer {
     statements: readonly string[],
     settings: OperationSettings,
   ): Promise<Map<string, number>> {
-    const route = this.#route
     const distinct = [...new Set(statements)]
     const changesSchema = distinct.some(isOfSchema)
     if (changesSchema) this.#estimates.clear()
     if (isUnbounded(distinct)) return new Map()
-    const request = ['judge', distinct, statements.length > scansMax] as const
+    const areRepeated = statements.length > scansMax
+    const request = { kind: 'judge', statements: distinct, areRepeated } as const
     // Servers of earlier releases answer `false` in place of the estimates.
-    const answer = ((await (route.answer?.(request) ?? ask(route, request, settings))) ||
-      []) as Estimates
+    const answer = ((await askNearest(this.#route, request, settings)) || []) as Estimates
     const estimates = new Map(
       distinct.map((sql, i) => [sql, answer === true ? Infinity : (answer[i] ?? 0)]),
     )
@@ -124,44 +138,67 @@ export class Writer {
     return estimates
   }
 
-  /** Waits for a step of an earlier write, whether that step succeeds or not. */
-  async #after(earlier: Promise<unknown> | null, settings: OperationSettings): Promise<void> {
-    if (earlier === null) return
-    const { timeoutMs = this.#route.timeoutMs, signal } = settings
-    const ended = earlier.catch(() => {})
-    await within(this.#route, ended, timeoutMs, signal, 'the write has waited for an earlier write')
-  }
-
-  async #try(bytes: Uint8Array, settings: OperationSettings): Promise<void> {
+  /** The trial has a timeout of its own, and so has the write after it. */
+  async #try(write: Write, settings: OperationSettings): Promise<void> {
     const route = this.#route
-    const left = countDown(route, settings)
+    if (this.#turns.areWritesHeld !== false) {
+      // This trial would end that of an open transaction, and could miss the tables of a migration.
+      const startedAt = route.runtime.now()
+      await this.#turns.inTurn(write.deadline, write.patienceMs, async () => {})
+      write.patienceMs = Math.max(0, write.patienceMs - (route.runtime.now() - startedAt))
+    }
+    const deadline = startDeadline(route, settings)
     const ticket = this.#turns.newTicket()
     // The write may need a table that the previous one creates.
-    await this.#after(this.#lastSent, settings)
-    if (route.answer !== undefined) await catchUp(route, left())
+    await after(this.#lastSent, deadline)
+    if (route.copy?.requests) await catchUp(route, deadline.settings)
     // A client that hears nothing from a server would send the trial to the next server too.
-    const stopRenewal = route.answer === undefined ? keepTurn(route, ticket) : undefined
+    const stopAsking = repeat(route.runtime, renewEveryMs, () => {
+      if (!route.copy?.requests) ask(route, { kind: 'keep', ticket }).catch(() => {})
+    })
     try {
-      await runTrial(route, left, (place, ms) => ['write', ticket, place ?? 'helper', ms, bytes])
+      await runTrial(route, deadline, (place, timeoutMs) => {
+        return { kind: 'write', ticket, place: place ?? 'helper', timeoutMs, command: write.bytes }
+      })
     } catch (error) {
       if (settings.signal?.aborted) leaveTurn(route, ticket)
       throw error
     } finally {
-      stopRenewal?.()
+      stopAsking()
     }
+    write.deadline = startDeadline(route, settings)
   }
 
-  async #send(bytes: Uint8Array, isTried: boolean, settings: OperationSettings): Promise<unknown> {
-    const left = countDown(this.#route, settings)
-    const send = async (hasWaited: boolean): Promise<[unknown] | null> => {
-      const command = encodeCommand(['write', bytes, isTried, hasWaited])
-      const sent = this.#route.propose(command, hasWaited ? left() : settings)
-      this.#lastSent = sent
-      return decodeResponse(await sent) as [unknown] | null
-    }
-    const result = (await send(false)) ?? (await this.#turns.inTurn(left(), () => send(true)))
-    return result?.[0]
+  async #send(write: Write): Promise<[unknown] | null> {
+    const { deadline, patienceMs } = write
+    const result = this.#turns.areWritesHeld ? null : await this.#propose(write, false)
+    return result ?? this.#turns.inTurn(deadline, patienceMs, () => this.#propose(write, true))
   }
+
+  /** Behind a long migration in the log, other writes would time out with an unknown outcome. */
+  async #migrate(write: Write): Promise<[unknown] | null> {
+    const turn = await this.#turns.take(write.deadline, { claim: 'a migration', holdMs: Infinity })
+    return this.#propose(write, true).finally(() => turn.leave())
+  }
+
+  /** Resolves with the result of the write; with null if the log has held the write back. */
+  async #propose(
+    { bytes, isTried, deadline }: Write,
+    hasWaited: boolean,
+  ): Promise<[unknown] | null> {
+    const { timeoutMs, signal } = deadline.settings
+    // With the last milliseconds of its timeout, a write would end with an unknown outcome.
+    const limits = { timeoutMs: Math.max(timeoutMs, deadline.timeoutMs / 2), signal }
+    const sent = this.#route.propose(encodeCommand(['write', bytes, isTried, hasWaited]), limits)
+    this.#lastSent = sent
+    return decodeResponse(await sent) as [unknown] | null
+  }
+}
+
+/** Waits for a step of an earlier write, whether that step succeeds or not. */
+function after(earlier: Promise<unknown> | null, deadline: Deadline): Promise<unknown> | undefined {
+  const ended = earlier?.catch(() => {})
+  return ended && deadline.within(ended, 'the write has waited for an earlier write')
 }
 
 function statementsIn(command: WriteCommand): string[] {

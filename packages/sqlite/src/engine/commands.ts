@@ -12,7 +12,28 @@ export type Step = readonly [sql: string, params: unknown, expectRows: number | 
 export type Call = readonly [sql: string, params: unknown, rows: 'all' | 'first' | 'none']
 
 /** A statement with the digest of the result or error that it had in its trial. */
-export type Recorded = readonly [call: Call, digest: Uint8Array]
+export type Recorded = readonly [call: Call, digest: Uint8Array, unseen?: Unseen]
+
+type Counter = number | bigint
+
+/**
+ * The counters of that result which the program has not read, and which may therefore change; null
+ * for a counter that it has read. A commit may have them under the feature `revision3`.
+ */
+type Unseen = readonly [changes: Counter | null, rowid: Counter | null]
+
+/** The counters that a statement has had when it ran again, and in a trial its new digest. */
+export type Correction = readonly [
+  position: number,
+  changes: Counter,
+  rowid: Counter,
+  digest?: Uint8Array,
+]
+
+/** Returns the statements as earlier releases record them: each counter is a condition. */
+export function withAllSeen(statements: readonly Recorded[]): Recorded[] {
+  return statements.map(([call, digest]) => [call, digest])
+}
 
 /** What is fixed when an interactive transaction begins. */
 export type Start = readonly [seed: string, dateMs: number, hasForeignKeys: boolean]
@@ -54,8 +75,11 @@ export const isSwitch: Check = (value) => typeof value === 'boolean'
 export const isBytes: Check = (value) => value instanceof Uint8Array
 export const isStart: Check = (value) => fits(value, [isText, isCount, isSwitch])
 export const isCall: Check = (value) => fits(value, [isText, isAny, isText])
-export const areRecorded: Check = (values) =>
-  Array.isArray(values) && values.every((value) => fits(value, [isCall, isBytes]))
+const isCounter: Check = (value) => value === null || /^(number|bigint)$/.test(typeof value)
+const isUnseen: Check = (value) => fits(value, [isCounter, isCounter])
+const isRecorded: Check = (value) =>
+  fits(value, [isCall, isBytes]) || fits(value, [isCall, isBytes, isUnseen])
+export const areRecorded: Check = (values) => Array.isArray(values) && values.every(isRecorded)
 
 const shapes = new Map<unknown, readonly Check[]>([
   ['call', [isText, isCountOrNull, (args) => Array.isArray(args) && args.length <= 1000]],

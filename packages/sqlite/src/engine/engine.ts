@@ -14,6 +14,7 @@ import { revision2, revision3 } from './features.ts'
 import { checkNoNewOrphans, countOrphans } from './foreign-keys.ts'
 import { findSegmentLimit } from './full-text.ts'
 import type { Entry } from './functions.ts'
+import { answerHeld } from './held-entries.ts'
 import { dropStatistics } from './imported-file.ts'
 import { buildRun, noteBuild, readNote, writeNote } from './notes.ts'
 import { activeProcedure, callProcedure, type Procedures } from './procedures.ts'
@@ -80,6 +81,8 @@ export class Engine {
   #isOnlySeeded = false
   /** The notes need not be read again while this entry is the last one; null if they must. */
   #notesValidAt: number | null = null
+  /** The results of `applyHeld` that the file lacks. */
+  #unstored: [index: number, result: Uint8Array][] = []
 
   constructor(path: string, settings: EngineSettings) {
     this.connection = new Connection(path, settings.driver)
@@ -91,12 +94,33 @@ export class Engine {
   stored(from = 0): { index: number; results: [number, Uint8Array][] } {
     const sql = 'SELECT results FROM _kontiki_results WHERE entry >= ? ORDER BY entry'
     const rows = this.connection.own(sql).all(from)
-    const results = rows.flatMap(([bytes]) => decode(bytes as Uint8Array) as [number, Uint8Array][])
+    const results = rows
+      .flatMap(([bytes]) => decode(bytes as Uint8Array) as [number, Uint8Array][])
+      .concat(this.#unstored)
     return { index: results.at(-1)?.[0] ?? 0, results }
+  }
+
+  /** Like `apply`, without SQLite's lock: only for the first commands that change nothing. */
+  applyHeld({ commands }: Work): Uint8Array[] {
+    const answered = answerHeld(this.connection, commands, this.#settings.skipEntry)
+    for (const one of answered) this.#unstored.push(one)
+    return answered.map(([, result]) => result)
+  }
+
+  /** Stores the results of `applyHeld`. Must precede each other entry, sync and snapshot. */
+  storeHeld(): void {
+    if (this.#unstored.length === 0) return
+    const entries = this.#unstored.map(([index]) => ({ index }))
+    this.commit(
+      entries,
+      this.#unstored.map(([, result]) => result),
+    )
+    this.#unstored = []
   }
 
   /** Applies the first few commands, and returns their results; none if it is not for this role. */
   apply({ commands, features }: Work): Uint8Array[] {
+    this.storeHeld()
     const results: Uint8Array[] = []
     this.#isFirst = true
     this.#isLast = false

@@ -6,7 +6,7 @@ import {
   areRecorded,
   type Call,
   type Check,
-  fits,
+  type Correction,
   isBytes,
   isCall,
   isCount,
@@ -15,6 +15,7 @@ import {
   isText,
   type Recorded,
   type Start,
+  withAllSeen,
 } from './commands.ts'
 import { decode, encode, malformed, type PackedTable } from './values.ts'
 
@@ -24,66 +25,116 @@ export type Place = 'server' | 'helper' | 'copy'
 /** Names a transaction or a write: the name of its client, a slash, and a number. */
 export type Ticket = string
 
-/** Runs a command `batch` or `migrate`, or the next statement of a transaction. */
-export type TrialRequest =
-  | readonly ['write', Ticket, Place, timeoutMs: number, command: Uint8Array]
-  | readonly ['step', Ticket, Place, timeoutMs: number, ...Progress]
+interface TrialFields {
+  readonly ticket: Ticket
+  readonly place: Place
+  readonly timeoutMs: number
+}
 
-/**
- * The open trial must have run `from` statements, and the last of them must have had the digest
- * `seen`. With 0, the trial begins again.
- */
-type Progress = readonly [
-  start: Start,
-  from: number,
-  replayed: readonly Recorded[],
-  next: Call,
-  seen: Uint8Array,
-]
+/** Runs a command `batch` or `migrate`. */
+interface WriteRequest extends TrialFields {
+  readonly kind: 'write'
+  readonly command: Uint8Array
+}
+
+/** Runs the next statement of a transaction. */
+interface StepRequest extends TrialFields {
+  readonly kind: 'step'
+  readonly start: Start
+  /** The number of statements that the open trial must have run. With 0, it begins again. */
+  readonly from: number
+  readonly replayed: readonly Recorded[]
+  readonly next: Call
+  /** The digest that the last statement of the open trial must have had. */
+  readonly seen: Uint8Array
+}
+
+export type TrialRequest = WriteRequest | StepRequest
 
 export type TrialAnswer =
   /** The client must send the whole trial again, for this place. */
   | readonly ['again', Place]
   /** The write has ended in time. */
   | readonly ['passed']
-  | readonly ['result', digest: Uint8Array, table: PackedTable]
+  | readonly ['result', digest: Uint8Array, table: PackedTable, corrections?: Correction[]]
   /** The statement has failed, and the transaction can go on. */
-  | readonly ['failed', digest: Uint8Array, code: string, message: string]
+  | readonly [
+      'failed',
+      digest: Uint8Array,
+      code: string,
+      message: string,
+      corrections?: Correction[],
+    ]
 
 /** The leader's index and time when it gave out a turn, and whether plain writes wait already. */
 export type Grant = readonly [index: number, dateMs: number, isHeld: boolean]
 
-export type TurnAnswer = Grant | 'wait' | 'notLeader'
+/** `behind` is the name of the exclusive transaction that has the turn. */
+export type TurnAnswer = Grant | 'wait' | 'notLeader' | { readonly behind: string }
+
+/** `notHeld`: the ticket has the turn, but a write has gone ahead and cleared the flag. */
+export type KeepAnswer = 'notLeader' | 'notHeld' | null
+
+interface TurnFields {
+  readonly ticket: Ticket
+  /**
+   * The name of an exclusive transaction, or '' for any other turn. In `keep` and `leave`, this
+   * field also states that the ticket has had the turn. Earlier releases lack the field.
+   */
+  readonly claim?: string | undefined
+}
+
+/** Asks for a turn. Plain writes go ahead of transactions. */
+export interface TakeRequest extends TurnFields {
+  readonly kind: 'take'
+  readonly isWrite: boolean
+}
 
 export type Request =
   | TrialRequest
-  /** Asks for a turn. Plain writes go ahead of transactions. */
-  | readonly ['take', Ticket, isWrite: boolean]
+  | TakeRequest
   /** Renews the lease of a turn. */
-  | readonly ['keep', Ticket]
+  | ({ readonly kind: 'keep' } & TurnFields)
   /** Gives up a turn or the wait for it, and ends the trial. */
-  | readonly ['leave', Ticket]
+  | ({ readonly kind: 'leave' } & TurnFields)
   /** Ends only the trial. */
-  | readonly ['end', Ticket]
-  /** Asks whether a write with these statements needs a trial. */
-  | readonly ['judge', statements: readonly string[], areRepeated: boolean]
+  | { readonly kind: 'end'; readonly ticket: Ticket }
+  /** Asks for the estimates that decide whether a write with these statements needs a trial. */
+  | {
+      readonly kind: 'judge'
+      readonly statements: readonly string[]
+      readonly areRepeated: boolean
+    }
 
-const isTicket: Check = (value) => typeof value === 'string' && value.length <= 200
-const isPlace: Check = (value) => value === 'server' || value === 'helper' || value === 'copy'
+export const nameLengthMax = 200
 
-const shapes = new Map<unknown, readonly Check[]>([
-  ['write', [isTicket, isPlace, isCount, isBytes]],
-  ['step', [isTicket, isPlace, isCount, isStart, isCount, areRecorded, isCall, isBytes]],
-  ['take', [isTicket, isSwitch]],
-  ['keep', [isTicket]],
-  ['leave', [isTicket]],
-  ['end', [isTicket]],
-  ['judge', [(statements) => Array.isArray(statements) && statements.every(isText), isSwitch]],
-])
+const ticket: Check = (value) => typeof value === 'string' && value.length <= nameLengthMax
+const claim: Check = (value) => value === undefined || ticket(value)
+const place: Check = (value) => value === 'server' || value === 'helper' || value === 'copy'
+const trial = { ticket, place, timeoutMs: isCount }
 
-/** A request is `[null, request]`, whereas a query of SQL begins with its text. */
+/** The fields of each request, in the order in which they are sent. */
+const shapes: { [One in Request as One['kind']]: Record<Exclude<keyof One, 'kind'>, Check> } = {
+  write: { ...trial, command: isBytes },
+  step: {
+    ...trial,
+    start: isStart,
+    from: isCount,
+    replayed: areRecorded,
+    next: isCall,
+    seen: isBytes,
+  },
+  take: { ticket, isWrite: isSwitch, claim },
+  keep: { ticket, claim },
+  leave: { ticket, claim },
+  end: { ticket },
+  judge: { statements: (all) => Array.isArray(all) && all.every(isText), areRepeated: isSwitch },
+}
+
+/** A request is `[null, [kind, …fields]]`, whereas a query of SQL begins with its text. */
 export function encodeRequest(request: Request): Uint8Array {
-  return encode([null, request])
+  const values = Object.keys(shapes[request.kind]).map((name) => Reflect.get(request, name))
+  return encode([null, [request.kind, ...values.filter((value) => value !== undefined)]])
 }
 
 const requestPrefix = encode([null, null]).subarray(0, -1)
@@ -94,7 +145,16 @@ export function isRequest(bytes: Uint8Array): boolean {
 
 export function decodeRequest(bytes: Uint8Array): Request {
   const [, request] = decode(bytes) as [null, unknown]
-  const [kind, ...rest] = Array.isArray(request) ? request : []
-  if (!fits(rest, shapes.get(kind))) throw malformed()
-  return request as Request
+  const [kind, ...values] = Array.isArray(request) ? request : []
+  if (!isText(kind) || !Object.hasOwn(shapes, kind)) throw malformed()
+  const fields = Object.entries(shapes[kind as Request['kind']])
+  if (values.length > fields.length || fields.some(([, fits], i) => !fits(values[i])))
+    throw malformed()
+  return { kind, ...Object.fromEntries(fields.map(([name], i) => [name, values[i]])) } as Request
+}
+
+/** Returns a request as servers of earlier releases accept it; null if it has no other form. */
+export function earlierFormOf(request: Request): Request | null {
+  if (request.kind === 'step') return { ...request, replayed: withAllSeen(request.replayed) }
+  return 'claim' in request ? { ...request, claim: undefined } : null
 }

@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto'
 import {
   type Call,
   type Command,
+  type Correction,
   decodeCommand,
   type Recorded,
   type Start,
@@ -53,10 +54,11 @@ export function executeTransactionCommand(
   }
   if (command[0] === 'commit') {
     const [, start, statements] = command
+    if (!connection.isRevision3 && statements.some(([, , unseen]) => unseen)) throw malformed()
     const checkKeys = beginStatements(executor, start)
-    for (const [i, statement] of statements.entries()) replay(executor, start, i, statement)
+    const corrections = replay(executor, start, 0, statements)
     checkKeys()
-    return null
+    return corrections.length === 0 ? null : corrections.map((one) => one.slice(0, 3))
   }
   const [, bytes, isTried, hasWaited] = command
   const wrapped = decodeWrapped(bytes)
@@ -88,13 +90,32 @@ export function beginStatements(executor: Executor, [, , hasForeignKeys]: Start)
   return checkKeys
 }
 
-/** Runs a statement again. Throws `CONFLICT` if the program has seen another outcome. */
-export function replay(executor: Executor, start: Start, position: number, one: Recorded): void {
-  const [call, digest] = one
-  const outcome = runStatement(executor, start, position, call)
-  if (Buffer.compare(digestOutcome(outcome), digest) === 0) return
+/**
+ * Runs statements again, and returns the counters that have changed. Throws `CONFLICT` if the
+ * program has seen another outcome. `from` is the position of the first statement.
+ */
+export function replay(
+  executor: Executor,
+  start: Start,
+  from: number,
+  statements: readonly Recorded[],
+): Correction[] {
+  return statements.flatMap(([call, recorded, unseen], i): Correction[] => {
+    const position = from + i
+    const outcome = runStatement(executor, start, position, call)
+    const digest = digestOutcome(outcome)
+    if (Buffer.compare(digest, recorded) === 0) return []
+    if (unseen === undefined || outcome instanceof SqlError) throw conflict(position)
+    const [columns, rows, changes, rowid] = outcome
+    const seen = digestOutcome([columns, rows, Number(unseen[0] ?? changes), unseen[1] ?? rowid])
+    if (Buffer.compare(seen, recorded) !== 0) throw conflict(position)
+    return [[position, changes, rowid, digest]]
+  })
+}
+
+export function conflict(position: number): SqlError {
   const problem = `another write has changed the result of statement ${position} of the transaction`
-  throw new SqlError('CONFLICT', `${problem}; nothing was changed, so run it again`, position)
+  return new SqlError('CONFLICT', `${problem}; nothing was changed, so run it again`, position)
 }
 
 /** Runs a statement. If it fails, the transaction goes on without the statement's changes. */

@@ -60,7 +60,7 @@ export class Trial {
     try {
       return this.#attempt(request)
     } catch (error) {
-      if (codeOf(error) !== 'SQLITE_FULL' || request[0] !== 'write') throw error
+      if (codeOf(error) !== 'SQLITE_FULL' || request.kind !== 'write') throw error
       connection.watchesRowids = true
       return this.#attempt(request)
     } finally {
@@ -69,9 +69,9 @@ export class Trial {
   }
 
   #attempt(request: TrialRequest): TrialAnswer {
-    const [kind, ticket, place] = request
+    const { kind, ticket, place } = request
     const { connection, runtime } = this.#engine
-    const from = kind === 'step' ? request[5] : 0
+    const from = kind === 'step' ? request.from : 0
     if (from === 0) {
       this.end()
       this.#open = { ticket, count: 0 }
@@ -81,7 +81,7 @@ export class Trial {
     const open = this.#open
     if (open?.ticket !== ticket || open.count !== from) return ['again', place]
     // A client that has sent a statement to two servers has seen only one of the two results.
-    if (kind === 'step' && open.digest && Buffer.compare(open.digest, request[8]) !== 0) {
+    if (kind === 'step' && open.digest && Buffer.compare(open.digest, request.seen) !== 0) {
       return ['again', place]
     }
     // The commit does not reload the schema between two statements, so the trial must not either.
@@ -89,7 +89,7 @@ export class Trial {
     if (hadChangedSchema) connection.hasChangedSchema = false
     try {
       const answer = this.#engine.attempt((executor) => runRequest(executor, request, runtime))
-      if (kind === 'step') open.count += request[6].length + 1
+      if (kind === 'step') open.count += request.replayed.length + 1
       if (answer?.[0] === 'result' || answer?.[0] === 'failed') open.digest = answer[1]
       return answer ?? ['again', 'helper']
     } finally {
@@ -99,18 +99,19 @@ export class Trial {
 }
 
 function runRequest(executor: Executor, request: TrialRequest, runtime: Runtime): TrialAnswer {
-  if (request[0] === 'write') {
+  if (request.kind === 'write') {
     const entry = { index: 0, dateMs: runtime.date(), seed: Buffer.from(runtime.newId()) }
-    executor.execute(entry, decodeWrapped(request[4]), true)
+    executor.execute(entry, decodeWrapped(request.command), true)
     return ['passed']
   }
-  const [, , , , start, from, replayed, next] = request
+  const { start, from, replayed, next } = request
   if (from === 0) beginStatements(executor, start)
-  for (const [i, statement] of replayed.entries()) replay(executor, start, from + i, statement)
+  const corrections = replay(executor, start, from, replayed)
   const outcome = runStatement(executor, start, from + replayed.length, next)
   const digest = digestOutcome(outcome)
-  if (outcome instanceof SqlError) return ['failed', digest, outcome.code, outcome.message]
-  return ['result', digest, outcome]
+  if (outcome instanceof SqlError)
+    return ['failed', digest, outcome.code, outcome.message, corrections]
+  return ['result', digest, outcome, corrections]
 }
 
 /** Returns the answer for the client, or throws the error that has ended the trial. */

@@ -10,7 +10,17 @@ export const leaseMs = 2000
 /** A waiting client asks again after this time, before its own client would repeat the request. */
 export const askEveryMs = 400
 
+/** The client that has the turn renews its lease at this interval. */
+export const renewEveryMs = 250
+
+/** A new leader waits this long for the client that has received the turn from its predecessor. */
+export const inheritMs: number = 2 * askEveryMs
+
+const unknownHolder: Ticket = 'unknown/'
+
 export class Turns {
+  /** The name of the exclusive transaction that has the turn; otherwise ''. */
+  claim = ''
   #holder: Ticket | null = null
   #expiresAt = 0
   /** When each waiting ticket was last asked for, in the order of arrival. */
@@ -35,9 +45,38 @@ export class Turns {
     return this.#holder === ticket
   }
 
+  /** Whether an exclusive transaction has the turn, and its lease has not ended. */
+  isExclusive(atMs: number): boolean {
+    this.#advance(atMs)
+    return this.claim !== '' && this.#nowMs < this.#expiresAt
+  }
+
+  isWaiting(ticket: Ticket): boolean {
+    return this.#writes.has(ticket) || this.#transactions.has(ticket)
+  }
+
   keep(ticket: Ticket, atMs: number): void {
     this.#advance(atMs)
     if (this.#holder === ticket) this.#expiresAt = this.#nowMs + leaseMs
+  }
+
+  /** Keeps the turn free for a client that may have received it from an earlier leader. */
+  reserve(atMs: number): void {
+    this.#writes.clear()
+    this.#transactions.clear()
+    this.#advance(atMs)
+    this.#give(unknownHolder, inheritMs)
+  }
+
+  endReservation(atMs: number): void {
+    this.leave(unknownHolder, atMs)
+  }
+
+  /** Returns the turn to a ticket that has had it, unless another ticket has received it since. */
+  reclaim(ticket: Ticket, claim: string, atMs: number): void {
+    this.#advance(atMs)
+    if (this.#holder === null || this.#holder === unknownHolder) this.#give(ticket, leaseMs)
+    if (this.#holder === ticket) this.claim = claim
   }
 
   leave(ticket: Ticket, atMs: number): void {
@@ -64,14 +103,19 @@ export class Turns {
     this.#holder = null
   }
 
+  #give(ticket: Ticket | null, forMs: number): void {
+    this.#holder = ticket
+    this.#expiresAt = this.#nowMs + forMs
+    this.claim = ''
+  }
+
   #passOn(): void {
-    this.#holder = null
+    this.#give(null, 0)
     for (const queue of [this.#writes, this.#transactions]) {
       for (const [ticket, askedAt] of queue) {
         queue.delete(ticket)
         if (this.#nowMs - askedAt >= leaseMs) continue
-        this.#holder = ticket
-        this.#expiresAt = this.#nowMs + leaseMs
+        this.#give(ticket, leaseMs)
         return
       }
     }

@@ -69,7 +69,8 @@ export function keepComparing(
   const stop = repeat(file.runtime, compareEveryMs, async () => {
     // After a repair, the new file has its own timers.
     if (file.isClosed) return stop()
-    if (server.status().role !== 'leader') return
+    // The entry would make a migration begin its trial again.
+    if (server.status().role !== 'leader' || file.requests.hasExclusiveTurn) return
     position = (await comparePart(calls, position, '').catch(() => position)) ?? ['']
   })
   server.on('closed', stop)

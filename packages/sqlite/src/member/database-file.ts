@@ -169,15 +169,16 @@ export class DatabaseFile implements DiskState {
   }
 
   apply(batch: DiskBatch): Uint8Array[] | Promise<Uint8Array[]> {
-    if (this.#writes.end !== null) {
-      this.#writes.onWait()
-      return this.#writes.end.then(() => this.apply(batch))
-    }
     try {
       this.#checkOpen()
       const firstIndex = batch.commands[0]?.index ?? 0
       assert(firstIndex > this.#index, 'a copy of the database executes each command once')
-      const results = this.#applyHere(batch)
+      const unlocked = this.#writes.end
+      const results = unlocked ? this.#current.engine.applyHeld(batch) : this.#applyHere(batch)
+      if (unlocked !== null && results.length === 0) {
+        this.#writes.onWait()
+        return unlocked.then(() => this.apply(batch))
+      }
       const applied = (all: Uint8Array[]): Uint8Array[] => {
         // A failure is always alone in its transaction.
         this.#noteDoubt(firstIndex, all[0] as Uint8Array)
@@ -186,7 +187,7 @@ export class DatabaseFile implements DiskState {
       }
       if (results.length === 0)
         return this.#writes.add(() => this.#applyInHelper(batch)).then(applied)
-      if (++this.#batches % 16 === 0) this.#limitWal()
+      if (unlocked === null && ++this.#batches % 16 === 0) this.#limitWal()
       return applied(results)
     } catch (error) {
       throw withSystemCode(error)
@@ -233,7 +234,10 @@ export class DatabaseFile implements DiskState {
       await helpers.run(['checkpoint', 'PASSIVE']).catch((error) => {
         if (helpers === this.#current.helpers) throw error
       })
-      await this.#writes.add(() => this.#current.helpers.run(['sync', forgetThrough]))
+      await this.#writes.add(() => {
+        this.#current.engine.storeHeld()
+        return this.#current.helpers.run(['sync', forgetThrough])
+      })
       const left = sizeOf(`${path}-wal`)
       this.#checkpointAtBytes = walBytesMax + (left > walBytesMax ? left : 0)
     })
@@ -243,6 +247,7 @@ export class DatabaseFile implements DiskState {
     await this.#syncs.end
     const current = this.#current
     const checkpoint = async (): Promise<void> => {
+      current.engine.storeHeld()
       if (await current.helpers.run(['checkpoint', 'FULL'])) return
       current.helpers.restartQueries()
       if (await current.helpers.run(['checkpoint', 'FULL'])) return

@@ -12,7 +12,7 @@ import {
 import { defaultClientOptions } from 'kontiki/internal/client'
 import { parseValues, sleep } from 'kontiki/internal/library'
 import { activationPauseMs, Database } from '../client/database.ts'
-import { countDown, type Route, within } from '../client/route.ts'
+import type { Route } from '../client/route.ts'
 import { checkDefinition, type DatabaseDefinition } from '../engine/definition.ts'
 import { databaseFeatures } from '../engine/features.ts'
 import { type Runtime, realRuntime } from '../engine/runtime.ts'
@@ -104,38 +104,29 @@ export function routeOf(
       Object.hasOwn(procedures, name) ? sleep(runtime, activationPauseMs) : undefined,
     timeoutMs,
     runtime,
+    copy: null,
   }
   return member === undefined ? route : withOwnCopy(route, member)
 }
 
 /** Of several processes with the same settings, one has the file. Another can take over. */
 function withOwnCopy(route: Route, member: DiskMember): Route {
+  const { server } = member
   member.whenOpen((state) => {
     const file = state as DatabaseFile
-    Object.assign(route, {
+    file.requests.isLeader = () => server.status().role === 'leader'
+    server.on('role', () => {
+      if (!file.isClosed && server.status().voters.length > 1) file.requests.changeRole()
+    })
+    const announced = keepComparing(route, member, file)
+    route.copy = {
       read: (query, signal) => file.read(query, ownResultBytesMax, signal),
-      answer: (request) => file.requests.answer(request),
       reaching: (index) => file.reaching(index),
       backup: (path, signal) => file.backup(path, signal),
+      announced: () => announced,
       migrated: file.migrations(),
-    } satisfies Partial<Route>)
-    file.requests.isLeader = () => member.server.status().role === 'leader'
-    const announced = keepComparing(route, member, file)
-    const { ready } = route
-    // Writes are checked against the builds of SQLite that the members have announced.
-    const readyAndAnnounced: Route['ready'] = async (settings) => {
-      const left = countDown(route, settings)
-      await ready?.(settings)
-      const { timeoutMs, signal } = left()
-      await within(
-        route,
-        announced,
-        timeoutMs,
-        signal,
-        'this member has not announced its SQLite yet',
-      )
+      requests: file.requests,
     }
-    Object.assign(route, { ready: readyAndAnnounced })
   })
   return route
 }

@@ -1,7 +1,14 @@
 /** Answers the requests for turns and trials on one server. */
 import { SqlError } from '../engine/errors.ts'
 import { estimate } from '../engine/needs-trial.ts'
-import { decodeRequest, type Request, type Ticket, type TurnAnswer } from '../engine/requests.ts'
+import {
+  decodeRequest,
+  type KeepAnswer,
+  type Request,
+  type TakeRequest,
+  type Ticket,
+  type TurnAnswer,
+} from '../engine/requests.ts'
 import { isHeld } from '../engine/transaction-commands.ts'
 import { answerOrThrow } from '../engine/trial.ts'
 import { askEveryMs, Turns } from '../engine/turns.ts'
@@ -21,6 +28,8 @@ export class RequestServer {
   readonly #turns = new Turns()
   /** Ends the wait of a ticket's request `take`. */
   readonly #waiting = new Map<Ticket, () => void>()
+  /** The result of `isHeld` after the command with this index. */
+  #held = { index: -1, isHeld: false }
 
   constructor(host: RequestHost) {
     this.#host = host
@@ -38,30 +47,46 @@ export class RequestServer {
   }
 
   async answer(request: Request): Promise<unknown> {
-    switch (request[0]) {
+    switch (request.kind) {
       case 'take':
-        return this.#take(request[1], request[2])
+        return this.#take(request)
       case 'keep':
-        this.#turns.keep(request[1], this.#host.runtime.now())
-        return null
+        return this.#keep(request.ticket, request.claim)
       case 'leave':
-        this.#turns.leave(request[1], this.#host.runtime.now())
+        if (request.claim !== undefined) this.#turns.endReservation(this.#now())
+        this.#turns.leave(request.ticket, this.#now())
         this.#wakeHolder()
-        this.trials.end(request[1])
+        this.trials.end(request.ticket)
         return null
       case 'end':
-        this.trials.end(request[1])
+        this.trials.end(request.ticket)
         return null
-      case 'judge':
-        return estimate(
-          this.#host.current().engine,
-          request[1],
-          request[2],
-          this.#host.trialTimeoutMs,
-        )
+      case 'judge': {
+        const { engine } = this.#host.current()
+        return estimate(engine, request.statements, request.areRepeated, this.#host.trialTimeoutMs)
+      }
       default:
         return answerOrThrow(await this.trials.run(request))
     }
+  }
+
+  /** Whether this copy has the flag that holds plain writes back. */
+  isHeld(): boolean {
+    const index = this.#host.index()
+    if (index !== this.#held.index) {
+      this.#held = { index, isHeld: isHeld(this.#host.current().engine.connection) }
+    }
+    return this.#held.isHeld
+  }
+
+  get hasExclusiveTurn(): boolean {
+    return this.#turns.isExclusive(this.#now())
+  }
+
+  /** Must be called when the role of this server changes, unless it is the only voter. */
+  changeRole(): void {
+    this.#turns.reserve(this.#now())
+    for (const wake of this.#waiting.values()) wake()
   }
 
   /** Ends all waits and trials. Must be called before the file is closed or replaced. */
@@ -70,18 +95,32 @@ export class RequestServer {
     return this.trials.reset()
   }
 
-  async #take(ticket: Ticket, isWrite: boolean): Promise<TurnAnswer> {
+  #now(): number {
+    return this.#host.runtime.now()
+  }
+
+  async #take({ ticket, isWrite, claim }: TakeRequest): Promise<TurnAnswer> {
     if (!this.isLeader()) return 'notLeader'
-    if (!this.#turns.take(ticket, isWrite, this.#host.runtime.now())) {
+    const turns = this.#turns
+    // No transaction begins without the flag, so an earlier leader has left none open.
+    if (!this.isHeld()) turns.endReservation(this.#now())
+    const isNew = !turns.isWaiting(ticket)
+    if (!turns.take(ticket, isWrite, this.#now())) {
       this.#wakeHolder()
-      await this.#wait(ticket)
-      if (this.#turns.holder !== ticket) return 'wait'
+      // A write with a short timeout must learn at once whether it may go ahead.
+      if (!isNew || (!isWrite && turns.claim === '')) await this.#wait(ticket)
+      const isNamed = turns.claim !== '' && claim !== undefined
+      if (turns.holder !== ticket) return isNamed ? { behind: turns.claim } : 'wait'
     }
-    return [
-      this.#host.index(),
-      this.#host.runtime.date(),
-      isHeld(this.#host.current().engine.connection),
-    ]
+    turns.claim = claim ?? ''
+    return [this.#host.index(), this.#host.runtime.date(), this.isHeld()]
+  }
+
+  #keep(ticket: Ticket, claim: string | undefined): KeepAnswer {
+    if (!this.isLeader()) return 'notLeader'
+    if (claim !== undefined) this.#turns.reclaim(ticket, claim, this.#now())
+    this.#turns.keep(ticket, this.#now())
+    return this.#turns.holder === ticket && !this.isHeld() ? 'notHeld' : null
   }
 
   #wait(ticket: Ticket): Promise<void> {

@@ -1,24 +1,24 @@
 /** The program of the worker thread that runs a member for `openDatabase` with `thread: true`. */
 import { openDiskServer, serveThread } from 'kontiki/internal/library'
-import type { Route } from '../client/route.ts'
+import type { OwnCopy } from '../client/route.ts'
 import { decodeQuery } from '../engine/commands.ts'
 import { SqlError } from '../engine/errors.ts'
 import { encode, encodeError } from '../engine/values.ts'
 import { type MemberSettings, openMember } from './member.ts'
 
-export type DatabaseCall = 'read' | 'reaching' | 'backup' | 'ready' | 'migrated'
+export type DatabaseCall = 'read' | 'reaching' | 'backup' | 'announced' | 'migrated'
 
 serveThread<MemberSettings, DatabaseCall>(async (settings, sharing) => {
   const { server, route } = await openMember(settings, (all) => openDiskServer(all, sharing))
-  const own = route as Required<Route>
+  const own = () => route.copy as OwnCopy
   return {
     server,
     calls: {
-      read: (signal, query: Uint8Array) => answer(() => own.read(decodeQuery(query), signal)),
-      reaching: (_, index: number) => answer(() => own.reaching(index)),
-      backup: (signal, path: string) => answer(() => own.backup(path, signal)),
-      migrated: () => answer(() => own.migrated),
-      ready: (signal, timeoutMs?: number) => answer(() => own.ready({ timeoutMs, signal })),
+      read: (signal, query: Uint8Array) => answer(() => own().read(decodeQuery(query), signal)),
+      reaching: (_, index: number) => answer(() => own().reaching(index)),
+      backup: (signal, path: string) => answer(() => own().backup(path, signal)),
+      migrated: () => answer(() => own().migrated),
+      announced: () => answer(() => own().announced()),
     },
   }
 })

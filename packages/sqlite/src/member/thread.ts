@@ -1,8 +1,8 @@
 /** A database whose member runs in a worker thread. thread-main.ts is the thread's side. */
-import type { KontikiServer, OperationSettings } from 'kontiki'
+import type { KontikiServer } from 'kontiki'
 import { OptionError } from 'kontiki/internal/base/options.js'
-import { openDiskThread, packageFile } from 'kontiki/internal/library'
-import { type Route, within } from '../client/route.ts'
+import { Deadline, openDiskThread, packageFile } from 'kontiki/internal/library'
+import type { OwnCopy, Route } from '../client/route.ts'
 import { decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { type MemberSettings, openMember } from './member.ts'
 import type { DatabaseCall } from './thread-main.ts'
@@ -20,7 +20,7 @@ export async function openInThread(
   const { server, route } = await openMember(settings, (all) => {
     return openDiskThread(file, all, { skipEntry, driver, trialTimeoutMs })
   })
-  let migrated: Promise<Route['migrated'] | null> | undefined
+  let migrated: Promise<unknown> | undefined
   server.whenOwn(({ server: thread }) => {
     const call = async (
       name: DatabaseCall,
@@ -28,19 +28,24 @@ export async function openInThread(
       given?: unknown,
     ): Promise<never> => {
       const answer = thread.call<Uint8Array>(name, signal, given)
-      return decodeResponse(
-        await within(route, answer, Infinity, signal, 'the call was aborted'),
-      ) as never
+      const untilAborted = Deadline.start({ signal }, route.runtime)
+      return decodeResponse(await untilAborted.within(answer, 'the call was aborted')) as never
     }
-    Object.assign(route, {
+    const copy: OwnCopy = {
       read: (query, signal): Promise<PackedTable> => call('read', signal, encode(query)),
       reaching: (index) => call('reaching', undefined, index),
       backup: (path, signal) => call('backup', signal, path),
-      ready: ({ timeoutMs, signal }: OperationSettings) => call('ready', signal, timeoutMs),
-    } satisfies Partial<Route>)
+      announced: () => call('announced'),
+      migrated: [],
+      requests: null,
+    }
+    const remember = (hashes: unknown[]): void => {
+      copy.migrated = hashes
+    }
+    route.copy = copy
     // If this call fails, the first statement reports a changed migration.
-    migrated = call('migrated').catch(() => null)
+    migrated = call('migrated').then(remember, () => {})
   })
-  Object.assign(route, { migrated: (await migrated) ?? undefined })
+  await migrated
   return { server, route }
 }

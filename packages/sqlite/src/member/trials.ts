@@ -91,9 +91,9 @@ export class Trials {
   }
 
   run(request: TrialRequest): TrialEnd | Promise<TrialEnd> {
-    const [kind, ticket, place] = request
-    const from = kind === 'step' ? request[5] : 0
-    const key = `${place} ${from} ${kind === 'step' ? request[6].length : ''}`
+    const { kind, ticket, place } = request
+    const from = kind === 'step' ? request.from : 0
+    const key = `${place} ${from} ${kind === 'step' ? request.replayed.length : ''}`
     let session = this.#sessions.get(ticket)
     if (session?.request?.key === key) return session.request.end
     if (from === 0 || session?.place !== place || session.request !== null) {
@@ -131,7 +131,7 @@ export class Trials {
   }
 
   async #answer(session: Session, request: TrialRequest): Promise<TrialEnd> {
-    const timeoutMs = Math.min(request[3], 2 ** 31 - 1)
+    const timeoutMs = Math.min(request.timeoutMs, 2 ** 31 - 1)
     const { runtime } = this.#host
     const cancelTimer = runtime.after(timeoutMs, () =>
       this.#close(session, late(session, timeoutMs)),

@@ -1,0 +1,62 @@
+/**
+ * A statement of a transaction, with what the program has seen of its result. The counters
+ * `changes` and `lastInsertRowid` become conditions of the commit only when the program reads them.
+ * Until then, they follow each new run of the statement.
+ */
+import { inspect } from 'node:util'
+import type { Call, Correction, Recorded } from '../engine/commands.ts'
+import type { PackedTable } from '../engine/values.ts'
+
+const counters = ['changes', 'lastInsertRowid'] as const
+
+type Counter = (typeof counters)[number]
+
+export class RecordedStatement {
+  readonly call: Call
+  #digest: Uint8Array
+  #values: Record<Counter, number | bigint>
+  readonly #isSeen: Record<Counter, boolean>
+
+  /** `table` is the result of a write; null for a statement that has no counters. */
+  constructor(call: Call, digest: Uint8Array, table: PackedTable | null) {
+    const [, , changes = 0, lastInsertRowid = 0] = table ?? []
+    this.call = call
+    this.#digest = digest
+    this.#values = { changes, lastInsertRowid }
+    this.#isSeen = { changes: table === null, lastInsertRowid: table === null }
+  }
+
+  get digest(): Uint8Array {
+    return this.#digest
+  }
+
+  toRecorded(): Recorded {
+    if (counters.every((name) => this.#isSeen[name])) return [this.call, this.#digest]
+    const unseen = (name: Counter) => (this.#isSeen[name] ? null : this.#values[name])
+    return [this.call, this.#digest, [unseen('changes'), unseen('lastInsertRowid')]]
+  }
+
+  read(name: Counter): number | bigint {
+    this.#isSeen[name] = true
+    return this.#values[name]
+  }
+
+  /** Adopts the counters of a new run. Returns false if the program has read others meanwhile. */
+  correct([, changes, lastInsertRowid, digest = this.#digest]: Correction): boolean {
+    const earlier = this.#values
+    this.#values = { changes, lastInsertRowid }
+    this.#digest = digest
+    return counters.every((name) => !this.#isSeen[name] || earlier[name] === this.#values[name])
+  }
+
+  /** Turns the counters of a result into properties that notice when they are read. */
+  watch<Result extends object>(result: Result): Result {
+    for (const name of counters) {
+      Object.defineProperty(result, name, {
+        get: () => this.read(name),
+        set: (value) => Object.defineProperty(result, name, { value, writable: true }),
+      })
+    }
+    return Object.defineProperty(result, inspect.custom, { value: () => ({ ...result }) })
+  }
+}

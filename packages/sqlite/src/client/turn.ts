@@ -1,0 +1,81 @@
+/** A turn that a transaction or a migration has received, and the renewal of its lease. */
+import { KontikiError, type OperationSettings } from 'kontiki'
+import type { KeepAnswer, Ticket } from '../engine/requests.ts'
+import { repeat } from '../engine/runtime.ts'
+import { leaseMs, renewEveryMs } from '../engine/turns.ts'
+import { decodeResponse, encode } from '../engine/values.ts'
+import { ask, type Route } from './route.ts'
+
+export interface TurnSettings {
+  /** The name of an exclusive transaction; otherwise ''. */
+  readonly claim: string
+  /** The turn ends when its transaction has been idle for this long. */
+  readonly holdMs: number
+}
+
+export class Turn {
+  readonly ticket: Ticket
+  /** The leader's time when it gave out the turn. */
+  readonly dateMs: number
+  /** Returns for how long the transaction has had no call in progress. */
+  idleMs: () => number = () => 0
+  readonly #route: Route
+  readonly #stopRenewing: () => void
+  /** Undefined after the end of the turn. */
+  #claim: string | undefined
+  #renewal: Promise<void> | null = null
+
+  constructor(route: Route, ticket: Ticket, dateMs: number, { claim, holdMs }: TurnSettings) {
+    this.ticket = ticket
+    this.dateMs = dateMs
+    this.#route = route
+    this.#claim = claim
+    const renewed = (): void => {
+      this.#renewal = null
+    }
+    this.#stopRenewing = repeat(route.runtime, renewEveryMs, () => {
+      if (this.idleMs() >= holdMs) this.leave()
+      else this.#renewal ??= this.#renew().then(renewed, renewed)
+    })
+  }
+
+  /** Gives up the turn and ends the trial. */
+  leave(): void {
+    const claim = this.#claim
+    this.#claim = undefined
+    this.#stopRenewing()
+    const leave = (): void => leaveTurn(this.#route, this.ticket, claim)
+    // A renewal that arrived later would take the turn again.
+    if (this.#renewal === null) leave()
+    else void this.#renewal.then(leave)
+  }
+
+  async #renew(): Promise<void> {
+    const limits = { timeoutMs: leaseMs }
+    const keep = () =>
+      ask(this.#route, { kind: 'keep', ticket: this.ticket, claim: this.#claim }, limits)
+    const answer = (await keep()) as KeepAnswer
+    // Writes that have gone ahead of an idle transaction need not wait for it a second time.
+    const isIdle = this.#claim === '' && this.idleMs() > renewEveryMs
+    if (answer === null || (answer === 'notHeld' && isIdle)) return
+    await holdWrites(this.#route, limits)
+    await keep()
+  }
+}
+
+/** Sets the flag that makes plain writes wait. As a command, it also finds the leader. */
+export async function holdWrites(route: Route, limits: OperationSettings): Promise<void> {
+  try {
+    decodeResponse(await route.propose(encode(['hold']), limits))
+  } catch (error) {
+    // The outcome that matters to the caller is that of its SQL, which has not been sent.
+    if (!(error instanceof KontikiError) || error.outcome === 'notApplied') throw error
+    throw new KontikiError(error.code, 'notApplied', 'the wait for a turn has failed', error)
+  }
+}
+
+/** Gives up a turn, or the wait for it, and its trial. If the request is lost, the lease ends. */
+export function leaveTurn(route: Route, ticket: Ticket, claim?: string): void {
+  route.copy?.requests?.answer({ kind: 'end', ticket }).catch(() => {})
+  ask(route, { kind: 'leave', ticket, claim }).catch(() => {})
+}

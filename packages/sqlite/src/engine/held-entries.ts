@@ -1,0 +1,42 @@
+/**
+ * Answers entries that change nothing while a trial has SQLite's lock: a write whose client did not
+ * know that writes are held, and a repeated `hold`. Storing their results at once would end the
+ * trial. After a crash, these entries are applied again and have the same results.
+ */
+import { decodeCommand } from './commands.ts'
+import type { Connection } from './connection.ts'
+import { decodeWrapped, isHeld } from './transaction-commands.ts'
+import { encode } from './values.ts'
+
+interface Entry {
+  readonly index: number
+  readonly command: Uint8Array
+}
+
+/** Returns the results of the first entries, as far as they change nothing. */
+export function answerHeld(
+  connection: Connection,
+  entries: readonly Entry[],
+  skipEntry: number | undefined,
+): [index: number, result: Uint8Array][] {
+  const results: [number, Uint8Array][] = []
+  for (const entry of isHeld(connection) ? entries : []) {
+    const result = entry.index === skipEntry ? null : resultWhileHeld(entry)
+    if (result === null) break
+    results.push([entry.index, result])
+  }
+  return results
+}
+
+function resultWhileHeld(entry: Entry): Uint8Array | null {
+  try {
+    const command = decodeCommand(entry.command)
+    if (command[0] !== 'write') return command[0] === 'hold' ? encode([entry.index]) : null
+    const [, bytes, , hasWaited] = command
+    decodeWrapped(bytes)
+    return hasWaited ? null : encode([null])
+  } catch {
+    // The engine stores the error of a malformed entry.
+    return null
+  }
+}

@@ -1,0 +1,106 @@
+/** Plain writes beside open transactions and migrations, in a real cluster. */
+import { openAdmin } from 'kontiki'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
+import { loadRelease } from '../../../test/releases/libraries.ts'
+import * as current from '../src/index.ts'
+import { newFolder } from './copy.ts'
+import { Members } from './members.ts'
+
+const migrations = ['CREATE TABLE t (id INTEGER PRIMARY KEY, text)']
+const insert = 'INSERT INTO t (text) VALUES (?) RETURNING id'
+const members = new Members()
+let all: Awaited<ReturnType<Members['openAll']>>
+
+beforeAll(async () => {
+  await provideDriver()
+  all = await members.openAll({ migrations })
+}, 900_000)
+afterAll(() => members.close())
+
+const waitedFor = (name: string) => {
+  return { code: 'TIMEOUT', outcome: 'notApplied', message: expect.stringContaining(name) }
+}
+
+test('writes wait for an exclusive transaction outside of the log, or fail with its name', async () => {
+  const [db, other] = all
+  await using tx = await db.begin({ exclusive: 'the import' })
+  const own = await tx.get<{ id: number }>(insert, ['own'])
+  await other.get('SELECT 1')
+  const before = other.server.status().commitIndex
+  const patient = Array.from({ length: 50 }, () => other.get<{ id: number }>(insert, ['patient']))
+  const hasty = { timeoutMs: 2000 }
+  const failing = [
+    other.run(insert, ['hasty'], hasty),
+    members.connect().run(insert, ['hasty'], hasty),
+    db.run("UPDATE t SET text = 'hasty' WHERE text LIKE '%'", [], hasty),
+    other.begin(hasty),
+  ]
+  await Promise.all(
+    failing.map((one) => expect(one).rejects.toMatchObject(waitedFor('the import'))),
+  )
+  expect(other.server.status().commitIndex - before).toBeLessThan(10)
+  await tx.commit()
+  for (const row of await Promise.all(patient)) expect(row?.id).toBeGreaterThan(Number(own?.id))
+  expect(await db.all("SELECT * FROM t WHERE text = 'hasty'")).toEqual([])
+})
+
+test('writes go ahead of a busy transaction together, and later writes wait again', async () => {
+  const [db, other] = all
+  await using tx = await db.begin({ holdMs: Infinity })
+  await tx.run("INSERT INTO t (text) VALUES ('slow')")
+  const timeouts = [Infinity, 3000]
+  await Promise.all(timeouts.map((timeoutMs) => other.run(insert, ['ahead'], { timeoutMs })))
+  const flag = 'SELECT 1 FROM _kontiki_start WHERE id = 1'
+  while ((await db.get(flag)) === undefined) await tx.get('SELECT 1')
+  await tx.commit()
+})
+
+test('a transaction keeps its turn under a new leader', async () => {
+  const admin = openAdmin({ servers: all.map(({ server }) => server.address) })
+  onTestFinished(() => admin.close())
+  const next = all.find(({ server }) => server.status().role !== 'leader') ?? all[0]
+  await using tx = await members.connect().begin({ exclusive: true })
+  await tx.get(insert, ['first'])
+  const waiting = [
+    next.run(insert, ['write']),
+    next.transaction((one) => one.get(insert, ['next'])),
+  ]
+  await admin.transferLeadership(next.server.id)
+  await waitFor('the new leader', () => next.server.status().role === 'leader')
+  const hasty = next.run(insert, ['hasty'], { timeoutMs: 2500 })
+  await expect(hasty).rejects.toMatchObject(waitedFor('an exclusive transaction'))
+  await tx.commit()
+  await Promise.all(waiting)
+})
+
+test.each([1, '', 'x'.repeat(201), null])(
+  'a wrong value of exclusive is refused',
+  async (value) => {
+    await expect(all[0].begin({ exclusive: value as never })).rejects.toThrow('exclusive')
+  },
+)
+
+test.each(['member', 'client'])('turns work with a %s of release 0.2.2', async (old) => {
+  const earlier = (await loadRelease('0.2.2')).sqlite as unknown as typeof current
+  const [ofMember, ofClient] = old === 'member' ? [earlier, current] : [current, earlier]
+  const reached = { servers: `a=127.0.0.1:${await freePorts(1)}`, timeoutMs: 60_000 }
+  const place = { id: 'a', dataDir: newFolder(), bootstrap: true }
+  await using member = await ofMember.openDatabase({ ...reached, ...place })
+  await using client = ofClient.connectDatabase({ ...reached, migrations })
+  for (const [db, other] of [
+    [client, member],
+    [member, client],
+  ] as const) {
+    const tx = await db.begin({ holdMs: Infinity })
+    await tx.run(insert, ['transaction'])
+    const waiting = other.run(insert, ['write'])
+    // This scan moves the trial to a helper, which runs the insert again.
+    await tx.all('SELECT * FROM t')
+    await tx.commit()
+    await waiting
+  }
+  const { rows } = await client.table('SELECT text FROM t')
+  expect(rows.flat()).toEqual(['transaction', 'write', 'transaction', 'write'])
+})
