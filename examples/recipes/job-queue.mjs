@@ -31,14 +31,19 @@ export class JobQueue {
 
   /**
    * Runs one job after another, oldest first. `handle` returns the changes of a job, as operations
-   * of a transaction. If it throws, the job has failed for good. Rejects when the signal aborts.
+   * of a transaction. Rejects when the signal aborts.
+   *
+   * A job begins at most `attempts` times, so one that crashes its workers is given up. If `handle`
+   * throws, the job has failed for good, unless `delayMs` is set: the job then begins again after
+   * that time, which doubles with each attempt, up to an hour.
    */
-  work(handle, { signal, ttl = '10s' } = {}) {
+  work(handle, { signal, ttl = '10s', attempts = 5, delayMs = 0 } = {}) {
+    const worker = { handle, attempts, delayMs }
     const workWithOneLease = async () => {
       const lease = await this.#store.lease(ttl, { signal })
       const ended = signal ? AbortSignal.any([signal, lease.signal]) : lease.signal
       try {
-        for await (const job of this.#freeJobs(ended)) await this.#run(job, handle, lease, ended)
+        for await (const job of this.#freeJobs(ended)) await this.#run(job, worker, lease, ended)
       } finally {
         await lease.close()
       }
@@ -56,7 +61,12 @@ export class JobQueue {
     }
   }
 
-  async #run({ value: { id, input }, modRevision }, handle, lease, signal) {
+  async #run(
+    { value: { id, input, begun = 0 }, modRevision },
+    { handle, attempts, delayMs },
+    lease,
+    signal,
+  ) {
     const { job, claim, outcome } = this.#keysOf(id)
     signal.throwIfAborted()
     const claimed = await this.#store.transaction({
@@ -64,21 +74,31 @@ export class JobQueue {
         { key: job, modRevision },
         { key: claim, version: 0 },
       ],
-      do: [{ put: claim, value: { id }, lease }],
+      // The attempt is counted before it begins, because a worker that crashes cannot count it.
+      do: [
+        { put: claim, value: { id }, lease },
+        { put: job, value: { id, input, begun: begun + 1 } },
+      ],
     })
     if (!claimed.succeeded) return
     let changes = []
     let error = null
     try {
+      if (begun >= attempts) throw new Error(`given up after ${attempts} attempts`)
       changes = (await handle(input, { id, signal })) ?? []
     } catch (cause) {
       signal.throwIfAborted() // an interrupted job remains for another worker
       error = String(cause)
     }
     const finish = { put: outcome, value: { error }, ttl: outcomeTtl }
+    const isRepeated = error !== null && delayMs > 0 && begun + 1 < attempts
+    // A claim that belongs to no worker holds the job back until that claim expires.
+    const ttl = `${Math.min(delayMs * 2 ** begun, 3_600_000)}ms`
     await this.#store.transaction({
       if: [{ key: claim, modRevision: claimed.revision }],
-      do: [...changes, finish, { delete: job }, { delete: claim }],
+      do: isRepeated
+        ? [{ put: claim, value: { id }, ttl }]
+        : [...changes, finish, { delete: job }, { delete: claim }],
     })
   }
 

@@ -8,8 +8,11 @@ export class RateLimited extends Error {
   }
 }
 
-/** Counts a request, or throws `RateLimited`. The window ends within `retryAfterMs`. */
+/** Counts a request, or throws `RateLimited`. The window ends after `retryAfterMs`. */
 export async function countRequest(store, user, { limit, windowMs }) {
-  const count = await store.increment(`requests/${user}`, 1, { ttl: `${windowMs}ms` })
-  if (count > limit) throw new RateLimited(windowMs)
+  const key = `requests/${user}`
+  if ((await store.increment(key, 1, { ttl: `${windowMs}ms` })) <= limit) return
+  const entry = await store.get(key)
+  const leftMs = entry === null ? 0 : (entry.expiresAt ?? Infinity) - Date.now()
+  throw new RateLimited(Math.min(Math.max(leftMs, 0), windowMs))
 }

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { openCluster, type SimulatedStore } from '@kontiki/testing'
 import { bytesCodec } from 'kontiki'
-import { describe, expect, onTestFinished, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 
 /** The recipes are JavaScript, without types. */
 const recipe = (name: string) => import(join(import.meta.dirname, `../../examples/recipes/${name}`))
@@ -34,6 +34,53 @@ function inBackground(task: Promise<unknown>): void {
 
 test.each(['5m', '0 * * * *', 1.5, undefined])('cron refuses the period %j', (period) => {
   expect(() => runCron(open(1).ada, 'report', period, () => {})).toThrow('whole seconds')
+})
+
+function openCalm() {
+  const cluster = openCluster(1, { store: true })
+  onTestFinished(() => cluster.close())
+  const store = cluster.connect('producer')
+  return { cluster, store, queue: new JobQueue(store, 'jobs') }
+}
+
+test('a job that crashes its workers is given up, and the next job runs', async () => {
+  const { cluster, queue } = openCalm()
+  for (const id of ['bad', 'good']) await queue.add(id, id)
+  let crashes = 0
+  for (let start = 0; start < 5 && crashes === start; start++) {
+    const store = cluster.connect(`worker${start}`)
+    const handle = (input: string) => (input === 'bad' && ++crashes ? store.crash() : [])
+    inBackground(new JobQueue(store, 'jobs').work(handle, { attempts: 2 }))
+    await cluster.run(15_000)
+  }
+  expect(crashes).toBe(2)
+  expect(await queue.outcome('bad')).toEqual({ error: 'Error: given up after 2 attempts' })
+  expect(await queue.outcome('good')).toEqual({ error: null })
+})
+
+test('a job that throws is repeated after growing delays', async () => {
+  const { cluster, queue } = openCalm()
+  await queue.add('1', null)
+  let begun = 0
+  const handle = () => Promise.reject(new Error(`attempt ${++begun}`))
+  inBackground(queue.work(handle, { attempts: 3, delayMs: 10_000 }))
+  const counts = []
+  for (const ms of [9000, 6000, 14_000, 60_000]) {
+    await cluster.run(ms)
+    counts.push(begun)
+  }
+  expect(counts).toEqual([1, 2, 2, 3])
+  expect(await queue.outcome('1')).toEqual({ error: 'Error: attempt 3' })
+})
+
+test('the rate limiter reports the rest of the window', async () => {
+  const { store } = openCalm()
+  const count = () => countRequest(store, 'ada', { limit: 1, windowMs: 60_000 })
+  await count()
+  const endsAt = Number((await store.get('requests/ada'))?.expiresAt)
+  const clock = vi.spyOn(Date, 'now').mockReturnValue(endsAt - 1234)
+  onTestFinished(() => clock.mockRestore())
+  await expect(count()).rejects.toMatchObject({ retryAfterMs: 1234 })
 })
 
 describe.each(seeds)('with seed %i,', (seed) => {
