@@ -67,7 +67,7 @@ async function busyKey(timeoutMs?: number) {
   return { cluster, ada, bob, stop, leases }
 }
 
-test('a distant program gets a turn at a key that another one updates without a pause', async () => {
+test('a distant program gets a turn at a key that another updates without a pause', async () => {
   const { cluster, ada, bob, stop, leases } = await busyKey()
   for (let turn = 0; turn < 2; turn++) await bob.update('n', (n = 0) => n + 1, { timeoutMs: 1500 })
   const count = await stop()
