@@ -181,6 +181,7 @@ export class Database extends Statements {
    */
   async backup(path: string, given: OperationSettings = {}): Promise<void> {
     const settings = knownOptions('backup', given, operationOptions)
+    if (typeof path !== 'string') throw new SqlError('BAD_INPUT', 'backup takes a path')
     const { copy } = this.#route
     if (copy === null) throw refusal('a backup', 'another process has the data directory')
     await catchUp(this.#route, settings)
@@ -194,6 +195,12 @@ export class Database extends Statements {
   async import(path: string, given: OperationSettings = {}): Promise<void> {
     const known = knownOptions('import', given, operationOptions)
     const { settings } = Deadline.start(known, this.#route.runtime)
+    if (
+      typeof path !== 'string' &&
+      ![URL, Uint8Array].some((type) => Object(path) instanceof type)
+    ) {
+      throw new SqlError('BAD_INPUT', 'import takes a path')
+    }
     for (const log of [`${path}-wal`, `${path}-journal`]) {
       if (!statSync(log, { throwIfNoEntry: false })?.size) continue
       throw new SqlError('REFUSED', `${log} has changes: open and close the file with SQLite first`)
