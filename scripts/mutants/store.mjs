@@ -218,9 +218,9 @@ const leasesOfStore = [
   },
   {
     name: 'lease-unknown-to-a-follower',
-    file: machine,
-    replace: "if (this.#leaseClock.term === null) return refusal('notLeader')",
-    by: "if (this.#leaseClock.term === null) return refusal('leaseNotFound')",
+    file: 'packages/kontiki/src/store/leader-clocks.ts',
+    replace: "if (this.leases.term === null) return refusal('notLeader')",
+    by: "if (this.leases.term === null) return refusal('leaseNotFound')",
     bug: 'a follower that is asked for a renewal answers that there is no such lease',
     tests: [`${tests}store-machine.test.ts`],
   },

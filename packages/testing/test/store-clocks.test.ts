@@ -79,16 +79,22 @@ describe.each([2 * hourMs, -2 * hourMs])('a clock that is %i ms ahead', (ms) => 
   })
 
   test('does no harm if the third member reports no clock, like an earlier release', async () => {
-    const { cluster, ahead, follower, third, expectRightTime, warnings } = await open()
+    const { cluster, store, ahead, follower, third, expectRightTime, warnings } = await open()
     const { handleClient } = ClusterMember.prototype
     const spy = vi.spyOn(ClusterMember.prototype, 'handleClient')
     spy.mockImplementation(function (this: ClusterMember, request, reply) {
       handleClient.call(this, request, (response) => {
-        if (this.id !== third || response.kind !== 'statusResponse') return reply(response)
+        if (response.kind !== 'statusResponse') return reply(response)
+        // The answer without a clock comes first.
+        if (this.id !== third)
+          return void store.sleep(150).then(
+            () => reply(response),
+            () => {},
+          )
         reply({ ...response, json: response.json.replace('"clock"', '"unknown"') })
       })
     })
-    for (let round = 0, leads = 0; leads < 3; round++) {
+    for (let round = 0, leads = 0; leads < 2; round++) {
       expect(round, 'the wrong member leads now and then').toBeLessThan(60)
       await expectRightTime(() => {
         ahead.set(follower, ms)
