@@ -161,7 +161,8 @@ class Demo {
       prompt: '> ',
       words: completions(demoServers),
       // In raw mode, Ctrl-C does not send a signal by itself.
-      interrupted: () => process.kill(process.pid, 'SIGINT'),
+      // On Windows, a real signal would end the process without calling its listeners.
+      interrupted: () => process.emit('SIGINT', 'SIGINT'),
     })
     this.#terminal = terminal
     try {

@@ -212,8 +212,8 @@ class RaftServer {
       process.on(signal, () => void this.#stop())
     }
     if (process.channel !== undefined) process.on('disconnect', () => void this.#stop())
-    // False: the parent ended before this process listened. Undefined: there was no such parent.
-    if (process.connected === false) void this.#stop()
+    // The parent may have ended before this process listened.
+    if (process.send !== undefined && !process.connected) void this.#stop()
   }
 
   /** Closes all parts and exits with status 0. A second request exits at once. */

@@ -93,7 +93,8 @@ class Tour {
       prompt: '> ',
       words: completions,
       // In raw mode, Ctrl-C does not send a signal by itself.
-      interrupted: () => process.kill(process.pid, 'SIGINT'),
+      // On Windows, a real signal would end the process without calling its listeners.
+      interrupted: () => process.emit('SIGINT', 'SIGINT'),
     })
     this.#terminal = terminal
     const advice = 'Try: kill holder, start, kill leader, status. Also: help, exit.'

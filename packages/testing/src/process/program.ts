@@ -74,7 +74,8 @@ export class Program {
       cwd,
       // With this variable of `node --watch`, Node would send its own messages over the channel.
       env: { ...process.env, WATCH_REPORT_DEPENDENCIES: undefined, ...env },
-      detached: hasGroup,
+      // Windows has no groups, and would let a detached program outlive this process.
+      detached: hasGroup && process.platform !== 'win32',
       stdio: ['pipe', 'pipe', 'pipe', ...(hasChannel ? (['ipc'] as const) : [])],
     })
     running.add(this)
