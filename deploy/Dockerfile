@@ -18,7 +18,8 @@ CMD ["etcd"]
 
 FROM node:24-bookworm-slim
 COPY --from=build /opt/kontiki/node_modules /opt/kontiki/node_modules
-RUN install -d -o 1000 -g 1000 -m 700 /var/lib/kontiki
+# Any user id can create the data directory in here, and only that user can read it.
+RUN install -d -o 1000 -g 1000 -m 1777 /var/lib/kontiki
 ENV PATH=/opt/kontiki/node_modules/.bin:$PATH
 ENV KONTIKI_DATA_DIR=/var/lib/kontiki/data
 # With a read-only root, only the volume can hold temporary files, such as those of `kontiki sql`.
