@@ -1,6 +1,7 @@
 // Loads a built program. If it is not built, prints how to do that.
 import { existsSync } from 'node:fs'
 import { basename } from 'node:path'
+import zlib from 'node:zlib'
 
 /**
  * Loads the module at `path` in a package's folder `dist`. Its bundle in bin/dist loads in a third
@@ -9,6 +10,10 @@ import { basename } from 'node:path'
 export async function load(path, folder = 'course') {
   const compiled = new URL(`../${folder}/dist/${path}`, import.meta.url)
   const bundled = new URL(`dist/${basename(path)}`, import.meta.url)
+  if (zlib.crc32 === undefined) {
+    process.stderr.write(`kontiki needs Node.js 20.19, 22.12 or later; this is ${process.version}\n`)
+    process.exit(1)
+  }
   if (!existsSync(compiled)) {
     process.stderr.write('kontiki: this copy is not built yet; build it with: npm run build\n')
     process.exit(1)

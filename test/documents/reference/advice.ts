@@ -181,6 +181,7 @@ export const processWarnings: Advice = {
     that runs the member. Do not await the call in workers.`,
   KONTIKI_HELPER_DELAYED: `The system lacks descriptors, processes or memory for a helper process of
     the database. Long statements wait. If that lasts, raise the limit that the message names.`,
+  KONTIKI_OLD_RUNTIME: 'Some features fail on this version of Bun. Upgrade it.',
   KONTIKI_LONG_WRITE: 'A write to the database has run for 30 seconds, and delays later writes.',
   KONTIKI_SQLITE_VERSIONS: `The members have different builds of SQLite. Finish the upgrade, so
     that all have the same.`,

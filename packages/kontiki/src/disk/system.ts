@@ -69,6 +69,19 @@ export async function mayHaveFullBacklog(pid: number, socket: string): Promise<b
   return Date.parse(`${startedAt} UTC`) <= stats.mtimeMs
 }
 
+/** Returns the lowest memory limit of the cgroups of this process and above it, or Infinity. */
+export function cgroupBytes(read: (path: string) => string = textIn): number {
+  const groups = read('/proc/self/cgroup')
+  const inVersion1 = /^\d+:memory:(.*)/m.exec(groups)
+  const names = (inVersion1 ?? /^0::(.*)/m.exec(groups))?.[1]?.split('/') ?? []
+  const limits = names.map((_, depth) => {
+    const group = names.slice(0, depth + 1).join('/')
+    const file = inVersion1 ? `/memory${group}/memory.limit_in_bytes` : `${group}/memory.max`
+    return Number(read(`/sys/fs/cgroup${file}`)) || Infinity
+  })
+  return Math.min(...limits)
+}
+
 /** Returns the text of a file, or '' if it cannot be read. */
 export function textIn(path: string): string {
   try {

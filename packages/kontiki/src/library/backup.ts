@@ -5,10 +5,10 @@
  */
 import { createHash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { crc32 } from 'node:zlib'
 import { type ClientCore, KontikiError } from '../client/index.ts'
 import type { LogIndex, Term } from '../raft/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
+import { crc32 } from '../settings/index.ts'
 import type { Member, MembersAnswer } from '../wire/index.ts'
 import type { Admin } from './admin.ts'
 import { call, type OperationSettings } from './operations.ts'

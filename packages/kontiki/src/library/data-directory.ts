@@ -3,7 +3,6 @@
  * runs, or memory.
  */
 import { randomBytes } from 'node:crypto'
-import { crc32 } from 'node:zlib'
 import { utf8Decode, utf8Encode } from '../base/bytes.ts'
 import {
   DirectoryError,
@@ -16,6 +15,7 @@ import {
 } from '../disk/index.ts'
 import { type DataParts, type MemberData, openData } from '../member/index.ts'
 import type { Clock, Disk } from '../ports/index.ts'
+import { crc32 } from '../settings/index.ts'
 import {
   copyNames,
   incarnationOfLog,

@@ -7,7 +7,6 @@ import { existsSync } from 'node:fs'
 import { BlockList, isIP } from 'node:net'
 import { hostname, type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
 import { join } from 'node:path'
-import { crc32 } from 'node:zlib'
 import { checkNumber, checkSwitch, OptionError, shown } from '../base/options.ts'
 import {
   addressProblem,
@@ -19,6 +18,7 @@ import {
 } from '../base/server-address.ts'
 import { type DiscoveryPlan, defaultHandOverTimeoutMs, runningMs } from '../discovery/index.ts'
 import { directoryProblem, ReadOnlyDisk } from '../disk/index.ts'
+import { crc32 } from '../settings/index.ts'
 import { identityName, storedName } from '../storage/index.ts'
 import { formatAddress } from '../transport/index.ts'
 import { type AddressSource, addressSource, type DiscoverSetting } from './look-up.ts'

@@ -2,13 +2,14 @@
  * Recognizes the kind of a state machine: that of a program, and that of the data in a directory.
  * A log that is applied to another kind of machine loses its state.
  */
-import { crc32 } from 'node:zlib'
+
 import { bytesEqual, noBytes } from '../base/bytes.ts'
 import { kindOfDefinition, kindOfServer, type MachineKind } from '../host/index.ts'
 import { decodeKvCommand, migrationCommand, readKvSnapshot } from '../key-value/index.ts'
 import { runnerFeature } from '../machines/state-versions.ts'
 import type { ReadableDisk } from '../ports/index.ts'
 import type { Entry } from '../raft/index.ts'
+import { crc32 } from '../settings/index.ts'
 import {
   decodeSessionCommand,
   diskFeature,

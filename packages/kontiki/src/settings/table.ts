@@ -3,6 +3,7 @@
  * function calls {@link parseSettings} once. The code below it receives values, and no strings.
  */
 import { checkNames } from '../base/options.ts'
+import { warnOfOldRuntime } from './runtime.ts'
 import * as parse from './values.ts'
 
 /** A part of the library that has settings. A store's member is a `server` and a `store`. */
@@ -101,6 +102,7 @@ export function parseSettings<Settings>(
   given: Settings,
   furtherNames: readonly string[] = [],
 ): Settings {
+  warnOfOldRuntime()
   checkNames(opener, given, [...settingNames(opener), ...furtherNames])
   return parseValues(given)
 }

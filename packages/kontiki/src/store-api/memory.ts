@@ -1,5 +1,7 @@
 /** The memory that a member needs, and the quota that fits into its machine or container. */
 import { totalmem } from 'node:os'
+import { cgroupBytes } from '../disk/index.ts'
+import { ofRuntime } from '../settings/index.ts'
 import { firstQuotaBytes } from '../store/index.ts'
 
 const mebi = 1024 * 1024
@@ -14,9 +16,14 @@ const quotaBytesMin = 8 * mebi
 
 /** Returns the limit of the container; Infinity if there is none below that of the machine. */
 export function containerBytes(): number {
-  // Without a limit for the process, Node.js returns 0 or a number beyond any memory.
-  const limit = process.constrainedMemory() || Infinity
+  const limit = Math.min(reportedBytes(), cgroupBytes())
   return limit < totalmem() ? limit : Infinity
+}
+
+/** The memory that Node.js reports, which ignores the limits of parent cgroups. */
+function reportedBytes(): number {
+  // Without a limit for the process, Node.js returns 0 or a number beyond any memory.
+  return Math.min(ofRuntime(process.constrainedMemory)() || Infinity, totalmem())
 }
 
 function availableBytes(): number {
@@ -24,7 +31,7 @@ function availableBytes(): number {
 }
 
 /** Returns the default quota of 0.2.0. A store keeps it, because its data may need it. */
-export function quarterOf(memoryBytes: number = availableBytes()): number {
+export function quarterOf(memoryBytes: number = reportedBytes()): number {
   return Math.min(firstQuotaBytes, Math.floor(memoryBytes / 4))
 }
 

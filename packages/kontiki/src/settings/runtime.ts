@@ -1,0 +1,24 @@
+/** Reports a runtime that is too old, and stops only what cannot work on it. */
+import zlib from 'node:zlib'
+import { warnOnce } from './warnings.ts'
+
+function tooOld(): string {
+  const { bun, deno, node } = process.versions
+  if (bun !== undefined) return `Kontiki needs Bun 1.4 or later; this is ${bun}`
+  if (deno !== undefined) return `Kontiki needs Deno 2.7 or later; this is ${deno}`
+  return `Kontiki needs Node.js 20.19, 22.12 or later; this is ${node}`
+}
+
+/** Returns a function of the runtime. Throws if the runtime lacks it. */
+export function ofRuntime<Feature>(feature: Feature | undefined): Feature {
+  if (feature === undefined) throw new Error(tooOld())
+  return feature
+}
+
+/** On an old runtime, an import by name would fail with a syntax error before any code runs. */
+export const crc32: typeof zlib.crc32 = ofRuntime(zlib.crc32)
+
+export function warnOfOldRuntime(): void {
+  if (!/^1\.[0-3]\./.test(process.versions.bun ?? '')) return
+  warnOnce('KONTIKI_OLD_RUNTIME', `${tooOld()}, on which members with a secret cannot connect`)
+}
