@@ -11,7 +11,7 @@ export async function load(path, folder = 'course') {
   const compiled = new URL(`../${folder}/dist/${path}`, import.meta.url)
   const bundled = new URL(`dist/${basename(path)}`, import.meta.url)
   if (zlib.crc32 === undefined) {
-    process.stderr.write(`kontiki needs Node.js 20.19, 22.12 or later; this is ${process.version}\n`)
+    console.error(`kontiki needs Node.js 20.19, 22.12 or later; this is ${process.version}`)
     process.exit(1)
   }
   if (!existsSync(compiled)) {

@@ -3,6 +3,7 @@ import * as fs from 'node:fs'
 import { hostname, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { requireLinux } from '../../../../test/harness/systems.ts'
 import { guardedSystem } from '../../src/disk/guarded-system.ts'
 import { directoryHolder, lockDirectory, NodeDisk } from '../../src/disk/index.ts'
 import { LockRecord } from '../../src/disk/lock-record.ts'
@@ -54,10 +55,10 @@ test('a silent holder is replaced, and learns that even after its successor has 
   expect(record.problem()?.message).toContain(`by process ${process.pid} on ${hostname()}`)
 })
 
-// Windows does not replace a file that is open.
-test.skipIf(process.platform === 'win32').each([segment, 'machines/main/1.sqlite-wal'])(
+test.for([segment, 'machines/main/1.sqlite-wal'])(
   'a late write of the former holder does not reach %s, even after an unfinished takeover',
-  async (name) => {
+  async (name, context) => {
+    requireLinux(context, 'replacing an open file')
     const { directory, path } = heldFromAfar()
     fs.mkdirSync(join(directory, 'machines/main'), { recursive: true })
     const descriptor = fs.openSync(join(directory, name), 'w')

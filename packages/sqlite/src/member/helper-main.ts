@@ -7,17 +7,17 @@ import type { SqlError } from '../engine/errors.ts'
 import { HelperJobs, type Reply } from './helper-jobs.ts'
 
 /** Other code uses the same channel, so each message has a mark, and each job a number. */
-export interface ToHelper {
+export interface JobMessage {
   readonly kontiki: 'job'
   readonly number: number
   readonly job: readonly unknown[]
 }
 
-export type FromHelper =
+export type HelperMessage =
   | { readonly kontiki: 'ready' }
   | { readonly kontiki: 'reply'; readonly number: number; readonly reply: Reply }
 
-const send = (message: FromHelper): unknown => process.send?.(message)
+const send = (message: HelperMessage): unknown => process.send?.(message)
 const die = (): unknown => process.kill(process.pid, 'SIGKILL')
 
 const [path = '', server = '', driverName] = process.argv.slice(2)
@@ -50,7 +50,7 @@ const jobs = new HelperJobs(() => {
   return engine
 })
 
-process.on('message', (received: ToHelper | null) => {
+process.on('message', (received: JobMessage | null) => {
   if (received?.kontiki !== 'job') return
   send({ kontiki: 'reply', number: received.number, reply: jobs.run(received.job) })
 })

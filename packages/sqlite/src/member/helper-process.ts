@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url'
 import { hasCode } from 'kontiki/internal/disk'
 import { onAbort, warnOnce } from 'kontiki/internal/library'
 import type { Reply } from './helper-jobs.ts'
-import type { FromHelper, ToHelper } from './helper-main.ts'
+import type { HelperMessage, JobMessage } from './helper-main.ts'
 
 /** The system lacks descriptors, processes or memory for now. */
 const shortages = ['EMFILE', 'ENFILE', 'EAGAIN', 'ENOMEM']
@@ -96,7 +96,7 @@ export class HelperProcess {
         ended(endedWith(status, signal))
       })
       // Watchers and other tools use the same channel.
-      child.on('message', (message: FromHelper | null) => {
+      child.on('message', (message: HelperMessage | null) => {
         if (message?.kontiki === 'reply') this.#jobs.get(message.number)?.end(message.reply)
         if (message?.kontiki !== 'ready' || child.killed) return
         clearTimeout(timer)
@@ -108,7 +108,7 @@ export class HelperProcess {
 
   #send(number: number, job: unknown[]): void {
     try {
-      this.#child?.send({ kontiki: 'job', number, job } satisfies ToHelper)
+      this.#child?.send({ kontiki: 'job', number, job } satisfies JobMessage)
     } catch (cause) {
       this.#jobs.get(number)?.end(new Error(`cannot send a job to a helper: ${cause}`, { cause }))
       void this.kill()
