@@ -183,6 +183,10 @@ export const processWarnings: Advice = {
     the database. Long statements wait. If that lasts, raise the limit that the message names.`,
   KONTIKI_OLD_RUNTIME: 'Some features fail on this version of Bun. Upgrade it.',
   KONTIKI_LONG_WRITE: 'A write to the database has run for 30 seconds, and delays later writes.',
+  KONTIKI_WRITE_OUTSIDE_TRANSACTION: `The callback of a transaction has written on db. That write
+    is not rolled back. Run it on tx, or after the transaction.`,
+  KONTIKI_READ_DURING_COMMIT: `The program has first read changes or lastInsertRowid during a
+    commit, and has received an outdated value. Read it before or after the commit.`,
   KONTIKI_SQLITE_VERSIONS: `The members have different builds of SQLite. Finish the upgrade, so
     that all have the same.`,
 }
