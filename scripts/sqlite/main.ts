@@ -3,10 +3,14 @@ import { bank } from './bank.ts'
 import { provideDriver } from './driver.ts'
 import { drizzleBank } from './drizzle-bank.ts'
 import { large } from './large.ts'
+import { backfill, longTransaction, rollingRestarts } from './traffic.ts'
 
 const usage = `usage: npm run sqlite -- bank [SECONDS] [SEED]     transfers under faults (600, 1)
        npm run sqlite -- drizzle [SECONDS] [SEED]  the same with Drizzle's transaction() (300, 1)
        npm run sqlite -- large [MIB] [MS]          a large database (5120), an election timeout
+       npm run sqlite -- statements [COUNT]        a long transaction beside inserts (3000)
+       npm run sqlite -- backfill [MB]             a backfill and an index beside inserts (100)
+       npm run sqlite -- restarts [DEPLOYS]        rolling restarts under transactions (20)
        npm run sqlite -- driver                    only compile better-sqlite3, if Node needs it`
 
 const [name = '', ...given] = process.argv.slice(2)
@@ -15,6 +19,9 @@ const tasks = new Map([
   ['bank', () => bank(size ?? 600, second ?? 1)],
   ['drizzle', () => drizzleBank(size ?? 300, second ?? 1)],
   ['large', () => large(size ?? 5120, second)],
+  ['statements', () => longTransaction(size ?? 3000)],
+  ['backfill', () => backfill(size ?? 100)],
+  ['restarts', () => rollingRestarts(size ?? 20)],
   ['driver', async () => {}],
 ])
 const task = tasks.get(name)

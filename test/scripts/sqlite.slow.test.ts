@@ -10,11 +10,16 @@ beforeAll(async () => {
   execFileSync('npm', ['run', 'build:scripts'], { cwd: root, stdio: 'pipe' })
 }, 900_000)
 
-test.each(['bank 10', 'drizzle 5', 'large 40 3000'])('%s', { timeout: 400_000 }, async (words) => {
-  const command = [process.execPath, 'scripts/dist/sqlite/main.js', ...words.split(' ')]
-  const { status, stdout, stderr } = await new Program(command, { cwd: root, hasGroup: true }).end(
-    390_000,
-  )
-  expect(status, stderr).toBe(0)
-  expect(stdout).toMatch(/passed\n$/)
-})
+test.each(['bank 10', 'drizzle 5', 'large 40 3000', 'backfill 3', 'restarts 1'])(
+  '%s',
+  { timeout: 400_000 },
+  async (words) => {
+    const command = [process.execPath, 'scripts/dist/sqlite/main.js', ...words.split(' ')]
+    const { status, stdout, stderr } = await new Program(command, {
+      cwd: root,
+      hasGroup: true,
+    }).end(390_000)
+    expect(status, stderr).toBe(0)
+    expect(stdout).toMatch(/passed\n$/)
+  },
+)
