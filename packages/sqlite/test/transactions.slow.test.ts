@@ -92,7 +92,7 @@ describe.each(['a member', 'a client'])('a transaction of %s', (kind) => {
     }
     expect(await endedBy('INSERT OR ROLLBACK INTO tree VALUES (1, 1)')).toMatch('PRIMARYKEY')
     expect(await endedBy('INSERT INTO tree VALUES (2, 3)')).toMatch('FOREIGNKEY')
-    expect(await endedBy('INSERT INTO tree VALUES (?, 1)', ['x'.repeat(1e6)])).toBe('TOO_LARGE')
+    expect(await endedBy('INSERT INTO tree VALUES (?, 1)', ['x'.repeat(16e6)])).toBe('TOO_LARGE')
     expect(await count(db, 'tree')).toBe(0)
   })
 

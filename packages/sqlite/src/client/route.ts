@@ -1,5 +1,5 @@
 /** How a database reaches its cluster, and the waits that all of its calls share. */
-import type { DiskCalls, OperationSettings, QuerySettings } from 'kontiki'
+import type { DiskCalls, KontikiError, OperationSettings, QuerySettings } from 'kontiki'
 import { Deadline } from 'kontiki/internal/library'
 import type { Query } from '../engine/commands.ts'
 import { SqlError } from '../engine/errors.ts'
@@ -58,7 +58,7 @@ export function ask(route: Route, request: Request, limits?: OperationSettings):
   const send = async (form: Request): Promise<unknown> =>
     decodeResponse(await route.query(encodeRequest(form), limits))
   return send(request).catch((error) => {
-    const earlier = isUnknownToServer(error) ? earlierFormOf(request) : null
+    const earlier = needsEarlierForm(error) ? earlierFormOf(request) : null
     return earlier === null ? Promise.reject(error) : send(earlier)
   })
 }
@@ -75,6 +75,14 @@ export function askNearest(
 /** Whether a server lacks a command or a request, or the log has not activated it yet. */
 export function isUnknownToServer(error: unknown): boolean {
   return error instanceof SqlError && error.message === malformedMessage
+}
+
+/** Servers of earlier releases take no pieces either, and the earlier form is shorter. */
+export function needsEarlierForm(error: KontikiError): boolean {
+  return (
+    isUnknownToServer(error) ||
+    (error.code === 'TOO_LARGE' && error.name !== 'SqlError' && error.outcome === 'notApplied')
+  )
 }
 
 /** Waits until the cluster answers, and a member's own copy has all writes that were completed. */

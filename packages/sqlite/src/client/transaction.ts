@@ -25,13 +25,14 @@ import {
 } from '../engine/commands.ts'
 import { quotedName } from '../engine/driver.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
+import { checkWriteSize } from '../engine/pieces.ts'
 import { nameLengthMax, type Place, type TrialRequest } from '../engine/requests.ts'
 import { isRead, tokensOf } from '../engine/sql-text.ts'
 import { conflict, parseSavepoint } from '../engine/transaction-commands.ts'
 import { decode, decodeResponse, encode, type PackedTable, type Params } from '../engine/values.ts'
 import type { OuterWrites } from './outer-writes.ts'
 import { RecordedStatement } from './recorded-statement.ts'
-import { isUnknownToServer, type Route, runTrial, startDeadline } from './route.ts'
+import { needsEarlierForm, type Route, runTrial, startDeadline } from './route.ts'
 import { noParams, Statements } from './statements.ts'
 import type { Turn, TurnSettings } from './turn.ts'
 
@@ -64,8 +65,6 @@ const cascadingTables = `SELECT name FROM sqlite_schema
   WHERE type = 'table' AND instr(lower(sql), 'cascade') ORDER BY name`
 const defaultHoldMs = 2000
 const exclusiveHoldMs = 600_000
-/** The commit must fit into one request, which has at most 1 MiB. */
-const recordedBytesMax = 1_000_000
 const digestAndFrameBytes = 20
 
 /** Checks the settings that concern the turn of a transaction, and fills in their defaults. */
@@ -220,7 +219,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     route.copy?.requests?.answer({ kind: 'end', ticket: this.#turn.ticket }).catch(() => {})
     const statements = this.#recorded.map((one) => one.toRecorded())
     const corrections = await send(statements).catch((error) => {
-      return isUnknownToServer(error) ? send(withAllSeen(statements)) : Promise.reject(error)
+      return needsEarlierForm(error) ? send(withAllSeen(statements)) : Promise.reject(error)
     })
     if (this.#correct(corrections as Correction[] | null) === undefined) return
     const problem =
@@ -299,10 +298,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   }
 
   async #try(next: Call, deadline: Deadline): ReturnType<typeof runTrial> {
-    if (this.#recordedBytes > recordedBytesMax) {
-      const problem = `a transaction has at most ${recordedBytesMax} bytes of SQL and values`
-      throw new SqlError('TOO_LARGE', `${problem}: split it into several`)
-    }
+    checkWriteSize('a transaction', this.#recordedBytes)
     const answer = await runTrial(this.#route, deadline, (asked, timeoutMs): TrialRequest => {
       const from = asked === null && this.#isTrialCurrent ? this.#recorded.length : 0
       const replayed = this.#recorded.slice(from).map((one) => one.toRecorded())

@@ -7,6 +7,7 @@ import type { OperationSettings } from 'kontiki'
 import type { Deadline } from 'kontiki/internal/library'
 import type { Command, Step } from '../engine/commands.ts'
 import { type Estimates, isOfSchema, isUnbounded, sumEstimates } from '../engine/needs-trial.ts'
+import { checkWriteSize } from '../engine/pieces.ts'
 import { repeat } from '../engine/runtime.ts'
 import { statementsOf } from '../engine/sql-text.ts'
 import { renewEveryMs } from '../engine/turns.ts'
@@ -67,6 +68,7 @@ export class Writer {
     settings: OperationSettings,
   ): Promise<unknown> {
     const deadline = startDeadline(this.#route, settings)
+    checkWriteSize('a write', bytes.length)
     this.#forget()
     const isKnownInactive = this.#isInactive
     if (!isKnownInactive) {

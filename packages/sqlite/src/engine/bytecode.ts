@@ -55,7 +55,7 @@ const repeats = /^(Next|Prev|SorterNext)$/
 
 /**
  * Returns the program of a statement, followed by those of its triggers and foreign keys. `tables`
- * has the name of the table for each root page.
+ * has the name of the table for each root page, which is negative for a temporary table.
  */
 export function programsOf(
   driver: Driver,
@@ -65,10 +65,10 @@ export function programsOf(
 ): Step[][] {
   const nulls = new Array<null>(parameters).fill(null)
   const programs: Step[][] = []
-  for (const [at, opcode, p1, p2, , p4] of driver.prepare(`EXPLAIN ${sql}`).all(...nulls)) {
+  for (const [at, opcode, p1, p2, p3, p4] of driver.prepare(`EXPLAIN ${sql}`).all(...nulls)) {
     if (at === 0n) programs.push([])
     const table = /^(OpenRead|OpenWrite|ReopenIdx)$/.test(String(opcode))
-      ? (tables.get(Number(p2)) ?? 'sqlite_schema')
+      ? (tables.get(p3 === 1n ? -Number(p2) : Number(p2)) ?? 'sqlite_schema')
       : undefined
     const numbers = { at: Number(at), p1: Number(p1), p2: Number(p2) }
     programs.at(-1)?.push({ ...numbers, opcode: String(opcode), p4: String(p4), table })

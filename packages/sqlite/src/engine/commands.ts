@@ -47,7 +47,15 @@ export type TransactionCommand =
   /** Runs the statements of a transaction, and fails unless each has its recorded result. */
   | readonly ['commit', start: Start, statements: readonly Recorded[]]
 
+/** The commands that exist only under the feature `revision3`. */
+export type PieceCommand =
+  /** The next piece of a large command `write` or `commit`. */
+  | readonly ['piece', id: string, bytes: Uint8Array]
+  /** Runs the command that so many pieces form. With 0, it only discards the pieces. */
+  | readonly ['join', id: string, count: number]
+
 export type Command =
+  | PieceCommand
   | TransactionCommand
   | readonly ['batch', ...Step[]]
   | readonly ['call', name: string, version: number | null, args: readonly unknown[]]
@@ -89,6 +97,8 @@ const shapes = new Map<unknown, readonly Check[]>([
   ['version', [isText]],
   ['part', [isText, isCount, isBytes]],
   ['import', [isText, isCount]],
+  ['piece', [isText, isBytes]],
+  ['join', [isText, isCount]],
   ['hold', []],
   ['write', [isBytes, isSwitch, isSwitch]],
   ['commit', [isStart, areRecorded]],

@@ -22,11 +22,20 @@ import {
   rowidOf,
   withRowidTriggers,
 } from './rowids.ts'
-import { type Parsed, parse, remembered, withCountedRecursion } from './sql-text.ts'
+import {
+  type Parsed,
+  parse,
+  remembered,
+  typedResultMark,
+  withCountedRecursion,
+} from './sql-text.ts'
+import { checkTemporaryObjects, dropTemporaryObjects } from './temporary.ts'
 import { badValue, isPlain, type PackedTable, type SqlValue, tooLarge } from './values.ts'
 
 export interface Statement extends Parsed, Effects {
   readonly prepared: Prepared
+  /** Whether its text ends with `typedResultMark`. */
+  readonly isTyped?: boolean
   /** The number of values that it takes from an array. */
   readonly positions: number
   /** Queries that find the largest possible rowid in a table that it writes. */
@@ -42,6 +51,9 @@ const nestedRowsMax = 100_000_000
 const statisticsTables = "SELECT 1 FROM sqlite_schema WHERE name GLOB 'sqlite_stat[1-4]'"
 const definitions = `SELECT type, lower(name), lower(tbl_name), sql FROM sqlite_schema
   WHERE sql NOT NULL`
+const temporaryDefinitions = definitions.replace('sqlite_schema', 'sqlite_temp_schema')
+const rootPages = 'SELECT rootpage, tbl_name FROM sqlite_schema'
+const allRootPages = `${rootPages} UNION ALL SELECT -rootpage, tbl_name FROM sqlite_temp_schema`
 
 const changingVerbs = ['insert', 'replace', 'update', 'delete']
 
@@ -83,6 +95,8 @@ export class Connection {
   mayBeHeld = true
   /** Whether this connection has changed the schema since it has last read the schema anew. */
   hasChangedSchema = false
+  /** Whether the open SQLite transaction has created a temporary object. */
+  hasTemporary = false
   readonly path: string
   readonly #own = new Map<string, Prepared>()
   readonly #queries = new Map<string, Statement>()
@@ -140,7 +154,8 @@ export class Connection {
   /** Forgets the prepared statements if the schema has changed. */
   refresh(): void {
     const version = this.own('PRAGMA schema_version').get()?.[0] ?? null
-    if (version === this.#schemaVersion) return
+    if (version === this.#schemaVersion && !this.hasTemporary) return
+    this.hasTemporary &&= this.driver.inTransaction()
     this.#schemaVersion = version
     this.#tables = null
     this.#hasStatistics = null
@@ -150,20 +165,33 @@ export class Connection {
     this.own('SELECT 1 FROM sqlite_schema LIMIT 1').get()
   }
 
+  /** Drops the temporary objects. Call it at the end of each entry. */
+  dropTemporary(): void {
+    if (!this.hasTemporary) return
+    dropTemporaryObjects(this.driver)
+    this.refresh()
+    this.hasTemporary = false
+  }
+
   /** Prepares a query, which may use what only this server has. */
   query(sql: string, isBounded = false): Statement {
     const key = isBounded ? `/**/${sql}` : sql
-    return this.#queries.get(key) ?? this.#prepareQuery(key, isBounded)
+    return typedIfMarked(sql, this.#queries.get(key) ?? this.#prepareQuery(key, isBounded))
   }
 
   /** Prepares a statement of a log entry. */
   write(sql: string): Statement {
-    const known = this.#writes.get(sql)
-    if (known !== undefined) return known
-    const parsed = parse(sql, this.isRevised ? 'entry' : 'oldEntry')
+    const statement = this.#writes.get(sql) ?? this.#prepareWrite(sql)
+    return this.isRevision3 ? typedIfMarked(sql, statement) : statement
+  }
+
+  #prepareWrite(sql: string): Statement {
+    const parsed = parse(sql, this.isRevised ? 'entry' : 'oldEntry', this.isRevision3)
     if (parsed.unequal !== null) throw parsed.unequal
     if (this.differences !== '') {
-      checkWrite(sql, this.own(definitions).all() as unknown as Definition[], this.differences)
+      const all = this.own(definitions).all()
+      if (this.hasTemporary) all.push(...this.own(temporaryDefinitions).all())
+      checkWrite(sql, all as unknown as Definition[], this.differences)
     }
     const statement = this.#prepare(parsed, true)
     if (statement.countedRecursions < statement.recursions) {
@@ -171,7 +199,8 @@ export class Connection {
       throw refusal('a recursive view or trigger in a write', reason)
     }
     // A PRAGMA acts when it is prepared, so each use must prepare it.
-    return parsed.verb === 'pragma' ? statement : remembered(this.#writes, sql, () => statement)
+    if (parsed.verb === 'pragma' || parsed.createsTemporary) return statement
+    return remembered(this.#writes, sql, () => statement)
   }
 
   /** Runs a statement, and returns all rows, or for a `rowsMax` of 1 or 0 so many. */
@@ -185,15 +214,17 @@ export class Connection {
     const values = valuesOf(statement, params)
     this.functions.stored = statement.storedFunctions
     if (statement.isRead) {
-      return [prepared.columns, rowsOf(prepared, values, bytesMax, rowsMax), 0, 0]
+      return [columnsOf(statement), rowsOf(statement, values, bytesMax, rowsMax), 0, 0]
     }
     if (!changingVerbs.includes(verb)) {
       prepared.run(...values)
       this.hasChangedSchema ||= verb !== 'pragma'
+      this.hasTemporary ||= statement.createsTemporary === true
       this.refresh()
+      if (this.hasTemporary) checkTemporaryObjects(this.driver)
       return [[], [], 0, 0]
     }
-    const change = (): PackedTable => this.#change(prepared, values, bytesMax, rowsMax)
+    const change = (): PackedTable => this.#change(statement, values, bytesMax, rowsMax)
     const table = this.watchesRowids
       ? this.#watchingCounters(statement, change)
       : withRowidTriggers(this.driver, statement.hidingTables, change)
@@ -239,9 +270,8 @@ export class Connection {
     if (verb === 'explain' || verb === 'pragma') {
       return { ...statement, prepared: this.driver.prepare(parsed.sql) }
     }
-    const rootPages = 'SELECT rootpage, tbl_name FROM sqlite_schema'
     this.#tables ??= new Map(
-      this.own(rootPages)
+      this.own(this.hasTemporary ? allRootPages : rootPages)
         .all()
         .map(([a, b]) => [Number(a), String(b)]),
     )
@@ -281,14 +311,20 @@ export class Connection {
     })
   }
 
-  #change(prepared: Prepared, values: SqlValue[], bytesMax: number, rowsMax: number): PackedTable {
+  #change(
+    statement: Statement,
+    values: SqlValue[],
+    bytesMax: number,
+    rowsMax: number,
+  ): PackedTable {
+    const { prepared } = statement
     if (prepared.columns.length === 0) {
       const { changes, lastInsertRowid } = prepared.run(...values)
       return [[], [], Number(changes), narrowed(lastInsertRowid) as number]
     }
-    const rows = rowsOf(prepared, values, bytesMax, rowsMax === 0 ? 0 : Infinity)
+    const rows = rowsOf(statement, values, bytesMax, rowsMax === 0 ? 0 : Infinity)
     const [changes, rowid = 0] = this.own('SELECT changes(), last_insert_rowid()').get() ?? []
-    return [prepared.columns, rows, Number(changes), narrowed(rowid) as number]
+    return [columnsOf(statement), rows, Number(changes), narrowed(rowid) as number]
   }
 
   /** Runs a statement, and throws a refusal if AUTOINCREMENT has no rowid left for it. */
@@ -351,14 +387,27 @@ function narrowed(value: SqlValue): SqlValue {
   return Buffer.from(value.buffer, value.byteOffset, value.length)
 }
 
-function rowsOf(from: Prepared, values: SqlValue[], bytesMax: number, most: number): SqlValue[][] {
+function typedIfMarked(sql: string, statement: Statement): Statement {
+  return sql.endsWith(typedResultMark) ? { ...statement, isTyped: true } : statement
+}
+
+function columnsOf({ prepared: { columns, types }, isTyped }: Statement): readonly string[] {
+  return isTyped ? columns.map((name, i) => `${name}\0${types[i]}`) : columns
+}
+
+function rowsOf(
+  { prepared: from, isTyped }: Statement,
+  values: SqlValue[],
+  bytesMax: number,
+  most: number,
+): SqlValue[][] {
   const rows: SqlValue[][] = []
   let bytes = 0
   for (const row of most === 1 ? [from.get(...values)] : from.iterate(...values)) {
     if (row === undefined || most === 0) continue
     for (let i = 0; i < row.length; i++) {
       const value = narrowed(row[i] as SqlValue)
-      row[i] = value
+      if (!isTyped || typeof value !== 'number') row[i] = value
       bytes += typeof value === 'string' || isBytes(value) ? value.length + 2 : 2
     }
     if (bytes > bytesMax) throw tooLarge(bytesMax)

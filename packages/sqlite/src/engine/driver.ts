@@ -9,6 +9,8 @@ export type DriverName = 'node:sqlite' | 'better-sqlite3'
 /** A prepared statement. Rows are arrays, and all integers are bigints. */
 export interface Prepared {
   readonly columns: readonly string[]
+  /** The declared type of each column; '' for an expression. */
+  readonly types: readonly string[]
   run(...values: SqlValue[]): { changes: number | bigint; lastInsertRowid: number | bigint }
   get(...values: SqlValue[]): SqlValue[] | undefined
   all(...values: SqlValue[]): SqlValue[][]
@@ -26,8 +28,8 @@ export interface Driver {
   close(): void
 }
 
-interface NativeStatement extends Omit<Prepared, 'columns'> {
-  columns(): { name: string }[]
+interface NativeStatement extends Omit<Prepared, 'columns' | 'types'> {
+  columns(): { name: string; type: string | null }[]
   // Of node:sqlite:
   setReadBigInts(on: true): void
   setReturnArrays(on: true): void
@@ -109,6 +111,7 @@ export function openDriver(path: string, name?: DriverName): Driver {
       }
       return {
         columns: names.map(({ name }) => name),
+        types: names.map(({ type }) => type ?? ''),
         run: statement.run.bind(statement),
         get: statement.get.bind(statement),
         all: statement.all.bind(statement),

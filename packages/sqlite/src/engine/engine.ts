@@ -9,7 +9,7 @@ import { checksumPart } from './checksum.ts'
 import { type Command, decodeCommand, hashOfMigration, type Step } from './commands.ts'
 import { Connection } from './connection.ts'
 import { type DriverName, quotedName } from './driver.ts'
-import { codeOf, SqlError, sharedError } from './errors.ts'
+import { codeOf, refusal, SqlError, sharedError } from './errors.ts'
 import { revision2, revision3 } from './features.ts'
 import { checkNoNewOrphans, countOrphans } from './foreign-keys.ts'
 import { findSegmentLimit } from './full-text.ts'
@@ -17,6 +17,7 @@ import type { Entry } from './functions.ts'
 import { answerHeld } from './held-entries.ts'
 import { dropStatistics } from './imported-file.ts'
 import { buildRun, noteBuild, readNote, writeNote } from './notes.ts'
+import { executePieceCommand } from './pieces.ts'
 import { activeProcedure, callProcedure, type Procedures } from './procedures.ts'
 import { type Runtime, realRuntime } from './runtime.ts'
 import { statementsOf, tokensOf } from './sql-text.ts'
@@ -302,7 +303,9 @@ export class Engine {
     this.#isTried = false
     this.#hasWritten = false
     this.#dropStatistics()
-    return this.#execute(entry, decodeCommand(entry.command), features)
+    const result = this.#execute(entry, decodeCommand(entry.command), features)
+    this.connection.dropTemporary()
+    return result
   }
 
   #execute(entry: Entry, command: Command, features: readonly string[]): unknown {
@@ -314,8 +317,14 @@ export class Engine {
     // This resets last_insert_rowid() and changes().
     connection.own('REPLACE INTO _kontiki_start VALUES (0, 0)').run()
     switch (command[0]) {
-      case 'batch':
-        return this.#batch(command.slice(1) as Step[])
+      case 'batch': {
+        const tables = this.#batch(command.slice(1) as Step[])
+        if (tables.length > 1 || !connection.hasTemporary) return tables
+        throw refusal(
+          'a temporary object',
+          'it would end with this call; create it in a transaction',
+        )
+      }
       case 'call': {
         this.#leaveIf('helper')
         const [, name, version, args] = command
@@ -335,6 +344,12 @@ export class Engine {
       case 'part':
         this.#leaveIf('server')
         return this.#storePart(command[1], BigInt(command[2]), command[3])
+      case 'piece':
+      case 'join':
+        if (command[0] === 'join') this.#leaveIf('server')
+        return executePieceCommand(connection, entry.index, command, (joined) =>
+          this.#execute(entry, joined, features),
+        )
       case 'import':
         throw notHere
       default:

@@ -90,7 +90,17 @@ export interface TakeRequest extends TurnFields {
   readonly isWrite: boolean
 }
 
+/** A piece of a large request. The answer is `incomplete` until the server has all pieces. */
+export interface PieceRequest {
+  readonly kind: 'piece'
+  readonly id: string
+  readonly position: number
+  readonly count: number
+  readonly bytes: Uint8Array
+}
+
 export type Request =
+  | PieceRequest
   | TrialRequest
   | TakeRequest
   /** Renews the lease of a turn. */
@@ -128,6 +138,7 @@ const shapes: { [One in Request as One['kind']]: Record<Exclude<keyof One, 'kind
   keep: { ticket, claim },
   leave: { ticket, claim },
   end: { ticket },
+  piece: { id: ticket, position: isCount, count: isCount, bytes: isBytes },
   judge: { statements: (all) => Array.isArray(all) && all.every(isText), areRepeated: isSwitch },
 }
 

@@ -76,7 +76,7 @@ export function withRowidTriggers<Result>(
       for (const event of events) {
         const trigger = `${marker}_${triggers.length}`
         triggers.push(trigger)
-        driver.exec(`CREATE TEMP TRIGGER ${trigger} ${event} ON main.${name}
+        driver.exec(`CREATE TEMP TRIGGER ${trigger} ${event} ON ${name}
           WHEN new.${rowid} >= ${least} BEGIN SELECT RAISE(ABORT, '${marker}'); END`)
       }
     }

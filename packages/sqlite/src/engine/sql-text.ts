@@ -78,12 +78,19 @@ export interface Parsed {
   /** Such as `insert`, also after WITH. */
   readonly verb: string
   readonly isRead: boolean
+  readonly createsTemporary?: boolean
   /** Why only a query outside of the log may contain it; null if there is no reason. */
   readonly unequal: SqlError | null
 }
 
 /** A query outside of the log, or a statement of an entry before or after `revision2`. */
 export type Use = 'query' | 'oldEntry' | 'entry'
+
+/**
+ * At the end of a statement, this mark asks for the types of the result: each integer is a bigint,
+ * and each column's name is followed by NUL and its declared type. An entry needs `revision3`.
+ */
+export const typedResultMark = '\n;/* kontiki: typed result */'
 
 const mainVerbs = ['select', 'values', 'insert', 'replace', 'update', 'delete']
 const readingPragmas = [
@@ -143,7 +150,7 @@ const pragmaTables = new RegExp(
 )
 
 /** Reads one statement. Throws if it must not reach SQLite. */
-export function parse(text: string, use: Use = 'query'): Parsed {
+export function parse(text: string, use: Use = 'query', allowsTemporary = false): Parsed {
   const [sql, second] = statementsOf(text)
   if (sql === undefined || second !== undefined || sql.includes('\0')) {
     const problem = 'the SQL must be one statement, without NUL characters; a batch runs several'
@@ -164,7 +171,8 @@ export function parse(text: string, use: Use = 'query'): Parsed {
     return refusedNames.test(name) || (name === 'icu_load_collation' && use !== 'oldEntry')
   })
   if (refused !== undefined) throw refusal(refused.name, outside)
-  if (verb === 'create' && isTemporary(tokens)) {
+  const createsTemporary = verb === 'create' && isTemporary(tokens)
+  if (createsTemporary && !allowsTemporary) {
     throw refusal('a temporary object', 'it would exist only in one connection of each server')
   }
   const replacement = verb === 'pragma' && !explains ? replacePragma(tokens, use) : null
@@ -185,6 +193,7 @@ export function parse(text: string, use: Use = 'query'): Parsed {
     slots: plain.slots,
     verb: explains ? 'explain' : verb,
     isRead: isRead || explains,
+    createsTemporary,
     unequal: local === undefined ? null : refusal(`${local} in a write`, 'it differs by server'),
   }
 }
@@ -228,7 +237,7 @@ function withoutRootPages(sql: string, [first, second]: readonly Token[]): strin
 
 /** Whether a statement is a query. The text of a bulk insert is not read, which would take long. */
 export function isRead(text: string): boolean {
-  return !/^\s*(insert|replace|update|delete)\b/i.test(text) && parse(text).isRead
+  return !/^\s*(insert|replace|update|delete)\b/i.test(text) && parse(text, 'query', true).isRead
 }
 
 function isTemporary(tokens: readonly Token[]): boolean {

@@ -12,6 +12,7 @@ import {
 import { defaultClientOptions } from 'kontiki/internal/client'
 import { parseValues, sleep } from 'kontiki/internal/library'
 import { activationPauseMs, Database } from '../client/database.ts'
+import { withPieces } from '../client/pieces.ts'
 import type { Route } from '../client/route.ts'
 import { checkDefinition, type DatabaseDefinition } from '../engine/definition.ts'
 import { databaseFeatures } from '../engine/features.ts'
@@ -97,8 +98,7 @@ export function routeOf(
 ): Route {
   const route: Route = {
     ...(calls.ready && { ready: calls.ready.bind(calls) }),
-    propose: (command, settings) => calls.propose(command, settings),
-    query: (query, settings) => calls.query(query, settings),
+    ...withPieces(calls, runtime, timeoutMs),
     compare: (settings) => compareMembers(calls, settings, runtime),
     pauseFor: (name) =>
       Object.hasOwn(procedures, name) ? sleep(runtime, activationPauseMs) : undefined,

@@ -13,6 +13,7 @@ import { isHeld } from '../engine/transaction-commands.ts'
 import { answerOrThrow } from '../engine/trial.ts'
 import { askEveryMs, Turns } from '../engine/turns.ts'
 import { encode, encodeError } from '../engine/values.ts'
+import { RequestPieces } from './request-pieces.ts'
 import { type TrialHost, Trials } from './trials.ts'
 
 export interface RequestHost extends TrialHost {
@@ -25,6 +26,7 @@ export class RequestServer {
   /** Followers answer queries too, but only the leader may give out turns. */
   isLeader: () => boolean = () => true
   readonly #host: RequestHost
+  readonly #pieces = new RequestPieces()
   readonly #turns = new Turns()
   /** Ends the wait of a ticket's request `take`. */
   readonly #waiting = new Map<Ticket, () => void>()
@@ -61,6 +63,10 @@ export class RequestServer {
       case 'end':
         this.trials.end(request.ticket)
         return null
+      case 'piece': {
+        const whole = this.#pieces.add(request, this.#host.runtime)
+        return whole === null ? 'incomplete' : this.answer(whole)
+      }
       case 'judge': {
         const { engine } = this.#host.current()
         return estimate(engine, request.statements, request.areRepeated, this.#host.trialTimeoutMs)

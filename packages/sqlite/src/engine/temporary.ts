@@ -1,0 +1,29 @@
+/**
+ * Temporary tables, views and triggers. They exist in one connection, so they must not outlive the
+ * entry that has created them: a restarted server would lack them.
+ */
+
+import { type Driver, quotedName } from './driver.ts'
+import { refusal } from './errors.ts'
+
+const unsupported = `SELECT name FROM sqlite_temp_schema WHERE name = 'sqlite_sequence'
+  OR rootpage = 0 AND type = 'table' OR lower(name) IN (SELECT lower(name) FROM sqlite_schema)`
+
+/** Triggers come first, because dropping a table can delete rows of other tables. */
+const objects = `SELECT type, name FROM sqlite_temp_schema WHERE type != 'index'
+  ORDER BY type = 'table', rowid DESC`
+
+/** The engine finds tables by their names, and SQLite cannot drop `temp.sqlite_sequence`. */
+export function checkTemporaryObjects(driver: Driver): void {
+  if (driver.prepare(unsupported).get() === undefined) return
+  const reason = 'it must not be virtual, use AUTOINCREMENT, or have the name of a permanent one'
+  throw refusal('this temporary object', reason)
+}
+
+export function dropTemporaryObjects(driver: Driver): void {
+  // A parent may be dropped before its child. The commit resets this pragma.
+  driver.exec('PRAGMA defer_foreign_keys = ON')
+  for (const [type, name] of driver.prepare(objects).all()) {
+    driver.exec(`DROP ${type} IF EXISTS temp.${quotedName(name)}`)
+  }
+}
