@@ -9,6 +9,7 @@ import type { DrizzleConfig } from 'drizzle-orm'
 import type { MigrationConfig, readMigrationFiles } from 'drizzle-orm/migrator'
 import type { BaseSQLiteDatabase } from 'drizzle-orm/sqlite-core'
 import type { drizzle as openProxy, SqliteRemoteDatabase } from 'drizzle-orm/sqlite-proxy'
+import { type AdapterSettings, adapterSettings, bind, rowObjects } from './adapters/binding.ts'
 import {
   type DrizzleResult,
   drizzleResult,
@@ -22,10 +23,9 @@ import {
   transactionControl,
 } from './adapters/session.ts'
 import type { Database } from './client/database.ts'
-import type { TransactionSettings } from './client/transaction.ts'
 import { quotedName } from './engine/driver.ts'
 import { statementsOf } from './engine/sql-text.ts'
-import { objectOf, type Params, type Table } from './engine/values.ts'
+import type { SqlValue, Table } from './engine/values.ts'
 
 /** A database of Drizzle. `$client` is the database that `drizzle` has received. */
 export type DrizzleDatabase<Schema extends Record<string, unknown> = Record<string, never>> =
@@ -33,7 +33,7 @@ export type DrizzleDatabase<Schema extends Record<string, unknown> = Record<stri
 
 type Builder = Pick<BaseSQLiteDatabase<'async', unknown>, 'all' | 'get'>
 type Raw = Parameters<Builder['all']>[0]
-type Execute = (sql: string, params: Params) => Promise<Table>
+type Execute = (sql: string, params: unknown[]) => Promise<Table>
 
 /**
  * Loads a module of Drizzle at its first use, so that this entry also loads without the optional
@@ -52,8 +52,7 @@ function proxyDriver(): typeof openProxy {
 }
 
 /**
- * Returns a database of Drizzle. `config` has Drizzle's own options, and `settings` applies to each
- * transaction.
+ * Returns a database of Drizzle. `config` has Drizzle's own options.
  *
  * @example
  * ```ts
@@ -64,27 +63,29 @@ function proxyDriver(): typeof openProxy {
 export function drizzle<Schema extends Record<string, unknown> = Record<string, never>>(
   db: Database,
   config: DrizzleConfig<Schema> = {},
-  settings: TransactionSettings = {},
+  settings: AdapterSettings = {},
 ): DrizzleDatabase<Schema> {
   checkDatabase('drizzle', db)
-  const session = new Session(db, settings)
+  const { nativeValues = false, ...ofTransactions } = adapterSettings('drizzle', settings)
+  const session = new Session(db, ofTransactions)
   const open = (execute: Execute): SqliteRemoteDatabase<Schema> =>
     proxyDriver()(
       async (sql, params, method) => drizzleResult(await execute(sql, params), method),
       async (batch) => {
-        const tables = await session.tables(batch)
+        const bound = batch.map(({ sql, params }) => bind(sql, params, nativeValues))
+        const tables = await session.tables(bound.map(([sql, params]) => ({ sql, params })))
         return tables.map((table, i) => drizzleResult(table, batch[i]?.method))
       },
       config,
     )
   const alone: Execute = async (sql, params) => {
     if (transactionControl(sql) !== null) throw sharedConnection(sql)
-    return session.table(sql, params)
+    return session.table(...bind(sql, params, nativeValues))
   }
   const orm = withObjectRows(open(alone), alone, config)
   // A proxy sends all statements to one callback, so each transaction needs a proxy of its own.
   const runIn = (transaction: DrizzleTransaction): typeof orm.transaction => {
-    const execute: Execute = (sql, params) => transaction.table(sql, params)
+    const execute: Execute = (sql, params) => transaction.table(...bind(sql, params, nativeValues))
     return (work, options) =>
       open(execute).transaction((tx) => {
         tx.transaction = (inner) => transaction.nest((nested) => runIn(nested)(inner))
@@ -105,15 +106,14 @@ function withObjectRows<Orm extends Builder>(
     proxyDriver()(
       async (sql, params, method) => {
         const table = await execute(sql, params)
-        const rows = table.rows.map((row) => objectOf(table.columns, row))
-        return drizzleResult(table, method, rows)
+        return drizzleResult(table, method, rowObjects(table))
       },
       { casing, logger } as DrizzleConfig,
     )
   // In a batch, the query receives the result of the ORM's own proxy.
-  const mapAll = ({ columns, rows }: Table) => rows.map((row) => objectOf(columns, row))
-  const mapFirst = ({ columns, rows: row }: DrizzleResult) => row && objectOf(columns, row)
-  orm.all = <Row>(query: Raw) => Object.assign(raw().all<Row>(query), { mapResult: mapAll })
+  const mapFirst = ({ columns, rows: row }: DrizzleResult) =>
+    row && rowObjects({ columns, rows: [row as SqlValue[]] })[0]
+  orm.all = <Row>(query: Raw) => Object.assign(raw().all<Row>(query), { mapResult: rowObjects })
   orm.get = <Row>(query: Raw) => Object.assign(raw().get<Row>(query), { mapResult: mapFirst })
   return orm
 }

@@ -3,10 +3,12 @@
  *
  * @module kontiki/sqlite
  */
+export type { AdapterSettings } from './adapters/binding.ts'
 export { drizzleCallbacks } from './adapters/drizzle-callbacks.ts'
 export { type KnexConfig, knexConfig } from './adapters/knex-client.ts'
 export { type KyselyDialect, kyselyDialect } from './adapters/kysely-dialect.ts'
 export { type PrismaAdapter, prismaAdapter } from './adapters/prisma-adapter.ts'
+export type { PrismaAdapterSettings } from './adapters/prisma-values.ts'
 export type { CallSettings, Database } from './client/database.ts'
 export type { BatchStatement, Statements } from './client/statements.ts'
 export type {

@@ -184,7 +184,8 @@ test('migrations of Kysely run once, and a failed one leaves nothing', async () 
       async up(builder) {
         await builder.transaction().execute(run(...rebuild))
         // An instance of the previous version writes to the table that has just been copied.
-        await db.run("INSERT INTO users (name) VALUES ('Bob')", [], { timeoutMs: 20_000 })
+        const write = db.run("INSERT INTO users (name) VALUES ('Bob')", [], { timeoutMs: 2000 })
+        await expect(write).rejects.toMatchObject({ code: 'TIMEOUT', outcome: 'notApplied' })
       },
       down: run(),
     },
@@ -196,7 +197,6 @@ test('migrations of Kysely run once, and a failed one leaves nothing', async () 
   expect(ends).toMatchObject(Array(3).fill({ error: { code: 'SQLITE_ERROR' } }))
   const done = ends.flatMap((end) => end.results ?? []).filter((one) => one.status === 'Success')
   expect(done.map(({ migrationName }) => migrationName)).toEqual(['1', '2'])
-  expect(await db.run("DELETE FROM users WHERE name = 'Bob'")).toMatchObject({ changes: 1 })
   expect(await db.all(wholeShop)).toEqual(migratedShop)
   expect((await migrators[1]?.migrateTo(kysely.NO_MIGRATIONS))?.error).toBeUndefined()
   expect(await db.all('SELECT * FROM prices')).toEqual([{ amount: 5 }])

@@ -214,7 +214,7 @@ test.each(names.slice(1))('a pragma on the whole of %s applies to later calls', 
 
 test.each<Name>(['Kysely', 'Knex'])('a pragma stays on its connection of %s', async (name) => {
   const { orm, all } = open(name, { holdMs: 1 })
-  const check = async (allOfOwn: Subject['all']) => {
+  const check = async (allOfOwn: Subject['all']): Promise<void> => {
     expect(await allOfOwn('PRAGMA foreign_keys')).toEqual([{ foreign_keys: 0 }])
     await all('DELETE FROM User')
   }
@@ -230,6 +230,19 @@ test.each<Name>(['Kysely', 'Knex'])('a pragma stays on its connection of %s', as
   }
   expect(await posts()).toBe(0)
   expect(await all('PRAGMA foreign_keys')).toEqual([{ foreign_keys: 1 }])
+})
+
+test.each<[Name, (tx: Untyped) => Promise<unknown>]>([
+  ['Drizzle', (tx) => tx.run("INSERT INTO User (name) VALUES ('a')")],
+  ['Kysely', (tx) => tx.insertInto('User').values({ name: 'a' }).returning('name').execute()],
+  ['Knex', (tx) => tx('User').insert({ name: 'a' })],
+  ['Prisma', (tx) => tx.user.createMany({ data: [{ name: 'a' }] })],
+])('a rowid that a program of %s has not read causes no conflict', async (name, insert) => {
+  await open(name, { holdMs: 1 }).transaction(async ({ orm }) => {
+    await insert(orm)
+    await add(other, 'b')
+  })
+  expect(await added()).toEqual(['a', 'b'])
 })
 
 test('a commit of Knex fails after a rollback', async () => {

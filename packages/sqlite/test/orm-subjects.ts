@@ -24,10 +24,10 @@ export interface Subject {
 type Work = (tx: Untyped) => Promise<unknown>
 type Transact = (orm: Untyped, work: Work) => Promise<unknown>
 
-/** Without `nest`, nested transactions are written with SAVEPOINT. */
+/** Without `begin` or `nest`, transactions are written with SAVEPOINT. */
 function subjectsWith(
   all: (orm: Untyped, sql: string) => Untyped,
-  begin: Transact,
+  begin?: Transact,
   nest?: Transact,
 ) {
   const withSavepoint: Transact = async (tx, work) => {
@@ -41,7 +41,7 @@ function subjectsWith(
       await all(tx, 'RELEASE nested')
     }
   }
-  const wrap = (orm: Untyped, transact = begin): Subject => ({
+  const wrap = (orm: Untyped, transact = begin ?? withSavepoint): Subject => ({
     orm,
     all: async (text) => all(orm, text),
     transaction: async (work) => transact(orm, (tx) => work(wrap(tx, nest ?? withSavepoint))),
@@ -81,6 +81,8 @@ export const wrapDrizzle = subjectsWith(
   byCallback,
   byCallback,
 )
+/** The transactions of Drizzle's synchronous driver cannot await anything. */
+export const wrapSyncDrizzle = subjectsWith((orm, text) => orm.run(text))
 export const wrapKysely = subjectsWith(allOfKysely, (orm, work) => orm.transaction().execute(work))
 export const wrapKnex = subjectsWith(allOfKnex, byCallback, byCallback)
 export const wrapPrisma = subjectsWith((orm, text) => orm.$queryRawUnsafe(text), byPrisma, byPrisma)

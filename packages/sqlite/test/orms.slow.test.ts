@@ -3,6 +3,8 @@ import { integer, sqliteTable, text } from 'drizzle-orm/sqlite-core'
 import * as kysely from 'kysely'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { drizzle } from '../src/drizzle.ts'
+import { revision2 } from '../src/engine/features.ts'
+import { typedResultMark } from '../src/engine/sql-text.ts'
 import { type Database, knexConfig, kyselyDialect, prismaAdapter } from '../src/index.ts'
 import { Copy } from './copy.ts'
 import { migratedShop, openInstances, raisePrice, shop, wholeShop } from './instances.ts'
@@ -27,7 +29,10 @@ test('migrations of Knex run once on three instances, and keep child rows', asyn
     cents: (knex) => knex('prices').update({ amount: knex.raw('amount * 100') }),
     drop: (knex) => knex.schema.alterTable('users', (table: Untyped) => table.dropColumn('age')),
     // An instance of the previous version writes to the table that has just been copied.
-    write: () => all[1].run("INSERT INTO users (name) VALUES ('Bob')", [], { timeoutMs: 20_000 }),
+    write: () =>
+      expect(
+        all[1].run("INSERT INTO users (name) VALUES ('Bob')", [], { timeoutMs: 2000 }),
+      ).rejects.toThrow('a migration'),
     alter: (knex) =>
       knex.schema.alterTable('users', (table: Untyped) => table.text('name').notNullable().alter()),
   }
@@ -42,7 +47,6 @@ test('migrations of Knex run once on three instances, and keep child rows', asyn
   const instances = all.map(openKnex)
   await Promise.all(instances.map((knex) => knex.migrate.latest({ migrationSource })))
   expect(runs).toEqual(['cents', 'drop', 'write', 'alter'])
-  expect(await all[0].run("DELETE FROM users WHERE name = 'Bob'")).toMatchObject({ changes: 1 })
   expect(await all[0].all(wholeShop)).toEqual(migratedShop)
   const [knex] = instances
   expect(await knex('knex_migrations_lock').pluck('is_locked')).toEqual([0])
@@ -175,6 +179,29 @@ test('Prisma stores each type, has its error codes, and runs transactions', asyn
   expect(await prisma.user.findMany({ select: counted })).toEqual([
     { visits, _count: { posts: 2 } },
   ])
+})
+
+test('Prisma divides decimals, and has settings for dates and raw queries', async () => {
+  const old = "INSERT INTO User (name, born, isAdmin, price) VALUES ('Ada', 2000, 1, 5)"
+  const copy = new Copy({ migrations: [prismaSchema, old] })
+  const open = (settings: object) =>
+    new libraries.PrismaClient({ adapter: prismaAdapter(copy.db, settings) })
+  const prisma = open({ timestampFormat: 'unixepoch-ms' })
+  await prisma.user.deleteMany({ where: { born: { lt: new Date(1000) } } })
+  await prisma.user.updateMany({ data: { price: { divide: 2 } } })
+  const read = (client: Untyped) =>
+    client.$queryRaw`SELECT born, isAdmin, price, count(*) AS count, 5 / ${2} AS half FROM User`
+  expect(await read(prisma)).toEqual([{ born: 2000, isAdmin: 1, price: 2.5, count: 1, half: 2 }])
+  const price = new libraries.Prisma.Decimal(2.5)
+  expect(await read(open({ nativeValues: true }))).toEqual([
+    { born: new Date(2000), isAdmin: true, price, count: 1n, half: 2.5 },
+  ])
+  expect(() => open({ timestampFormat: 'ms' })).toThrow('unixepoch-ms')
+  expect(() => open({ nativeValues: 'yes' })).toThrow('nativeValues')
+
+  // Members of earlier releases ignore the mark, and all members must store the same result.
+  copy.features = [revision2]
+  expect(await copy.write(`SELECT id FROM User${typedResultMark}`)).toEqual([[['id'], [[1]], 0, 0]])
 })
 
 function authTables(): object {

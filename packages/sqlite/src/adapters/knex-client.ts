@@ -1,8 +1,11 @@
 /** A client for Knex. It extends the client for SQLite of the version that a program has. */
+
+import { inspect } from 'node:util'
 import type { Database } from '../client/database.ts'
-import type { OpenTransaction, TransactionSettings } from '../client/transaction.ts'
+import type { OpenTransaction } from '../client/transaction.ts'
 import { refusal } from '../engine/errors.ts'
-import { objectOf, type Params, type Table } from '../engine/values.ts'
+import type { Params, Table } from '../engine/values.ts'
+import { type AdapterSettings, adapterSettings, bind, rowObjects } from './binding.ts'
 import { HookConnection } from './knex-hook.ts'
 import {
   checkDatabase,
@@ -26,6 +29,8 @@ interface KnexQuery {
   readonly sql: string
   readonly bindings?: readonly unknown[]
   readonly method?: string
+  readonly returning?: unknown
+  readonly context?: { readonly lastID: unknown }
 }
 
 interface KnexTransaction {
@@ -38,11 +43,11 @@ interface KnexClient {
   acquireConnection(): Promise<Connection>
   releaseConnection(connection: Connection): Promise<void>
   transaction(...all: unknown[]): KnexTransaction
+  processResponse(query: KnexQuery, runner: unknown): unknown
 }
 
 /**
- * Returns a configuration for Knex. The second argument is the function `knex`, and `settings`
- * applies to each transaction.
+ * Returns a configuration for Knex. The second argument is the function `knex`.
  *
  * @example
  * ```ts
@@ -52,12 +57,13 @@ interface KnexClient {
 export function knexConfig(
   db: Database,
   knex: (config: { client: string; useNullAsDefault: true }) => { client: object },
-  settings: TransactionSettings = {},
+  settings: AdapterSettings = {},
 ): KnexConfig {
   checkDatabase('knexConfig', db)
   // Without a connection, Knex loads no driver and opens no pool.
   const { client } = knex({ client: 'sqlite3', useNullAsDefault: true })
-  const session = new Session(db, settings)
+  const { nativeValues = false, ...ofTransactions } = adapterSettings('knexConfig', settings)
+  const session = new Session(db, ofTransactions)
   class KontikiClient extends (client.constructor as new () => KnexClient) {
     _driver(): object {
       return {}
@@ -84,21 +90,13 @@ export function knexConfig(
       return withCommitErrors(super.transaction(...all))
     }
 
-    async _query(connection: Connection, query: KnexQuery): Promise<KnexQuery> {
-      // Knex binds undefined for a column that one of several inserted rows lacks.
-      const params = query.bindings?.map((one) => (one instanceof Date ? +one : (one ?? null)))
-      const table = await connection.execute(query, params as Params)
-      return Object.assign(query, {
-        response: table.rows.map((row) => objectOf(table.columns, row)),
-        context: {
-          get lastID() {
-            return table.lastInsertRowid
-          },
-          get changes() {
-            return table.changes
-          },
-        },
-      })
+    override processResponse(query: KnexQuery, runner: unknown): unknown {
+      const isPlainInsert = 'transacting' in this && query.method === 'insert' && !query.returning
+      return isPlainInsert ? lazyIds(query) : super.processResponse(query, runner)
+    }
+
+    _query(connection: Connection, query: KnexQuery): Promise<KnexQuery> {
+      return runQuery(connection, query, nativeValues)
     }
   }
   return {
@@ -108,6 +106,42 @@ export function knexConfig(
     // A connection is only an object. The pool limits the queries that are in progress.
     pool: { min: 0, max: 256 },
   }
+}
+
+async function runQuery(
+  connection: Connection,
+  query: KnexQuery,
+  nativeValues: boolean,
+): Promise<KnexQuery> {
+  // Knex binds undefined for a column that one of several inserted rows lacks.
+  const params = query.bindings?.map((one) => (one instanceof Date ? +one : (one ?? null)))
+  // `execute` recognizes the statements on the migrator's lock by their text.
+  const asReal = nativeValues && !/_lock` (set |\()`is_locked`/.test(query.sql)
+  const table = await connection.execute(...bind(query.sql, params, asReal), query.method)
+  const hasCounts = nativeValues && query.method === 'raw' && table.columns.length === 0
+  return Object.assign(query, {
+    response: hasCounts
+      ? { changes: table.changes, lastInsertRowid: table.lastInsertRowid }
+      : rowObjects(table),
+    context: {
+      get lastID() {
+        return table.lastInsertRowid
+      },
+      get changes() {
+        return table.changes
+      },
+    },
+  })
+}
+
+/** Returns `[lastID]` without reading that rowid, which could then cause a conflict. */
+function lazyIds({ context }: KnexQuery): unknown[] {
+  const ids: unknown[] = [0]
+  const set = (value: unknown) => Object.defineProperty(ids, 0, { value, writable: true })
+  return Object.defineProperties(ids, {
+    0: { get: () => context?.lastID, set },
+    [inspect.custom]: { value: () => [...ids] },
+  })
 }
 
 /** Knex's own `commit()` resolves even if COMMIT has failed, or if it follows a rollback. */
@@ -168,7 +202,7 @@ class Connection extends HookConnection {
    */
   #state: 'idle' | 'announced' | 'undone' | Promise<OpenTransaction> = 'idle'
 
-  async execute({ sql: given, method }: KnexQuery, params?: Params): Promise<Table> {
+  async execute(given: string, params: Params, method?: string): Promise<Table> {
     // A raw BEGIN is refused, because its connection would return to the pool.
     const isKnexs = this.__knexTxId !== undefined || this.#state !== 'idle'
     const control = isKnexs ? transactionControl(given) : null
@@ -182,10 +216,8 @@ class Connection extends HookConnection {
     }
     const transaction = await this.#state
     // In a transaction, Knex leaves foreign keys on, and dropping the old table would cascade.
-    if (!rebuildsTable.test(sql)) return transaction.table(sql, params)
-    await transaction.exec(foreignKeysOff)
-    await transaction.exec(sql, params)
-    return noResult
+    if (rebuildsTable.test(sql)) await transaction.exec(foreignKeysOff)
+    return transaction.table(sql, params)
   }
 
   async control(control: 'begin' | 'commit' | 'rollback', isRaw = false): Promise<Table> {

@@ -5,7 +5,8 @@ import type { OpenTransaction, TransactionSettings } from '../client/transaction
 import { quotedName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
 import { isRead } from '../engine/sql-text.ts'
-import { objectOf, type Params, type Table } from '../engine/values.ts'
+import type { Params, Table } from '../engine/values.ts'
+import { type AdapterSettings, adapterSettings, bind, rowObjects } from './binding.ts'
 import {
   alreadyOpen,
   checkDatabase,
@@ -48,8 +49,7 @@ interface MigratorKysely {
 }
 
 /**
- * Returns a dialect for Kysely. The second argument is the module `kysely`, and `settings` applies
- * to each transaction.
+ * Returns a dialect for Kysely. The second argument is the module `kysely`.
  *
  * @example
  * ```ts
@@ -63,10 +63,11 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
     SqliteIntrospector: new (kysely: Kysely) => Introspector
     SqliteQueryCompiler: new () => Compiler
   },
-  settings: TransactionSettings = {},
+  settings: AdapterSettings = {},
 ): KyselyDialect<Adapter, Introspector, Compiler, Kysely> {
   checkDatabase('kyselyDialect', db)
-  const session = new Session(db, settings)
+  const { nativeValues = false, ...ofTransactions } = adapterSettings('kyselyDialect', settings)
+  const session = new Session(db, ofTransactions)
   const nothing = async (): Promise<void> => {}
   const onSavepoint = (verb: string) => (connection: object, name: string) =>
     (connection as Connection).exec(`${verb} ${quotedName(name)}`)
@@ -86,7 +87,7 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
     createQueryCompiler: () => new kysely.SqliteQueryCompiler(),
     createDriver: () => ({
       ...{ init: nothing, destroy: nothing },
-      acquireConnection: async () => new Connection(session),
+      acquireConnection: async () => new Connection(session, nativeValues),
       releaseConnection: async (connection?: object) => (connection as Connection)?.release(),
       beginTransaction: (connection) => (connection as Connection).begin(),
       commitTransaction: (connection) => (connection as Connection).commit(),
@@ -101,14 +102,12 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
 /** The Migrator's first query under its lock. It shows the name of the table of migrations. */
 const recordQuery = /^select "name", "timestamp" from ("(?:[^"]|"")+")/
 
-/** The copy of a table's rows in a rebuild. Running instances can change the number of rows. */
-const tableCopy = /^\s*insert\s+into\s(?![\s\S]*\b(values|returning)\b)/i
-
 /**
  * The Migrator's lock is a transaction, so a killed instance leaves neither a lock nor half of a
  * migration. A transaction that a migration opens itself becomes a savepoint.
  */
 class Connection implements KyselyConnection {
+  readonly #nativeValues: boolean
   readonly #shared: Session
   readonly #session: Session
   #transaction: OpenTransaction | null = null
@@ -119,19 +118,24 @@ class Connection implements KyselyConnection {
   /** The error of a lock that the cluster does not offer yet; null otherwise. */
   #notActive: SqlError | null = null
 
-  constructor(shared: Session) {
+  constructor(shared: Session, nativeValues: boolean) {
+    this.#nativeValues = nativeValues
     this.#shared = shared
     this.#session = shared.acquire()
   }
 
-  async executeQuery<Shape>({ sql, parameters }: KyselyQuery) {
-    const params = parameters as Params
+  async executeQuery<Shape>(query: KyselyQuery) {
+    const [sql, params] = bind(query.sql, query.parameters, this.#nativeValues)
     if (this.#notActive !== null && !isRead(sql)) throw this.#notActive
     const table = await (this.#isLocked ? this.#migrate(sql, params) : this.#table(sql, params))
     return {
-      rows: table.rows.map((row) => objectOf(table.columns, row) as Shape),
-      numAffectedRows: BigInt(table.changes),
-      insertId: BigInt(table.lastInsertRowid),
+      rows: rowObjects(table) as Shape[],
+      get numAffectedRows() {
+        return BigInt(table.changes)
+      },
+      get insertId() {
+        return BigInt(table.lastInsertRowid)
+      },
     }
   }
 
@@ -140,8 +144,8 @@ class Connection implements KyselyConnection {
     yield await this.executeQuery<Shape>(query)
   }
 
-  async exec(sql: string, params?: Params): Promise<void> {
-    await (this.#transaction?.exec(sql, params) ?? this.#table(sql, params))
+  async exec(sql: string): Promise<void> {
+    await (this.#transaction?.exec(sql) ?? this.#table(sql))
   }
 
   async begin(settings?: TransactionSettings): Promise<void> {
@@ -206,10 +210,7 @@ class Connection implements KyselyConnection {
 
   async #migrate(sql: string, params: Params): Promise<Table> {
     const control = transactionControl(sql)
-    if (control !== null || tableCopy.test(sql)) {
-      await (control === null ? this.exec(sql, params) : this[control]())
-      return noResult
-    }
+    if (control !== null) return this[control]().then(() => noResult)
     const table = await this.#table(sql, params)
     const record = this.#recordTable
     this.#recordTable ??= recordQuery.exec(sql)?.[1]

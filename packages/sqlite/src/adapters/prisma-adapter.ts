@@ -1,27 +1,20 @@
 /** A driver adapter for Prisma 7. It has the interfaces of `@prisma/driver-adapter-utils`. */
 import { KontikiError } from 'kontiki'
+import { OptionError } from 'kontiki/internal/base/options.js'
 import type { Database } from '../client/database.ts'
-import type { OpenTransaction, TransactionSettings } from '../client/transaction.ts'
+import type { OpenTransaction } from '../client/transaction.ts'
 import { quotedName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
 import { statementsOf } from '../engine/sql-text.ts'
-import type { Params, SqlValue, Table } from '../engine/values.ts'
+import { adapterSettings } from './binding.ts'
+import {
+  bindForPrisma,
+  type PrismaAdapterSettings,
+  type PrismaQuery,
+  type PrismaRows,
+  rowsForPrisma,
+} from './prisma-values.ts'
 import { checkDatabase, Session } from './session.ts'
-
-/** Values of Prisma's `ColumnTypeEnum`. */
-const columnTypes = { int64: 1, text: 7, bytes: 13, number: 128 } as const
-
-interface PrismaQuery {
-  readonly sql: string
-  readonly args: readonly unknown[]
-  readonly argTypes: readonly { readonly scalarType: string }[]
-}
-
-interface PrismaRows {
-  columnNames: string[]
-  columnTypes: (typeof columnTypes)[keyof typeof columnTypes][]
-  rows: unknown[][]
-}
 
 interface PrismaInfo {
   readonly provider: 'sqlite'
@@ -56,29 +49,36 @@ export interface PrismaAdapter extends PrismaInfo {
 const info: PrismaInfo = { provider: 'sqlite', adapterName: 'kontiki' }
 
 /**
- * Returns a driver adapter for a schema with the provider `sqlite`. `settings` applies to each
- * transaction.
+ * Returns a driver adapter for a schema with the provider `sqlite`.
  *
  * @example
  * ```ts
  * const prisma = new PrismaClient({ adapter: prismaAdapter(db) })
  * ```
  */
-export function prismaAdapter(db: Database, settings: TransactionSettings = {}): PrismaAdapter {
+export function prismaAdapter(db: Database, settings: PrismaAdapterSettings = {}): PrismaAdapter {
   checkDatabase('prismaAdapter', db)
-  const session = new Session(db, settings)
-  const startTransaction = async () => forPrisma(await session.begin().catch(throwForPrisma))
+  const all = adapterSettings('prismaAdapter', settings, 'timestampFormat')
+  const { nativeValues: _, timestampFormat = 'iso8601', ...ofTransactions } = all
+  if (timestampFormat !== 'iso8601' && timestampFormat !== 'unixepoch-ms') {
+    throw new OptionError('timestampFormat', "must be 'iso8601' or 'unixepoch-ms'")
+  }
+  const session = new Session(db, ofTransactions)
+  const startTransaction = async () => forPrisma(await session.begin().catch(throwForPrisma), all)
   const executeScript = async (script: string): Promise<void> => {
     await db.batch(statementsOf(script).map((sql) => ({ sql }))).catch(throwForPrisma)
   }
   const connect = async () => ({
-    ...queryable(session),
+    ...queryable(session, all),
     ...{ startTransaction, executeScript, dispose: async () => {} },
   })
   return { ...info, connect }
 }
 
-function forPrisma(transaction: OpenTransaction): PrismaTransaction {
+function forPrisma(
+  transaction: OpenTransaction,
+  settings: PrismaAdapterSettings,
+): PrismaTransaction {
   let hasEnded = false
   const end = (how: 'commit' | 'rollback') => {
     hasEnded = true
@@ -93,7 +93,7 @@ function forPrisma(transaction: OpenTransaction): PrismaTransaction {
   const onSavepoint = (verb: string) => (name: string) =>
     transaction.exec(`${verb} ${quotedName(name)}`).catch(throwForPrisma)
   return {
-    ...queryable({ table }),
+    ...queryable({ table }, settings),
     // Prisma then calls `commit` and `rollback`, and sends no SQL for them.
     options: { usePhantomQuery: true },
     commit: () => end('commit'),
@@ -104,41 +104,17 @@ function forPrisma(transaction: OpenTransaction): PrismaTransaction {
   }
 }
 
-function queryable(session: Pick<Session, 'table'>): PrismaQueryable {
-  const run = ({ sql, args, argTypes }: PrismaQuery): Promise<Table> => {
-    const params = args.map((value, i) => parameter(value, argTypes[i]?.scalarType))
-    return session.table(sql, params as Params).catch(throwForPrisma)
-  }
+function queryable(
+  session: Pick<Session, 'table'>,
+  settings: PrismaAdapterSettings,
+): PrismaQueryable {
+  const run = (query: PrismaQuery) =>
+    session.table(...bindForPrisma(query, settings)).catch(throwForPrisma)
   return {
     ...info,
     executeRaw: async (query) => (await run(query)).changes,
-    async queryRaw(query) {
-      const { columns, rows } = await run(query)
-      return {
-        columnNames: [...columns],
-        columnTypes: columns.map((_, i) => columnType(rows.map((row) => row[i] ?? null))),
-        rows: rows.map((row) => row.map((one) => (typeof one === 'bigint' ? String(one) : one))),
-      }
-    },
+    queryRaw: async (query) => rowsForPrisma(await run(query)),
   }
-}
-
-/** Stores values in the forms of Prisma's own adapters for SQLite, so that their files fit. */
-function parameter(value: unknown, type: string | undefined): unknown {
-  if (value instanceof Date) return value.toISOString().replace(/Z$/, '+00:00')
-  if (typeof value !== 'string') return value
-  if (type === 'datetime') return parameter(new Date(value), type)
-  if (type === 'int' || type === 'bigint') return BigInt(value)
-  if (type === 'float' || type === 'decimal') return Number(value)
-  return type === 'bytes' ? Buffer.from(value, 'base64') : value
-}
-
-/** Only `$queryRaw` uses this type. The fields of a model have their types from the schema. */
-function columnType(values: readonly SqlValue[]): PrismaRows['columnTypes'][number] {
-  if (values.some((value) => typeof value === 'bigint')) return columnTypes.int64
-  const first = values.find((value) => value !== null)
-  if (first instanceof Uint8Array) return columnTypes.bytes
-  return typeof first === 'string' ? columnTypes.text : columnTypes.number
 }
 
 /**

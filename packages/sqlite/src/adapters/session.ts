@@ -13,7 +13,11 @@ import { isRead, tokensOf } from '../engine/sql-text.ts'
 import type { Params, Table } from '../engine/values.ts'
 
 /** A migration may pause between its statements, and other instances wait for its end. */
-export const migrationSettings: TransactionSettings = { timeoutMs: 600_000, holdMs: 600_000 }
+export const migrationSettings: TransactionSettings = {
+  timeoutMs: 600_000,
+  holdMs: 600_000,
+  exclusive: 'a migration',
+}
 
 export const noResult: Table = { columns: [], rows: [], changes: 0, lastInsertRowid: 0 }
 

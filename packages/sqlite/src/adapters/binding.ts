@@ -1,0 +1,62 @@
+/** The settings that all adapters have, and how they bind numbers. */
+import { checkSwitch } from 'kontiki/internal/base/options.js'
+import { knownOptions } from 'kontiki/internal/library'
+import { type TransactionSettings, transactionOptions } from '../client/transaction.ts'
+import { tokensOf } from '../engine/sql-text.ts'
+import { objectOf, type Params, type Table } from '../engine/values.ts'
+
+/** The last argument of an adapter. The settings of `Database.begin` apply to each transaction. */
+export interface AdapterSettings extends TransactionSettings {
+  /**
+   * Binds and returns values as the library does on better-sqlite3. Each number is bound as REAL,
+   * so `5 / ?` with 2 is 2.5, and Prisma's `$queryRaw` returns the declared types. Default: false.
+   */
+  readonly nativeValues?: boolean | undefined
+}
+
+/** Checks the settings of an adapter. `own` has the names that only this adapter takes. */
+export function adapterSettings<Settings extends AdapterSettings>(
+  adapter: string,
+  given: Settings,
+  ...own: (keyof Settings & string)[]
+): Settings {
+  const settings = knownOptions(adapter, given, [...transactionOptions, 'nativeValues', ...own])
+  checkSwitch('nativeValues', settings.nativeValues ?? false)
+  return settings
+}
+
+/** The database binds a whole number as INTEGER. Unlike CAST, this sum adds no affinity. */
+const realSuffix = '+0.0/**/)'
+const realParameter = /\((\?\d*)\+0\.0\/\*\*\/\)/g
+
+/** Returns a statement that has REAL parameters for all of its numbers, or for the selected ones. */
+export function bind(
+  sql: string,
+  values: readonly unknown[] = [],
+  asReal: boolean | readonly boolean[] = false,
+): [sql: string, params: Params] {
+  const isNull = (value: unknown) => asReal === true && (value === undefined || Number.isNaN(value))
+  const params = values.map((value) => (isNull(value) ? null : value))
+  if (asReal === false) return [sql, params as Params]
+  const isReal = params.map((one, i) => typeof one === 'number' && (asReal === true || asReal[i]))
+  let [changed, from, count] = ['', 0, 0]
+  for (const { text, start, end } of isReal.includes(true) ? tokensOf(sql) : []) {
+    if (text[0] !== '?') continue
+    const number = Number(text.slice(1) || count + 1)
+    count = Math.max(count, number)
+    if (!isReal[number - 1]) continue
+    changed += `${sql.slice(from, start)}(${text}${realSuffix}`
+    from = end
+  }
+  return [changed + sql.slice(from), params as Params]
+}
+
+/** Returns the names that the columns of a result would have without the changes of `bind`. */
+export function columnNames({ columns }: Pick<Table, 'columns'>): string[] {
+  return columns.map((name) => name.replace(realParameter, '$1'))
+}
+
+export function rowObjects(table: Pick<Table, 'columns' | 'rows'>): object[] {
+  const names = columnNames(table)
+  return table.rows.map((row) => objectOf(names, row))
+}

@@ -1,0 +1,109 @@
+/** Converts values between Prisma and SQLite, in the forms of Prisma's own adapters. */
+import { typedResultMark } from '../engine/sql-text.ts'
+import type { Params, SqlValue, Table } from '../engine/values.ts'
+import { type AdapterSettings, bind, columnNames } from './binding.ts'
+
+/** The last argument of `prismaAdapter`. */
+export interface PrismaAdapterSettings extends AdapterSettings {
+  /**
+   * How dates are stored. A file from Prisma 6 or earlier needs `unixepoch-ms`, because SQLite
+   * sorts every number before every text. Default: `iso8601`.
+   */
+  readonly timestampFormat?: 'iso8601' | 'unixepoch-ms' | undefined
+}
+
+export interface PrismaQuery {
+  readonly sql: string
+  readonly args: readonly unknown[]
+  readonly argTypes: readonly { readonly scalarType: string }[]
+}
+
+/** Values of Prisma's `ColumnTypeEnum`. */
+const types = {
+  int32: 0,
+  int64: 1,
+  float: 2,
+  double: 3,
+  decimal: 4,
+  boolean: 5,
+  text: 7,
+  date: 8,
+  time: 9,
+  dateTime: 10,
+  json: 11,
+  bytes: 13,
+  number: 128,
+} as const
+
+type ColumnType = (typeof types)[keyof typeof types]
+
+export interface PrismaRows {
+  columnNames: string[]
+  columnTypes: ColumnType[]
+  rows: unknown[][]
+}
+
+/** Texts and blobs are missing here, because their values show their type. */
+const declaredTypes: readonly (readonly [RegExp, ColumnType])[] = [
+  [/^((tiny|small|medium)?int|integer|int2|serial)$/i, types.int32],
+  [/^(bigint|int8|unsigned big int)$/i, types.int64],
+  [/^float$/i, types.float],
+  [/^(double( precision)?|numeric|real)$/i, types.double],
+  [/^decimal$/i, types.decimal],
+  [/^boolean$/i, types.boolean],
+  [/^date$/i, types.date],
+  [/^time$/i, types.time],
+  [/^(datetime|timestamp)$/i, types.dateTime],
+  [/^jsonb$/i, types.json],
+]
+
+export function bindForPrisma(
+  { sql, args, argTypes }: PrismaQuery,
+  { nativeValues, timestampFormat }: PrismaAdapterSettings,
+): [sql: string, params: Params] {
+  const params = args.map((value, i) => {
+    const parsed = typeof value === 'string' ? parse(value, argTypes[i]?.scalarType) : value
+    if (!(parsed instanceof Date)) return parsed
+    if (timestampFormat === 'unixepoch-ms') return BigInt(parsed.getTime())
+    return parsed.toISOString().replace(/Z$/, '+00:00')
+  })
+  // In raw SQL, each plain number has the type `decimal` too. A Decimal arrives as a string.
+  const isReal = argTypes.map(({ scalarType }, i) => {
+    return scalarType === 'float' || (scalarType === 'decimal' && typeof args[i] === 'string')
+  })
+  const isTyped = nativeValues && !/^\s*pragma\b/i.test(sql)
+  return bind(isTyped ? sql + typedResultMark : sql, params, nativeValues || isReal)
+}
+
+function parse(text: string, type: string | undefined): unknown {
+  if (type === 'datetime') return new Date(text)
+  if (type === 'int' || type === 'bigint') return BigInt(text)
+  if (type === 'float' || type === 'decimal') return Number(text)
+  return type === 'bytes' ? Buffer.from(text, 'base64') : text
+}
+
+/** Only `$queryRaw` uses the types. The fields of a model have their types from the schema. */
+export function rowsForPrisma(table: Table): PrismaRows {
+  const columns = columnNames(table).map((column) => column.split('\0'))
+  const columnTypes = columns.map(([, declared = ''], i) => {
+    const type = declaredTypes.find(([pattern]) => pattern.test(declared))?.[1]
+    return type ?? inferType(table.rows.map((row) => row[i] ?? null))
+  })
+  const convert = (value: SqlValue, i: number): unknown => {
+    if (typeof value !== 'number' && typeof value !== 'bigint') return value
+    if (columnTypes[i] === types.dateTime) return new Date(Number(value)).toISOString()
+    if (typeof value === 'bigint')
+      return Number.isSafeInteger(Number(value)) ? Number(value) : `${value}`
+    return columnTypes[i] === types.int64 ? Math.trunc(value) : value
+  }
+  const rows = table.rows.map((row) => row.map(convert))
+  return { columnNames: columns.map(([name = '']) => name), columnTypes, rows }
+}
+
+function inferType(values: readonly SqlValue[]): ColumnType {
+  const first = values.find((value) => value !== null)
+  if (first instanceof Uint8Array) return types.bytes
+  if (typeof first === 'string') return types.text
+  const hasFraction = values.some((value) => typeof value === 'number' && !Number.isInteger(value))
+  return !hasFraction && values.some((one) => typeof one === 'bigint') ? types.int64 : types.number
+}
