@@ -18,7 +18,7 @@ export const mutantsOfEtcd = [
   },
   {
     name: 'restored-cluster-has-no-members',
-    file: `${source}/commands/recover.ts`,
+    file: `${source}/commands/recovery-plan.ts`,
     replace: 'if (bytes !== null && stored?.voters.length !== 0) return stored',
     by: 'if (bytes !== null) return stored',
     bug: 'a cluster that was restored from a backup cannot be forced or recovered',

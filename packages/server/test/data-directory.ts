@@ -19,6 +19,8 @@ export interface Content {
   readonly votedFor: string | null
   /** The entries after the snapshot. */
   readonly entries: readonly Entry[]
+  /** Whether each entry gets a frame of its own. */
+  readonly isSavedSingly?: boolean
   /** The snapshot contains the state after this entry. */
   readonly snapshot?: { readonly lastIndex: number; readonly lastTerm: number }
 }
@@ -90,7 +92,9 @@ export async function makeDirectory(path: string, content: Content): Promise<voi
     const snapshot = { ...point, configuration, size, checksum }
     await calling((done) => log.save([{ ...state, snapshot, entries: [] }], done))
   }
-  await calling((done) => log.save([{ ...state, entries }], done))
+  for (const some of content.isSavedSingly ? entries.map((one) => [one]) : [entries]) {
+    await calling((done) => log.save([{ ...state, entries: some }], done))
+  }
   await calling((done) => log.close(done))
 }
 

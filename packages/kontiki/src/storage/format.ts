@@ -142,6 +142,18 @@ export function readMark(
   }
 }
 
+/** Returns the salt of a mark, by computing its CRC-32 backwards; null if the bytes are no mark. */
+export function saltOfMark(mark: Uint8Array): number | null {
+  const view = viewOf(mark)
+  if (view.getUint32(0, true) !== magic) return null
+  let sum = ~view.getUint32(28, true)
+  for (let at = 27; at >= 0; at--) {
+    for (let bit = 0; bit < 8; bit++) sum = sum < 0 ? ((sum ^ 0xedb8_8320) << 1) | 1 : sum << 1
+    sum ^= view.getUint8(at)
+  }
+  return ~sum >>> 0
+}
+
 /** Returns true if the content that belongs to the mark at `position` is complete and undamaged. */
 export function contentHolds(
   bytes: Uint8Array,

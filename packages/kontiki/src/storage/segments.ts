@@ -112,12 +112,9 @@ export function checkSegment(
   const name = segmentName(number)
   const view = viewOf(bytes)
   if (bytes.length < sectorBytes) throw corrupt(path, name, 0, 'the file is cut short')
-  const sum = checksum(bytes.subarray(0, sectorBytes - 4), 0)
-  if (magic.some((byte, i) => bytes[i] !== byte) || view.getUint32(sectorBytes - 4, true) !== sum) {
-    throw corrupt(path, name, 0, 'the header is damaged')
-  }
+  const header = wholeHeader(bytes, checksum)
+  if (header === null) throw corrupt(path, name, 0, 'the header is damaged')
   requireFormat(path, name, view.getUint32(8, true))
-  const header = decodeHeader(view)
   if (header.number !== number) {
     throw corrupt(path, name, 16, `the file was made as number ${header.number}`)
   }
@@ -131,7 +128,12 @@ export function checkSegment(
   return { name, header, bytes, view }
 }
 
-function decodeHeader(view: DataView): SegmentHeader {
+/** Returns the header of a segment; null if it is damaged. */
+export function wholeHeader(bytes: Uint8Array, checksum: Checksum): SegmentHeader | null {
+  if (bytes.length < sectorBytes || magic.some((byte, i) => bytes[i] !== byte)) return null
+  const view = viewOf(bytes)
+  const sum = checksum(bytes.subarray(0, sectorBytes - 4), 0)
+  if (view.getUint32(sectorBytes - 4, true) !== sum) return null
   return {
     number: getUint64(view, 16),
     logId: hex32(view.getUint32(32, true)) + hex32(view.getUint32(36, true)),

@@ -182,7 +182,11 @@ class Server extends SimHost {
 
   protected prepare(process: ClusterProcess, random: Random): GivenParts {
     const [plan, events] = [this.#plan, this.#events]
-    const data = this.openData(process, { ...plan, segmentBytes: 64 * 1024 }, random)
+    const data = this.openData(
+      process,
+      { ...plan, segmentBytes: plan.segmentBytes ?? 64 * 1024 },
+      random,
+    )
     return this.#adapt({ plan, servers: plan.servers, data, emit: events.forward }, process)
   }
 }

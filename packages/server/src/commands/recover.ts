@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { Command, Option } from 'commander'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
-import { hostAndPort, quoted } from 'kontiki/internal/base/server-address.js'
+import { hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { ReadOnlyDisk, syncPath } from 'kontiki/internal/disk'
 import { MigratingStore, migrationCommand } from 'kontiki/internal/key-value'
 import {
@@ -27,23 +27,22 @@ import {
   emptyConfiguration,
   encodeConfiguration,
   entry,
-  incarnationOf,
-  majorityOf,
   makeConfiguration,
   type SnapshotPoint,
 } from 'kontiki/internal/raft'
-import {
-  type InspectedLog,
-  type Inspection,
-  incarnationOfLog,
-  type SegmentedLog,
-  snapshotContent,
-} from 'kontiki/internal/storage'
+import { incarnationOfLog, type SegmentedLog, snapshotContent } from 'kontiki/internal/storage'
 import { addressText, serverName } from '../cli/arguments.ts'
 import { tableLines } from '../cli/output.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
-import { inspect, isBeingRebuilt, problemsOf } from './inspect.ts'
+import { inspect } from './inspect.ts'
+import { describeRange, type MergedLog } from './merged-log.ts'
 import { createDirectory, save, saveSnapshot } from './new-directory.ts'
+import {
+  type Directory,
+  planFromDirectories,
+  RecoveryError,
+  type RecoveryPlan,
+} from './recovery-plan.ts'
 
 interface RecoverFlags {
   readonly into?: string
@@ -59,7 +58,8 @@ export function recoverCommand(): Command {
       'Creates a new cluster from the data of one that has lost its majority for good. Name all ' +
         'data directories that can still be read. First the command only shows what each of ' +
         'them holds, and what would be lost. With --confirm it copies the most complete one to ' +
-        'a new directory, for a cluster with one voter. The old directories are not changed.',
+        'a new directory, for a cluster with one voter. If logs are damaged, it takes each ' +
+        'entry from a directory with a whole copy. The old directories are not changed.',
     )
     .argument('<dir...>', 'the remaining data directories; their servers must be stopped')
     .option('--into <dir>', 'the directory to create')
@@ -72,10 +72,9 @@ export function recoverCommand(): Command {
     .option('--confirm <text>', 'the text that the command prints without this option')
     .addOption(bumpRevisionOption())
     .action(async (directories: string[], given: RecoverFlags) => {
-      const survivors = []
-      for (const path of directories)
-        survivors.push(survivorOf(path, await inspect(path, 'refuse')))
-      const plan = planRecovery(survivors)
+      const found: Directory[] = []
+      for (const path of directories) found.push(await readDirectory(path))
+      const plan = planFromDirectories(found)
       const id = given.id ?? plan.best.serverId
       const lines =
         given.confirm === undefined
@@ -85,18 +84,33 @@ export function recoverCommand(): Command {
     })
 }
 
+async function readDirectory(path: string): Promise<Directory> {
+  const inspection = await inspect(path, 'refuse')
+  const folder = join(path, machinesFolder)
+  const names = existsSync(folder)
+    ? await readdir(folder, { recursive: true, withFileTypes: true })
+    : []
+  return {
+    path,
+    inspection,
+    disk: new ReadOnlyDisk(path),
+    hasFiles: names.some((name) => name.isFile()),
+  }
+}
+
 function planLines(plan: RecoveryPlan): string[] {
-  const { best, survivors, missing, losesNothing } = plan
-  const rows = survivors.map(({ path, serverId, log, inspection }) => {
+  const { best, survivors, missing, merged } = plan
+  const rows = survivors.map(({ path, serverId, log, inspection, isDamaged }) => {
     const { snapshot } = inspection
     const covered = snapshot.value === null ? 'none' : `to ${snapshot.value.lastIndex}`
     const last = `${log.lastIndex}@${log.lastTerm}`
-    const mark = path === best.path ? 'the most complete: will be used' : ''
+    const isUsed = merged === undefined && path === best.path
+    const mark = isUsed ? 'the most complete: will be used' : isDamaged === true ? 'damaged' : ''
     return [serverId, path, String(log.currentTerm), last, covered, mark]
   })
   const titles = ['server', 'directory', 'term', 'last entry', 'snapshot', '']
   const { configuration, log } = best
-  const gone = missing.join(', ')
+  const gone = missing.length === 0 ? '' : `; there is no directory of ${missing.join(', ')}`
   const end = `entry ${log.lastIndex} of term ${log.lastTerm}`
   return [
     ...tableLines(
@@ -104,12 +118,34 @@ function planLines(plan: RecoveryPlan): string[] {
       rows,
     ),
     '',
-    `the voters were ${votersIn(configuration)}; there is no directory of ${gone}`,
-    losesNothing
-      ? 'no committed entry is lost: every majority included one of the remaining servers'
-      : `LOST: all entries that were committed after ${end}, if any; only ${gone} can have them`,
+    `the voters were ${votersIn(configuration)}${gone}`,
+    ...(merged === undefined ? [] : sourceLines(plan, merged)),
+    lossLine(plan, end),
     `kept: all entries up to ${end}, committed or not`,
   ]
+}
+
+function sourceLines({ best }: RecoveryPlan, { sources, assumed }: MergedLog): string[] {
+  const snapshot = best.inspection.snapshot.value
+  const hasFiles = existsSync(join(best.path, machinesFolder))
+  return [
+    ...(snapshot === null ? [] : [`from ${best.path}: the snapshot to ${snapshot.lastIndex}`]),
+    ...(hasFiles ? [`from ${best.path}: the files of the state machines on disk`] : []),
+    ...sources.map(({ path, range }) => `from ${path}: ${describeRange(range)}`),
+    ...assumed.map(
+      (index) =>
+        `UNCERTAIN: a leader may have replaced entry ${index} by one that is damaged everywhere`,
+    ),
+  ]
+}
+
+function lossLine({ merged, missing, losesNothing }: RecoveryPlan, end: string): string {
+  if (losesNothing)
+    return 'no committed entry is lost: every majority included one of the remaining servers'
+  const lost = merged?.lost.map(describeRange).join(', ')
+  if (lost) return `LOST: all entries after ${end}, because there is no whole copy of ${lost}`
+  const holders = merged === undefined ? missing.join(', ') : 'damaged or missing files'
+  return `LOST: all entries that were committed after ${end}, if any; only ${holders} can have them`
 }
 
 /** Lists the voters; during a membership change, those before and after it. */
@@ -150,173 +186,6 @@ async function carryOut(plan: RecoveryPlan, id: string, given: RecoverFlags): Pr
     `  kontiki serve --id ${id} --servers ${id}=${address} --data-dir ${into}`,
     '  kontiki serve --id <name> --join ... (on an empty directory), kontiki member add ...',
   ]
-}
-
-/*
- * The recovery plan, based on the remaining data directories: whether the quorum is lost, which
- * directory has the most complete log, and what may be lost. This part writes nothing.
- */
-
-/** A remaining data directory without damage. */
-export interface Survivor {
-  readonly path: string
-  readonly serverId: string
-  readonly logId: string
-  readonly clusterId: string | null
-  readonly log: InspectedLog
-  readonly inspection: Inspection
-  /** The latest configuration in this directory, or null if there is none. */
-  readonly configuration: Configuration | null
-}
-
-export interface RecoveryPlan {
-  /** The most complete of the remaining logs (§3.6.1). */
-  readonly best: Survivor
-  readonly survivors: readonly Survivor[]
-  /** Voters without a directory. */
-  readonly missing: readonly string[]
-  /**
-   * True if the remaining directories have every committed entry: no majority was possible without
-   * one of them (§3.6.1, §4.3).
-   */
-  readonly losesNothing: boolean
-  /** Higher than all terms in the directories. */
-  readonly term: number
-  /** The text that `--confirm` requires. It changes with the contents of the directories. */
-  readonly confirmation: string
-}
-
-/** Recovery is impossible or not allowed. The message is one line. */
-export class RecoveryError extends Error {
-  readonly code = 'RECOVERY'
-  override readonly name = 'RecoveryError'
-}
-
-export function survivorOf(path: string, inspection: Inspection): Survivor {
-  const [problem] = problemsOf(inspection)
-  if (problem !== undefined) throw new RecoveryError(`${path} is damaged; leave it out: ${problem}`)
-  if (isBeingRebuilt(inspection)) {
-    throw new RecoveryError(
-      `${path} has discarded its damaged log, and not received it again; leave it out`,
-    )
-  }
-  const { identity, cluster, log } = inspection
-  if (identity.value === null || log.value === null) {
-    throw new RecoveryError(`${path} holds no log`)
-  }
-  return {
-    path,
-    serverId: identity.value.serverId,
-    logId: identity.value.logId,
-    clusterId: cluster.value?.clusterId ?? null,
-    log: log.value,
-    inspection,
-    configuration: configurationIn(inspection),
-  }
-}
-
-/**
- * Returns the latest configuration in the log, committed or not; else that of the snapshot; else
- * that of the founding servers. The snapshot of a restored backup has an empty configuration.
- */
-export function configurationIn({ snapshot, cluster, log }: Inspection): Configuration | null {
-  const entry = log.value?.entries.findLast(({ kind }: Entry) => kind === 'configuration')
-  const bytes = entry?.command ?? snapshot.value?.configuration ?? null
-  const stored = bytes === null ? null : decodeConfiguration(bytes)
-  if (bytes !== null && stored?.voters.length !== 0) return stored
-  const founders = cluster.value?.founders ?? null
-  if (founders === null) return stored
-  const voters = founders.map(({ id }) => id)
-  const addresses = new Map(founders.map(({ id, address }) => [id, address]))
-  const incarnations = new Map(founders.map(({ id, incarnation }) => [id, incarnation]))
-  return { voters, votersOld: null, learners: [], addresses, incarnations }
-}
-
-/**
- * Plans the recovery. Throws {@link RecoveryError} if the quorum is not lost, or if the directories
- * do not belong together.
- */
-export function planRecovery(survivors: readonly Survivor[]): RecoveryPlan {
-  requireOneCluster(survivors)
-  const [best] = [...survivors].sort(byLog)
-  if (best === undefined) throw new RecoveryError('name at least one data directory')
-  requireMembers(best, survivors)
-  const groups = groupsOf(best)
-  const there = new Set(survivors.map(({ serverId }) => serverId))
-  const left = groups.map((group) => group.filter((id) => there.has(id)).length)
-  if (groups.every((group, i) => (left[i] ?? 0) >= majorityOf(group.length))) {
-    const names = groups[0]?.filter((id) => there.has(id)).join(', ')
-    const remedy = `start these servers${removalOf(unusableMembers(best.configuration))}`
-    throw new RecoveryError(`no recovery is needed, because ${names} are a majority; ${remedy}`)
-  }
-  const { lastIndex, lastTerm } = best.log
-  return {
-    best,
-    survivors,
-    missing: [...new Set(groups.flat())].filter((id) => !there.has(id)),
-    // It is unknown whether the last configuration is committed. If it is joint, the old group may
-    // have continued without it, or the new group may have moved past it. Neither has a majority
-    // without a server whose directory is here.
-    losesNothing: groups.every(
-      (group, i) => (left[i] ?? 0) > group.length - majorityOf(group.length),
-    ),
-    term: Math.max(...survivors.map(({ log }) => log.currentTerm)) + 1,
-    confirmation: `${best.serverId}-${lastIndex}@${lastTerm}-${best.logId.slice(0, 6)}`,
-  }
-}
-
-function requireOneCluster(survivors: readonly Survivor[]): void {
-  const clusters = new Set(survivors.map(({ clusterId }) => clusterId))
-  if (clusters.size > 1) {
-    const list = survivors.map(({ path, clusterId }) => `${path}: ${clusterId ?? 'none'}`)
-    throw new RecoveryError(`the directories belong to different clusters (${list.join(', ')})`)
-  }
-  for (const one of survivors) {
-    const other = survivors.find((it) => it !== one && it.serverId === one.serverId)
-    if (other === undefined) continue
-    throw new RecoveryError(`${one.path} and ${other.path} both belong to server ${one.serverId}`)
-  }
-}
-
-/**
- * Rejects a directory from before its server was added again with a new one. Such a directory does
- * not count as a voter: entries committed since then may be missing from it, and the other servers
- * reject it.
- */
-function requireMembers({ configuration }: Survivor, survivors: readonly Survivor[]): void {
-  if (configuration === null) return
-  for (const { path, serverId, logId } of survivors) {
-    const expected = incarnationOf(configuration, serverId)
-    if (expected === null || expected === incarnationOfLog(logId)) continue
-    throw new RecoveryError(
-      `${path} is outdated, because ${serverId} has since been added with a new directory; leave ` +
-        'it out',
-    )
-  }
-}
-
-function groupsOf({ configuration, path }: Survivor): (readonly string[])[] {
-  if (configuration === null || configuration.voters.length === 0) {
-    throw new RecoveryError(`${path} has no list of voters`)
-  }
-  const { voters, votersOld } = configuration
-  return votersOld === null ? [voters] : [voters, votersOld]
-}
-
-/** Returns the members whose address cannot be used. */
-function unusableMembers(configuration: Configuration | null): string[] {
-  const addresses = [...(configuration?.addresses ?? [])]
-  return addresses.filter(([, address]) => hostAndPort(address) === null).map(([id]) => quoted(id))
-}
-
-function removalOf(members: readonly string[]): string {
-  if (members.length === 0) return ''
-  const commands = members.map((id) => `kontiki member remove ${id}`).join(', ')
-  return `, and remove the members whose address cannot be used: ${commands}`
-}
-
-function byLog({ log: one }: Survivor, { log: other }: Survivor): number {
-  return other.lastTerm - one.lastTerm || other.lastIndex - one.lastIndex
 }
 
 /*

@@ -10,7 +10,7 @@ import {
   writeClusterRecord,
 } from 'kontiki/internal/storage'
 import { save, withLog } from '../commands/new-directory.ts'
-import { survivorOf } from '../commands/recover.ts'
+import { survivorOf } from '../commands/recovery-plan.ts'
 import { clusterIdOf, nameOf, tagOf } from '../etcd/index.ts'
 import type { ServerLog } from '../service/log.ts'
 import { isLeftOver } from './peer-urls.ts'

@@ -16,7 +16,7 @@ import {
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Ended, Workplace } from '../../../../test/harness/running.ts'
 import { writeTermBound } from '../../../kontiki/src/storage/directory-files.ts'
-import { planRecovery, type Survivor } from '../../src/commands/recover.ts'
+import { planRecovery, type Survivor } from '../../src/commands/recovery-plan.ts'
 import { entriesOf, makeDirectory, snapshotBytes } from '../data-directory.ts'
 import { Store } from '../store.ts'
 
@@ -107,7 +107,7 @@ describe('without a confirmation', () => {
       [['n'], 'n has no list of voters'],
       [['.'], '. holds no log'],
       [['none'], 'cannot read none: ENOENT: no such file or directory'],
-      [['d'], /^d is damaged; leave it out: d\/segment-0000000001\.log at offset 512: /],
+      [['d'], 'no directory has a whole copy of any entry; restore a backup'],
       [['a', '--confirm', 'yes', ...where], /^--confirm must be a-2@1-\w{6}; it is yes$/],
     ]
     for (const [args, complaint] of refusals) {
@@ -214,6 +214,35 @@ describe('a cluster that has lost its majority', () => {
     run.child.kill('SIGTERM')
     expect((await run.ended).status).toBe(0)
   })
+})
+
+test('damaged directories give each entry that has a whole copy, or name the lost', async () => {
+  const entries = entriesOf('1:three', '1:x', '1:y', '1:z')
+  // Sector 0 is the header, and each further sector has one entry.
+  for (const [serverId, sectors] of Object.entries({ a: [2, 3], b: [0, 1, 3], c: [1, 2] })) {
+    const folder = join(workplace.folder, serverId)
+    await makeDirectory(folder, {
+      serverId,
+      currentTerm: 1,
+      votedFor: 'a',
+      entries,
+      isSavedSingly: true,
+    })
+    const segment = join(folder, 'segment-0000000001.log')
+    const bytes = readFileSync(segment)
+    for (const sector of sectors) bytes.fill(0, sector * 512, sector * 512 + 512)
+    writeFileSync(segment, bytes)
+  }
+  expect((await recover('a', 'b')).stdout).toContain(
+    'LOST: all entries after entry 2 of term 1, because there is no whole copy of entry 3\n',
+  )
+  const plan = await recover('a', 'b', 'c')
+  expect(plan.stdout).toContain(
+    'from a: entry 1\nfrom b: entry 2\nfrom c: entry 3\nfrom a: entry 4\nno committed entry is',
+  )
+  await recover('a', 'b', 'c', ...where, '--confirm', confirmationIn(plan))
+  const recovered = look('new').log.value?.entries.slice(1, 4)
+  expect(recovered?.map(({ command }) => Buffer.from(command).toString())).toEqual(['x', 'y', 'z'])
 })
 
 test('a directory that was given up, and is not rebuilt, does not count as a voter', async () => {

@@ -2,7 +2,7 @@
 import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/raft'
 import type { Inspection } from 'kontiki/internal/storage'
 import { expect, test } from 'vitest'
-import { configurationIn } from '../../src/commands/recover.ts'
+import { configurationIn } from '../../src/commands/recovery-plan.ts'
 
 test('the founders are the voters, because the restored snapshot names none', () => {
   const founders = ['a', 'b'].map((id) => ({ id, address: `${id}:1`, incarnation: 1 }))

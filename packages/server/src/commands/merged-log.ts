@@ -1,0 +1,98 @@
+/**
+ * Puts one log together from the whole entries of damaged ones. An index and a term identify an
+ * entry and all entries before it (§3.5). The log ends with the latest entry (§3.6.1), and is
+ * followed backwards from there.
+ */
+import type { Entry, LogIndex, Term } from 'kontiki/internal/raft'
+import type { SalvagedEntry, SalvagedLog } from 'kontiki/internal/storage'
+
+type Range = [from: LogIndex, through: LogIndex]
+
+interface Copy extends SalvagedEntry {
+  readonly path: string
+}
+
+export interface MergedLog {
+  /** The entries after the snapshot, up to the first lost one. */
+  readonly entries: readonly Entry[]
+  /** The directory that each range of them comes from. */
+  readonly sources: readonly { readonly path: string; readonly range: Range }[]
+  /** The entries of which no directory has a whole copy. */
+  readonly lost: readonly Range[]
+  /** Last entries of a term. No other entry has their index, but nothing links them to the next. */
+  readonly assumed: readonly LogIndex[]
+}
+
+/** `logs` are by their paths. `base` is the last entry of the snapshot. */
+export function mergeLogs(
+  logs: ReadonlyMap<string, Pick<SalvagedLog, 'entries' | 'commitIndex'>>,
+  base: { readonly lastIndex: LogIndex; readonly lastTerm: Term },
+): MergedLog {
+  const byIndex = new Map<LogIndex, Map<Term, Copy>>()
+  for (const [path, { entries }] of logs) {
+    for (const { entry, previousTerm } of entries) {
+      if (entry.index <= base.lastIndex || entry.term < base.lastTerm) continue
+      const byTerm = byIndex.get(entry.index) ?? new Map<Term, Copy>()
+      const known = byTerm.get(entry.term) ?? { entry, previousTerm, path }
+      byTerm.set(entry.term, { ...known, previousTerm: known.previousTerm ?? previousTerm })
+      byIndex.set(entry.index, byTerm)
+    }
+  }
+  const chain = chainOf(byIndex)
+  // The snapshot is committed, so an entry that follows another one than its last is not.
+  const [first] = chain
+  const previousTerm = first?.entry.index === base.lastIndex + 1 ? first.previousTerm : null
+  if (previousTerm !== null && previousTerm !== base.lastTerm) chain.length = 0
+  const commitIndex = Math.max(...[...logs.values()].map((log) => log.commitIndex))
+  const indexes = [base.lastIndex, ...chain.map(({ entry }) => entry.index)]
+  const gaps = indexes.map(
+    (index, at): Range => [index + 1, (indexes[at + 1] ?? commitIndex + 1) - 1],
+  )
+  const kept = chain.filter(({ entry }, at) => entry.index === base.lastIndex + 1 + at)
+  const assumed = kept.filter(({ entry }, at) => {
+    const next = kept[at + 1]
+    return next?.previousTerm === null && next.entry.term !== entry.term
+  })
+  return {
+    entries: kept.map(({ entry }) => entry),
+    sources: sourcesOf(kept),
+    lost: gaps.filter(([from, through]) => from <= through),
+    assumed: assumed.map(({ entry }) => entry.index),
+  }
+}
+
+/** Returns the latest entry and its predecessors, oldest first, with gaps for the lost ones. */
+function chainOf(byIndex: ReadonlyMap<LogIndex, ReadonlyMap<Term, Copy>>): Copy[] {
+  const before = ({ entry, previousTerm }: Copy): Copy | undefined => {
+    const copies = byIndex.get(entry.index - 1)
+    // Each term begins with a no-op, so any other entry follows one of its own term.
+    if (previousTerm !== null || entry.kind !== 'noop')
+      return copies?.get(previousTerm ?? entry.term)
+    const earlier = [...(copies?.values() ?? [])].filter((one) => one.entry.term < entry.term)
+    return earlier.length === 1 ? earlier[0] : undefined
+  }
+  const all = [...byIndex.values()].flatMap((copies) => [...copies.values()])
+  all.sort(({ entry: one }, { entry: other }) => other.term - one.term || other.index - one.index)
+  const chain: Copy[] = []
+  for (const end of all) {
+    const next = chain.at(-1)?.entry
+    if (next !== undefined && (end.entry.index >= next.index - 1 || end.entry.term > next.term))
+      continue
+    for (let copy: Copy | undefined = end; copy !== undefined; copy = before(copy)) chain.push(copy)
+  }
+  return chain.reverse()
+}
+
+function sourcesOf(copies: readonly Copy[]): MergedLog['sources'] {
+  const sources: { path: string; range: Range }[] = []
+  for (const { path, entry } of copies) {
+    const last = sources.at(-1)
+    if (last?.path === path) last.range[1] = entry.index
+    else sources.push({ path, range: [entry.index, entry.index] })
+  }
+  return sources
+}
+
+export function describeRange([from, through]: Range): string {
+  return from === through ? `entry ${from}` : `entries ${from} to ${through}`
+}

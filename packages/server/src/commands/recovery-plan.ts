@@ -1,0 +1,278 @@
+/**
+ * The recovery plan, based on the remaining data directories: whether the quorum is lost, which
+ * directory has the most complete log, and what may be lost. This file writes nothing.
+ */
+import { crc32 } from 'node:zlib'
+import { hostAndPort, quoted } from 'kontiki/internal/base/server-address.js'
+import type { ReadableDisk } from 'kontiki/internal/ports'
+import {
+  type Configuration,
+  decodeConfiguration,
+  type Entry,
+  incarnationOf,
+  majorityOf,
+} from 'kontiki/internal/raft'
+import {
+  type InspectedLog,
+  type Inspection,
+  incarnationOfLog,
+  isUnusableLog,
+  type SalvagedLog,
+  salvageLog,
+} from 'kontiki/internal/storage'
+import { isBeingRebuilt, problemsOf } from './inspect.ts'
+import { describeRange, type MergedLog, mergeLogs } from './merged-log.ts'
+
+/** A remaining data directory. */
+export interface Survivor {
+  readonly path: string
+  readonly serverId: string
+  readonly logId: string
+  readonly clusterId: string | null
+  readonly log: InspectedLog
+  readonly inspection: Inspection
+  /** The latest configuration in this directory, or null if there is none. */
+  readonly configuration: Configuration | null
+  /** Whether its log or snapshot is damaged, so that its server does not vote. */
+  readonly isDamaged?: boolean
+  /** Whether it may have had entries after the last readable one. */
+  readonly lacksEnd?: boolean
+}
+
+export interface Directory {
+  readonly path: string
+  readonly disk: ReadableDisk
+  readonly inspection: Inspection
+  /** Whether it has files of a state machine on disk. */
+  readonly hasFiles: boolean
+}
+
+export interface RecoveryPlan {
+  /** The most complete of the remaining logs (§3.6.1). */
+  readonly best: Survivor
+  /** How the log of `best` was put together, if directories are damaged. */
+  readonly merged?: MergedLog
+  readonly survivors: readonly Survivor[]
+  /** Voters without a directory. */
+  readonly missing: readonly string[]
+  /**
+   * True if the remaining directories have every committed entry: no majority was possible without
+   * one of them (§3.6.1, §4.3).
+   */
+  readonly losesNothing: boolean
+  /** Higher than all terms in the directories. */
+  readonly term: number
+  /** The text that `--confirm` requires. It changes with the contents of the directories. */
+  readonly confirmation: string
+}
+
+/** Recovery is impossible or not allowed. The message is one line. */
+export class RecoveryError extends Error {
+  readonly code = 'RECOVERY'
+  override readonly name = 'RecoveryError'
+}
+
+/** Plans the recovery from directories that may be damaged. Throws as {@link planRecovery} does. */
+export function planFromDirectories(directories: readonly Directory[]): RecoveryPlan {
+  if (!directories.some(hasDamagedLog)) {
+    return planRecovery(directories.map(({ path, inspection }) => survivorOf(path, inspection)))
+  }
+  const read = directories.map((one) => {
+    const salvaged = salvageLog(one.disk, one.inspection.identity.value?.logId ?? '', crc32)
+    const covered = one.inspection.snapshot.value?.lastIndex ?? 0
+    const commitIndex = Math.max(salvaged.commitIndex, covered)
+    return { ...one, covered, salvaged: { ...salvaged, commitIndex } }
+  })
+  const survivors = read.map((one) => {
+    if (!hasDamagedLog(one)) return survivorOf(one.path, one.inspection)
+    return salvagedSurvivor(
+      one,
+      one.salvaged,
+      one.salvaged.entries.map(({ entry }) => entry),
+    )
+  })
+  requireOneCluster(survivors)
+  // A snapshot omits the files of a state machine on disk, so both must come from one directory.
+  read.sort(
+    (one, other) => Number(other.hasFiles) - Number(one.hasFiles) || other.covered - one.covered,
+  )
+  const base = read[0] as (typeof read)[number]
+  const logs = new Map(read.map(({ path, salvaged }) => [path, salvaged]))
+  const merged = mergeLogs(logs, base.inspection.snapshot.value ?? { lastIndex: 0, lastTerm: 0 })
+  const best = salvagedSurvivor(base, base.salvaged, merged.entries)
+  // The files may contain the lost entries, and would not fit a log that ends before them.
+  if (best.log.lastIndex === 0 || (merged.lost.length > 0 && base.hasFiles)) {
+    const lost = merged.lost.map(describeRange).join(', ') || 'any entry'
+    throw new RecoveryError(`no directory has a whole copy of ${lost}; restore a backup`)
+  }
+  const plan = planRecovery(survivors, best)
+  const isCertain = merged.lost.length === 0 && merged.assumed.length === 0
+  return { ...plan, merged, losesNothing: plan.losesNothing && isCertain }
+}
+
+function hasDamagedLog({ inspection: { log, snapshot } }: Directory): boolean {
+  return isUnusableLog(log.problem) || isUnusableLog(snapshot.problem)
+}
+
+/** Describes a directory as if its log had these entries. */
+function salvagedSurvivor(
+  { path, inspection }: Directory,
+  salvaged: SalvagedLog,
+  entries: readonly Entry[],
+): Survivor {
+  const snapshot = inspection.snapshot.value
+  const lastIndex = entries.at(-1)?.index ?? snapshot?.lastIndex ?? 0
+  const lastTerm = entries.at(-1)?.term ?? snapshot?.lastTerm ?? 0
+  const currentTerm = Math.max(salvaged.currentTerm, lastTerm)
+  const value = {
+    currentTerm,
+    votedFor: null,
+    entries,
+    lastIndex,
+    lastTerm,
+    isBlank: false,
+    notes: [],
+  }
+  const none = { value: null, problem: null }
+  const mended = {
+    ...inspection,
+    log: { value, problem: null },
+    snapshot: snapshot === null ? none : inspection.snapshot,
+  }
+  const hasEnd = (salvaged.hasEnd || inspection.log.value !== null) && !isBeingRebuilt(mended)
+  const survivor = survivorOf(path, { ...mended, starts: none, terms: none })
+  return { ...survivor, isDamaged: true, lacksEnd: !hasEnd }
+}
+
+export function survivorOf(path: string, inspection: Inspection): Survivor {
+  const [problem] = problemsOf(inspection)
+  if (problem !== undefined) throw new RecoveryError(`${path} is damaged; leave it out: ${problem}`)
+  if (isBeingRebuilt(inspection)) {
+    throw new RecoveryError(
+      `${path} has discarded its damaged log, and not received it again; leave it out`,
+    )
+  }
+  const { identity, cluster, log } = inspection
+  if (identity.value === null || log.value === null) {
+    throw new RecoveryError(`${path} holds no log`)
+  }
+  return {
+    path,
+    serverId: identity.value.serverId,
+    logId: identity.value.logId,
+    clusterId: cluster.value?.clusterId ?? null,
+    log: log.value,
+    inspection,
+    configuration: configurationIn(inspection),
+  }
+}
+
+/**
+ * Returns the latest configuration in the log, committed or not; else that of the snapshot; else
+ * that of the founding servers. The snapshot of a restored backup has an empty configuration.
+ */
+export function configurationIn({ snapshot, cluster, log }: Inspection): Configuration | null {
+  const entry = log.value?.entries.findLast(({ kind }: Entry) => kind === 'configuration')
+  const bytes = entry?.command ?? snapshot.value?.configuration ?? null
+  const stored = bytes === null ? null : decodeConfiguration(bytes)
+  if (bytes !== null && stored?.voters.length !== 0) return stored
+  const founders = cluster.value?.founders ?? null
+  if (founders === null) return stored
+  const voters = founders.map(({ id }) => id)
+  const addresses = new Map(founders.map(({ id, address }) => [id, address]))
+  const incarnations = new Map(founders.map(({ id, incarnation }) => [id, incarnation]))
+  return { voters, votersOld: null, learners: [], addresses, incarnations }
+}
+
+/**
+ * Plans the recovery. Throws {@link RecoveryError} if the quorum is not lost, or if the directories
+ * do not belong together.
+ */
+export function planRecovery(
+  survivors: readonly Survivor[],
+  best: Survivor | undefined = [...survivors].sort(byLog)[0],
+): RecoveryPlan {
+  requireOneCluster(survivors)
+  if (best === undefined) throw new RecoveryError('name at least one data directory')
+  requireMembers(best, survivors)
+  const groups = groupsOf(best)
+  const there = new Set(survivors.map(({ serverId }) => serverId))
+  const whole = survivors.filter(({ isDamaged }) => isDamaged !== true)
+  const withEnd = survivors.filter(({ lacksEnd }) => lacksEnd !== true)
+  const among = (some: readonly Survivor[], group: readonly string[]): string[] => {
+    return group.filter((id) => some.some(({ serverId }) => serverId === id))
+  }
+  if (groups.every((group) => among(whole, group).length >= majorityOf(group.length))) {
+    const names = among(whole, groups[0] ?? []).join(', ')
+    const remedy = `start these servers${removalOf(unusableMembers(best.configuration))}`
+    throw new RecoveryError(`no recovery is needed, because ${names} are a majority; ${remedy}`)
+  }
+  const { lastIndex, lastTerm } = best.log
+  return {
+    best,
+    survivors,
+    missing: [...new Set(groups.flat())].filter((id) => !there.has(id)),
+    // It is unknown whether the last configuration is committed. If it is joint, the old group may
+    // have continued without it, or the new group may have moved past it. Neither has a majority
+    // without a server whose directory is here.
+    losesNothing: groups.every(
+      (group) => among(withEnd, group).length > group.length - majorityOf(group.length),
+    ),
+    term: Math.max(...survivors.map(({ log }) => log.currentTerm)) + 1,
+    confirmation: `${best.serverId}-${lastIndex}@${lastTerm}-${best.logId.slice(0, 6)}`,
+  }
+}
+
+function requireOneCluster(survivors: readonly Survivor[]): void {
+  const clusters = new Set(survivors.map(({ clusterId }) => clusterId))
+  if (clusters.size > 1) {
+    const list = survivors.map(({ path, clusterId }) => `${path}: ${clusterId ?? 'none'}`)
+    throw new RecoveryError(`the directories belong to different clusters (${list.join(', ')})`)
+  }
+  for (const one of survivors) {
+    const other = survivors.find((it) => it !== one && it.serverId === one.serverId)
+    if (other === undefined) continue
+    throw new RecoveryError(`${one.path} and ${other.path} both belong to server ${one.serverId}`)
+  }
+}
+
+/**
+ * Rejects a directory from before its server was added again with a new one. Such a directory does
+ * not count as a voter: entries committed since then may be missing from it, and the other servers
+ * reject it.
+ */
+function requireMembers({ configuration }: Survivor, survivors: readonly Survivor[]): void {
+  if (configuration === null) return
+  for (const { path, serverId, logId } of survivors) {
+    const expected = incarnationOf(configuration, serverId)
+    if (expected === null || expected === incarnationOfLog(logId)) continue
+    throw new RecoveryError(
+      `${path} is outdated, because ${serverId} has since been added with a new directory; leave ` +
+        'it out',
+    )
+  }
+}
+
+function groupsOf({ configuration, path }: Survivor): (readonly string[])[] {
+  if (configuration === null || configuration.voters.length === 0) {
+    throw new RecoveryError(`${path} has no list of voters`)
+  }
+  const { voters, votersOld } = configuration
+  return votersOld === null ? [voters] : [voters, votersOld]
+}
+
+/** Returns the members whose address cannot be used. */
+function unusableMembers(configuration: Configuration | null): string[] {
+  const addresses = [...(configuration?.addresses ?? [])]
+  return addresses.filter(([, address]) => hostAndPort(address) === null).map(([id]) => quoted(id))
+}
+
+function removalOf(members: readonly string[]): string {
+  if (members.length === 0) return ''
+  const commands = members.map((id) => `kontiki member remove ${id}`).join(', ')
+  return `, and remove the members whose address cannot be used: ${commands}`
+}
+
+function byLog({ log: one }: Survivor, { log: other }: Survivor): number {
+  return other.lastTerm - one.lastTerm || other.lastIndex - one.lastIndex
+}
