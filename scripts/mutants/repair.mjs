@@ -2,7 +2,6 @@
 // rebuild term in the core are in rebuild.mjs.
 
 const members = { members: true, servers: 3 }
-const onDisk = { onDisk: true }
 const selfRepair = ['packages/kontiki/test/library/self-repair.test.ts']
 
 /** @type {import('./list.mjs').Mutant[]} */
@@ -74,10 +73,10 @@ export const mutantsOfRepair = [
   {
     name: 'new-files-beside-an-old-snapshot',
     file: 'packages/kontiki/src/member/repairs.ts',
-    replace: 'termMin, machineFiles === undefined,',
-    by: 'termMin, true,',
+    replace: '      directory.noteOlderCopy()\n      this.#replaceMachines',
+    by: '      this.#replaceMachines',
     bug: 'the empty files of a state machine are continued from a snapshot that omits them',
-    overrides: onDisk,
+    tests: ['packages/kontiki/test/library/damaged-machines.test.ts'],
   },
   {
     name: 'leader-asked-at-once',

@@ -99,6 +99,12 @@ export interface DiskState {
    * in `open` and in the other methods.
    */
   check?(): void
+  /**
+   * For machines with commands that return checksums. Returns the index of a command by which the
+   * results have covered the whole state since the last `restore` or `snapshot`; otherwise null.
+   * Until then, a server with a copy of another's files is no second witness against a third.
+   */
+  comparedIndex?(): number | null
   /** Returns values for the status of the server. */
   describe?(): MachineStats
   /** Closes the files, even if a call is in progress. The directory is locked until this ends. */

@@ -1,7 +1,7 @@
 /** Opens the machines on disk of a server, and connects their promises to its callbacks. */
 
 import { existsSync } from 'node:fs'
-import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises'
+import { mkdir, mkdtemp, rename, rm, statfs } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
@@ -13,8 +13,10 @@ import {
   bytesCodec,
   type DiskPort,
   type Done,
+  type Ended,
   isDamage,
   LocalFailure,
+  lacksSpace,
   type Runner,
   runnerOf,
   type StateStream,
@@ -38,11 +40,14 @@ const damagedFolder = `${machinesFolder}.damaged`
 /** The folder of the empty files that stand in while a damaged member waits for a leader. */
 const waitingFolder = `${machinesFolder}.waiting`
 
+/** The space that a restore should leave for the log. */
+const spareBytes = 64 * 1024 * 1024
+
 /** Returns the same data, whose `close` also closes the machines. */
 export async function withDiskStates(data: Data, plan: ServerPlan): Promise<Data> {
   const { machine, dataDir } = plan
   const root = dataDir === null ? await mkdtemp(join(tmpdir(), 'kontiki-')) : resolve(dataDir)
-  const machineFiles = new DiskStates(root, runnerOf(machine))
+  const machineFiles = new DiskStates(root, runnerOf(machine), data.directory)
   const closeStates = async (): Promise<void> => {
     await machineFiles.close()
     if (dataDir === null) await rm(root, { recursive: true, force: true })
@@ -60,17 +65,20 @@ class DiskStates implements MachineFiles {
   damage: Error | null = null
   readonly #root: string
   readonly #machine: Runner
+  readonly #directory: Data['directory']
   #states: DiskState[] = []
   /** The end of the latest change of the files. It never rejects. */
   #changed: Promise<void> = Promise.resolve()
 
-  constructor(root: string, machine: Runner) {
+  constructor(root: string, machine: Runner, directory: Data['directory']) {
+    this.#directory = directory
     this.#root = root
     this.#machine = machine
   }
 
   /** `isWaiting`: the log is damaged. `isRepaired`: damaged files need not stop the start. */
   async open(isWaiting: boolean, isRepaired: boolean): Promise<void> {
+    this.damage = null
     await this.#remove(waitingFolder)
     try {
       await this.#openIn(isWaiting ? waitingFolder : machinesFolder)
@@ -92,6 +100,14 @@ class DiskStates implements MachineFiles {
     this.#reopen(done, () => this.#openIn(waitingFolder))
   }
 
+  resume(done: (error: Error | null) => void): void {
+    this.#reopen(done, () => this.open(false, true))
+  }
+
+  removeSetAside(): void {
+    this.#changed = this.#changed.then(() => this.#removeSetAside())
+  }
+
   replace(done: (error: Error | null) => void): void {
     this.#reopen(done, async () => {
       const folder = join(this.#root, machinesFolder)
@@ -110,13 +126,13 @@ class DiskStates implements MachineFiles {
   }
 
   #reopen(done: (error: Error | null) => void, open: () => Promise<void>): void {
+    this.#machine.reset()
     const reopen = async (): Promise<void> => {
-      this.#machine.reset()
       await this.#closeStates()
       await this.#remove(waitingFolder)
       await open()
     }
-    this.#changed = reopen().then(() => done(null), done)
+    this.#changed = this.#changed.then(reopen).then(() => done(null), done)
   }
 
   async #openIn(folderName: string): Promise<void> {
@@ -129,13 +145,47 @@ class DiskStates implements MachineFiles {
       await makeDurably(directory)
       const state = await runner.definition.open(directory)
       this.#states.push(state)
-      runner.open(portOf(state), await state.stored())
+      runner.open(this.#withRoom(portOf(state)), await state.stored())
       runner.opened(state)
     }
   }
 
   async #closeStates(): Promise<void> {
     await Promise.allSettled(this.#states.splice(0).map(async (state) => state.close()))
+  }
+
+  /** Returns a port whose writes may take the space of the files that were set aside. */
+  #withRoom(port: DiskPort): DiskPort {
+    return {
+      ...port,
+      apply: (batch, done) => {
+        port.apply(batch, (ended) => {
+          if ('error' in ended && lacksSpace(ended.error)) this.removeSetAside()
+          done(ended)
+        })
+      },
+      restore: (chunks, done) => {
+        this.#changed = this.#changed
+          .then(() => this.#makeRoomForRestore())
+          .then(() => port.restore(chunks, done))
+      },
+    }
+  }
+
+  /** The snapshot that is about to be restored is durable, so no other files are needed. */
+  async #makeRoomForRestore(): Promise<void> {
+    const neededBytes = (this.#directory?.snapshots?.latest?.size ?? 0) + spareBytes
+    const space = await statfs(this.#root).catch(() => null)
+    if (space !== null && space.bavail * space.bsize < neededBytes) await this.#removeSetAside()
+  }
+
+  async #removeSetAside(): Promise<void> {
+    try {
+      this.#directory?.removeSetAside()
+      await this.#remove(damagedFolder)
+    } catch {
+      // The write that needs the space reports its own failure.
+    }
   }
 
   #remove(folderName: string): Promise<void> {
@@ -158,17 +208,36 @@ export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn):
         }
         throw new TypeError('apply must return the results of the first commands, at least one')
       }
-      settle(() => state.apply(batch), done, checked)
+      settle(
+        () => state.apply(batch),
+        (ended) => done(diagnosed(state, ended)),
+        checked,
+      )
     },
     query: (query, done) => settle(() => state.query(query), done, bytesCodec.encode),
-    sync: (forgetThrough, done) => settle(() => state.sync(forgetThrough), done),
+    sync: (forgetThrough, done) =>
+      settle(
+        () => state.sync(forgetThrough),
+        (ended) => done(diagnosed(state, ended)),
+      ),
     snapshot: (done) => settle(async () => streamOf(await state.snapshot()), done),
     restore: (chunks, done) => {
       settle(() => state.restore(inTurns(chunks, pause)).then(() => state.stored()), done)
     },
+    comparedIndex: () => state.comparedIndex?.() ?? null,
     describe: () => state.describe?.() ?? {},
     stamp: realStamp,
   }
+}
+
+/** A call can fail in any way if its files have just been deleted. The check names that cause. */
+function diagnosed<Value>(state: DiskState, ended: Ended<Value>): Ended<Value> {
+  try {
+    if ('error' in ended) state.check?.()
+  } catch (error) {
+    if (isDamage(error)) return { error }
+  }
+  return ended
 }
 
 /** Calls `done` with the end of an action: at once, unless that returns a promise. */

@@ -31,12 +31,16 @@ export type Start = 'bootstrap' | 'join' | 'discover' | 'alone'
 
 /** The files of a member's state machines on disk. */
 export interface MachineFiles {
-  /** The damage that kept the files from being opened at the start; null if there was none. */
+  /** The damage that kept the files from being opened; null if there was none. */
   readonly damage: Error | null
   /** Throws if a state machine finds that its files are gone. */
   check(): void
   /** Closes the files, and leaves them as they are. The state machines forget all entries. */
   suspend(done: (error: Error | null) => void): void
+  /** Opens the files again, and sets `damage`. If this is omitted, a rebuild replaces them. */
+  resume?(done: (error: Error | null) => void): void
+  /** Deletes the files that were set aside, in the background. */
+  removeSetAside?(): void
   /** Sets the files aside, and opens empty ones in their place. */
   replace(done: (error: Error | null) => void): void
 }

@@ -36,6 +36,7 @@ import {
   readCommitted,
   readStartRecord,
   readTermBound,
+  removeSetAside,
   type SegmentedLog,
   type SegmentedLogOptions,
   type SmallFiles,
@@ -115,6 +116,8 @@ export class DataDirectory {
   #start = Number.POSITIVE_INFINITY
   #limit: TermLimit | null = null
   #isClosed = false
+  /** The file with the same meaning may have found no space. */
+  #isNotedOlder = false
   /** The changes of the directory that are in progress beside the log, and what waits for them. */
   #underWay = 0
   readonly #whenQuiet: (() => void)[] = []
@@ -186,6 +189,7 @@ export class DataDirectory {
 
   /** Stores that the directory is an older copy, so that a restart does not forget that. */
   noteOlderCopy(): void {
+    this.#isNotedOlder = true
     try {
       this.#disk.create(olderCopyName, noBytes, 0)
     } catch {
@@ -220,29 +224,38 @@ export class DataDirectory {
    * Sets the log aside, and opens an empty one with a rebuild term of at least `termMin`. `done`
    * may be called at once. It is not called if the directory is closed meanwhile.
    */
-  rebuild(termMin: Term, keepsSnapshot: boolean, done: (result: NewLog | Error) => void): void {
-    const replace = (): NewLog | Error => {
-      try {
-        this.#mendSmallFiles()
-        const before = this.#termBound()
-        // The log may show the term of an earlier rebuild, of which the leader has not heard.
-        const saved = before === null ? this.#readableLog()?.currentTerm : 0
-        const bound = boundOfRebuild(before, Math.max(termMin, (saved ?? 0) + 1))
-        giveUpLog(this.#disk, this.#logId, bound, this.#parts.checksum)
-        // An older copy that was the only voter may have a snapshot of entries of its own.
-        if (!keepsSnapshot || this.#isOlderCopy) setSnapshotsAside(this.#disk)
-        if (this.#isOlderCopy) this.#disk.remove(olderCopyName)
-        const log = this.#open()
-        return { storage: log, snapshots: log.snapshots, start: this.#beginAt(log, bound) }
-      } catch (error) {
-        return error as Error
-      }
-    }
-    const ended = this.#began()
-    this.#closeLog(() => {
-      if (!this.#isClosed) done(replace())
-      ended()
+  rebuild(termMin: Term, done: (result: NewLog | Error) => void): void {
+    this.#withClosedLog(done, () => {
+      const before = this.#termBound()
+      // The log may show the term of an earlier rebuild, of which the leader has not heard.
+      const saved = before === null ? this.#readableLog()?.currentTerm : 0
+      const bound = boundOfRebuild(before, Math.max(termMin, (saved ?? 0) + 1))
+      giveUpLog(this.#disk, this.#logId, bound, this.#parts.checksum)
+      // An older copy that was the only voter may have a snapshot of entries of its own.
+      if (this.isOlderCopy) setSnapshotsAside(this.#disk)
+      this.#forgetOlderCopy()
+      const log = this.#open()
+      return { storage: log, snapshots: log.snapshots, start: this.#beginAt(log, bound) }
     })
+  }
+
+  /** Closes the log, and opens it again as a start does. `done` is called as by `rebuild`. */
+  reopen(done: (result: NewLog | DamagedLog | Error) => void): void {
+    this.#withClosedLog(done, () => {
+      const log = this.open(false)
+      if ('damage' in log) return log
+      return { storage: log, snapshots: log.snapshots, start: this.begin(log) }
+    })
+  }
+
+  /** Whether the log has found the disk full. */
+  get isFull(): boolean {
+    return this.#log?.space.isFull === true
+  }
+
+  /** Deletes the segments and snapshots that a repair has set aside. */
+  removeSetAside(): void {
+    removeSetAside(this.#disk)
   }
 
   /**
@@ -250,11 +263,11 @@ export class DataDirectory {
    * be in progress. Returns the new rebuild term, which is at least `termMin`.
    */
   markOutdated(termMin: Term): { readonly rebuildTerm: Term; readonly start: StartRecord } {
-    this.#mendSmallFiles()
+    this.mendSmallFiles()
     const limit = this.#limit as TermLimit
     const bound = boundOfRebuild(limit.bound, termMin)
     limit.replace(bound)
-    if (this.#isOlderCopy) this.#disk.remove(olderCopyName)
+    this.#forgetOlderCopy()
     const start = this.#beginAt(this.#log as SegmentedLog, bound)
     return { rebuildTerm: bound.rebuildTerm, start }
   }
@@ -282,12 +295,20 @@ export class DataDirectory {
   /** Closes the open log, if there is one. `done` may be called at once. */
   close(done: Done): void {
     this.#isClosed = true
-    const log = this.#log
-    this.#closeLog((error) => {
-      this.#onceQuiet(() => {
-        if (log !== null && error === null) this.#record(log)
-        this.#onceQuiet(() => done(error))
-      })
+    this.#closeLog(done)
+  }
+
+  #withClosedLog<Result>(done: (result: Result | Error) => void, open: () => Result): void {
+    const attempt = (): Result | Error => {
+      try {
+        this.mendSmallFiles()
+        return open()
+      } catch (error) {
+        return error as Error
+      }
+    }
+    this.#closeLog(() => {
+      if (!this.#isClosed) done(attempt())
     })
   }
 
@@ -308,7 +329,9 @@ export class DataDirectory {
   #began(): () => void {
     this.#underWay += 1
     return () => {
-      if (--this.#underWay === 0) for (const then of this.#whenQuiet.splice(0)) then()
+      if (--this.#underWay > 0) return
+      // The latest first: the end of a log may begin a write, for which the others must wait.
+      for (const then of this.#whenQuiet.splice(0).reverse()) this.#onceQuiet(then)
     }
   }
 
@@ -317,8 +340,18 @@ export class DataDirectory {
     this.repair?.close()
     this.repair = null
     this.#log = null
-    if (log === null) done(null)
-    else log.close(done)
+    if (log === null) {
+      this.#onceQuiet(() => done(null))
+      return
+    }
+    const ended = this.#began()
+    log.close((error) => {
+      this.#onceQuiet(() => {
+        if (error === null) this.#record(log)
+        this.#onceQuiet(() => done(error))
+      })
+      ended()
+    })
   }
 
   /**
@@ -330,8 +363,8 @@ export class DataDirectory {
     return countStart(this.#disk, log.logId, this.startId, this.#parts.checksum, rebuildTerm)
   }
 
-  /** The background check pauses while a member waits for a leader. */
-  #mendSmallFiles(): void {
+  /** Call it before a repair: the background check pauses while a member waits for a leader. */
+  mendSmallFiles(): void {
     const foreign = this.#foreignDirectory()
     if (foreign !== null) throw foreign
     for (const name of this.#disk.damaged()) this.#disk.rewrite(name)
@@ -365,12 +398,17 @@ export class DataDirectory {
     return inspectDirectory(this.#disk, this.#parts.checksum).log.value
   }
 
-  get #isOlderCopy(): boolean {
-    return this.#disk.list().includes(olderCopyName)
+  get isOlderCopy(): boolean {
+    return this.#isNotedOlder || this.#disk.list().includes(olderCopyName)
+  }
+
+  #forgetOlderCopy(): void {
+    this.#isNotedOlder = false
+    if (this.isOlderCopy) this.#disk.remove(olderCopyName)
   }
 
   #requireCurrent(): void {
-    if (!this.#isOlderCopy) return
+    if (!this.isOlderCopy) return
     const problem = `${this.#disk.path}/${olderCopyName} marks the directory as an older copy`
     throw new StorageError('LOST', `${problem}; ${rebuildRemedy}`, olderCopyName)
   }
@@ -392,7 +430,7 @@ export class DataDirectory {
 
   /** A server that founded its cluster alone leaves a mark when it first has other members. */
   #hasOthers({ founders }: ClusterRecord): boolean {
-    return founders?.length !== 1 || this.#isOlderCopy || this.#disk.list().includes(metClusterName)
+    return founders?.length !== 1 || this.isOlderCopy || this.#disk.list().includes(metClusterName)
   }
 
   /** Returns the content of `terms.json`; null if the file is damaged or missing. */

@@ -97,7 +97,7 @@ export class ClusterMember {
       send: (to, bytes) => this.transport.send(to, bytes),
       checked: () => this.#recordIncarnations(),
       withdraw: (isStopped) => this.#withdraw(isStopped),
-      restart: (log) => this.#restart(log),
+      restart: (log, lacksState) => this.#restart(log, lacksState),
       rejoin: (start, rebuildTerm) => this.#rejoin(start, rebuildTerm),
     })
     this.#gate = new PeerGate(parts, this.#phase, {
@@ -157,7 +157,8 @@ export class ClusterMember {
   handleClient(request: ClientRequestMessage, reply: Reply): void {
     if (this.#parts.holds?.(request, reply) === true) return
     const isMigrating = this.#parts.migration?.isPending === true && request.kind !== 'adminRequest'
-    if ((this.replica !== null && !this.#isHeld && !isMigrating) || isAboutServer(request)) {
+    const hasState = this.replica !== null && this.replica.fetch === null
+    if ((hasState && !this.#isHeld && !isMigrating) || isAboutServer(request)) {
       this.#shown.handleClient(request, reply)
       return
     }
@@ -283,7 +284,11 @@ export class ClusterMember {
     })
   }
 
-  #makeReplica(configuration: Configuration, data: Omit<NewLog, 'start'> | null): Replica {
+  #makeReplica(
+    configuration: Configuration,
+    data: Omit<NewLog, 'start'> | null,
+    lacksState = false,
+  ): Replica {
     const { plan, clock, events, eventLoop } = this.#parts
     return new Replica({
       id: plan.id,
@@ -293,6 +298,7 @@ export class ClusterMember {
       storage: data?.storage ?? new MemoryStorage((callback) => clock.soon(callback)),
       transport: this.#replicaTransport(),
       committed: data === null ? null : (this.#parts.data.directory?.committed ?? null),
+      lacksState,
       successor: {
         takesOver: (error) => !this.#phase.isClosed && this.#repairs.survives(error),
         begin: (error) => this.#repairs.replicaStopped(error),
@@ -412,9 +418,9 @@ export class ClusterMember {
     if (this.#phase.current.kind === 'loaded') this.#phase.continueAs('running').start()
   }
 
-  #load({ founders }: Pick<ClusterRecord, 'founders'>, newLog?: NewLog): void {
+  #load({ founders }: Pick<ClusterRecord, 'founders'>, newLog?: NewLog, lacksState = false): void {
     const data = newLog ?? { ...this.#parts.data, storage: this.#skip.storage }
-    const replica = this.#makeReplica(firstConfiguration(founders), data)
+    const replica = this.#makeReplica(firstConfiguration(founders), data, lacksState)
     this.#phase.enter({ kind: 'loaded', replica })
     this.#founders = founders
     const { start } = data
@@ -437,9 +443,9 @@ export class ClusterMember {
     this.#begin({ ...noBoot, startId: this.#identity.own.boot.startId })
   }
 
-  #restart(log: NewLog): void {
+  #restart(log: NewLog, lacksState: boolean): void {
     const storage = this.#parts.data.wrapStorage?.(log.storage) ?? log.storage
-    this.#load({ founders: this.#founders }, { ...log, storage })
+    this.#load({ founders: this.#founders }, { ...log, storage }, lacksState)
     this.#begin(this.#identity.own.boot)
     this.#run()
   }

@@ -1,9 +1,12 @@
 /**
  * Makes a member whole again without an operator, and reports each repair. While the member runs,
  * its files are checked in the background and written again from memory. If its memory is of no
- * help, the member goes silent, waits for a leader, and is then rebuilt from the other servers.
- * docs/decisions/0010-damaged-logs-are-rebuilt.md explains why that is safe.
+ * help, a member with a damaged log goes silent, waits for a leader, and is then rebuilt from the
+ * other servers. A member with a damaged machine on disk keeps its log and its vote, and fetches
+ * only the state. Decisions 0010 and 0048 in docs/decisions explain why that is safe.
  */
+import { assert } from '../base/assert.ts'
+import { isError } from '../base/realms.ts'
 import {
   damagedReadIdMin,
   isRebuilding,
@@ -18,7 +21,13 @@ import {
   isBelievable,
   type Replica,
 } from '../replica/index.ts'
-import { isDamage, runnerOf } from '../state-machine/index.ts'
+import {
+  foreignFiles,
+  isDamage,
+  reportsFiles,
+  runnerOf,
+  supersededFiles,
+} from '../state-machine/index.ts'
 import {
   isLogDamage,
   problemOf,
@@ -28,7 +37,7 @@ import {
   termMargin,
 } from '../storage/index.ts'
 import { decodeFromReplica, MessageEncoder } from '../wire/index.ts'
-import type { DataDirectory, NewLog } from './directory.ts'
+import type { DamagedLog, DataDirectory, NewLog } from './directory.ts'
 import { LeaderProbe } from './leader-probe.ts'
 import type { MemberParts } from './parts.ts'
 
@@ -40,8 +49,8 @@ interface RepairedMember {
   readonly checked: () => void
   /** The member stops taking part. `isStopped`: its replica has stopped, and will be replaced. */
   readonly withdraw: (isStopped: boolean) => void
-  /** The member takes part again, with a new log. */
-  readonly restart: (log: NewLog) => void
+  /** The member takes part again, with a new replica. `lacksState`: that replica fetches it. */
+  readonly restart: (log: NewLog, lacksState: boolean) => void
   /** The member takes part again with its outdated log, from a new rebuild term on. */
   readonly rejoin: (start: StartRecord, rebuildTerm: Term) => void
 }
@@ -70,14 +79,15 @@ export class Repairs {
   readonly #parts: MemberParts
   readonly #member: RepairedMember
   #waiting: Waiting | null = null
-  /** The damage for which the log is being filled again; null if the log is complete. */
+  /** The damage for which the log or the state is being fetched; null if both are complete. */
   #rebuiltFor: string | null = null
   /** The damage that is being repaired from memory, and the number of checks since it was found. */
   #rewriting: { readonly problem: string; checks: number } | null = null
   #count = 0
   #latest: string | null = null
   #hasReplacedMachines = false
-  /** Whether the member waits because its state has diverged. */
+  /** Why the files of the machines on disk have to be replaced; null if they are whole. */
+  #machineDamage: Error | null = null
   #hasDiverged = false
   #cancelCheck = (): void => {}
   #isClosed = false
@@ -103,6 +113,7 @@ export class Repairs {
         'a whole directory, or restore a backup'
       )
     }
+    if (this.#member.replica()?.fetch) return this.#fetchingLine
     if (!this.#isRebuilding) return null
     return `server ${id} is rebuilding its log from the others; it cannot vote until then`
   }
@@ -143,7 +154,7 @@ export class Repairs {
         if (!this.#isClosed) {
           if (attemptsLeft === closingAttemptsMax) directory?.repair?.checkAllHeaders()
           this.#checkFiles(directory as DataDirectory)
-          data.machineFiles?.check()
+          if (this.#machineDamage === null) data.machineFiles?.check()
         }
       } catch (failure) {
         giveUp(problemOf(failure as Error))
@@ -215,10 +226,11 @@ export class Repairs {
     const { plan, data } = this.#parts
     const state = this.#member.replica()?.state
     if (!plan.rebuild || data.directory === undefined || state === undefined) return false
+    if (reportsFiles(error, 'superseded')) return data.machineFiles !== undefined
     // A log that is being rebuilt may not list the other members yet.
     const hasOthers = votersOf(state.configuration).some((id) => id !== plan.id)
     if (!hasOthers && !isRebuilding(state)) return false
-    if (isLogDamage(error)) return true
+    if (isLogDamage(error) || error === this.#machineDamage) return true
     if (data.machineFiles === undefined || this.#hasReplacedMachines) return false
     if (!(error instanceof DivergenceError)) return isDamage(error)
     return !(this.#parts.clock.now() - data.directory.divergedAt < divergenceMemoryMs)
@@ -226,22 +238,55 @@ export class Repairs {
 
   /** Handles an error for which {@link survives} is true. */
   replicaStopped(error: Error): void {
-    this.#hasReplacedMachines ||= !isLogDamage(error)
-    const waiting = this.#wait(
-      problemOf(error).replace(/^server .* has stopped, because /, ''),
-      false,
-    )
-    this.#hasDiverged = error instanceof DivergenceError
+    const isSuperseded = reportsFiles(error, 'superseded')
+    const keepsLog = !isLogDamage(error) && !reportsFiles(error, 'foreign') && !this.isWaiting
+    const problem = problemOf(error).replace(/^server .* has stopped, because /, '')
+    const isNews = this.#machineDamage === null
+    this.#hasDiverged ||= error instanceof DivergenceError
+    if (!isLogDamage(error)) this.#machineDamage ??= error
+    this.#hasReplacedMachines ||= !isLogDamage(error) && !isSuperseded
+    const waiting = keepsLog ? this.#pause(problem, false) : this.#wait(problem, false)
+    if (keepsLog && isNews) this.#report('REBUILD', problem, this.#fetchingLine)
     // Not during the call in which the replica has failed, which may still use the state machine.
     this.#parts.clock.soon(() => {
       if (this.#isClosed) return
-      const probe = this.#then(() => {
-        waiting.probe = this.#newProbe()
+      const next = this.#then(() => {
+        if (keepsLog) this.#reopen(isSuperseded)
+        else waiting.probe = this.#newProbe()
       })
       // If a state machine cannot be reset, the server stops, and its next start is rebuilt.
-      this.#resetMachines((failure) => probe(failure && error))
+      this.#resetMachines((failure) => next(failure && error))
     })
     this.#member.withdraw(true)
+  }
+
+  /** Continues with the same log. `hasFiles`: its snapshot has new files for the machines. */
+  #reopen(hasFiles: boolean): void {
+    const directory = this.#parts.data.directory as DataDirectory
+    const opened = this.#with<NewLog | DamagedLog>((log) => {
+      if ('damage' in log) this.#wait(problemOf(log.damage), false).probe = this.#newProbe()
+      else if (hasFiles) this.#replaceMachines(() => this.#restart(log))
+      else this.#restart(log)
+    })
+    directory.keepLock(this.#then(() => directory.reopen(opened)))
+  }
+
+  #replaceMachines(then: () => void): void {
+    const { machineFiles, directory } = this.#parts.data
+    const replaced = this.#then(() => {
+      if (this.#hasDiverged) directory?.noteDivergence()
+      this.#hasDiverged = false
+      this.#machineDamage = null
+      then()
+    })
+    machineFiles?.replace(replaced)
+  }
+
+  #restart(log: NewLog): void {
+    assert(this.#waiting !== null, 'only a member that takes no part gets a new replica')
+    this.#rebuiltFor = this.#waiting.problem
+    this.#waiting = null
+    this.#member.restart(log, this.#machineDamage !== null)
   }
 
   #resetMachines(done: (error: Error | null) => void): void {
@@ -271,7 +316,7 @@ export class Repairs {
     const termMin = leaderTerm + termMargin
     const directory = data.directory as DataDirectory
     if (waiting.isOlderCopy) this.#then(() => this.#rejoin(directory, waiting, termMin))(null)
-    else this.#rebuild(directory, waiting, termMin)
+    else this.#then(() => this.#rebuild(directory, waiting, termMin))(null)
   }
 
   #noteCommitted(): void {
@@ -294,10 +339,22 @@ export class Repairs {
     return replica !== null && isRebuilding(replica.state)
   }
 
-  #wait(problem: string, isOlderCopy: boolean): Waiting {
-    const waiting = { isOlderCopy, problem, probe: null }
-    this.#waiting = waiting
+  get #fetchingLine(): string {
+    return (
+      `server ${this.#parts.plan.id} keeps its log, and serves no clients until it has the state ` +
+      `of a leader: ${this.#waiting?.problem ?? this.#rebuiltFor}; if no member has a whole ` +
+      'state, restore a backup'
+    )
+  }
+
+  #pause(problem: string, isOlderCopy: boolean): Waiting {
     this.#rewriting = null
+    this.#waiting = { isOlderCopy, problem, probe: null }
+    return this.#waiting
+  }
+
+  #wait(problem: string, isOlderCopy: boolean): Waiting {
+    const waiting = this.#pause(problem, isOlderCopy)
     this.#report('REBUILD', problem, this.waitingLine as string)
     return waiting
   }
@@ -327,19 +384,35 @@ export class Repairs {
   #rebuild(directory: DataDirectory, waiting: Waiting, termMin: Term): void {
     const { machineFiles } = this.#parts.data
     waiting.probe = null
-    // The files of a state machine may be ahead of any snapshot, and most snapshots omit them.
-    directory.rebuild(termMin, machineFiles === undefined, (log) => {
-      const restart = this.#then(() => {
-        if (this.#hasDiverged) directory.noteDivergence()
-        this.#hasDiverged = false
-        this.#waiting = null
-        this.#rebuiltFor = waiting.problem
-        this.#member.restart(log as NewLog)
-      })
-      if (log instanceof Error || machineFiles === undefined || this.#isClosed) {
-        restart(log instanceof Error ? log : null)
-      } else machineFiles.replace(restart)
+    const restart = (log: NewLog): void => this.#restart(log)
+    const isWhole = this.#machineDamage === null && !directory.isOlderCopy
+    if (machineFiles === undefined) directory.rebuild(termMin, this.#with(restart))
+    else if (isWhole && machineFiles.resume !== undefined) {
+      directory.rebuild(
+        termMin,
+        this.#with((log) => this.#restartWithFiles(log)),
+      )
+    } else {
+      // The mark sets the snapshot aside, which omits the files. After a crash, it also keeps the
+      // old log from being used with the new files.
+      directory.mendSmallFiles()
+      directory.noteOlderCopy()
+      this.#replaceMachines(() => directory.rebuild(termMin, this.#with(restart)))
+    }
+  }
+
+  #restartWithFiles(log: NewLog): void {
+    const { machineFiles } = this.#parts.data
+    const resumed = this.#then(() => {
+      this.#machineDamage = machineFiles?.damage ?? null
+      this.#restart(log)
     })
+    machineFiles?.resume?.(resumed)
+  }
+
+  /** Does the same as `#then` for a step that takes the result of the one before. */
+  #with<Result>(step: (result: Result) => void): (result: Result | Error) => void {
+    return (result) => this.#then(() => step(result as Result))(isError(result) ? result : null)
   }
 
   /** Returns a callback that runs the next step, or stops the server if either step fails. */
@@ -361,7 +434,7 @@ export class Repairs {
         this.#noteCommitted()
         this.#member.checked()
         this.#checkFiles(directory)
-        this.#checkMachines()
+        this.#checkMachines(directory)
       }
       if (!this.#isClosed) this.#checkLater(directory)
     })
@@ -382,17 +455,29 @@ export class Repairs {
       this.#repaired(this.#rewriting.problem)
       this.#rewriting = null
     }
-    if (this.#rebuiltFor !== null && !this.#isRebuilding) {
+    const replica = this.#member.replica()
+    const hasState =
+      replica?.fetch === null && replica.lastApplied >= (replica.state.snapshot?.lastIndex ?? 0)
+    if (this.#rebuiltFor !== null && !this.#isRebuilding && hasState) {
       this.#repaired(this.#rebuiltFor)
       this.#rebuiltFor = null
     }
   }
 
-  #checkMachines(): void {
+  #checkMachines(directory: DataDirectory): void {
+    const { machineFiles } = this.#parts.data
+    const replica = this.#member.replica()
+    if (directory.isFull || replica?.fetch?.lacksSpace === true) machineFiles?.removeSetAside?.()
     try {
-      this.#parts.data.machineFiles?.check()
+      const progress = replica?.fetch?.tick()
+      if (progress === undefined) machineFiles?.check()
+      else if (progress === 'fetched') throw supersededFiles(new Error(this.#rebuiltFor ?? ''))
+      else if (progress === 'unsupported') {
+        this.#machineDamage = foreignFiles('are damaged, and the leader sends them only with a log')
+        throw this.#machineDamage
+      }
     } catch (error) {
-      this.#member.replica()?.fail(error as Error)
+      replica?.fail(error as Error)
     }
   }
 

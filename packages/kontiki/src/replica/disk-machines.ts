@@ -11,7 +11,7 @@ import {
   type DiskHost,
   type DiskRunner,
   encodeSessionCommand,
-  lostFiles,
+  foreignFiles,
   type MachineStats,
   type Runner,
   type SessionMachine,
@@ -131,6 +131,8 @@ export class DiskMachines implements DiskHost {
    */
   guarded(storage: Storage, soon: (callback: () => void) => void): Storage {
     const dropsStored = ({ snapshot, truncateFrom }: SaveBatch): boolean => {
+      // Whole files are ahead of a log that is being rebuilt.
+      if (snapshot != null && snapshot.lastTerm < this.#parts.state().rebuildTerm) return false
       return (snapshot?.lastIndex ?? truncateFrom ?? Infinity) <= this.storedIndex
     }
     return {
@@ -138,7 +140,7 @@ export class DiskMachines implements DiskHost {
       recover: () => storage.recover(),
       close: (closed) => storage.close(closed),
       save: (batches, done) => {
-        if (batches.some(dropsStored)) soon(() => done(lostFiles(lostHistory)))
+        if (batches.some(dropsStored)) soon(() => done(foreignFiles(lostHistory)))
         else storage.save(batches, done)
       },
     }
@@ -146,7 +148,7 @@ export class DiskMachines implements DiskHost {
 
   /** Must be called when the core reports the loss of committed entries. */
   lostEntries(from: LogIndex): void {
-    if (from <= this.storedIndex) this.fail(lostFiles(lostHistory))
+    if (from <= this.storedIndex) this.fail(foreignFiles(lostHistory))
   }
 
   /* Snapshots. */

@@ -11,6 +11,7 @@ import {
   type Answer,
   type Configuration,
   type Entry,
+  isRebuilding,
   type LogIndex,
   leaderIdOf,
   type Message,
@@ -28,7 +29,7 @@ import {
   encodeSessionCommand,
   type FeatureStatus,
   featuresToActivate,
-  lostFiles,
+  foreignFiles,
   type Outcome,
   type Runnable,
   type Runner,
@@ -41,6 +42,7 @@ import {
   decodeFromReplica,
   encodeDigestReport,
   MessageEncoder,
+  type StateMessage,
   sizeOfEntry,
 } from '../wire/index.ts'
 import { Administration } from './admin-service.ts'
@@ -58,6 +60,7 @@ import {
   mixedOrigin,
   versionedDigestEveryMs,
 } from './state-digests.ts'
+import { answerStateRequest, StateFetch } from './state-fetch.ts'
 import {
   type ClusterStatus,
   digestText,
@@ -71,6 +74,8 @@ import {
 export class Replica {
   readonly id: ServerId
   readonly counters: ReplicaCounters = { invalidMessages: 0, termLeaps: 0 }
+  /** Null unless this replica lacks its state. */
+  readonly fetch: StateFetch | null
   readonly #parts: ReplicaParts
   readonly #events: Partial<ReplicaEvents>
   readonly #runner: Runner
@@ -87,7 +92,7 @@ export class Replica {
   readonly #recent = new RecentEvents()
   readonly #madeAt: number
   #directReads = 0
-  /** Whether a snapshot is partly restored. The entries after it wait. */
+  /** Whether a snapshot is partly restored, or still to be fetched. The entries after it wait. */
   #isRestoring = false
   #lastId = 0
   #leaderId: ServerId | null = null
@@ -116,6 +121,9 @@ export class Replica {
     }
     this.#disks = this.#makeDisks()
     this.#server = this.#makeServer()
+    const store = parts.lacksState === true ? parts.snapshots?.store : undefined
+    this.fetch = store === undefined ? null : new StateFetch(this.#server, parts.transport, store)
+    this.#isRestoring = this.fetch !== null
     this.#digests = this.#makeDigests()
     this.#comparison = this.#makeComparison()
     const common = {
@@ -144,8 +152,8 @@ export class Replica {
   start(): void {
     this.#server.start()
     const stored = this.#disks?.storedIndex ?? 0
-    if (stored > this.state.log.lastIndex) {
-      this.#server.fail(lostFiles(`have entry ${stored}, which the log lacks`))
+    if (stored > this.state.log.lastIndex && !isRebuilding(this.state)) {
+      this.#server.fail(foreignFiles(`have entry ${stored}, which the log lacks`))
     }
     if (!this.isStopped) this.#comparison?.started()
   }
@@ -158,7 +166,9 @@ export class Replica {
     const decoded = decodeFromReplica(bytes, from, this.id)
     if (decoded.kind === 'message') this.receiveMessage(decoded.message)
     else if (decoded.kind === 'digest') this.#receiveDigest(decoded.report, from)
-    else this.counters.invalidMessages += 1
+    else if (decoded.kind === 'stateRequest' || decoded.kind === 'stateResponse') {
+      this.#receiveState(decoded, from)
+    } else this.counters.invalidMessages += 1
   }
 
   /** Handles a message that is already decoded. */
@@ -472,6 +482,14 @@ export class Replica {
     else if (!this.isStopped) this.#comparison?.received(report.index, report.state, from)
   }
 
+  #receiveState(message: StateMessage, from: ServerId): void {
+    if (this.isStopped) return
+    const { transport } = this.#parts
+    const parts = { driver: this.#server, transport, hasState: this.fetch === null }
+    if (message.kind === 'stateRequest') answerStateRequest(parts, message, from)
+    else this.fetch?.received(message, from)
+  }
+
   #snapshotParts(): SnapshotParts | null {
     const { snapshots } = this.#parts
     if (snapshots == null) return null
@@ -494,6 +512,7 @@ export class Replica {
   }
 
   *#restore(chunks: Iterable<Uint8Array>, snapshot: Snapshot): Steps<void> {
+    if (this.fetch !== null) return
     const read = this.#comparison?.restoring()
     const sender = leaderIdOf(this.state) ?? this.id
     this.#isRestoring = true
@@ -594,6 +613,8 @@ export interface ReplicaParts {
   readonly events?: Partial<ReplicaEvents>
   /** An entry that was committed before the start, if one is known. Its loss is reported. */
   readonly committed?: { readonly index: LogIndex; readonly term: Term } | null
+  /** The machines on disk are lost. The replica applies nothing, and fetches a full snapshot. */
+  readonly lacksState?: boolean
   /** Can replace a replica that has failed by a new one. The event `stopped` is then left out. */
   readonly successor?: { takesOver(error: Error): boolean; begin(error: Error): void }
 }

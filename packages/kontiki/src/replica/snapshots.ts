@@ -250,6 +250,7 @@ class SnapshotDownloads {
   read(lastIndex: LogIndex, offset: number, done: PartRead): boolean {
     if (this.#reads >= readsMax) return false
     this.#reads += 1
+    if (lastIndex === 0) this.#closeReplaced()
     this.#read(lastIndex || (this.#store.latest?.lastIndex ?? 0), offset, (error, part) => {
       this.#reads -= 1
       done(error, part)
@@ -286,6 +287,15 @@ class SnapshotDownloads {
   close(): void {
     for (const { reader } of this.#open.values()) reader.close()
     this.#open.clear()
+  }
+
+  /** Closes an open snapshot that another one with the same index has replaced. */
+  #closeReplaced(): void {
+    const { latest } = this.#store
+    const reader = this.#open.get(latest?.lastIndex ?? 0)?.reader
+    if (latest === null || reader === undefined || reader.snapshot === latest) return
+    this.#open.delete(latest.lastIndex)
+    reader.close()
   }
 
   #readerOf(lastIndex: LogIndex): SnapshotReader | null {

@@ -328,7 +328,11 @@ export class DiskRunner extends Runner {
     }
     const done = this.#blocking<StoredCommands>((ended) => {
       if ('value' in ended) this.#found(ended.value)
-      else if (this.copy === copy) this.#failure = failure('to restore a snapshot', ended.error)
+      else if (this.copy === copy) {
+        this.#failure = failure('to restore a snapshot', ended.error)
+        // The snapshot is durable, so the old files may give their space to the new ones.
+        if (lacksSpace(ended.error) && this.#storedIndex > 0) supersededFiles(this.#failure)
+      }
     })
     this.copy = copy
     try {
@@ -367,7 +371,7 @@ function unstamped([index, bytes]: readonly [LogIndex, Uint8Array]): DiskCommand
   return { command: bytes.subarray(0, end), index, dateMs, seed: bytes.subarray(end + 8) }
 }
 
-function lacksSpace(error: unknown): boolean {
+export function lacksSpace(error: unknown): boolean {
   const { code } = (error ?? {}) as { readonly code?: unknown }
   return code === 'ENOSPC' || code === 'EDQUOT'
 }
@@ -383,15 +387,33 @@ export function lostFiles(problem: string): LocalFailure {
   return Object.assign(error, { code: 'CORRUPT' })
 }
 
-/** Number of nested causes to examine. */
-const causesMax = 8
+/** Returns the error for files with entries that the log lacks. Either of the two may be wrong. */
+export function foreignFiles(problem: string): LocalFailure {
+  return Object.assign(lostFiles(problem), { files: 'foreign' })
+}
+
+/** Adds to an error that the latest snapshot is durable, and can replace the files. */
+export function supersededFiles(error: Error): Error {
+  return Object.assign(error, { files: 'superseded' })
+}
+
+/** Whether an error, or one of its causes, was made by one of the two functions above. */
+export function reportsFiles(error: unknown, kind: 'foreign' | 'superseded'): boolean {
+  return causesOf(error).some(({ files }) => files === kind)
+}
 
 /** Whether an error, or one of its causes, reports damaged files of a machine on disk. */
 export function isDamage(error: unknown): boolean {
-  let one = error as { readonly code?: unknown; readonly cause?: unknown } | null | undefined
-  for (let depth = 0; one != null && depth < causesMax; depth++) {
-    if (/^(CORRUPT$|SQLITE_CORRUPT|SQLITE_NOTADB$)/.test(String(one.code))) return true
-    one = one.cause as typeof one
-  }
-  return false
+  return causesOf(error).some(({ code }) =>
+    /^(CORRUPT$|SQLITE_CORRUPT|SQLITE_NOTADB$)/.test(String(code)),
+  )
+}
+
+/** Number of nested causes to examine. */
+const causesMax = 8
+
+/** Returns an error and its causes. */
+function causesOf(error: unknown, count = causesMax): Record<string, unknown>[] {
+  const one = error as Record<string, unknown> | null | undefined
+  return one == null || count === 0 ? [] : [one, ...causesOf(one.cause, count - 1)]
 }

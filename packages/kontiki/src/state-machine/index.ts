@@ -24,7 +24,16 @@ export type {
   StateStream,
   StoredCommands,
 } from './disk-port.ts'
-export { DiskRunner, diskFeature, isDamage, lostFiles } from './disk-runner.ts'
+export {
+  DiskRunner,
+  diskFeature,
+  foreignFiles,
+  isDamage,
+  lacksSpace,
+  lostFiles,
+  reportsFiles,
+  supersededFiles,
+} from './disk-runner.ts'
 export type {
   Activation,
   ActivationHooks,

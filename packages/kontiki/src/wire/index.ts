@@ -61,8 +61,10 @@ export {
   encodeCommand,
   encodeDigestReport,
   encodeMessage,
+  encodeStateMessage,
   invalidReasons,
   isText,
   MessageEncoder,
+  type StateMessage,
   sizeOfEntry,
 } from './raft-codec.ts'

@@ -132,13 +132,39 @@ export function decodeFromReplica(
   bytes: Uint8Array,
   from: ServerId,
   to: ServerId,
-): Decoded | { readonly kind: 'digest'; readonly report: DigestReport } {
+): Decoded | { readonly kind: 'digest'; readonly report: DigestReport } | StateMessage {
   const request = decodeAppendEntries(bytes, from, to)
   if (request !== null) return request
   const raft = readRaft(bytes)
   if (typeof raft === 'string') return invalid(raft)
   if (raft.DigestReport) return { kind: 'digest', report: fromDigestReport(raft.DigestReport) }
-  return decodeRaft(raft, from, to)
+  if (raft.StateRequest) {
+    const { LastIndex, Offset } = raft.StateRequest
+    return { kind: 'stateRequest', lastIndex: numberOf(LastIndex), offset: numberOf(Offset) }
+  }
+  if (!raft.StateResponse) return decodeRaft(raft, from, to)
+  const { HasState, Part } = raft.StateResponse
+  const part = Part ? fromInstallSnapshotRequest(Part, from, to) : null
+  const verdict = part && checked(part)
+  if (verdict?.kind === 'invalid') return verdict
+  return { kind: 'stateResponse', hasState: HasState === true, part }
+}
+
+/** The messages of packages/kontiki/src/replica/state-fetch.ts. */
+export type StateMessage =
+  | { readonly kind: 'stateRequest'; readonly lastIndex: number; readonly offset: number }
+  | {
+      readonly kind: 'stateResponse'
+      readonly hasState: boolean
+      readonly part: InstallSnapshotRequest | null
+    }
+
+export function encodeStateMessage(message: StateMessage): Uint8Array {
+  if (message.kind === 'stateRequest') {
+    return writeRaft({ StateRequest: { LastIndex: message.lastIndex, Offset: message.offset } })
+  }
+  const Part = message.part && toInstallSnapshotRequest(message.part)
+  return writeRaft({ StateResponse: { HasState: message.hasState, Part } })
 }
 
 /**

@@ -1,5 +1,8 @@
 /** Repairs of machines on disk, in simulated time. */
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { Replica } from '../../src/replica/index.ts'
+import { termMargin } from '../../src/storage/index.ts'
+import { decodeFromReplica } from '../../src/wire/index.ts'
 import { Ledgers } from './simulated-ledgers.ts'
 
 /** Server b has a copy of the files of a. All servers have had equal results since. */
@@ -36,4 +39,80 @@ test('a copy is a witness once all of it was compared', async () => {
   await ledgers.add(3)
   await ledgers.reach(12)
   expect(ledgers.replaced).toEqual(['c'])
+})
+
+async function hasRebuiltLog({ cluster }: Ledgers): Promise<boolean> {
+  return (await cluster.leader()).status().term >= termMargin
+}
+
+test('two running servers that lose their files keep their logs', async () => {
+  const ledgers = await Ledgers.start()
+  for (const id of ['a', 'b']) ledgers.loseFiles(id)
+  await ledgers.add(3)
+  await ledgers.reach(6)
+  expect(await hasRebuiltLog(ledgers)).toBe(false)
+  expect(ledgers.warnings.filter((line) => /^a RE/.test(line))).toEqual([
+    expect.stringMatching(/REBUILD.*keeps its log.*were deleted/),
+    expect.stringMatching(/REPAIRED.*were deleted/),
+  ])
+})
+
+test('the only whole files spread, although their server has the shortest log', async () => {
+  const ledgers = await Ledgers.start()
+  await ledgers.cluster.close('c')
+  await ledgers.add(2)
+  for (const id of ['a', 'b']) {
+    ledgers.cluster.kill(id)
+    ledgers.loseFiles(id)
+  }
+  await ledgers.open('a', 'b')
+  await ledgers.cluster.sleep(15_000)
+  expect(ledgers.replaced).toEqual([])
+  await ledgers.open('c')
+  await ledgers.reach(5)
+  expect(await hasRebuiltLog(ledgers)).toBe(false)
+})
+
+test('a server with a damaged log keeps its whole files', async () => {
+  const ledgers = await Ledgers.start()
+  await ledgers.add(2)
+  await ledgers.cluster.close('c')
+  ledgers.cluster.diskOf('c').files.delete('segment-0000000001.log')
+  await ledgers.open('c')
+  await ledgers.add(1)
+  await ledgers.reach(6)
+  expect([await hasRebuiltLog(ledgers), ledgers.replaced]).toEqual([true, []])
+})
+
+test('old files give their space to those of a durable snapshot', async () => {
+  const ledgers = await Ledgers.start()
+  const { cluster } = ledgers
+  await cluster.close('c')
+  await ledgers.add(2)
+  for (const id of ['a', 'b']) {
+    await cluster.admin().takeSnapshot(cluster.addresses[id] as string)
+    await cluster.close(id)
+    await ledgers.open(id)
+  }
+  const files = ledgers.filesOf('c')
+  const port = files.port.bind(files)
+  const error = cluster.diskOf('c').error('ENOSPC', 'restoring')
+  files.port = (opener) => ({ ...port(opener), restore: (_, done) => done({ error }) })
+  await ledgers.open('c')
+  await ledgers.reach(5)
+  expect([await hasRebuiltLog(ledgers), ledgers.replaced]).toEqual([false, ['c']])
+})
+
+test('the log is rebuilt too if the leader does not know requests for its state', async () => {
+  const ledgers = await Ledgers.start()
+  const { receive } = Replica.prototype
+  const spy = vi.spyOn(Replica.prototype, 'receive')
+  onTestFinished(() => spy.mockRestore())
+  spy.mockImplementation(function (this: Replica, bytes, from) {
+    const { kind } = decodeFromReplica(bytes, from, this.id)
+    if (kind !== 'stateRequest') receive.call(this, bytes, from)
+  })
+  ledgers.loseFiles('c')
+  await ledgers.reach(3)
+  expect(await hasRebuiltLog(ledgers)).toBe(true)
 })

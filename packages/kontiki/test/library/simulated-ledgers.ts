@@ -39,6 +39,7 @@ export class Ledgers {
           if (opened !== this.filesOf(id)) throw lostFiles('were deleted')
         },
         suspend: (done) => open(new LedgerFiles(cluster.diskOf(id)), done),
+        resume: (done) => open(this.filesOf(id), done),
         replace: (done) => {
           this.replaced.push(id)
           open(this.loseFiles(id), done)

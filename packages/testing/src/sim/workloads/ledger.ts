@@ -112,6 +112,11 @@ export class Ledger implements Workload {
         reopen(new LedgerFiles(server.disk))
         process.after(server.disk.syncMs(), () => done(null))
       },
+      resume: (done) => {
+        opened = this.#filesOf(server)
+        reopen(opened)
+        process.after(server.disk.syncMs(), () => done(null))
+      },
       replace: (done) => {
         process.after(server.disk.syncMs(), () => {
           this.loseFiles(server)

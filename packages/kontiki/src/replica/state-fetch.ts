@@ -1,0 +1,173 @@
+/**
+ * Fetches the state for a server that has a whole log, and has lost its machines on disk. The
+ * server follows Raft as usual meanwhile, but applies nothing. It stores a full snapshot of the
+ * leader as if it had taken that snapshot itself, so the core knows nothing of the transfer.
+ * docs/decisions/0048-log-and-state-are-repaired-separately.md explains why that is safe.
+ */
+import type { SnapshotStore, SnapshotWriter, Transport } from '../ports/index.ts'
+import {
+  type InstallSnapshotRequest,
+  installSnapshotRequest,
+  isSameSnapshot,
+  leaderIdOf,
+  type ServerId,
+  type Snapshot,
+  serversOf,
+  votersOf,
+} from '../raft/index.ts'
+import { encodeStateMessage, type StateMessage } from '../wire/index.ts'
+import type { RaftDriver } from './driver.ts'
+
+/** A leader that ignores so many requests runs a release that does not know them. */
+const ignoredRequestsMax = 10
+
+/** A part is requested again after these numbers of ticks. After the last, the transfer ends. */
+const retryTicks = [3, 8, 16]
+const idleTicksMax = 24
+
+interface Transfer {
+  readonly from: ServerId
+  readonly snapshot: Snapshot
+  readonly writer: SnapshotWriter
+  step: 'asking' | 'writing' | 'complete'
+  idleTicks: number
+}
+
+/** Answers a member's request. Only the leader begins a transfer. */
+export function answerStateRequest(
+  { driver, transport, hasState }: { driver: RaftDriver; transport: Transport; hasState: boolean },
+  { lastIndex, offset }: Extract<StateMessage, { kind: 'stateRequest' }>,
+  from: ServerId,
+): void {
+  const { id, configuration, role } = driver.state
+  if (!serversOf(configuration).includes(from)) return
+  const send = (part: InstallSnapshotRequest | null): void => {
+    const bytes = encodeStateMessage({ kind: 'stateResponse', hasState, part })
+    transport.send(from, bytes, part === null ? 'normal' : 'bulk')
+  }
+  if (lastIndex === 0) send(null)
+  if (!hasState || (lastIndex === 0 && role.kind !== 'leader')) return
+  driver.readSnapshot(lastIndex, offset, (_, part) => {
+    if (part === null) return
+    const { snapshot, chunk } = part
+    const term = snapshot.lastTerm
+    send(installSnapshotRequest(id, from, term, snapshot, offset, chunk.data, chunk.checksum, 1))
+  })
+}
+
+export class StateFetch {
+  /** Whether a part could not be stored, most likely for lack of space. */
+  lacksSpace = false
+  readonly #driver: RaftDriver
+  readonly #transport: Transport
+  readonly #store: SnapshotStore
+  /** Any other snapshot comes from a leader, by this class or by the core, and so has the files. */
+  readonly #ownSnapshot: Snapshot | null
+  #transfer: Transfer | null = null
+  /** The number of requests in a row that the present leader has not answered. */
+  #ignored = 0
+
+  constructor(driver: RaftDriver, transport: Transport, store: SnapshotStore) {
+    this.#driver = driver
+    this.#transport = transport
+    this.#store = store
+    this.#ownSnapshot = store.latest
+  }
+
+  /** Must be called about once a second. With `fetched`, the latest snapshot has the files. */
+  tick(): 'fetching' | 'fetched' | 'unsupported' {
+    if (this.#store.latest !== this.#ownSnapshot) return 'fetched'
+    const { state } = this.#driver
+    const leaderId = leaderIdOf(state)
+    const asksLeader = this.#transfer === null && leaderId !== null && leaderId !== state.id
+    this.#ignored = asksLeader ? this.#ignored + 1 : 0
+    if (this.#transfer !== null) this.#continue(this.#transfer)
+    else if (asksLeader) this.#ask(leaderId, 0, 0)
+    else if (leaderId === state.id) {
+      for (const id of votersOf(state.configuration)) if (id !== state.id) this.#ask(id, 0, 0)
+    }
+    return this.#ignored > ignoredRequestsMax ? 'unsupported' : 'fetching'
+  }
+
+  received(
+    { hasState, part }: Extract<StateMessage, { kind: 'stateResponse' }>,
+    from: ServerId,
+  ): void {
+    const { state } = this.#driver
+    this.#ignored = 0
+    // A server may have to lead without its state, because it has the most complete log.
+    if (hasState && state.role.kind === 'leader') this.#driver.transfer(0, from)
+    if (part === null) return
+    const { snapshot, offset, data, checksum } = part
+    if (offset === 0 && from === leaderIdOf(state)) this.#transfer ??= this.#begin(snapshot, from)
+    const transfer = this.#transfer
+    if (transfer?.step !== 'asking' || !isSameSnapshot(transfer.snapshot, snapshot)) return
+    const { writer } = transfer
+    if (offset !== writer.size || writer.checksumWith(data) !== checksum) return
+    writer.append(
+      data,
+      this.#writing(transfer, () => this.#appended(transfer)),
+    )
+  }
+
+  #begin(snapshot: Snapshot, from: ServerId): Transfer | null {
+    // The log may lack the entries between an earlier snapshot and its own.
+    if (snapshot.lastIndex < (this.#store.latest?.lastIndex ?? 0)) return null
+    try {
+      const writer = this.#store.begin('own', snapshot)
+      return { from, snapshot, writer, step: 'asking', idleTicks: 0 }
+    } catch {
+      this.lacksSpace = true
+      return null
+    }
+  }
+
+  #appended(transfer: Transfer): void {
+    const { writer, snapshot, from } = transfer
+    transfer.step = 'asking'
+    transfer.idleTicks = 0
+    if (writer.size < snapshot.size) this.#ask(from, snapshot.lastIndex, writer.size)
+    else if (writer.checksum !== snapshot.checksum) this.#abandon()
+    else writer.finish(this.#writing(transfer, () => this.#publish(transfer)))
+  }
+
+  /** Waits until the durable log has the snapshot's last entry, so that all later entries stay. */
+  #publish(transfer: Transfer): void {
+    const { log, durableIndex } = this.#driver.state
+    const { lastIndex, lastTerm } = transfer.snapshot
+    transfer.step = 'complete'
+    if (durableIndex < lastIndex || !log.matches(lastIndex, lastTerm)) return
+    transfer.writer.publish(this.#writing(transfer, () => {}))
+  }
+
+  #continue(transfer: Transfer): void {
+    const { step, from, snapshot, writer } = transfer
+    if (step === 'complete') this.#publish(transfer)
+    if (step !== 'asking') return
+    transfer.idleTicks += 1
+    const isDeposed = from !== leaderIdOf(this.#driver.state)
+    if (transfer.idleTicks > (isDeposed ? 1 : idleTicksMax)) this.#abandon()
+    else if (retryTicks.includes(transfer.idleTicks))
+      this.#ask(from, snapshot.lastIndex, writer.size)
+  }
+
+  /** Returns the callback for a call of the writer. After a failure, the transfer begins again. */
+  #writing(transfer: Transfer, then: () => void): (error: Error | null) => void {
+    transfer.step = 'writing'
+    return (error) => {
+      if (this.#driver.isStopped) return
+      this.lacksSpace = error !== null
+      if (error === null) then()
+      else this.#abandon()
+    }
+  }
+
+  #abandon(): void {
+    this.#transfer?.writer.abandon()
+    this.#transfer = null
+  }
+
+  #ask(to: ServerId, lastIndex: number, offset: number): void {
+    this.#transport.send(to, encodeStateMessage({ kind: 'stateRequest', lastIndex, offset }))
+  }
+}
