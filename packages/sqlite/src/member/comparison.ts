@@ -44,6 +44,7 @@ export function keepComparing(
   file: DatabaseFile,
 ): Promise<void> {
   propose(calls, ['version', file.version], endless).catch(() => {})
+  file.isReplaceable = () => server.status().voters.some((id) => id !== server.id)
   file.confirmFailure = async (index, code) => {
     const run = `entry ${index}`
     propose(calls, ['report', run, server.id, code, '[]'], endless).catch(() => {})

@@ -7,7 +7,7 @@
  */
 
 import { once } from 'node:events'
-import { existsSync, readdirSync, rmSync, statSync } from 'node:fs'
+import { readdirSync, rmSync, statSync } from 'node:fs'
 import { type FileHandle, open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type DiskBatch, type DiskState, KontikiError } from 'kontiki'
@@ -31,6 +31,7 @@ import {
   type PackedTable,
   resultBytesMax,
 } from '../engine/values.ts'
+import { FileHealth } from './file-health.ts'
 import { type Helper, HelperPool, helperProcesses } from './helper-pool.ts'
 import { JobQueue, withSystemCode } from './job-queue.ts'
 import { fileSettings, walBytesMax } from './jobs.ts'
@@ -57,7 +58,9 @@ interface FileSettings extends Omit<DatabaseDefinition, 'migrations'> {
 interface Generation {
   readonly number: number
   readonly path: string
-  readonly inode: number
+  /** Those of the file and of its write-ahead log. */
+  readonly inodes: string
+  readonly health: FileHealth
   readonly engine: Engine
   readonly helpers: HelperPool
   /** Stays open: closing any descriptor of a file drops all locks that the process has on it. */
@@ -69,6 +72,8 @@ export class DatabaseFile implements DiskState {
   onChecksum: (from: Position, run: string, result: Uint8Array) => void = () => {}
   /** Resolves when the other members are known to have had the same doubtful failure. */
   confirmFailure: (index: number, code: string) => Promise<void> = async () => {}
+  /** Whether other members can replace the file. If not, its whole pages are still served. */
+  isReplaceable: () => boolean = () => false
   /** Answers the requests for turns and trials. */
   readonly requests: RequestServer
   readonly runtime: Runtime
@@ -217,6 +222,20 @@ export class DatabaseFile implements DiskState {
   }
 
   read(query: Query, bytesMax: number, signal?: AbortSignal): PackedTable | Promise<PackedTable> {
+    try {
+      const table = this.#read(query, bytesMax, signal)
+      return table instanceof Promise ? table.catch((error) => this.#readFailed(error)) : table
+    } catch (error) {
+      return this.#readFailed(error)
+    }
+  }
+
+  #readFailed(error: unknown): never {
+    this.#current.health.noteFailure(codeOf(error))
+    throw error
+  }
+
+  #read(query: Query, bytesMax: number, signal?: AbortSignal): PackedTable | Promise<PackedTable> {
     this.#checkOpen()
     const { engine } = this.#current
     if (this.#writes.end !== null) engine.connection.refresh()
@@ -258,7 +277,7 @@ export class DatabaseFile implements DiskState {
     const handle = await current.handle
     const bytes = sizeOf(current.path)
     this.#isPinned = true
-    return { chunks: this.#chunks(current, handle, bytes), bytes }
+    return { chunks: current.health.checkedCopy(this.#chunks(current, handle, bytes)), bytes }
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -302,12 +321,15 @@ export class DatabaseFile implements DiskState {
 
   /** SQLite itself continues with a deleted or emptied file while its cache has the pages. */
   check(): void {
-    const current = this.#current
-    const found = statSync(current.path, { throwIfNoEntry: false })
-    const hasWal = existsSync(`${current.path}-wal`)
-    if (found?.ino === current.inode && found.size > 0 && hasWal) return
-    const problem = `the database ${current.path} or its write-ahead log was deleted or emptied`
+    const { path, inodes, health } = this.#current
+    if (health.damage !== null && this.isReplaceable()) throw health.damage
+    if (inodesOf(path) === inodes && sizeOf(path) > 0) return
+    const problem = `the database ${path} or its write-ahead log was deleted, emptied or replaced`
     throw new KontikiError('CORRUPT', 'unknown', problem)
+  }
+
+  comparedIndex(): number | null {
+    return this.#current.health.comparedIndex
   }
 
   get isClosed(): boolean {
@@ -334,6 +356,7 @@ export class DatabaseFile implements DiskState {
   #noteDoubt(index: number, result: Uint8Array): void {
     const code = errorCodeOf(result)
     if (!isDoubtful(code)) return
+    this.#current.health.noteFailure(code)
     const confirmed = this.confirmFailure(index, code).catch(() => {})
     void this.#doubts.add(() => confirmed)
   }
@@ -355,9 +378,9 @@ export class DatabaseFile implements DiskState {
       engine?.connection.close()
       throw withSystemCode(error)
     }
-    const inode = statSync(path).ino
     const helpers = new HelperPool(() => this.#startHelper(path), this.runtime)
-    return { number, path, inode, engine, helpers }
+    const health = new FileHealth(helpers, () => this.runtime.now())
+    return { number, path, inodes: inodesOf(path), health, engine, helpers }
   }
 
   async #replace(): Promise<void> {
@@ -399,7 +422,10 @@ export class DatabaseFile implements DiskState {
       if (command[0] !== 'import') {
         // One at a time, so that the warning names the right entry.
         const result = await helpers.run(['apply', first, features])
-        if (command[0] === 'checksum') this.onChecksum(command[1], command[2], result)
+        if (command[0] === 'checksum') {
+          this.#current.health.noteChecksum(first.index, command[1], result)
+          this.onChecksum(command[1], command[2], result)
+        }
         return [result]
       }
       const [result, succeeded] = await helpers.run(['import', first, this.#nextPath, features])
@@ -492,6 +518,10 @@ async function closeGeneration({ helpers, engine, handle }: Generation): Promise
   await helpers.close()
   engine.connection.close()
   await (await handle)?.close()
+}
+
+function inodesOf(path: string): string {
+  return [path, `${path}-wal`].map((one) => statSync(one, { throwIfNoEntry: false })?.ino).join()
 }
 
 function sizeOf(path: string): number {

@@ -4,7 +4,7 @@ import { decodeCommand, type Query } from '../engine/commands.ts'
 import { Connection } from '../engine/connection.ts'
 import { type Driver, lockTimeoutMs, openDriver } from '../engine/driver.ts'
 import { checkEmpty, type Engine, ownTables, type Work } from '../engine/engine.ts'
-import { doubtfulError, SqlError, sharedError } from '../engine/errors.ts'
+import { codeOf, doubtfulError, SqlError, sharedError } from '../engine/errors.ts'
 import { revision2 } from '../engine/features.ts'
 import { checkFile, keepMigrations, prepareFile } from '../engine/imported-file.ts'
 import { copyBuilds } from '../engine/notes.ts'
@@ -98,6 +98,25 @@ export class Jobs {
       if (driver.inTransaction()) driver.exec('ROLLBACK')
       driver.exec(fileSettings)
     }
+  }
+
+  /**
+   * Describes the first damage to the structure of the pages; null if there is none. Findings about
+   * rows and indexes do not count, because statements can cause those on all members.
+   */
+  checkPages(): string | null {
+    const { driver, path } = this.#engine.connection
+    let problem: string | undefined
+    try {
+      driver.exec('PRAGMA shrink_memory')
+      const [finding] = driver.prepare('PRAGMA main.quick_check(1)').get() ?? []
+      problem = /^\*\*\* in database main \*\*\*\n(.*)/.exec(String(finding))?.[1]
+    } catch (error) {
+      const code = codeOf(error)
+      if (code === 'SQLITE_CORRUPT' || code === 'SQLITE_NOTADB') problem = code
+      else if (sharedError(error) === null) throw error
+    }
+    return problem === undefined ? null : `the database ${path} is damaged: ${problem}`
   }
 
   /** Writes a plain SQLite file. */

@@ -1,0 +1,75 @@
+/**
+ * What is known about the health of one database file. SQLite finds damage to the structure of its
+ * pages, which no statement can cause. Only a comparison with other members finds a changed value.
+ */
+import { KontikiError } from 'kontiki'
+import type { Checksum, Position } from '../engine/checksum.ts'
+import { remembered } from '../engine/sql-text.ts'
+import { decode, encode, errorCodeOf } from '../engine/values.ts'
+import type { HelperPool } from './helper-pool.ts'
+
+/** A wrong index fails each query in a file with whole pages. The checks then pause for so long. */
+const pauseMs = 60_000
+
+export class FileHealth {
+  /** The damage that a check of the pages has found; null if there is none. */
+  damage: Error | null = null
+  /** See `DiskState.comparedIndex`. */
+  comparedIndex: number | null = null
+  readonly #helpers: HelperPool
+  readonly #now: () => number
+  /** The positions up to which checksums have covered the file without a gap. */
+  readonly #reached = new Map<string, true>()
+  #nextCheckAt = Number.NEGATIVE_INFINITY
+
+  constructor(helpers: HelperPool, now: () => number) {
+    this.#helpers = helpers
+    this.#now = now
+  }
+
+  /** Begins a check of the pages if the code of an error suggests damage. */
+  noteFailure(code: unknown): void {
+    const isSuspect = code === 'SQLITE_CORRUPT' || code === 'SQLITE_NOTADB'
+    if (!isSuspect || this.#now() < this.#nextCheckAt) return
+    this.#nextCheckAt = Number.POSITIVE_INFINITY
+    const pause = (): void => {
+      this.#nextCheckAt = this.#now() + pauseMs
+    }
+    this.#checkPages().then(pause, pause)
+  }
+
+  noteChecksum(index: number, from: Position, result: Uint8Array): void {
+    const continues = (from.length === 1 && from[0] === '') || this.#reached.has(keyOf(from))
+    if (!continues || this.comparedIndex !== null || errorCodeOf(result) != null) return
+    const [[, next]] = decode(result) as [Checksum]
+    if (next === null) this.comparedIndex = index
+    else remembered(this.#reached, keyOf(next), () => true)
+  }
+
+  /** Passes on the chunks of a copy. Throws before their end if the pages are damaged. */
+  async *checkedCopy(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    // The copy shares any damage that has happened since a part was compared.
+    this.comparedIndex = null
+    this.#reached.clear()
+    const stop = new AbortController()
+    const checked = this.#checkPages(stop.signal)
+    checked.catch(() => {})
+    try {
+      yield* chunks
+      await checked
+    } finally {
+      stop.abort()
+    }
+  }
+
+  async #checkPages(signal?: AbortSignal): Promise<void> {
+    const problem = await this.#helpers.run(['checkPages'], signal)
+    if (problem === null) return
+    this.damage = new KontikiError('CORRUPT', 'unknown', problem)
+    throw this.damage
+  }
+}
+
+function keyOf(position: Position): string {
+  return Buffer.from(encode(position)).toString('latin1')
+}
