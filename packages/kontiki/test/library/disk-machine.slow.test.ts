@@ -183,7 +183,7 @@ test('a server with a damaged log is rebuilt with new files', async () => {
   expect(await (await open(places, 'c', { rebuild: true })).all()).toBe('one,two')
 })
 
-test('a server that has joined continues a rebuild that ended before its new files', async () => {
+test('a server that has joined continues an interrupted rebuild with its files', async () => {
   const places = await Places.of('a', 'b', 'c')
   const a = await open(places, 'a', { servers: places.only('a') })
   const joining = (id: string) => ({ servers: places.only(id), bootstrap: false, join: true })
@@ -197,8 +197,9 @@ test('a server that has joined continues a rebuild that ended before its new fil
   giveUpLog(disk, logId, boundOfRebuild(null, 2 ** 20), crc32)
   setSnapshotsAside(disk)
   const again = await open(places, 'c', joining('c'))
-  await waitFor('the repair', () => again.server.status().cluster?.repairs?.pending === null)
+  await waitFor('the repair', () => again.server.status().cluster?.waiting === null)
   expect(await again.all()).toBe('one')
+  expect(again.files.batches).toEqual([])
 })
 
 test('files with entries that the cluster has lost are replaced', async () => {
