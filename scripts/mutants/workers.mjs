@@ -1,6 +1,6 @@
 // Mutants of the workers that share a member. list.mjs describes the fields.
 
-const overrides = { discovery: true }
+const overrides = { programs: true }
 const folder = 'packages/kontiki/src/link'
 
 /** @type {import('./list.mjs').Mutant[]} */

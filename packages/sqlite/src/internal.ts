@@ -3,6 +3,7 @@
 export { ShellSession } from './adapters/shell-session.ts'
 export { loadLeadingDump, type ScriptStatement } from './client/dump.ts'
 export { definitionNames } from './engine/definition.ts'
+export { openDriver } from './engine/driver.ts'
 export type { Runtime } from './engine/runtime.ts'
 export { isRead, splitScript, tokensOf } from './engine/sql-text.ts'
 export { malformed } from './engine/values.ts'

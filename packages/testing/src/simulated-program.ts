@@ -44,6 +44,8 @@ export interface ProgramWorld {
 export class ProcessRuntime implements StoreRuntime, Runtime {
   readonly isSimulated = true
   readonly process: ClusterProcess
+  /** Called before the program sends a command, and with null before a query. */
+  onRequest: (command: Uint8Array | null) => void = () => {}
   readonly #world: ProgramWorld
   readonly #time: Waits
   readonly #random: Random
@@ -137,8 +139,6 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
 
 /** A process with a client. Simulated time also passes while it waits for an answer. */
 export class SimulatedProgram extends ProcessRuntime implements WatchingClient {
-  /** Called before the program sends a command, and with null before a query. */
-  onRequest: (command: Uint8Array | null) => void = () => {}
   readonly #core: ClientCore
   readonly #operations: Operations<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 

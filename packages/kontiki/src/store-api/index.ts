@@ -37,6 +37,7 @@ export type {
 } from './keyspace.ts'
 export { Keyspace } from './keyspace.ts'
 export { Lease } from './lease.ts'
+export { LinkedConnection } from './linked-connection.ts'
 export type { ByteServer, MemberServer, UpkeepLimits } from './local-connection.ts'
 export { LocalConnection } from './local-connection.ts'
 export type { Place } from './lock-queue.ts'

@@ -10,7 +10,7 @@ import { duration, wholeNumber } from '@kontiki/server/internal/cli/arguments.js
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { counted } from 'kontiki/internal/base/counted.js'
 import { parseDuration } from 'kontiki/internal/base/quantities.js'
-import { runWithPrograms } from '../programs/index.ts'
+import { missingDriver, runWithPrograms } from '../programs/index.ts'
 import {
   addedRuns,
   type FaultKind,
@@ -111,7 +111,7 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
     .addOption(
       new Option(
         '--programs',
-        'test only programs that use the store (default: in addition, for every third seed)',
+        'test only programs, workers and SQL (default: in addition, for every third seed)',
       ).conflicts(['members', 'discovery', 'onDisk', 'foreign', 'workload', 'faults']),
     )
     .addOption(
@@ -312,9 +312,11 @@ function report(
   seconds: number,
   { json }: SimOptions,
 ): void {
+  const sqlLeftOut = missingDriver()
   if (json === undefined) {
     if (failed !== null) console.log(`${tellStory(failed, commit())}\n`)
     for (const line of summary.lines(seconds)) console.log(line)
+    if (sqlLeftOut !== null) console.log(`skipped    SQL (${sqlLeftOut})`)
     console.log(failed === null ? 'passed' : `FAILED at seed ${failed.seed}`)
     return
   }
@@ -324,7 +326,7 @@ function report(
       ? null
       : { seed: failed.seed, ...failed.failure, replay: replayCommand(failed), commit: commit() }
   const hit = { hit: marks.hitNames, missed: marks.missedNames }
-  console.log(JSON.stringify({ seconds, ...counts, marks: hit, failure }))
+  console.log(JSON.stringify({ seconds, ...counts, marks: hit, sqlLeftOut, failure }))
 }
 
 /** Returns the commit that is checked out in this program's directory, or null if there is none. */

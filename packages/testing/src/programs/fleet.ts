@@ -3,46 +3,102 @@
  * and two more programs connect to the servers. A program that ends is started again.
  */
 import type { Milliseconds } from 'kontiki/internal/raft'
-import { firstQuotaBytes, type StoreMachine } from 'kontiki/internal/store'
-import type { RunningHost, TestServer } from '../sim/index.ts'
-import { EmbeddedServer, SimulatedMember } from '../simulated-member.ts'
-import { SimulatedConnection, SimulatedProgram } from '../simulated-program.ts'
-import { Checks, Program } from './program.ts'
+import type { Broken, Script, Workload, WorldServer } from '../sim/index.ts'
+import type { Members } from './members.ts'
+import { ignoreOutage } from './outages.ts'
+import { type Checks, electionName, lockName, Program } from './program.ts'
 import type { Stage } from './stage.ts'
+import { dataPrefix, stateText } from './watches.ts'
+import type { SharedMembers } from './workers.ts'
 
 const remoteNames = ['p1', 'p2']
 
-export class Fleet {
+/** Time between two checks, at a pace of 1. */
+const checkEveryMs = 50
+
+/** Longer than the leases of all keys that can be left behind, and the silence of a connection. */
+const settleMsMax = 60_000
+
+export class Fleet implements Workload {
   readonly checks: Checks
   readonly #stage: Stage
+  readonly #members: Members
+  readonly #workers: SharedMembers
   /** The latest program of each host. */
   readonly #programs = new Map<string, Program>()
   /** The functions that end the faults in progress. */
   readonly #repairs = new Set<() => void>()
 
-  constructor(stage: Stage) {
+  constructor(stage: Stage, checks: Checks, members: Members, workers: SharedMembers) {
     this.#stage = stage
-    this.checks = new Checks(stage)
-    const { world } = stage
-    world.onStart = (server) => this.#startMember(server)
-    for (const server of world.servers) this.#startMember(server)
-    for (const name of remoteNames) this.#startRemote(name)
+    this.checks = checks
+    this.#members = members
+    this.#workers = workers
   }
 
   get running(): Program[] {
-    return [...this.#programs.values()].filter(({ isRunning }) => isRunning)
+    return [...this.#programs.values(), ...this.#workers.programs].filter(
+      ({ isRunning }) => isRunning,
+    )
   }
 
-  /** Closes programs, and strikes them once the faults have begun, until the run settles. */
-  async disturb(): Promise<void> {
+  begin(): void {
     const stage = this.#stage
+    const check = (): void => {
+      this.checks.holders.check()
+      stage.world.later(checkEveryMs * stage.options.pace, check)
+    }
+    check()
+    stage.begunAtMs = stage.now
+    stage.spawn(this.#disturb())
+  }
+
+  started(server: WorldServer): void {
+    const member = this.#members.running.get(server)
+    if (member === undefined || this.#workers.isTakenOver(server)) return
+    const program = new Program(this.#stage, this.checks, member, server.version)
+    this.#programs.set(server.id, program)
+    program.start(1.5 / this.#stage.options.size)
+  }
+
+  heal(): void {
+    for (const repair of this.#repairs) repair()
+  }
+
+  /** The programs stop writing, and must get all that they wait for. */
+  *afterRecovery(): Script {
+    const stage = this.#stage
+    const { now: sinceMs, world, options } = stage
+    stage.isSettling = true
+    stage.tell('the programs settle')
+    const unanswered = new Set(this.running)
+    for (const program of unanswered) {
+      stage.spawn(program.probe().then(() => unanswered.delete(program), ignoreOutage))
+    }
+    yield* world.waitUntil(() => {
+      const waiting = [...unanswered].find(({ isRunning }) => isRunning)
+      return waiting === undefined ? null : `${waiting.name} gets no answer`
+    })
+    for (;;) {
+      yield* world.wait(checkEveryMs * options.pace)
+      const open = outstanding(stage, this, sinceMs)
+      if (open === null) return
+      if (stage.now > sinceMs + settleMsMax * options.pace) stage.fail(...open)
+    }
+  }
+
+  /** Closes programs, and strikes them once the faults have begun, until the faults end. */
+  async #disturb(): Promise<void> {
+    const stage = this.#stage
+    await stage.hasUsers
+    for (const name of remoteNames) this.#startRemote(name)
     for (;;) {
       await stage.sleep(stage.drawMs(500, 3000))
-      if (stage.isSettling) return
-      const { running } = this
+      if (stage.world.isHealed) return
+      const running = [...this.#programs.values()].filter(({ isRunning }) => isRunning)
       if (running.length === 0) continue
       const program = stage.random.pick(running)
-      const server = stage.world.server(program.name)
+      const server = stage.world.server(program.name) ?? null
       if (stage.isCalm || stage.random.chance(0.1)) this.#close(program, server)
       else if (server !== null) this.#lag(server)
       if (stage.isCalm || !program.isRunning) continue
@@ -51,63 +107,33 @@ export class Fleet {
     }
   }
 
-  /** Ends all faults of programs. */
-  repair(): void {
-    for (const repair of this.#repairs) repair()
-  }
-
-  /** Ends all programs. */
-  end(): void {
-    for (const { runtime } of this.#programs.values()) runtime.crash()
-  }
-
-  #startMember(server: TestServer): void {
-    const { world, time, machines, options, random } = this.#stage
-    const limits = {
-      historyMs: options.historyMs,
-      historyRevisions: 0,
-      quotaBytes: firstQuotaBytes,
-    }
-    const machine = machines.get(server.id) as StoreMachine
-    this.#stage.addOldWorker(server)
-    const member = new SimulatedMember(
-      new EmbeddedServer(world, time, server.running as RunningHost),
-      machine,
-      limits,
-    )
-    server.program = member.server
-    const program = new Program(this.#stage, this.checks, member, member.server)
-    this.#programs.set(server.id, program)
-    program.start(options.activities.filter(() => random.chance(1.5 / options.servers)))
-  }
-
   #startRemote(name: string): void {
-    const { world, time, options, random } = this.#stage
-    const runtime = SimulatedProgram.connect(world, time, name)
-    const program = new Program(this.#stage, this.checks, new SimulatedConnection(runtime), runtime)
+    const { world, random } = this.#stage
+    const program = new Program(this.#stage, this.checks, this.#stage.connect(name, 'app'))
     this.#programs.set(name, program)
     program.onMoment = (moment) => {
-      if (this.#stage.isCalm || this.#stage.isSettling) return
+      if (this.#stage.isCalm || this.#stage.world.isHealed) return
       if (moment === 'records an interval' && random.chance(0.3)) this.#ambush(program, 0)
       if (moment === 'is inside a revision' && random.chance(0.02)) this.#restartServers()
     }
-    world.told(`${name} starts`)
-    program.start(options.activities)
+    world.tell(`${name} starts`)
+    program.start(1)
   }
 
   /** Closes a program cleanly. The others are a majority, if the servers have no faults. */
-  #close(program: Program, server: TestServer | null): void {
+  #close(program: Program, server: WorldServer | null): void {
     const stage = this.#stage
-    const { servers } = stage.world
+    const servers = stage.world.deployment.members
     if (program.runtime.process.isPaused) return
     if (server !== null && (servers.length < 3 || servers.some(({ isUp }) => !isUp))) return
     const restart = async (): Promise<void> => {
+      // A server that crashes while it closes is restarted by its fault.
       await program.close()
       this.#undoLater(stage.drawMs(10, 300), () => {
         if (server === null) {
           program.runtime.crash()
           this.#startRemote(program.name)
-        } else if (!server.isUp && stage.servers.includes(server)) server.start()
+        } else stage.world.deployment.restart(server)
       })
     }
     stage.spawn(restart())
@@ -116,7 +142,7 @@ export class Fleet {
   /** Strikes a program in the middle of an operation: at a request, after some others. */
   #ambush(program: Program, requests: number): void {
     program.ambush = () => {
-      if (this.#stage.isSettling || !program.isRunning) return
+      if (this.#stage.world.isHealed || !program.isRunning) return
       if (requests > 0) this.#ambush(program, requests - 1)
       else this.#strike(program)
     }
@@ -144,20 +170,21 @@ export class Fleet {
   /** Afterwards each server is behind its clients, until it has applied its log again. */
   #restartServers(): void {
     this.#undoLater(0, () => {
-      for (const server of this.#stage.servers) {
+      for (const server of this.#stage.world.deployment.members) {
         server.crash('kill')
-        server.start()
+        this.#stage.world.deployment.restart(server)
       }
     })
   }
 
   /** Lets a server fall behind, while a program reaches only that one. */
-  #lag(server: TestServer): void {
+  #lag(server: WorldServer): void {
     const stage = this.#stage
     const { world, random } = stage
-    if (server.lagMs > 0 || server.replica?.state.role.kind !== 'follower') return
+    if (server.lagMs > 0 || server.state?.role.kind !== 'follower') return
     const ms = stage.drawMs(1000, 4000)
     const name = random.pick(remoteNames)
+    server.disturb(ms)
     server.lagMs = stage.drawMs(100, 1500)
     stage.tell(`${server.id} lags by ${Math.round(server.lagMs)} ms, and ${name} must use it`)
     this.#undoLater(ms, () => {
@@ -174,13 +201,45 @@ export class Fleet {
   }
 
   #undoLater(ms: Milliseconds, undo: () => void): void {
-    const { world, time } = this.#stage
+    const { world } = this.#stage
     const repair = (): void => {
-      if (!this.#repairs.delete(repair)) return
-      time.interrupt()
-      undo()
+      if (this.#repairs.delete(repair)) undo()
     }
     this.#repairs.add(repair)
     world.later(ms, repair)
   }
+}
+
+/** Returns something that must still happen after the faults have ended; null if there is none. */
+function outstanding(stage: Stage, fleet: Fleet, sinceMs: number): [Broken, string] | null {
+  const { history, options } = stage
+  const { holders, intervals, keys } = fleet.checks
+  for (const name of [lockName, electionName] as const) {
+    if (!options.activities.includes(name) || holders.wasAcquiredSince(name, sinceMs)) continue
+    return ['liveness', `no program has acquired ${name} after the faults`]
+  }
+  if (options.activities.includes('every')) {
+    if (!intervals.hasRunSince(sinceMs)) return ['liveness', 'no interval has run after the faults']
+    const missing = intervals.missing()
+    if (missing !== null) {
+      return ['one run in each interval', `the interval of ${missing} ms has no run and no error`]
+    }
+  }
+  if (keys.left !== undefined) return ['leases last', `${keys.left} has never expired`]
+  const state = stateText(history.existing(dataPrefix))
+  const leader = history.existing(`${electionName}/`)[0]?.createRevision ?? 0
+  for (const { name, watch, observed, observedLeader } of fleet.running) {
+    const missing = watch?.missing
+    if (missing !== undefined) {
+      const change = `${missing.key} of revision ${missing.revision}`
+      return ['watches are complete', `a watch of ${name} has never reported ${change}`]
+    }
+    if ((observed ?? state) !== state) {
+      return ['observe reports the state', `${name} has last observed ${observed}, not ${state}`]
+    }
+    if ((observedLeader ?? leader) !== leader) {
+      return ['observe reports the state', `${name} has not observed the leader ${leader}`]
+    }
+  }
+  return null
 }

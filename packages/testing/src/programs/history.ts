@@ -4,9 +4,10 @@
  */
 
 import type { Steps } from 'kontiki/internal/base/steps.js'
+import { MigratingStore } from 'kontiki/internal/key-value'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { ApplyContext } from 'kontiki/internal/state-machine'
-import { everyKey, type KeyValue, StoreMachine, wholeWatch } from 'kontiki/internal/store'
+import { everyKey, type KeyValue, type StoreMachine, wholeWatch } from 'kontiki/internal/store'
 import { textOf } from 'kontiki/internal/store-api'
 
 export interface RecordedChange {
@@ -124,7 +125,7 @@ export class History {
 }
 
 /** A store that reports to the history. Revisions with several changes need several answers. */
-export class RecordedStore extends StoreMachine {
+export class RecordedStore extends MigratingStore {
   readonly #history: History
 
   constructor(history: History) {

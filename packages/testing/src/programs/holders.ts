@@ -11,7 +11,7 @@
 
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { HeldLock } from 'kontiki/internal/store-api'
-import type { SimulatedProgram } from '../simulated-program.ts'
+import type { ProcessRuntime } from '../simulated-program.ts'
 import type { KeyLife } from './history.ts'
 import type { Stage } from './stage.ts'
 
@@ -27,7 +27,7 @@ const confirmationMs = 1000
 
 interface Holder extends HeldLock {
   readonly name: string
-  readonly program: SimulatedProgram
+  readonly program: ProcessRuntime
   readonly life: KeyLife
   /** The time to learn of a deletion by the operator, under faults. */
   readonly noticeMs: Milliseconds
@@ -53,7 +53,7 @@ export class Holders {
 
   /** Notes that a program has a lock. Returns the function to call when its action ends. */
   acquired(
-    program: SimulatedProgram,
+    program: ProcessRuntime,
     name: string,
     { fencingToken, signal }: HeldLock,
     askedAtMs: Milliseconds,
@@ -109,10 +109,10 @@ export class Holders {
   }
 
   /** Returns the function to call when the `close` of a program has resolved. */
-  closing(program: SimulatedProgram): () => void {
+  closing(program: ProcessRuntime): () => void {
     const stage = this.#stage
     const held = this.#active().filter((holder) => holder.program === program)
-    if (stage.world.server(program.process.host) !== null) this.#serverClosedAtMs = stage.now
+    if (stage.world.server(program.process.host) !== undefined) this.#serverClosedAtMs = stage.now
     if (held.length > 0) stage.marks.hit('holder closed its store')
     return () => {
       stage.world.later(handOverMs * stage.options.pace, () => {

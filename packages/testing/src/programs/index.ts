@@ -1,2 +1,2 @@
 /** Random runs of programs that use the library's API; see docs/internals/simulation.md. */
-export { runWithPrograms } from './run.ts'
+export { missingDriver, programOptions, runWithPrograms } from './run.ts'

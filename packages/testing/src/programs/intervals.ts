@@ -5,9 +5,9 @@
  */
 
 import type { Milliseconds } from 'kontiki/internal/raft'
-import { decodeStoreCommand } from 'kontiki/internal/store'
+import { decodeStoreCommand, splitPrincipal } from 'kontiki/internal/store'
 import { MissedRunsError, type Slot, textOf } from 'kontiki/internal/store-api'
-import type { SimulatedProgram } from '../simulated-program.ts'
+import type { ProcessRuntime } from '../simulated-program.ts'
 import type { Holders } from './holders.ts'
 import type { Stage } from './stage.ts'
 
@@ -41,7 +41,7 @@ export class Intervals {
   readonly #holders: Holders
   readonly #runs: Run[] = []
   /** The last interval that each program has tried to record. */
-  readonly #claims = new Map<SimulatedProgram, Claim>()
+  readonly #claims = new Map<ProcessRuntime, Claim>()
   /** Intervals without a record that need an error. */
   readonly #skipped: Milliseconds[] = []
   readonly #intervalMs: Milliseconds
@@ -55,8 +55,8 @@ export class Intervals {
   }
 
   /** Called with each command that a program sends. Returns whether it records an interval. */
-  sent(program: SimulatedProgram, bytes: Uint8Array): boolean {
-    const command = decodeStoreCommand(bytes)
+  sent(program: ProcessRuntime, bytes: Uint8Array): boolean {
+    const command = decodeStoreCommand(splitPrincipal(bytes)[1])
     if (command?.kind !== 'transaction') return false
     const [put] = command.success
     if (put?.kind !== 'put' || put.value === null || textOf(put.key) !== recordKey) return false
@@ -70,7 +70,7 @@ export class Intervals {
 
   /** `sinceMs` is the time at which the program has called `every`. Call the result at the end. */
   ran(
-    program: SimulatedProgram,
+    program: ProcessRuntime,
     { time, fencingToken: token, signal }: Slot,
     sinceMs: Milliseconds,
   ): () => void {
@@ -104,7 +104,7 @@ export class Intervals {
     }
   }
 
-  reported(program: SimulatedProgram, error: unknown): void {
+  reported(program: ProcessRuntime, error: unknown): void {
     this.#stage.tell(`${program.process.host} reports of its task: ${String(error)}`)
     this.#stage.marks.hit('interval reported an error')
     if (!(error instanceof MissedRunsError)) {
@@ -117,7 +117,7 @@ export class Intervals {
   }
 
   /** Notes that a program closes or has crashed. */
-  ended(program: SimulatedProgram): void {
+  ended(program: ProcessRuntime): void {
     const claim = this.#claims.get(program)
     if (claim !== undefined) this.#excused.add(claim.timeMs)
   }
@@ -129,11 +129,12 @@ export class Intervals {
 
   /** Returns an interval that needs a run or an error and has none; null if there is none. */
   missing(): Milliseconds | null {
-    const { faultsFromMs } = this.#stage.options
+    const { begunAtMs, faultsFromMs } = this.#stage
     const intervalMs = this.#intervalMs
     for (const program of this.#claims.keys()) if (program.process.isGone) this.ended(program)
     const due = [...this.#recorded(), ...this.#skipped]
-    for (let ms = intervalMs; ms + intervalMs < faultsFromMs; ms += intervalMs) {
+    const firstMs = Math.ceil(begunAtMs / intervalMs + 0.5) * intervalMs
+    for (let ms = firstMs; ms + intervalMs < faultsFromMs; ms += intervalMs) {
       if (!this.#runs.some(({ timeMs, endMs }) => timeMs < ms && endMs > ms)) due.push(ms)
     }
     const hasRun = (ms: Milliseconds): boolean => this.#runs.some(({ timeMs }) => timeMs === ms)

@@ -1,6 +1,6 @@
 /**
- * The operator of a run. It deletes keys, revokes leases, compacts the history and restarts all
- * servers. In some runs it also replaces the cluster, with the code of `kontiki restore` or of
+ * The operator of a run. It deletes keys, revokes leases, and compacts the history. After
+ * the faults of some runs it replaces the cluster, with the code of `kontiki restore` or of
  * `kontiki recover`.
  */
 import { restorationOf } from '@kontiki/server/internal/commands/backup.js'
@@ -10,10 +10,17 @@ import type { SnapshotPoint } from 'kontiki/internal/raft'
 import { jsonCodec } from 'kontiki/internal/state-machine'
 import type { SegmentedLog } from 'kontiki/internal/storage'
 import { Store } from 'kontiki/internal/store-api'
-import { RandomFaults } from '../sim/index.ts'
-import { SimulatedConnection, SimulatedProgram } from '../simulated-program.ts'
+import {
+  DirectoryTools,
+  Operator,
+  type Script,
+  type Workload,
+  type WorldServer,
+} from '../sim/index.ts'
+import type { SimulatedConnection } from '../simulated-program.ts'
 import { taskName } from './intervals.ts'
-import { electionName, isOutage, lockName } from './program.ts'
+import { ignoreOutage } from './outages.ts'
+import { electionName, lockName } from './program.ts'
 import type { Stage } from './stage.ts'
 import { dataPrefix } from './watches.ts'
 
@@ -24,65 +31,68 @@ const prefixes = [`${lockName}/`, `${electionName}/`, `every/${taskName}/`, data
 
 type Backup = SnapshotPoint & { readonly content: readonly Uint8Array[] }
 
-export class Operator {
+export class Interventions implements Workload {
   readonly #stage: Stage
-  readonly #connection: SimulatedConnection
-  readonly #store: Store
+  #backup: Backup | null = null
 
   constructor(stage: Stage) {
-    const { world, time } = stage
     this.#stage = stage
-    this.#connection = new SimulatedConnection(SimulatedProgram.connect(world, time, 'operator'))
-    this.#store = new Store(this.#connection, jsonCodec())
+  }
+
+  begin(): void {
+    this.#stage.spawn(this.#intervene())
+  }
+
+  /** Takes the latest snapshot of a running server as the backup. */
+  heal(): void {
+    const { world, options } = this.#stage
+    if (options.disaster !== 'restore') return
+    for (const { running, isDamaged } of world.servers) {
+      if (running !== null && !isDamaged) this.#backup ??= latestOf(running.parts.data.snapshots)
+    }
+  }
+
+  *afterRecovery(): Script {
+    const stage = this.#stage
+    const { world, random, options } = stage
+    const backup = this.#backup
+    if (backup === null && options.disaster !== 'recover') return
+    const { wanted } = world.workload(Operator) as Operator
+    const left = random.pick(world.servers)
+    left.lagMs = stage.drawMs(0, 1000)
+    yield* world.wait(stage.drawMs(0, 2000))
+    left.lagMs = 0
+    // Raft's checkers cannot follow the servers into a new cluster.
+    world.checkers = null
+    wanted.clear()
+    for (const server of world.servers) server.crash(random.pick(['kill', 'power']))
+    yield* stage.finish('the tool', backup === null ? this.#recover(left) : this.#restore(backup))
+    yield* world.wait(stage.drawMs(200, 2000))
+    const what = backup === null ? 'cluster recovered from one directory' : 'backup restored'
+    stage.tell(what)
+    stage.marks.hit(what)
+    stage.history.awaitsOldData = true
+    for (const { id } of backup === null ? [left] : world.servers) wanted.add(id)
+    for (const server of world.deployment.members) server.start()
+    yield* world.wait(stage.drawMs(2000, 5000))
   }
 
   /** Changes the data from time to time, until the run settles. */
-  async intervene(): Promise<void> {
+  async #intervene(): Promise<void> {
     const stage = this.#stage
+    await stage.hasUsers
+    const connection = stage.connect('admin', 'root')
     for (;;) {
       await stage.sleep(stage.drawMs(100, 4000))
       if (stage.isSettling) return
       stage.history.isIntervening = true
-      await this.#change().catch((error) => {
-        if (!isOutage(error)) throw error
-      })
+      await this.#change(connection).catch(ignoreOutage)
       stage.history.isIntervening = false
     }
   }
 
-  /** Lets the servers fail until the time of the run is over. Then all of them run. */
-  async runServers(): Promise<void> {
-    const stage = this.#stage
-    const { world, random, options } = stage
-    await stage.sleep(options.faultsFromMs)
-    const quarterMs = (options.durationMs - options.faultsFromMs) / 4
-    const hasFaults = random.chance(0.6)
-    const run = async (): Promise<void> => {
-      const faults = hasFaults ? new RandomFaults(world, options.pace) : null
-      await stage.sleep(quarterMs)
-      faults?.end()
-      world.heal()
-      for (const server of this.#stage.servers) {
-        if (!server.isUp) server.start()
-        if (server.isPaused) server.resume()
-      }
-    }
-    await run()
-    const backup = this.#backup()
-    await run()
-    await this.#stopAll()
-    if (options.disaster === 'recover') await this.#recover()
-    else if (options.disaster === 'restore' && backup !== null) await this.#restore(backup)
-    else this.#startAll('all servers restarted')
-    await run()
-    await run()
-  }
-
-  end(): void {
-    this.#connection.runtime.crash()
-  }
-
-  async #change(): Promise<void> {
+  async #change(connection: SimulatedConnection): Promise<void> {
+    const store = new Store(connection, jsonCodec())
     const stage = this.#stage
     const { random, history, marks } = stage
     const settings = { timeoutMs: Infinity }
@@ -96,64 +106,42 @@ export class Operator {
     if (kind === 'delete' && prefix !== dataPrefix) {
       marks.hit(`key of a ${life === lives[0] ? 'holder' : 'waiter'} deleted by the operator`)
     }
-    if (kind === 'delete') await this.#store.delete(life.key, settings)
-    else if (kind === 'delete all') await this.#store.delete({ prefix }, settings)
+    if (kind === 'delete') await store.delete(life.key, settings)
+    else if (kind === 'delete all') await store.delete({ prefix }, settings)
     else if (kind === 'compact') {
       const revision = history.changes.at(-1)?.revision ?? 1
-      await this.#connection.propose({ kind: 'compact', revision }, settings)
+      await connection.propose({ kind: 'compact', revision }, settings)
     } else if (life.leaseId !== 0n) {
       const { leaseId } = life
-      await this.#connection.propose({ kind: 'revokeLease', leaseId, term: null }, settings)
+      await connection.propose({ kind: 'revokeLease', leaseId, term: null }, settings)
     }
-  }
-
-  /** Returns the latest snapshot of a running server; null if there is none. */
-  #backup(): Backup | null {
-    const snapshots = this.#stage.servers.find((server) => server.snapshots?.latest)?.snapshots
-    return snapshots == null ? null : latestOf(snapshots)
-  }
-
-  async #stopAll(): Promise<void> {
-    const stage = this.#stage
-    const { servers } = stage
-    stage.servers = []
-    for (const server of servers) server.crash(stage.random.pick(['kill', 'power']))
-    await stage.sleep(stage.drawMs(200, 2000))
-    stage.servers = servers
-  }
-
-  #startAll(what: 'all servers restarted' | 'backup restored' | typeof recovered): void {
-    const { world, marks, history } = this.#stage
-    this.#stage.tell(what)
-    marks.hit(what)
-    if (what !== 'all servers restarted') world.forgetCluster()
-    history.awaitsOldData = what !== 'all servers restarted'
-    for (const server of this.#stage.servers) server.start()
   }
 
   async #restore({ lastIndex, lastTerm, content }: Backup): Promise<void> {
     const backup = { lastIndex, lastTerm, isStore: true, digest: Buffer.alloc(32) }
     const found = { ...backup, content: () => content }
     const { incarnation, write } = restorationOf(found, null, this.#dateMs)
-    for (const server of this.#stage.servers) {
-      server.wipe()
-      server.writeRecord(await withLog(server.openLog(incarnation), (log) => write(log)))
+    for (const server of this.#stage.world.servers) {
+      const tools = this.#toolsOf(server)
+      server.disk.wipe()
+      tools.writeRecord(await withLog(tools.openLog(incarnation), (log) => write(log)))
     }
-    this.#startAll('backup restored')
   }
 
   /** Only one directory is left. It may lack committed entries, and have uncommitted ones. */
-  async #recover(): Promise<void> {
-    const server = this.#stage.random.pick(this.#stage.servers)
-    const old = await withLog(server.openLog(), async (log, { entries, currentTerm }) => {
+  async #recover(server: WorldServer): Promise<void> {
+    const tools = this.#toolsOf(server)
+    const old = await withLog(tools.openLog(), async (log, { entries, currentTerm }) => {
       return { snapshot: latestOf(log.snapshots), entries, isStore: true, term: currentTerm + 1 }
     })
-    server.wipe()
+    server.disk.wipe()
     const cluster = { serverId: server.id, address: server.address, bumpRevision: null }
-    await withLog(server.openLog(), (log) => writeRecoveredState(log, old, cluster, this.#dateMs))
-    server.writeRecord({ clusterId: 'recovered', founders: null })
-    this.#stage.servers = [server]
-    this.#startAll(recovered)
+    await withLog(tools.openLog(), (log) => writeRecoveredState(log, old, cluster, this.#dateMs))
+    tools.writeRecord({ clusterId: 'recovered', founders: null })
+  }
+
+  #toolsOf(server: WorldServer): DirectoryTools {
+    return new DirectoryTools(server, this.#stage.random, this.#stage.options.segmentBytes)
   }
 
   get #dateMs(): number {
@@ -170,8 +158,6 @@ async function withLog<Result>(
   await new Promise((resolve) => log.close(resolve))
   return result
 }
-
-const recovered = 'cluster recovered from one directory'
 
 function latestOf(snapshots: SnapshotStore): Backup | null {
   if (snapshots.latest === null) return null

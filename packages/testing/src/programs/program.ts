@@ -1,14 +1,24 @@
 /** The programs of a run: what they do with their store, and what they report to the checkers. */
-import { KontikiError } from 'kontiki/internal/client'
+
 import type { Milliseconds } from 'kontiki/internal/raft'
 import { jsonCodec } from 'kontiki/internal/state-machine'
-import type { HeldLock, StoreConnection } from 'kontiki/internal/store-api'
-import { Store, StoreError } from 'kontiki/internal/store-api'
-import type { SimulatedProgram } from '../simulated-program.ts'
+import type {
+  HeldLock,
+  LinkedConnection,
+  RunningStore,
+  StoreConnection,
+  WithMachines,
+} from 'kontiki/internal/store-api'
+import { MemberStore, Store, StoreError } from 'kontiki/internal/store-api'
+import type { ProcessRuntime } from '../simulated-program.ts'
+import { Bank } from './bank.ts'
 import { Holders, ttlSeconds } from './holders.ts'
 import { Intervals, intervalSeconds, taskName } from './intervals.ts'
 import { Keys } from './keys.ts'
-import type { ActivityName, Stage } from './stage.ts'
+import { type Guests, guestsOf } from './members.ts'
+import type { ActivityName } from './options.ts'
+import { ignoreOutage } from './outages.ts'
+import type { Stage } from './stage.ts'
 import { dataPrefix, stateText, WatchCheck } from './watches.ts'
 
 export const lockName = 'lock'
@@ -21,6 +31,9 @@ export class Checks {
   readonly holders: Holders
   readonly intervals: Intervals
   readonly keys: Keys
+  readonly bank: Bank
+  /** The results of the state machine in memory. */
+  readonly counts: Set<number> = new Set()
   /** Each state that the watched keys have had. */
   readonly states: Set<string> = new Set([stateText([])])
 
@@ -28,26 +41,19 @@ export class Checks {
     const { history } = stage
     this.holders = new Holders(stage)
     this.intervals = new Intervals(stage, this.holders)
+    this.bank = new Bank(stage)
     this.keys = new Keys(stage)
     history.onState = () => this.states.add(stateText(history.existing(dataPrefix)))
   }
 }
 
-/** Whether an operation may fail with this error during an outage, or after a close. */
-export function isOutage(error: unknown): boolean {
-  if (error instanceof StoreError) return ['leaseNotFound', 'compacted'].includes(error.code)
-  if (!(error instanceof KontikiError)) return false
-  return ['TIMEOUT', 'ABORTED', 'CLOSED', 'SESSION_EXPIRED', 'UNREACHABLE'].includes(error.code)
-}
-
 export class Program {
   readonly name: string
-  readonly runtime: SimulatedProgram
+  readonly runtime: ProcessRuntime
   /** Called once, when the program sends its next request. */
   ambush: (() => void) | null = null
   /** Called at moments at which a fault is rare by chance, and hard to handle. */
   onMoment: (moment: 'records an interval' | 'is inside a revision') => void = () => {}
-  isClosing = false
   /** The open watch. */
   watch: WatchCheck | null = null
   /** The last report of `observe`, and the token in that of the election. Null: it has none. */
@@ -55,22 +61,35 @@ export class Program {
   observedLeader: number | null = null
   readonly #stage: Stage
   readonly #checks: Checks
-  readonly #store: Store
+  readonly #store: Store & WithMachines<Guests>
+  readonly #connection: StoreConnection
   /** The changes that were acknowledged before the program started, or to the program itself. */
   #acknowledged: number
 
   constructor(
     stage: Stage,
     checks: Checks,
-    connection: StoreConnection,
-    runtime: SimulatedProgram,
+    connection: StoreConnection | RunningStore | LinkedConnection,
+    version: number = 1,
   ) {
-    this.name = connection.name
+    const runtime = connection.runtime as ProcessRuntime
+    const member = 'server' in connection ? connection : undefined
+    const store = member ? new MemberStore(member, jsonCodec()) : new Store(connection, jsonCodec())
+    const { timeoutMs } = stage.options.client
+    connection.timeoutMs = timeoutMs
+    this.name = runtime.process.host
+    this.#connection = connection
     this.runtime = runtime
     this.#stage = stage
     this.#checks = checks
     this.#acknowledged = stage.history.acknowledged
-    this.#store = new Store(connection, jsonCodec())
+    this.#store = runtime.addMachines(
+      store,
+      connection.bytes,
+      guestsOf(stage, version),
+      timeoutMs,
+      member,
+    )
     runtime.onRequest = (command) => {
       if (command !== null && checks.intervals.sent(runtime, command)) {
         this.onMoment('records an interval')
@@ -82,11 +101,13 @@ export class Program {
   }
 
   get isRunning(): boolean {
-    return !this.isClosing && !this.runtime.process.isGone
+    return !this.#connection.closed.aborted && !this.runtime.process.isGone
   }
 
-  start(activities: readonly ActivityName[]): void {
-    const { random } = this.#stage
+  /** Starts each activity of the run with this chance. */
+  start(chance: number): void {
+    const { random, options } = this.#stage
+    const activities = options.activities.filter(() => random.chance(chance))
     const tasks: Record<ActivityName, readonly (() => Promise<void>)[]> = {
       lock: [() => this.#lock()],
       election: [
@@ -98,15 +119,21 @@ export class Program {
       watch: [() => this.#watch(), () => this.#write()],
       observe: [() => this.#observe(), () => this.#write()],
       keys: [() => this.#count(), () => this.#count(), () => this.#useExpiring()],
+      machine: [() => this.#useMachine()],
+      bank: [() => this.#checks.bank.use(this.#store.machines.bank, (ms) => this.#work(ms))],
     }
     for (const task of activities.flatMap((name) => tasks[name])) {
       this.#stage.spawn(this.#repeat(task))
     }
   }
 
+  /** Resolves when the cluster has answered a command of this program. */
+  probe(): Promise<void> {
+    return this.#store.retry(() => this.#count())
+  }
+
   async close(): Promise<void> {
     this.#stage.tell(`${this.name} closes its store`)
-    this.isClosing = true
     this.#checks.intervals.ended(this.runtime)
     const closed = this.#checks.holders.closing(this.runtime)
     await this.#store.close()
@@ -115,11 +142,7 @@ export class Program {
 
   async #repeat(task: () => Promise<void>): Promise<void> {
     while (this.isRunning) {
-      try {
-        await task()
-      } catch (error) {
-        if (!isOutage(error)) throw error
-      }
+      await task().catch(ignoreOutage)
       await this.#work(this.#stage.drawMs(10, 1200))
     }
   }
@@ -172,6 +195,13 @@ export class Program {
 
   #count(): Promise<void> {
     return this.#checks.keys.count(this.#store, this.#stage.random.pick(['increment', 'update']))
+  }
+
+  async #useMachine(): Promise<void> {
+    const { counts } = this.#checks
+    const count = await this.#store.machines.ledger.commands.add()
+    if (counts.has(count)) this.#stage.fail('exactly once', `two commands have returned ${count}`)
+    counts.add(count)
   }
 
   async #useExpiring(): Promise<void> {
@@ -252,7 +282,7 @@ export class Program {
     const recent = random.chance(0.3) ? history.changes.at(-random.integer(1, 8)) : undefined
     const from = recent === undefined ? {} : { fromRevision: recent.revision }
     // A member's server can be behind the answers that other programs have received.
-    const isMember = stage.world.server(this.name) !== null
+    const isMember = stage.world.server(this.name) !== undefined
     const acknowledged = isMember ? this.#acknowledged : history.acknowledged
     const check = new WatchCheck(stage, this.name, acknowledged, recent?.revision)
     stage.tell(`${this.name} watches from ${recent?.revision ?? 'now'}`)

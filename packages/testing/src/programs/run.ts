@@ -1,38 +1,86 @@
 /**
- * Adds a run of programs to a seed. For the time of the safety phase, programs use the store while
- * they and the servers fail. Then all faults end, and the programs must get what they wait for.
+ * Adds a run of programs to a seed. It is a run of hosts whose workloads use promises, so the real
+ * event loop gets a turn after each simulated event.
  */
-import { type Broken, type Overrides, type RunResult, runSeed } from '../sim/index.ts'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { openDriver } from '@kontiki/sqlite/internal'
+import { Random } from 'kontiki/internal/base/random.js'
+import {
+  Damage,
+  type Deployment,
+  DiscoveryChecks,
+  faultNamed,
+  faultNames,
+  HostWorld,
+  Operator,
+  type Overrides,
+  Platform,
+  RollingDeploy,
+  type RunResult,
+  runSeed,
+  SelfRepair,
+  Upgrade,
+  type Workload,
+} from '../sim/index.ts'
+import { isUsingFiles } from '../simulated-time.ts'
+import { AccessControl } from './access.ts'
+import { Databases } from './databases.ts'
 import { Fleet } from './fleet.ts'
-import { Operator } from './operator.ts'
-import { electionName, lockName } from './program.ts'
+import { Members } from './members.ts'
+import { Interventions } from './operator.ts'
+import { drawOptions, type ProgramOptions } from './options.ts'
+import { Checks } from './program.ts'
 import { checkSharedState } from './shared-state.ts'
 import { Stage } from './stage.ts'
-import { dataPrefix, stateText } from './watches.ts'
+import { SharedMembers } from './workers.ts'
 
 const programsEverySeeds = 3
-
-/** Time between two checks, at a pace of 1. */
-const checkEveryMs = 50
-
-/** Longer than the leases of all keys that can be left behind, and the silence of a connection. */
-const settleMsMax = 60_000
 
 /** Like `runSeed`, and with a run of programs for some seeds. */
 export async function runWithPrograms(...given: Parameters<typeof runSeed>): Promise<RunResult> {
   const [seed, overrides] = given
   const result = runSeed(...given)
   if (result.failure !== null || !hasPrograms(seed, overrides)) return result
-  const stage = new Stage(seed, overrides, result.marks)
-  await play(stage)
-  if (stage.failure === null) await checkSharedState(stage, seed)
-  const { failure, told, world } = stage
+  const options = programOptions(seed, overrides)
+  let stage!: Stage
+  const world = new HostWorld({
+    ...{ options, faultNamed, marks: result.marks, random: new Random(`programs ${seed}`) },
+    createWorkloads: (created) => {
+      stage = new Stage(created, options)
+      return createWorkloads(stage)
+    },
+  })
+  world.tell(`options: ${JSON.stringify(options)}`)
+  await play(world)
+  if (!world.isOver && options.hasUpgrade) await checkSharedState(stage, seed)
+  const programs = { failure: world.failure, told: [...world.told] }
+  await world.workloads.find((workload) => workload instanceof Databases)?.close()
+  const faults = faultNames.map((kind) => [
+    kind,
+    (result.faults[kind] ?? 0) + world.nemesis.count(kind),
+  ])
   return {
     ...result,
-    failure,
+    failure: programs.failure,
     clusterMs: result.clusterMs + world.now,
     events: result.events + world.events,
-    programs: { failure, told },
+    faults: Object.fromEntries(faults),
+    programs,
+  }
+}
+
+/** Returns the options of a seed's run of programs. */
+export function programOptions(seed: number, overrides: Overrides): ProgramOptions {
+  return drawOptions(new Random(`options of programs ${seed}`), overrides, missingDriver() === null)
+}
+
+/** Returns the reason for which the runs leave SQL out; null if SQLite has a driver. */
+export function missingDriver(): string | null {
+  try {
+    openDriver(':memory:').close()
+    return null
+  } catch (error) {
+    return (error as Error).message.split('\n')[0] ?? ''
   }
 }
 
@@ -43,74 +91,42 @@ function hasPrograms(seed: number, overrides: Overrides): boolean {
   return isPlain && members !== true && discovery !== true && seed % programsEverySeeds === 0
 }
 
-async function play(stage: Stage): Promise<void> {
-  const fleet = new Fleet(stage)
-  const operator = new Operator(stage)
-  const check = (): void => {
-    fleet.checks.holders.check()
-    stage.world.later(checkEveryMs * stage.options.pace, check)
-  }
-  check()
-  stage.spawn(fleet.disturb())
-  stage.spawn(operator.intervene())
-  const script = async (): Promise<void> => {
-    await operator.runServers()
-    stage.isSettling = true
-    stage.tell('all faults end')
-    fleet.repair()
-    await settle(stage, fleet)
-  }
-  stage.time.begin()
-  await Promise.race([script(), stage.failed])
-  stage.world.onStart = () => {}
-  const toldCount = stage.told.length
-  fleet.end()
-  operator.end()
-  stage.time.end()
-  stage.told.length = toldCount
+function createWorkloads(stage: Stage): [Deployment, ...Workload[]] {
+  const { world, options } = stage
+  const hasDiscovery = options.kind === 'discovery'
+  const checks = new Checks(stage)
+  const members = new Members(stage)
+  const workers = new SharedMembers(stage, checks, members)
+  const rows: [boolean, Workload][] = [
+    [hasDiscovery, new Damage(world)],
+    // The waits of a repair do not grow with the pace.
+    [options.pace === 1, new SelfRepair(world)],
+    [hasDiscovery, new DiscoveryChecks(world)],
+    [options.hasUpgrade, new Upgrade(world)],
+    [true, members],
+    [options.activities.includes('bank'), new Databases(stage)],
+    [true, workers],
+    [hasDiscovery, new RollingDeploy(world)],
+    [options.hasAccessControl, new AccessControl(stage, members)],
+    [true, new Interventions(stage)],
+    [true, new Fleet(stage, checks, members, workers)],
+    [options.activities.includes('bank'), checks.bank],
+  ]
+  const deployment = hasDiscovery ? new Platform(world) : new Operator(world)
+  return [deployment, ...rows.filter(([isUsed]) => isUsed).map(([, workload]) => workload)]
 }
 
-async function settle(stage: Stage, fleet: Fleet): Promise<void> {
-  const { pace } = stage.options
-  const sinceMs = stage.now
-  for (;;) {
-    await stage.sleep(checkEveryMs * pace)
-    const open = outstanding(stage, fleet, sinceMs)
-    if (open === null) return
-    if (stage.now > sinceMs + settleMsMax * pace) return stage.fail(...open)
+async function play(world: HostWorld): Promise<void> {
+  const script = world.script()
+  let hasEnded = false
+  const resume = (): void => {
+    const next = script.next()
+    if (next.done === true) hasEnded = true
+    else world.at(next.value, resume)
   }
-}
-
-/** Returns something that must still happen after the faults have ended; null if there is none. */
-function outstanding(stage: Stage, fleet: Fleet, sinceMs: number): [Broken, string] | null {
-  const { history, options } = stage
-  const { holders, intervals, keys } = fleet.checks
-  for (const name of [lockName, electionName] as const) {
-    if (!options.activities.includes(name) || holders.wasAcquiredSince(name, sinceMs)) continue
-    return ['liveness', `no program has acquired ${name} after the faults`]
+  world.later(0, resume)
+  while (!hasEnded && !world.isOver) {
+    if (!isUsingFiles()) world.guard(() => world.step())
+    await nextTurn()
   }
-  if (options.activities.includes('every')) {
-    if (!intervals.hasRunSince(sinceMs)) return ['liveness', 'no interval has run after the faults']
-    const missing = intervals.missing()
-    if (missing !== null) {
-      return ['one run in each interval', `the interval of ${missing} ms has no run and no error`]
-    }
-  }
-  if (keys.left !== undefined) return ['leases last', `${keys.left} has never expired`]
-  const state = stateText(history.existing(dataPrefix))
-  const leader = history.existing(`${electionName}/`)[0]?.createRevision ?? 0
-  for (const { name, watch, observed, observedLeader } of fleet.running) {
-    const missing = watch?.missing
-    if (missing !== undefined) {
-      const change = `${missing.key} of revision ${missing.revision}`
-      return ['watches are complete', `a watch of ${name} has never reported ${change}`]
-    }
-    if ((observed ?? state) !== state) {
-      return ['observe reports the state', `${name} has last observed ${observed}, not ${state}`]
-    }
-    if ((observedLeader ?? leader) !== leader) {
-      return ['observe reports the state', `${name} has not observed the leader ${leader}`]
-    }
-  }
-  return null
 }

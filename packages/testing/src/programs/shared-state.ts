@@ -55,13 +55,13 @@ const commandCount = 40
 
 export async function checkSharedState(stage: Stage, seed: number): Promise<void> {
   const { random, options, marks } = stage
-  const cluster = openCluster(options.servers, {
+  const cluster = openCluster(options.size, {
     machine: bank,
     seed,
     snapshots: { logEntriesMax: 8 },
     raft: { trailingEntriesMax: 2 },
     trace: (line) => {
-      stage.told.push(`defineMachine, ${line}`)
+      stage.world.told.push(`defineMachine, ${line}`)
       if (line.includes('restores a snapshot')) marks.hit('state with shared objects restored')
     },
   })

@@ -24,7 +24,6 @@ import { RollingDeploy } from './workloads/rolling-deploy.ts'
 import { StoreClients } from './workloads/store.ts'
 import { Stranger } from './workloads/stranger.ts'
 import { Upgrade } from './workloads/upgrade.ts'
-import { SharedMembers } from './workloads/workers.ts'
 import type { FaultKind, HostRunKind } from './world/options.ts'
 
 export function createHostWorld(
@@ -49,7 +48,6 @@ function createWorkloads(world: HostWorld): [Deployment, ...Workload[]] {
     [kind === 'discovery', CopiedDirectories],
     [hasStore, StoreClients],
     [hasUpgrade, Upgrade],
-    [kind === 'discovery', SharedMembers],
     [hasLedger, Ledger],
     [kind === 'discovery', Resize],
     [kind === 'discovery', RollingDeploy],
@@ -96,7 +94,7 @@ const choices = {
   },
 } as const
 
-function drawHostOptions(
+export function drawHostOptions(
   random: Random,
   kind: HostRunKind,
   overrides: Pick<Overrides, 'servers' | 'faults'>,
@@ -114,6 +112,8 @@ function drawHostOptions(
     size,
     servers: size + spares,
     safetyMs: from.safetyMs,
+    pace: 1,
+    calmMs: 0,
     hasStore,
     hasLedger,
     hasUpgrade: hasLedger && (kind === 'discovery' || random.chance(0.5)),

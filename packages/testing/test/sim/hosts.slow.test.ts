@@ -9,7 +9,6 @@ const usual = { foreign: null, safetyMs: 100, faults: null }
 const together: readonly Mark[] = [
   'voter replaced by its leader',
   'all instances replaced in a deploy',
-  'worker took over a member',
   'history of the store checked on hosts',
   'results on disk replayed',
   'new version activated after a rolling upgrade',
@@ -17,7 +16,7 @@ const together: readonly Mark[] = [
 ]
 
 test.each([null, 5])(
-  'one seed has discovery, workers, a store, state on disk and an upgrade (servers: %s)',
+  'one seed has discovery, a store, state on disk and an upgrade (servers: %s)',
   (servers) => {
     let missed = together
     for (let seed = 7; seed < 600 && missed.length > 0; seed += 20) {

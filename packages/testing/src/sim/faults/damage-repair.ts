@@ -70,7 +70,10 @@ export class SelfRepair implements Workload {
     const isRestarted = server.isUp && this.#random.chance(0.5)
     if (isRestarted) server.crash('kill')
     const ledger = this.#world.workload(Ledger)
-    if (ledger !== undefined && how === 'lost' && this.#random.chance(0.6)) {
+    const database = this.#world.workloads.find(({ damageDatabase }) => damageDatabase)
+    if (database?.damageDatabase !== undefined && this.#random.chance(0.6)) {
+      this.#world.nemesis.note(fault, server.place, database.damageDatabase(server, how))
+    } else if (ledger !== undefined && how === 'lost' && this.#random.chance(0.6)) {
       ledger.loseFiles(server)
       this.#world.nemesis.note(fault, server.place, 'the files of its ledger are lost')
     } else {

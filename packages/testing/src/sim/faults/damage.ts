@@ -3,7 +3,6 @@ import type { Random } from 'kontiki/internal/base/random.js'
 import type { WorldServer } from '../hosts/server.ts'
 import type { Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
-import { Ledger } from '../workloads/ledger.ts'
 import { SelfRepair } from './damage-repair.ts'
 
 export class Damage implements Workload {
@@ -32,7 +31,7 @@ export class Damage implements Workload {
   empty(server: WorldServer | null = this.victim): void {
     if (server === null) return
     this.#world.nemesis.note('emptiedDisks', server.place, 'loses its data directory')
-    this.#world.workload(Ledger)?.loseFiles(server)
+    for (const workload of this.#world.workloads) workload.loseFiles?.(server)
     server.empty()
     this.#world.deployment.emptied(server, this.#random)
   }

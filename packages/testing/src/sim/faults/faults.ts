@@ -12,13 +12,13 @@ import type { SimDisk } from '../disk/disk.ts'
 import type { Fault } from '../hosts/nemesis.ts'
 import { bothWays, bridge, fewLinks, oneWay, places } from '../network/topology.ts'
 import { Operator } from '../workloads/operator.ts'
-import { workerFaults } from '../workloads/workers.ts'
 import type { SimServer } from '../world/machine.ts'
 import type { Nemesis, RaftNemesis, Struck } from '../world/nemesis.ts'
 import type { FaultKind } from '../world/options.ts'
 import { Damage } from './damage.ts'
 import { repairFaults, SelfRepair } from './damage-repair.ts'
 import { changeMembers, emptyDirectory, transferLeadership } from './membership.ts'
+import { workerFaults } from './workers.ts'
 
 type WithDisk = Struck & { readonly disk: SimDisk }
 

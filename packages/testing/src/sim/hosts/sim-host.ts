@@ -7,6 +7,7 @@ import { crc32 } from 'kontiki/internal/base/crc32.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import { Host, type HostParts } from 'kontiki/internal/host'
 import { type DataPlan, type MemberData, openData } from 'kontiki/internal/member'
+import type { ServerListener } from 'kontiki/internal/ports'
 import type { Milliseconds, RaftState, ServerId } from 'kontiki/internal/raft'
 import { type CrashKind, type DiskOptions, SimDisk } from '../disk/disk.ts'
 import { DiskSession } from '../disk/session.ts'
@@ -53,6 +54,8 @@ export abstract class SimHost {
   running: RunningHost | null = null
   /** The number of starts, including failed ones. */
   lives = 0
+  /** Additional delay of the messages from other servers. */
+  lagMs: Milliseconds = 0
   readonly #world: HostSimulation
   readonly #random: Random
   readonly #clockDriftMax: number
@@ -120,7 +123,7 @@ export abstract class SimHost {
     }
     this.running = running
     const { host } = running
-    const listener = world.lines.listener(this.name, host.acceptServer, host.acceptClient)
+    const listener = world.lines.listener(this.name, this.#lagging(running), host.acceptClient)
     world.connections.listen(this.address, process, listener)
     world.tell(`${this.name} starts at ${host.address}`)
     host.start()
@@ -173,6 +176,18 @@ export abstract class SimHost {
       checksum: crc32,
       failed: (error) => this.running?.host.fail(error),
     })
+  }
+
+  #lagging({ host, process }: RunningHost): ServerListener {
+    return (connection, hello) => {
+      const decision = host.acceptServer(connection, hello)
+      if ('code' in decision) return decision
+      const frame = (bytes: Uint8Array): void => {
+        if (this.lagMs === 0) decision.handlers.frame(bytes)
+        else process.after(this.lagMs, () => decision.handlers.frame(bytes))
+      }
+      return { ...decision, handlers: { ...decision.handlers, frame } }
+    }
   }
 
   #withDefaults(given: GivenParts, process: ClusterProcess, random: Random): HostParts {

@@ -4,6 +4,7 @@ import type { HostPlan } from 'kontiki/internal/host'
 import type { Message, Milliseconds } from 'kontiki/internal/raft'
 import type { CrashKind } from '../disk/disk.ts'
 import type { ClusterProcess } from '../time/process.ts'
+import type { FileDamage } from './damage-files.ts'
 import type { WorldServer } from './server.ts'
 import type { GivenParts } from './sim-host.ts'
 
@@ -43,6 +44,17 @@ export interface Workload {
   afterTurn?(server: WorldServer): void
   /** Called for each message of Raft between two servers. */
   sent?(message: Message): void
+
+  // The faults that only some workloads can cause.
+
+  /** Ends only the process that runs the member, so that a worker takes over. */
+  takeOver?(server: WorldServer): void
+  /** Sends SIGTERM to all processes of a server. */
+  stopWorkers?(server: WorldServer): void
+  /** Deletes the files of a server's state machine on disk. */
+  loseFiles?(server: WorldServer): void
+  /** Damages a file of a server's database, and describes the damage. */
+  damageDatabase?(server: WorldServer, how: FileDamage): string
 }
 
 /** The workload that starts the servers: an operator, or a platform with discovery. */

@@ -9,6 +9,7 @@ import {
   type ClientOptions,
   channelsOver,
   clientOptions,
+  withPassword,
 } from 'kontiki/internal/client'
 import { type Milliseconds, makeConfiguration, type ServerId } from 'kontiki/internal/raft'
 import { decodeDatagram } from 'kontiki/internal/wire'
@@ -29,7 +30,7 @@ import type { Deployment, Script, Workload } from './workload.ts'
 /** The time limit for each goal of a run, such as the recovery. */
 const goalTimeoutMs: Milliseconds = 60_000
 
-const linesMax = 500
+const linesMax = 5000
 
 interface HostWorldParts {
   readonly options: HostOptions
@@ -125,6 +126,7 @@ export class HostWorld extends CheckedSimulation {
     }
     yield* this.deployment.found() ?? []
     each('begin')
+    if (this.options.calmMs > 0) yield* this.wait(this.options.calmMs)
     this.nemesis.begin()
     yield* this.wait(this.options.safetyMs)
     this.#heal()
@@ -140,7 +142,7 @@ export class HostWorld extends CheckedSimulation {
 
   /** Waits until `pending` returns null. If that takes too long, the run fails with its text. */
   *waitUntil(pending: () => string | null, everyMs: Milliseconds = 20): Script {
-    const deadline = this.now + goalTimeoutMs
+    const deadline = this.now + goalTimeoutMs * this.options.pace
     for (let goal = pending(); goal !== null; goal = pending()) {
       if (this.now > deadline) this.fail('liveness', `${goal}: ${this.#summary()}`)
       yield* this.wait(everyMs)
@@ -203,10 +205,15 @@ export class HostWorld extends CheckedSimulation {
   }
 
   /** Creates a client in a process of its own. It always has the addresses of running servers. */
-  createClient(name: string, options: Partial<ClientOptions> = {}): ClientCore {
-    const process = new ClusterProcess(this, name, 1)
+  createClient(
+    name: string,
+    options: Partial<ClientOptions> = {},
+    process: ClusterProcess = new ClusterProcess(this, name, 1),
+    login?: Parameters<typeof withPassword>[1],
+  ): ClientCore {
+    const channels = channelsOver(this.dialerWithPings(process))
     const client = new ClientCore({
-      openChannel: channelsOver(this.dialerWithPings(process)),
+      openChannel: login === undefined ? channels : withPassword(channels, login),
       clock: process,
       random: this.random.fork(name),
       servers: [{ address: 'nowhere:1' }],

@@ -16,11 +16,11 @@ import type { GivenServiceOptions, GivenSnapshotOptions } from 'kontiki/internal
 import { type ByteMachine, type Runner, runnerOf } from 'kontiki/internal/state-machine'
 import type { CrashKind } from '../disk/disk.ts'
 import type { HostSimulation } from '../hosts/sim-host.ts'
-import type { ServerLines } from '../network/server-lines.ts'
+import { ServerLines } from '../network/server-lines.ts'
 import { ClusterProcess } from '../time/process.ts'
 import { Simulation } from '../time/simulation.ts'
 import { Agreement, Examiner } from './examiner.ts'
-import { LaggingLines, TestConnections } from './test-network.ts'
+import { TestConnections } from './test-network.ts'
 import { TestServer } from './test-server.ts'
 
 export { RandomFaults as Unrest } from './random-faults.ts'
@@ -87,7 +87,7 @@ export class TestCluster extends Simulation implements HostSimulation {
     const addresses = new Map(ids.map((id) => [id, `${id}:1`]))
     this.configuration = makeConfiguration(ids, null, [], addresses)
     this.connections = this.#makeConnections(isLossy)
-    this.lines = new LaggingLines(this.connections, (id) => this.server(id) as TestServer)
+    this.lines = new ServerLines(this.connections, () => {})
     this.#agreement = new Agreement((problem) => this.problem(problem))
     this.servers = ids.map((id) => new TestServer(this, id, this.random.fork(id)))
     this.client = this.makeClient(this.makeProcess(clientHost))

@@ -1,9 +1,6 @@
-/** The connections of a test cluster: clients detect dead servers, and servers can lag. */
-import type { Dialer, Listener, ServerListener } from 'kontiki/internal/ports'
-import type { ServerId } from 'kontiki/internal/raft'
+/** The connections of a test cluster, whose clients detect dead servers. */
+import type { Dialer } from 'kontiki/internal/ports'
 import { SimConnections, type SimProcess } from '../network/connections.ts'
-import { ServerLines } from '../network/server-lines.ts'
-import type { TestServer } from './test-server.ts'
 
 /** As for the TCP connections of a client. */
 const silenceMaxMs = 15_000
@@ -34,29 +31,5 @@ export class TestConnections extends SimConnections {
         return connection
       },
     }
-  }
-}
-
-/** Delays the messages that a server receives from the others by its `lagMs`. */
-export class LaggingLines extends ServerLines {
-  readonly #serverOf: (id: ServerId) => TestServer
-
-  constructor(connections: SimConnections, serverOf: (id: ServerId) => TestServer) {
-    super(connections, () => {})
-    this.#serverOf = serverOf
-  }
-
-  override listener(id: ServerId, accept: ServerListener, clients: Listener): Listener {
-    const server = this.#serverOf(id)
-    const lagging: ServerListener = (connection, hello) => {
-      const decision = accept(connection, hello)
-      if ('code' in decision) return decision
-      const frame = (bytes: Uint8Array): void => {
-        if (server.lagMs === 0) decision.handlers.frame(bytes)
-        else server.running?.process.after(server.lagMs, () => decision.handlers.frame(bytes))
-      }
-      return { ...decision, handlers: { ...decision.handlers, frame } }
-    }
-    return super.listener(id, lagging, clients)
   }
 }

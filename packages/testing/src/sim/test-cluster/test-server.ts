@@ -1,24 +1,21 @@
 /** A server of a test cluster: a simulated host whose state machine is examined. */
 import { assert } from 'kontiki/internal/base/assert.js'
-import { crc32 } from 'kontiki/internal/base/crc32.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { HostParts, HostPlan } from 'kontiki/internal/host'
 import type { SnapshotStore } from 'kontiki/internal/ports'
-import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
+import type { ServerId } from 'kontiki/internal/raft'
 import type { Replica } from 'kontiki/internal/replica'
 import { runnerOf } from 'kontiki/internal/state-machine'
 import {
   type ClusterRecord,
   type Founder,
   incarnationOfLog,
-  openSegmentedLog,
   type SegmentedLog,
-  writeClusterRecord,
 } from 'kontiki/internal/storage'
 import { requestBytesMax } from 'kontiki/internal/store-api'
 import type { CrashKind } from '../disk/disk.ts'
-import { DiskSession } from '../disk/session.ts'
 import { type GivenParts, SimHost } from '../hosts/sim-host.ts'
+import { DirectoryTools } from '../hosts/tools.ts'
 import type { ClusterProcess } from '../time/process.ts'
 import type { Examiner } from './examiner.ts'
 import type { TestCluster } from './test-cluster.ts'
@@ -43,25 +40,18 @@ const hostOptions = {
 /** Small segments, because tests have many small logs. */
 const segmentBytes = 256 * 1024
 
-function soon(callback: () => void): void {
-  void Promise.resolve().then(callback)
-}
-
 export class TestServer extends SimHost {
   /** Null while the server is down, or if it runs alone. */
   program: ServerProgram | null = null
-  /** Additional delay of the messages from other servers. */
-  lagMs: Milliseconds = 0
   readonly #world: TestCluster
-  readonly #random: Random
+  readonly #tools: DirectoryTools
   #examiner: Examiner | null = null
   #closeFiles: ((kind: CrashKind) => void) | undefined
-  #logId: SegmentedLog['logId'] | null = null
 
   constructor(world: TestCluster, id: ServerId, random: Random) {
     super(world, id, random, hostOptions)
     this.#world = world
-    this.#random = random.fork('tools')
+    this.#tools = new DirectoryTools(this, random.fork('tools'), segmentBytes)
   }
 
   /** Null while the server is down or has no cluster. */
@@ -102,19 +92,7 @@ export class TestServer extends SimHost {
 
   /** Opens or creates the log for a tool. Its writes take no simulated time. */
   openLog(incarnation?: number): SegmentedLog {
-    assert(!this.isUp, 'a server whose files a tool opens is down')
-    const log = openSegmentedLog(this.#toolSession(), {
-      identity: { serverId: this.id, servers: [] },
-      incarnation,
-      checksum: crc32,
-      random: this.#random,
-      soon,
-      segmentBytes,
-      reserveBytes: 0,
-      boundsTerms: this.#toolSession().list().includes('terms.json'),
-    })
-    this.#logId = log.logId
-    return log
+    return this.#tools.openLog(incarnation)
   }
 
   /** Creates an empty log, and returns the server as the founder of a cluster. */
@@ -127,8 +105,7 @@ export class TestServer extends SimHost {
 
   /** Stores the cluster to which the log of the last `openLog` belongs. */
   writeRecord(record: ClusterRecord): void {
-    assert(this.#logId !== null, 'a record is written after its log')
-    writeClusterRecord(this.#toolSession(), this.#logId, record, crc32)
+    this.#tools.writeRecord(record)
   }
 
   protected prepare(process: ClusterProcess, random: Random): GivenParts {
@@ -189,9 +166,5 @@ export class TestServer extends SimHost {
       // Only the members of a store send commands through the server's own client.
       client: { ...client, requestBytesMax },
     } satisfies HostPlan
-  }
-
-  #toolSession(): DiskSession {
-    return new DiskSession(this.disk, (_delayMs, callback) => soon(callback))
   }
 }

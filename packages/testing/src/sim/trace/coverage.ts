@@ -131,6 +131,12 @@ export const markNames = [
   'lost voter blocked an address through a moved member',
   // Programs that use the store.
   'lock acquired',
+  'request without permission refused',
+  'token accepted by another member',
+  'SQL transaction committed',
+  'SQL transaction repeated after a conflict',
+  'damaged database replaced',
+  'member repaired beside programs',
   'key of a holder deleted by the operator',
   'key of a waiter deleted by the operator',
   'holder was paused when its key ended',

@@ -19,6 +19,10 @@ export type Broken =
   /** The answer to a client does not match what happened to its proposal. */
   | 'promises are kept'
   | 'linearizability'
+  /** No order of the SQL transactions explains what they have read and written. */
+  | 'serializability'
+  /** A client read or wrote a key without the permission. */
+  | 'permissions hold'
   /** A client's command was applied twice, was lost, or got a wrong answer. */
   | 'exactly once'
   /** A watch missed or repeated a change, or reported a wrong one. */

@@ -6,44 +6,48 @@
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { HostPlan } from 'kontiki/internal/host'
 import { serversOf } from 'kontiki/internal/raft'
-import { Platform } from '../discovery/platform.ts'
-import type { CrashKind } from '../disk/disk.ts'
-import type { Fault } from '../hosts/nemesis.ts'
-import type { WorldServer } from '../hosts/server.ts'
-import type { RunningHost } from '../hosts/sim-host.ts'
-import type { Script, Workload } from '../hosts/workload.ts'
-import type { HostWorld } from '../hosts/world.ts'
-import { activeVersion } from './ledger.ts'
-import { SharedHost } from './workers-host.ts'
-
-export const workerFaults: readonly Fault[] = [
-  {
-    name: 'takeovers',
-    description: 'the process that runs a member ends, and another worker takes over',
-    everyMsOnHosts: { discovery: 4000 },
-    strikeHost: ({ world }, server) => world.workload(SharedMembers)?.takeOver(server),
-  },
-  {
-    name: 'workerStops',
-    description: 'all workers of an instance get SIGTERM together',
-    everyMsOnHosts: { discovery: 8000 },
-    strikeHost: ({ world }, server) => world.workload(SharedMembers)?.stopWorkers(server),
-  },
-]
+import {
+  activeVersion,
+  type CrashKind,
+  type HostWorld,
+  Platform,
+  type Script,
+  type Workload,
+  type WorldServer,
+} from '../sim/index.ts'
+import type { SimulatedMember } from '../simulated-member.ts'
+import type { Members } from './members.ts'
+import type { Checks, Program } from './program.ts'
+import { SharedHost } from './shared-host.ts'
+import type { Stage } from './stage.ts'
 
 export class SharedMembers implements Workload {
   readonly #world: HostWorld
+  readonly #members: Members
   readonly #random: Random
   readonly #hosts: Map<WorldServer, SharedHost>
   /** The members that had old workers when the upgrade began; null before the upgrade. */
   #reloaded: readonly SharedHost[] | null = null
 
-  constructor(world: HostWorld) {
+  constructor(stage: Stage, checks: Checks, members: Members) {
+    const { world, options } = stage
+    this.#members = members
     this.#world = world
     this.#random = world.random.fork('workers')
-    const chance = this.#random.pick([0, 0.5, 1])
-    const shared = world.servers.filter(() => this.#random.chance(chance))
-    this.#hosts = new Map(shared.map((one) => [one, new SharedHost(world, one, this.#random)]))
+    const shared = world.servers.filter(() => this.#random.chance(options.workersChance))
+    this.#hosts = new Map(
+      shared.map((one) => [one, new SharedHost(stage, checks, one, this.#random)]),
+    )
+  }
+
+  get programs(): Program[] {
+    const workers = [...this.#hosts.values()].flatMap((host) => [...host.workers])
+    return workers.flatMap(({ program }) => program ?? [])
+  }
+
+  /** Whether a worker has started the member of this server. */
+  isTakenOver(server: WorldServer): boolean {
+    return this.#hosts.get(server)?.holder != null
   }
 
   plan(server: WorldServer, plan: HostPlan): HostPlan {
@@ -55,7 +59,7 @@ export class SharedMembers implements Workload {
   started(server: WorldServer): void {
     const host = this.#hosts.get(server)
     if (host === undefined) return
-    host.started(server.running as RunningHost)
+    host.started(this.#members.running.get(server) as SimulatedMember)
     this.#world.later(this.#random.between(0, 500), () => {
       while (server.isActive && !host.isStopping && host.workers.size < 2) this.#addWorker(host)
     })
@@ -79,10 +83,8 @@ export class SharedMembers implements Workload {
   pending(): string | null {
     for (const { server, workers, isStopping } of this.#hosts.values()) {
       if (isStopping) return `the workers of ${server.id} do not finish closing`
-      const waits = [...workers].some(
-        ({ answeredFrom }) => answeredFrom < this.#world.recoveringSince,
-      )
-      if (waits) return `a worker of ${server.id} gets no answer`
+      const waits = [...workers].some(({ program }) => program === null)
+      if (waits) return `a worker of ${server.id} finds no member`
     }
     return null
   }
@@ -90,7 +92,8 @@ export class SharedMembers implements Workload {
   /** Scales up and down again. A learner must have the seat when the last worker has ended. */
   *afterRecovery(): Script {
     const world = this.#world
-    const platform = world.workload(Platform) as Platform
+    const platform = world.workload(Platform)
+    if (platform === undefined) return
     const voters = () => world.checkers?.committedConfiguration().voters ?? []
     const host = [...this.#hosts.values()].find((one) => {
       return one.isShared && voters().includes(one.server.id)

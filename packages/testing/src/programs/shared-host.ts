@@ -3,16 +3,13 @@
  * another workload ends that process, the whole host goes down, with all workers.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
-import { type HostLink, Workers } from 'kontiki/internal/link'
+import { type Sharing, Workers } from 'kontiki/internal/link'
 import type { Milliseconds } from 'kontiki/internal/raft'
-import type { Features } from 'kontiki/internal/state-machine'
-import type { CrashKind } from '../disk/disk.ts'
-import type { WorldServer } from '../hosts/server.ts'
-import type { RunningHost } from '../hosts/sim-host.ts'
-import type { HostWorld } from '../hosts/world.ts'
-import { laterIn, SimWorker, socketOf } from './workers-process.ts'
-
-const identity = { settings: {}, secrets: [], process: '' }
+import type { CrashKind, HostWorld, WorldServer } from '../sim/index.ts'
+import type { SimulatedMember } from '../simulated-member.ts'
+import type { Checks } from './program.ts'
+import type { Stage } from './stage.ts'
+import { identity, SimWorker, type Socket } from './worker.ts'
 
 export class SharedHost {
   readonly server: WorldServer
@@ -22,10 +19,14 @@ export class SharedHost {
   holder: SimWorker | null = null
   readonly #world: HostWorld
   readonly #random: Random
-  #served!: Workers
-  #link!: HostLink
-  #known!: Features
-  #expected: Features | null = null
+  readonly #stage: Stage
+  readonly #checks: Checks
+  #served: Workers | null = null
+  #socket!: Socket
+  #sharing: Sharing = { identity }
+  /** Passes the member to the worker that takes over. */
+  #opened: (member: SimulatedMember) => void = () => {}
+  #added = 0
   /** Whether the holder ends alone, so that the workers remain. */
   #endsAlone = false
   /** Whether this workload has ended a holder, so that no other one will restart the server. */
@@ -35,15 +36,17 @@ export class SharedHost {
   /** Called when all processes have ended after `stopAll`; null at other times. */
   #stopped: (() => void) | null = null
 
-  constructor(world: HostWorld, server: WorldServer, random: Random) {
-    this.#world = world
+  constructor(stage: Stage, checks: Checks, server: WorldServer, random: Random) {
+    this.#stage = stage
+    this.#checks = checks
+    this.#world = stage.world
     this.server = server
     this.#random = random
   }
 
   /** Whether the member runs, and another worker is attached to it. */
   get isShared(): boolean {
-    const isAttached = ({ state, isLeaving }: SimWorker) => state === 'attached' && !isLeaving
+    const isAttached = (worker: SimWorker): boolean => worker.isAttached
     const { isActive, isRetired } = this.server
     return isActive && !isRetired && !this.isStopping && [...this.workers].some(isAttached)
   }
@@ -52,34 +55,34 @@ export class SharedHost {
     return this.#stopped !== null
   }
 
-  started({ host, process, parts }: RunningHost): void {
-    const served = new Workers(host, {
-      identity,
-      expected: this.#expected,
-      later: laterIn(process),
-    })
-    const hasSuccessor = (): boolean => this.#endsAlone && served.hasSuccessor
+  started(member: SimulatedMember): void {
+    const { server } = member
+    const { host, process } = server.running
+    const served = new Workers(host, { ...this.#sharing, later: server.after.bind(server) })
+    server.on('leader', () => server.soon(() => served.report()))
+    const hasSuccessor = (): boolean => this.#leavesWorkers && served.hasSuccessor
     host.workers = {
       get hasSuccessor() {
         return hasSuccessor()
       },
       limit: (features) => served.limit(features),
       close: () => {
-        this.#hasKeptSeat = hasSuccessor()
+        this.#hasKeptSeat = hasSuccessor() && this.#world.options.kind === 'discovery'
         served.close()
       },
     }
     this.#served = served
-    this.#link = socketOf(this.#world, process, served.accept)
-    this.#known = parts.plan.machine.features?.known as Features
-    this.#expected = null
+    this.#socket = { process, accept: served.accept }
+    this.#sharing = { identity }
+    if (this.holder !== null) this.#opened(member)
     // The platform has started the instance again.
     if (this.holder === null) this.#stopped = null
   }
 
   ended(kind: CrashKind): void {
-    const goesDown = !this.#endsAlone || kind === 'power' || this.server.isRetired
-    this.#served.release()
+    const goesDown = !this.#leavesWorkers || kind === 'power' || this.server.isRetired
+    this.#isOrphaned ||= this.#leavesWorkers
+    this.#served?.release()
     this.#endsAlone = false
     if (goesDown) this.#hasKeptSeat = false
     for (const worker of this.workers) if (goesDown || worker === this.holder) this.#end(worker)
@@ -88,21 +91,20 @@ export class SharedHost {
   }
 
   addWorker(version: number, reportsFeatures: boolean = true): void {
-    const names = this.#known.names.map((name) => name.replace(/@\d+$/, `@${version}`))
-    const known = reportsFeatures ? { ...this.#known, names } : null
-    const place = {
-      id: this.server.id,
-      link: () => this.#link,
-      start: (worker: SimWorker, expected: Features | null) => this.#start(worker, expected),
-    }
-    this.workers.add(new SimWorker(this.#world, place, { version, known }, this.#random.fork('w')))
+    const worker: SimWorker = new SimWorker(this.#stage, this.#checks, {
+      name: `${this.server.id}-w${++this.#added}`,
+      version,
+      reportsFeatures,
+      socket: () => this.#socket,
+      open: (sharing) => this.#open(worker, sharing),
+    })
+    this.workers.add(worker)
   }
 
   /** Ends only the process that runs the member. */
   endHolder(how: 'close' | 'kill'): void {
     if (!this.server.isUp || this.server.isClosing) return
     this.#endsAlone = true
-    this.#isOrphaned = true
     if (how === 'kill') this.server.crash('kill')
     else this.server.close()
   }
@@ -110,11 +112,13 @@ export class SharedHost {
   /** Sends SIGTERM to a worker. */
   stop(worker: SimWorker): void {
     if (worker.isLeaving || !this.workers.has(worker)) return
-    worker.leave(() => {
-      if (worker === this.holder) return this.endHolder('close')
+    const left = worker.leave().then(() => {
+      // The process of a holder ends with its server.
+      if (worker === this.holder || !this.workers.has(worker)) return
       this.#end(worker)
       this.#whenEmpty()
     })
+    this.#stage.spawn(left)
   }
 
   /** Sends SIGTERM to all processes, each at a random moment within a time. */
@@ -127,17 +131,26 @@ export class SharedHost {
     for (const worker of this.workers) later(() => this.stop(worker))
   }
 
-  #start(worker: SimWorker, expected: Features | null): boolean {
+  get #leavesWorkers(): boolean {
+    return this.#endsAlone || this.holder?.isLeaving === true
+  }
+
+  /** If the member cannot start, its worker ends, and the promise never settles. */
+  #open(worker: SimWorker, sharing: Sharing): Promise<SimulatedMember> {
     const { server } = this
-    if (server.isUp) return false
+    if (server.isUp) return Promise.reject(Object.assign(new Error('locked'), { code: 'LOCKED' }))
+    const opened = new Promise<SimulatedMember>((resolve) => {
+      this.#opened = resolve
+    })
+    this.#stage.tell(`a worker of ${server.id} takes over`)
     this.holder = worker
-    this.#expected = expected
+    this.#sharing = sharing
     if (!server.isRetired) server.start()
     const { marks } = this.#world
     if (server.isUp) marks.hit('worker took over a member')
     else this.ended('power')
     if (server.isUp && worker.isLeaving) marks.hit('closing worker took over a seat')
-    return true
+    return opened
   }
 
   #end(worker: SimWorker): void {

@@ -1,0 +1,123 @@
+/**
+ * Access control. A member creates the users, and then the other programs log in. Clients without
+ * a permission for a key must never read or write it, whatever state their server is in.
+ */
+import { jsonCodec } from 'kontiki/internal/state-machine'
+import { type AccessChange, everyKey } from 'kontiki/internal/store'
+import { bytesOf, newSecret, Store, type StoreConnection } from 'kontiki/internal/store-api'
+import type { Workload } from '../sim/index.ts'
+import type { SimulatedMember } from '../simulated-member.ts'
+import type { Members } from './members.ts'
+import { ignoreOutage } from './outages.ts'
+import type { Stage } from './stage.ts'
+
+const [secretKey, guestKey] = ['secret', 'guest']
+
+const refusals = /^(DENIED|permissionDenied|userEmpty|wrongPassword|tooManyLogins|invalidToken)$/
+
+export class AccessControl implements Workload {
+  readonly #stage: Stage
+  readonly #members: Members
+  #isEnabled = false
+
+  constructor(stage: Stage, members: Members) {
+    this.#stage = stage
+    this.#members = members
+  }
+
+  begin(): void {
+    const stage = this.#stage
+    stage.hasUsers = this.#enable()
+    stage.spawn(stage.hasUsers.then(() => this.#tryAccess()))
+  }
+
+  pending(): string | null {
+    return this.#isEnabled ? null : 'access control is not enabled'
+  }
+
+  async #enable(): Promise<void> {
+    const change = (make: (member: SimulatedMember) => AccessChange | Promise<AccessChange>) => {
+      return this.#untilDone(async (member) =>
+        member.propose({ kind: 'access', change: await make(member) }),
+      )
+    }
+    const addUser = async (user: string): Promise<void> => {
+      const keys = user === 'guest' ? ({ kind: 'key', key: bytesOf(guestKey) } as const) : everyKey
+      await change(async ({ guard }) => ({
+        action: 'addUser',
+        user,
+        passwordHash: await guard.passwords.hash(user),
+      }))
+      await change(() => ({ action: 'addRole', role: user }))
+      await change(() => ({ action: 'grantPermission', role: user, type: 'readWrite', keys }))
+      await change(() => ({ action: 'grantRole', user, role: user }))
+    }
+    await Promise.all(['root', 'app', 'guest'].map(addUser))
+    await change(() => ({ action: 'enable', secret: newSecret() }))
+    await this.#untilDone((member) => new Store(member, jsonCodec()).put(secretKey, true))
+    this.#stage.tell('access control is enabled')
+    this.#isEnabled = true
+  }
+
+  /** Repeats a call on random members. The call never settles if its member crashes. */
+  async #untilDone(call: (member: SimulatedMember) => Promise<unknown>): Promise<void> {
+    const stage = this.#stage
+    for (; ; await stage.sleep(100)) {
+      const [member] = stage.random.shuffle([...this.#members.running.values()])
+      const attempt =
+        member &&
+        call(member).then(
+          () => true,
+          ({ code }) => /Exists$/.test(code),
+        )
+      if (await Promise.race([attempt, stage.sleep(1000)])) return
+    }
+  }
+
+  async #tryAccess(): Promise<void> {
+    const stage = this.#stage
+    const clients = [
+      stage.connect('guest', 'guest'),
+      stage.connect('anonymous', null),
+      stage.connect('mistaken', 'root', 'a wrong password'),
+    ]
+    for (; !stage.isSettling; await stage.sleep(stage.drawMs(100, 1000))) {
+      const client = stage.random.pick([...clients, null])
+      const attempt = client === null ? this.#useToken() : this.#useSecret(client)
+      stage.spawn(
+        attempt.catch((error) => {
+          if (refusals.test(error.code)) stage.marks.hit('request without permission refused')
+          else ignoreOutage(error)
+        }),
+      )
+    }
+  }
+
+  /** Logs in at one member, and uses the token at another, as the clients of etcd's API do. */
+  async #useToken(): Promise<void> {
+    const { random, marks } = this.#stage
+    const [one, other] = random.shuffle([...this.#members.running.values()])
+    if (one === undefined || other === undefined) return
+    const token = one.guard.tokens.issue(await one.guard.passwords.check('guest', 'guest', 'guest'))
+    if (other.guard.tokens.isAhead(token)) await other.guard.refresh()
+    const connection = other.actingFor(other.guard.tokens.check(token))
+    await new Store(connection, jsonCodec()).put(guestKey, true)
+    other.guard.tokens.renew(token)
+    marks.hit('token accepted by another member')
+    await this.#useSecret(connection)
+  }
+
+  async #useSecret(connection: StoreConnection): Promise<void> {
+    const store = new Store(connection, jsonCodec())
+    const how = this.#stage.random.pick(['put', 'stale', 'linearizable'] as const)
+    const result = await (how === 'put'
+      ? store.put(secretKey, false)
+      : store.get(secretKey, { consistency: how }))
+    // A server that is far behind has neither the users nor the key.
+    if (how === 'stale' && result === null) return
+    this.#stage.fail(
+      'permissions hold',
+      `${connection.name} has used the key ${secretKey} (${how})`,
+    )
+  }
+}

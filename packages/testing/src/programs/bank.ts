@@ -1,0 +1,170 @@
+/**
+ * A bank in SQLite, which loses or invents money unless its transactions are serializable. Each
+ * transfer records the balance that it has read. In the end, the transfers in their order must
+ * explain all reads and all balances, and all members must have the same content.
+ */
+import { type Database, defineDatabase, type Transaction } from '@kontiki/sqlite'
+import type { DiskMachine } from 'kontiki/internal/library'
+import { isDamage } from 'kontiki/internal/state-machine'
+import type { Script, Workload } from '../sim/index.ts'
+import { ignoreOutage } from './outages.ts'
+import type { Stage } from './stage.ts'
+
+type Transfer = [serial: number, source: number, target: number, amount: number]
+
+const accounts = 4
+const migrations = [
+  `CREATE TABLE accounts (id INTEGER PRIMARY KEY, balance);
+   INSERT INTO accounts WITH RECURSIVE n (i) AS
+     (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i + 1 < ${accounts}) SELECT i, 0 FROM n`,
+  `PRAGMA foreign_keys = OFF;
+   CREATE TABLE transfers (id INTEGER PRIMARY KEY, serial, source REFERENCES accounts, target,
+     amount, seen, at DEFAULT (datetime('subsec')), code DEFAULT (randomblob(4)))`,
+]
+const balanceOf = 'SELECT balance FROM accounts WHERE id = ?'
+const record = 'INSERT INTO transfers (serial, source, target, amount, seen) VALUES'
+
+/** The statements of a transfer that SQLite computes alone. */
+function statementsOf(transfer: Transfer): { sql: string; params: number[] }[] {
+  const [, source, target, amount] = transfer
+  const add = 'UPDATE accounts SET balance = balance + ? WHERE id = ?'
+  return [
+    { sql: `${record} (?, ?, ?, ?, (${balanceOf}))`, params: [...transfer, source] },
+    { sql: add, params: [-amount, source] },
+    { sql: add, params: [amount, target] },
+  ]
+}
+
+function inProcedure(tx: Transaction, ...transfer: Transfer): void {
+  for (const { sql, params } of statementsOf(transfer)) tx.run(sql, params)
+}
+
+export const bank: DiskMachine<Database> = defineDatabase({
+  migrations,
+  procedures: { transfer: { 1: inProcedure } },
+})
+
+const withdrawn = new Error('the program gives up its transfer')
+
+export class Bank implements Workload {
+  readonly #stage: Stage
+  /** By serial number: whether a transfer must be stored; null if its outcome is unknown. */
+  readonly #mustExist: (boolean | null)[] = []
+
+  constructor(stage: Stage) {
+    this.#stage = stage
+  }
+
+  /** Makes one call. `work` lets time pass in the program. */
+  async use(db: Database, work: (ms: number) => Promise<void>): Promise<void> {
+    const { random, isSettling } = this.#stage
+    if (isSettling) return
+    const call = random.chance(0.3) ? this.#audit(db) : this.#transfer(db, work)
+    await call.catch((error) => this.#excuse(error))
+  }
+
+  *afterRecovery(): Script {
+    const stage = this.#stage
+    const { runtime, bytes } = stage.connect('auditor', 'app')
+    const db = runtime.addMachines({}, bytes, { bank }, 5000).machines.bank
+    const check = async (): Promise<void> => {
+      try {
+        await db.compare()
+        await this.#transfer(db, async () => {})
+        await this.#replay(db)
+      } catch (error) {
+        // The comparison reads all pages, so a member may find its damage only now.
+        this.#excuse(error)
+        stage.tell(`the audit fails: ${error}`)
+        await stage.sleep(500).then(check)
+      }
+    }
+    yield* stage.finish('the audit of the bank', check())
+  }
+
+  #excuse(error: unknown): void {
+    const hasDamage = this.#stage.world.servers.some(({ isDamaged }) => isDamaged)
+    if (!(hasDamage && isDamage(error))) ignoreOutage(error)
+  }
+
+  async #transfer(db: Database, work: (ms: number) => Promise<void>): Promise<void> {
+    const { random } = this.#stage
+    const account = (): number => random.integer(0, accounts - 1)
+    const serial = this.#mustExist.push(null) - 1
+    const transfer: Transfer = [serial, account(), account(), random.integer(1, 1000)]
+    try {
+      if (random.chance(0.6)) await this.#inTransaction(db, transfer, work)
+      else if (random.chance(0.5)) await db.batch(statementsOf(transfer))
+      else await db.call('transfer', transfer)
+      this.#mustExist[serial] = true
+    } catch (error) {
+      const { outcome } = error as { readonly outcome?: string }
+      if (error === withdrawn || outcome === 'notApplied') this.#mustExist[serial] = false
+      if (error !== withdrawn) throw error
+    }
+  }
+
+  /** Computes the balances in the program. Some transactions are slow, and lose their turn. */
+  async #inTransaction(db: Database, transfer: Transfer, work: (ms: number) => Promise<void>) {
+    const { random, marks } = this.#stage
+    const [, source, target, amount] = transfer
+    let runs = 0
+    await db.transaction(async (tx) => {
+      if (++runs > 1) marks.hit('SQL transaction repeated after a conflict')
+      const add = async (id: number, change: number): Promise<number> => {
+        const balance = Number((await tx.get(balanceOf, [id]))?.balance)
+        if (random.chance(0.1)) await work(random.pick([50, 50, 3000]))
+        await tx.run('UPDATE accounts SET balance = ? WHERE id = ?', [balance + change, id])
+        return balance
+      }
+      const seen = await add(source, -amount)
+      if (random.chance(0.1)) throw withdrawn
+      // A batch that fails must undo only its own statements.
+      const failing = [{ sql: 'UPDATE accounts SET balance = 1', expectRows: 0 }]
+      if (random.chance(0.1)) await tx.batch(failing).catch(() => {})
+      await add(target, amount)
+      await tx.exec(`${record} (?, ?, ?, ?, ?)`, [...transfer, seen])
+    })
+    marks.hit('SQL transaction committed')
+  }
+
+  /** A query sees no half of a transfer, and all transfers that were acknowledged before it. */
+  async #audit(db: Database): Promise<void> {
+    const acknowledged = this.#mustExist.filter(Boolean).length
+    const sql =
+      'SELECT sum(balance) AS sum, (SELECT count(*) FROM transfers) AS count FROM accounts'
+    const { sum, count } = (await db.get(sql)) ?? {}
+    if (sum !== 0) this.#stage.fail('serializability', `the balances add up to ${sum}`)
+    if (Number(count) >= acknowledged) return
+    this.#stage.fail('linearizability', `a query finds ${count} of ${acknowledged} transfers`)
+  }
+
+  async #replay(db: Database): Promise<void> {
+    const stage = this.#stage
+    const mustExist = [...this.#mustExist]
+    const { transfers, stored } = await db.transaction(async (tx) => ({
+      transfers: await tx.table('SELECT serial, source, target, amount, seen FROM transfers'),
+      stored: await tx.table('SELECT balance FROM accounts ORDER BY id'),
+    }))
+    const rows = transfers.rows as [...Transfer, seen: number][]
+    const balances = new Array<number>(accounts).fill(0)
+    for (const [serial, source, target, amount, seen] of rows) {
+      if (seen !== balances[source]) {
+        stage.fail(
+          'serializability',
+          `transfer ${serial} has read ${seen}, not ${balances[source]}`,
+        )
+      }
+      balances[source] = Number(balances[source]) - amount
+      balances[target] = Number(balances[target]) + amount
+    }
+    if (`${stored.rows}` !== `${balances}`) {
+      stage.fail('serializability', `the balances are ${stored.rows}, not ${balances}`)
+    }
+    for (const [serial, isExpected] of mustExist.entries()) {
+      const { length } = rows.filter((row) => row[0] === serial)
+      if (isExpected === null ? length <= 1 : length === Number(isExpected)) continue
+      stage.fail('exactly once', `transfer ${serial} is stored ${length} times`)
+    }
+  }
+}

@@ -1,0 +1,108 @@
+/** Runs the member of `openStore` on each server, with its guard and its state machines. */
+import type { Database } from '@kontiki/sqlite'
+import { type DiskMachine, defineMachine, type Machine } from 'kontiki/internal/library'
+import type { FeatureStatus } from 'kontiki/internal/state-machine'
+import { firstFeatures, firstQuotaBytes } from 'kontiki/internal/store'
+import { type OtherHashes, StoreRouter, storeWith } from 'kontiki/internal/store-api'
+import type { CrashKind, GivenParts, RunningHost, Workload, WorldServer } from '../sim/index.ts'
+import { EmbeddedServer, SimulatedMember } from '../simulated-member.ts'
+import { bank } from './bank.ts'
+import { RecordedStore } from './history.ts'
+import type { Stage } from './stage.ts'
+
+/** The state machines beside the store. A run has only those that its activities need. */
+export type Guests = {
+  readonly ledger: Machine<{ add(state: { count: number }): number }, unknown>
+  readonly bank: DiskMachine<Database>
+}
+
+/** Returns the state machines of one version of the program. */
+export function guestsOf({ options: { activities } }: Stage, version: number): Guests {
+  const ledger = defineMachine({
+    version,
+    state: () => ({ count: 0 }),
+    migrate: version === 1 ? {} : { 2: (state) => ({ ...state }) },
+    commands: { add: (state) => ++state.count },
+  })
+  const [hasLedger, hasBank] = [activities.includes('machine'), activities.includes('bank')]
+  return { ...(hasLedger && { ledger }), ...(hasBank && { bank }) } as Guests
+}
+
+/** Replaces scrypt, which runs on another thread, and so in real time. */
+const otherHashes: OtherHashes = {
+  accepts: () => true,
+  repeat: async (password) => `hash of ${password}`,
+  create: async (password) => `hash of ${password}`,
+}
+
+export class Members implements Workload {
+  /** The member of each running server. */
+  readonly running: Map<WorldServer, SimulatedMember> = new Map()
+  readonly #stage: Stage
+
+  constructor(stage: Stage) {
+    this.#stage = stage
+  }
+
+  parts(server: WorldServer, parts: GivenParts): GivenParts {
+    const member = (): SimulatedMember | undefined => this.running.get(server)
+    const { client } = this.#stage.options
+    return {
+      ...parts,
+      plan: { ...parts.plan, client, machine: this.#machine(server.version) },
+      guard: {
+        protect: (connection) =>
+          member()?.guard.protect(connection) ?? (server.running as RunningHost).host.member,
+        memberProof: (address) => member()?.guard.memberProof(address) ?? '',
+      },
+      emit: (name, event) => {
+        parts.emit?.(name, event)
+        member()?.server.emit(name, event)
+      },
+      observer: {
+        ...parts.observer,
+        applied: (entry, outcome) => {
+          parts.observer?.applied?.(entry, outcome)
+          member()?.server.emit('commit', entry)
+        },
+      },
+    }
+  }
+
+  started(server: WorldServer): void {
+    const { world, options } = this.#stage
+    const running = server.running as RunningHost
+    const machine = running.parts.plan.machine as RecordedStore | StoreRouter
+    const limits = {
+      historyMs: options.historyMs,
+      historyRevisions: 0,
+      quotaBytes: firstQuotaBytes,
+    }
+    const embedded = new EmbeddedServer(world, null, running)
+    this.running.set(server, new SimulatedMember(embedded, machine, limits, { otherHashes }))
+    // A worker of an earlier release has this effect on its member.
+    const limit = (own: FeatureStatus): FeatureStatus => {
+      return world.now < options.featuresFromMs ? { ...own, known: firstFeatures } : own
+    }
+    running.host.workers = { hasSuccessor: false, limit }
+  }
+
+  ended(server: WorldServer, kind: CrashKind): void {
+    this.running.get(server)?.server.crash(kind)
+    this.running.delete(server)
+  }
+
+  warned(_: WorldServer, code: string): void {
+    if (code === 'REPAIRED') this.#stage.marks.hit('member repaired beside programs')
+  }
+
+  #machine(version: number): RecordedStore | StoreRouter {
+    const stage = this.#stage
+    const store = new RecordedStore(stage.history)
+    const usual = storeWith(guestsOf(stage, version), {
+      stamp: () => ({ dateMs: Math.floor(stage.now), seed: new Uint8Array(16) }),
+      migrationFailed: (problem) => stage.fail('promises are kept', problem),
+    })
+    return usual instanceof StoreRouter ? new StoreRouter(store, usual.guests()) : store
+  }
+}

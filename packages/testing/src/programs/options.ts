@@ -1,0 +1,104 @@
+/** The options of a run of programs, which is a run of hosts with further workloads. */
+import type { Random } from 'kontiki/internal/base/random.js'
+import type { ClientOptions } from 'kontiki/internal/client'
+import { ownClientOptions, replicaOptions } from 'kontiki/internal/library'
+import type { Milliseconds } from 'kontiki/internal/raft'
+import { requestBytesMax, storeServerSettings } from 'kontiki/internal/store-api'
+import { drawHostOptions, type HostOptions, type Overrides } from '../sim/index.ts'
+
+const activityNames = ['lock', 'election', 'every', 'lease', 'watch', 'observe', 'keys'] as const
+
+export type ActivityName = (typeof activityNames)[number] | 'machine' | 'bank'
+
+export interface ProgramOptions extends HostOptions {
+  readonly client: ClientOptions
+  readonly historyMs: Milliseconds
+  readonly activities: readonly ActivityName[]
+  /** The chance that a server shares its member with workers. */
+  readonly workersChance: number
+  readonly hasAccessControl: boolean
+  /** Before this time, the programs work as with members of an earlier release. */
+  readonly featuresFromMs: Milliseconds
+  readonly disaster: 'restore' | 'recover' | null
+}
+
+/**
+ * A `plain` run has only the store, which the tools for disasters need. The other runs can have
+ * workers, users and state machines: on fixed servers, or on a platform with discovery.
+ */
+const setups = ['plain', 'plain', 'plain', 'fixed', 'fixed', 'fixed', 'discovery'] as const
+
+export function drawOptions(random: Random, overrides: Overrides, hasSql: boolean): ProgramOptions {
+  const setup = random.pick(setups)
+  const isPlain = setup === 'plain'
+  const servers = overrides.servers ?? random.pick(isPlain ? [1, 3, 3, 3, 5] : [3])
+  const kind = setup === 'discovery' ? setup : 'onDisk'
+  const hosts = drawHostOptions(random, kind, { servers, faults: null })
+  const pace = isPlain ? random.pick([1, 1, 10]) : 1
+  // The phases after the faults take the rest of the time.
+  const durationMs = overrides.safetyMs * pace * (isPlain ? 0.7 : 0.5)
+  const calmMs = isPlain ? random.pick([0, 0.3, 0.6]) * durationMs : 0
+  const hasUpgrade = !isPlain && random.chance(0.4)
+  const activities: ActivityName[] = random.shuffle(activityNames).slice(0, random.integer(2, 3))
+  if (hasUpgrade) activities.push('machine')
+  if (!isPlain && random.chance(0.6) && hasSql) activities.push('bank')
+  return {
+    ...hosts,
+    ...drawSettings(random, pace),
+    ...drawFaults(random, hosts, pace),
+    ...{ pace, calmMs, hasUpgrade, activities, hasStore: true, hasLedger: false },
+    safetyMs: durationMs - calmMs,
+    // The deadlines of a calm time allow for no slow disk or network.
+    disk: { ...hosts.disk, syncMeanMs: calmMs > 0 ? 0.5 : hosts.disk.syncMeanMs },
+    delayMeanMs: calmMs > 0 ? 1 : hosts.delayMeanMs,
+    breakChance: calmMs === 0 && random.chance(0.5) ? hosts.breakChance : 0,
+    segmentBytes: 64 * 1024,
+    reserveBytes: 64 * 1024,
+    historyMs: random.pick([1000, 3000, 300_000]) * pace,
+    workersChance: isPlain ? 0 : random.pick([0.4, 1]),
+    hasAccessControl: !isPlain && random.chance(0.4),
+    featuresFromMs: isPlain ? random.pick([0, 0, 0.5]) * durationMs : 0,
+    disaster: isPlain ? random.pick(['restore', 'recover', null]) : null,
+  }
+}
+
+/** Draws the defaults of the store, or settings that differ from them. */
+function drawSettings(random: Random, pace: number) {
+  const hasDefaults = pace === 1 && random.chance(0.6)
+  const varied = {
+    electionTimeoutMinMs: 200 * pace,
+    electionTimeoutMaxMs: 400 * pace,
+    adaptiveTimeoutMaxMs: random.pick([5000 * pace, null]),
+    heartbeatIntervalMs: 100 * pace,
+    announceDelayMs: random.pick([0, 5]),
+    campaignsEarly: random.chance(0.5),
+    applyEntriesMax: random.pick([2, 4096]),
+    appendEntriesBytesMax: random.pick([256, 65_536]),
+  }
+  // With the default, the short log of a run would never be trimmed.
+  const raft = { trailingEntriesMax: random.pick([16, 1000]), ...(!hasDefaults && varied) }
+  const snapshots = { logEntriesMax: random.pick([48, 400]) }
+  const backoff = { backoffFirstMs: 100 * pace, backoffMostMs: 500 * pace }
+  const client = ownClientOptions({
+    requestBytesMax,
+    timeoutMs: random.pick([1000, 5000, 20_000]) * pace,
+    ...(!hasDefaults && { attemptTimeoutMs: 500 * pace, ...backoff }),
+  })
+  return { ...replicaOptions(storeServerSettings({ raft })), snapshots, client }
+}
+
+/** A lock or a transaction needs several requests in a row, so most faults strike less often. */
+function drawFaults(random: Random, { kind, strikes, downMs }: HostOptions, pace: number) {
+  const rarity = random.pick(kind === 'discovery' ? [1, 2] : [2, 4, 12]) * pace
+  const length = (kind === 'discovery' ? 1 : random.pick([1, 3])) * pace
+  const scaled = Object.entries(strikes).map(([name, { everyMs, forMs }]) => {
+    return [name, { everyMs: everyMs * rarity, forMs: forMs * length }] as const
+  })
+  const all = {
+    fullDisks: { everyMs: 15_000 * pace, forMs: 1000 * pace },
+    ...Object.fromEntries(scaled),
+    takeovers: { everyMs: 4000, forMs: 0 },
+    workerStops: { everyMs: 12_000, forMs: 0 },
+  }
+  return { faults: Object.keys(all), strikes: all, downMs: downMs * length }
+}

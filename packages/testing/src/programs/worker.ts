@@ -1,0 +1,130 @@
+/** A program whose `RemoteServer` attaches to the holder of a directory, or takes over. */
+import {
+  bytesCodecs,
+  type ProposeSettings,
+  RemoteServer,
+  type Sharing,
+} from 'kontiki/internal/library'
+import { connectInProcess, type HostLink } from 'kontiki/internal/link'
+import type { Connection, ConnectionHandlers, Listener } from 'kontiki/internal/ports'
+import { LinkedConnection, type RunningStore, storeWith } from 'kontiki/internal/store-api'
+import { ClusterProcess } from '../sim/index.ts'
+import { background, ProcessRuntime } from '../simulated-program.ts'
+import { guestsOf } from './members.ts'
+import { type Checks, Program } from './program.ts'
+import type { Stage } from './stage.ts'
+
+/** All processes have the same settings. */
+export const identity: Sharing['identity'] = { settings: {}, secrets: [], process: '' }
+
+/** The local socket of a holder. */
+export interface Socket {
+  readonly process: ClusterProcess
+  readonly accept: Listener
+}
+
+interface WorkerParts {
+  readonly name: string
+  readonly version: number
+  /** False for a worker of a release that reports no features. */
+  readonly reportsFeatures: boolean
+  /** Returns the socket of the present or last holder. */
+  socket(): Socket
+  /** Starts the member, or rejects with the code `LOCKED`. */
+  open(sharing: Sharing): Promise<RunningStore>
+}
+
+export class SimWorker {
+  readonly version: number
+  /** Null until the worker has found its member. */
+  program: Program | null = null
+  isLeaving = false
+  readonly #stage: Stage
+  readonly #runtime: ProcessRuntime
+  readonly #server: LinkedConnection['server']
+  readonly #connections: Connection[] = []
+  readonly #opened: Promise<void>
+
+  constructor(stage: Stage, checks: Checks, parts: WorkerParts) {
+    const { world, options } = stage
+    const process = new ClusterProcess(world, parts.name, 1)
+    const runtime = new ProcessRuntime(world, background, process)
+    const { timeoutMs } = options.client
+    const discover = options.kind === 'discovery' ? 'platform' : undefined
+    const server: LinkedConnection['server'] = new RemoteServer(
+      { dataDir: '/', codecs: bytesCodecs, timeoutMs, discover },
+      {
+        clock: runtime,
+        date: () => 1 + world.now,
+        client: () => ({ clock: process, random: world.random.fork(parts.name) }),
+        holdersOf: () => [this.#link(parts.socket())],
+        linkTo: () => this.#link(parts.socket()),
+      },
+    )
+    const propose = server.propose.bind(server)
+    server.propose = (command: Uint8Array, settings?: ProposeSettings) => {
+      runtime.onRequest(command)
+      return propose(command, settings)
+    }
+    server.on('error', (error) => stage.fail('liveness', `${parts.name} fails: ${error.message}`))
+    this.version = parts.version
+    this.#stage = stage
+    this.#runtime = runtime
+    this.#server = server
+    const machine = parts.reportsFeatures ? storeWith(guestsOf(stage, parts.version)) : {}
+    const begun = server.begin({ identity, machine, open: (_, sharing) => parts.open(sharing) })
+    this.#opened = begun.then(() => {
+      this.program = new Program(stage, checks, new WorkerConnection(server, runtime), this.version)
+      this.program.start(0.3)
+    })
+    stage.spawn(this.#opened)
+  }
+
+  /** Whether another process runs the member, and this worker would take over. */
+  get isAttached(): boolean {
+    if (this.program === null || this.isLeaving || this.#server.own !== null) return false
+    return this.#server.status().role !== 'stopped'
+  }
+
+  /** Closes as after SIGTERM. */
+  async leave(): Promise<void> {
+    this.isLeaving = true
+    await this.#opened
+    await this.program?.close()
+  }
+
+  kill(): void {
+    this.#runtime.crash()
+    for (const connection of this.#connections) connection.close()
+  }
+
+  /** Like a local socket, the link loses nothing while both processes live. */
+  #link(holder: Socket): HostLink {
+    const { process } = this.#runtime
+    const accept: Listener = (connection) => inProcess(holder.process, holder.accept(connection))
+    const defer = (callback: () => void): void => this.#stage.world.later(0.05, callback)
+    const connect: HostLink['connect'] = (events) => {
+      const opened = (): void => process.after(0, () => events.opened())
+      const connection = connectInProcess(accept, { ...inProcess(process, events), opened }, defer)
+      this.#connections.push(connection)
+      return connection
+    }
+    return { pid: 0, connect }
+  }
+}
+
+function inProcess(process: ClusterProcess, handlers: ConnectionHandlers): ConnectionHandlers {
+  return {
+    frame: (bytes) => process.after(0, () => handlers.frame(bytes)),
+    closed: (error) => process.after(0, () => handlers.closed(error)),
+  }
+}
+
+class WorkerConnection extends LinkedConnection {
+  /** The id of the real process would make runs differ. */
+  override readonly name: string = (this.runtime as ProcessRuntime).process.host
+
+  protected override soon(send: () => void): void {
+    this.runtime.after(0, send)
+  }
+}

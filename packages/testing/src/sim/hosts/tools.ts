@@ -1,0 +1,55 @@
+/** How an operator's tool reaches the directory of a server. Its writes take no simulated time. */
+import { assert } from 'kontiki/internal/base/assert.js'
+import { crc32 } from 'kontiki/internal/base/crc32.js'
+import type { Random } from 'kontiki/internal/base/random.js'
+import {
+  type ClusterRecord,
+  openSegmentedLog,
+  type SegmentedLog,
+  writeClusterRecord,
+} from 'kontiki/internal/storage'
+import { DiskSession } from '../disk/session.ts'
+import type { SimHost } from './sim-host.ts'
+
+function soon(callback: () => void): void {
+  void Promise.resolve().then(callback)
+}
+
+export class DirectoryTools {
+  readonly #server: SimHost
+  readonly #random: Random
+  readonly #segmentBytes: number
+  #logId: SegmentedLog['logId'] | null = null
+
+  constructor(server: SimHost, random: Random, segmentBytes: number) {
+    this.#server = server
+    this.#random = random
+    this.#segmentBytes = segmentBytes
+  }
+
+  openLog(incarnation?: number): SegmentedLog {
+    assert(!this.#server.isUp, 'a server whose files a tool opens is down')
+    const log = openSegmentedLog(this.#toolSession(), {
+      identity: { serverId: this.#server.id, servers: [] },
+      incarnation,
+      checksum: crc32,
+      random: this.#random,
+      soon,
+      segmentBytes: this.#segmentBytes,
+      reserveBytes: 0,
+      boundsTerms: this.#toolSession().list().includes('terms.json'),
+    })
+    this.#logId = log.logId
+    return log
+  }
+
+  /** Stores the cluster to which the log of the last `openLog` belongs. */
+  writeRecord(record: ClusterRecord): void {
+    assert(this.#logId !== null, 'a record is written after its log')
+    writeClusterRecord(this.#toolSession(), this.#logId, record, crc32)
+  }
+
+  #toolSession(): DiskSession {
+    return new DiskSession(this.#server.disk, (_delayMs, callback) => soon(callback))
+  }
+}
