@@ -12,7 +12,8 @@ import {
 
 const memberPrefix = new PrincipalPrefix(clusterMember)
 
-const needsSender = encodeStoreResult({ kind: 'error', code: 'userEmpty' })
+/** The store's result for a request without a sender, while access control is on. */
+export const needsSender: Uint8Array = encodeStoreResult({ kind: 'error', code: 'userEmpty' })
 
 /**
  * Names the member as the sender if there is access control. A server that is behind learns that

@@ -4,6 +4,7 @@
  * sender, and the store checks them. All other requests are checked here.
  */
 
+import { bytesEqual } from '../base/bytes.ts'
 import {
   type ByteClient,
   type CallClock,
@@ -35,7 +36,7 @@ import {
   type RequestOf,
   responseTo,
 } from '../wire/index.ts'
-import { asMember } from './as-member.ts'
+import { asMember, needsSender } from './as-member.ts'
 import { StoreError } from './errors.ts'
 import { type PasswordSettings, Passwords, Tokens } from './logins.ts'
 import { nextCommit } from './next-commit.ts'
@@ -243,6 +244,9 @@ class GuardedConnection implements ClientReplica {
     // The entries that the leader has not applied yet may enable access control, or revoke root.
     if (question?.kind === 'change' && this.#server.leadsWithOldState) return notCurrent
     if (readsOwnData(request, question) && this.#guard.hasOldUsers) return notCurrent
+    // The log would refuse the command for good, although the client's password may be right.
+    const isEarly = 'command' in request && this.#isUnverified && this.#server.leadsWithOldState
+    if (isEarly) return notCurrent
     if (principal.kind === 'member') return null
     if ('command' in request && hasPrincipal(request.command)) return notAMember
     if ('query' in request && hasPrincipal(request.query)) return notAMember
@@ -272,7 +276,21 @@ class GuardedConnection implements ClientReplica {
       })
     } else if (isNamed && 'query' in request) {
       member.handleClient({ ...request, query: sender.before(request.query) }, reply)
+    } else if (this.#isUnverified && 'query' in request) {
+      member.handleClient(request, (response) => {
+        // The server has caught up with the users while the query or the watch was waiting.
+        const answer =
+          'changes' in response ? response.changes : 'response' in response && response.response
+        if (!answer || !bytesEqual(answer, needsSender)) return reply(response)
+        reply(responseTo(request, loginAgain))
+        this.#connection.close()
+      })
     } else member.handleClient(request, reply)
+  }
+
+  /** Whether the client has sent a password that did not match the users of that moment. */
+  get #isUnverified(): boolean {
+    return this.#hasSentPassword && this.#sender.principal.kind === 'anonymous'
   }
 
   #reported(question: AdminQuestion, reply: Reply): Reply {

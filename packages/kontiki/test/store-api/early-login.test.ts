@@ -1,0 +1,36 @@
+/** A client logs in at a server that has not applied the users yet, as during a repair. */
+import { expect, test, vi } from 'vitest'
+import type { Reply } from '../../src/replica/index.ts'
+import { StoreMachine } from '../../src/store/index.ts'
+import { needsSender } from '../../src/store-api/as-member.ts'
+import { StoreGuard } from '../../src/store-api/guard.ts'
+import { type ClientRequestMessage, requestOf, responseTo } from '../../src/wire/index.ts'
+
+const bytes = Uint8Array.of(1)
+
+/** Behind the guard, the store has applied the users, and so refuses requests without a user. */
+function connect() {
+  const handleClient = (request: ClientRequestMessage, reply: Reply): void => {
+    reply(responseTo(request, { changes: needsSender, response: needsSender } as never))
+  }
+  const member = { isFounding: true, handleClient }
+  const server = { member, leadsWithOldState: true, status: () => ({ leaderId: null }) }
+  const close = vi.fn()
+  const guard = new StoreGuard(server as never, new StoreMachine().access, {})
+  const guarded = guard.protect({ remote: 'client:1', close } as never)
+  const send = (request: ClientRequestMessage) =>
+    new Promise((reply) => guarded.handleClient(request, reply))
+  return { send, close }
+}
+
+test.each([
+  [requestOf('watch', 2, { query: bytes }), 1],
+  [requestOf('query', 2, { query: bytes, consistency: 'linearizable' }), 1],
+  [{ kind: 'clientRequest', requestId: 2, command: bytes } as ClientRequestMessage, 0],
+])('only a client with a password must repeat its request (%#)', async (request, closings) => {
+  const { send, close } = connect()
+  expect(await send(request)).toMatchObject({ status: 'ok' })
+  await send(requestOf('login', 1, { user: 'app', password: 'right' }))
+  expect(await send(request)).toMatchObject({ status: 'unavailable' })
+  expect(close).toHaveBeenCalledTimes(closings)
+})
