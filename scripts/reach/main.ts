@@ -1,10 +1,11 @@
 /**
- * Prints the share of the functions that the simulator calls, by folder:
+ * Prints the share of the functions that the simulator calls, by folder. Run it with Node.js 24:
  *
- *     node scripts/dist/reach/main.js [--seeds 100] [--programs] [--root BUILD] [--missed FOLDER]
+ *     node scripts/reach/main.ts [--seeds 100] [--from 1] [--programs] [--root BUILD]
  *
  * V8 counts the functions, as it does for c8. It leaves out those inside a function that was never
- * called. `--root` names another checkout that has been built.
+ * called. `--root` names another checkout that has been built. `--missed FOLDER` lists the
+ * functions of a folder that no seed has called.
  */
 import { readdirSync } from 'node:fs'
 import { Session } from 'node:inspector/promises'
@@ -15,6 +16,7 @@ import { parseArgs } from 'node:util'
 const { values } = parseArgs({
   options: {
     seeds: { type: 'string', default: '100' },
+    from: { type: 'string', default: '1' },
     programs: { type: 'boolean' },
     root: { type: 'string', default: '.' },
     missed: { type: 'string', multiple: true, default: [] },
@@ -51,7 +53,7 @@ const { runWithPrograms, missingDriver } = await import(urlOf('testing/dist/prog
 if (missingDriver?.()) console.log(`SQL is left out: ${missingDriver()}`)
 const { programs } = values
 const overrides = { servers: null, foreign: null, safetyMs: 30_000, faults: null, programs }
-for (let seed = 1; seed <= Number(values.seeds); seed++) {
+for (let seed = Number(values.from); seed < Number(values.from) + Number(values.seeds); seed++) {
   const { failure } = await runWithPrograms(seed, overrides)
   if (failure === null) continue
   console.log(`seed ${seed} failed: ${failure.detail}`)

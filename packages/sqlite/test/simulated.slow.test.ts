@@ -103,7 +103,7 @@ async function runService(seed: number): Promise<unknown> {
   return [done, cluster.nowMs]
 }
 
-test('a store with a database runs locks and transactions, and a seed repeats its run', async () => {
+test('a store with a database runs locks and transactions, twice alike', async () => {
   expect(await runService(1)).toEqual(await runService(1))
 })
 

@@ -27,7 +27,7 @@ async function findRun(fits: (options: ProgramOptions) => boolean, marks: readon
   return expect.fail(`each seed has missed a mark: ${missed.join('; ')}`)
 }
 
-test('one seed runs a lock, a transaction, a takeover and a repair, and repeats its run', async () => {
+test('one seed runs a lock, a transaction, a takeover and a repair, twice alike', async () => {
   const one = await findRun(
     ({ activities, kind }) =>
       kind === 'onDisk' && activities.includes('lock') && activities.includes('bank'),

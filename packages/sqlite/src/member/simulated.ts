@@ -45,7 +45,7 @@ export function openSimulated(
   const settings = { ...definitionOf(runner), runtime: process.runtime }
   const { driver, runtime } = settings
   const startHelper = (path: string): Helper => {
-    return new SimulatedHelper(() => new Engine(path, { role: 'helper', driver, runtime }), process)
+    return new SimulatedChild(() => new Engine(path, { role: 'helper', driver, runtime }), process)
   }
   return new DatabaseFile(directory, { ...settings, startHelper })
 }
@@ -65,7 +65,7 @@ function definitionOf(runner: DefinedRunner): DatabaseDefinition | undefined {
   return definitions.get(runner.definition)
 }
 
-class SimulatedHelper implements Helper {
+class SimulatedChild implements Helper {
   readonly ended: Promise<void>
   readonly #jobs: HelperJobs
   readonly #process: SimulatedProcess

@@ -48,19 +48,30 @@ export class Databases implements Workload {
       open(files, true)
       process.after(server.disk.syncMs(), () => done(null))
     }
-    let damage: Error | null = null
-    try {
-      if (parts.data.damage === null) open(own, false)
-    } catch (error) {
-      if (!isDamage(error)) throw error
-      damage = error as Error
+    const openOwn = (): Error | null => {
+      try {
+        open(own, false)
+        return null
+      } catch (error) {
+        if (!isDamage(error)) throw error
+        open(standIn, true)
+        return error as Error
+      }
     }
-    if ((damage ?? parts.data.damage) !== null) open(standIn, true)
+    if (parts.data.damage !== null) open(standIn, true)
+    let damage = parts.data.damage === null ? openOwn() : null
     const machineFiles: MachineFiles = {
-      damage,
+      get damage() {
+        return damage
+      },
       check: () => own.check(),
       suspend: (done) => reopen(standIn, done),
       replace: (done) => reopen(own, done),
+      resume: (done) => {
+        machine.reset()
+        damage = openOwn()
+        process.after(server.disk.syncMs(), () => done(null))
+      },
     }
     return { ...parts, data: { ...parts.data, machineFiles } }
   }

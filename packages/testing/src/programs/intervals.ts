@@ -107,6 +107,7 @@ export class Intervals {
   reported(program: ProcessRuntime, error: unknown): void {
     this.#stage.tell(`${program.process.host} reports of its task: ${String(error)}`)
     this.#stage.marks.hit('interval reported an error')
+    if ((error as { code?: string }).code === 'SERVER_FAILED') return
     if (!(error instanceof MissedRunsError)) {
       this.#stage.fail('one run in each interval', `a task has failed with ${String(error)}`)
       return
