@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { NodeClock } from 'kontiki/internal/transport'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { modesOf } from '../../../test/harness/file-modes.ts'
+import { requireLinux } from '../../../test/harness/systems.ts'
 import { openData, type RaftserverSettings } from '../../src/programs/raftserver.ts'
 
 let folder: string
@@ -20,7 +21,8 @@ afterEach(() => {
   rmSync(folder, { recursive: true })
 })
 
-test('only its user can read a raftserver’s data, and an open directory is reported', async () => {
+test('only its user can read a raftserver’s data, and an open directory is reported', async (t) => {
+  requireLinux(t, 'modes of files')
   const dataDirectory = join(folder, 'x.data')
   const place = { dataDirectory, logFile: join(folder, 'x.log') }
   const settings = { identity: { id: 'x' }, inMemory: false, ...place, segmentBytes: 65_536 }

@@ -3,6 +3,7 @@ import { createSocket, type RemoteInfo, type Socket } from 'node:dgram'
 import { afterEach, expect, test } from 'vitest'
 import { listing1 } from '../../../test/harness/reflection.ts'
 import { Program } from '../../../test/harness/running.ts'
+import { requireLinux } from '../../../test/harness/systems.ts'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 import { courseCommand } from '../../src/programs/child-server.ts'
 import { CommandSender } from '../../src/programs/raftclient.ts'
@@ -107,10 +108,11 @@ test.each([1, 50])('without a server %i commands fail with one line', async (cou
   ])
 })
 
-test.each([
+test.for<[string, string[]]>([
   ['one address', ['127.0.0.1']],
   ['several', ['127.0.0.2', '127.0.0.1', '127.0.0.3']],
-])('each lost command is reported before the next is sent: %s', async (_, addresses) => {
+])('each lost command is reported before the next is sent: %s', async ([, addresses], t) => {
+  requireLinux(t, 'refusals of datagrams')
   const [port] = (await freePorts(1)) as [number]
   const place = { id: `name:${port}`, host: 'name', port }
   let refusals = 0
@@ -130,7 +132,8 @@ test.each([
   expect(refusals).toBe(2)
 })
 
-test('it uses the address of a name at which a server listens', async () => {
+test('it uses the address of a name at which a server listens', async (t) => {
+  requireLinux(t, 'refusals of datagrams')
   const { port, datagrams } = await receiver('127.0.0.1')
   const place = { id: `name:${port}`, host: 'name', port }
   let refusals = 0

@@ -1,6 +1,7 @@
 /** raftserver in normal use: a cluster of three with the defaults, and its own commands. */
 import { describe, expect, test } from 'vitest'
 import { Program } from '../../../test/harness/running.ts'
+import { requireLinux } from '../../../test/harness/systems.ts'
 import { waitFor } from '../../../test/harness/waiting.ts'
 import { courseCommand, fieldsOf } from '../../src/programs/child-server.ts'
 import { type Cluster, calmArgs, hosts, withCluster } from './cluster.ts'
@@ -134,7 +135,8 @@ test('suspend and resume: a failed leader returns as a follower (C13)', async ()
 })
 
 describe('the end of a server', () => {
-  test('comes by exit, SIGTERM and SIGINT, but not by the end of its input (C16)', async () => {
+  test('comes by exit, SIGTERM and SIGINT, but not by the end of its input (C16)', async (t) => {
+    requireLinux(t, 'signals')
     await withCluster({ hosts: hosts(3) }, async (cluster) => {
       await cluster.start()
       await cluster.leader()

@@ -47,8 +47,8 @@ export function mountOf(directory: string): Mount {
 
 /** Whether a living process with the mount `theirs`, which may be unknown, could be reached. */
 export function sharesSockets(own: Mount, theirs: Mount | null): boolean {
-  // macOS does not show which file systems are local, and nearly all are.
-  if (theirs === null) return own.isLocal || process.platform === 'darwin'
+  // Only Linux shows which file systems are local. Elsewhere, nearly all are.
+  if (theirs === null) return own.isLocal || process.platform !== 'linux'
   return (own.isLocal && theirs.isLocal) || (own.host === theirs.host && own.id === theirs.id)
 }
 

@@ -18,6 +18,8 @@ async function removeDirectory(path: string): Promise<void> {
       rmSync(path, { recursive: true, force: true })
       return
     } catch (error) {
+      // Before Windows 10, and under Wine, an open file keeps its name until it is closed.
+      if (process.platform === 'win32') return
       if (performance.now() > deadline) throw error
       await new Promise((turn) => setImmediate(turn))
     }

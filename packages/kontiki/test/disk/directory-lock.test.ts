@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { Program } from '../../../../test/harness/running.ts'
+import { requireLinux } from '../../../../test/harness/systems.ts'
 import { DirectoryError, type DirectoryLock, lockDirectory } from '../../src/disk/index.ts'
 import { type Compiled, compile } from './compiled.ts'
 
@@ -85,6 +86,7 @@ async function refusal(locked: Promise<DirectoryLock>): Promise<DirectoryError> 
 
 describe.each(['default', 'abstract'] as const)('the lock, socket: %s', (socket) => {
   const options = socket === 'default' ? {} : { socket }
+  if (socket === 'abstract') beforeEach((t) => requireLinux(t, 'abstract sockets'))
 
   test('refuses a second process and names the first', async () => {
     const holder = start(holderScript, directory, socket, 'stay')
@@ -109,7 +111,8 @@ describe.each(['default', 'abstract'] as const)('the lock, socket: %s', (socket)
     }
   })
 
-  test('stays while its holder is suspended', async () => {
+  test('stays while its holder is suspended', async (t) => {
+    requireLinux(t, 'SIGSTOP')
     const holder = start(holderScript, directory, socket, 'stay')
     await holder.shows(/^locked$/m)
     holder.child.kill('SIGSTOP')
@@ -157,7 +160,8 @@ test('a path that is too long for a socket can be locked as well', async () => {
   lock.release()
 })
 
-test('off Linux, a long path is reached through a link that is removed again', async () => {
+test('off Linux, a long path is reached through a link that is removed again', async (t) => {
+  requireLinux(t, 'imitating macOS')
   const deep = join(directory, 'x'.repeat(120))
   mkdirSync(deep)
   const script = compiled.script(
@@ -195,7 +199,8 @@ test('a file that only looks like a socket does not count as a holder', async ()
   expect(readdirSync(directory)).toEqual(['lock.txt'])
 })
 
-test('a holder whose answer never ends has no process id', async () => {
+test('a holder whose answer never ends has no process id', async (t) => {
+  requireLinux(t, 'abstract sockets')
   const { dev, ino } = statSync(directory, { bigint: true })
   const endless = createServer((socket) => {
     const writeMore = (error?: Error | null): void => {

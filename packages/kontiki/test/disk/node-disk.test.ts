@@ -117,7 +117,7 @@ describe('a directory', () => {
     const { system, calls } = traced(directory)
     const deep = join(directory, 'a', 'b', 'c')
     new NodeDisk(deep, { system })
-    expect(calls).toEqual(['fsync .', 'fsync a', 'fsync a/b'])
+    expect(calls).toEqual(['fsync .', 'fsync a', `fsync ${join('a', 'b')}`])
     expect(fs.statSync(deep).isDirectory()).toBe(true)
     calls.length = 0
     new NodeDisk(deep, { system })

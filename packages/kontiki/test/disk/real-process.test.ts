@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
 import { Program } from '../../../../test/harness/running.ts'
+import { requireLinux } from '../../../../test/harness/systems.ts'
 import { Random } from '../../src/base/random.ts'
 import { NodeDisk } from '../../src/disk/index.ts'
 import type { Recovered } from '../../src/ports/index.ts'
@@ -105,7 +106,8 @@ test('a process that is killed while it saves loses nothing that it acknowledged
   }
 })
 
-test('a save without room waits, is not acknowledged, and loses nothing', async () => {
+test('a save without room waits, is not acknowledged, and loses nothing', async (t) => {
+  requireLinux(t, 'ulimit')
   // Files of at most 64 blocks of 512 bytes: segments of 32 KiB fit, the larger save does not.
   const small = start(
     '/bin/sh',
