@@ -162,6 +162,10 @@ export const processWarnings: Advice = {
     with a unit, as in \`'60s'\`.`,
   KONTIKI_BAD_VALUE: `\`watch\` or \`observe\` has left out a value that cannot be decoded or
     fails its check. Correct the key that the warning names, or pass \`onError\`.`,
+  KONTIKI_TASK_INTERRUPTED: `A shutdown or a crash has interrupted the run of a task. See
+    [a job that must finish](../guide/tasks.md#a-job-that-must-finish).`,
+  KONTIKI_TASK_OVERRUN: `The run of a task takes longer than a slot. See
+    [a time limit](../guide/tasks.md#a-time-limit).`,
   KONTIKI_STATE_CHANGED: `\`state()\` has a new field, but \`version\` is unchanged, or a
     command has used the field too early. See
     [new fields](../guide/changing-a-machine.md#new-fields).`,
