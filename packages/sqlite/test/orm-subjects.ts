@@ -114,6 +114,6 @@ export const subjects = {
   Knex: (...all) => wrapKnex(openKnex(...all)),
   'Knex with commit()': (...all) =>
     subjectsWith(allOfKnex, knexByHand, knexByHand)(openKnex(...all)),
-  Prisma: ({ PrismaClient }, db, settings) =>
+  Prisma: ({ PrismaClient }, db, settings?) =>
     wrapPrisma(new PrismaClient({ adapter: prismaAdapter(db, settings), transactionOptions })),
 } satisfies Record<string, Open<Subject>>

@@ -25,11 +25,12 @@ export function adapterSettings<Settings extends AdapterSettings>(
   return settings
 }
 
-/** The database binds a whole number as INTEGER. Unlike CAST, this sum adds no affinity. */
-const realSuffix = '+0.0/**/)'
-const realParameter = /\((\?\d*)\+0\.0\/\*\*\/\)/g
+const realParameter = /\(\+CAST\((\?\d*) AS REAL\)\)/g
 
-/** Returns a statement that has REAL parameters for all of its numbers, or for the selected ones. */
+/**
+ * Makes all numbers of a statement REAL, or the selected ones. The database itself binds a whole
+ * number as INTEGER. The plus before the CAST removes its affinity, which a parameter lacks too.
+ */
 export function bind(
   sql: string,
   values: readonly unknown[] = [],
@@ -45,7 +46,7 @@ export function bind(
     const number = Number(text.slice(1) || count + 1)
     count = Math.max(count, number)
     if (!isReal[number - 1]) continue
-    changed += `${sql.slice(from, start)}(${text}${realSuffix}`
+    changed += `${sql.slice(from, start)}(+CAST(${text} AS REAL))`
     from = end
   }
   return [changed + sql.slice(from), params as Params]
