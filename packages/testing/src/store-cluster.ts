@@ -174,7 +174,7 @@ export class StoreSimulation {
     const connection = new SimulatedConnection(program)
     this.#connections.push(connection)
     const { timeoutMs } = world.options.client
-    connection.timeoutMs = timeoutMs
+    if (timeoutMs !== connection.timeoutMs) connection.timeoutMs = timeoutMs
     const pause = (ms: number) => connection.sleep(ms, connection.closed)
     const store = new Store(connection, values)
     program.addMachines(store, program, this.#machines, timeoutMs)

@@ -85,13 +85,28 @@ test('a program that crashes during its turn makes no update of others time out'
   expect(await stop()).toBeGreaterThan(10)
 })
 
-test('updates without a timeout of their own outlast conflicts with puts', async () => {
-  const { cluster, ada } = open()
+test.each([
+  [{}, 12, 'stored', 12],
+  [{}, 40, 'TIMEOUT', 30],
+  [{ timeoutMs: 1000 }, 2, 'TIMEOUT', 1],
+])('with %j, an update that loses for %i s ends as %s', async (given, losing, end, seconds) => {
+  const cluster = openCluster(1, { store: true, ...given })
+  onTestFinished(() => cluster.close())
+  const [ada, bob] = [cluster.connect<number>('ada'), cluster.connect<number>('bob')]
   await ada.put('n', 0)
-  const endMs = cluster.nowMs + 3500
-  const losing = ada.update('n', (n = 0) => {
-    if (cluster.nowMs < endMs) void ada.put('n', n)
+  const startMs = cluster.nowMs
+  const change = (n = 0): number => {
+    if (cluster.nowMs < startMs + 1000 * losing) ada.put('n', n).catch(() => {})
+    ada.pause()
+    bob.sleep(100).then(
+      () => ada.resume(),
+      () => {},
+    )
     return n + 1
-  })
-  expect(await Promise.all([losing, ada.update('n', (n = 0) => n + 1)])).toEqual([1, 2])
+  }
+  const ended = await ada.update('n', change).then(
+    () => 'stored',
+    ({ code }) => code,
+  )
+  expect([ended, Math.round((cluster.nowMs - startMs) / 1000)]).toEqual([end, seconds])
 })

@@ -80,8 +80,7 @@ export abstract class StoreConnection {
   readonly runtime: StoreRuntime
   /** Maximum number of conditions, and of operations in each branch, of a transaction. */
   readonly operationsMax: number
-  /** The default timeout of a request. It also limits calls that make several requests. */
-  timeoutMs: number = defaultClientOptions.timeoutMs
+  #givenTimeoutMs: number | null = null
   /** Reports a request that another call has sent for this one too. Null without telemetry. */
   reportShared: ((kind: string, sent: Promise<unknown>) => void) | null = null
   /** Null unless the store's member runs in this thread. */
@@ -124,6 +123,20 @@ export abstract class StoreConnection {
     this.runtime = runtime
     this.operationsMax = operationsMax
     this.#client = client
+  }
+
+  /** The default timeout of a request. It also limits calls that make several requests. */
+  get timeoutMs(): number {
+    return this.#givenTimeoutMs ?? defaultClientOptions.timeoutMs
+  }
+
+  set timeoutMs(ms: number) {
+    this.#givenTimeoutMs = ms
+  }
+
+  /** The default limit of an update that keeps losing to other writes. */
+  get conflictsMs(): number {
+    return this.#givenTimeoutMs ?? 3 * defaultClientOptions.timeoutMs
   }
 
   /** Returns the first revision that a watch reports if it begins now. */

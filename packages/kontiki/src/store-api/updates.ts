@@ -101,8 +101,8 @@ export class Updates {
   }
 
   /**
-   * Resolves when the update is stored. `timeoutMs` limits the whole call. Without that setting,
-   * the call continues as long as the cluster answers each attempt within the default timeout.
+   * Resolves when the update is stored. A `timeoutMs` of the call or of the store limits the whole
+   * call. Without one, each answered attempt renews the default timeout, up to `conflictsMs`.
    */
   run(key: Uint8Array, update: Update, settings: ProposeSettings): Promise<void> {
     const { runtime } = this.#connection
@@ -112,8 +112,8 @@ export class Updates {
     checkSwitch('session', session)
     const [name, startedAtMs] = [latin1Decode(key), runtime.now()]
     const queue = this.#queues.get(name) ?? emptyQueue(key, name)
-    const isLimited = settings.timeoutMs !== undefined
-    const deadlineMs = () => Math.max(startedAtMs, isLimited ? 0 : queue.answeredAtMs) + timeoutMs
+    const endMs = startedAtMs + (settings.timeoutMs ?? this.#connection.conflictsMs)
+    const deadlineMs = () => Math.min(endMs, Math.max(startedAtMs, queue.answeredAtMs) + timeoutMs)
     queue.urgentAtMs = Math.min(queue.urgentAtMs, startedAtMs + timeoutMs / 2)
     return new Promise((resolve, reject) => {
       const cancellations: (() => void)[] = []
@@ -130,8 +130,9 @@ export class Updates {
         const leftMs = deadlineMs() - runtime.now()
         // The request of the round fails at the same time, with an error that names the servers.
         const waitMs = call.round?.deadlineMs === deadlineMs() ? leftMs + requestLagMs : leftMs
+        const problem = `it timed out after ${Math.round(deadlineMs() - startedAtMs)} ms`
         if (waitMs >= 1) cancellations.push(runtime.after(waitMs, checkDeadline))
-        else giveUp(call, { code: 'TIMEOUT', problem: `it timed out after ${timeoutMs} ms` })
+        else giveUp(call, { code: 'TIMEOUT', problem })
       }
       queue.calls.add(call)
       if (timeoutMs !== Infinity) cancellations.push(runtime.after(timeoutMs, checkDeadline))
