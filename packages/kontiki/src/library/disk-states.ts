@@ -22,6 +22,7 @@ import {
   type StateStream,
   textOf,
 } from '../state-machine/index.ts'
+import { inThisContext } from './async-context.ts'
 import type { Data } from './data-directory.ts'
 import {
   DefinedRunner,
@@ -214,7 +215,10 @@ export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn):
         checked,
       )
     },
-    query: (query, done) => settle(() => state.query(query), done, bytesCodec.encode),
+    // A stale query comes directly from a caller. All other work begins with the server's clock.
+    query: inThisContext((query, done) =>
+      settle(() => state.query(query), done, bytesCodec.encode),
+    ),
     sync: (forgetThrough, done) =>
       settle(
         () => state.sync(forgetThrough),

@@ -8,6 +8,7 @@
  * datagrams. Therefore a late alarm, as after a pause, waits for further turns until one brings no
  * input.
  */
+import { AsyncResource } from 'node:async_hooks'
 import { performance } from 'node:perf_hooks'
 import type { Clock } from '../ports/index.ts'
 
@@ -71,6 +72,8 @@ export function suspendedMs(): number {
 
 export class NodeClock implements Clock {
   readonly #options: NodeClockOptions
+  /** A callback serves many calls, so it must not see the `AsyncLocalStorage` of one of them. */
+  readonly #context = new AsyncResource('kontiki.clock')
   #deadline: number | null = null
   #wake: (() => void) | null = null
   #timer: NodeJS.Timeout | null = null
@@ -101,7 +104,7 @@ export class NodeClock implements Clock {
   soon(callback: () => void): void {
     setImmediate(() => {
       this.#options.beforeWork()
-      callback()
+      this.#context.runInAsyncScope(callback)
     })
   }
 
@@ -149,6 +152,6 @@ export class NodeClock implements Clock {
     const wake = this.#wake
     this.#deadline = null
     this.#wake = null
-    wake?.()
+    if (wake !== null) this.#context.runInAsyncScope(wake)
   }
 }

@@ -1,7 +1,14 @@
 /** No function of a program runs in the async context of another call. */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { expect, onTestFinished, test } from 'vitest'
-import { defineMachine, jsonCodec, openClient, openServer, openStore } from '../../src/index.ts'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import {
+  defineDiskMachine,
+  defineMachine,
+  jsonCodec,
+  openClient,
+  openServer,
+  openStore,
+} from '../../src/index.ts'
 
 const alone = { id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory', timeoutMs: 60_000 } as const
 const users = ['ada', 'bob', 'eve']
@@ -63,4 +70,50 @@ test("a store's actions, tasks and codecs run in the context of their call", asy
     async () => (await keys.observe('k').next()).value?.[0]?.value,
   ]
   for (const call of calls) expect(await asEach(call)).toEqual(users)
+})
+
+test('snapshots run in the context of the opener', async () => {
+  const { storage, asEach, user } = contexts()
+  const seen = new Set<string>()
+  function* snapshot() {
+    seen.add(user())
+    yield Uint8Array.of(1)
+  }
+  const stateMachine = { apply: () => '', query: () => '', snapshot, restore: () => {} }
+  const settings = { ...alone, stateMachine, snapshots: { logBytesMin: 1 } }
+  const server = await storage.run('opener', () => openServer(settings))
+  onTestFinished(() => server.close())
+  await server.propose(1)
+  seen.clear()
+  await asEach(() => server.propose('x'.repeat(10_000)))
+  await vi.waitUntil(() => seen.size > 0, 30_000)
+  expect([...seen]).toEqual(['opener'])
+})
+
+test('a machine on disk runs in the context of the opener', async () => {
+  const { storage, asEach, user } = contexts()
+  const machine = defineDiskMachine({
+    version: 1,
+    open: () => ({
+      stored: () => ({ index: 0, results: [] }),
+      apply: ({ commands }) => commands.map(() => Buffer.from(user())),
+      query: () => Buffer.from(user()),
+      sync: () => {},
+      snapshot: () => ({ chunks: [] }),
+      restore: async () => {},
+      close: () => {},
+    }),
+  })
+  const server = await storage.run('opener', () => openServer({ ...alone, machine }))
+  onTestFinished(() => server.close())
+  const bytes = Uint8Array.of(1)
+  const calls = [
+    () => server.propose(bytes),
+    () => server.query(bytes),
+    () => server.query(bytes, { consistency: 'stale' }),
+  ]
+  for (const call of calls) {
+    const seen = await asEach(async () => Buffer.from(await call()).toString())
+    expect(seen).toEqual(users.map(() => 'opener'))
+  }
 })
