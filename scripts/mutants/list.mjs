@@ -12,7 +12,7 @@ import { mutantsOfEtcd } from './etcd.mjs'
 import { mutantsOfLeadership } from './leadership.mjs'
 import { mutantsOfLogOnDisk } from './log-on-disk.mjs'
 import { mutantsOfMembership } from './members.mjs'
-import { mutantsOfMachinesOnDisk } from './on-disk.mjs'
+import { mutantsOfMachinesOnDisk, mutantsOfTransactions } from './on-disk.mjs'
 import { mutantsOfOperation } from './operation.mjs'
 import { mutantsOfReads } from './reads.mjs'
 import { mutantsOfRebuild } from './rebuild.mjs'
@@ -45,6 +45,7 @@ export const chapters = [
   { title: 'Certificates:', mutants: mutantsOfTls },
   { title: 'Snapshots:', mutants: mutantsOfSnapshots },
   { title: 'Machines on disk:', mutants: mutantsOfMachinesOnDisk },
+  { title: "SQLite's transactions:", mutants: mutantsOfTransactions },
   { title: 'Disks that are full or silent:', mutants: mutantsOfDisks },
   { title: 'Logs that are damaged, and filled again:', mutants: mutantsOfRebuild },
   { title: 'Sessions and the service:', mutants: mutantsOfSessions },

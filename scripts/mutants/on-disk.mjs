@@ -1,4 +1,4 @@
-// Mutants of machines on disk. list.mjs describes the fields.
+// Mutants of machines on disk, and of SQLite's transactions. list.mjs describes the fields.
 
 const runner = 'packages/kontiki/src/state-machine/disk-runner.ts'
 const overrides = { onDisk: true }
@@ -36,5 +36,100 @@ export const mutantsOfMachinesOnDisk = [
     by: ' ?? null',
     bug: 'a batch contains the repeat of a command that was executed before',
     overrides,
+  },
+]
+
+const sqlite = 'packages/sqlite/src'
+const tests = ['packages/sqlite/test/conflicts.slow.test.ts']
+
+/** @type {import('./list.mjs').Mutant[]} */
+export const mutantsOfTransactions = [
+  {
+    name: 'commit-ignores-reads',
+    file: `${sqlite}/engine/transaction-commands.ts`,
+    replace: 'outcome instanceof SqlError) throw conflict(position)',
+    by: 'outcome instanceof SqlError) return []',
+    bug: 'a transaction commits although a row that it has read has changed',
+    tests,
+  },
+  {
+    name: 'commit-ignores-returned-rows',
+    file: `${sqlite}/engine/transaction-commands.ts`,
+    replace: 'if (Buffer.compare(seen, recorded) !== 0) throw conflict(position)',
+    by: '',
+    bug: 'one unread counter lets every other result of its statement change',
+    tests,
+  },
+  {
+    name: 'unread-counters-before-activation',
+    file: `${sqlite}/engine/transaction-commands.ts`,
+    replace: 'statements.some(([, , unseen]) => unseen)',
+    by: 'false',
+    bug: 'new members apply a commit that members of an earlier release refuse',
+    tests,
+  },
+  {
+    name: 'failed-statement-keeps-its-rows',
+    file: `${sqlite}/engine/transaction-commands.ts`,
+    replace: 'ROLLBACK TO statement; RELEASE statement',
+    by: 'RELEASE statement',
+    bug: 'a statement with OR FAIL leaves some of its rows in the transaction',
+    tests,
+  },
+  {
+    name: 'read-counter-is-no-condition',
+    file: `${sqlite}/client/recorded-statement.ts`,
+    replace: 'this.#isSeen[name] = true',
+    by: '',
+    bug: 'the program uses a rowid that another write has taken',
+    tests,
+  },
+  {
+    name: 'counter-keeps-its-trial-value',
+    file: `${sqlite}/engine/transaction-commands.ts`,
+    replace: 'return [[position, changes, rowid, digest]]',
+    by: 'return []',
+    bug: 'after the commit, lastInsertRowid names the row of another write',
+    tests,
+  },
+  {
+    name: 'batch-condition-unchecked',
+    file: `${sqlite}/client/transaction.ts`,
+    replace: "this.#writes.get(table)?.read('changes')",
+    by: 'void table',
+    bug: 'expectRows holds in the trial, and not at the commit',
+    tests,
+  },
+  {
+    name: 'outer-write-repeated',
+    file: `${sqlite}/client/outer-writes.ts`,
+    replace: 'if (run.earlier !== null) {',
+    by: 'if (false) {',
+    bug: 'a write on db is applied again with each run of the callback',
+    tests,
+  },
+  {
+    name: 'held-results-not-synced',
+    file: `${sqlite}/member/database-file.ts`,
+    replace: 'this.#current.engine.storeHeld()',
+    by: '',
+    bug: 'a snapshot covers entries whose results the file lacks',
+    tests,
+  },
+  {
+    name: 'write-overtakes-migration',
+    file: `${sqlite}/client/turn-taker.ts`,
+    replace: "this.#isOverdue && this.#behind === ''",
+    by: 'this.#isOverdue',
+    bug: 'a write goes ahead of an exclusive transaction, which then has a conflict',
+    tests,
+  },
+  {
+    name: 'new-leader-forgets-turn',
+    file: `${sqlite}/member/request-server.ts`,
+    replace: 'this.#turns.reserve(this.#now())',
+    by: '',
+    bug: 'a new leader gives out a turn beside the transaction that is still open',
+    tests,
   },
 ]

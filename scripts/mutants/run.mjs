@@ -10,7 +10,7 @@
 // The seeds in scripts/mutants/README.md are tried first. They are only hints: a change of the
 // code can change the result of a seed. Then the search starts from seed 1.
 import { spawnSync } from 'node:child_process'
-import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { availableParallelism, tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -85,6 +85,10 @@ copied.push('vitest.config.ts', 'tsconfig.json', 'tsconfig.base.json')
 function makeCopy() {
   const folder = mkdtempSync(join(tmpdir(), 'kontiki-mutants-'))
   copyRepository(folder, copied)
+  // SQLite's tests use the driver that the original has compiled.
+  for (const path of ['scripts', 'packages/sqlite/node_modules']) {
+    symlinkSync(join(root, path), join(folder, path), 'dir')
+  }
   return folder
 }
 

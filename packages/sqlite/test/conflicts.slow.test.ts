@@ -50,6 +50,7 @@ test('a counter follows the trial until the program reads it', async () => {
 })
 
 test.each<[string, (tx: InteractiveTransaction) => Promise<unknown>]>([
+  ['a count', (tx) => tx.exec(insert('a')).then(() => tx.get('SELECT max(rowid) FROM t'))],
   ['a rowid', async (tx) => (await tx.run(insert('a'))).lastInsertRowid],
   ['a number of changes', async (tx) => (await tx.run('DELETE FROM t')).changes],
   ['a copied result', async (tx) => ({ ...(await tx.table(insert('a'))) })],
@@ -62,6 +63,41 @@ test.each<[string, (tx: InteractiveTransaction) => Promise<unknown>]>([
   await copy.write(insert('other'))
   await expect(tx.commit()).rejects.toMatchObject(conflict)
   expect(await copy.rows('SELECT key FROM t WHERE rowid = 1')).toEqual([['other']])
+})
+
+test('a failed statement leaves no rows, in the trial and at the commit', async () => {
+  const copy = await open()
+  await copy.db.transaction(async (tx) => {
+    await tx.run(insert('a'))
+    await expect(tx.run('INSERT OR FAIL INTO t (rowid) VALUES (2), (1)')).rejects.toThrow('UNIQUE')
+  })
+  expect(await copy.rows('SELECT key FROM t')).toEqual([['a']])
+})
+
+test('an exclusive turn of an earlier leader holds a write back', async () => {
+  const copy = await open()
+  const { requests } = copy.file
+  await copy.propose(['hold'])
+  requests.changeRole()
+  const early = requests.answer({ kind: 'take', ticket: 'b/1', isWrite: true })
+  await requests.answer({ kind: 'keep', ticket: 'a/1', claim: 'the import' })
+  expect(await early).toBe('wait')
+  await expect(copy.db.run(insert('a'), [], { timeoutMs: 100 })).rejects.toMatchObject({
+    code: 'TIMEOUT',
+    outcome: 'notApplied',
+  })
+})
+
+test('a long script of migrations is applied in an exclusive turn', async () => {
+  const copy = new Copy({ migrations: [`CREATE TABLE t (key); ${insert('a')}`] })
+  const apply = copy.apply.bind(copy)
+  let wasExclusive = false
+  copy.apply = (entries) => {
+    wasExclusive = copy.file.requests.hasExclusiveTurn
+    return apply(entries)
+  }
+  await copy.db.ready()
+  expect(wasExclusive).toBe(true)
 })
 
 test('a counter that is first read during the commit, and then changes, is reported', async () => {
