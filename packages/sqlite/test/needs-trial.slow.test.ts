@@ -1,4 +1,5 @@
 /** A write skips its trial only if its cost is known to be small. */
+import { openCluster } from '@kontiki/testing'
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { decodeCommand } from '../src/engine/commands.ts'
@@ -72,4 +73,16 @@ test('a scan is tried if the database is too large for its time', async () => {
   expect(await isTried(20, 'UPDATE t SET x = 1 WHERE rowid = 1')).toBe(false)
   expect(await isTried(8, 'INSERT INTO t SELECT * FROM t')).toBe(true)
   expect(await isTried(1, 'UPDATE t SET x = ?', 5000, ['x'.repeat(100_000)])).toBe(true)
+})
+
+test('a later write does not overtake a write that is in its trial', async () => {
+  await using cluster = openCluster(3, {
+    database: { migrations: ['CREATE TABLE t (x)'] },
+    seed: 1,
+  })
+  const { db } = cluster
+  await db.run('UPDATE t SET x = 2')
+  const long = `INSERT INTO t VALUES ${'(1), '.repeat(1000)} (1)`
+  const [, update] = await Promise.all([db.run(long), db.run('UPDATE t SET x = 2')])
+  expect(update.changes).toBe(1001)
 })

@@ -23,7 +23,7 @@ const waitedFor = (name: string) => {
   return { code: 'TIMEOUT', outcome: 'notApplied', message: expect.stringContaining(name) }
 }
 
-test('writes wait for an exclusive transaction outside of the log, or fail with its name', async () => {
+test('writes wait for an exclusive turn before the log, or fail with its name', async () => {
   const [db, other] = all
   await using tx = await db.begin({ exclusive: 'the import' })
   const own = await tx.get<{ id: number }>(insert, ['own'])

@@ -4,7 +4,7 @@
  * waits for a turn, also before the log.
  */
 import type { OperationSettings } from 'kontiki'
-import type { Deadline } from 'kontiki/internal/library'
+import { type Deadline, waitAtMost } from 'kontiki/internal/library'
 import type { Command, Step } from '../engine/commands.ts'
 import { type Estimates, isOfSchema, isUnbounded, sumEstimates } from '../engine/needs-trial.ts'
 import { checkWriteSize } from '../engine/pieces.ts'
@@ -33,12 +33,14 @@ const knownMax = 1000
 const smallMs = 5000
 /** A migration with this estimate is sent like any other write. */
 const briefMs = 250
+/** A write waits this long for the trial of an earlier write, and then overtakes that write. */
+const orderMsMax = 2000
 /** A longer batch needs a trial if any of its statements loops over a table. */
 const scansMax = 100
 
 interface Write {
   readonly bytes: Uint8Array
-  readonly isTried: boolean
+  isTried: boolean
   deadline: Deadline
   /** How much longer the write waits for transactions that are not exclusive. */
   patienceMs: number
@@ -52,8 +54,8 @@ export class Writer {
   #forgetAt = 0
   /** Until all members have trials and turns, writes are sent as earlier releases sent them. */
   #isInactive = false
-  /** Later writes wait for an open question, so that writes without a trial keep their order. */
-  #judging: Promise<unknown> | null = null
+  /** The last write that is being estimated or tried. Later writes wait, to keep their order. */
+  #preparing: Promise<unknown> | null = null
   #lastSent: Promise<unknown> | null = null
 
   constructor(route: Route, turns: TurnTaker) {
@@ -73,11 +75,9 @@ export class Writer {
     const isKnownInactive = this.#isInactive
     if (!isKnownInactive) {
       try {
-        const verdict = this.#judge(statementsIn(command), bytes.length, deadline)
-        const estimateMs = typeof verdict === 'number' ? verdict : await verdict
-        const isTried = estimateMs >= Math.max(deadline.timeoutMs, smallMs)
-        const write = { bytes, isTried, deadline, patienceMs: deadline.leftMs / 2 }
-        if (isTried) await this.#try(write, settings)
+        const write = { bytes, isTried: false, deadline, patienceMs: deadline.timeoutMs / 2 }
+        const prepared = this.#prepare(write, statementsIn(command), settings)
+        const estimateMs = typeof prepared === 'number' ? prepared : await prepared
         const isExclusive = command[0] === 'migrate' && estimateMs > briefMs
         return (await (isExclusive ? this.#migrate(write) : this.#send(write)))?.[0]
       } catch (error) {
@@ -97,25 +97,33 @@ export class Writer {
     this.#isInactive = false
   }
 
-  /** Returns the estimate of a write, in milliseconds. */
-  #judge(
+  /** Runs the trial of a write if it needs one. Returns its estimate, in milliseconds. */
+  #prepare(
+    write: Write,
     statements: readonly string[],
-    bytes: number,
-    deadline: Deadline,
+    settings: OperationSettings,
   ): number | Promise<number> {
-    const sum = (all: ReadonlyMap<string, number>): number => sumEstimates(statements, all, bytes)
+    const { bytes, deadline } = write
+    const limitMs = Math.max(deadline.timeoutMs, smallMs)
+    const sum = (all: Map<string, number>): number => sumEstimates(statements, all, bytes.length)
     const isKnown = statements.length <= scansMax && statements.every((s) => this.#estimates.has(s))
-    if (isKnown && this.#judging === null) return sum(this.#estimates)
-    const asked = isKnown
-      ? sum(this.#estimates)
-      : this.#ask(statements, deadline.settings).then(sum)
-    const judging = Promise.all([asked, after(this.#judging, deadline)])
-      .then(([verdict]) => verdict)
-      .finally(() => {
-        if (this.#judging === judging) this.#judging = null
+    const estimate = isKnown ? sum(this.#estimates) : this.#ask(statements, settings).then(sum)
+    const earlier = this.#preparing
+    if (earlier === null && typeof estimate === 'number' && estimate < limitMs) return estimate
+    const orderMs = Math.min(write.patienceMs, orderMsMax)
+    const inOrder = after(earlier && waitAtMost(deadline.clock, orderMs, earlier), deadline)
+    const preparing = Promise.all([estimate, inOrder])
+      .then(async ([ms]) => {
+        write.patienceMs = deadline.leftMs / 2
+        write.isTried = ms >= limitMs
+        if (write.isTried) await this.#try(write, settings)
+        return ms
       })
-    this.#judging = judging
-    return judging
+      .finally(() => {
+        if (this.#preparing === preparing) this.#preparing = null
+      })
+    this.#preparing = preparing
+    return preparing
   }
 
   /** Returns the estimates of the statements; none if one of them has no bound. */
