@@ -1,0 +1,73 @@
+/** Three stopped members have four committed entries. Any of the twelve copies may be damaged. */
+import { crc32 } from 'node:zlib'
+import { expect, test } from 'vitest'
+import { value } from '../../../../test/harness/machines.ts'
+import { inspectDirectory } from '../../../kontiki/src/storage/index.ts'
+import { Cluster } from '../../../kontiki/test/library/simulated.ts'
+import { DiskSession } from '../../../testing/src/sim/disk/session.ts'
+import { type Directory, planFromDirectories } from '../../src/commands/recovery-plan.ts'
+
+const ids = ['a', 'b', 'c']
+const amounts = [1001, 20_002, 300_003, 4_000_004]
+const segment = 'segment-0000000001.log'
+
+function directoryOf(cluster: Cluster, path: string): Directory {
+  const disk = new DiskSession(cluster.diskOf(path), () => {})
+  return { path, disk, inspection: inspectDirectory(disk, crc32), hasFiles: false }
+}
+
+/** Flips a bit of an entry, or fills its sector with zeros or other bytes. */
+function damage(bytes: Buffer, amount: number, kind: number): void {
+  const at = bytes.indexOf(String(amount))
+  if (kind === 0) bytes.writeUint8(bytes.readUint8(at) ^ 1, at)
+  else bytes.fill(kind === 1 ? 0 : 0x5a, at - (at % 512), at - (at % 512) + 512)
+}
+
+test('each choice recovers, or names the entries without a copy', async () => {
+  const cluster = await Cluster.start(3, { segmentBytes: 8192 })
+  const leader = await cluster.leader()
+  for (const add of amounts) {
+    await leader.propose({ add })
+    await cluster.sleep(1100)
+  }
+  for (const id of ids) cluster.kill(id)
+  const images = ids.map((id) => cluster.diskOf(id).copy())
+  const log = directoryOf(cluster, 'a').inspection.log.value?.entries ?? []
+  const textOf = (entries: typeof log): string =>
+    entries.map((one) => [one.term, one.command]).join(';')
+  const counts = { byItself: 0, throughRecover: 0, lost: 0 }
+  for (let choice = 0; choice < 4096; choice++) {
+    const isDamaged = (member: number, entry: number) =>
+      ((choice >> (4 * member + entry)) & 1) === 1
+    for (const [member, id] of ids.entries()) {
+      const bytes = Buffer.from(images[member]?.get(segment) ?? [])
+      for (const [entry, amount] of amounts.entries()) {
+        if (isDamaged(member, entry)) damage(bytes, amount, (choice + member + entry) % 3)
+      }
+      cluster.diskOf(id).putBack(new Map(images[member]).set(segment, new Uint8Array(bytes)))
+    }
+    const servers = await Promise.all(ids.map((id) => cluster.open(id, { segmentBytes: 8192 })))
+    const voting = () => servers.filter((server) => server.status().cluster?.waiting === null)
+    const hasMajority = voting().length >= 2
+    if (hasMajority) {
+      await cluster.waitFor('the repair', () => voting().length === 3)
+      for (const server of servers) expect(await server.query(value)).toBe(4_321_010)
+      counts.byItself += 1
+    } else {
+      await cluster.sleep(500)
+      for (const server of servers) expect(server.status().lastApplied).toBe(0)
+    }
+    for (const id of ids) cluster.kill(id)
+    if (hasMajority) continue
+    const { best, merged } = planFromDirectories(ids.map((id) => directoryOf(cluster, id)))
+    const lost = log
+      .slice(-4)
+      .filter((_, entry) => ids.every((_, member) => isDamaged(member, entry)))
+    const reported = merged?.lost.flatMap(([from, through]) => log.slice(from - 1, through))
+    expect(textOf(reported ?? [])).toBe(textOf(lost))
+    expect(textOf(best.log.entries)).toBe(textOf(log.slice(0, (lost[0]?.index ?? Infinity) - 1)))
+    counts[lost.length === 0 ? 'throughRecover' : 'lost'] += 1
+  }
+  // Of the 8 choices for each entry, 7 leave a copy: 7 ** 4 is 46 + 2355.
+  expect(counts).toEqual({ byItself: 46, throughRecover: 2355, lost: 1695 })
+}, 600_000)
