@@ -142,4 +142,28 @@ export const mutantsOfRepair = [
     bug: 'after a power failure, files that were set aside return beside the new log',
     tests: ['packages/kontiki/test/disk/set-aside.test.ts'],
   },
+  {
+    name: 'copy-is-a-second-witness',
+    file: 'packages/kontiki/src/replica/state-digests.ts',
+    replace: 'if (coversState(index)) this',
+    by: 'if (coversState(index) || index > 0) this',
+    bug: 'damaged files and their copy outvote the last whole files (our own)',
+    overrides: { onDisk: true, faults: ['badBlocks'] },
+  },
+  {
+    name: 'damaged-end-taken-for-a-crash',
+    file: 'packages/kontiki/src/storage/recovery.ts',
+    replace: 'sequence < durable.sequence',
+    by: 'sequence < 0',
+    bug: 'a server votes without the acknowledged entries of a zeroed last block (our own)',
+    overrides: { onDisk: true, faults: ['badBlocks'] },
+  },
+  {
+    name: 'rebuilt-behind-an-old-welcome',
+    file: 'packages/kontiki/src/member/peer-transport.ts',
+    replace: 'boot.startId !== 0 &&',
+    by: 'boot.startId < 0 &&',
+    bug: 'a rebuilt server is taken for an older copy, and rebuilt again (our own)',
+    tests: ['packages/kontiki/test/library/damaged-logs.test.ts'],
+  },
 ]

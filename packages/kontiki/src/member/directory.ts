@@ -347,6 +347,8 @@ export class DataDirectory {
     const ended = this.#began()
     log.close((error) => {
       this.#onceQuiet(() => {
+        // The file may have been deleted since its last write.
+        this.#recorded = { index: 0, sequence: 0 }
         if (error === null) this.#record(log)
         this.#onceQuiet(() => done(error))
       })

@@ -101,7 +101,12 @@ export class Databases implements Workload {
       const at = pageBytes * Math.floor((random.float() * bytes.length) / pageBytes)
       if (how === 'lost') rmSync(path)
       else if (how === 'cut') truncateSync(path, at)
-      else
+      else if (how !== 'flipped') {
+        writeFileSync(
+          path,
+          bytes.fill(how === 'zeroed' ? 0 : 0xa5, at, Math.min(at + pageBytes, bytes.length)),
+        )
+      } else
         writeFileSync(
           path,
           bytes.map((byte, i) => (i === at ? byte ^ 0x40 : byte)),

@@ -11,6 +11,7 @@ import { Resize } from './discovery/platform-resize.ts'
 import { Damage } from './faults/damage.ts'
 import { SelfRepair } from './faults/damage-repair.ts'
 import { faultNamed, faultNames } from './faults/faults.ts'
+import { LastCopies } from './faults/last-copies.ts'
 import { SlowLinks } from './faults/links.ts'
 import type { HostOptions } from './hosts/options.ts'
 import type { Deployment, Workload } from './hosts/workload.ts'
@@ -49,6 +50,7 @@ function createWorkloads(world: HostWorld): [Deployment, ...Workload[]] {
     [hasStore, StoreClients],
     [hasUpgrade, Upgrade],
     [hasLedger, Ledger],
+    [kind !== 'discovery', LastCopies],
     [kind === 'discovery', Resize],
     [kind === 'discovery', RollingDeploy],
     [kind !== 'onDisk', SlowLinks],

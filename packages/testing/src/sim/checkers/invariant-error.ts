@@ -18,6 +18,7 @@ export type Invariant =
   | 'never backwards'
   | 'nothing sent before it is durable'
   | 'durable data is kept'
+  | 'last whole copy is kept'
   | 'snapshots cover what is committed'
 
 /** A violated guarantee, with what was observed. */

@@ -1,6 +1,6 @@
 /**
  * Damage that the servers must repair without an operator. During the faults, the files of a
- * minority are flipped, cut and lost, while their servers run or are down. After the recovery, one
+ * minority are garbled, cut and lost, while their servers run or are down. After the recovery, one
  * of three further things happens: an older copy of a directory starts, a running server's
  * directory is deleted, or a majority is damaged. The other servers keep only in memory what a
  * server has acknowledged, so they could not recognize an older copy during the faults.
@@ -34,6 +34,14 @@ export const repairFaults: readonly Fault[] = [
     description: 'a file of a data directory, or of a state machine on disk, is deleted',
     everyMsOnHosts: { members: 6000, discovery: 12_000, onDisk: 6000 },
     strikeHost: ({ world }) => world.workload(SelfRepair)?.strike('lostFiles', 'lost'),
+  },
+  {
+    name: 'badBlocks',
+    description: 'a sector or a page of a file turns into zeros, or into random bytes',
+    everyMsOnHosts: { members: 9000, discovery: 18_000, onDisk: 9000 },
+    strikeHost: ({ world, random }) => {
+      world.workload(SelfRepair)?.strike('badBlocks', random.pick(['zeroed', 'garbled'] as const))
+    },
   },
 ]
 

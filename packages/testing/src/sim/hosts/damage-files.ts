@@ -7,12 +7,12 @@ import { type SectorFile, sectorBytes } from '../disk/files.ts'
 import { DiskSession } from '../disk/session.ts'
 import type { WorldServer } from './server.ts'
 
-export type FileDamage = 'flipped' | 'cut' | 'lost'
+export type FileDamage = 'flipped' | 'cut' | 'lost' | 'zeroed' | 'garbled'
 
 export const logFiles: RegExp = /^(segment-\d+\.log|snapshot-\d+\.snap)$/
 
 /** The second copies are left out, because a server that loses both copies needs an operator. */
-export const smallFiles: RegExp = /^(identity\.json|cluster\.json|terms\.json|starts)$/
+export const smallFiles: RegExp = /^(identity\.json|cluster\.json|terms\.json|starts|committed)$/
 
 /** Damages one of the files with such a name. Returns what has happened; null if there is none. */
 export function damageFile(
@@ -28,9 +28,27 @@ export function damageFile(
   else if (how === 'cut') file.cut(random.pick([0, random.integer(0, file.size - 1)]))
   else {
     const end = name.endsWith('.log') ? Math.min(provenBytes(file), file.size) : file.size
-    file.flipBit(random.integer(0, end - 1), random.integer(0, 7))
+    const at = random.integer(0, end - 1)
+    if (how === 'flipped') file.flipBit(at, random.integer(0, 7))
+    else damageBlock(file, at, how, random, end)
   }
   return `${name} is ${how}`
+}
+
+/** Overwrites the sector or the page that has this position, but nothing from `end` on. */
+export function damageBlock(
+  file: SectorFile,
+  position: number,
+  how: 'zeroed' | 'garbled',
+  random: Random,
+  end: number = file.size,
+): void {
+  const size = random.pick([sectorBytes, 8 * sectorBytes])
+  const from = position - (position % size)
+  for (const [at, byte] of [...file.read(from, Math.min(from + size, end))].entries()) {
+    const flips = how === 'zeroed' ? byte : random.integer(0, 255)
+    for (let bit = 0; bit < 8; bit++) if ((flips >> bit) & 1) file.flipBit(from + at, bit)
+  }
 }
 
 /**

@@ -2,6 +2,7 @@
 import { type MemberData, withStorage } from 'kontiki/internal/member'
 import type { Recovered } from 'kontiki/internal/ports'
 import { WitnessedStorage } from '../disk/witnessed-storage.ts'
+import { inspectDisk } from './damage-files.ts'
 import type { WorldServer } from './server.ts'
 import type { HostWorld } from './world.ts'
 
@@ -23,6 +24,7 @@ export function withCheckers(world: HostWorld, server: WorldServer, data: Member
 function checkDamaged(world: HostWorld, { id, checkers }: WorldServer, recovered: Recovered): void {
   if (checkers === null) return
   if (checkers.startsNewLog(id, recovered)) {
+    requireOtherLog(world, id, checkers.ledger.lastIndex)
     world.tell(`${id} copies its log from the others`)
     world.marks.hit('damaged log rebuilt by the cluster')
     return
@@ -30,4 +32,16 @@ function checkDamaged(world: HostWorld, { id, checkers }: WorldServer, recovered
   // The log must have all entries after the snapshot that is left, which may be an older one.
   checkers.snapshotLost(id)
   checkers.restarted(id, recovered)
+}
+
+/** Fails the run if a server has given up its log, and no other one has all committed entries. */
+function requireOtherLog(world: HostWorld, id: string, commitIndex: number): void {
+  const isKept = world.servers.some((other) => {
+    if (other.id === id) return false
+    // A running server writes its damaged files again from memory.
+    const lastIndex = other.state?.log.lastIndex ?? inspectDisk(other.disk).log.value?.lastIndex
+    return (lastIndex ?? 0) >= commitIndex
+  })
+  if (!isKept)
+    world.fail('last whole copy is kept', `${id} discards the last log with entry ${commitIndex}`)
 }

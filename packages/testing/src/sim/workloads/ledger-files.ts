@@ -10,6 +10,9 @@ import type { Schedule, SimDisk } from '../disk/disk.ts'
 
 type Line = readonly [index: LogIndex, serial: number]
 
+/** Ends a copy of files that have a flaw. */
+const flawLine: Line = [0, 0]
+
 export const bytesOfNumber = (number: number): Uint8Array => utf8Encode(String(number))
 
 export const numberIn = (bytes: Uint8Array): number => Number(utf8Decode(bytes))
@@ -27,6 +30,8 @@ export class LedgerFiles {
   lines: Line[] = []
   /** A fault of these files alone: batches find no space, or wait until the fault ends. */
   trouble: 'full' | 'hung' | null = null
+  /** Damage that no check finds, and that copies share. Once it shows, all results are wrong. */
+  flaw: 'hidden' | 'showing' | null = null
   /** The number of lines after each batch that is not durable, and first of those that are. */
   #ends = [0]
   #forgottenIndex: LogIndex = 0
@@ -75,7 +80,7 @@ export class LedgerFiles {
           const results = first.map(({ index, command }) => {
             this.lines.push([index, numberIn(command)])
             added(numberIn(command), version)
-            return bytesOfNumber(this.lines.length)
+            return bytesOfNumber(this.flaw === 'showing' ? 0 : this.lines.length)
           })
           this.#ends.push(this.lines.length)
           return results
@@ -91,7 +96,7 @@ export class LedgerFiles {
       },
       snapshot: (done) => {
         call(briefMs(), done, 0, () => {
-          const rest = [...this.lines]
+          const rest = this.flaw === null ? [...this.lines] : [...this.lines, flawLine]
           const chunk = () =>
             rest.length > 0 ? utf8Encode(JSON.stringify(rest.splice(0, 100))) : null
           return {
@@ -111,6 +116,8 @@ export class LedgerFiles {
 
   #restore(chunks: Iterable<Uint8Array>, restored: () => void): StoredCommands {
     this.lines = [...chunks].flatMap((chunk): Line[] => JSON.parse(utf8Decode(chunk) ?? ''))
+    this.flaw = this.lines.at(-1)?.[0] === flawLine[0] ? 'hidden' : null
+    if (this.flaw !== null) this.lines.pop()
     this.#ends = [this.lines.length]
     this.#forgottenIndex = this.stored.index
     restored()

@@ -61,7 +61,7 @@ export class Ledger implements Workload {
 
   parts(server: WorldServer, parts: GivenParts, process: ClusterProcess): GivenParts {
     const { marks, options } = this.#world
-    const files = this.#filesOf(server)
+    const files = this.filesOf(server)
     const open = (): never => broken('the simulator opens the files itself')
     const ledger = defineDiskMachine({ version: server.version, open })
     const machine = options.hasStore ? storeWith({ [guest]: ledger }) : ledger.create()
@@ -100,11 +100,11 @@ export class Ledger implements Workload {
     process: ClusterProcess,
     reopen: (files: LedgerFiles) => void,
   ): MachineFiles {
-    let opened = this.#filesOf(server)
+    let opened = this.filesOf(server)
     return {
       damage: null,
       check: () => {
-        if (opened !== this.#filesOf(server)) throw lostFiles('were deleted')
+        if (opened !== this.filesOf(server)) throw lostFiles('were deleted')
       },
       suspend: (done) => {
         this.#replacedIn.set(server, server.lives)
@@ -113,14 +113,15 @@ export class Ledger implements Workload {
         process.after(server.disk.syncMs(), () => done(null))
       },
       resume: (done) => {
-        opened = this.#filesOf(server)
+        opened = this.filesOf(server)
         reopen(opened)
         process.after(server.disk.syncMs(), () => done(null))
       },
       replace: (done) => {
         process.after(server.disk.syncMs(), () => {
+          this.#requireOtherCopy(server)
           this.loseFiles(server)
-          opened = this.#filesOf(server)
+          opened = this.filesOf(server)
           reopen(opened)
           done(null)
         })
@@ -129,7 +130,7 @@ export class Ledger implements Workload {
   }
 
   ended(server: WorldServer, kind: CrashKind): void {
-    if (kind !== 'power' || this.#filesOf(server).losePower() === 0) return
+    if (kind !== 'power' || this.filesOf(server).losePower() === 0) return
     this.#world.marks.hit('batches on disk lost')
   }
 
@@ -151,7 +152,7 @@ export class Ledger implements Workload {
     const { deployment, options } = this.#world
     const { size } = this.#executed
     for (const server of deployment.members) {
-      const { length } = this.#filesOf(server).lines
+      const { length } = this.filesOf(server).lines
       if (length !== size) return `${server.id} has ${length} of ${size} commands on disk`
       // The files take more than 4 bytes for each command.
       const bytes = server.state?.snapshot?.size ?? 0
@@ -167,7 +168,7 @@ export class Ledger implements Workload {
     const { leader, options, deployment } = world
     if (options.kind !== 'onDisk' || deployment.members.length < 2 || leader === null) return
     if (!this.#random.chance(0.3)) return
-    const files = this.#filesOf(leader)
+    const files = this.filesOf(leader)
     files.trouble = this.#random.pick(['full', 'hung'] as const)
     world.tell(`the ledger of ${leader.id} is ${files.trouble}`)
     const command = concatBytes([this.#prefix, bytesOfNumber(++this.#serials)])
@@ -182,8 +183,25 @@ export class Ledger implements Workload {
     yield* world.waitForRecovery('a stalled ledger')
   }
 
-  #filesOf({ place }: WorldServer): LedgerFiles {
+  /** Adds a line, and waits for the answer, whatever it is. */
+  *addLine(client: ClientCore): Script {
+    let isAnswered = false
+    client.request(concatBytes([this.#prefix, bytesOfNumber(++this.#serials)]), {}, () => {
+      isAnswered = true
+    })
+    yield* this.#world.waitUntil(() => (isAnswered ? null : 'a command is unanswered'))
+  }
+
+  filesOf({ place }: WorldServer): LedgerFiles {
     return this.#files[place] as LedgerFiles
+  }
+
+  /** Fails the run if the server is about to discard the only files without damage. */
+  #requireOtherCopy(server: WorldServer): void {
+    const whole = this.#files.filter(({ flaw, lines }) => flaw === null && lines.length > 0)
+    const hasFlawed = this.#files.some(({ flaw }) => flaw !== null)
+    if (!hasFlawed || whole.length !== 1 || whole[0] !== this.filesOf(server)) return
+    this.#world.fail('last whole copy is kept', `${server.id} discards the last whole ledger`)
   }
 
   #added(server: WorldServer, files: LedgerFiles, serial: number, version: number): void {

@@ -1,0 +1,127 @@
+/**
+ * Situations in which few whole copies are left, so that one wrong repair would lose data. They
+ * follow the recovery, because random faults beside them could destroy the last copy themselves.
+ */
+import type { Random } from 'kontiki/internal/base/random.js'
+import { damageBlock } from '../hosts/damage-files.ts'
+import type { WorldServer } from '../hosts/server.ts'
+import type { GivenParts } from '../hosts/sim-host.ts'
+import type { Script, Workload } from '../hosts/workload.ts'
+import type { HostWorld } from '../hosts/world.ts'
+import { Ledger } from '../workloads/ledger.ts'
+
+export class LastCopies implements Workload {
+  readonly #world: HostWorld
+  readonly #random: Random
+
+  constructor(world: HostWorld) {
+    this.#world = world
+    this.#random = world.random.fork('last copies')
+  }
+
+  /** The checkers must not compare the results of files whose flaw shows. */
+  parts(server: WorldServer, parts: GivenParts): GivenParts {
+    const ledger = this.#world.workload(Ledger)
+    const observer: GivenParts['observer'] = {
+      ...parts.observer,
+      applied: (entry, outcome) => {
+        if (ledger?.filesOf(server).flaw !== 'showing') parts.observer?.applied?.(entry, outcome)
+      },
+    }
+    return { ...parts, observer }
+  }
+
+  *afterRecovery(): Script {
+    const world = this.#world
+    const ids = world.checkers?.committedConfiguration().voters ?? []
+    const voters = this.#random.shuffle(world.running.filter(({ id }) => ids.includes(id)))
+    if (voters.length < 3 || !world.options.faults.includes('badBlocks')) return
+    const ledger = world.workload(Ledger)
+    const choice = this.#random.integer(0, 2)
+    if (choice === 0) yield* this.#damageEndOfLog(voters)
+    else if (ledger === undefined) return
+    else if (choice === 1 && voters.length === 3) yield* this.#spreadFlaw(ledger, voters)
+    else yield* this.#loseLedgers(ledger, voters.slice(1))
+    yield* world.waitForRecovery('the damage to most copies')
+  }
+
+  /** One voter lags. The others close, and one of them loses the end of its log. */
+  *#damageEndOfLog(voters: readonly WorldServer[]): Script {
+    const world = this.#world
+    const [lagging, damaged, ...others] = voters as [WorldServer, WorldServer, ...WorldServer[]]
+    lagging.crash('kill')
+    yield* world.wait(1000)
+    world.leader?.running?.host.member.replica?.appendEntry()
+    yield* world.wait(100)
+    for (const server of [damaged, ...others]) if (server.isActive) server.close()
+    yield* world.waitUntil(() =>
+      voters.some(({ isUp }) => isUp) ? 'a voter does not close' : null,
+    )
+    const segments = [...damaged.disk.files].filter(([name]) => /^segment.*log$/.test(name))
+    for (const [name, file] of segments.sort(([one], [other]) => other.localeCompare(one))) {
+      const end = file.read().findLastIndex((byte) => byte !== 0)
+      if (end < 512) continue
+      const how = this.#random.pick(['zeroed', 'garbled'] as const)
+      for (const at of [end - 512, end]) damageBlock(file, at, how, this.#random)
+      world.tell(`the end of ${name} of ${damaged.id} is ${how}`)
+      break
+    }
+    damaged.isDamaged = true
+    for (const server of [lagging, damaged]) world.deployment.restart(server)
+    yield* world.wait(1000)
+    for (const server of others) world.deployment.restart(server)
+  }
+
+  /** Deletes the ledgers of these servers, and lets one of them crash during its repair. */
+  *#loseLedgers(ledger: Ledger, servers: readonly WorldServer[]): Script {
+    const world = this.#world
+    world.tell(`the ledgers of ${servers.map(({ id }) => id).join(', ')} are lost`)
+    for (const server of servers) {
+      server.crash('kill')
+      ledger.loseFiles(server)
+      server.start()
+    }
+    yield* world.wait(this.#random.between(0, 4000))
+    const server = this.#random.pick(servers)
+    server.crash(this.#random.pick(['kill', 'power'] as const))
+    server.start()
+  }
+
+  /** A leader's flaw is copied to a follower, and shows later. The third voter is right. */
+  *#spreadFlaw(ledger: Ledger, voters: readonly WorldServer[]): Script {
+    const world = this.#world
+    const [source, copy, whole] = voters as [WorldServer, WorldServer, WorldServer]
+    const client = world.createClient('d4', { timeoutMs: 20_000 })
+    function* addLines(): Script {
+      for (let count = 0; count < 5; count++) {
+        yield* ledger.addLine(client)
+        yield* world.wait(1000)
+      }
+    }
+    // A process replaces its files only once.
+    whole.crash('kill')
+    whole.start()
+    yield* this.#makeLeader(source)
+    yield* world.waitForRecovery('a restart')
+    world.tell(`the ledger of ${source.id} gets a flaw`)
+    ledger.filesOf(source).flaw = 'hidden'
+    yield* this.#loseLedgers(ledger, [copy])
+    yield* world.waitForRecovery('the loss of a ledger')
+    yield* this.#makeLeader(whole)
+    yield* addLines()
+    if (ledger.filesOf(whole).flaw !== null) return
+    if ([source, copy].some((server) => ledger.filesOf(server).flaw === null)) return
+    world.tell(`the flaw shows on ${source.id} and ${copy.id}`)
+    for (const server of [source, copy]) ledger.filesOf(server).flaw = 'showing'
+    yield* addLines()
+    yield* this.#loseLedgers(ledger, [source, copy])
+  }
+
+  *#makeLeader(server: WorldServer): Script {
+    yield* this.#world.waitUntil(() => {
+      if (server.state?.role.kind === 'leader') return null
+      this.#world.leader?.running?.host.member.replica?.driver.transfer(0, server.id)
+      return `${server.id} does not become the leader`
+    }, 500)
+  }
+}
