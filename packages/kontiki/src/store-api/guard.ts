@@ -246,7 +246,7 @@ class GuardedConnection implements ClientReplica {
     if (readsOwnData(request, question) && this.#guard.hasOldUsers) return notCurrent
     // The log would refuse the command for good, although the client's password may be right.
     const isEarly = 'command' in request && this.#isUnverified && this.#server.leadsWithOldState
-    if (isEarly) return notCurrent
+    if (isEarly && this.#guard.hasOldUsers) return notCurrent
     if (principal.kind === 'member') return null
     if ('command' in request && hasPrincipal(request.command)) return notAMember
     if ('query' in request && hasPrincipal(request.query)) return notAMember
@@ -266,7 +266,7 @@ class GuardedConnection implements ClientReplica {
   #pass(request: ClientRequestMessage, reply: Reply): void {
     const { member } = this.#server
     const sender = this.#sender
-    const isNamed = sender.principal.kind === 'user' && this.#guard.access.users.size > 0
+    const isNamed = this.#isNamed
     if (isNamed && request.kind === 'clientRequest') {
       member.handleClient({ ...request, command: sender.before(request.command) }, (response) => {
         // Sessions store results for repeated requests, and their ids are easy to guess.
@@ -288,9 +288,13 @@ class GuardedConnection implements ClientReplica {
     } else member.handleClient(request, reply)
   }
 
-  /** Whether the client has sent a password that did not match the users of that moment. */
+  get #isNamed(): boolean {
+    return this.#sender.principal.kind === 'user' && this.#guard.access.users.size > 0
+  }
+
+  /** Whether the client has credentials that this server may accept once it has caught up. */
   get #isUnverified(): boolean {
-    return this.#hasSentPassword && this.#sender.principal.kind === 'anonymous'
+    return !this.#isNamed && (this.#hasSentPassword || this.#sender.principal.kind === 'user')
   }
 
   #reported(question: AdminQuestion, reply: Reply): Reply {

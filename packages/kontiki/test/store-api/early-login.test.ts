@@ -9,15 +9,15 @@ import { type ClientRequestMessage, requestOf, responseTo } from '../../src/wire
 const bytes = Uint8Array.of(1)
 
 /** Behind the guard, the store has applied the users, and so refuses requests without a user. */
-function connect() {
+function connect(hasOldUsers: boolean, certifiedName = '') {
   const handleClient = (request: ClientRequestMessage, reply: Reply): void => {
     reply(responseTo(request, { changes: needsSender, response: needsSender } as never))
   }
-  const member = { isFounding: true, handleClient }
+  const member = { isFounding: !hasOldUsers, handleClient }
   const server = { member, leadsWithOldState: true, status: () => ({ leaderId: null }) }
   const close = vi.fn()
   const guard = new StoreGuard(server as never, new StoreMachine().access, {})
-  const guarded = guard.protect({ remote: 'client:1', close } as never)
+  const guarded = guard.protect({ remote: 'client:1', certifiedName, close } as never)
   const send = (request: ClientRequestMessage) =>
     new Promise((reply) => guarded.handleClient(request, reply))
   return { send, close }
@@ -27,10 +27,12 @@ test.each([
   [requestOf('watch', 2, { query: bytes }), 1],
   [requestOf('query', 2, { query: bytes, consistency: 'linearizable' }), 1],
   [{ kind: 'clientRequest', requestId: 2, command: bytes } as ClientRequestMessage, 0],
-])('only a client with a password must repeat its request (%#)', async (request, closings) => {
-  const { send, close } = connect()
+])('only a client with credentials must repeat its request (%#)', async (request, closings) => {
+  const { send, close } = connect('command' in request)
   expect(await send(request)).toMatchObject({ status: 'ok' })
   await send(requestOf('login', 1, { user: 'app', password: 'right' }))
   expect(await send(request)).toMatchObject({ status: 'unavailable' })
   expect(close).toHaveBeenCalledTimes(closings)
+  const certified = connect('command' in request, 'app')
+  expect(await certified.send(request)).toMatchObject({ status: 'unavailable' })
 })
