@@ -2,6 +2,7 @@
  * Access control. A member creates the users, and then the other programs log in. Clients without
  * a permission for a key must never read or write it, whatever state their server is in.
  */
+import type { ClientCore } from 'kontiki/internal/client'
 import { jsonCodec } from 'kontiki/internal/state-machine'
 import { type AccessChange, everyKey } from 'kontiki/internal/store'
 import { bytesOf, newSecret, Store, type StoreConnection } from 'kontiki/internal/store-api'
@@ -81,7 +82,9 @@ export class AccessControl implements Workload {
       stage.connect('anonymous', null),
       stage.connect('mistaken', 'root', 'a wrong password'),
     ]
+    const admin = stage.world.createClient('app', {}, undefined, { user: 'app', password: 'app' })
     for (; !stage.isSettling; await stage.sleep(stage.drawMs(100, 1000))) {
+      if (stage.random.chance(0.1)) this.#askForTransfer(admin)
       const client = stage.random.pick([...clients, null])
       const attempt = client === null ? this.#useToken() : this.#useSecret(client)
       stage.spawn(
@@ -91,6 +94,14 @@ export class AccessControl implements Workload {
         }),
       )
     }
+  }
+
+  /** Only root may change the members or the leader. */
+  #askForTransfer(client: ClientCore): void {
+    client.call('admin', { json: JSON.stringify({ kind: 'transfer', to: null }) }, {}, (result) => {
+      if (result.error !== null || JSON.parse(result.json).kind === 'refused') return
+      this.#stage.fail('permissions hold', 'a user other than root has transferred the leadership')
+    })
   }
 
   /** Logs in at one member, and uses the token at another, as the clients of etcd's API do. */

@@ -6,7 +6,16 @@ import type { Milliseconds } from 'kontiki/internal/raft'
 import { requestBytesMax, storeServerSettings } from 'kontiki/internal/store-api'
 import { drawHostOptions, type HostOptions, type Overrides } from '../sim/index.ts'
 
-const activityNames = ['lock', 'election', 'every', 'lease', 'watch', 'observe', 'keys'] as const
+const activityNames = [
+  'lock',
+  'election',
+  'every',
+  'lease',
+  'watch',
+  'observe',
+  'keys',
+  'private',
+] as const
 
 export type ActivityName = (typeof activityNames)[number] | 'machine' | 'bank'
 

@@ -5,6 +5,7 @@ import { jsonCodec } from 'kontiki/internal/state-machine'
 import type {
   HeldLock,
   LinkedConnection,
+  LockHandle,
   RunningStore,
   StoreConnection,
   WithMachines,
@@ -18,6 +19,7 @@ import { Keys } from './keys.ts'
 import { type Guests, guestsOf } from './members.ts'
 import type { ActivityName } from './options.ts'
 import { ignoreOutage } from './outages.ts'
+import { usePrivateKeys } from './private-keys.ts'
 import type { Stage } from './stage.ts'
 import { dataPrefix, stateText, WatchCheck } from './watches.ts'
 
@@ -119,6 +121,7 @@ export class Program {
       watch: [() => this.#watch(), () => this.#write()],
       observe: [() => this.#observe(), () => this.#write()],
       keys: [() => this.#count(), () => this.#count(), () => this.#useExpiring()],
+      private: [() => usePrivateKeys(this.#stage, this.#store)],
       machine: [() => this.#useMachine()],
       bank: [() => this.#checks.bank.use(this.#store.machines.bank, (ms) => this.#work(ms))],
     }
@@ -177,7 +180,9 @@ export class Program {
     const lists = [[lockName], [lockName], [innerName], random.shuffle([lockName, innerName])]
     const names = random.pick(lists)
     let checkOutcome = (_isReportedLost: boolean): void => {}
-    const action = async (lock: HeldLock): Promise<void> => {
+    const action = async (lock: LockHandle): Promise<void> => {
+      if (lock.isHeld() && lock.signal.aborted)
+        this.#stage.fail('one holder', `${names} is held after its loss`)
       if (names.length > 1) marks.hit('list of locks acquired')
       const releases = names.map((name) => holders.acquired(this.runtime, name, lock, now))
       await this.#use(lock, () => {

@@ -163,7 +163,7 @@ export class Checkers {
   }
 
   /** Checks a snapshot that the server's state machine has loaded. */
-  restored(id: ServerId, { lastIndex, lastTerm }: Snapshot, machineDigest: number): void {
+  restored(id: ServerId, { lastIndex, lastTerm }: Snapshot, machineDigest: number | null): void {
     const { applied } = this.#seen(id)
     requireCommitted(id, lastIndex, lastTerm, this.ledger)
     this.#stateMachines.restored(id, applied, lastIndex, machineDigest)

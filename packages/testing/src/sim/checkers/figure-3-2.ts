@@ -203,7 +203,7 @@ export class StateMachineSafety {
     state.hash = fold(state.hash, digest)
     if (first === undefined) {
       this.#applied.push({ entry, by: id, digest, hash: state.hash, machineDigest })
-    } else if (first.hash !== state.hash || first.machineDigest !== machineDigest) {
+    } else if (first.hash !== state.hash || differ(first.machineDigest, machineDigest)) {
       throw new InvariantError(
         'state machine safety',
         `after entry ${entry.index} the state of ${id} differs from that of ${first.by}`,
@@ -215,7 +215,7 @@ export class StateMachineSafety {
    * Checks a state loaded from a snapshot: it must equal the state of the other servers after that
    * entry.
    */
-  restored(id: ServerId, state: AppliedState, index: LogIndex, machineDigest: number): void {
+  restored(id: ServerId, state: AppliedState, index: LogIndex, machineDigest: number | null): void {
     const first = this.#applied[index - 1]
     if (first === undefined || index < state.lastApplied) {
       throw new InvariantError(
@@ -223,7 +223,7 @@ export class StateMachineSafety {
         `${id} restores the state after entry ${index}, but has applied ${state.lastApplied}`,
       )
     }
-    if (first.machineDigest !== machineDigest) {
+    if (differ(first.machineDigest, machineDigest)) {
       throw new InvariantError(
         'state machine safety',
         `${id} restores another state after entry ${index} than ${first.by} had there`,
@@ -232,6 +232,10 @@ export class StateMachineSafety {
     state.lastApplied = index
     state.hash = first.hash
   }
+}
+
+function differ(digest: number | null, other: number | null): boolean {
+  return digest !== null && other !== null && digest !== other
 }
 
 /** The FNV-1a hash of an entry. */

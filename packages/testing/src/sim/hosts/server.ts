@@ -103,7 +103,13 @@ export class WorldServer extends SimHost implements Struck {
     for (const workload of world.workloads) plan = workload.plan?.(this, plan) ?? plan
     const data = withCheckers(world, this, this.openData(process, plan, random))
     this.incarnation = data.incarnation
-    const digest = (): number | undefined => this.running?.host.member.replica?.digest
+    // A damaged database returns errors as results, until the servers' own comparison finds that.
+    const mayDiverge = world.workloads.some(({ damageDatabase }) => damageDatabase)
+    const digest = (): number | null => {
+      return mayDiverge && this.isDamaged
+        ? null
+        : (this.running?.host.member.replica?.digest ?? null)
+    }
     let parts: GivenParts = {
       plan,
       data,
@@ -111,8 +117,8 @@ export class WorldServer extends SimHost implements Struck {
       emit: this.#emit,
       clientDialer: world.dialerWithPings(process),
       observer: {
-        applied: (entry) => this.checkers?.applied(this.id, entry, digest() ?? null),
-        restored: (snapshot) => this.checkers?.restored(this.id, snapshot, digest() ?? 0),
+        applied: (entry) => this.checkers?.applied(this.id, entry, digest()),
+        restored: (snapshot) => this.checkers?.restored(this.id, snapshot, digest()),
       },
     }
     for (const workload of world.workloads) parts = workload.parts?.(this, parts, process) ?? parts

@@ -1,0 +1,96 @@
+/**
+ * Sequences of calls on keys, locks and tasks that no other program uses. So each result is known
+ * in advance, whichever faults strike between the calls.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { LockBusyError, type Store, taskKeys } from 'kontiki/internal/store-api'
+import type { Stage } from './stage.ts'
+
+type Expect = (what: string, found: unknown, expected: unknown) => void
+
+type Sequence = (store: Store, name: string, expect: Expect) => Promise<void>
+
+const batchesAndPages: Sequence = async (store, name, expect) => {
+  const numbers = store.typed(`${name}/`, Number)
+  await Promise.all([1, 2, 3].map((value) => numbers.put(`${value}`, value)))
+  await Promise.all([10, 20].map((by) => numbers.update('1', (value = 0) => value + by)))
+  const values = []
+  for await (const { value } of numbers.entries({ prefix: '' })) values.push(value)
+  expect('entries', values, [31, 2, 3])
+  await numbers.delete({ prefix: '' })
+}
+
+const timesToLive: Sequence = async (store, name, expect) => {
+  const ends = async (): Promise<boolean> => {
+    const entry = await store.get(name)
+    // Until expiry is an active feature, the key has a lease.
+    return entry?.expiresAt !== undefined || entry?.leaseId !== 0n
+  }
+  expect('setTtl of a missing key', await store.setTtl(name, '1h'), false)
+  expect('increment', await store.increment(name, 2, { ttl: '1h' }), 2)
+  await store.update(name, () => 3)
+  expect('whether an updated key still ends', await ends(), true)
+  expect('setTtl', await store.setTtl(name, null), true)
+  expect('whether a key without a ttl ends', await ends(), false)
+  await store.delete(name)
+}
+
+const busyLock: Sequence = async (store, name, expect) => {
+  const election = store.election(name)
+  const leadership = await election.campaign({ ttl: '1h' })
+  const attempt = (wait: string | false) => {
+    return store
+      .lock(name, () => 'free', { wait })
+      .catch((error) => {
+        return error instanceof LockBusyError ? 'busy' : Promise.reject(error)
+      })
+  }
+  try {
+    expect('leader', (await election.leader())?.fencingToken, leadership.fencingToken)
+    expect('a lock that is taken', await Promise.all([attempt(false), attempt('200ms')]), [
+      'busy',
+      'busy',
+    ])
+  } finally {
+    await leadership.resign()
+  }
+}
+
+/** A task that is not due runs once for one request, such as that of the console. */
+const requestedRun: Sequence = async (store, name, expect) => {
+  const { request } = taskKeys(name)
+  const stop = new AbortController()
+  const { revision } = await store.put(request, '')
+  const task = ({ fencingToken }: { fencingToken: number }): void => {
+    expect('whether a run follows its request', fencingToken > revision, true)
+    stop.abort()
+  }
+  await store.every(name, '0 0 1 7 *', task, { signal: stop.signal, onError: () => {} })
+  expect('the request after its run', await store.get(request), null)
+}
+
+/** A run that fails is tried again, with a higher token. */
+const repeatedRun: Sequence = async (store, name, expect) => {
+  const stop = new AbortController()
+  let lastToken = 0
+  const task = ({ fencingToken }: { fencingToken: number }): void => {
+    expect('whether the token of an attempt rises', fencingToken > lastToken, true)
+    if (lastToken > 0) stop.abort()
+    lastToken = fencingToken
+    if (!stop.signal.aborted) throw new Error('the first attempt fails')
+  }
+  const settings = { attempts: 5, timeLimit: '1m', signal: stop.signal, onError: () => {} }
+  await store.every(name, '24h', task, settings)
+}
+
+export async function usePrivateKeys(stage: Stage, store: Store): Promise<void> {
+  const { history, random } = stage
+  const { generation } = history
+  const name = `private-${random.uint32()}`
+  const sequence = random.pick([batchesAndPages, timesToLive, busyLock, requestedRun, repeatedRun])
+  await sequence(store, name, (what, found, expected) => {
+    // A restore or a recovery can undo the earlier calls.
+    if (isDeepStrictEqual(found, expected) || history.generation !== generation) return
+    stage.fail('promises are kept', `${name}: ${what} is ${found}, not ${expected}`)
+  })
+}
