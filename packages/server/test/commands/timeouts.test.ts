@@ -29,6 +29,6 @@ test.each([
   const view = viewOf(statuses.map((one) => answering(one)))
   expect(statusLines(view, noPaint).slice(-lines.length)).toEqual(lines)
   expect(findings(view).slice(1)).toEqual(
-    lines.map((text) => ({ server: null, weight: 'note', text })),
+    lines.map((text) => ({ server: null, weight: 'note', text, code: 'electionTimeout' })),
   )
 })
