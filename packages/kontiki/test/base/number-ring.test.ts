@@ -41,12 +41,13 @@ describe('a ring of numbers', () => {
 
   test('keeps a number that stays while many others come and go', () => {
     const ring = new NumberRing<number>()
+    const lost: number[] = []
     ring.set(5, 5)
     for (let number = 6; number < 100_000; number++) {
       ring.set(number, number)
-      expect(ring.get(number)).toBe(number)
-      expect(ring.delete(number)).toBe(true)
+      if (ring.get(number) !== number || !ring.delete(number)) lost.push(number)
     }
+    expect(lost).toEqual([])
     expect([ring.get(5), ring.get(5 + 4096), ring.size]).toEqual([5, null, 1])
   })
 
