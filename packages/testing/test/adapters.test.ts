@@ -25,6 +25,14 @@ describe('the adapter for Keyv', () => {
     expect(left).toEqual(['endless', 'long', 'none'])
   })
 
+  test('takes any key for its text, and never for a prefix', async () => {
+    const cache = new KeyvKontiki(open().ada)
+    const all = { prefix: '' } as never
+    await cache.set(7 as never, 'value')
+    await cache.set(all, 'ended', -1)
+    expect([await cache.get('7'), await cache.get(all)]).toEqual(['value', undefined])
+  })
+
   test('clears only its own namespace', async () => {
     const { ada } = open()
     const caches = [undefined, 'a', 'a/b'].map((namespace) => {
@@ -99,6 +107,22 @@ describe('a session store', () => {
     await sessions.set('id', login)
     await sessions.touch('id', { cookie: cookieOf(before) })
     expect(await sessions.get('id')).toEqual(login)
+  })
+
+  test.each([
+    [60_000, 5000],
+    [3_600_000, 3_600_000],
+  ])('a request shortens only the maxAge that it has loaded (%i)', async (stored, expected) => {
+    const { ada } = open()
+    class Store {
+      createSession = (_request: unknown, data: object) => ({ ...data })
+    }
+    const sessions = expressSessionStore({ Store }, ada)
+    const session = sessions.createSession({}, { cookie: cookieOf(60_000) })
+    await ada.put('sessions/id', { cookie: cookieOf(stored) })
+    await promisify(sessions.touch)('id', Object.assign(session, { cookie: cookieOf(5000) }))
+    const entry = await ada.get('sessions/id')
+    expect(entry?.value).toMatchObject({ cookie: { originalMaxAge: expected } })
   })
 
   test('keeps the longer life of two concurrent touches', async () => {

@@ -58,7 +58,13 @@ export function expressSessionStore<Base extends object>(
     throw new OptionError('the first argument', problem)
   }
   const base: Base = Reflect.construct(session.Store, [])
-  return Object.assign(base, fastifySessionStore(store, settings))
+  const create = Reflect.get(base, 'createSession') as (...given: unknown[]) => StoredSession
+  const createSession = (...given: unknown[]): StoredSession => {
+    const loaded = create.apply(base, given)
+    loadedAges.set(loaded, loaded.cookie?.originalMaxAge)
+    return loaded
+  }
+  return Object.assign(base, { createSession }, fastifySessionStore(store, settings))
 }
 
 /**
@@ -101,6 +107,9 @@ interface StoredSession {
 /** Lifetimes that differ by less are the same. express-session computes them from its clock. */
 const sameLifeMs = 100
 
+/** The `maxAge` with which express-session has loaded each session. The request can change it. */
+const loadedAges = new WeakMap<object, number | null | undefined>()
+
 /** Ends an update without a write. */
 const unchanged = new Error('the session stays as it is')
 
@@ -138,9 +147,11 @@ class Sessions {
     const leftMs = this.#leftMs(seen)
     await this.#replace(id, leftMs, (stored) => {
       const value = { ...stored, cookie: seen.cookie }
-      const [storedAge, seenAge] = [stored, seen].map(({ cookie }) => cookie?.originalMaxAge)
+      const storedAge = stored.cookie?.originalMaxAge
+      const isSame = (age?: number | null) =>
+        storedAge && age && Math.abs(storedAge - age) < sameLifeMs
       // The dates are not compared then, because another instance may have a wrong clock.
-      if (storedAge && seenAge && Math.abs(storedAge - seenAge) < sameLifeMs) return value
+      if (isSame(loadedAges.get(session)) || isSame(seen.cookie?.originalMaxAge)) return value
       if (!stored.cookie?.expires && !seen.cookie?.expires) return value
       const isOutdated = JSON.stringify(value) !== JSON.stringify(seen)
       const isShorter = this.#leftMs(stored) > leftMs

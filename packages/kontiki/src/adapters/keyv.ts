@@ -61,13 +61,13 @@ export class KeyvKontiki extends EventEmitter {
 
   /** Resolves with the stored value, or with undefined. */
   async get<Value>(key: string): Promise<Value | undefined> {
-    return (await this.#own.get(key))?.value as Value | undefined
+    return (await this.#own.get(String(key)))?.value as Value | undefined
   }
 
   /** Stores a value. It expires after `ttlMs`, unless that is 0 or left out. */
   async set(key: string, value: unknown, ttlMs?: number): Promise<boolean> {
-    if (ttlMs !== undefined && ttlMs < 0) await this.#own.delete(key)
-    else await this.#own.put(key, value, { ttl: ttlMs ? ttlFor(ttlMs) : undefined })
+    if (ttlMs !== undefined && ttlMs < 0) await this.delete(key)
+    else await this.#own.put(String(key), value, { ttl: ttlMs ? ttlFor(ttlMs) : undefined })
     return true
   }
 
