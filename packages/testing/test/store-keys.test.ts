@@ -176,6 +176,8 @@ test('ttl and increment use leases and updates until the last member has the fea
   expect(cluster.nowMs - startedAt, 'only the first call waits').toBeLessThan(500)
   const increments = [ada, bob, ada, bob].map((store) => store.increment('count', 2, { ttl: 5 }))
   expect((await Promise.all(increments)).sort()).toEqual([2, 4, 6, 8])
+  const refunds = ['count', 'missing'].map((key) => ada.increment(key, -1, { create: false }))
+  expect(await Promise.all(refunds)).toEqual([7, 0])
   await ada.put('text', 'no number' as never)
   await expect(ada.increment('text')).rejects.toMatchObject({ code: 'notInteger' })
   await cluster.run(7000)
@@ -259,4 +261,14 @@ test('an update that is aborted after its command was sent has an unknown outcom
   }
   const update = ada.update('n', change, { signal: abort.signal })
   await expect(update).rejects.toMatchObject({ code: 'ABORTED', outcome: 'unknown' })
+})
+
+test('a codec that returns no bytes stores nothing', async () => {
+  const { ada } = open()
+  await ada.put('k', 1)
+  for (const encoded of ['text', null, undefined, new ArrayBuffer(1)]) {
+    const keys = ada.typed('', { encode: () => encoded as never, decode: () => 1 })
+    await expect(keys.put('k', 2)).rejects.toThrow('returns a Uint8Array')
+    await expect(keys.update('k', () => 2)).rejects.toThrow('returns a Uint8Array')
+  }
 })

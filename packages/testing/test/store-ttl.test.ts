@@ -83,3 +83,19 @@ test('a refund keeps the expiry of a counter, and does not bring the counter bac
   await cluster.run(2000)
   expect([await refund(), await secondsLeft('k')]).toEqual([0, null])
 })
+
+test('a refund succeeds while another program increments the counter without a pause', async () => {
+  const { ada, bob } = open()
+  let [count, isOver] = [await ada.increment('k'), false]
+  const loops = [1, 2, 3, 4].map(async (ms) => {
+    for (await bob.sleep(ms); !isOver; count++)
+      await bob.increment('k', 1, { timeoutMs: 9000 + ms })
+  })
+  for (let left = 5; left > 0; left--)
+    await ada.increment('k', -1, { create: false, timeoutMs: 1000 })
+  isOver = true
+  await Promise.all(loops)
+  expect((await ada.get('k'))?.value).toBe(count - 5)
+  const mixed = [false, true, false].map((create) => ada.increment('new', 1, { create }))
+  expect(await Promise.all(mixed)).toEqual([0, 1, 2])
+})

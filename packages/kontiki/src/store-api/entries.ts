@@ -1,5 +1,6 @@
 /** Decodes the store's keys and values for a program, and reports values that are not valid. */
 import { isUtf8 } from 'node:buffer'
+import { OptionError } from '../base/options.ts'
 import { quoted, warnOnce } from '../library/index.ts'
 import { type Codec, JsonError, textDecoderOf } from '../state-machine/index.ts'
 import type { KeyValue } from '../store/index.ts'
@@ -65,6 +66,13 @@ export function decodeEntry<Value>(
   const entry = { key, value, createRevision, modRevision, version, leaseId }
   if (stored.expiresAt !== undefined) Object.assign(entry, { expiresAt: stored.expiresAt })
   return Object.defineProperty(entry, 'toJSON', toJson)
+}
+
+/** Encodes a value. A string in place of bytes would be stored as zeros, and null not at all. */
+export function encodeStored<Value>(values: Codec<Value>, value: Value): Uint8Array {
+  const bytes = values.encode(value)
+  if (bytes?.BYTES_PER_ELEMENT === 1 || Array.isArray(bytes)) return bytes
+  throw new OptionError('values', 'must be a codec whose encode returns a Uint8Array')
 }
 
 /** Like `decodeEntry`, but reports a bad value to `onError` or as a warning, and returns null. */

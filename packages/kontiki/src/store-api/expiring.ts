@@ -55,8 +55,8 @@ type Left = () => ProposeSettings
 export class ExpiringWrites {
   readonly #connection: StoreConnection
   readonly #updates: Updates
-  /** The time at which the cluster first refused a command of this connection. */
-  #refusedAtMs: number | null = null
+  /** When a command was first refused for lack of each feature. */
+  readonly #refusedAtMs: { expiringKeys?: number; refunds?: number } = {}
 
   constructor(connection: StoreConnection, updates: Updates) {
     this.#connection = connection
@@ -80,12 +80,8 @@ export class ExpiringWrites {
 
   increment(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
     const send = (left: Left) => this.#connection.increment(command, left())
-    return this.#ifActive(send, (left) => this.#incrementByUpdate(command, left()), settings)
-  }
-
-  /** Like `increment`, but a missing key stays missing, and its count is 0. */
-  incrementExisting(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
-    return this.#incrementByUpdate(command, settings, false)
+    const byUpdate = (left: Left) => this.#incrementByUpdate(command, left())
+    return this.#ifActive(send, byUpdate, settings, command.ifExists && 'refunds')
   }
 
   /** Makes an attempt, and calls `fallback` if the cluster refuses it for lack of the feature. */
@@ -93,6 +89,7 @@ export class ExpiringWrites {
     attempt: (left: Left) => Promise<Result>,
     fallback: (left: Left) => Promise<Result>,
     settings: ProposeSettings,
+    feature: 'expiringKeys' | 'refunds' = 'expiringKeys',
   ): Promise<Result> {
     const { runtime, timeoutMs } = this.#connection
     const deadline = Deadline.start(settings, runtime, timeoutMs)
@@ -105,8 +102,8 @@ export class ExpiringWrites {
         if (!(error instanceof StoreError && error.code === 'malformed')) throw error
       }
       left = () => ({ ...settings, ...deadline.settings })
-      this.#refusedAtMs ??= runtime.now()
-      const waitedMs = runtime.now() + pauseMs - this.#refusedAtMs
+      this.#refusedAtMs[feature] ??= runtime.now()
+      const waitedMs = runtime.now() + pauseMs - this.#refusedAtMs[feature]
       if (waitedMs > Math.min(activationMs, deadline.timeoutMs / 2)) return await fallback(left)
       await deadline.pause(pauseMs)
     }
@@ -146,14 +143,12 @@ export class ExpiringWrites {
   }
 
   async #incrementByUpdate(
-    { key, by, ttlMs }: IncrementRequest,
+    { key, by, ttlMs, ifExists }: IncrementRequest,
     settings: ProposeSettings,
-    creates = true,
   ): Promise<number> {
     let count = 0
-    const change = (value: Uint8Array | null): Uint8Array | null => {
-      count = 0
-      if (value === null && !creates) return null
+    const change = (value: Uint8Array | null): Uint8Array => {
+      if (value === null && ifExists) throw new StoreError('keyNotFound')
       const sum = addToCounter(value, by)
       if (typeof sum === 'string') throw new StoreError(sum)
       count = sum

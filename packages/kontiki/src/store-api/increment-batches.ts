@@ -88,6 +88,7 @@ function accepts(batch: Batch, command: IncrementRequest, settings: ProposeSetti
     first.by < 0 === command.by < 0 &&
     Number.isSafeInteger(sum + command.by) &&
     first.ttlMs === command.ttlMs &&
+    first.ifExists === command.ifExists &&
     haveSameSettings(batch.settings, settings) &&
     bytesEqual(first.key, command.key)
   )

@@ -31,6 +31,7 @@ import {
   type BadValueListener,
   decodeEntry,
   decodeValue,
+  encodeStored,
   type StoreEntry,
   tryDecodeEntry,
 } from './entries.ts'
@@ -398,9 +399,10 @@ export class Keyspace<Value = unknown> {
       }
       const end = known.ttl === undefined ? {} : { ttlMs: parseTtl(known.ttl) }
       const command = { kind: 'increment', key: this.#bytesOf(key), by, ...end } as const
-      const method = known.create === false ? 'incrementExisting' : 'increment'
-      return await this.#writers.expiring[method](command, pick(known, proposeOptions))
+      if (known.create === false) Object.assign(command, { ifExists: true })
+      return await this.#writers.expiring.increment(command, pick(known, proposeOptions))
     } catch (error) {
+      if (error instanceof StoreError && error.code === 'keyNotFound') return 0
       throw this.#named(error, 'increment', key)
     }
   }
@@ -462,7 +464,7 @@ export class Keyspace<Value = unknown> {
         }
         if (value === undefined && before === undefined) return null
         checkChanged(value)
-        return this.#values.encode(value)
+        return encodeStored(this.#values, value)
       }
       const end = known.ttl === undefined ? undefined : endOfTtl(known.ttl)
       await this.#writers.updates.run(bytes, { change: changeBytes, end }, known)
@@ -635,7 +637,12 @@ export class Keyspace<Value = unknown> {
     if ('modRevision' in condition) {
       return { keys, comparison, target: 'modRevision', operand: condition.modRevision }
     }
-    return { keys, comparison, target: 'value', operand: this.#values.encode(condition.value) }
+    return {
+      keys,
+      comparison,
+      target: 'value',
+      operand: encodeStored(this.#values, condition.value),
+    }
   }
 
   #operationOf(operation: StoreOperation<Value>): Operation {
@@ -657,7 +664,7 @@ export class Keyspace<Value = unknown> {
     value: Value,
     { lease, ttl }: Pick<PutSettings, 'lease' | 'ttl'>,
   ): PutRequest {
-    const put = putOf(this.#bytesOf(key), this.#values.encode(value), leaseIdOf(lease))
+    const put = putOf(this.#bytesOf(key), encodeStored(this.#values, value), leaseIdOf(lease))
     if (ttl === undefined) return put
     if (put.leaseId === 0n) return { ...put, ttlMs: parseTtl(ttl) }
     warnOfIgnored('put ignores ttl if it has a lease')

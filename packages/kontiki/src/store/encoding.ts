@@ -275,10 +275,23 @@ function writePut(writer: ByteWriter, put: PutRequest): void {
   writeFlag(writer, withPrevious)
 }
 
-function writeIncrement(writer: ByteWriter, { key, by, ttlMs }: IncrementRequest): void {
+/** What an increment does if its key is missing. */
+const ifMissing = { create: 0, createWithTtl: 1, refuse: 2 } as const
+
+function writeIncrement(writer: ByteWriter, { key, by, ttlMs, ifExists }: IncrementRequest): void {
   writeSigned(writer.bytes(key), by)
-  writeFlag(writer, ttlMs !== undefined)
-  if (ttlMs !== undefined) writer.number(ttlMs)
+  if (ifExists) writer.byte(ifMissing.refuse)
+  else if (ttlMs === undefined) writer.byte(ifMissing.create)
+  else writer.byte(ifMissing.createWithTtl).number(ttlMs)
+}
+
+function readIncrement(reader: ByteReader): IncrementRequest {
+  const increment = { kind: 'increment', key: reader.bytes(), by: readSigned(reader) } as const
+  const choice = reader.byte()
+  if (choice === ifMissing.refuse) return { ...increment, ifExists: true }
+  if (choice === ifMissing.createWithTtl) return { ...increment, ttlMs: readTtl(reader) }
+  if (choice !== ifMissing.create) reader.fail()
+  return increment
 }
 
 function writeCheckpoints(
@@ -310,10 +323,8 @@ function readRequest(reader: ByteReader, depthLeft: number): Request | null {
       const transaction = readOperation(reader, codes.transaction, depthLeft)
       return transaction && { ...(transaction as TransactionRequest), isLax: true }
     }
-    case codes.increment: {
-      const increment = { kind: 'increment', key: reader.bytes(), by: readSigned(reader) } as const
-      return readFlag(reader) ? { ...increment, ttlMs: readTtl(reader) } : increment
-    }
+    case codes.increment:
+      return readIncrement(reader)
     case codes.expire:
       return { kind: 'expire' }
     case codes.compact:

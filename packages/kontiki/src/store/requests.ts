@@ -119,6 +119,8 @@ export interface IncrementRequest {
   readonly key: Uint8Array
   readonly by: number
   readonly ttlMs?: Milliseconds
+  /** A missing key gives `keyNotFound`. Such a command needs the feature `refunds`. */
+  readonly ifExists?: true
 }
 
 /** Deletes keys. */

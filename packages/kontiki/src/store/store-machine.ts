@@ -30,7 +30,7 @@ import {
 } from './access.ts'
 import { hasPrincipal, splitPrincipal } from './access-encoding.ts'
 import { Bookmarks, ChangesQuery } from './changes-query.ts'
-import { addToCounter, encodeCounter } from './counters.ts'
+import { addToCounter, encodeCounter, refundsFeature } from './counters.ts'
 import { hasDatePrefix, needsDate, splitDate } from './dates.ts'
 import { describeCommand } from './describe.ts'
 import { decodeStoreCommand, decodeStoreQuery } from './encoding.ts'
@@ -111,7 +111,7 @@ const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeys
  */
 const storeFeatures: Features = {
   version: 1,
-  names: [accessFeature, etcdRulesFeature, checkpointsFeature, expiryFeature],
+  names: [accessFeature, etcdRulesFeature, checkpointsFeature, expiryFeature, refundsFeature],
 }
 
 /** The features that are active in an empty store. They never change. */
@@ -550,8 +550,9 @@ export class StoreMachine implements ByteMachine {
     return { kind: 'batch', revision: this.#revision, outcomes }
   }
 
-  #increment({ key, by, ttlMs }: IncrementRequest): StoreResult {
+  #increment({ key, by, ttlMs, ifExists }: IncrementRequest): StoreResult {
     const current = this.#space.existing(this.#space.latest(key))
+    if (current === 0 && ifExists) return refusal('keyNotFound')
     const sum = addToCounter(current === 0 ? null : this.#space.records.entry(current).value, by)
     if (typeof sum === 'string') return refusal(sum)
     const end = current === 0 ? { leaseId: 0n, ...(ttlMs && { ttlMs }) } : { leaseId: null }
@@ -562,16 +563,19 @@ export class StoreMachine implements ByteMachine {
 
   /**
    * Deletes all keys whose time is over at the date of a command, so that the command cannot see
-   * them. Returns false if the command has no valid date, or if dates are not active yet.
+   * them. Returns false if the command has no valid date, or if its feature is not active yet.
    */
   *#takeDate(bytes: Uint8Array, command: StoreCommand, by: Principal): Steps<boolean> {
     const [dateMs] = splitDate(bytes)
     if (dateMs === null) return false
-    if (!this.features.has(expiryFeature)) {
+    // An older program cannot decode a refund, and so deletes no key at its date.
+    const isRefund = command.kind === 'increment' && command.ifExists
+    const feature = isRefund && this.features.has(expiryFeature) ? refundsFeature : expiryFeature
+    if (!this.features.has(feature)) {
       // An activation ends the way back to an older program, so a denied command asks for none.
       const isAllowed = (one: StoreCommand) => typeof this.access.check(by, one) !== 'string'
       const parts = command.kind === 'batch' ? command.puts : [command]
-      if (parts.some(isAllowed)) this.features.want(expiryFeature)
+      if (parts.some(isAllowed)) this.features.want(feature)
       return false
     }
     this.#dateMs = dateMs

@@ -292,3 +292,16 @@ test('a user needs to read and write a counter, and to write a key that expires'
   machine.run({ kind: 'expire' }, clusterMember)
   expect(machine.names()).toEqual([])
 })
+
+test('a refund changes nothing until its feature is active, as on an older member', () => {
+  const machine = new Leader()
+  machine.run(increment('count', 5, 10))
+  machine.dateMs += 10
+  const before = stateOf(machine)
+  const refund = { kind: 'increment', key: bytes('count'), by: -1, ifExists: true } as const
+  expect(machine.run(refund)).toMatchObject({ code: 'malformed' })
+  expect(stateOf(machine)).toBe(before)
+  machine.features.activate(machine.features.offered.known)
+  expect(machine.run(refund)).toMatchObject({ code: 'keyNotFound' })
+  expect(machine.names()).toEqual([])
+})
