@@ -86,7 +86,7 @@ function makeCopy() {
   const folder = mkdtempSync(join(tmpdir(), 'kontiki-mutants-'))
   copyRepository(folder, copied)
   // SQLite's tests use the driver that the original has compiled.
-  for (const path of ['scripts', 'packages/sqlite/node_modules']) {
+  for (const path of ['scripts', join('packages/sqlite', 'node_modules')]) {
     symlinkSync(join(root, path), join(folder, path), 'dir')
   }
   return folder
