@@ -1,6 +1,6 @@
 /** The rules of transactions. Each holds for `db.transaction` and for every adapter. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import type { Database, TransactionSettings } from '../src/index.ts'
+import type { AdapterSettings, Database } from '../src/index.ts'
 import { openInstances } from './instances.ts'
 import { Members } from './members.ts'
 import { loadLibraries, prismaSchema, type Untyped } from './orm-libraries.ts'
@@ -25,7 +25,7 @@ beforeEach(async () => {
   await db.batch(['DELETE FROM User', ...seed].map((sql) => ({ sql })))
 })
 
-const open = (name: Name, settings: TransactionSettings = { holdMs: 60_000 }) =>
+const open = (name: Name, settings: AdapterSettings = { holdMs: 60_000 }) =>
   subjects[name](libraries, db, settings)
 const add = (to: Pick<Subject, 'all'>, name: string) =>
   to.all(`INSERT INTO User (name) VALUES ('${name}')`)
@@ -235,14 +235,38 @@ test.each<Name>(['Kysely', 'Knex'])('a pragma stays on its connection of %s', as
 test.each<[Name, (tx: Untyped) => Promise<unknown>]>([
   ['Drizzle', (tx) => tx.run("INSERT INTO User (name) VALUES ('a')")],
   ['Kysely', (tx) => tx.insertInto('User').values({ name: 'a' }).returning('name').execute()],
+  ['Kysely 0.28 with commit()', (tx) => tx.insertInto('User').values({ name: 'a' }).execute()],
+  ['Knex', (tx) => tx.raw("INSERT INTO User (name) VALUES ('a')")],
   ['Knex', (tx) => tx('User').insert({ name: 'a' })],
   ['Prisma', (tx) => tx.user.createMany({ data: [{ name: 'a' }] })],
 ])('a rowid that a program of %s has not read causes no conflict', async (name, insert) => {
-  await open(name, { holdMs: 1 }).transaction(async ({ orm }) => {
+  await open(name, { holdMs: 1, nativeValues: true }).transaction(async ({ orm }) => {
     await insert(orm)
     await add(other, 'b')
   })
   expect(await added()).toEqual(['a', 'b'])
+})
+
+test("Kysely's counters conflict only once they are read, also with its plugins", async () => {
+  const { CamelCasePlugin, ParseJSONResultsPlugin, InsertResult } = libraries.latestKysely
+  const { orm } = open('Kysely', { holdMs: 1 })
+  const plugged = orm.withPlugin(new CamelCasePlugin()).withPlugin(new ParseJSONResultsPlugin())
+  const overtaken = (name: string, see: (inserted: Untyped) => unknown) =>
+    plugged.transaction().execute(async (tx: Untyped) => {
+      const inserted = await tx.insertInto('user').values({ name }).executeTakeFirstOrThrow()
+      const updated = await tx.updateTable('user').set({ data: '[1]' }).executeTakeFirst()
+      const first = tx.updateTable('user').set({ visits: 1 }).where('id', '=', 1)
+      expect(await first.returning('data as ownData').execute()).toEqual([{ ownData: [1] }])
+      const deleted = await tx.deleteFrom('user').where('name', '=', 'other').executeTakeFirst()
+      see(inserted)
+      await add(other, 'other')
+      return [inserted, updated, deleted]
+    })
+  const results = await overtaken('a', ignore)
+  const { id }: Untyped = await db.get("SELECT id FROM User WHERE name = 'a'")
+  expect(results[0]).toStrictEqual(new InsertResult(BigInt(id), 1n))
+  expect(results.slice(1)).toEqual([{ numUpdatedRows: 3n }, { numDeletedRows: 1n }])
+  await expect(overtaken('b', (one) => one.insertId)).rejects.toMatchObject({ code: 'CONFLICT' })
 })
 
 test('a commit of Knex fails after a rollback', async () => {

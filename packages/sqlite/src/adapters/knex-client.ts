@@ -1,7 +1,7 @@
 /** A client for Knex. It extends the client for SQLite of the version that a program has. */
 
-import { inspect } from 'node:util'
 import type { Database } from '../client/database.ts'
+import { counters, withGetters } from '../client/recorded-statement.ts'
 import type { OpenTransaction } from '../client/transaction.ts'
 import { refusal } from '../engine/errors.ts'
 import type { Params, Table } from '../engine/values.ts'
@@ -92,7 +92,9 @@ export function knexConfig(
 
     override processResponse(query: KnexQuery, runner: unknown): unknown {
       const isPlainInsert = 'transacting' in this && query.method === 'insert' && !query.returning
-      return isPlainInsert ? lazyIds(query) : super.processResponse(query, runner)
+      if (!isPlainInsert) return super.processResponse(query, runner)
+      // Knex would read the rowid, which could then cause a conflict.
+      return withGetters([0], ['0'], () => query.context?.lastID)
     }
 
     _query(connection: Connection, query: KnexQuery): Promise<KnexQuery> {
@@ -121,7 +123,7 @@ async function runQuery(
   const hasCounts = nativeValues && query.method === 'raw' && table.columns.length === 0
   return Object.assign(query, {
     response: hasCounts
-      ? { changes: table.changes, lastInsertRowid: table.lastInsertRowid }
+      ? withGetters({ changes: 0, lastInsertRowid: 0 }, counters, (name) => table[name])
       : rowObjects(table),
     context: {
       get lastID() {
@@ -131,16 +133,6 @@ async function runQuery(
         return table.changes
       },
     },
-  })
-}
-
-/** Returns `[lastID]` without reading that rowid, which could then cause a conflict. */
-function lazyIds({ context }: KnexQuery): unknown[] {
-  const ids: unknown[] = [0]
-  const set = (value: unknown) => Object.defineProperty(ids, 0, { value, writable: true })
-  return Object.defineProperties(ids, {
-    0: { get: () => context?.lastID, set },
-    [inspect.custom]: { value: () => [...ids] },
   })
 }
 

@@ -6,7 +6,8 @@ import { quotedName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
 import { isRead } from '../engine/sql-text.ts'
 import type { Params, Table } from '../engine/values.ts'
-import { type AdapterSettings, adapterSettings, bind, rowObjects } from './binding.ts'
+import { type AdapterSettings, adapterSettings, bind } from './binding.ts'
+import { deferCounters, type KyselyResult, kyselyResult } from './kysely-counters.ts'
 import {
   alreadyOpen,
   checkDatabase,
@@ -68,6 +69,7 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
   checkDatabase('kyselyDialect', db)
   const { nativeValues = false, ...ofTransactions } = adapterSettings('kyselyDialect', settings)
   const session = new Session(db, ofTransactions)
+  deferCounters(kysely)
   const nothing = async (): Promise<void> => {}
   const onSavepoint = (verb: string) => (connection: object, name: string) =>
     (connection as Connection).exec(`${verb} ${quotedName(name)}`)
@@ -128,15 +130,7 @@ class Connection implements KyselyConnection {
     const [sql, params] = bind(query.sql, query.parameters, this.#nativeValues)
     if (this.#notActive !== null && !isRead(sql)) throw this.#notActive
     const table = await (this.#isLocked ? this.#migrate(sql, params) : this.#table(sql, params))
-    return {
-      rows: rowObjects(table) as Shape[],
-      get numAffectedRows() {
-        return BigInt(table.changes)
-      },
-      get insertId() {
-        return BigInt(table.lastInsertRowid)
-      },
-    }
+    return kyselyResult(table, this.#transaction !== null) as KyselyResult<Shape>
   }
 
   /** Reads all rows at once, so that they belong to one state of the database. */

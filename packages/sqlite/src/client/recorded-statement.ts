@@ -7,7 +7,7 @@ import { inspect } from 'node:util'
 import type { Call, Correction, Recorded } from '../engine/commands.ts'
 import type { PackedTable } from '../engine/values.ts'
 
-const counters = ['changes', 'lastInsertRowid'] as const
+export const counters = ['changes', 'lastInsertRowid'] as const
 
 type Counter = (typeof counters)[number]
 
@@ -51,12 +51,27 @@ export class RecordedStatement {
 
   /** Turns the counters of a result into properties that notice when they are read. */
   watch<Result extends object>(result: Result): Result {
-    for (const name of counters) {
-      Object.defineProperty(result, name, {
-        get: () => this.read(name),
-        set: (value) => Object.defineProperty(result, name, { value, writable: true }),
-      })
-    }
-    return Object.defineProperty(result, inspect.custom, { value: () => ({ ...result }) })
+    return withGetters(result, counters, (name) => this.read(name))
   }
+}
+
+/** Turns properties into getters. The object can still be changed and printed like a plain one. */
+export function withGetters<Result extends object, Name extends string>(
+  result: Result,
+  names: readonly Name[],
+  read: (name: Name) => unknown,
+): Result {
+  for (const name of names) {
+    Object.defineProperty(result, name, {
+      get: () => read(name),
+      set(value) {
+        Object.defineProperty(this, name, { value, writable: true })
+      },
+    })
+  }
+  return Object.defineProperty(result, inspect.custom, { value: plainCopy })
+}
+
+function plainCopy(this: object): object {
+  return Array.isArray(this) ? [...this] : { ...this }
 }
