@@ -2,6 +2,7 @@
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { revision2 } from '../src/engine/features.ts'
+import { typedResultMark } from '../src/engine/sql-text.ts'
 import type { Transaction } from '../src/index.ts'
 import { Copy } from './copy.ts'
 
@@ -49,6 +50,24 @@ test('a temporary table can return with other columns', async () => {
     }
     await tx[end]()
   }
+})
+
+test.each([
+  "CREATE TEMP TABLE t AS SELECT json(name) FROM tags WHERE name = 'other'",
+  `DELETE FROM tags RETURNING name${typedResultMark}`,
+])('a commit tells an inactive feature from a conflict: %j', async (sql) => {
+  const copy = new Copy({ migrations: [tags] })
+  const { features } = copy
+  copy.features = [revision2]
+  await expect(copy.db.transaction((tx) => tx.run(sql))).rejects.toMatchObject({
+    code: 'NOT_ACTIVE',
+    outcome: 'notApplied',
+  })
+  copy.features = features
+  const tx = await copy.db.begin()
+  await tx.run(sql)
+  await copy.write("INSERT INTO tags VALUES ('other')")
+  await expect(tx.commit()).rejects.toMatchObject({ code: 'CONFLICT' })
 })
 
 test('a temporary table is refused where it could make the copies differ', async () => {

@@ -27,12 +27,18 @@ import { quotedName } from '../engine/driver.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
 import { checkWriteSize } from '../engine/pieces.ts'
 import { nameLengthMax, type Place, type TrialRequest } from '../engine/requests.ts'
-import { isRead, tokensOf } from '../engine/sql-text.ts'
+import { isRead, parse, tokensOf, typedResultMark } from '../engine/sql-text.ts'
 import { conflict, parseSavepoint } from '../engine/transaction-commands.ts'
 import { decode, decodeResponse, encode, type PackedTable, type Params } from '../engine/values.ts'
 import type { OuterWrites } from './outer-writes.ts'
 import { RecordedStatement } from './recorded-statement.ts'
-import { needsEarlierForm, type Route, runTrial, startDeadline } from './route.ts'
+import {
+  isUnknownToServer,
+  needsEarlierForm,
+  type Route,
+  runTrial,
+  startDeadline,
+} from './route.ts'
 import { noParams, Statements } from './statements.ts'
 import type { Turn, TurnSettings } from './turn.ts'
 
@@ -218,13 +224,30 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       decodeResponse(await route.propose(encode(['commit', this.#start, all]), deadline.settings))
     route.copy?.requests?.answer({ kind: 'end', ticket: this.#turn.ticket }).catch(() => {})
     const statements = this.#recorded.map((one) => one.toRecorded())
-    const corrections = await send(statements).catch((error) => {
-      return needsEarlierForm(error) ? send(withAllSeen(statements)) : Promise.reject(error)
-    })
+    const corrections = await send(statements)
+      .catch((error) => {
+        return needsEarlierForm(error) ? send(withAllSeen(statements)) : Promise.reject(error)
+      })
+      .catch((error) => this.#explain(error, deadline))
     if (this.#correct(corrections as Correction[] | null) === undefined) return
     const problem =
       'changes or lastInsertRowid was first read during a commit, which has changed it'
     warnOnce('KONTIKI_READ_DURING_COMMIT', `${problem}: read it before or after the commit`)
+  }
+
+  /** A trial has the latest rules. The log reports a conflict if it has not activated them yet. */
+  async #explain(error: SqlError, deadline: Deadline): Promise<never> {
+    const sql = this.#recorded[error.statement ?? -1]?.call[0]
+    if (error.code !== 'CONFLICT' || sql === undefined) throw error
+    const isTemporary =
+      tokensOf(sql)[0]?.text === 'create' && parse(sql, 'query', true).createsTemporary
+    if (!isTemporary && !sql.endsWith(typedResultMark)) throw error
+    // This command changes nothing, and needs the same rules.
+    const probe = this.#route.propose(encode(['join', '', 0]), deadline.settings)
+    if (!(await probe.then(decodeResponse).catch(isUnknownToServer))) throw error
+    const what = isTemporary ? 'temporary objects' : "Prisma's nativeValues"
+    const remedy = 'all members must run a release of Kontiki that has them'
+    throw new SqlError('NOT_ACTIVE', `${what} are not active yet: ${remedy}`, error.statement)
   }
 
   /** Returns the first position whose earlier counters the program has read meanwhile, if any. */
