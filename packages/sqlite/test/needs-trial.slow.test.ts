@@ -1,4 +1,5 @@
 /** A write skips its trial only if its cost is known to be small. */
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { openCluster } from '@kontiki/testing'
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
@@ -85,4 +86,36 @@ test('a later write does not overtake a write that is in its trial', async () =>
   const long = `INSERT INTO t VALUES ${'(1), '.repeat(1000)} (1)`
   const [, update] = await Promise.all([db.run(long), db.run('UPDATE t SET x = 2')])
   expect(update.changes).toBe(1001)
+})
+
+test('writes keep their order while they wait for a transaction', async () => {
+  await using cluster = openCluster(3, {
+    database: { migrations: ['CREATE TABLE t (x)'] },
+    seed: 1,
+  })
+  const { db } = cluster
+  const tx = await db.begin({ holdMs: Infinity })
+  const long = `INSERT INTO t VALUES ${'(1), '.repeat(1000)} (1)`
+  const writes = [long, 'UPDATE t SET x = 2'].map((sql) => db.run(sql, [], { timeoutMs: Infinity }))
+  await cluster.run(3000)
+  await tx.commit()
+  expect(await Promise.all(writes)).toMatchObject([{ changes: 1001 }, { changes: 1001 }])
+})
+
+test('a write that the log has held back stays ahead of a later write', async () => {
+  const copy = new Copy()
+  await copy.write('CREATE TABLE t (x)')
+  const insert = (x: number) => copy.db.run('INSERT INTO t VALUES (?)', [x])
+  const tx = await copy.db.begin({ holdMs: Infinity })
+  const apply = copy.apply.bind(copy)
+  const answers: (() => void)[] = []
+  copy.apply = (entries) => apply(entries).then(() => new Promise((answer) => answers.push(answer)))
+  const writes = [insert(1), insert(2)]
+  await expect.poll(() => answers.length).toBe(2)
+  copy.apply = apply
+  for (const answer of answers.reverse()) answer()
+  await nextTurn()
+  await tx.commit()
+  await Promise.all(writes)
+  expect(await copy.rows('SELECT x FROM t')).toEqual([[1], [2]])
 })

@@ -12,6 +12,14 @@ import { holdWrites, leaveTurn, Turn, type TurnSettings } from './turn.ts'
 const activationAttempts = 12
 const activationPauseMs = 250
 
+export interface WaitingWrite {
+  /** Writes that wait together run in the order of these numbers. */
+  readonly number: number
+  deadline: Deadline
+  /** How much longer the write waits for transactions that are not exclusive. */
+  patienceMs: number
+}
+
 export class TurnTaker {
   readonly #route: Route
   readonly #name: string
@@ -23,10 +31,14 @@ export class TurnTaker {
     this.#name = route.runtime.newId()
   }
 
+  get hasWaitingWrites(): boolean {
+    return this.#writes?.isWaiting === true
+  }
+
   /** Whether plain writes must wait; undefined if this client cannot know without a request. */
   get areWritesHeld(): boolean | undefined {
     try {
-      return this.#writes?.isWaiting || this.#route.copy?.requests?.isHeld()
+      return this.hasWaitingWrites || this.#route.copy?.requests?.isHeld()
     } catch {
       // A member whose file is being repaired still writes, as any client does.
       return undefined
@@ -81,13 +93,9 @@ export class TurnTaker {
    * Runs a step of a plain write in a turn. After `patienceMs`, the write goes ahead of any
    * transaction that is not exclusive.
    */
-  inTurn<Result>(
-    deadline: Deadline,
-    patienceMs: number,
-    run: () => Promise<Result>,
-  ): Promise<Result> {
+  inTurn<Result>(write: WaitingWrite, run: () => Promise<Result>): Promise<Result> {
     if (!this.#writes?.isWaiting) this.#writes = new WaitingWrites(this.#route, this.newTicket())
-    return this.#writes.add(deadline, patienceMs, run)
+    return this.#writes.add(write, run)
   }
 }
 
@@ -98,7 +106,7 @@ class WaitingWrites {
   readonly #ticket: Ticket
   readonly #stop = new AbortController()
   /** Ends the wait of each write that has not ended. */
-  readonly #writes = new Set<(error?: unknown) => void>()
+  readonly #writes = new Map<number, (error?: unknown) => void>()
   /** The name of the exclusive transaction ahead, or ''; null until the leader has answered. */
   #behind: string | null = null
   #isOverdue = false
@@ -118,8 +126,7 @@ class WaitingWrites {
   }
 
   async add<Result>(
-    deadline: Deadline,
-    patienceMs: number,
+    { number, deadline, patienceMs }: WaitingWrite,
     run: () => Promise<Result>,
   ): Promise<Result> {
     let endWait = (_?: unknown): void => {}
@@ -131,7 +138,7 @@ class WaitingWrites {
       this.#goAheadIfOverdue()
     }
     const cancel = patienceMs < Infinity ? this.#route.runtime.after(patienceMs, overdue) : null
-    this.#writes.add(endWait)
+    this.#writes.set(number, endWait)
     try {
       const error = await deadline.within(waited, '').catch(() => {
         const what = this.#behind || 'a transaction, a migration or a leader'
@@ -141,7 +148,7 @@ class WaitingWrites {
       return await run()
     } finally {
       cancel?.()
-      this.#writes.delete(endWait)
+      this.#writes.delete(number)
       if (this.#writes.size === 0) {
         this.#endWait()
         leaveTurn(this.#route, this.#ticket)
@@ -158,7 +165,8 @@ class WaitingWrites {
     if (!this.isWaiting) return
     this.isWaiting = false
     this.#stop.abort()
-    for (const endWait of this.#writes) endWait(error)
+    // A write that the log has held back can have joined after a later write.
+    for (const [, endWait] of [...this.#writes].sort(([a], [b]) => a - b)) endWait(error)
   }
 }
 

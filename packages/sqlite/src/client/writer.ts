@@ -22,7 +22,7 @@ import {
   startDeadline,
 } from './route.ts'
 import { leaveTurn } from './turn.ts'
-import type { TurnTaker } from './turn-taker.ts'
+import type { TurnTaker, WaitingWrite } from './turn-taker.ts'
 
 export type WriteCommand = Extract<Command, readonly ['batch' | 'call' | 'migrate', ...unknown[]]>
 
@@ -38,12 +38,9 @@ const orderMsMax = 2000
 /** A longer batch needs a trial if any of its statements loops over a table. */
 const scansMax = 100
 
-interface Write {
+interface Write extends WaitingWrite {
   readonly bytes: Uint8Array
   isTried: boolean
-  deadline: Deadline
-  /** How much longer the write waits for transactions that are not exclusive. */
-  patienceMs: number
 }
 
 export class Writer {
@@ -52,6 +49,7 @@ export class Writer {
   /** The estimate of each recent statement, in milliseconds. */
   readonly #estimates = new Map<string, number>()
   #forgetAt = 0
+  #count = 0
   /** Until all members have trials and turns, writes are sent as earlier releases sent them. */
   #isInactive = false
   /** The last write that is being estimated or tried. Later writes wait, to keep their order. */
@@ -75,7 +73,8 @@ export class Writer {
     const isKnownInactive = this.#isInactive
     if (!isKnownInactive) {
       try {
-        const write = { bytes, isTried: false, deadline, patienceMs: deadline.timeoutMs / 2 }
+        const patienceMs = deadline.timeoutMs / 2
+        const write = { number: ++this.#count, bytes, isTried: false, deadline, patienceMs }
         const prepared = this.#prepare(write, statementsIn(command), settings)
         const estimateMs = typeof prepared === 'number' ? prepared : await prepared
         const isExclusive = command[0] === 'migrate' && estimateMs > briefMs
@@ -110,8 +109,7 @@ export class Writer {
     const estimate = isKnown ? sum(this.#estimates) : this.#ask(statements, settings).then(sum)
     const earlier = this.#preparing
     if (earlier === null && typeof estimate === 'number' && estimate < limitMs) return estimate
-    const orderMs = Math.min(write.patienceMs, orderMsMax)
-    const inOrder = after(earlier && waitAtMost(deadline.clock, orderMs, earlier), deadline)
+    const inOrder = after(earlier && this.#follow(earlier, write), deadline)
     const preparing = Promise.all([estimate, inOrder])
       .then(async ([ms]) => {
         write.patienceMs = deadline.leftMs / 2
@@ -124,6 +122,14 @@ export class Writer {
       })
     this.#preparing = preparing
     return preparing
+  }
+
+  /** While the earlier write waits for a transaction, overtaking it would gain nothing. */
+  async #follow(earlier: Promise<unknown>, { deadline, patienceMs }: Write): Promise<void> {
+    const orderMs = Math.min(patienceMs, orderMsMax)
+    await waitAtMost(deadline.clock, orderMs, earlier)
+    if (this.#turns.hasWaitingWrites)
+      await waitAtMost(deadline.clock, patienceMs - orderMs, earlier)
   }
 
   /** Returns the estimates of the statements; none if one of them has no bound. */
@@ -154,7 +160,7 @@ export class Writer {
     if (this.#turns.areWritesHeld !== false) {
       // This trial would end that of an open transaction, and could miss the tables of a migration.
       const startedAt = route.runtime.now()
-      await this.#turns.inTurn(write.deadline, write.patienceMs, async () => {})
+      await this.#turns.inTurn(write, async () => {})
       write.patienceMs = Math.max(0, write.patienceMs - (route.runtime.now() - startedAt))
     }
     const deadline = startDeadline(route, settings)
@@ -180,9 +186,8 @@ export class Writer {
   }
 
   async #send(write: Write): Promise<[unknown] | null> {
-    const { deadline, patienceMs } = write
     const result = this.#turns.areWritesHeld ? null : await this.#propose(write, false)
-    return result ?? this.#turns.inTurn(deadline, patienceMs, () => this.#propose(write, true))
+    return result ?? this.#turns.inTurn(write, () => this.#propose(write, true))
   }
 
   /** Behind a long migration in the log, other writes would time out with an unknown outcome. */
