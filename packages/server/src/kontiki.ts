@@ -76,6 +76,11 @@ export const serverCommands: CommandGroup = {
       load: async () => (await import('./commands/members.ts')).snapshotCommand(),
     },
     {
+      name: 'access',
+      summary: 'change the users, passwords and roles of the store',
+      load: async () => (await import('./commands/access.ts')).accessCommand(),
+    },
+    {
       name: 'certs',
       summary: 'create certificates for the servers and clients of a cluster',
       load: async () => (await import('./commands/certs.ts')).certsCommand(),

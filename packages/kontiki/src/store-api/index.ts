@@ -52,7 +52,7 @@ export type {
 } from './locks.ts'
 export { Election, LockBusyError, LockLostError } from './locks.ts'
 export type { OtherHashes } from './logins.ts'
-export { newSecret } from './logins.ts'
+export { hashPassword, newSecret } from './logins.ts'
 export type { StoreMachines, WithMachines } from './machines.ts'
 export { checkMachines, storeWith, withMachines } from './machines.ts'
 export type { StoreLimits, StoreMemberSettings, StoreSettings } from './open-store.ts'

@@ -18,6 +18,12 @@ const hashBytes = 32
 /** Longer passwords are not stored, and are always wrong. */
 const passwordLengthMax = 1024
 
+/** Returns what is stored for a new password. */
+export async function hashPassword(password: string, otherHashes?: OtherHashes): Promise<string> {
+  if (password.length > passwordLengthMax) throw new StoreError('accessLimit')
+  return otherHashes?.create?.(password) ?? scryptHash(password, randomBytes(saltBytes))
+}
+
 function scryptHash(password: string, salt: Buffer): Promise<string> {
   return new Promise((resolve, reject) => {
     scrypt(password, salt, hashBytes, scryptCost, (error, hash) => {
@@ -146,10 +152,7 @@ export class Passwords {
   /** Returns what is stored for a new password. */
   async hash(password: string): Promise<string> {
     if (password.length > passwordLengthMax) throw new StoreError('accessLimit')
-    return this.#turns.take('', () => {
-      const { otherHashes } = this.#settings
-      return otherHashes?.create?.(password) ?? scryptHash(password, randomBytes(saltBytes))
-    })
+    return this.#turns.take('', () => hashPassword(password, this.#settings.otherHashes))
   }
 
   /** Returns the user. Rejects with `wrongPassword` or `tooManyLogins`. */

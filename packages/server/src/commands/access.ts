@@ -1,0 +1,114 @@
+/** `kontiki access`: changes the users and roles of a store, through its native port. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { Argument, Command } from 'commander'
+import { StoreError } from 'kontiki'
+import { utf8Encode } from 'kontiki/internal/base/bytes.js'
+import { type AccessChange, type KeyRange, keysWithPrefix } from 'kontiki/internal/store'
+import { hashPassword, newSecret, StoreClient } from 'kontiki/internal/store-api'
+import {
+  accessSettings,
+  addressList,
+  type ClusterFlags,
+  serversOption,
+  tlsOption,
+  userOption,
+} from '../cli/arguments.ts'
+
+type Flags = ClusterFlags & { readonly password?: boolean; readonly prefix?: true }
+
+const passwordVariable = 'KONTIKI_NEW_PASSWORD'
+const prefixHelp = 'all keys that begin with this one'
+const types = { read: 'read', write: 'write', readwrite: 'readWrite' } as const
+
+/** The first change activates access control, which takes a moment. */
+const [attemptsMax, pauseMs] = [25, 200]
+
+export function accessCommand(): Command {
+  const access = new Command('access').description(
+    'Changes the users, roles and permissions of a store. See docs/operations/access.md.',
+  )
+  const add = (usage: string, description: string): Command => {
+    return access
+      .command(usage)
+      .description(description)
+      .addOption(serversOption().makeOptionMandatory())
+      .addOption(tlsOption())
+      .addOption(userOption())
+  }
+  add('add-user <name>', `Adds a user, with the password in ${passwordVariable}.`)
+    .option('--no-password', 'the user logs in with a client certificate')
+    .action(async (user, flags: Flags) => {
+      const passwordHash = flags.password ? await newPasswordHash() : ''
+      await send(flags, { action: 'addUser', user, passwordHash })
+    })
+  add('set-password <name>', `Gives a user the password in ${passwordVariable}.`).action(
+    async (user, flags) => {
+      await send(flags, { action: 'changePassword', user, passwordHash: await newPasswordHash() })
+    },
+  )
+  add('delete-user <name>', 'Removes a user.').action((user, flags) =>
+    send(flags, { action: 'deleteUser', user }),
+  )
+  add('add-role <role>', 'Adds a role without permissions.').action((role, flags) =>
+    send(flags, { action: 'addRole', role }),
+  )
+  add('delete-role <role>', 'Removes a role, also from its users.').action((role, flags) =>
+    send(flags, { action: 'deleteRole', role }),
+  )
+  add('grant-role <name> <role>', 'Gives a role to a user.').action((user, role, flags) =>
+    send(flags, { action: 'grantRole', user, role }),
+  )
+  add('revoke-role <name> <role>', 'Takes a role from a user.').action((user, role, flags) =>
+    send(flags, { action: 'revokeRole', user, role }),
+  )
+  add('grant <role>', 'Gives a role the permission for a key.')
+    .addArgument(new Argument('<type>', 'what the role may do').choices(Object.keys(types)))
+    .argument('<key>')
+    .option('--prefix', prefixHelp)
+    .action((role, type: keyof typeof types, key, flags) => {
+      const keys = keysOf(key, flags)
+      return send(flags, { action: 'grantPermission', role, type: types[type], keys })
+    })
+  add('revoke <role> <key>', 'Takes the permission for a key from a role.')
+    .option('--prefix', prefixHelp)
+    .action((role, key, flags) => {
+      return send(flags, { action: 'revokePermission', role, keys: keysOf(key, flags) })
+    })
+  add('enable', 'Makes clients log in. The user root must have the role root.').action((flags) =>
+    send(flags, { action: 'enable', secret: newSecret() }),
+  )
+  add('disable', 'Gives all clients full access.').action((flags) =>
+    send(flags, { action: 'disable' }),
+  )
+  return access
+}
+
+function keysOf(text: string, { prefix }: Flags): KeyRange {
+  const key = utf8Encode(text)
+  return prefix ? keysWithPrefix(key) : { kind: 'key', key }
+}
+
+/** Other users of a machine could read a password in an argument. */
+function newPasswordHash(): Promise<string> {
+  const password = process.env[passwordVariable]
+  if (!password) throw new Error(`${passwordVariable} must contain the new password`)
+  return hashPassword(password)
+}
+
+async function send(flags: Flags, change: AccessChange): Promise<void> {
+  const client = new StoreClient({ servers: addressList(flags.servers), ...accessSettings(flags) })
+  try {
+    for (let attempt = 0; attempt < attemptsMax; attempt++) {
+      try {
+        await client.propose({ kind: 'access', change })
+        return
+      } catch (error) {
+        if (!(error instanceof StoreError && error.code === 'malformed')) throw error
+      }
+      await sleep(pauseMs)
+    }
+    throw new Error('for the first user or role, all members must run: start or upgrade them')
+  } finally {
+    await client.close()
+  }
+}
