@@ -416,6 +416,22 @@ export const mutantsOfPrograms = [
     overrides: ofPrograms,
   },
   {
+    name: 'migration-tried-on-an-earlier-state',
+    file: 'packages/kontiki/src/host/activation.ts',
+    replace: '    if (pause === null) return false\n',
+    by: '    if (pause === null || pause.bytes === 0) return false\n',
+    bug: 'commands come between the trial of a migration and its entry: all members stop',
+    overrides: ofPrograms,
+  },
+  {
+    name: 'migration-tried-only-by-the-leader',
+    file: 'packages/kontiki/src/host/activation.ts',
+    replace: 'if (failed !== undefined || isEarly) activation',
+    by: 'if (isEarly) activation',
+    bug: 'a leader with a corrected migration stops the members that have the wrong one',
+    overrides: ofPrograms,
+  },
+  {
     name: 'shared-object-copied',
     file: 'packages/kontiki/src/machines/state-tree.ts',
     replace: '    this.#seen.add(value)\n',

@@ -16,6 +16,7 @@ export type {
   ChangeSettings,
   DiskServerSettings,
   GuideSettings,
+  Health,
   KontikiServer,
   MachineServer,
   MachineServerSettings,

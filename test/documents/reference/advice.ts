@@ -22,6 +22,8 @@ const kontikiError: Advice = {
   NOT_ACTIVE: `Finish the deploy, and start or remove members that are down. The call works about
     a second after the last member has the
     [new program](../guide/changing-a-machine.md).`,
+  MIGRATION_FAILED: `Let the instance exit, and
+    [roll back](../guide/deploying.md#bad-versions-and-rollbacks) or correct the migration.`,
   COMMAND_FAILED: 'Correct the state machine, and do not repeat the command.',
   DISK_FULL: 'Reads still work. [Free some space](../operations/runbook.md#a-disk-is-full).',
   BUNDLED: '',
@@ -215,8 +217,10 @@ export const serverWarnings: Advice = {
     The text names a file with a copy of the entries.`,
   CONTRADICTION: `Another member has sent something that Raft rules out, so a member may have lost
     data. Make a [backup](../operations/backup.md) before you restart this one.`,
+  MIGRATION_FAILED: `A migration of this program fails on the present state, so its version stays
+    inactive. Deploy a corrected program, or roll back.`,
   'MEMBER_LOST MEMBER_BACK': `Another member has been unreachable for two seconds, or is reachable
-    again. Check its process and the network.`,
+    again. A member that has closed gets a minute. Check its process and the network.`,
   MACHINE_STALLED: `The state machine
     [does not apply committed entries](../operations/troubleshooting.md#a-leader-that-cannot-serve).
     Check its disk and its commands.`,

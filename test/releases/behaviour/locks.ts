@@ -162,6 +162,7 @@ export const storeCases: Cases<MemberStore> = {
       () => store.ready(),
       () => store.ready(aborted),
     ),
+  health: (store) => 'server' in store && store.health(),
   'the server of a store': (store) => 'server' in store && store.server.status().id,
   async close(store, key) {
     const lease = await store.lease(long.ttl)

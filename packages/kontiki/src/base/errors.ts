@@ -42,6 +42,8 @@ export type KontikiErrorCode =
    * `defineMachine`.
    */
   | 'NOT_ACTIVE'
+  /** A migration of this program's `defineMachine` fails on the present state. */
+  | 'MIGRATION_FAILED'
   /**
    * The state machine threw an exception while it applied the command, on every server alike. The
    * message is that of the exception. Changes that the state machine made before the exception

@@ -1,14 +1,16 @@
 /** The steps by which a running server leaves its cluster without disturbing the clients. */
-import type { ClientCore } from '../client/index.ts'
+import type { ClientCore, OpenChannel } from '../client/index.ts'
 import type { Discovery } from '../discovery/index.ts'
 import type { ClusterMember } from '../member/index.ts'
 import { raftOptions } from '../raft/index.ts'
+import { announceDeparture } from './departure.ts'
 import type { HostParts, HostWorkers } from './parts.ts'
 
 interface Closing {
   readonly member: ClusterMember
   readonly discovery: Discovery | null
   readonly client: ClientCore
+  readonly elsewhere: OpenChannel
   readonly workers: HostWorkers | null
 }
 
@@ -33,8 +35,13 @@ export function withdraw(host: Closing, parts: HostParts, done: () => void): voi
     if (discovery === null || keepsSeat) handOver()
     else discovery.leave(() => parts.defer(handOver))
   }
+  let steps = 2
+  const next = (): void => {
+    if (--steps === 0) leave()
+  }
+  announceDeparture(member, host.elsewhere, parts, next)
   // The client closes first, because closing its session needs a running server.
-  client.close(leave, `server ${member.id} was closed`)
+  client.close(next, `server ${member.id} was closed`)
 }
 
 function redirectingMs({ plan }: HostParts): number {

@@ -17,12 +17,14 @@ import type { Listener, ServerListener } from '../ports/index.ts'
 import { leaderIdOf, type Milliseconds, type ServerId, type Term } from '../raft/index.ts'
 import { clientListener, type ReplicaEvents, type ServerStatus } from '../replica/index.ts'
 import { StorageError } from '../storage/index.ts'
-import { activateFeatures } from './activation.ts'
+import { Activator } from './activation.ts'
 import { withdraw } from './closing.ts'
 import { ClusterDate } from './cluster-date.ts'
 import { type AskStatus, leaderComparison } from './comparison.ts'
+import { notesDeparture } from './departure.ts'
 import { LocalChannel } from './local-channel.ts'
 import { proposeMigration, snapshotAfterMigration } from './migration.ts'
+import { MigrationTrials } from './migration-trials.ts'
 import type { HostParts, HostWorkers } from './parts.ts'
 import { type ReadyCallback, whenReady } from './readiness.ts'
 import { Warnings } from './warnings.ts'
@@ -44,6 +46,8 @@ export class Host {
   workers: HostWorkers | null = null
   readonly #parts: HostParts
   readonly #warnings: Warnings
+  readonly #trials: MigrationTrials
+  readonly #activator: Activator
   readonly #compareWith: (leaderId: ServerId) => void
   readonly #whenClosed: (() => void)[] = []
   #state: 'new' | 'running' | 'closing' | 'closed' = 'new'
@@ -65,14 +69,19 @@ export class Host {
       described: (status) => this.discovery?.described(status) ?? status,
       measured: () => ({
         ...parts.measured?.(),
-        ...this.#featuresOfWorkers(),
+        ...this.#features(),
         ...this.date.status,
       }),
-      holds: (request, reply) => this.date.holds(request, reply),
+      holds: (request, reply) =>
+        notesDeparture(this.member, request, reply) ||
+        this.date.holds(request, reply) ||
+        this.#activator.holds(request, reply),
       events: this.#replicaEvents(),
       warn: this.warn,
       failed: this.fail,
     })
+    this.#trials = new MigrationTrials(this.member, parts)
+    this.#activator = new Activator(this.member, this.#trials, parts)
     this.discovery = this.#createDiscovery()
     const plain = channelsOver(parts.clientDialer)
     const proven = guard === undefined ? plain : withMemberProof(plain, guard.memberProof)
@@ -111,6 +120,7 @@ export class Host {
     this.member.start()
     if (this.#failure !== null) return
     this.discovery?.start()
+    this.#trials.start()
     this.#state = 'running'
     const everyMs = this.#parts.plan.checkEveryMs ?? checkEveryMs
     this.#stopChecks = this.#parts.repeat(everyMs, () => this.#check())
@@ -173,6 +183,8 @@ export class Host {
     this.workers?.close?.()
     this.discovery?.close()
     this.member.close()
+    this.#trials.close()
+    this.#activator.release()
     this.date.release()
     this.#parts.release(() => {
       assert(this.#state === 'closing', 'a host releases its parts once')
@@ -256,11 +268,12 @@ export class Host {
     }
   }
 
-  /** Replaces the features in the status, so that a leader activates none that a worker lacks. */
-  #featuresOfWorkers(): Partial<Pick<ServerStatus, 'features'>> {
+  /** A leader activates no feature that a worker lacks, or whose migration fails on this member. */
+  #features(): Partial<Pick<ServerStatus, 'features'>> {
     const { features } = this.#parts.plan.machine
-    if (features === undefined || this.workers?.limit === undefined) return {}
-    return { features: this.workers.limit(features.status) }
+    if (features === undefined) return {}
+    const { status } = features
+    return { features: { ...(this.workers?.limit?.(status) ?? status), ...this.#trials.status } }
   }
 
   #followLeader(): void {
@@ -291,7 +304,7 @@ export class Host {
   }
 
   #activate(): void {
-    if (this.#state === 'running') activateFeatures(this.member, this.statusOf)
+    if (this.#state === 'running') this.#activator.check(this.statusOf)
   }
 
   /** Only a server that joins stops. Between two members, it is unknown which one is wrong. */

@@ -104,6 +104,13 @@ export {
 export type { DiskServerSettings, MachineServerSettings, ServerSettings } from './options.ts'
 export { checkMachine, ownClientOptions, replicaOptions } from './options.ts'
 export { packageFile } from './package-file.ts'
+export {
+  type Health,
+  migrationsTried,
+  preparations,
+  preparationsOf,
+  whyUnhealthy,
+} from './readiness.ts'
 export type { Listener, ServerEvents } from './server-events.ts'
 export { ServerEmitter } from './server-events.ts'
 export * from './sharing.ts'

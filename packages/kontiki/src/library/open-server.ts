@@ -43,6 +43,7 @@ import {
   type ServerSettings,
   serverPlan,
 } from './options.ts'
+import { migrationsTried } from './readiness.ts'
 import { openOrAttach, RemoteServer } from './remote-server.ts'
 import { discoveryOf } from './server-discovery.ts'
 import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
@@ -74,6 +75,8 @@ export interface KontikiServer<
    *
    * With `discover`, it also waits until it is safe to stop the next instance: this one has caught
    * up, and the cluster would survive the loss of any member.
+   *
+   * Rejects with `MIGRATION_FAILED` if a migration of `defineMachine` fails on the present state.
    */
   ready(settings?: OperationSettings): Promise<void>
   /** Returns the state of this server: role, term, log positions, and more. */
@@ -332,8 +335,9 @@ class TcpServer<Command, Query, Result, Answer>
 
   async ready(settings: OperationSettings = {}): Promise<void> {
     const known = knownOptions('ready', settings, operationOptions)
-    const { timeoutMs, signal } = Deadline.startLeniently(known, realClock, Infinity)
-    await promised((done) => this.host.ready(timeoutMs, done), signal)
+    const deadline = Deadline.startLeniently(known, realClock, Infinity)
+    await promised((done) => this.host.ready(deadline.timeoutMs, done), deadline.signal)
+    await migrationsTried(this, deadline)
   }
 
   status(): ServerStatus {

@@ -7,7 +7,7 @@ import {
   commonStatus,
   type FeatureStatus,
   type Features,
-  includesFeatures,
+  neededFeatures,
 } from '../state-machine/index.ts'
 import { decodeFromClient, encodeClientMessage } from '../wire/index.ts'
 import {
@@ -132,7 +132,10 @@ export class Workers {
   /** Returns the workers that are willing and able to take over, the newest first. */
   #successors(active: Features | null = null): AttachRequest[] {
     const able = [...this.#attached.values()].filter(({ startedAt, features }) => {
-      return startedAt > 0 && (!active || !features || includesFeatures(features.known, active))
+      return (
+        startedAt > 0 &&
+        (!active || !features || neededFeatures(features.known, active).length === 0)
+      )
     })
     return able.sort((one, other) => other.startedAt - one.startedAt)
   }
@@ -144,7 +147,7 @@ export class Workers {
       return features ?? having(assumedFeatures(own.active))
     })
     const expected = [...this.#expected.keys()].filter((known) => {
-      return own.active === null || includesFeatures(known, own.active)
+      return own.active === null || neededFeatures(known, own.active).length === 0
     })
     return [...attached, ...expected.flatMap(having)]
   }

@@ -1,4 +1,5 @@
 /** Runs the definition of `defineMachine` on one server. */
+
 import { assert } from '../base/assert.ts'
 import { Random } from '../base/random.ts'
 import { finish, type Steps } from '../base/steps.ts'
@@ -19,6 +20,7 @@ import type { AnyDefinition } from './machine-definition.ts'
 import { realStamp, type Stamp } from './stamps.ts'
 import { decodeGraph } from './state-graph.ts'
 import { StateHasher } from './state-hash.ts'
+import { copiesOf } from './state-record.ts'
 import { openSnapshot, StateEncoding } from './state-snapshot.ts'
 import { decodeTree } from './state-tree.ts'
 import { type Baseline, runnerFeature, StateVersions } from './state-versions.ts'
@@ -84,9 +86,11 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     this.#versions = versions
     this.features.hooks = {
       initialStates: () => versions.offered(this.#state),
-      tryActivation: (activation) => {
-        const failed = (problem: string): void => host.migrationFailed(problem)
-        return versions.isSafe(this.#state, activation, failed) ? activation : null
+      trials: (activation) => {
+        if (!versions.migrates(activation)) return []
+        const run = () => versions.trial(activation, this.#state, copiesOf(this, definition))
+        const report = (problem: string): void => host.migrationFailed(problem)
+        return [{ machine: '', run, report, withhold: () => null }]
       },
       activated: (previous, states) => {
         this.#finishEncoding()
@@ -191,7 +195,9 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
   #execute(kind: 'commands' | 'queries', [name, input]: Call, context: object): Reply {
     if (this.features.active === null) return { refusal: 'starting' }
     if (!this.features.has(`${kind}.${name}`)) return { refusal: 'inactive' }
-    const execute = this.#definition[kind]?.[name] as AnyFunction
+    const execute = this.#definition[kind]?.[name] as AnyFunction | undefined
+    // After a rollback, the program can lack an active query.
+    if (execute === undefined) return { refusal: 'inactive' }
     // Until then, each reply must be the one that a member of an earlier release computes.
     const hasTypes = this.features.has(runnerFeature)
     let value: unknown

@@ -5,9 +5,10 @@
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
-import { finish, type Steps } from '../base/steps.ts'
+import { finish, Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import { LocalFailure, snapshotPause } from '../state-machine/index.ts'
 import { decodeGraph, encodeGraph } from './state-graph.ts'
+import { openSnapshot } from './state-snapshot.ts'
 import { decodeTree, encodeTree } from './state-tree.ts'
 
 /** The functions with which a definition replaces the default snapshot. */
@@ -49,13 +50,38 @@ export function recordedState(record: string, functions: SnapshotFunctions): unk
   return decode({ format, bytes: inflateRawSync(Buffer.from(text, 'base64')) }, functions)
 }
 
-/** Returns a copy of a state; null if it is too large, or if a snapshot cannot contain it. */
-export function copySmallState(
-  state: unknown,
-  functions: SnapshotFunctions,
-): { readonly copy: unknown } | null {
-  const encoded = encodeSmallState(state, functions)
-  return encoded && { copy: decode(encoded, functions) }
+/** A state at one moment, which later commands do not change. */
+export interface StateCopies {
+  readonly isSmall: boolean
+  copy(): Steps<unknown>
+}
+
+/** Takes a snapshot of a machine into memory. Returns null if that is not possible. */
+export function* copiesOf(
+  machine: { snapshot(): Iterable<Uint8Array> },
+  { restore }: SnapshotFunctions,
+): Steps<StateCopies | null> {
+  const chunks: Uint8Array[] = []
+  const pace = new Pace()
+  try {
+    for (const chunk of machine.snapshot()) {
+      if (chunk !== snapshotPause) chunks.push(new Uint8Array(chunk))
+      if (chunk === snapshotPause || pace.spend(1 + workOfBytes(chunk.length))) yield
+    }
+  } catch {
+    // The next snapshot for the disk reports why the state is not supported.
+    return null
+  }
+  const isSmall = chunks.reduce((sum, { length }) => sum + length, 0) <= encodedBytesMax
+  return {
+    isSmall,
+    *copy() {
+      // A state may keep the memory of its chunks, and a small state is copied twice.
+      const { isGraph, rest } = openSnapshot(isSmall ? chunks.map((one) => one.slice()) : chunks)
+      if (isGraph) return yield* decodeGraph(rest)
+      return restore === undefined ? yield* decodeTree(rest) : restore(rest)
+    },
+  }
 }
 
 /** Whether two small states are known to differ. A program's own snapshots may always differ. */

@@ -4,6 +4,7 @@
  * the program that replays it.
  */
 
+import type { Steps } from '../base/steps.ts'
 import { quoted, warnOnce } from '../settings/index.ts'
 import {
   type Activation,
@@ -17,9 +18,9 @@ import {
 import type { AnyDefinition } from './machine-definition.ts'
 import {
   areDifferent,
-  copySmallState,
   recordedState,
   recordState,
+  type StateCopies,
   unrecorded,
 } from './state-record.ts'
 import { findNewField, type Upgrade, upgradeState } from './state-upgrade.ts'
@@ -37,17 +38,12 @@ export interface Baseline {
   readonly isExact: boolean
 }
 
-/** After a failed migration, the leader skips up to this number of attempts, one each second. */
-const skippedTrialsMax = 60
-
 export class StateVersions {
   /** Null until the log has had an initial state. Earlier releases wrote none. */
   baseline: Baseline | null = null
   readonly #definition: AnyDefinition<unknown>
   readonly #features: ActiveFeatures
   #ownRecord: string | null = null
-  #failedTrials = 0
-  #trialsToSkip = 0
 
   constructor(definition: AnyDefinition<unknown>, features: ActiveFeatures) {
     this.#definition = definition
@@ -59,33 +55,41 @@ export class StateVersions {
     const { active, known } = this.#features
     if (includesFeatures(active, known)) return {}
     const initial = (): unknown => (active === null ? state : this.#definition.state())
-    // A `restore` that refills the program's only state object must never get an initial state.
-    const isShared = (): boolean => this.#hasOwnRestore && this.#definition.state() === state
-    this.#ownRecord ??= isShared() ? unrecorded : recordState(initial(), this.#definition)
+    this.#ownRecord ??= this.#isShared(state)
+      ? unrecorded
+      : recordState(initial(), this.#definition)
     return { '': this.#ownRecord }
   }
 
-  /**
-   * Runs the migrations of an activation on two copies of the state, if the state is small enough.
-   * Returns false if they fail or disagree. In the log, that would stop or split all servers.
-   */
-  isSafe(state: unknown, activation: Activation, failed: (problem: string) => void): boolean {
+  /** Whether an activation would run migrations. */
+  migrates(activation: Activation): boolean {
     const { active } = this.#features
-    if (active === null || this.#migrations(active, activation).length === 0) return true
-    if (this.#trialsToSkip-- > 0) return false
+    return active !== null && this.#migrations(active, activation).length > 0
+  }
+
+  /**
+   * Runs the migrations of an activation on a copy of the state, or on two copies of a small state.
+   * Returns the problem if they fail or disagree. In the log, that would stop or split all servers.
+   */
+  *trial(
+    activation: Activation,
+    state: unknown,
+    copies: Steps<StateCopies | null>,
+  ): Steps<string | null> {
+    const { active } = this.#features
+    if (active === null || !this.migrates(activation) || this.#isShared(state)) return null
     try {
-      const migrated = (): unknown => {
-        const small = copySmallState(state, this.#definition)
-        const record = activation.initialStates?.['']
-        return small && upgradeState(small.copy, this.#upgrade(active, activation, record))
-      }
-      if (!areDifferent(migrated(), migrated(), this.#definition)) return true
+      const upgrade = this.#upgrade(active, activation, activation.initialStates?.[''])
+      const source = yield* copies
+      if (source === null) return null
+      const first = upgradeState(yield* source.copy(), upgrade)
+      if (!source.isSmall) return null
+      const second = upgradeState(yield* source.copy(), upgrade)
+      if (!areDifferent(first, second, this.#definition)) return null
       throw new Error('its migration gave two results for one state, so it is not deterministic')
     } catch (error) {
-      this.#trialsToSkip = Math.min(2 ** this.#failedTrials++, skippedTrialsMax)
       const advice = 'correct the migration and deploy again, or go back to the previous program'
-      failed(`version ${activation.version} is not activated: ${textOf(error)}; ${advice}`)
-      return false
+      return `version ${activation.version} is not activated: ${textOf(error)}; ${advice}`
     }
   }
 
@@ -130,6 +134,11 @@ export class StateVersions {
 
   get #hasOwnRestore(): boolean {
     return this.#definition.restore !== undefined
+  }
+
+  /** A `restore` that refills the program's only state object must never get another state. */
+  #isShared(state: unknown): boolean {
+    return this.#hasOwnRestore && this.#definition.state() === state
   }
 
   #upgraded(state: unknown, previous: Features, record: string | undefined): unknown {

@@ -307,6 +307,11 @@ export class PeerTransport implements Transport {
     for (const lane of lanes) known.links[lane].stop()
   }
 
+  /** Gives a peer that closes the time for a restart, before it is reported as lost. */
+  expectOutage(id: string): void {
+    this.#outages.expected.add(id)
+  }
+
   /** Returns the identity of a connected peer; null if there is no connection. */
   connectedAs(id: string): ServerIdentity | null {
     const known = this.#peers.get(id)
@@ -566,8 +571,12 @@ interface OutageEvents {
 /** A shorter outage is not reported: a connection is replaced, or a process restarts quickly. */
 const outageMinMs = 2000
 
+/** The same time for a peer that has announced its outage. */
+const restartMs = 60_000
+
 /** Reports each outage of a peer once, however many attempts to connect fail. */
 class Outages {
+  readonly expected = new Set<string>()
   readonly #timers: Pick<ServerDialer, 'later'>
   readonly #events: OutageEvents
   /** The peers that have been connected at some time. */
@@ -589,7 +598,7 @@ class Outages {
     const state = this.#states.get(id)
     if (typeof state === 'object') state.problem = problem
     if (state !== 'connected') return
-    const cancel = this.#timers.later(outageMinMs, () => {
+    const cancel = this.#timers.later(this.expected.delete(id) ? restartMs : outageMinMs, () => {
       this.#states.set(id, 'lost')
       this.#events.lost(id, failing.problem)
     })

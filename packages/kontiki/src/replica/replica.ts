@@ -25,11 +25,12 @@ import {
   type Term,
 } from '../raft/index.ts'
 import {
+  type Activation,
   Applier,
   encodeSessionCommand,
-  type FeatureStatus,
   featuresToActivate,
   foreignFiles,
+  includesFeatures,
   type Outcome,
   type Runnable,
   type Runner,
@@ -292,16 +293,11 @@ export class Replica {
     return features !== undefined && featuresToActivate(features, []) !== null
   }
 
-  /**
-   * Activates the features that all members have, if there are new ones. `others` are the features
-   * of the other members; null for a member that did not answer.
-   */
-  activateFeatures(others: readonly (FeatureStatus | null)[]): void {
-    if (!this.hasInactiveFeatures) return
-    const found = this.#runner.features?.nextActivation(others) ?? null
-    if (found === null) return
+  /** Activates features that all members have, if there are new ones among them. */
+  activateFeatures(features: Activation): void {
+    if (includesFeatures(this.#runner.features?.active ?? null, features)) return
     const { timeMs } = this.#machine
-    const command = encodeSessionCommand({ kind: 'activate', timeMs, features: found })
+    const command = encodeSessionCommand({ kind: 'activate', timeMs, features })
     this.#server.propose(this.#nextId(), command, 'session')
   }
 

@@ -4,6 +4,7 @@
  * the log has activated, so all servers compute the same. The leader activates new features as soon
  * as all members have them.
  */
+import type { Steps } from '../base/steps.ts'
 import { LocalFailure } from './state-machine.ts'
 
 export interface Features {
@@ -25,10 +26,22 @@ export interface Activation extends Features {
 export interface ActivationHooks {
   /** Returns the initial states of the machines whose programs have inactive features. */
   initialStates(): InitialStates
-  /** On the leader: returns the part of an activation that can be applied; null if none can. */
-  tryActivation(activation: Activation): Activation | null
+  /** Returns a trial for each machine that the activation would migrate. */
+  trials(activation: Activation): readonly MigrationTrial[]
   /** Called at an entry that has activated new features. An exception stops the server. */
   activated(previous: Features | null, states: InitialStates): void
+}
+
+/** A test of the migrations that an activation would run on one machine. */
+export interface MigrationTrial {
+  /** The machine's name beside the store, or ''. */
+  readonly machine: string
+  /** Migrates a copy of the present state. Returns the problem; null if there is none. */
+  run(): Steps<string | null>
+  /** Returns the activation without this machine; null if nothing is left. */
+  withhold(activation: Activation): Activation | null
+  /** Reports that the leader withholds the machine because of a problem. */
+  report(problem: string): void
 }
 
 /** The features of one server. */
@@ -39,6 +52,13 @@ export interface FeatureStatus {
   readonly active: Features | null
   /** During a deploy: the initial states of the server's program, which the leader may need. */
   readonly initialStates?: InitialStates
+  /**
+   * Present while the program has inactive migrations: those that fail on the server's state, or
+   * null until the server has tried them. `machine` is the name beside the store, or ''.
+   */
+  readonly failedMigrations?:
+    | readonly { readonly machine: string; readonly problem: string }[]
+    | null
 }
 
 /**
@@ -90,8 +110,7 @@ export class ActiveFeatures implements FeatureStatus {
     const found = featuresToActivate(this.offered, others)
     if (found === null || this.hooks === null) return found
     const initialStates = oldestStates([this.status, ...others.filter((one) => one !== null)])
-    const allowed = this.hooks.tryActivation({ ...found, initialStates })
-    return allowed === null || includesFeatures(this.#active, allowed) ? null : allowed
+    return { ...found, initialStates }
   }
 
   /** Adds features of the program. Call it before the first entry. */
@@ -120,15 +139,25 @@ export class ActiveFeatures implements FeatureStatus {
 
   /** Replaces the active features by those of a snapshot. */
   restore(active: Features | null): void {
-    if (active !== null && !includesFeatures(this.known, active)) throw outdated(this.known, active)
+    const missing = active === null ? [] : neededFeatures(this.known, active)
+    if (missing.length > 0) throw outdated(missing)
     this.#active = active
     this.#names = new Set(active?.names)
   }
 }
 
-function outdated(known: Features, active: Features): ProgramOutdated {
-  const missing = active.names.filter((name) => !hasName(known, name))
-  if (known.version < active.version) missing.unshift(`version ${active.version}`)
+const queryPattern = /^(machines\.[\w-]+\.)?queries\./
+
+/**
+ * Returns the active features for lack of which a program cannot run. Queries are not among them,
+ * because neither the log nor the state depends on a query.
+ */
+export function neededFeatures(known: Features, active: Features): string[] {
+  const missing = active.names.filter((name) => !hasName(known, name) && !queryPattern.test(name))
+  return known.version < active.version ? [`version ${active.version}`, ...missing] : missing
+}
+
+function outdated(missing: readonly string[]): ProgramOutdated {
   return new ProgramOutdated(
     `this program does not have ${missing.join(', ')}, which the cluster uses: start this server ` +
       'with a newer program',

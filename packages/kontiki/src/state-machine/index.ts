@@ -40,6 +40,7 @@ export type {
   FeatureStatus,
   Features,
   InitialStates,
+  MigrationTrial,
 } from './features.ts'
 export {
   ActiveFeatures,
@@ -48,6 +49,7 @@ export {
   featuresToActivate,
   guestFeatures,
   includesFeatures,
+  neededFeatures,
   ProgramOutdated,
 } from './features.ts'
 export type { Answering, Runnable } from './runner.ts'

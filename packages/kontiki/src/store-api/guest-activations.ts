@@ -22,13 +22,17 @@ export function hooksForGuests(
       const states = guests.map(({ name, hooks }) => [name, hooks.initialStates()['']])
       return Object.fromEntries(states.filter(([, state]) => state !== undefined))
     },
-    // A guest whose migration fails must not hold up the store and the other guests.
-    tryActivation(activation) {
-      const withheld = guests.flatMap(({ name, hooks }) => {
+    trials(activation) {
+      return guests.flatMap(({ name, hooks }) => {
         const part = partOfGuest(name, activation, activation.initialStates)
-        return part !== null && hooks.tryActivation(part) === null ? guestFeatures(name, part) : []
+        if (part === null) return []
+        const own = guestFeatures(name, part)
+        // A guest whose migration fails must not hold up the store and the other guests.
+        const withhold = (all: Activation): Activation => {
+          return { ...all, names: all.names.filter((one) => !own.includes(one)) }
+        }
+        return hooks.trials(part).map((trial) => ({ ...trial, machine: name, withhold }))
       })
-      return { ...activation, names: activation.names.filter((name) => !withheld.includes(name)) }
     },
     activated(_previous, states) {
       for (const { name, features } of guests) {

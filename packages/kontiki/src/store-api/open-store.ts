@@ -10,14 +10,18 @@ import {
   bytesCodecs,
   checkTelemetry,
   Deadline,
+  type Health,
+  migrationsTried,
   openGuardedServer,
   openOrAttach,
   openThread,
   packageFile,
+  preparationsOf,
   RemoteServer,
   reportServer,
   tlsOf,
   warnOfOverridden,
+  whyUnhealthy,
   withFirstOf,
 } from '../library/index.ts'
 import { readBarrier } from '../replica/index.ts'
@@ -157,27 +161,45 @@ export function memberOf(store: object): Member | undefined {
 export class MemberStore<Value = unknown> extends Store<Value> {
   /** The server of this member, with its status and its events. */
   readonly server: ByteServer
-  readonly #clock: StoreRuntime
+  readonly #member: Member
 
   /** Use {@link openStore}. */
   constructor(member: Member, values: Codec<Value>) {
     super(member, values)
     this.server = member.server
-    this.#clock = member.runtime
+    this.#member = member
     members.set(this, member)
   }
 
   /**
    * Resolves when the cluster has a leader that answers. With `discover`, it also waits until it is
-   * safe to stop the next instance. Waits without limit by default.
+   * safe to stop the next instance. Rejects if a migration of a database or state machine fails.
+   * Waits without limit by default. Call it once at the start, and use `health` in a probe.
    */
   override async ready(settings: QuerySettings = {}): Promise<void> {
-    const deadline = Deadline.startLeniently(settings ?? {}, this.#clock, Infinity)
+    const deadline = Deadline.startLeniently(settings ?? {}, this.#member.runtime, Infinity)
     await super.ready(settings)
+    // The member of another process tries the migrations of that process's program.
+    const isWorker = this.server instanceof RemoteServer && this.server.own === null
+    if (!isWorker && settings?.consistency !== 'stale') await migrationsTried(this.server, deadline)
     const { cluster } = this.server.status()
     // A holder of an earlier release reports only the size.
     if (!(cluster?.discovers ?? cluster?.size)) return
     await this.server.ready(deadline.settings)
+  }
+
+  /**
+   * Returns whether this instance can serve requests now, and why not. It sends nothing to other
+   * members, so a readiness probe can call it often.
+   */
+  health(): Health {
+    if (this.#member.closed.aborted) return { ok: false, reason: 'the store is closed' }
+    for (const [name, preparation] of preparationsOf(this)) {
+      const problem = preparation.problem()
+      if (problem !== null) return { ok: false, reason: `machines.${name}: ${problem}` }
+    }
+    const reason = whyUnhealthy(this.server.status())
+    return { ok: reason === null, reason }
   }
 }
 

@@ -6,9 +6,11 @@
 import {
   checkFunction,
   checkSignal,
+  Deadline,
   knownOptions,
   type OperationSettings,
   operationOptions,
+  preparationsOf,
   type QuerySettings,
   queryOptions,
   warnOfIgnored,
@@ -35,7 +37,8 @@ export class Store<Value = unknown> extends Keyspace<Value> {
   }
 
   /**
-   * Resolves when the cluster has a leader that answers. Waits without limit by default.
+   * Resolves when the cluster has a leader that answers, and the migrations of the databases in
+   * `machines` have run. Rejects with the error of a migration. Waits without limit by default.
    *
    * @example
    * ```ts
@@ -43,7 +46,15 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    * ```
    */
   ready(settings: QuerySettings = {}): Promise<void> {
-    return this.#connection.ready(knownOptions('ready', settings, queryOptions))
+    const known = knownOptions('ready', settings, queryOptions)
+    const isPlain = preparationsOf(this).length === 0 || known.consistency === 'stale'
+    return isPlain ? this.#connection.ready(known) : this.#prepare(known)
+  }
+
+  async #prepare(settings: QuerySettings): Promise<void> {
+    const deadline = Deadline.startLeniently(settings, this.#connection.runtime, Infinity)
+    await this.#connection.ready(settings)
+    for (const [, preparation] of preparationsOf(this)) await preparation.finish(deadline)
   }
 
   /**

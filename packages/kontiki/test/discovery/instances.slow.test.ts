@@ -1,9 +1,9 @@
 /** Situations that need real servers with discovery. test/discovery has those with processes. */
 import { cpSync, rmSync } from 'node:fs'
 import { expect, onTestFinished, test } from 'vitest'
+import { Instances } from '../../../../test/harness/instances.ts'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { connectStore, type MemberStore, openAdmin, openStore } from '../../src/index.ts'
-import { Instances } from './instances.ts'
 
 type Three = [MemberStore, MemberStore, MemberStore]
 

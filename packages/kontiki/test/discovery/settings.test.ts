@@ -1,11 +1,11 @@
 /** The settings of a server without a list: its name, its address, and the forms of `discover`. */
 import { expect, test } from 'vitest'
+import { Instances } from '../../../../test/harness/instances.ts'
 import { startNameServer } from '../../../../test/harness/name-server.ts'
 import { openClient, openStore, type StoreSettings } from '../../src/index.ts'
 import { rankHosts } from '../../src/library/discovery-options.ts'
 import { addressSource } from '../../src/library/look-up.ts'
 import { searchNames } from '../../src/library/look-up-dns.ts'
-import { Instances } from './instances.ts'
 
 test('a store with only a directory is alone, has no port, and keeps its name', async () => {
   const settings = { dataDir: new Instances().path('a'), segmentBytes: 64 * 1024 }

@@ -1,4 +1,4 @@
-/** A migration that throws on real servers: before its activation, and at that entry. */
+/** A migration that throws on real servers. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -56,18 +56,24 @@ test('keeps its version inactive, while the store and other machines continue', 
   expect(await store.machines.a.queries.all()).toEqual([2, 2, 1])
 })
 
-test('of a state too large for a trial stops the server, until it is corrected', async () => {
+test('of a large state fails the start, and the old program can return', async () => {
+  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
+  onTestFinished(() => warn.mockRestore())
   const place = settings()
   let server = await openServer({ ...place, machine: program(1) })
   onTestFinished(() => server.close())
   await server.commands.add(5 * 1024 * 1024)
   await server.close()
   server = await openServer({ ...place, machine: program(2, true) })
-  const error = await new Promise<Error>((resolve) => server.on('error', resolve))
-  expect(error.message).toMatch(/migrate\[2\] threw: a mistake; correct the migration/)
+  await expect(server.ready()).rejects.toMatchObject({ code: 'MIGRATION_FAILED' })
+  await server.commands.add(1)
+  await server.close()
+  server = await openServer({ ...place, machine: program(1) })
+  expect(await server.queries.all()).toEqual([1, 2, 0])
   await server.close()
   server = await openServer({ ...place, machine: program(2) })
-  expect(await server.queries.all()).toEqual([2, 1, 1])
+  await server.ready()
+  expect(await server.queries.all()).toEqual([2, 2, 1])
 })
 
 test('migrations need versions that can be reached', () => {

@@ -3,7 +3,13 @@ import { randomUUID } from 'node:crypto'
 import { createReadStream, statSync } from 'node:fs'
 import { resolve as absolute } from 'node:path'
 import type { DiskCalls, OperationSettings, QuerySettings } from 'kontiki'
-import { Deadline, knownOptions, operationOptions, queryOptions } from 'kontiki/internal/library'
+import {
+  Deadline,
+  knownOptions,
+  operationOptions,
+  preparations,
+  queryOptions,
+} from 'kontiki/internal/library'
 import type { Checksum, Position } from '../engine/checksum.ts'
 import {
   type Command,
@@ -51,6 +57,9 @@ const attemptsMax = 10
 /** The failures of a trial that lie with its server, and not with its SQL. */
 const passingCodes = /^(TRIAL_FAILED|TIMEOUT|CLOSED|SQLITE_(BUSY|FULL|IOERR|CANTOPEN))$/
 
+/** A new database that is not active after this time waits for the rest of a deploy. */
+const activationMs = 3000
+
 /** Interval at which a call is repeated while its procedure is not active. */
 export const activationPauseMs = 100
 
@@ -70,6 +79,8 @@ export class Database extends Statements {
   /** Whether a text of SQL is a query. */
   readonly #reads = new Map<string, boolean>()
   #isMigrated: boolean
+  /** The message of a migration that would fail again. */
+  #failure: string | null = null
   #migrating: Promise<void> | null = null
 
   /** @internal */
@@ -80,6 +91,10 @@ export class Database extends Statements {
     this.#writer = new Writer(route, this.#turns)
     this.#migrations = migrations
     this.#isMigrated = this.#countRun(route.copy?.migrated ?? []) === migrations.length
+    preparations.set(this, {
+      finish: (deadline) => this.#prepare(deadline),
+      problem: () => (this.#migrating === null ? null : this.#failure),
+    })
   }
 
   /**
@@ -272,6 +287,21 @@ export class Database extends Statements {
     return run.length
   }
 
+  /** Runs the migrations, unless this program cannot use the database yet. */
+  async #prepare(deadline: Deadline): Promise<void> {
+    while (!this.#isMigrated) {
+      const timeoutMs = Math.min(activationMs, Math.ceil(deadline.settings.timeoutMs / 2))
+      try {
+        await catchUp(this.#route, { timeoutMs, signal: deadline.signal })
+        await this.#migrated(deadline.settings)
+      } catch (error) {
+        const { code } = error as { readonly code?: unknown }
+        if (code === 'NOT_ACTIVE' || code === 'permissionDenied') return
+        if (code !== 'TIMEOUT' || error instanceof SqlError || deadline.isOver) throw error
+      }
+    }
+  }
+
   /** Waits for the migrations. They go on if this call gives up. */
   #migrated(settings: OperationSettings): Promise<void> {
     const deadline = startDeadline(this.#route, settings)
@@ -283,6 +313,7 @@ export class Database extends Statements {
   async #migrate(): Promise<void> {
     const sql = 'SELECT hash FROM _kontiki_migrations ORDER BY number'
     let done = 0
+    this.#failure = null
     try {
       const [, rows] = await this.#query(encode([sql, [], false, 2 ** 31]), endless)
       for (done = this.#countRun(rows.flat()); done < this.#migrations.length; done++) {
@@ -292,6 +323,7 @@ export class Database extends Statements {
       await catchUp(this.#route, endless)
       this.#isMigrated = true
     } catch (error) {
+      this.#failure = `a migration has failed: ${(error as Error).message}`
       // A migration that has failed would fail again. Other errors can pass.
       if (!(error instanceof SqlError) || passingCodes.test(error.code)) this.#migrating = null
       if (error instanceof SqlError && error.code !== 'MIGRATION_CHANGED') {

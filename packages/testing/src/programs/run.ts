@@ -24,6 +24,7 @@ import {
 } from '../sim/index.ts'
 import { isUsingFiles } from '../simulated-time.ts'
 import { AccessControl } from './access.ts'
+import { playBadDeploys } from './bad-deploys.ts'
 import { Databases } from './databases.ts'
 import { Fleet } from './fleet.ts'
 import { Members } from './members.ts'
@@ -53,6 +54,10 @@ export async function runWithPrograms(...given: Parameters<typeof runSeed>): Pro
   world.tell(`options: ${JSON.stringify(options)}`)
   await play(world)
   if (!world.isOver && options.hasUpgrade) await checkSharedState(stage, seed)
+  if (!world.isOver && options.hasUpgrade) {
+    const problem = await playBadDeploys(seed, (line) => world.told.push(`deploys, ${line}`))
+    if (problem !== null) stage.fail('promises are kept', problem)
+  }
   const programs = { failure: world.failure, told: [...world.told] }
   await world.workloads.find((workload) => workload instanceof Databases)?.close()
   const faults = faultNames.map((kind) => [

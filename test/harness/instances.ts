@@ -2,9 +2,9 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { type MemberStore, openStore, type StoreSettings } from 'kontiki'
 import { onTestFinished } from 'vitest'
-import { waitFor } from '../../../../test/harness/waiting.ts'
-import { type MemberStore, openStore, type StoreSettings } from '../../src/index.ts'
+import { waitFor } from './waiting.ts'
 
 export class Instances {
   readonly running = new Set<MemberStore>()

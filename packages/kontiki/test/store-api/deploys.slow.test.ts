@@ -1,0 +1,51 @@
+/** Deploys on real instances: what `ready`, `health` and the warnings report. */
+import { expect, test } from 'vitest'
+import { Instances } from '../../../../test/harness/instances.ts'
+import { waitFor } from '../../../../test/harness/waiting.ts'
+import { defineMachine, type MemberStore } from '../../src/index.ts'
+
+type Three = [MemberStore, MemberStore, MemberStore]
+
+function program(migration?: () => void) {
+  const versioned = migration ? { version: 2, migrate: { 2: migration } } : { version: 1 }
+  return { machines: { shop: defineMachine({ ...versioned, state: () => ({}), commands: {} }) } }
+}
+
+test('a wrong migration fails the first instance, and a right one waits for no other', async () => {
+  const instances = new Instances()
+  const [a, b] = (await instances.ready('abc', program())) as Three
+  const active = () => b.server.status().features?.active?.names
+  await waitFor('version 1', () => active()?.includes('machines.shop@1'))
+  await instances.close(a)
+  const wrong = await instances.open(
+    'a',
+    program(() => expect.fail('a mistake')),
+  )
+  await expect(wrong.ready()).rejects.toMatchObject({
+    code: 'MIGRATION_FAILED',
+    message: expect.stringMatching(/^machines.shop: .*migrate\[2\] threw: a mistake/),
+  })
+  await instances.hears(/^MIGRATION_FAILED/)
+  await instances.close(wrong)
+  await instances.ready(
+    'a',
+    program(() => {}),
+  )
+  expect(active()).toContain('machines.shop@1')
+})
+
+test('instances are healthy while they have a majority, and clean stops are quiet', async () => {
+  const instances = new Instances()
+  const [a, b, c] = (await instances.ready('abc')) as Three
+  instances.told.length = 0
+  await instances.close(c)
+  expect(c.health()).toEqual({ ok: false, reason: 'the store is closed' })
+  await expect(a.ready({ timeoutMs: 3000 })).rejects.toMatchObject({ code: 'TIMEOUT' })
+  await waitFor('healthy survivors', () => a.health().ok && b.health().ok)
+  const [again] = (await instances.ready('c')) as Three
+  expect(instances.told.filter((line) => /^(MEMBER|CONNECTION)_/.test(line))).toEqual([])
+  await instances.close(b, again)
+  await waitFor('the reason', () => a.health().reason?.includes('has no leader'))
+  await instances.open('b')
+  await waitFor('health', () => a.health().ok)
+})

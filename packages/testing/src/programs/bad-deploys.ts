@@ -1,0 +1,83 @@
+/**
+ * Deploys versions of a state machine with a wrong migration, under requests and restarts. A wrong
+ * version is rolled back or corrected. No member may stop, and no acknowledged order may be lost.
+ */
+import { Random } from 'kontiki/internal/base/random.js'
+import { defineMachine } from 'kontiki/internal/library'
+import { ClusterError } from '../cluster-types.ts'
+import { openCluster } from '../open-cluster.ts'
+
+interface State {
+  orders: number
+  /** True between the two commands of an order. */
+  isOpen: boolean
+  migrations: number
+}
+
+/** Returns version 1, or with `fails` a version 2 whose migration throws on those states. */
+function shop(fails?: (state: State) => boolean) {
+  const migration = (state: State): void => {
+    state.migrations += 1
+    if (fails?.(state)) throw new Error('an unexpected order')
+  }
+  const machine = defineMachine({
+    version: fails === undefined ? 1 : 2,
+    state: (): State => ({ orders: 0, isOpen: false, migrations: 0 }),
+    migrate: fails === undefined ? {} : { 2: migration },
+    commands: {
+      step(state) {
+        state.isOpen = !state.isOpen
+        if (!state.isOpen) state.orders += 1
+      },
+    },
+    queries: { counts: ({ orders, migrations }) => [orders, migrations] },
+  })
+  // A test cluster fails at a wrong migration. This one must continue, as a real cluster does.
+  const create = machine.create.bind(machine)
+  machine.create = (host) => create(host && { stamp: () => host.stamp(), migrationFailed() {} })
+  return machine
+}
+
+/** Returns what has gone wrong; null if nothing has. */
+export async function playBadDeploys(
+  seed: number,
+  trace: (line: string) => void,
+): Promise<string | null> {
+  const random = new Random(`deploys ${seed}`)
+  const [old, broken, careless] = [shop(), shop(() => true), shop(({ isOpen }) => isOpen)]
+  const programs = new Map<string, typeof old>()
+  const machineOn = (id: string) => programs.get(id) ?? old
+  const snapshots = { logEntriesMax: random.pick([16, 10_000]) }
+  const cluster = openCluster(3, { machine: old, machineOn, seed, snapshots, trace })
+  let orders = 0
+  const serve = async (count: number): Promise<void> => {
+    for (let step = 0; step < 2 * count; step++) await cluster.commands.step()
+    orders += count
+  }
+  const deploy = async (program: typeof old, pauseMs: number): Promise<void> => {
+    for (const id of cluster.serverIds) {
+      programs.set(id, program)
+      cluster.restart(id)
+      await serve(2)
+      await cluster.run(random.between(1, pauseMs))
+    }
+  }
+  try {
+    await serve(1)
+    await deploy(broken, 3000)
+    if (random.chance(0.5)) await deploy(old, 100)
+    await deploy(careless, random.pick([2, 2, 3000]))
+    for (let round = 0; round < 10; round++) {
+      await serve(5)
+      if (random.chance(0.1)) cluster.restart(random.pick(cluster.serverIds))
+    }
+    await cluster.settle()
+    const found = await cluster.queries.counts()
+    return `${found}` === `${orders},1` ? null : `${found} orders and migrations, not ${orders},1`
+  } catch (error) {
+    if (error instanceof ClusterError) return error.message
+    throw error
+  } finally {
+    await cluster.close()
+  }
+}

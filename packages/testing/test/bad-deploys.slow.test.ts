@@ -1,0 +1,39 @@
+/** Deploys of wrong migrations, in simulated time. */
+import { defineMachine } from 'kontiki'
+import { expect, onTestFinished, test } from 'vitest'
+import { openCluster } from '../src/index.ts'
+import { playBadDeploys } from '../src/programs/bad-deploys.ts'
+
+test.for([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12])('no member stops, with seed %i', async (seed) => {
+  expect(await playBadDeploys(seed, () => {})).toBeNull()
+})
+
+test.for([4, 10_000])(
+  'a new query is rolled back, with snapshots after %i entries',
+  async (max) => {
+    const program = (queries: { count?: (state: number[]) => number }) => {
+      const commands = { add: (state: number[]) => state.push(0) }
+      const all = queries as Required<typeof queries>
+      return {
+        main: defineMachine({ version: 1, state: (): number[] => [], commands, queries: all }),
+      }
+    }
+    const [old, machines] = [program({}), program({ count: (state) => state.length })]
+    let current = old
+    const snapshots = { logEntriesMax: max }
+    const cluster = openCluster(3, { store: true, machines, machinesOn: () => current, snapshots })
+    onTestFinished(() => cluster.close())
+    const { commands, queries } = cluster.connect('ada').machines.main
+    await commands.add()
+    const results: unknown[] = []
+    for (current of [machines, old, machines]) {
+      for (const id of cluster.serverIds) {
+        cluster.restart(id)
+        await commands.add()
+        await cluster.settle()
+      }
+      results.push(await queries.count().catch(({ code }) => code))
+    }
+    expect(results).toEqual([4, 'NOT_ACTIVE', 10])
+  },
+)
