@@ -32,6 +32,7 @@ import {
   refusedLoginLine,
   viewOf,
 } from '../diagnosis/cluster-view.ts'
+import { deployLines } from '../diagnosis/deploys.ts'
 import { type MachineSummary, summarizeMachines } from '../diagnosis/machines.ts'
 import { timeoutLines } from '../diagnosis/timeouts.ts'
 
@@ -314,6 +315,7 @@ function remarks(view: ClusterView): string[] {
     ...servers.flatMap((server) => strangerIn(server)),
     ...releases(view),
     ...deployment(view),
+    ...deployLines(view).map((line) => printable(line)),
     ...change,
   ]
 }

@@ -7,6 +7,9 @@ import type { ClusterEvent, PlotPoint } from './messages.ts'
 const plottedMs = 5 * 60_000
 const pointEveryMs = 1900
 
+/** More than any cluster writes. */
+const writesPerMsMax = 1000
+
 /** More than all servers report at once, so that no event is dropped and added again. */
 const eventsKept = 500
 const eventsShown = 50
@@ -35,7 +38,9 @@ export class Plots {
       0,
     )
     const syncs = pairs.flatMap(({ status, old }) => meanSyncMs(status, old))
-    const rate = (count: number) => (writes < 0 ? null : (count * 1000) / (at - before.at))
+    // A restore makes the revision jump, and so does a server that receives its first snapshot.
+    const isCounted = writes >= 0 && writes <= writesPerMsMax * (at - before.at)
+    const rate = (count: number) => (!isCounted ? null : (count * 1000) / (at - before.at))
     const point = {
       at,
       requestsPerSecond: rate(reads + writes),

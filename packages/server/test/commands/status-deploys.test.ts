@@ -1,0 +1,33 @@
+/** What operators see of a deploy and of a restore. */
+import { expect, test } from 'vitest'
+import { noPaint } from '../../src/cli/output.ts'
+import { statusLines } from '../../src/commands/status.ts'
+import { Plots } from '../../src/console/past.ts'
+import { viewOf } from '../../src/diagnosis/cluster-view.ts'
+import { answering, leads, status } from '../statuses.ts'
+
+test('the status names failing migrations, and what would forbid a rollback', () => {
+  const active = { version: 1, names: ['commands.add'] }
+  const known = { version: 2, names: ['commands.add', 'commands.reset', 'queries.count'] }
+  const failedMigrations = [{ machine: '', problem: 'migrate[2] threw' }]
+  const view = viewOf([
+    answering(leads('a', { features: { known: active, active } })),
+    answering(status('b', { features: { known, active, failedMigrations } })),
+  ])
+  expect(statusLines(view, noPaint).slice(-2)).toEqual([
+    'b: migrate[2] threw',
+    'a rollback is possible until the cluster activates version 2, commands.reset',
+  ])
+})
+
+test('the jump of the revision after a restore is not plotted as writes', () => {
+  const plots = new Plots()
+  for (const [at, revision] of [1, 1.8e15, 1.8e15 + 10].entries()) {
+    plots.add(
+      2000 * at,
+      viewOf([answering(leads('a', { machine: { quotaBytes: 1, revision } }))]),
+      1,
+    )
+  }
+  expect(plots.points.map(({ writesPerSecond }) => writesPerSecond)).toEqual([null, 5])
+})
