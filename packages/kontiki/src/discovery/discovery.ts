@@ -268,6 +268,8 @@ export class Discovery {
     const { isOld, start: _, ...presence } = this.#member.presence
     return {
       ...presence,
+      // Instances that have seen a restored directory must never found an empty cluster.
+      hasMetCluster: presence.hasMetCluster || presence.backup !== undefined,
       // Instances of earlier releases would otherwise take the copy for the member.
       ...(this.#hasSteppedAside && { clusterId: '', founders: null }),
       ...(this.#parts.names?.() ?? { clusterName: '', dnsName: '' }),
@@ -371,7 +373,11 @@ export class Discovery {
     } else if (step.kind === 'found') {
       const { founders } = step
       assert(!input.own.hasMetCluster, 'an instance that has met a cluster founds no other')
-      assert(founders.length === input.size, 'a cluster is founded with all of its voters')
+      const isRestored = input.own.backup !== undefined
+      assert(
+        isRestored || founders.length === input.size,
+        'an empty cluster is founded with all of its voters',
+      )
       assert(founders[0]?.id === input.own.id, 'the first of the founders founds the cluster')
       const clusterId = clusterIdOf(founders, this.#parts.hash)
       this.#member.enter({ clusterId, founders }, false)
@@ -380,7 +386,9 @@ export class Discovery {
     } else {
       const { record, through } = step
       this.#member.enter(record, through.isMigrated)
-      this.#decided(`joins cluster ${record.clusterId}: ${through.id} belongs to it`)
+      const text = `joins cluster ${record.clusterId}: ${through.id} belongs to it`
+      // A restored instance needs several turns to rewrite its snapshot.
+      if (this.#decisions.at(-1)?.text !== text) this.#decided(text)
       this.#contacts.ask(through.address, 0)
     }
   }
@@ -463,7 +471,8 @@ export class Discovery {
     const probes = this.#probeAll(probeValidMs / 4).map((one) => this.#contacts.probeResult(one))
     const { size, now } = this.#parts
     const uptimeMs = now() - this.#startedAt
-    return { own: this.#info, size, uptimeMs, lookUpProblem: this.#search.problem, probes }
+    const own = { ...this.#info, hasMetCluster: this.#member.presence.hasMetCluster }
+    return { own, size, uptimeMs, lookUpProblem: this.#search.problem, probes }
   }
 
   #answerTo(probe: Probe): ProbeResponse {
@@ -502,7 +511,7 @@ export class Discovery {
     }
     const isFellowMember = info.clusterId !== '' && info.clusterId === own.clusterId
     if (!isFellowMember && compareNames(own, info) === 'other') return
-    if (info.hasMetCluster) this.#member.noteCluster()
+    if (own.backup === undefined ? info.hasMetCluster : info.isLeader) this.#member.noteCluster()
     if (reachability !== null) this.#ownAddress.reported(reachability)
     if (!isFellowMember || info.address !== address) return
     const at = this.#contacts.at(address)?.answeredAt ?? 0

@@ -67,6 +67,12 @@ export function nextFoundingStep(input: FoundingInput): FoundingStep {
     return { kind: 'join', record: { clusterId, founders }, through: cofounder }
   }
   const infos = all.filter((info) => compareWithCluster(own, info, all) !== 'other')
+  if (own.backup !== undefined && (own.hasMetCluster || infos.some((one) => one.clusterId))) {
+    return wait(
+      'its directory was restored from a backup, but a cluster exists; to join it, empty this ' +
+        'directory; to replace it, stop all instances, empty their directories, and restore again',
+    )
+  }
   // A follower that joined later cannot tell this instance that it is one of the founders.
   const leaders = infos.filter(({ isLeader }) => isLeader)
   const named = leaders.filter((info) => compareWithCluster(own, info, all) === 'same')
@@ -109,7 +115,10 @@ function withoutLeader(input: FoundingInput, infos: readonly InstanceInfo[]): Fo
         `if both names mean the same cluster, set clusterName to ${theirs}`,
     )
   }
-  if ([own, ...infos].some(({ hasMetCluster }) => hasMetCluster)) return wait(noLeader)
+  if (own.backup === undefined && [own, ...infos].some(({ hasMetCluster }) => hasMetCluster)) {
+    const restored = infos.find(({ backup }) => backup !== undefined)
+    return wait(restored ? `${restored.id} will found one from its backup` : noLeader)
+  }
   const missing = missingAnswer(input)
   if (missing !== null) return wait(missing)
   const unreachable = infos.find((one) => {
@@ -133,14 +142,22 @@ function amongNewcomers(
   )
   const all = [...byProcess.values()]
     .filter(({ isLeaving }) => !isLeaving)
-    .sort((one, other) => one.incarnation - other.incarnation)
+    .sort((one, other) => one.incarnation - other.incarnation || one.startId - other.startId)
   const twin = all.find((one, at) => all.findIndex(({ id }) => id === one.id) !== at)
   if (twin !== undefined) return wait(`two instances are named ${twin.id}`)
+  if (own.backup !== undefined) {
+    // The highest incarnation founds, because its snapshot has the index that all founders need.
+    const restored = all.filter(({ backup }) => backup !== undefined).reverse()
+    const other = restored.find(({ backup }) => backup !== own.backup)
+    return other ? wait(`${other.id} was restored from another backup`) : foundedBy(restored, own)
+  }
   if (all.length < size) return wait(`${all.length} of ${size} instances for a new one are running`)
+  return foundedBy(all.slice(0, size), own)
+}
+
+function foundedBy(all: readonly InstanceInfo[], own: InstanceInfo): FoundingStep {
   if (all[0] !== own) return wait(`${all[0]?.id} will found one`)
-  const founders = all.slice(0, size).map(({ id, address, incarnation }) => {
-    return { id, address, incarnation }
-  })
+  const founders = all.map(({ id, address, incarnation }) => ({ id, address, incarnation }))
   return { kind: 'found', founders }
 }
 

@@ -29,6 +29,8 @@ export interface InstanceInfo extends ClusterNames {
   readonly clusterId: string
   /** The founders of its cluster, if the instance is one of them. */
   readonly founders: readonly Founder[] | null
+  /** The backup in its restored directory, until the instance has founded a cluster with it. */
+  readonly backup?: string
   /** The instance has a cluster, or has evidence that there is one. */
   readonly hasMetCluster: boolean
   /** See `ServerIdentity.isMigrated`. */
@@ -144,6 +146,7 @@ function parseInfo(value: unknown): InstanceInfo | null {
   return {
     ...{ id, incarnation, address, clusterId, founders, clusterName, dnsName },
     ...{ hasMetCluster, isMigrated, isLeader, isLeaving, isHeld: fields.isHeld === true },
+    ...(typeof fields.backup === 'string' && isName(fields.backup) && { backup: fields.backup }),
     startId: count(fields.startId),
     size: count(fields.size),
   }

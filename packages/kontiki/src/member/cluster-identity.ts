@@ -216,7 +216,8 @@ export class ClusterIdentity {
    */
   identified(peer: ServerIdentity, by: 'us' | 'peer'): ClusterRecord | null {
     if (this.#standing === 'joining' && peer.standing === 'member' && peer.clusterId !== '') {
-      return { clusterId: peer.clusterId, founders: null }
+      // A restored server needs the list of the founders, which discovery supplies.
+      return this.#backup === null ? { clusterId: peer.clusterId, founders: null } : null
     }
     if (this.#standing !== 'founding') return null
     if (by === 'peer') this.#heard.set(peer.serverId, peer)

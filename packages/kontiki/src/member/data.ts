@@ -175,10 +175,6 @@ function recordOf(
     return null
   }
   if (record.backup !== undefined) {
-    if (plan.start === 'discover') {
-      const remedy = 'start once without it, to create a new cluster with the backup'
-      throw new OptionError('discover', `must not be set: ${disk.path} was restored; ${remedy}`)
-    }
     if (plan.start !== 'join') return record
     const remedy = `${disk.path} was restored from a backup, to create a new cluster with it`
     throw new OptionError('join', `must not be set: ${remedy}`)

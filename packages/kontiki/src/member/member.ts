@@ -183,6 +183,7 @@ export class ClusterMember {
       address: this.addressOf(this.id),
       clusterId,
       founders: this.#founders,
+      ...(clusterId === '' && this.#skip.backup !== null && { backup: this.#skip.backup }),
       hasMetCluster: clusterId !== '' || this.#identity.hasMetCluster,
       isMigrated,
       isOld: this.#phase.current.kind === 'outdated' && !this.#repairs.isWaiting,

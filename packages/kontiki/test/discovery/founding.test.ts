@@ -8,6 +8,7 @@ import {
 import type { InstanceInfo } from '../../src/discovery/messages.ts'
 import { info, seen, silent } from './instance-info.ts'
 
+const restored = { backup: 'one', hasMetCluster: true }
 const member = { clusterId: 'first', hasMetCluster: true }
 
 /** Returns the entry of instance 2, which sees 3 and 4, and these further addresses. */
@@ -30,6 +31,12 @@ test.each<[string, ProbeResult[], Partial<FoundingInput>?]>([
   ['other:1 may belong to one', [{ ...silent, refusedMs: 4000 }]],
   ['a cluster exists', [seen(info(5, member))]],
   ['a cluster exists', [], { own: info(2, { hasMetCluster: true }) }],
+  ['i5 will found one from its backup', [seen(info(5, restored))]],
+  ['i5 will found one', [seen(info(5, restored))], { own: info(2, { backup: 'one' }) }],
+  ['from another backup', [seen(info(1, restored))], { own: info(2, { backup: 'two' }) }],
+  ['but a cluster exists', [seen(info(5, member))], { own: info(2, { backup: 'one' }) }],
+  ['but a cluster exists', [], { own: info(2, restored) }],
+  ['other:1 may belong to one', [silent], { own: info(2, { backup: 'one' }) }],
   ['3 of 5 instances', [], { size: 5 }],
   ['3 of 4 instances', [seen(info(5, { isLeaving: true }))], { size: 4 }],
   ['it has just started', [], { uptimeMs: 1000 }],

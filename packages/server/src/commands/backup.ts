@@ -12,6 +12,7 @@ import {
   backupUnit,
   checkedDigest,
   damaged,
+  ownName,
   paddingAfter,
   partsOf,
   type ReadableFile,
@@ -104,7 +105,7 @@ async function writing<Result>(file: string, action: () => Promise<Result>): Pro
 }
 
 interface RestoreGiven {
-  readonly id: string
+  readonly id?: string
   readonly dataDir: string
   readonly bumpRevision?: number
 }
@@ -112,15 +113,15 @@ interface RestoreGiven {
 export function restoreCommand(): Command {
   return new Command('restore')
     .description(
-      'Creates a data directory from a backup. Run it once for each server of the new cluster, ' +
-        'with the same file. Then start the servers together: they create a cluster with the ' +
-        'data. Their number, names and addresses can differ from those of the old cluster.',
+      'Creates a data directory from a backup. With discovery, run it for one instance, and ' +
+        'start the others with empty directories. With a list of servers, run it for each ' +
+        'server, with its --id. Their number, names and addresses can differ from the old ones.',
     )
     .argument('<file>', "a file of `kontiki backup` or `etcdctl snapshot save`, or etcd's database")
     .addOption(
-      new Option('--id <name>', 'name of the server that will use the directory')
-        .argParser(serverName)
-        .makeOptionMandatory(),
+      new Option('--id <name>', 'name of the server, if its settings have one').argParser(
+        serverName,
+      ),
     )
     .addOption(new Option('--data-dir <dir>', 'the directory to create').makeOptionMandatory())
     .addOption(bumpRevisionOption())
@@ -128,22 +129,30 @@ export function restoreCommand(): Command {
 }
 
 async function restore(name: string, given: RestoreGiven): Promise<void> {
-  const { id, dataDir } = given
+  const { id = ownName(null), dataDir } = given
   const file = openBackupFile(name)
   try {
     const found = isBolt(file) ? checkEtcdSnapshot(file) : checkBackup(file)
-    const { incarnation, write } = restorationOf(found, given.bumpRevision ?? null, Date.now())
+    // Directories that are restored in the same millisecond need different incarnations.
+    const nowMs = Date.now() + Math.random()
+    const { incarnation, write } = restorationOf(found, given.bumpRevision ?? null, nowMs)
     const directory = { flag: '--data-dir', path: dataDir, serverId: id, incarnation }
     await createDirectory(directory, (log) => {
       writeFormerMembers(dataDir, found.voters)
       return write(log)
     })
     if (found.isStore) markStore(dataDir)
-    const lines = [
-      `${dataDir} is server ${id} with the data of ${found.origin}.`,
-      'Restore the same file for each server of the new cluster. Then start all of them:',
+    const withList = [
+      'With a list of servers, restore the same file for each server. Then start all of them:',
       `  kontiki serve --id ${id} --servers ${id}=<host:port>,... --data-dir ${dataDir}`,
       'If the backup is of a program with its own machine or database, start that program instead.',
+    ]
+    const lines = [
+      `${dataDir} is server ${id} with the data of ${found.origin}.`,
+      'With discover, empty the directories of the other instances. Then start all as usual.',
+      ...(given.id === undefined
+        ? ['With a list of servers, restore with --id instead.']
+        : withList),
     ]
     process.stdout.write(`${lines.join('\n')}\n`)
   } finally {
