@@ -1,4 +1,4 @@
-/** Keeps the transport's peers in step with the log's configurations, and checks their addresses. */
+/** Keeps the transport's peers in step with the configurations, and checks their addresses. */
 import { isInvitation } from '../base/invitation.ts'
 import { hostAndPort, isName, nameBytesMax, quoted } from '../base/server-address.ts'
 import { type Configuration, incarnationOf, type RaftState, serversOf } from '../raft/index.ts'

@@ -1,4 +1,4 @@
-/** The options of a member, and the ports and functions through which it reaches its environment. */
+/** The options of a member, and the ports through which it reaches its environment. */
 import type { Checksum } from '../base/crc32.ts'
 import type { Random } from '../base/random.ts'
 import type { Clock, ServerDialer } from '../ports/index.ts'

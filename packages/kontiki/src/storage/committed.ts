@@ -40,6 +40,7 @@ export function readDurableFrames(disk: ReadableDisk, checksum: Checksum): Durab
 }
 
 function readRecord(disk: ReadableDisk, at: number, checksum: Checksum): [number, number] | null {
+  if (!disk.list().includes(committedName)) return null
   try {
     const bytes = disk.read(committedName).subarray(at)
     const view = viewOf(bytes)

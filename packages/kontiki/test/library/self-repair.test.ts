@@ -84,7 +84,7 @@ test('an older copy that restarts during its rebuild still does not vote', async
   const [cluster, b] = await startOlderCopy()
   await killWhenRebuilding(cluster, b)
   for (const id of ['a', 'c']) cluster.kill(id)
-  expect(identityOf(await cluster.open('b')).waiting).toMatch(/is rebuilding/)
+  expect(identityOf(await cluster.open('b')).waiting ?? '').toMatch(/is rebuilding/)
 })
 
 test('a second rebuild skips the terms of the first, of which no leader has heard', async () => {

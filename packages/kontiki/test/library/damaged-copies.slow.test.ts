@@ -2,10 +2,10 @@
 import { crc32 } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { value } from '../../../../test/harness/machines.ts'
-import { inspectDirectory } from '../../../kontiki/src/storage/index.ts'
-import { Cluster } from '../../../kontiki/test/library/simulated.ts'
+import { type Directory, planFromDirectories } from '../../../server/src/commands/recovery-plan.ts'
 import { DiskSession } from '../../../testing/src/sim/disk/session.ts'
-import { type Directory, planFromDirectories } from '../../src/commands/recovery-plan.ts'
+import { inspectDirectory } from '../../src/storage/index.ts'
+import { Cluster } from './simulated.ts'
 
 const ids = ['a', 'b', 'c']
 const amounts = [1001, 20_002, 300_003, 4_000_004]
