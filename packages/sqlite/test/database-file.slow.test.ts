@@ -2,7 +2,7 @@
 import type { ChildProcess } from 'node:child_process'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { once } from 'node:events'
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { setImmediate as nextTurn } from 'node:timers/promises'
@@ -94,8 +94,20 @@ test('a snapshot restarts a query that reads an earlier state', async () => {
   expect(await reading).toEqual({ x: 1 })
 })
 
+test('a trial or a helper reports a deleted file as damage, and creates no empty one', async () => {
+  const folder = newFolder()
+  const { db, file } = new Copy({}, folder)
+  rmSync(join(folder, '1.sqlite'))
+  const damage = { code: 'SQLITE_NOTADB' }
+  await expect(db.transaction((tx) => tx.get('SELECT 1'))).rejects.toMatchObject(damage)
+  await expect(file.sync(0)).rejects.toMatchObject(damage)
+  expect(readdirSync(folder)).not.toContain('1.sqlite')
+})
+
 test('a query can be restarted any number of times', async () => {
-  const path = join(newFolder(), 'file')
+  const folder = newFolder()
+  new Copy({}, folder)
+  const path = join(folder, '1.sqlite')
   const pool = new HelperPool(() => helperProcesses()(path), realClock)
   onTestFinished(() => pool.close())
   const reading = pool.run(['read', ['SELECT 7', [], false, 1000], 1000])

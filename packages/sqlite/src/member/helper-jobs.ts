@@ -1,7 +1,7 @@
 /** Runs the jobs of one helper on one connection, and converts their errors to replies. */
 import type { Engine } from '../engine/engine.ts'
 import { codeOf, SqlError } from '../engine/errors.ts'
-import { Jobs } from './jobs.ts'
+import { Jobs, requireFile } from './jobs.ts'
 import { TrialJobs } from './trial-jobs.ts'
 
 export type Reply =
@@ -9,16 +9,19 @@ export type Reply =
   | { readonly code: string | undefined; readonly message: string; readonly isShared: boolean }
 
 export class HelperJobs {
+  readonly #path: string
   readonly #open: () => Engine
   #owners: [Jobs, TrialJobs] | undefined
 
   /** The first job calls `open`, so that a failure becomes the reply to that job. */
-  constructor(open: () => Engine) {
+  constructor(path: string, open: () => Engine) {
+    this.#path = path
     this.#open = open
   }
 
   run([name, ...args]: readonly unknown[]): Reply {
     try {
+      requireFile(this.#path)
       if (this.#owners === undefined) {
         const engine = this.#open()
         this.#owners = [new Jobs(engine), new TrialJobs(engine)]

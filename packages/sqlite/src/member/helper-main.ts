@@ -39,7 +39,7 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => {
 // Closing the connection could write to the database after the next server has opened it.
 for (const end of ['disconnect', 'error']) process.on(end, die)
 
-const jobs = new HelperJobs(() => {
+const jobs = new HelperJobs(path, () => {
   const engine = new Engine(path, { role: 'helper', driver })
   // A sort can exceed the memory, and only the data directory is certainly writable. This pragma
   // applies to the whole process, which is why the server's own connection does not use it.

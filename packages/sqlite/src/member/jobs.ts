@@ -1,5 +1,14 @@
 /** The work that a server leaves to a helper process, because it could block the event loop. */
-import { appendFileSync, closeSync, fsyncSync, openSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  appendFileSync,
+  closeSync,
+  existsSync,
+  fsyncSync,
+  openSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { decodeCommand, type Query } from '../engine/commands.ts'
 import { Connection } from '../engine/connection.ts'
 import { type Driver, lockTimeoutMs, openDriver } from '../engine/driver.ts'
@@ -25,6 +34,16 @@ const dropBookkeeping = ['start', 'results', 'import', 'reports']
   .join('')
 
 type Entry = Work['commands'][number]
+
+/**
+ * Throws if the file of a running server is gone. A further connection would create an empty
+ * database in its place, and report missing tables as mistakes in the SQL.
+ */
+export function requireFile(path: string): void {
+  if (statSync(path, { throwIfNoEntry: false })?.size && existsSync(`${path}-wal`)) return
+  const problem = `the database ${path} or its write-ahead log was deleted or emptied`
+  throw Object.assign(new Error(problem), { code: 'SQLITE_NOTADB' })
+}
 
 export class Jobs {
   readonly #engine: Engine

@@ -45,7 +45,8 @@ export function openSimulated(
   const settings = { ...definitionOf(runner), runtime: process.runtime }
   const { driver, runtime } = settings
   const startHelper = (path: string): Helper => {
-    return new SimulatedChild(() => new Engine(path, { role: 'helper', driver, runtime }), process)
+    const jobs = new HelperJobs(path, () => new Engine(path, { role: 'helper', driver, runtime }))
+    return new SimulatedChild(jobs, process)
   }
   return new DatabaseFile(directory, { ...settings, startHelper })
 }
@@ -71,8 +72,8 @@ class SimulatedChild implements Helper {
   readonly #process: SimulatedProcess
   readonly #killed = new AbortController()
 
-  constructor(open: () => Engine, process: SimulatedProcess) {
-    this.#jobs = new HelperJobs(open)
+  constructor(jobs: HelperJobs, process: SimulatedProcess) {
+    this.#jobs = jobs
     this.#process = process
     this.ended = new Promise((resolve) => onAbort(this.#killed.signal, resolve))
     void this.ended.then(onAbort(process.ended, () => void this.kill()))

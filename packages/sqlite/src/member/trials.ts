@@ -17,6 +17,7 @@ import type { Place, Ticket, TrialRequest } from '../engine/requests.ts'
 import type { Runtime } from '../engine/runtime.ts'
 import { Trial, type TrialEnd } from '../engine/trial.ts'
 import type { HelperPool, LentProcess } from './helper-pool.ts'
+import { requireFile } from './jobs.ts'
 
 /** What trials use of a server's copy of the database. */
 export interface TrialHost {
@@ -224,6 +225,7 @@ export class Trials {
 
   #useOwnConnection(session: Session): void {
     if (this.#own === null) {
+      requireFile(this.#host.current().path)
       const { driver, runtime } = this.#host
       const engine = new Engine(this.#host.current().path, { role: 'server', driver, runtime })
       engine.connection.driver.exec('PRAGMA cache_size = -4000')
