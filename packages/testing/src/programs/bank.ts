@@ -84,7 +84,9 @@ export class Bank implements Workload {
 
   #excuse(error: unknown): void {
     const hasDamage = this.#stage.world.servers.some(({ isDamaged }) => isDamaged)
-    if (!(hasDamage && isDamage(error))) ignoreOutage(error)
+    // The error of another member's query has only the text of its cause.
+    const isOfDamage = isDamage(error) || /different contents|deleted or emptied/.test(`${error}`)
+    if (!(hasDamage && isOfDamage)) ignoreOutage(error)
   }
 
   async #transfer(db: Database, work: (ms: number) => Promise<void>): Promise<void> {
