@@ -6,7 +6,7 @@ import { Program } from '@kontiki/testing/internal/process'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { HelperProcess, helperEnvironment } from '../src/member/helper-process.ts'
-import { newFolder } from './copy.ts'
+import { Copy, newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 
@@ -14,9 +14,14 @@ const built = (path: string): string => JSON.stringify(new URL(`../dist/${path}`
 
 /** Starts the real helper after some other code. */
 function helperAfter(code: string): HelperProcess {
-  const file = join(newFolder(), 'helper.mjs')
+  const folder = newFolder()
+  new Copy({}, folder)
+  const file = join(folder, 'helper.mjs')
   writeFileSync(file, `${code}\nawait import(${built('member/helper-main.js')})`)
-  const helper = new HelperProcess(pathToFileURL(file), [`${file}.sqlite`, String(process.pid)])
+  const helper = new HelperProcess(pathToFileURL(file), [
+    join(folder, '1.sqlite'),
+    String(process.pid),
+  ])
   onTestFinished(() => helper.kill())
   return helper
 }
