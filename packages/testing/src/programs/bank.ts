@@ -83,7 +83,7 @@ export class Bank implements Workload {
   }
 
   #excuse(error: unknown): void {
-    const hasDamage = this.#stage.world.servers.some(({ isDamaged }) => isDamaged)
+    const hasDamage = this.#stage.marks.count('file of a database damaged') > 0
     // The error of another member's query has only the text of its cause.
     const isOfDamage = isDamage(error) || /different contents|deleted or emptied/.test(`${error}`)
     if (!(hasDamage && isOfDamage)) ignoreOutage(error)

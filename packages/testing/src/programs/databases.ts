@@ -93,6 +93,7 @@ export class Databases implements Workload {
   damageDatabase(server: WorldServer, how: FileDamage): string {
     const { random } = this.#stage
     server.isDamaged = true
+    this.#stage.marks.hit('file of a database damaged')
     return this.#filesOf(server).own.change((paths) => {
       const names = how === 'lost' ? /\d\.sqlite(-wal)?$/ : /\d\.sqlite$/
       const [path] = random.shuffle(paths.filter((one) => names.test(one)))

@@ -58,7 +58,9 @@ export async function runWithPrograms(...given: Parameters<typeof runSeed>): Pro
     const problem = await playBadDeploys(seed, (line) => world.told.push(`deploys, ${line}`))
     if (problem !== null) stage.fail('promises are kept', problem)
   }
-  const programs = { failure: world.failure, told: [...world.told] }
+  // Warnings name the temporary directories of databases, which differ between equal runs.
+  const told = world.told.map((line) => line.replace(/\S*kontiki-simulated-\w+/g, 'machines'))
+  const programs = { failure: world.failure, told }
   await world.workloads.find((workload) => workload instanceof Databases)?.close()
   const faults = faultNames.map((kind) => [
     kind,

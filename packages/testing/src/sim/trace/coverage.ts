@@ -135,6 +135,7 @@ export const markNames = [
   'token accepted by another member',
   'SQL transaction committed',
   'SQL transaction repeated after a conflict',
+  'file of a database damaged',
   'damaged database replaced',
   'member repaired beside programs',
   'key of a holder deleted by the operator',
