@@ -80,14 +80,24 @@ export class LockRecord {
   read(): Error | null {
     const readAt = { monotonicMs: performance.now(), wallMs: Date.now() }
     try {
-      withRecord(this.#lock, (head, write) => head.startsWith(question) && write(newAnswer()))
+      if (withRecord(this.#lock, 'r', (head) => head.startsWith(question))) this.#answer()
     } catch (error) {
       this.#revocation ??= revocationOf(this.#lock)
-      const isHarmless = this.#isLocal || isMissing(error) || lacksDescriptors(error)
+      // On Windows, a virus scanner or a backup can keep other processes from opening a file.
+      const isPassing = hasCode(error, 'EBUSY') || lacksDescriptors(error)
+      const isHarmless = this.#isLocal || isMissing(error) || isPassing
       if (!isHarmless) return this.#revocation ?? (error as Error)
     }
     this.#readAt = readAt
     return this.#revocation
+  }
+
+  #answer(): void {
+    try {
+      withRecord(this.#lock, 'r+', (_, write) => write(newAnswer()))
+    } catch {
+      // The disk may be full. The next reading tries again, or finds that the lock was revoked.
+    }
   }
 }
 
@@ -103,7 +113,7 @@ function revocationOf(lock: string): DirectoryError | null {
 /** Asks the holder for a new answer, and returns its latest one; null if the record is gone. */
 export function askHolder(lock: string): string | null {
   try {
-    return withRecord(lock, (head, write) => {
+    return withRecord(lock, 'r+', (head, write) => {
       if (!head.startsWith(question)) write(question)
       return head.slice(question.length)
     })
@@ -126,9 +136,10 @@ export function mountOfHolder(lock: string): Mount | null {
 /** Opens the record each time, because only then does NFS check its cache. */
 function withRecord<Result>(
   lock: string,
+  flags: 'r' | 'r+',
   use: (head: string, write: (text: string) => void) => Result,
 ): Result {
-  const descriptor = sharedSystem.openSync(lock + endings.record, 'r+')
+  const descriptor = sharedSystem.openSync(lock + endings.record, flags)
   try {
     const head = Buffer.alloc(answerBytes)
     fs.readSync(descriptor, head, 0, answerBytes, 0)

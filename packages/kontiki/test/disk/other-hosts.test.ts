@@ -4,9 +4,10 @@ import { hostname, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { requireLinux } from '../../../../test/harness/systems.ts'
+import { sharedSystem } from '../../src/disk/durable-names.ts'
 import { guardedSystem } from '../../src/disk/guarded-system.ts'
 import { directoryHolder, lockDirectory, NodeDisk } from '../../src/disk/index.ts'
-import { LockRecord } from '../../src/disk/lock-record.ts'
+import { askHolder, LockRecord } from '../../src/disk/lock-record.ts'
 import { sharesSockets } from '../../src/disk/system.ts'
 import { observeHolder, revoke } from '../../src/disk/takeover.ts'
 import { openStore } from '../../src/index.ts'
@@ -48,7 +49,7 @@ test('a holder that answers keeps the directory, and the refusal names it', asyn
   expect(record.read()).toBeNull()
 })
 
-test('a silent holder is replaced, and learns that even after its successor has ended', async () => {
+test('a silent holder is replaced, and learns that after its successor has ended', async () => {
   const { directory, record } = heldFromAfar()
   expect(record.problem()).toBeNull()
   ;(await lockDirectory(directory, { times })).release()
@@ -107,7 +108,7 @@ test('a refused connection proves death only on one mount, or on a local file sy
   expect([sharesSockets(far, local), sharesSockets(local, far)]).toEqual([false, false])
 })
 
-test('a write fails if the lock is revoked before it ends, and no other change begins', async () => {
+test('a write fails if the lock is revoked before it ends, and no change follows', async () => {
   let problem: Error | null = null
   const disk = new NodeDisk(newDirectory(), { system: guardedSystem(fs, () => problem) })
   disk.create('file', Uint8Array.of(0), 1)
@@ -142,4 +143,21 @@ test('the signal ends the wait for a silent holder', async () => {
   const opening = openStore({ dataDir: directory, signal: AbortSignal.timeout(50) })
   await expect(opening).rejects.toMatchObject({ name: 'TimeoutError' })
   expect(record.read()).toBeNull()
+})
+
+test.for([
+  { code: 'EBUSY', failing: ['r', 'r+'], stops: false },
+  { code: 'ENOSPC', failing: ['r+'], stops: false },
+  { code: 'EIO', failing: ['r', 'r+'], stops: true },
+])('$code from the record stops its holder: $stops', ({ code, failing, stops }) => {
+  const { path, record } = heldFromAfar()
+  askHolder(path)
+  const spy = vi.spyOn(sharedSystem, 'openSync').mockImplementation((file, flags) => {
+    if (failing.includes(String(flags))) throw Object.assign(new Error(code), { code })
+    return fs.openSync(file, flags)
+  })
+  onTestFinished(() => spy.mockRestore())
+  expect(record.read() !== null).toBe(stops)
+  revoke(path)
+  expect(record.read()).toMatchObject({ code: 'LOCKED' })
 })
