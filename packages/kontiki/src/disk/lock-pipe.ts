@@ -5,12 +5,14 @@
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto'
 import type { Socket } from 'node:net'
+import { inodeOf } from './system.ts'
 
 const secretBytes = 16
 const patienceMs = 30_000
 
-export function pipeAddress(lockName: string): string {
-  return `\\\\.\\pipe\\kontiki-${lockName}`
+/** A copy of the directory has the same lock, which must not lead to the original's holder. */
+export function pipeAddress(directory: string, lockName: string): string {
+  return `\\\\.\\pipe\\kontiki-${inodeOf(directory)}-${lockName}`
 }
 
 export function newSecrets(): Buffer {

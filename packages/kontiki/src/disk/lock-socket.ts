@@ -69,7 +69,7 @@ export async function listenIn(
 
 async function listenOnPipe(path: string, name: string, accept: Accept): Promise<net.Server> {
   const secrets = newSecrets()
-  const server = await listen(pipeAddress(name), (socket) => {
+  const server = await listen(pipeAddress(path, name), (socket) => {
     admitClient(socket, secrets, () => accept(socket))
   })
   try {
@@ -137,7 +137,7 @@ function connect(path: string, name: string): net.Socket {
   const socket = new net.Socket().on('error', () => {})
   try {
     // The system has resolved the address when this returns.
-    return socket.connect({ path: isWindows() ? pipeAddress(name) : directory.address(name) })
+    return socket.connect({ path: isWindows() ? pipeAddress(path, name) : directory.address(name) })
   } catch (error) {
     return socket.destroy(error as Error)
   } finally {

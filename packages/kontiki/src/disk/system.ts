@@ -16,7 +16,7 @@ export function hasCode(error: unknown, ...codes: string[]): boolean {
 /** How a process reaches a directory. */
 export interface Mount {
   readonly host: string
-  /** Identifies the running kernel, on Linux, and the mounted file system. */
+  /** Identifies the mounted file system, with the kernel on Linux and the directory on Windows. */
   readonly id: string
   /** Whether the file system is known to be mounted by one kernel at a time. */
   readonly isLocal: boolean
@@ -34,13 +34,20 @@ const localFileSystems = {
   tmpfs: 0x01021994,
 }
 
+/** Tells a directory from its copies. */
+export function inodeOf(directory: string): bigint {
+  return fs.statSync(directory, { bigint: true }).ino
+}
+
 export function mountOf(directory: string): Mount {
   const isLinux = process.platform === 'linux'
   const type = isLinux ? fs.statfsSync(directory).type >>> 0 : 0
   const boot = isLinux ? textIn('/proc/sys/kernel/random/boot_id').trim() : ''
+  // Two processes compute the same address of a pipe only if they see the same inode.
+  const scope = isWindows() ? inodeOf(directory) : boot
   return {
     host: hostname(),
-    id: `${boot}:${fs.statSync(directory).dev}`,
+    id: `${scope}:${fs.statSync(directory).dev}`,
     isLocal: Object.values(localFileSystems).includes(type),
   }
 }

@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { runNode } from '../../../../test/harness/running.ts'
 import { changeName } from '../../src/disk/durable-names.ts'
+import { lockDirectory } from '../../src/disk/index.ts'
 import { cgroupBytes, mayHaveFullBacklog } from '../../src/disk/system.ts'
 
 function imitate(platform: NodeJS.Platform): void {
@@ -36,6 +37,24 @@ test('only Windows repeats a rename that is not permitted', () => {
   const rename = busyOnce()
   changeName(rename)
   expect(rename).toHaveBeenCalledTimes(2)
+})
+
+test('on Windows, a copy of a locked directory does not lead to its holder', async () => {
+  const [before, root] = [process.cwd(), fs.mkdtempSync(join(tmpdir(), 'kontiki-copy-'))]
+  // Other systems take the address of a pipe for a relative path.
+  process.chdir(root)
+  onTestFinished(() => {
+    process.chdir(before)
+    fs.rmSync(root, { recursive: true })
+  })
+  imitate('win32')
+  const times = { pollMs: 25, leaseMs: 5, silenceMs: 25 }
+  fs.mkdirSync('original')
+  const lock = await lockDirectory('original', { times })
+  onTestFinished(() => lock.release())
+  fs.cpSync('original', 'copy', { recursive: true })
+  ;(await lockDirectory('copy', { times })).release()
+  await expect(lockDirectory('original', { times })).rejects.toMatchObject({ code: 'LOCKED' })
 })
 
 test('on macOS, a process that is older than its socket keeps the lock', async ({ skip }) => {
