@@ -13,6 +13,7 @@ import {
   type ServerId,
   type Snapshot,
   serversOf,
+  type Term,
   votersOf,
 } from '../raft/index.ts'
 import { encodeStateMessage, type StateMessage } from '../wire/index.ts'
@@ -66,6 +67,8 @@ export class StateFetch {
   #transfer: Transfer | null = null
   /** The number of requests in a row that the present leader has not answered. */
   #ignored = 0
+  /** The leader of this term has answered, so its later silence says nothing about its release. */
+  #answeredTerm: Term | null = null
 
   constructor(driver: RaftDriver, transport: Transport, store: SnapshotStore) {
     this.#driver = driver
@@ -80,7 +83,7 @@ export class StateFetch {
     const { state } = this.#driver
     const leaderId = leaderIdOf(state)
     const asksLeader = this.#transfer === null && leaderId !== null && leaderId !== state.id
-    this.#ignored = asksLeader ? this.#ignored + 1 : 0
+    this.#ignored = asksLeader && this.#answeredTerm !== state.currentTerm ? this.#ignored + 1 : 0
     if (this.#transfer !== null) this.#continue(this.#transfer)
     else if (asksLeader) this.#ask(leaderId, 0, 0)
     else if (leaderId === state.id) {
@@ -94,7 +97,7 @@ export class StateFetch {
     from: ServerId,
   ): void {
     const { state } = this.#driver
-    this.#ignored = 0
+    if (from === leaderIdOf(state)) this.#answeredTerm = state.currentTerm
     // A server may have to lead without its state, because it has the most complete log.
     if (hasState && state.role.kind === 'leader') this.#driver.transfer(0, from)
     if (part === null) return
