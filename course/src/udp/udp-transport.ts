@@ -120,7 +120,7 @@ export class UdpTransport implements Transport {
       this.counters.sendDroppedUnresolved++
     } else if (bytes.length > udpPayloadBytesMax) {
       this.counters.sendDroppedTooLarge++
-    } else if (socket.getSendQueueSize() + bytes.length > this.#options.sendQueueBytesMax) {
+    } else if (queuedBytes(socket) + bytes.length > this.#options.sendQueueBytesMax) {
       this.counters.sendDroppedQueueFull++
     } else {
       socket.send(bytes, peer.port, peer.address, (error, sentBytes) => {
@@ -141,7 +141,7 @@ export class UdpTransport implements Transport {
       socket === null ||
       to === null ||
       bytes.length > udpPayloadBytesMax ||
-      socket.getSendQueueSize() + bytes.length > this.#options.sendQueueBytesMax
+      queuedBytes(socket) + bytes.length > this.#options.sendQueueBytesMax
     ) {
       this.counters.answersDropped++
       return
@@ -505,4 +505,9 @@ export class Inbox<Item> {
       this.#takeIn(this.#waiting.shift() as Item)
     }
   }
+}
+
+/** Deno does not report the size of the queue. */
+function queuedBytes(socket: { getSendQueueSize?(): number }): number {
+  return socket.getSendQueueSize?.() ?? 0
 }
