@@ -1,3 +1,4 @@
+/** For tests that cannot run on every operating system. */
 import type { TestContext } from 'vitest'
 
 /** Skips a test on other systems, and names the feature that it needs. */

@@ -28,7 +28,7 @@ export interface NodeClockOptions {
    * Linux's overhead.
    */
   readonly catchUpTurnsMax: number
-  /** Called before each callback of `soon`, so also before the first one after a pause. */
+  /** Called before each alarm and each callback of `soon`, so also first after a pause. */
   readonly beforeWork: () => void
 }
 
@@ -149,6 +149,7 @@ export class NodeClock implements Clock {
   }
 
   #fire(): void {
+    this.#options.beforeWork()
     const wake = this.#wake
     this.#deadline = null
     this.#wake = null

@@ -69,8 +69,8 @@ async function place() {
 /** Ends the worker with the member. `paused` is stopped until another one has taken over. */
 async function endHolder(workers: Worker[], dataDir: string, how: string, paused?: Worker) {
   const findHolder = async () => {
-    const pid = await directoryHolder(dataDir)
-    return workers.find((worker) => worker.pid === pid)
+    const name = await directoryHolder(dataDir)
+    return workers.find(({ pid }) => name === `process ${pid}`)
   }
   const holder = await waitFor('a holder', findHolder)
   workers.splice(workers.indexOf(holder), 1)

@@ -170,3 +170,10 @@ test('a suspension is the time by which the wall clock gains on the monotonic on
   gainedMs += 600_000
   expect(Math.round((it.suspendedMs() - first) / 60_000)).toBe(10)
 })
+
+test('beforeWork precedes an alarm, and a callback of soon', async () => {
+  let count = 0
+  const clock = new NodeClock({ beforeWork: () => count++ })
+  expect(await new Promise((done) => clock.wakeAt(0, () => done(count)))).toBe(1)
+  expect(await new Promise((done) => clock.soon(() => done(count)))).toBe(2)
+})
