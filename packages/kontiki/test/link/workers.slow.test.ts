@@ -118,7 +118,7 @@ test.each([{}, { thread: true }])(
       false,
       1,
     ])
-    expect(await directoryHolder(settings.dataDir)).toBe(user.pid)
+    expect(await directoryHolder(settings.dataDir)).toBe(`process ${user.pid}`)
     const late = await new Worker().open(settings)
     await expect(late.run(`store.lock('job', () => {}, { wait: false })`)).rejects.toMatchObject({
       code: 'LOCK_BUSY',
