@@ -1,12 +1,16 @@
 /** The console's requests about tasks, state machines and databases, and what the roles allow. */
+
 import { defineDatabase } from '@kontiki/sqlite'
 import { defineMachine, openStore } from 'kontiki'
 import { type AccessChange, keysWithPrefix } from 'kontiki/internal/store'
 import { bytesOf, memberOf, newSecret, type RunningStore } from 'kontiki/internal/store-api'
-import { expect, onTestFinished, test } from 'vitest'
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import type { AnswerOfCall, CallName, RequestOfCall, TaskRow } from '../../src/console/messages.ts'
 import { openStorePage } from '../../src/page/store.ts'
+
+beforeAll(provideDriver, 900_000)
 
 const seats = defineMachine({
   version: 3,
