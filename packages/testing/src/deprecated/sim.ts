@@ -3,8 +3,10 @@ import * as sim from '../sim/index.ts'
 import { Marks } from './marks.ts'
 import {
   asDiscoveryWorld,
+  asFormerWorld,
   asMembersWorld,
   type DiscoveryWorld,
+  type FormerWorld,
   type MembersWorld,
 } from './worlds.ts'
 
@@ -83,6 +85,7 @@ export interface RunResult extends sim.RunResult {
   readonly wishes?: Wishes
   readonly members: MembersWorld | null
   readonly discovery?: DiscoveryWorld | null
+  readonly onDisk?: FormerWorld | null
 }
 
 /** Runs the simulation of a seed. */
@@ -94,7 +97,8 @@ export function runSeed(
   marks.add(result.marks)
   const members = result.members && asMembersWorld(result.members)
   const discovery = result.discovery ? asDiscoveryWorld(result.discovery) : null
-  return { ...result, members, discovery, marks, wishes: result.overrides }
+  const onDisk = result.onDisk ? asFormerWorld(result.onDisk) : null
+  return { ...result, members, discovery, onDisk, marks, wishes: result.overrides }
 }
 
 /** The name of an invariant. `'durable is durable'` is a former name, which no run reports. */

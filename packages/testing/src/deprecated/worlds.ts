@@ -10,7 +10,7 @@ import {
 } from '../sim/index.ts'
 
 /** @deprecated Use `options` and `workloads`. */
-interface FormerWorld extends HostWorld, Pick<HostWorld['options'], 'raft' | 'snapshots'> {
+export interface FormerWorld extends HostWorld, Pick<HostWorld['options'], 'raft' | 'snapshots'> {
   /** Fails the run if a command is reported at two indexes. */
   executed(serial: number, index: number): void
   until(pending: () => string | null, everyMs?: number): void
@@ -33,7 +33,7 @@ export interface DiscoveryWorld
   readonly instances: readonly WorldServer[]
 }
 
-function asFormerWorld(world: HostWorld): FormerWorld {
+export function asFormerWorld(world: HostWorld): FormerWorld {
   const { raft, snapshots } = world.options
   const indexes = new Map<number, number>()
   const executed = (serial: number, index: number): void => {
