@@ -1,6 +1,6 @@
 // Copies the built repository, to change the copy and run it. Programs in the copy load the copied
 // packages, and everything else from the original node_modules.
-import { cpSync, mkdirSync, readdirSync, symlinkSync } from 'node:fs'
+import { cpSync, mkdirSync, readdirSync, readlinkSync, symlinkSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
@@ -27,7 +27,7 @@ function linkPackages(scope, folder) {
   for (const name of readdirSync(original)) {
     if (name === '@kontiki') continue
     const isOurs = scope === '@kontiki' || name === 'kontiki'
-    if (isOurs) cpSync(join(original, name), join(copy, name), { verbatimSymlinks: true })
+    if (isOurs) symlinkSync(readlinkSync(join(original, name)), join(copy, name))
     else symlinkSync(join(original, name), join(copy, name))
   }
 }
