@@ -51,6 +51,7 @@ export class SegmentedLog implements Storage {
   onDamage: (error: StorageError) => void = () => {}
   #recovered: Recovered | null
   #active: OpenSegment
+  #isActiveClosed = false
   /** The sequence number of the next frame. */
   #sequence: number
   /** The sequence number in the last seal. It equals `#sequence` until a frame follows the seal. */
@@ -236,12 +237,15 @@ export class SegmentedLog implements Storage {
   ): void {
     const isEmpty = active.position === sectorBytes
     const number = active.header.number + (isEmpty ? 0 : 1)
+    // Windows does not replace a file that is open.
+    if (isEmpty) active.file.close()
+    this.#isActiveClosed = isEmpty
     this.#supply.take(number, bytes, (error, made) => {
       if (error !== null) {
         this.#fail(error, done)
         return
       }
-      if (isEmpty) active.file.close()
+      this.#isActiveClosed = false
       this.#write(save, first, { ...made, position: sectorBytes }, isEmpty ? null : active, done)
     })
   }
@@ -359,7 +363,7 @@ export class SegmentedLog implements Storage {
   }
 
   #release(error: Error | null): void {
-    this.#active.file.close()
+    if (!this.#isActiveClosed) this.#active.file.close()
     this.#supply.close()
     this.#closed?.(error)
   }
