@@ -40,7 +40,7 @@ declare global {
   const servers: Record<string, string>
   const settings: kontiki.ServerSettings
   const server: kontiki.KontikiServer
-  const store: kontiki.Store
+  const store: kontiki.MemberStore
   const election: kontiki.Election
   const app: any, provider: any, betterAuth: any, PrismaClient: any
   const drizzle: typeof import('kontiki/drizzle').drizzle
