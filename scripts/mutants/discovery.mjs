@@ -9,7 +9,7 @@ export const mutantsOfDiscovery = [
   {
     name: 'every-instance-founds',
     file: `${folder}/founding.ts`,
-    replace: 'one.incarnation - other.incarnation)',
+    replace: 'one.incarnation - other.incarnation || one.startId - other.startId)',
     by: 'Number(other === own) - Number(one === own))',
     bug: 'each instance that sees enough others founds a cluster with them',
     overrides,

@@ -43,7 +43,7 @@ const activation = [
   {
     name: 'outdated-program-continues',
     file: features,
-    replace: 'active !== null && !includesFeatures(this.known, active)',
+    replace: 'missing.length > 0',
     by: 'false',
     bug: 'a server without the active features applies the log by its old rules',
     tests: testsOfFeatures,

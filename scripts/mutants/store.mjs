@@ -429,7 +429,7 @@ export const mutantsOfPrograms = [
     replace: 'if (failed !== undefined || isEarly) activation',
     by: 'if (isEarly) activation',
     bug: 'a leader with a corrected migration stops the members that have the wrong one',
-    overrides: ofPrograms,
+    tests: ['packages/testing/test/bad-deploys.slow.test.ts'],
   },
   {
     name: 'shared-object-copied',
