@@ -26,7 +26,7 @@ export async function observeHolder(
   lock: string,
   { pollMs, silenceMs, signal }: Waiting,
 ): Promise<'running' | 'released' | 'silent'> {
-  const look = mountOfHolder(lock) === null ? latestWrite : askHolder
+  const look = canAsk(lock) ? askHolder : latestWrite
   const first = look(lock)
   const stepMs = pollMs / 5
   // Steps are counted, so that a pause of this process does not count as silence.
@@ -39,7 +39,16 @@ export async function observeHolder(
   return 'silent'
 }
 
-/** A holder without a record cannot answer. Only its writes show that it runs. */
+function canAsk(lock: string): boolean {
+  try {
+    return mountOfHolder(lock) !== null && askHolder(lock) !== null
+  } catch (error) {
+    if (hasCode(error, 'ENOSPC', 'EDQUOT')) return false
+    throw error
+  }
+}
+
+/** If a holder cannot be asked, only its writes show that it runs. */
 function latestWrite(lock: string): string | null {
   if (!fs.existsSync(lock) && !fs.existsSync(lock + endings.record)) return null
   return [lock + endings.record, ...lastSegments(dirname(lock))].map(versionOf).join()
@@ -76,9 +85,12 @@ export async function fenceRevoked(
   if (revoked.length === 0) return
   // After its lease, a former holder acknowledges nothing. Twice that allows for unequal clocks.
   await delay(2 * leaseMs, null, { signal })
+  const kept: string[] = []
   for (const path of [...lastSegments(directory), ...filesBelow(join(directory, 'machines'))]) {
     signal?.throwIfAborted()
-    await replaceByCopy(path, own + endings.copy, confirm)
+    // The former holder must not have a write-ahead log of its own for a shared database.
+    if (kept.some((one) => path.startsWith(`${one}-`))) continue
+    if (!(await replaceByCopy(path, own + endings.copy, confirm))) kept.push(path)
   }
   for (const path of locks.filter((one) => one.endsWith(endings.fenced))) {
     const since = fs.statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0
@@ -90,7 +102,7 @@ export async function fenceRevoked(
 }
 
 /** A write that a paused process has begun then goes to a file that no longer has a name. */
-async function replaceByCopy(path: string, copy: string, confirm: () => void): Promise<void> {
+async function replaceByCopy(path: string, copy: string, confirm: () => void): Promise<boolean> {
   try {
     // The former holder may wake up and close its database meanwhile.
     for (let copied: string | null = null; copied !== versionOf(path); ) {
@@ -100,10 +112,12 @@ async function replaceByCopy(path: string, copy: string, confirm: () => void): P
       confirm()
     }
     await syncPath(dirname(path), async () => fs.renameSync(copy, path))
+    return true
   } catch (error) {
     fs.rmSync(copy, { force: true })
     // A server must start on a full disk. Then only the lease protects this file.
     if (!hasCode(error, 'ENOENT', 'ENOSPC', 'EDQUOT', 'EXDEV')) throw error
+    return false
   }
 }
 

@@ -161,3 +161,21 @@ test.for([
   revoke(path)
   expect(record.read()).toMatchObject({ code: 'LOCKED' })
 })
+
+test('a takeover on a full disk keeps a database and its write-ahead log together', async () => {
+  const { directory } = heldFromAfar()
+  fs.mkdirSync(join(directory, 'machines'))
+  const paths = ['', '-shm', '-wal'].map((ending) => join(directory, `machines/1.sqlite${ending}`))
+  for (const path of paths) fs.writeFileSync(path, 'data')
+  const inodes = () => paths.map((path) => fs.statSync(path).ino)
+  const before = inodes()
+  const full = Object.assign(new Error('full'), { code: 'ENOSPC' })
+  vi.spyOn(fs.promises, 'copyFile').mockRejectedValueOnce(full)
+  vi.spyOn(sharedSystem, 'openSync').mockImplementation((file, flags) => {
+    if (flags === 'r+' && String(file).endsWith('.host')) throw full
+    return fs.openSync(file, flags)
+  })
+  onTestFinished(() => void vi.restoreAllMocks())
+  ;(await lockDirectory(directory, { times })).release()
+  expect(inodes()).toEqual(before)
+})
