@@ -12,6 +12,8 @@ import {
   type ClusterRecord,
   type CommittedEntry,
   clusterCopyName,
+  committedName,
+  committedProof,
   copySegments,
   countStart,
   decodeIdentity,
@@ -103,7 +105,7 @@ export class DataDirectory {
   /** Tells this process from others that use the directory, or a copy of it. */
   readonly startId: number
   /** An entry that was committed before this start; null if none is known. */
-  readonly committed: CommittedEntry | null
+  committed: CommittedEntry | null
   /** Checks and repairs the files; null while no log is open. */
   repair: FileRepair | null = null
   readonly #disk: SmallFiles
@@ -168,7 +170,8 @@ export class DataDirectory {
     try {
       this.#requireCurrent()
       this.#mendTermBound(hasOthers)
-      return rebuild ? this.#openMending() : this.#open()
+      const open = (): SegmentedLog => (hasOthers ? this.#open() : this.#openAlone())
+      return rebuild ? this.#openMending(open) : open()
     } catch (error) {
       const isOfMarks = isDamage(error) && [termBoundName, olderCopyName].includes(error.file ?? '')
       if (!rebuild || !(isOfMarks || isUnusableLog(error))) throw error
@@ -419,9 +422,26 @@ export class DataDirectory {
     return openSegmentedLog(this.#disk, this.#options)
   }
 
-  #openMending(): SegmentedLog {
+  /** A copy of a running server's directory may have read `committed` after the segments. */
+  #openAlone(): SegmentedLog {
     try {
       return this.#open()
+    } catch (error) {
+      if (!isDamage(error) || !error.message.includes(committedProof)) throw error
+      this.#disk.remove(committedName)
+      this.committed = null
+      this.#committedEntry = { index: 0, term: 0 }
+      this.mended.push(
+        `${problemOf(error)}; the server starts without its last writes; that is normal for a ` +
+          'copy that was made while the server ran; otherwise, check the disk',
+      )
+      return this.#open()
+    }
+  }
+
+  #openMending(open: () => SegmentedLog): SegmentedLog {
+    try {
+      return open()
     } catch (error) {
       if (!isUnusableLog(error)) throw error
       if (!setNeedlessAside(this.#disk, this.#logId, this.#parts.checksum)) throw error

@@ -1,8 +1,8 @@
 /**
  * The file `committed` records how far the log had come, outside of the log. Its frame lets a start
  * tell damage at the end of the log from an unfinished write. Its entry lets a server notice that
- * it must drop committed entries. The file is not synced, so it may be behind, but it is never
- * ahead. A damaged or missing file is ignored.
+ * it must drop committed entries. The file is not synced, so it may be behind, but it is ahead
+ * only in a copy of a running server's directory. A damaged or missing file is ignored.
  */
 import type { Checksum } from '../base/crc32.ts'
 import type { Disk, ReadableDisk } from '../ports/index.ts'
@@ -22,6 +22,9 @@ export interface DurableFrames {
 }
 
 export const committedName = 'committed'
+
+/** Part of the error for a log that ends before the recorded frames, and shows no other damage. */
+export const committedProof = 'the file committed shows that it was durable'
 
 /** The file has two records. Each has two numbers, followed by their checksum. */
 const [entryAt, framesAt] = [0, 20]

@@ -1,6 +1,12 @@
 /** The parts of stable storage that other folders use. */
 export type { CommittedEntry } from './committed.ts'
-export { copySegments, readCommitted, writeCommitted } from './committed.ts'
+export {
+  committedName,
+  committedProof,
+  copySegments,
+  readCommitted,
+  writeCommitted,
+} from './committed.ts'
 export type {
   ClusterRecord,
   Founder,

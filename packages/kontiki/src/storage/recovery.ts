@@ -9,7 +9,7 @@ import { assert } from '../base/assert.ts'
 import type { Checksum } from '../base/crc32.ts'
 import type { ReadableDisk, Recovered } from '../ports/index.ts'
 import type { Entry, LogIndex, Snapshot, Term } from '../raft/index.ts'
-import { committedName, readDurableFrames } from './committed.ts'
+import { committedProof, readDurableFrames } from './committed.ts'
 import { corrupt, StorageError } from './errors.ts'
 import {
   contentHolds,
@@ -94,8 +94,7 @@ export function recoverLog(
   // The record of a log that a rebuild has replaced has another salt.
   const isOfThisLog = [segment, next].some((one) => one?.header.salt === durable?.salt)
   if (durable !== null && isOfThisLog && sequence < durable.sequence) {
-    const proof = `the file ${committedName} shows that it was durable`
-    throw damaged({ path: disk.path, segment, position, sequence, checksum }, proof)
+    throw damaged({ path: disk.path, segment, position, sequence, checksum }, committedProof)
   }
   return {
     isSealed: tail.sealed,

@@ -53,11 +53,25 @@ test.each([
   expect(await b.query(value)).toBe(13)
 })
 
-test('a lone server does not start without its last writes', async () => {
+test('a lone server reports the loss of its last writes', async () => {
   const [cluster] = await start(1, 12)
   await cluster.close('a')
   fillEnd(cluster, 'a', 0, -4096)
-  await expect(cluster.open('a')).rejects.toThrow('the file committed shows that it was durable')
+  expect(identityOf(await cluster.open('a')).repairs?.latest).toContain('without its last writes')
+})
+
+test('a lone server opens a live copy whose file committed is newer than its log', async () => {
+  const [cluster, a] = await start(1, 3)
+  const copied = (cluster.diskOf('a').files.get(first) as SectorFile).read().slice()
+  await add(a, 5)
+  await cluster.sleep(1100)
+  cluster.kill('a')
+  cluster.diskOf('a').files.set(first, new SectorFile(copied))
+  await add(await cluster.open('a'), 1)
+  await cluster.close('a')
+  const again = await cluster.open('a')
+  expect(await again.query(value)).toBe(4)
+  expect(identityOf(again).repairs).toBeUndefined()
 })
 
 test('an unfinished write is truncated with a warning', async () => {
