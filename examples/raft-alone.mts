@@ -154,7 +154,7 @@ function increment(servers: Server[]): Promise<number> {
   return ask(servers, (server) => server.increment(id))
 }
 
-const voters = (process.env.PORTS ?? '7191,7192,7193').split(',')
+const voters = (process.env.PORTS ?? '7191,7192,7193').split(',', 3)
 const folder = mkdtempSync(join(tmpdir(), 'raft-alone-'))
 const servers = voters.map((id) => new Server(id, voters, folder))
 console.log('after one increment:', await increment(servers))

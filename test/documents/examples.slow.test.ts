@@ -5,12 +5,12 @@
 
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import ts from 'typescript'
 import { describe, expect, test } from 'vitest'
 import { runNode } from '../harness/running.ts'
 import { freePorts } from '../harness/waiting.ts'
 import { root } from '../tidy/tree.ts'
 import { linkedProject } from './pages.ts'
+import { withoutTypes } from './without-types.ts'
 
 const folder = join(root, 'examples')
 const readme = readFileSync(join(folder, 'README.md'), 'utf8')
@@ -40,10 +40,8 @@ describe('examples', () => {
   })
 
   test('raft-alone.mts', async () => {
-    // Node 20 cannot run TypeScript.
-    const options = { target: ts.ScriptTarget.ES2023, module: ts.ModuleKind.ESNext }
     const path = join(linkedProject(), 'main.mjs')
-    writeFileSync(path, ts.transpile(textOf('raft-alone.mts'), options))
+    writeFileSync(path, withoutTypes(textOf('raft-alone.mts')))
     const ended = await runNode([path], { PORTS: (await freePorts(3)).join(',') })
     expect(ended).toMatchObject({ status: 0, stdout: printedBy('raft-alone.mts'), stderr: '' })
   })

@@ -3,6 +3,7 @@
  * the types as the compiler of another project resolves them. The tests need no network: they link
  * the dependencies from this repository.
  */
+
 import { execFile, execFileSync } from 'node:child_process'
 import {
   appendFileSync,
@@ -25,6 +26,7 @@ import { Program } from '../harness/running.ts'
 import { freePorts } from '../harness/waiting.ts'
 import { readText, root } from '../tidy/tree.ts'
 import { blocksOf } from './pages.ts'
+import { withoutTypes } from './without-types.ts'
 
 const run = promisify(execFile)
 
@@ -237,7 +239,10 @@ describe('the examples, copied beside the installed tarball,', () => {
     async (file, stdout) => {
       const env = { PORTS: (await freePorts(6)).join(',') }
       const options = { cwd: join(folder, 'user'), env, hasGroup: true }
-      const ended = await new Program([process.execPath, `examples/${file}`], options).end(170_000)
+      const path = join(options.cwd, `examples/${file}`.replace(/\.mts$/, '.mjs'))
+      // Node 20 cannot run TypeScript.
+      if (file?.endsWith('.mts')) writeFileSync(path, withoutTypes(readText(`examples/${file}`)))
+      const ended = await new Program([process.execPath, path], options).end(170_000)
       expect(ended).toMatchObject({ status: 0, stdout, stderr: '' })
     },
   )
