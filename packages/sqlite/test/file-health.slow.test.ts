@@ -2,9 +2,11 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
-import { beforeAll, expect, test } from 'vitest'
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 import type { Checksum, Position } from '../src/engine/checksum.ts'
+import { type DatabaseMember, openDatabase } from '../src/index.ts'
 import { Copy, newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
@@ -17,11 +19,15 @@ async function withZeroedPage(): Promise<Copy> {
   const first = new Copy({}, folder)
   await first.write('CREATE TABLE t (x)', fill)
   await first.file.close()
+  zeroPage(folder)
+  return new Copy({}, folder)
+}
+
+function zeroPage(folder: string): void {
   const path = join(folder, '1.sqlite')
   const bytes = readFileSync(path)
   const page = bytes.indexOf('row 2000.') & ~4095
   writeFileSync(path, bytes.fill(0, page, page + 4096))
-  return new Copy({}, folder)
 }
 
 test('a query that meets damage starts the check', async () => {
@@ -58,3 +64,40 @@ test('a file counts as compared after the checksums of all parts, until it is co
   await buffer((await copy.file.snapshot()).chunks)
   expect(copy.file.comparedIndex()).toBeNull()
 }, 60_000)
+
+/** Two members, of which the listed ones have a zeroed page. Member a has met its damage. */
+async function pairWithDamage(damaged: string[]): Promise<[DatabaseMember, DatabaseMember]> {
+  const folder = newFolder()
+  const servers = (await freePorts(2)).map((port, at) => `${'ab'[at]}=127.0.0.1:${port}`).join()
+  const open = async (id: string): Promise<DatabaseMember> => {
+    const settings = { id, servers, dataDir: join(folder, id), bootstrap: true, timeoutMs: 30_000 }
+    const member = await openDatabase({ ...settings, migrations: [`CREATE TABLE t (x); ${fill}`] })
+    onTestFinished(() => member.close())
+    await member.ready()
+    return member
+  }
+  const first = await Promise.all([open('a'), open('b')])
+  for (const member of first) await member.get('SELECT x FROM t WHERE rowid = 1')
+  await Promise.all(first.map((member) => member.close()))
+  for (const id of damaged) zeroPage(join(folder, id, 'machines/main'))
+  const pair = await Promise.all([open('a'), open('b')])
+  await expect(pair[0].get('SELECT x FROM t WHERE rowid = 2000')).rejects.toThrow('damaged')
+  return pair
+}
+
+test('members that all have a damaged page keep serving the other pages', async () => {
+  const pair = await pairWithDamage(['a', 'b'])
+  const asking = "SELECT DISTINCT member FROM _kontiki_reports WHERE run = 'pages'"
+  await waitFor('both know', async () => (await pair[0].all(asking)).length === 2, 30_000)
+  for (const member of pair) {
+    await member.run("INSERT INTO t VALUES ('new')")
+    expect(await member.get('SELECT x FROM t WHERE rowid = 1')).toEqual({ x: 'row 1.' })
+    expect(member.server.status().cluster?.repairs).toBeUndefined()
+  }
+}, 120_000)
+
+test('a damaged file is replaced when another voter has a whole one', async () => {
+  const [a] = await pairWithDamage(['a'])
+  await waitFor('a is whole', () => a.server.status().cluster?.repairs?.pending === null, 60_000)
+  expect(await a.get('SELECT x FROM t WHERE rowid = 2000')).toEqual({ x: 'row 2000.' })
+}, 120_000)

@@ -15,6 +15,7 @@ import { repeat } from '../engine/runtime.ts'
 import { remembered } from '../engine/sql-text.ts'
 import { decode, decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { type DatabaseFile, queryTimeoutMsMax } from './database-file.ts'
+import { findWholeCopies } from './whole-copies.ts'
 
 /** Interval at which the leader lets the servers compare the next part of the content. */
 const compareEveryMs = 10_000
@@ -44,7 +45,7 @@ export function keepComparing(
   file: DatabaseFile,
 ): Promise<void> {
   propose(calls, ['version', file.version], endless).catch(() => {})
-  file.isReplaceable = () => server.status().voters.some((id) => id !== server.id)
+  findWholeCopies(calls, server, file)
   file.confirmFailure = async (index, code) => {
     const run = `entry ${index}`
     propose(calls, ['report', run, server.id, code, '[]'], endless).catch(() => {})

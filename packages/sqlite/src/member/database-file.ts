@@ -72,7 +72,9 @@ export class DatabaseFile implements DiskState {
   onChecksum: (from: Position, run: string, result: Uint8Array) => void = () => {}
   /** Resolves when the other members are known to have had the same doubtful failure. */
   confirmFailure: (index: number, code: string) => Promise<void> = async () => {}
-  /** Whether other members can replace the file. If not, its whole pages are still served. */
+  /** Receives each command that this copy has executed. */
+  onApplied: (entry: DiskBatch['commands'][number], health: FileHealth) => void = () => {}
+  /** Whether another voter has a whole file. If not, the whole pages of this one are served. */
   isReplaceable: () => boolean = () => false
   /** Answers the requests for turns and trials. */
   readonly requests: RequestServer
@@ -188,6 +190,9 @@ export class DatabaseFile implements DiskState {
         // A failure is always alone in its transaction.
         this.#noteDoubt(firstIndex, all[0] as Uint8Array)
         this.#advance(batch.commands[all.length - 1]?.index ?? this.#index)
+        for (const entry of batch.commands.slice(0, all.length)) {
+          this.onApplied(entry, this.#current.health)
+        }
         return all
       }
       if (results.length === 0)

@@ -35,7 +35,7 @@ export class FileHealth {
     const pause = (): void => {
       this.#nextCheckAt = this.#now() + pauseMs
     }
-    this.#checkPages().then(pause, pause)
+    this.checkPages().then(pause, pause)
   }
 
   noteChecksum(index: number, from: Position, result: Uint8Array): void {
@@ -52,7 +52,7 @@ export class FileHealth {
     this.comparedIndex = null
     this.#reached.clear()
     const stop = new AbortController()
-    const checked = this.#checkPages(stop.signal)
+    const checked = this.checkPages(stop.signal)
     checked.catch(() => {})
     try {
       yield* chunks
@@ -62,7 +62,8 @@ export class FileHealth {
     }
   }
 
-  async #checkPages(signal?: AbortSignal): Promise<void> {
+  /** Rejects unless the pages are whole. */
+  async checkPages(signal?: AbortSignal): Promise<void> {
     const problem = await this.#helpers.run(['checkPages'], signal)
     if (problem === null) return
     this.damage = new KontikiError('CORRUPT', 'unknown', problem)

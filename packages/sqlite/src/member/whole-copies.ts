@@ -1,0 +1,64 @@
+/**
+ * A member with damaged pages gives up its file only if another voter has a whole one. The member
+ * asks with a command `report` that has no sum. The others check their pages, and each whole one
+ * reports the index of that question. Reports are read from the log, as their table may be damaged.
+ */
+import type { DiskCalls, DiskMember } from 'kontiki'
+import { propose } from '../client/database.ts'
+import { decodeCommand } from '../engine/commands.ts'
+import { encode } from '../engine/values.ts'
+import type { DatabaseFile } from './database-file.ts'
+
+const run = 'pages'
+const prefix = encode(['report', run, null, null, null]).subarray(0, -3)
+const askEveryMs = 5000
+
+export function findWholeCopies(
+  calls: DiskCalls,
+  server: DiskMember['server'],
+  file: DatabaseFile,
+): void {
+  const report = (sum: string): Promise<unknown> =>
+    propose(calls, ['report', run, server.id, sum, '[]'], { timeoutMs: askEveryMs })
+  let askAt = Number.NEGATIVE_INFINITY
+  /** The first question since the damage was found. Answers to earlier ones may be outdated. */
+  let askedIndex = Number.POSITIVE_INFINITY
+  const whole = new Set<string>()
+  let isChecking = false
+  const checked = (): void => {
+    isChecking = false
+  }
+  file.isReplaceable = () => {
+    const others = server.status().voters.filter((id) => id !== server.id)
+    if (others.some((id) => whole.has(id))) return true
+    if (others.length > 0 && file.runtime.now() >= askAt) {
+      askAt = file.runtime.now() + askEveryMs
+      report('').catch(() => {})
+    }
+    return false
+  }
+  file.onApplied = ({ index, command }, health) => {
+    const found = reportIn(command)
+    if (found?.[0] !== 'report') return
+    const [, , member, sum] = found
+    if (health.damage !== null) {
+      if (sum === '') askedIndex = Math.min(askedIndex, index)
+      else if (Number(sum) >= askedIndex) whole.add(member)
+    } else if (sum === '' && !isChecking) {
+      isChecking = true
+      health
+        .checkPages()
+        .then(() => report(String(index)))
+        .then(checked, checked)
+    }
+  }
+}
+
+function reportIn(command: Uint8Array): ReturnType<typeof decodeCommand> | null {
+  try {
+    return prefix.every((byte, i) => command[i] === byte) ? decodeCommand(command) : null
+  } catch {
+    // Any client can propose any bytes.
+    return null
+  }
+}
