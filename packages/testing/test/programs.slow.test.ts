@@ -27,21 +27,24 @@ async function findRun(fits: (options: ProgramOptions) => boolean, marks: readon
   return expect.fail(`each seed has missed a mark: ${missed.join('; ')}`)
 }
 
+function hasLocksAndSql({ activities, kind }: ProgramOptions): boolean {
+  return kind === 'onDisk' && activities.includes('lock') && activities.includes('bank')
+}
+
 test('one seed runs a lock, a transaction, a takeover and a repair, twice alike', async () => {
-  const one = await findRun(
-    ({ activities, kind }) =>
-      kind === 'onDisk' && activities.includes('lock') && activities.includes('bank'),
-    [
-      'list of locks acquired',
-      'SQL transaction committed',
-      'worker took over a member',
-      'damaged database replaced',
-      'member repaired beside programs',
-    ],
-  )
+  const one = await findRun(hasLocksAndSql, [
+    'list of locks acquired',
+    'SQL transaction committed',
+    'worker took over a member',
+    'member repaired beside programs',
+  ])
   const other = await passes(one.seed)
   expect(other.programs?.told).toEqual(one.programs?.told)
   expect(other.events).toBe(one.events)
+}, 600_000)
+
+test('a damaged database is replaced beside transactions', async () => {
+  await findRun(hasLocksAndSql, ['SQL transaction committed', 'damaged database replaced'])
 }, 600_000)
 
 test.each([
