@@ -22,7 +22,7 @@ function packagesOf(code: string): Record<string, string> {
   return Object.fromEntries(names.map((name) => [name, join(root, 'node_modules', name)]))
 }
 
-test.each(guides)('%s', async (path) => {
+test.each([...guides, 'docs/operations/monitoring.md'])('%s', async (path) => {
   const { code = '' } =
     blocksOf(readText(path)).find(({ language }) => /^[jt]s$/.test(language)) ?? {}
   expect(code).toMatch(/ from 'kontiki/)

@@ -100,7 +100,7 @@ const storageError: Advice = {
     \`rebuild\` is false. The message says what to do if that is impossible.`,
   IDENTITY_MISMATCH: 'The directory belongs to another server. Check `dataDir` and `id`.',
   OTHER_MACHINE: `The directory has the data of
-    [another kind of state machine](../operations/identity.md#another-state-machine).`,
+    [another kind of state machine](identity.md#another-state-machine).`,
   FORMAT_UNKNOWN: 'A later release of Kontiki wrote the directory. Start that release.',
   FULL: 'The disk has no space, or the process may open no more files. Make room, and start again.',
   IO: 'The disk has failed. Repair the disk, and start again.',
@@ -250,19 +250,19 @@ export const serverWarnings: Advice = {
   DIVERGED: `Two members have different states after the same log entry. Look for a command that
     is not deterministic.`,
   OTHER_MACHINE: `The leader runs
-    [another kind of state machine](../operations/identity.md#another-state-machine).`,
+    [another kind of state machine](identity.md#another-state-machine).`,
   UNUSABLE_MEMBER: 'The name or address of a member cannot be used. Remove that member.',
   MEMBER_MOVED: `A member answers at another address than the recorded one.
     [Record the new address](../operations/membership.md#moving-a-server).`,
   SECOND_CLUSTER: `Two clusters exist where one was intended: after
-    [discovery](../guide/deploying.md#how-a-cluster-is-founded), or after
-    [\`bootstrap\`](../operations/identity.md#a-cluster-that-one-server-founded-alone).`,
-  JOIN_TOKEN: `A new server has no [join token](../operations/identity.md#join-tokens), or a wrong
+    [discovery](discovery.md#how-a-cluster-is-founded), or after
+    [\`bootstrap\`](identity.md#a-cluster-that-one-server-founded-alone).`,
+  JOIN_TOKEN: `A new server has no [join token](identity.md#join-tokens), or a wrong
     one.`,
   'DATA_LOST DATA_OLD OTHER_INCARNATION OTHER_COPY': `The members
-    [refuse a server](../operations/identity.md#refused-servers) whose data directory was emptied,
+    [refuse a server](identity.md#refused-servers) whose data directory was emptied,
     replaced or copied.`,
   'NAME_TAKEN OTHER_CLUSTER NOT_MEMBER OTHER_VERSION': `The members
-    [refuse a server](../operations/identity.md#refused-servers) for its name, cluster or
+    [refuse a server](identity.md#refused-servers) for its name, cluster or
     protocol.`,
 }

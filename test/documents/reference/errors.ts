@@ -27,7 +27,7 @@ standard error.`
 
 const aboutServerWarnings = `A server emits the event \`warning\` with a \`code\` and a \`text\`.
 Listen with \`store.server.on('warning', …)\`. \`kontiki serve\` writes these warnings to its
-[log](../operations/logs.md). If a program has no listener, the first warning of each serious kind
+[log](monitoring.md). If a program has no listener, the first warning of each serious kind
 becomes a warning of the process, with \`KONTIKI_\` in front of its code.`
 
 /** The classes that most programs meet come first. The others follow by name. */

@@ -21,7 +21,7 @@ const opening = `This page lists the settings of the library. [Command line](com
 the flags of \`kontiki serve\`.
 
 A setting whose name ends in \`Ms\` takes milliseconds, and one with \`Bytes\` in its name takes
-bytes. The settings of servers and clients also accept [strings](../guide/serve.md#accepted-forms)
+bytes. The settings of servers and clients also accept [strings](commands.md#accepted-forms)
 such as \`'5s'\` and \`'64 MiB'\`. A setting that is \`undefined\` counts as omitted. A function
 that opens a server or a client throws an \`OptionError\` for an unknown setting. Other calls
 ignore an unknown setting, with a warning.`

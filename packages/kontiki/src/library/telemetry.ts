@@ -7,7 +7,7 @@ import { checkNames, OptionError } from '../base/options.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import type { KontikiServer } from './open-server.ts'
 
-/** Where a server, a client or a store reports its operations. See docs/guide/telemetry.md. */
+/** Where a server, a client or a store reports its operations. See docs/reference/monitoring.md. */
 export interface Telemetry {
   /** Receives a span for each operation: `trace.getTracer('kontiki')`. */
   readonly tracer?: TelemetryTracer | undefined

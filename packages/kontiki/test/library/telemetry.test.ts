@@ -66,7 +66,7 @@ test('a server and a client report operations; the server also its state', async
     { value: 1, attributes: { 'kontiki.server.id': 'a' } },
   ])
   const guide = readFileSync(
-    new URL('../../../../docs/guide/telemetry.md', import.meta.url),
+    new URL('../../../../docs/reference/monitoring.md', import.meta.url),
     'utf8',
   )
   const listed = guide.match(/(?<=`)kontiki\.(server\.(?!id)|operation\.)[\w.]+/g)

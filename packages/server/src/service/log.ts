@@ -1,6 +1,6 @@
 /**
  * The server's log on standard error: one line per event, as text or as JSON in the format of pino.
- * docs/operations/logs.md describes it for operators.
+ * docs/reference/monitoring.md describes it for operators.
  */
 
 import { appendFileSync } from 'node:fs'
@@ -20,7 +20,7 @@ export type LogLevel = keyof typeof logLevels
 
 /**
  * The names of the events. Programs select lines by them, so a name never changes. Each has a row
- * in docs/operations/logs.md.
+ * in docs/reference/monitoring.md.
  */
 export const logEvents = [
   'added',

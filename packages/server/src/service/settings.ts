@@ -167,7 +167,7 @@ const rows = {
     group: 'Starting without data',
     type: 'word',
     help: 'with --join: the token that kontiki member add has printed',
-    see: 'docs/operations/identity.md',
+    see: 'docs/reference/identity.md',
   },
   rebuildFromPeers: {
     flag: '--rebuild-from-peers',
@@ -360,7 +360,7 @@ const rows = {
     type: 'logFormat',
     default: 'text',
     help: 'format of the log; json is that of pino; auto is text only on a terminal',
-    see: 'docs/operations/logs.md',
+    see: 'docs/reference/monitoring.md',
   },
   logLevel: {
     flag: '--log-level <level>',

@@ -1,6 +1,6 @@
 /**
  * Brings answers into a form in which they can be compared. Everything that it leaves out or
- * excuses is listed under "Answers" in docs/guide/etcd.md.
+ * excuses is listed under "Answers" in docs/reference/etcd.md.
  */
 import type { Given, Message } from '../../src/etcd/protocol/messages.ts'
 import { leaseIds, type Request } from './requests.ts'

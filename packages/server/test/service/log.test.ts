@@ -51,8 +51,11 @@ test('a text cannot begin another line, or control the terminal', () => {
   expect(written('text', { line: 'a\n b\rc\u001b[2J' })).toMatch(/ warn {2}a b c \[2J\n$/)
 })
 
-test('docs/operations/logs.md lists exactly the events that exist', () => {
-  const text = readFileSync(new URL('../../../../docs/operations/logs.md', import.meta.url), 'utf8')
+test('docs/reference/monitoring.md lists exactly the events that exist', () => {
+  const text = readFileSync(
+    new URL('../../../../docs/reference/monitoring.md', import.meta.url),
+    'utf8',
+  )
   const rows = [...text.matchAll(/^\| `([\w.]+)` \| (?:info|warn|error)\b/gm)]
   expect(rows.map(([, name]) => name).sort()).toEqual([...logEvents].sort())
 })

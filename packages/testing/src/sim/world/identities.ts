@@ -1,6 +1,6 @@
 /**
  * Checks which data directory a message comes from and is meant for, as real connections do
- * (docs/operations/identity.md). Every message carries the incarnation of its sender's data, the
+ * (docs/reference/identity.md). Every message carries the incarnation of its sender's data, the
  * sender's view of the configuration, and the incarnation expected of the receiver. Messages from
  * and to an emptied server are rejected until it has been added again.
  */
