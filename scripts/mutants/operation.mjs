@@ -35,8 +35,8 @@ const activation = [
   {
     name: 'features-taken-back',
     file: features,
-    replace: 'previous === null ? features : unionOf(previous, features)',
-    by: 'features',
+    replace: 'this.restore(activeAfter(previous, features))',
+    by: 'this.restore(features)',
     bug: 'a late activation removes commands that are in use',
     tests: testsOfFeatures,
   },

@@ -418,8 +418,8 @@ export const mutantsOfPrograms = [
   {
     name: 'migration-tried-on-an-earlier-state',
     file: 'packages/kontiki/src/host/activation.ts',
-    replace: '    if (pause === null) return false\n',
-    by: '    if (pause === null || pause.bytes === 0) return false\n',
+    replace: '!(writes || isFirstUse)',
+    by: '!isFirstUse',
     bug: 'commands come between the trial of a migration and its entry: all members stop',
     overrides: ofPrograms,
   },

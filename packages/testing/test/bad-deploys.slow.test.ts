@@ -1,12 +1,21 @@
 /** Deploys of wrong migrations, in simulated time. */
+
 import { defineMachine } from 'kontiki'
 import { expect, onTestFinished, test } from 'vitest'
 import { openCluster } from '../src/index.ts'
 import { playBadDeploys } from '../src/programs/bad-deploys.ts'
+import { playRollbacks } from '../src/programs/rollbacks.ts'
 
 test.for([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12])('no member stops, with seed %i', async (seed) => {
   expect(await playBadDeploys(seed, () => {})).toBeNull()
 })
+
+test.for([1, 2, 3, 4, 5, 6, 7, 8])(
+  'unused additions are rolled back, with seed %i',
+  async (seed) => {
+    expect(await playRollbacks(seed, () => {})).toBeNull()
+  },
+)
 
 test.for([4, 10_000])(
   'a new query is rolled back, with snapshots after %i entries',

@@ -3,10 +3,17 @@
  * docs/decisions/0014-new-features-are-activated-by-the-log.md, and for migrations in
  * docs/decisions/0050-a-migration-is-tried-at-its-entry.md.
  */
+import type { ClientCore } from '../client/index.ts'
 import type { ClusterMember } from '../member/index.ts'
-import type { Term } from '../raft/index.ts'
+import { leaderIdOf, type Term } from '../raft/index.ts'
 import { failure, type Replica, type Reply } from '../replica/index.ts'
-import type { Activation, FeatureStatus } from '../state-machine/index.ts'
+import {
+  type Activation,
+  activationOf,
+  type FeatureStatus,
+  featuresToActivate,
+  isAmong,
+} from '../state-machine/index.ts'
 import { type ClientRequestMessage, requestOf, responseTo } from '../wire/index.ts'
 import type { AskStatus } from './comparison.ts'
 import type { MigrationTrials } from './migration-trials.ts'
@@ -29,83 +36,190 @@ const [heldMax, heldBytesMax] = [16_384, 64 * 1024 * 1024]
 /** While a member has not answered, a short interval of checks repeats no question sooner. */
 const unansweredMs = 100
 
+/** While features are only unused, the leader looks for a rollback at most so often. */
+const unusedMs = 900
+
 /** An entry without effect. Its response shows that all earlier requests have been applied. */
 const lastRequest = requestOf('closeSession', 1, { clientId: 0 })
 
+interface ActivatingHost {
+  readonly member: ClusterMember
+  readonly client: ClientCore
+  readonly statusOf: AskStatus
+  readonly leadsWithOldState: boolean
+}
+
 export class Activator {
+  readonly #host: ActivatingHost
   readonly #member: ClusterMember
   readonly #trials: MigrationTrials
   readonly #parts: HostParts
   #pause: Pause | null = null
   #nextQuestionAt = -Infinity
+  /** A term in which this leader has applied every activation of its log. */
+  #settledIn: Term | null = null
+  #isPassingQuery = false
+  #hasStartedEmpty = false
 
-  constructor(member: ClusterMember, trials: MigrationTrials, parts: HostParts) {
-    this.#member = member
+  constructor(host: ActivatingHost, trials: MigrationTrials, parts: HostParts) {
+    this.#host = host
+    this.#member = host.member
     this.#trials = trials
     this.#parts = parts
   }
 
+  /** Must be called after the member's `start`, in which a lone server adds its first entry. */
+  start(): void {
+    const { backup, damage } = this.#parts.data
+    const lastIndex = this.#member.replica?.state.log.lastIndex ?? 0
+    this.#hasStartedEmpty = backup === null && damage === null && lastIndex <= 1
+  }
+
   /** Asks all members for their features, and activates those that all have. */
-  check(askStatus: AskStatus): void {
-    const { replica, id: ownId } = this.#member
+  check(): void {
     if (this.#pause !== null && this.#lasts(this.#pause)) return
-    if (replica === null || !replica.hasInactiveFeatures) return
+    const { features } = this.#parts.plan.machine
+    if (features === undefined || this.#leader === null || this.#host.leadsWithOldState) return
+    const hasNew = featuresToActivate(features.offered, []) !== null
     const now = this.#parts.clock.now()
-    if (now < this.#nextQuestionAt) return
-    this.#nextQuestionAt = now + unansweredMs
-    const { addresses, features } = this.#member.status()
-    const others = Object.entries(addresses).filter(([id]) => id !== ownId)
-    // The own status counts too, because it omits features that a worker of this member lacks.
-    const answers = [features]
-    if (others.length === 0) this.#activate(replica, answers)
-    for (const [id, address] of others) {
-      askStatus(id, address, (status) => {
-        answers.push(status?.features ?? null)
-        if (answers.length > others.length) this.#activate(replica, answers)
-      })
-    }
+    if (now < this.#nextQuestionAt || (!hasNew && features.unused.length === 0)) return
+    this.#nextQuestionAt = now + (hasNew ? unansweredMs : unusedMs)
+    this.#ask((answers) => {
+      if (hasNew) this.#nextQuestionAt = -Infinity
+      const replica = this.#leader
+      if (this.#pause !== null || replica === null || this.#host.leadsWithOldState) return
+      const agreed = this.#agreed(answers)
+      if (this.#trials.of(agreed).length === 0) this.#propose(replica, answers, agreed, [])
+      else this.#beginPause(replica)
+    })
   }
 
   /** Keeps a request until the end of a pause. Returns false if the request need not wait. */
   holds(request: ClientRequestMessage, reply: Reply): boolean {
+    const isFirstUse = this.#mayBeFirstUse(request)
+    if (isFirstUse && this.#pause === null) {
+      if (this.#leader !== null) this.#beginPause(this.#leader)
+      else this.#passToLeader(request)
+    }
     const pause = this.#pause
-    if (pause === null) return false
-    if (request.kind !== 'clientRequest' && request.kind !== 'registerClientRequest') return false
+    const writes = request.kind === 'clientRequest' || request.kind === 'registerClientRequest'
+    if (pause === null || !(writes || isFirstUse)) return false
     pause.bytes += 'command' in request ? request.command.length : 0
     if (pause.held.length < heldMax && pause.bytes < heldBytesMax) pause.held.push([request, reply])
-    else reply(responseTo(request, failure('overloaded', 'the leader tries a migration')))
+    else reply(responseTo(request, failure('overloaded', 'the leader activates a new program')))
     return true
   }
 
-  /** Ends a pause, and passes its requests to the server. */
-  release(): void {
+  /** Ends a pause, and passes its requests to the server. `mayHold` lets them begin another. */
+  release(mayHold = false): void {
     const held = this.#pause?.held ?? []
     this.#pause = null
     const server = this.#member.replica ?? this.#member
-    for (const [request, reply] of held) server.handleClient(request, reply)
+    for (const [request, reply] of held) {
+      if (!mayHold || !this.holds(request, reply)) server.handleClient(request, reply)
+    }
   }
 
-  #activate(replica: Replica, answers: Answers): void {
-    this.#nextQuestionAt = -Infinity
-    if (this.#pause !== null || !replica.hasInactiveFeatures) return
-    const agreed = this.#agreed(answers)
-    if (this.#trials.of(agreed).length === 0) {
-      propose(replica, agreed)
-      return
+  /** The replica, while it leads and its state machine can have activations. */
+  get #leader(): Replica | null {
+    const { replica } = this.#member
+    const leads = replica?.state.role.kind === 'leader' && !replica.isStopped
+    return leads && this.#parts.migration?.isPending !== true ? replica : null
+  }
+
+  /** Whether this process is among those that have founded the cluster, without any data. */
+  get #hasFounded(): boolean {
+    const { founders, incarnation } = this.#member.presence
+    return this.#hasStartedEmpty && (founders ?? []).some((one) => one.incarnation === incarnation)
+  }
+
+  #lackedBy(request: ClientRequestMessage): readonly string[] {
+    const { features } = this.#parts.plan.machine
+    if (features === undefined) return []
+    if (request.kind === 'clientRequest') return features.lackedBy(request.command, 'command')
+    return request.kind === 'clientQueryRequest' ? features.lackedBy(request.query, 'query') : []
+  }
+
+  #mayBeFirstUse(request: ClientRequestMessage): boolean {
+    const { features } = this.#parts.plan.machine
+    const lacked = this.#lackedBy(request)
+    if (features === undefined || lacked.length === 0) return false
+    if (features.unused.some((name) => isAmong(name, lacked))) return true
+    if (lacked.some((name) => features.isUnwanted(name))) return true
+    // An entry that this leader has not applied yet can mark the feature as unused.
+    const term = this.#leader?.state.currentTerm
+    return term !== undefined && term !== this.#settledIn && !this.#hasFounded
+  }
+
+  /** Lets the leader see a query that this follower refuses, and that its client will repeat. */
+  #passToLeader(request: ClientRequestMessage): void {
+    const { replica } = this.#member
+    const leaderId = replica && leaderIdOf(replica.state)
+    if (request.kind !== 'clientQueryRequest' || leaderId === null || this.#isPassingQuery) return
+    this.#isPassingQuery = true
+    const fields = { consistency: 'stale', query: Uint8Array.from(request.query) } as const
+    const options = { address: this.#member.addressOf(leaderId), timeoutMs: unusedMs }
+    const done = (): void => {
+      this.#isPassingQuery = false
     }
+    // The request may come from the same client, which is still sending it.
+    this.#parts.defer(() => this.#host.client.call('query', fields, options, done))
+  }
+
+  #ask(done: (answers: Answers) => void): void {
+    const { addresses, features } = this.#member.status()
+    const others = Object.entries(addresses).filter(([id]) => id !== this.#member.id)
+    // The own status counts too, because it omits features that a worker of this member lacks.
+    const answers = [features]
+    const add = (answer: FeatureStatus | null): void => {
+      if (answers.push(answer) > others.length) done(answers)
+    }
+    if (others.length === 0) done(answers)
+    for (const [id, address] of others) {
+      if (this.#pause !== null) this.#askIfRunning(id, address, add)
+      else this.#host.statusOf(id, address, (status) => add(status?.features ?? null))
+    }
+  }
+
+  /**
+   * Held requests do not wait for a member that is down. A member that runs is asked again, because
+   * the first question after its restart can take the connection to its former process.
+   */
+  #askIfRunning(id: string, address: string, done: (one: Answers[0]) => void, attempts = 3): void {
+    const { peers, electionTimeoutMs } = this.#member.status()
+    const isSilent = (peers?.find((one) => one.id === id)?.contactMs ?? 0) > electionTimeoutMs[1]
+    if (attempts === 0 || isSilent || !this.#member.transport.connectedAs(id))
+      return void done(null)
+    this.#host.statusOf(id, address, (status) => {
+      if (status === null) this.#askIfRunning(id, address, done, attempts - 1)
+      else done(status.features)
+    })
+  }
+
+  #beginPause(replica: Replica): void {
     const pause: Pause = { replica, term: replica.state.currentTerm, held: [], bytes: 0 }
     this.#pause = pause
-    replica.handleClient(lastRequest, ({ status }) => {
+    this.#whenApplied(pause, () => {
+      this.#ask((answers) => this.#lasts(pause) && this.#tryAtEntry(pause, answers))
+    })
+  }
+
+  /** Calls `done` when the leader has applied its whole log, unless the pause ends before. */
+  #whenApplied(pause: Pause, done: () => void): void {
+    pause.replica.handleClient(lastRequest, ({ status }) => {
       this.#parts.defer(() => {
         if (!this.#lasts(pause)) return
-        if (status === 'ok') this.#tryAtEntry(pause, answers)
-        else this.release()
+        if (status !== 'ok') return this.release()
+        this.#settledIn = pause.term
+        done()
       })
     })
   }
 
   /** Tries the migrations on the state that the next entry will find. */
   #tryAtEntry(pause: Pause, answers: Answers): void {
+    const used = [...new Set(pause.held.flatMap(([request]) => this.#lackedBy(request)))]
+    for (const name of used) this.#parts.plan.machine.features?.want(name)
     let activation = this.#agreed(answers)
     this.#trials.run(activation, (failures) => {
       if (!this.#lasts(pause)) return
@@ -113,9 +227,21 @@ export class Activator {
         trial.report(problem)
         activation &&= trial.withhold(activation)
       }
-      propose(pause.replica, activation)
-      this.release()
+      if (!this.#propose(pause.replica, answers, activation, used)) this.release(true)
+      else this.#whenApplied(pause, () => this.release(true))
     })
+  }
+
+  /** Returns whether there was anything to change. */
+  #propose(replica: Replica, all: Answers, agreed: Activation | null, used: string[]): boolean {
+    const { features } = this.#parts.plan.machine
+    const answers = all.filter((one) => one !== null)
+    const isFirstProgram = this.#hasFounded
+    const activation = features && activationOf(features, { answers, agreed, used, isFirstProgram })
+    if (!activation) return false
+    this.#settledIn = null
+    replica.activateFeatures(activation)
+    return true
   }
 
   /** Returns the next activation, without the migrations that a member may be unable to run. */
@@ -140,8 +266,4 @@ export class Activator {
     if (!leads || replica !== this.#member.replica) this.release()
     return this.#pause !== null
   }
-}
-
-function propose(replica: Replica, activation: Activation | null): void {
-  if (activation !== null) replica.activateFeatures(activation)
 }

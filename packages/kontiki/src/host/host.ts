@@ -81,7 +81,7 @@ export class Host {
       failed: this.fail,
     })
     this.#trials = new MigrationTrials(this.member, parts)
-    this.#activator = new Activator(this.member, this.#trials, parts)
+    this.#activator = new Activator(this, this.#trials, parts)
     this.discovery = this.#createDiscovery()
     const plain = channelsOver(parts.clientDialer)
     const proven = guard === undefined ? plain : withMemberProof(plain, guard.memberProof)
@@ -121,6 +121,7 @@ export class Host {
     if (this.#failure !== null) return
     this.discovery?.start()
     this.#trials.start()
+    this.#activator.start()
     this.#state = 'running'
     const everyMs = this.#parts.plan.checkEveryMs ?? checkEveryMs
     this.#stopChecks = this.#parts.repeat(everyMs, () => this.#check())
@@ -304,7 +305,7 @@ export class Host {
   }
 
   #activate(): void {
-    if (this.#state === 'running') this.#activator.check(this.statusOf)
+    if (this.#state === 'running') this.#activator.check()
   }
 
   /** Only a server that joins stops. Between two members, it is unknown which one is wrong. */

@@ -1,4 +1,5 @@
 /** `defineDiskMachine`: a state machine that keeps its state in files of its own (§5.2). */
+
 import { checkNames, OptionError } from '../base/options.ts'
 import { checkVersion } from '../machines/machine-definition.ts'
 import type { Reply } from '../machines/machine-runner.ts'
@@ -7,6 +8,7 @@ import {
   type Codec,
   type DiskBatch,
   DiskRunner,
+  type FeatureUse,
   type MachineCodecs,
   type MachineStats,
   type StoredCommands,
@@ -27,6 +29,8 @@ export interface DiskMachineDefinition<Calls = DiskCalls> {
   readonly version: number
   /** Names that become active when all members have them: `batch.features`. Never remove one. */
   readonly features?: readonly string[]
+  /** @internal Lets some of the `features` wait for their first use. */
+  readonly use?: FeatureUse
   /**
    * Opens or creates the state in a directory of its own. Each server calls it at its start, and
    * again with an empty directory after it has closed a damaged state.
@@ -128,7 +132,7 @@ export interface DiskState {
 export function defineDiskMachine<Calls = DiskCalls>(
   definition: DiskMachineDefinition<Calls>,
 ): DiskMachine<Calls> {
-  checkNames('defineDiskMachine', definition, ['version', 'features', 'open', 'calls'])
+  checkNames('defineDiskMachine', definition, ['version', 'features', 'use', 'open', 'calls'])
   const { version, features = [], open } = definition
   checkVersion(version)
   if (!Array.isArray(features) || !features.every((name) => typeof name === 'string')) {
@@ -146,7 +150,7 @@ export class DefinedRunner extends DiskRunner {
   readonly #users: ((state: DiskState) => void)[] = []
 
   constructor(definition: DiskMachineDefinition<unknown>) {
-    super(definition.version, definition.features ?? [])
+    super(definition.version, definition.features ?? [], definition.use)
     this.definition = definition
   }
 

@@ -3,12 +3,7 @@ import { assert } from '../base/assert.ts'
 import type { Cancel, OpenChannel } from '../client/index.ts'
 import type { Connection, ConnectionHandlers, Listener } from '../ports/index.ts'
 import { type ClientReplica, clientListener, type ServerStatus } from '../replica/index.ts'
-import {
-  commonStatus,
-  type FeatureStatus,
-  type Features,
-  neededFeatures,
-} from '../state-machine/index.ts'
+import { canRun, commonStatus, type FeatureStatus, type Features } from '../state-machine/index.ts'
 import { decodeFromClient, encodeClientMessage } from '../wire/index.ts'
 import {
   type AttachRequest,
@@ -65,7 +60,7 @@ export class Workers {
 
   /** Whether another process will take over when this server closes. */
   get hasSuccessor(): boolean {
-    return this.#successors(this.#host.member.status().features?.active).length > 0
+    return this.#successors(this.#host.member.status().features).length > 0
   }
 
   /** Reduces the features of the member to those that all of its workers have. */
@@ -97,7 +92,7 @@ export class Workers {
     this.#cancelReport = this.#parts.later(reportEveryMs, () => this.report())
     const { address, member } = this.#host
     const status = member.status()
-    const successors = this.#successors(status.features?.active)
+    const successors = this.#successors(status.features)
     const common = {
       identity: this.#parts.identity,
       address,
@@ -130,12 +125,9 @@ export class Workers {
   }
 
   /** Returns the workers that are willing and able to take over, the newest first. */
-  #successors(active: Features | null = null): AttachRequest[] {
+  #successors(own: FeatureStatus | null): AttachRequest[] {
     const able = [...this.#attached.values()].filter(({ startedAt, features }) => {
-      return (
-        startedAt > 0 &&
-        (!active || !features || neededFeatures(features.known, active).length === 0)
-      )
+      return startedAt > 0 && (!own || !features || canRun(features.known, own))
     })
     return able.sort((one, other) => other.startedAt - one.startedAt)
   }
@@ -143,12 +135,10 @@ export class Workers {
   /** Returns the features of each program that may take over. */
   #programs(own: FeatureStatus): FeatureStatus[] {
     const having = (known: Features | null): FeatureStatus[] => (known ? [{ ...own, known }] : [])
-    const attached = this.#successors(own.active).flatMap(({ features }) => {
+    const attached = this.#successors(own).flatMap(({ features }) => {
       return features ?? having(assumedFeatures(own.active))
     })
-    const expected = [...this.#expected.keys()].filter((known) => {
-      return own.active === null || neededFeatures(known, own.active).length === 0
-    })
+    const expected = [...this.#expected.keys()].filter((known) => canRun(known, own))
     return [...attached, ...expected.flatMap(having)]
   }
 

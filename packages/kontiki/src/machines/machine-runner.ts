@@ -10,6 +10,7 @@ import {
   begun,
   CommandRefused,
   type Features,
+  type FeatureUse,
   jsonCodec,
   LocalFailure,
   type StateDigest,
@@ -79,6 +80,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
 
   constructor(definition: AnyDefinition<unknown>, host: MachineHost = realHost) {
     this.features = new ActiveFeatures(featuresOf(definition))
+    this.features.use = useOfCommands(definition)
     this.#definition = definition
     this.#host = host
     this.#state = definition.state()
@@ -217,6 +219,18 @@ function featuresOf({ version, commands, queries, migrate }: AnyDefinition<unkno
     return Object.keys(functions ?? {}).map((name) => `${kind}.${name}`)
   })
   return { version, names: [runnerFeature, ...names].sort() }
+}
+
+/** Recognizes a command by the beginning of its JSON, without decoding its input. */
+function useOfCommands({ commands }: AnyDefinition<unknown>): FeatureUse {
+  const names = Object.keys(commands)
+  const additions = names.map((name) => `commands.${name}`)
+  const heads = names.map((name) => Buffer.from(`[${JSON.stringify(name)}`))
+  const usedBy: FeatureUse['usedBy'] = (request, kind) => {
+    if (kind === 'query') return []
+    return additions.filter((_, which) => heads[which]?.every((byte, at) => request[at] === byte))
+  }
+  return { additions, usedBy }
 }
 
 function isStamped(call: Call | StampedCall): call is StampedCall {

@@ -14,6 +14,7 @@ import {
   includesFeatures,
   LocalFailure,
   textOf,
+  withUnused,
 } from '../state-machine/index.ts'
 import type { AnyDefinition } from './machine-definition.ts'
 import {
@@ -98,6 +99,8 @@ export class StateVersions {
     const active = this.#features.active as Features
     // A member of an earlier release applies this entry too, and does not change its state.
     if (!this.#features.has(runnerFeature)) return state
+    // Neither the first use of a command nor its withdrawal changes the state.
+    if (includesFeatures(previous && withUnused(previous), withUnused(active))) return state
     if (record === unrecorded) warnOfUnrecorded()
     // A later program cannot replay the entries of an earlier release.
     if (previous !== null && this.baseline === null) this.#features.onSnapshotWanted()
@@ -120,7 +123,7 @@ export class StateVersions {
 
   /** Warns if `state()` has a field that no activation will add. */
   checkFields(): void {
-    const { active, known } = this.#features
+    const { active, known } = this.#features.offered
     if (!this.baseline?.isExact || !includesFeatures(active, known)) return
     if (this.baseline.record === this.#ownRecord || this.#hasOwnRestore) return
     const field = findNewField(this.#decode(this.baseline.record), this.#definition.state())

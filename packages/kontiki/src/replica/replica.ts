@@ -28,9 +28,7 @@ import {
   type Activation,
   Applier,
   encodeSessionCommand,
-  featuresToActivate,
   foreignFiles,
-  includesFeatures,
   type Outcome,
   type Runnable,
   type Runner,
@@ -281,21 +279,8 @@ export class Replica {
     return { cluster, clock: this.#parts.measured?.().clock }
   }
 
-  /**
-   * Whether this server leads, and its state machine has features that are not active. It must have
-   * applied all entries of earlier leaders, because they can activate features.
-   */
-  get hasInactiveFeatures(): boolean {
-    const { role } = this.state
-    if (this.isStopped || role.kind !== 'leader') return false
-    if (this.#applier.lastApplied < role.firstIndexOfTerm) return false
-    const features = this.#runner.features?.offered
-    return features !== undefined && featuresToActivate(features, []) !== null
-  }
-
-  /** Activates features that all members have, if there are new ones among them. */
+  /** Adds an entry that activates features. */
   activateFeatures(features: Activation): void {
-    if (includesFeatures(this.#runner.features?.active ?? null, features)) return
     const { timeMs } = this.#machine
     const command = encodeSessionCommand({ kind: 'activate', timeMs, features })
     this.#server.propose(this.#nextId(), command, 'session')

@@ -23,7 +23,7 @@ import type {
   StateStream,
   StoredCommands,
 } from './disk-port.ts'
-import { ActiveFeatures, type Features } from './features.ts'
+import { ActiveFeatures, type Features, type FeatureUse } from './features.ts'
 import { type Answering, Runner } from './runner.ts'
 import { SnapshotError, snapshotPause } from './session-encoding.ts'
 import { textOf } from './session-machine.ts'
@@ -97,10 +97,14 @@ export class DiskRunner extends Runner {
   /** The number of resets. Calls that began before the last one have no effect when they end. */
   #resets = 0
 
-  constructor(version: number, features: readonly string[]) {
+  constructor(version: number, features: readonly string[], use?: FeatureUse) {
     super()
-    const names = [diskFeature, ...features.map((name) => `${diskFeature}.${name}`)]
-    this.features = new ActiveFeatures({ version, names: names.sort() })
+    const named = (own: readonly string[] = []) => own.map((name) => `${diskFeature}.${name}`)
+    const [names, onDemand] = [[diskFeature, ...named(features)], named(use?.onDemand)]
+    this.features = new ActiveFeatures({ version, names: names.sort() }, onDemand)
+    if (use === undefined) return
+    const usedBy: FeatureUse['usedBy'] = (request, kind) => named(use.usedBy(request, kind))
+    this.features.use = { additions: named(use.additions), onDemand, usedBy }
   }
 
   /** Must be called before the server starts. */
@@ -252,7 +256,7 @@ export class DiskRunner extends Runner {
     const commands = this.host.batchFrom(index, this).map(unstamped)
     if (commands.length === 0) return
     const { version, names } = this.features.active as Features
-    const own = names.filter((name) => name !== diskFeature)
+    const own = names.filter((name) => name.startsWith(`${diskFeature}.`))
     const features = own.map((name) => name.slice(diskFeature.length + 1))
     const done = this.#blocking<readonly Uint8Array[]>((ended) => {
       if ('value' in ended) {

@@ -2,7 +2,7 @@
  * The features of a state machine: its commands, its queries, and the version of its rules. While a
  * new program is rolled out, the servers have different features. Each server uses only those that
  * the log has activated, so all servers compute the same. The leader activates new features as soon
- * as all members have them.
+ * as all members have them. It marks a mere addition as unused, which an older program may lack.
  */
 import type { Steps } from '../base/steps.ts'
 import { LocalFailure } from './state-machine.ts'
@@ -28,7 +28,7 @@ export interface ActivationHooks {
   initialStates(): InitialStates
   /** Returns a trial for each machine that the activation would migrate. */
   trials(activation: Activation): readonly MigrationTrial[]
-  /** Called at an entry that has activated new features. An exception stops the server. */
+  /** Called at an entry that has changed the active features. An exception stops the server. */
   activated(previous: Features | null, states: InitialStates): void
 }
 
@@ -44,12 +44,30 @@ export interface MigrationTrial {
   report(problem: string): void
 }
 
+/** The features of a machine that wait for a request that uses them. */
+export interface FeatureUse {
+  /** Features that change nothing until they are used, such as commands. */
+  readonly additions: readonly string[]
+  /** Features that the log does not even mention until they are used. */
+  readonly onDemand?: readonly string[]
+  /** Returns the features that a client's request uses. Must be quick, and accept any bytes. */
+  usedBy(request: Uint8Array, kind: 'command' | 'query'): readonly string[]
+}
+
+/** Marks a name in the log and in snapshots: all members had it, but no request has used it. */
+export const unusedPrefix = 'unused.'
+
 /** The features of one server. */
 export interface FeatureStatus {
   /** Those of the server's program. */
   readonly known: Features
   /** Those that the cluster uses, as far as this server has applied the log; null at first. */
   readonly active: Features | null
+  /**
+   * The names in `active` that no request has used, so that a program without them can return.
+   * May be absent if there are none.
+   */
+  readonly unused?: readonly string[]
   /** During a deploy: the initial states of the server's program, which the leader may need. */
   readonly initialStates?: InitialStates
   /**
@@ -76,12 +94,15 @@ export class ActiveFeatures implements FeatureStatus {
   known: Features
   #active: Features | null = null
   #names: ReadonlySet<string> = new Set()
+  #unused: readonly string[] = []
+  #areAllActive = false
   readonly #unwanted: Set<string>
   /** Called when a feature is first wanted. */
   onWanted: () => void = () => {}
   /** Called when the server should take a snapshot, so that it never replays its log so far. */
   onSnapshotWanted: () => void = () => {}
   hooks: ActivationHooks | null = null
+  use: FeatureUse | null = null
 
   /**
    * The features in `onDemand` are activated only when they are wanted. A cluster that does not use
@@ -95,13 +116,16 @@ export class ActiveFeatures implements FeatureStatus {
   /** The features that this server activates as leader. */
   get offered(): FeatureStatus {
     const names = this.known.names.filter((name) => !this.#unwanted.has(name))
-    return { known: { ...this.known, names }, active: this.#active }
+    return { known: { ...this.known, names }, active: this.#active && withUnused(this.#active) }
   }
 
   /** As plain data. */
   get status(): FeatureStatus {
     const initialStates = this.hooks?.initialStates() ?? {}
-    const status = { known: this.known, active: this.#active }
+    // An empty list shows the leader that this release can read the marks of unused features.
+    const showsUnused = this.#unused.length > 0 || (this.use !== null && !this.#areAllActive)
+    const active = this.#active && withUnused(this.#active)
+    const status = { known: this.known, active, ...(showsUnused && { unused: this.#unused }) }
     return Object.keys(initialStates).length === 0 ? status : { ...status, initialStates }
   }
 
@@ -114,7 +138,9 @@ export class ActiveFeatures implements FeatureStatus {
   }
 
   /** Adds features of the program. Call it before the first entry. */
-  add(names: readonly string[]): void {
+  add(names: readonly string[], onDemand: readonly string[] = []): void {
+    for (const name of onDemand) this.#unwanted.add(name)
+    this.#areAllActive = false
     this.known = unionOf(this.known, { version: 1, names })
   }
 
@@ -122,6 +148,21 @@ export class ActiveFeatures implements FeatureStatus {
     if (this.#unwanted.delete(name)) this.onWanted()
   }
 
+  isUnwanted(name: string): boolean {
+    return this.#unwanted.has(name)
+  }
+
+  /** Returns the features that a request would use, and that have no effect yet. */
+  lackedBy(request: Uint8Array, kind: 'command' | 'query'): readonly string[] {
+    if (this.use === null || this.#areAllActive) return []
+    return this.use.usedBy(request, kind).filter((name) => !this.has(name))
+  }
+
+  get unused(): readonly string[] {
+    return this.#unused
+  }
+
+  /** As in snapshots: with the marks of unused features. */
   get active(): Features | null {
     return this.#active
   }
@@ -130,11 +171,17 @@ export class ActiveFeatures implements FeatureStatus {
     return this.#names.has(name)
   }
 
-  /** Activates features, in addition to those that are active already. */
+  isChangedBy(features: Features): boolean {
+    const next = activeAfter(this.#active, features)
+    return !includesFeatures(this.#active, next) || !includesFeatures(next, this.#active ?? next)
+  }
+
+  /** Adds features to the active ones, and replaces the unused ones. */
   activate({ initialStates = {}, ...features }: Activation): void {
     const previous = this.#active
-    this.restore(previous === null ? features : unionOf(previous, features))
-    if (!includesFeatures(previous, features)) this.hooks?.activated(previous, initialStates)
+    const isChanged = this.isChangedBy(features)
+    this.restore(activeAfter(previous, features))
+    if (isChanged) this.hooks?.activated(previous, initialStates)
   }
 
   /** Replaces the active features by those of a snapshot. */
@@ -143,18 +190,47 @@ export class ActiveFeatures implements FeatureStatus {
     if (missing.length > 0) throw outdated(missing)
     this.#active = active
     this.#names = new Set(active?.names)
+    this.#unused = after(unusedPrefix, active?.names ?? [])
+    this.#areAllActive = includesFeatures(active, this.known)
   }
 }
 
-const queryPattern = /^(machines\.[\w-]+\.)?queries\./
+function activeAfter(previous: Features | null, { version, names }: Features): Features {
+  if (previous === null) return { version, names }
+  // The leader may not have applied the first use of a feature when it added this entry.
+  const fresh = names.filter((name) => !hasName(previous, unmarked(name)))
+  const used = previous.names.filter((name) => !name.startsWith(unusedPrefix))
+  return unionOf({ ...previous, names: used }, { version, names: fresh })
+}
+
+/** Returns the features that clients can use. */
+export function withUnused({ version, names }: Features): Features {
+  return { version, names: names.map(unmarked).sort() }
+}
+
+function unmarked(name: string): string {
+  return name.startsWith(unusedPrefix) ? name.slice(unusedPrefix.length) : name
+}
+
+/** Returns the rest of each name that begins with `prefix`. */
+function after(prefix: string, names: readonly string[]): string[] {
+  return names.filter((name) => name.startsWith(prefix)).map((name) => name.slice(prefix.length))
+}
+
+const needless = /^(unused|(machines\.[\w-]+\.)?queries)\./
 
 /**
- * Returns the active features for lack of which a program cannot run. Queries are not among them,
- * because neither the log nor the state depends on a query.
+ * Returns the active features for lack of which a program cannot run. Neither the log nor the state
+ * depends on a query or an unused feature.
  */
 export function neededFeatures(known: Features, active: Features): string[] {
-  const missing = active.names.filter((name) => !hasName(known, name) && !queryPattern.test(name))
+  const missing = active.names.filter((name) => !hasName(known, name) && !needless.test(name))
   return known.version < active.version ? [`version ${active.version}`, ...missing] : missing
+}
+
+/** Whether a program can run on the data of the server with this status. */
+export function canRun(known: Features, { active, unused = [] }: FeatureStatus): boolean {
+  return active === null || neededFeatures(known, active).every((name) => unused.includes(name))
 }
 
 function outdated(missing: readonly string[]): ProgramOutdated {
@@ -209,7 +285,9 @@ export function commonStatus(
 ): FeatureStatus {
   const known = others.map((one) => one.known).reduce(commonOf, first.known)
   const initialStates = oldestStates([first, ...others])
-  const status = { known, active: first.active }
+  const { active, unused } = first
+  const showsUnused = unused && (unused.length > 0 || others.every((one) => one.unused))
+  const status = { known, active, ...(showsUnused && { unused }) }
   return Object.keys(initialStates).length === 0 ? status : { ...status, initialStates }
 }
 
@@ -225,7 +303,7 @@ function commonOf(one: Features, other: Features): Features {
   return { version: Math.min(one.version, other.version), names }
 }
 
-function unionOf(one: Features, other: Features): Features {
+export function unionOf(one: Features, other: Features): Features {
   const all = [...new Set([...one.names, ...other.names])].sort()
   const names = all.filter((name) => !all.some((later) => supersedes(later, name)))
   return { version: Math.max(one.version, other.version), names }
@@ -238,7 +316,7 @@ function unionOf(one: Features, other: Features): Features {
 
 const versionPattern = /^(machines\.[\w-]+)@(\d+)$/
 
-function hasName({ names }: Features, name: string): boolean {
+export function hasName({ names }: Features, name: string): boolean {
   return names.includes(name) || names.some((later) => supersedes(later, name))
 }
 
@@ -255,10 +333,10 @@ export function guestFeatures(guest: string, { version, names }: Features): stri
 
 /** Returns the features of a guest among those of its host; null if it has none. */
 export function featuresOfGuest(guest: string, host: Features): Features | null {
-  const after = (prefix: string): string[] => {
-    return host.names.filter((one) => one.startsWith(prefix)).map((one) => one.slice(prefix.length))
-  }
-  const [version] = after(`machines.${guest}@`)
+  const [version] = after(`machines.${guest}@`, host.names)
   if (version === undefined) return null
-  return { version: Number(version), names: after(`machines.${guest}.`) }
+  const names = ['', unusedPrefix].flatMap((mark) => {
+    return after(`${mark}machines.${guest}.`, host.names).map((name) => mark + name)
+  })
+  return { version: Number(version), names }
 }

@@ -1,4 +1,6 @@
 /** State machines: the interface, client sessions, codecs and the command log. */
+
+export { activationOf, isAmong } from './additions.ts'
 export { Applier, ApplyError } from './applier.ts'
 export type { Codec, MachineCodecs } from './codecs.ts'
 export {
@@ -39,11 +41,13 @@ export type {
   ActivationHooks,
   FeatureStatus,
   Features,
+  FeatureUse,
   InitialStates,
   MigrationTrial,
 } from './features.ts'
 export {
   ActiveFeatures,
+  canRun,
   commonStatus,
   featuresOfGuest,
   featuresToActivate,
@@ -51,6 +55,7 @@ export {
   includesFeatures,
   neededFeatures,
   ProgramOutdated,
+  withUnused,
 } from './features.ts'
 export type { Answering, Runnable } from './runner.ts'
 export { Runner, runnerOf } from './runner.ts'

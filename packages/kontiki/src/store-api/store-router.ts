@@ -32,6 +32,7 @@ import {
   encodeStoreResult,
   hasPrincipal,
   type KeyRange,
+  type Principal,
   splitPrincipal,
 } from '../store/index.ts'
 import { hooksForGuests } from './guest-activations.ts'
@@ -71,12 +72,15 @@ export class StoreRouter extends Runner {
     this.describeCommand = store.describeCommand
     this.#store = runnerOf(store)
     this.#guests = new Map([...guests].map(([name, guest]) => [name, runnerOf(guest)]))
+    const additions: string[] = []
     for (const [name, { features }] of guests) {
       if (features === undefined) continue
-      this.features.add(guestFeatures(name, features.known))
+      this.features.add(guestFeatures(name, features.known), within(name, features.use?.onDemand))
+      additions.push(...within(name, features.use?.additions))
       features.onSnapshotWanted = () => this.features.onSnapshotWanted()
     }
     this.features.hooks = hooksForGuests(this.features, this.#guests)
+    this.features.use = { additions, usedBy: (request, kind) => this.#usedBy(request, kind) }
   }
 
   applyInSteps(bytes: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
@@ -185,6 +189,28 @@ export class StoreRouter extends Runner {
     return guest?.features?.active == null ? null : guest
   }
 
+  /** A denied request uses no feature. */
+  #usedBy(bytes: Uint8Array, use: 'command' | 'query'): string[] {
+    const [by, rest] = splitPrincipal(bytes)
+    const [name, request] = addressOf(rest)
+    const features = this.#guests.get(name)?.features
+    if (features === undefined) return []
+    const whole = this.#active(name) === null ? [`machines.${name}`] : []
+    const used = [...whole, ...within(name, features.lackedBy(request, use))]
+    return used.length > 0 && this.#refusalOf(by, name, use) === null ? used : []
+  }
+
+  #refusalOf(by: Principal, name: string, use: 'command' | 'query') {
+    const keys: KeyRange = { kind: 'key', key: utf8Encode(`machines/${name}`) }
+    // A command also returns data, like this deletion.
+    return this.store.access.refusalOf(
+      by,
+      use === 'command'
+        ? { kind: 'delete', keys, withPrevious: true }
+        : { kind: 'changes', keys, from: { revision: 0, skip: 0 } },
+    )
+  }
+
   /** Returns null for a request that the store answers itself. */
   #route(bytes: Uint8Array, use: 'command' | 'query'): Routed | null {
     const isNamed = hasPrincipal(bytes) && this.features.has(accessFeature)
@@ -193,14 +219,7 @@ export class StoreRouter extends Runner {
     const [name, request] = addressOf(rest)
     const guest = this.#active(name)
     if (guest === null) return null
-    const keys: KeyRange = { kind: 'key', key: utf8Encode(`machines/${name}`) }
-    // A command also returns data, like this deletion.
-    const code = this.store.access.refusalOf(
-      by,
-      use === 'command'
-        ? { kind: 'delete', keys, withPrevious: true }
-        : { kind: 'changes', keys, from: { revision: 0, skip: 0 } },
-    )
+    const code = this.#refusalOf(by, name, use)
     const sender = use === 'command' ? bytes.subarray(0, bytes.length - rest.length) : noBytes
     const end = code === null ? marked : encodeStoreResult({ kind: 'error', code })
     return { guest, request, head: concatBytes([sender, end]), isDenied: code !== null }
@@ -208,6 +227,11 @@ export class StoreRouter extends Runner {
 }
 
 const marked = Uint8Array.of(guestMark)
+
+/** Returns the names by which the store has some features of a guest. */
+function within(guest: string, names: readonly string[] = []): string[] {
+  return names.map((name) => `machines.${guest}.${name}`)
+}
 
 /** Returns the name of a request's guest, or '', and the rest. */
 function addressOf(bytes: Uint8Array): readonly [string, Uint8Array] {

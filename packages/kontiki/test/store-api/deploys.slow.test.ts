@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { Instances } from '../../../../test/harness/instances.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { defineMachine, type MemberStore } from '../../src/index.ts'
+import { defineMachine, type MemberStore, type WithMachines } from '../../src/index.ts'
 
 type Three = [MemberStore, MemberStore, MemberStore]
 
@@ -32,6 +32,34 @@ test('a wrong migration fails the first instance, and a right one waits for no o
     program(() => {}),
   )
   expect(active()).toContain('machines.shop@1')
+})
+
+test('a state machine forbids the rollback only after its first use', async () => {
+  const instances = new Instances()
+  const seven = defineMachine({
+    version: 1,
+    state: () => 7,
+    commands: {},
+    queries: { get: (n) => n },
+  })
+  const machines = { seven }
+  const stores = (await instances.ready('abc')) as Three
+  const deploy = async (settings: object): Promise<void> => {
+    await instances.close(...stores)
+    stores.splice(0, 3, ...(await instances.ready('abc', settings)))
+  }
+  const features = () => stores.map(({ server }) => server.status().features)
+  const isShown = () => features().map((one) => one?.active?.names.includes('machines.seven@1'))
+  await deploy({ machines })
+  await waitFor('the activation', () => isShown().every(Boolean))
+  expect(features()[0]?.unused).toContain('machines.seven@1')
+  await deploy({})
+  await waitFor('the withdrawal', () => !isShown().some(Boolean))
+  await deploy({ machines })
+  const follower = stores.find(({ server }) => server.status().role !== 'leader')
+  const { queries } = (follower as MemberStore & WithMachines<typeof machines>).machines.seven
+  expect(await queries.get(undefined, { consistency: 'stale' })).toBe(7)
+  expect(follower?.server.status().features?.unused).toEqual([])
 })
 
 test('instances are healthy while they have a majority, and clean stops are quiet', async () => {

@@ -1,5 +1,5 @@
 /** What the status of the servers shows about a deploy: failing migrations, and the way back. */
-import { type Features, neededFeatures } from 'kontiki/internal/state-machine'
+import { featuresOfGuest, neededFeatures } from 'kontiki/internal/state-machine'
 import type { ClusterView } from './cluster-view.ts'
 
 /** The features that come from a program, and not from its release of Kontiki. */
@@ -12,10 +12,16 @@ export function deployLines({ servers, leader }: ClusterView): string[] {
   const failures = programs.flatMap(({ id, failedMigrations }) => {
     return (failedMigrations ?? []).map(({ problem }) => `${id}: ${problem}`)
   })
-  const active: Features | null = leader?.features?.active ?? null
+  const { active = null, unused = [] } = leader?.features ?? {}
   if (active === null) return failures
-  const inactive = programs.flatMap(({ known }) => neededFeatures(active, known))
-  const names = [...new Set(inactive)].filter((name) => ofProgram.test(name))
+  const used = { ...active, names: active.names.filter((name) => !unused.includes(name)) }
+  const added = programs.flatMap(({ known }) => neededFeatures(used, known))
+  const isRaised = (name: string): boolean => {
+    const guest = /^machines\.([\w-]+)@/.exec(name)?.[1]
+    return guest === undefined ? name.startsWith('version ') : featuresOfGuest(guest, used) !== null
+  }
+  const names = [...new Set(added)].filter((name) => ofProgram.test(name))
   if (names.length === 0) return failures
-  return [...failures, `a rollback is possible until the cluster activates ${names.join(', ')}`]
+  const end = names.some(isRaised) ? 'the cluster activates' : 'the first use of'
+  return [...failures, `a rollback is possible until ${end} ${names.join(', ')}`]
 }

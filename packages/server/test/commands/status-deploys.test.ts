@@ -20,6 +20,14 @@ test('the status names failing migrations, and what would forbid a rollback', ()
   ])
 })
 
+test('the status names the additions that have not been used', () => {
+  const active = { version: 1, names: ['commands.add', 'commands.reset'] }
+  const features = { known: active, active, unused: ['commands.reset'] }
+  expect(statusLines(viewOf([answering(leads('a', { features }))]), noPaint).at(-1)).toBe(
+    'a rollback is possible until the first use of commands.reset',
+  )
+})
+
 test('the jump of the revision after a restore is not plotted as writes', () => {
   const plots = new Plots()
   for (const [at, revision] of [1, 1.8e15, 1.8e15 + 10].entries()) {

@@ -2,7 +2,9 @@
  * Deploys versions of a state machine with a wrong migration, under requests and restarts. A wrong
  * version is rolled back or corrected. No member may stop, and no acknowledged order may be lost.
  */
+
 import { Random } from 'kontiki/internal/base/random.js'
+import { KontikiError } from 'kontiki/internal/client'
 import { defineMachine } from 'kontiki/internal/library'
 import { ClusterError } from '../cluster-types.ts'
 import { openCluster } from '../open-cluster.ts'
@@ -62,7 +64,7 @@ export async function playBadDeploys(
       await cluster.run(random.between(1, pauseMs))
     }
   }
-  try {
+  return await problemOf(cluster, async () => {
     await serve(1)
     await deploy(broken, 3000)
     if (random.chance(0.5)) await deploy(old, 100)
@@ -74,8 +76,18 @@ export async function playBadDeploys(
     await cluster.settle()
     const found = await cluster.queries.counts()
     return `${found}` === `${orders},1` ? null : `${found} orders and migrations, not ${orders},1`
+  })
+}
+
+/** Returns the result of `play`, or the message of a failed check or call. Closes the cluster. */
+export async function problemOf(
+  cluster: { close(): unknown },
+  play: () => Promise<string | null>,
+): Promise<string | null> {
+  try {
+    return await play()
   } catch (error) {
-    if (error instanceof ClusterError) return error.message
+    if (error instanceof ClusterError || error instanceof KontikiError) return error.message
     throw error
   } finally {
     await cluster.close()

@@ -2,6 +2,7 @@
  * Adds a run of programs to a seed. It is a run of hosts whose workloads use promises, so the real
  * event loop gets a turn after each simulated event.
  */
+
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { openDriver } from '@kontiki/sqlite/internal'
 import { Random } from 'kontiki/internal/base/random.js'
@@ -31,6 +32,7 @@ import { Members } from './members.ts'
 import { Interventions } from './operator.ts'
 import { drawOptions, type ProgramOptions } from './options.ts'
 import { Checks } from './program.ts'
+import { playRollbacks } from './rollbacks.ts'
 import { checkSharedState } from './shared-state.ts'
 import { Stage } from './stage.ts'
 import { SharedMembers } from './workers.ts'
@@ -55,7 +57,8 @@ export async function runWithPrograms(...given: Parameters<typeof runSeed>): Pro
   await play(world)
   if (!world.isOver && options.hasUpgrade) await checkSharedState(stage, seed)
   if (!world.isOver && options.hasUpgrade) {
-    const problem = await playBadDeploys(seed, (line) => world.told.push(`deploys, ${line}`))
+    const playDeploys = seed % 3 === 1 ? playRollbacks : playBadDeploys
+    const problem = await playDeploys(seed, (line) => world.told.push(`deploys, ${line}`))
     if (problem !== null) stage.fail('promises are kept', problem)
   }
   // Warnings name the temporary directories of databases, which differ between equal runs.

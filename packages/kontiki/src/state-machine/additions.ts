@@ -1,0 +1,60 @@
+/**
+ * Decides which features wait for their first use. The reasons are in
+ * docs/decisions/0051-additions-wait-for-their-first-use.md.
+ */
+import {
+  type Activation,
+  type ActiveFeatures,
+  commonStatus,
+  type FeatureStatus,
+  featuresOfGuest,
+  hasName,
+  unionOf,
+  unusedPrefix,
+} from './features.ts'
+
+export interface Round {
+  /** The features of the members that have answered. */
+  readonly answers: readonly FeatureStatus[]
+  /** The features of all members, if there are new ones among them. */
+  readonly agreed: Activation | null
+  /** The features that waiting requests use. */
+  readonly used: readonly string[]
+  /** Whether the cluster began with the leader's program, so that no earlier program can return. */
+  readonly isFirstProgram: boolean
+}
+
+/** Returns the entry that a leader should add; null if it would change nothing. */
+export function activationOf(features: ActiveFeatures, round: Round): Activation | null {
+  const { active, unused, use } = features
+  const { answers, agreed, used, isFirstProgram } = round
+  if (active === null) return agreed
+  const { known, initialStates = {} } = commonStatus(features.status, answers)
+  // A member that does not answer is assumed to have kept its program.
+  const kept = { version: active.version, names: unused.filter((one) => known.names.includes(one)) }
+  const all = unionOf(unionOf(active, kept), agreed ?? kept)
+  const lacksGuest = (name: string, host = active): boolean => {
+    const guest = guestOf(name)
+    return guest !== undefined && featuresOfGuest(guest, host) === null
+  }
+  const names = all.names.filter((name) => !name.startsWith(unusedPrefix) && !lacksGuest(name, all))
+  const added = names.filter((name) => !hasName(active, name))
+  const additions = added.filter((name) => lacksGuest(name) || use?.additions.includes(name))
+  const raisesVersion =
+    all.version > active.version ||
+    added.some((name) => /@\d+$/.test(name) && !additions.includes(name))
+  const mayWait = !isFirstProgram && !raisesVersion && answers.every((one) => one.unused)
+  const waiting = mayWait ? additions.filter((name) => !isAmong(name, used)) : []
+  const marked = names.map((name) => (waiting.includes(name) ? unusedPrefix + name : name))
+  const activation = { version: all.version, names: marked, initialStates }
+  return features.isChangedBy(activation) ? activation : null
+}
+
+/** Whether a feature is in a list, where `machines.seats` stands for all features of that guest. */
+export function isAmong(name: string, used: readonly string[]): boolean {
+  return used.includes(name) || used.includes(`machines.${guestOf(name) ?? ''}`)
+}
+
+function guestOf(name: string): string | undefined {
+  return /^machines\.([\w-]+)/.exec(name)?.[1]
+}
