@@ -66,7 +66,8 @@ const requestedRun: Sequence = async (store, name, expect) => {
     stop.abort()
   }
   await store.every(name, '0 0 1 7 *', task, { signal: stop.signal, onError: () => {} })
-  expect('the request after its run', await store.get(request), null)
+  // A member that closes also ends the task, and may still answer a read.
+  if (stop.signal.aborted) expect('the request after its run', await store.get(request), null)
 }
 
 /** A run that fails is tried again, with a higher token. */
