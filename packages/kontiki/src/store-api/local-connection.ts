@@ -184,10 +184,13 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
       if (this.seenRevision > 0 || server.status().leaderId === null) return
       this.ask({ kind: 'stats' }).catch(() => {})
     }
+    let pastTerm = startTerm
     const applied = (entry: { readonly term: Term }): void => {
       if (this.seenRevision > 0) server.off('commit', applied)
-      else if (entry.term > startTerm) {
+      else if (entry.term > pastTerm) {
         const { term, votedFor } = server.status()
+        // A status for each entry would slow down a member that catches up.
+        pastTerm = entry.term
         if (term !== entry.term || votedFor === null) return
         this.answered(this.revision)
         this.beginnings.limit(this.revision + 1)

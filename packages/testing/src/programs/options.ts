@@ -61,7 +61,8 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
     disk: { ...hosts.disk, syncMeanMs: calmMs > 0 ? 0.5 : hosts.disk.syncMeanMs },
     delayMeanMs: calmMs > 0 ? 1 : hosts.delayMeanMs,
     breakChance: calmMs === 0 && random.chance(0.5) ? hosts.breakChance : 0,
-    segmentBytes: 64 * 1024,
+    // With few entries in memory, a server reads a whole segment for almost every entry.
+    segmentBytes: ((hosts.tailBytes ?? Infinity) <= 1000 ? 16 : 64) * 1024,
     reserveBytes: 64 * 1024,
     historyMs: random.pick([1000, 3000, 300_000]) * pace,
     workersChance: isPlain ? 0 : random.pick([0.4, 1]),

@@ -32,8 +32,13 @@ export function activeVersion(
 ): number {
   const active = running?.parts.plan.machine.features?.active ?? null
   if (active === null) return 0
-  return (hasStore ? featuresOfGuest(guest, active) : active)?.version ?? 0
+  if (!hasStore) return active.version
+  if (!versions.has(active)) versions.set(active, featuresOfGuest(guest, active)?.version ?? 0)
+  return versions.get(active) as number
 }
+
+/** The version in each set of a store's features. Checks ask for it after every event. */
+const versions = new WeakMap<object, number>()
 
 export class Ledger implements Workload {
   readonly #world: HostWorld
