@@ -9,7 +9,7 @@ import { bytesOf, newSecret, Store, type StoreConnection } from 'kontiki/interna
 import type { Workload } from '../sim/index.ts'
 import type { SimulatedMember } from '../simulated-member.ts'
 import type { Members } from './members.ts'
-import { ignoreOutage } from './outages.ts'
+import { ignoreOutage, isOwnFailure } from './outages.ts'
 import type { Stage } from './stage.ts'
 
 const [secretKey, guestKey] = ['secret', 'guest']
@@ -86,11 +86,12 @@ export class AccessControl implements Workload {
     for (; !stage.isSettling; await stage.sleep(stage.drawMs(100, 1000))) {
       if (stage.random.chance(0.1)) this.#askForTransfer(admin)
       const client = stage.random.pick([...clients, null])
+      const members = [...this.#members.running.values()]
       const attempt = client === null ? this.#useToken() : this.#useSecret(client)
       stage.spawn(
         attempt.catch((error) => {
           if (refusals.test(error.code)) stage.marks.hit('request without permission refused')
-          else ignoreOutage(error)
+          else if (!members.some(({ server }) => isOwnFailure(error, server))) ignoreOutage(error)
         }),
       )
     }

@@ -57,10 +57,10 @@ export class Bank implements Workload {
 
   /** Makes one call. `work` lets time pass in the program. */
   async use(db: Database, work: (ms: number) => Promise<void>): Promise<void> {
-    const { random, isSettling } = this.#stage
+    const { random, isSettling, now } = this.#stage
     if (isSettling) return
     const call = random.chance(0.3) ? this.#audit(db) : this.#transfer(db, work)
-    await call.catch((error) => this.#excuse(error))
+    await call.catch((error) => this.#excuse(error, now))
   }
 
   *afterRecovery(): Script {
@@ -68,13 +68,14 @@ export class Bank implements Workload {
     const { runtime, bytes } = stage.connect('auditor', 'app')
     const db = runtime.addMachines({}, bytes, { bank }, 5000).machines.bank
     const check = async (): Promise<void> => {
+      const { now } = stage
       try {
         await db.compare()
         await this.#transfer(db, async () => {})
         await this.#replay(db)
       } catch (error) {
         // The comparison reads all pages, so a member may find its damage only now.
-        this.#excuse(error)
+        this.#excuse(error, now)
         stage.tell(`the audit fails: ${error}`)
         await stage.sleep(500).then(check)
       }
@@ -82,11 +83,17 @@ export class Bank implements Workload {
     yield* stage.finish('the audit of the bank', check())
   }
 
-  #excuse(error: unknown): void {
-    const hasDamage = this.#stage.marks.count('file of a database damaged') > 0
+  /** Throws the error, unless an outage or a database that was damaged in the call explains it. */
+  #excuse(error: unknown, calledAtMs: number): void {
+    const damaged = this.#stage.world.servers
+      .filter(({ databaseDamagedUntil }) => databaseDamagedUntil >= calledAtMs)
+      .map(({ id }) => id)
+    const groups = /different contents: (.*)/.exec(`${error}`)?.[1]?.split('; ') ?? []
+    const whole = groups.filter((ids) => ids.split(', ').some((id) => !damaged.includes(id)))
+    if (whole.length === 1) return
     // The error of another member's query has only the text of its cause.
-    const isOfDamage = isDamage(error) || /different contents|deleted or emptied/.test(`${error}`)
-    if (!(hasDamage && isOfDamage)) ignoreOutage(error)
+    const isOfDamage = isDamage(error) || /deleted or emptied/.test(`${error}`)
+    if (damaged.length === 0 || !isOfDamage) ignoreOutage(error)
   }
 
   async #transfer(db: Database, work: (ms: number) => Promise<void>): Promise<void> {

@@ -46,6 +46,7 @@ export class Databases implements Workload {
       if (files === own) marks.hit('damaged database replaced')
       machine.reset()
       open(files, true)
+      if (files === own) this.#discarded(server)
       process.after(server.disk.syncMs(), () => done(null))
     }
     const openOwn = (): Error | null => {
@@ -87,17 +88,19 @@ export class Databases implements Workload {
 
   loseFiles(server: WorldServer): void {
     this.#filesOf(server).own.change(deleteAll)
+    this.#discarded(server)
   }
 
   /** SQLite has no checksums of its pages, so a flipped bit is one that makes a page invalid. */
   damageDatabase(server: WorldServer, how: FileDamage): string {
     const { random } = this.#stage
     server.isDamaged = true
-    this.#stage.marks.hit('file of a database damaged')
     return this.#filesOf(server).own.change((paths) => {
       const names = how === 'lost' ? /\d\.sqlite(-wal)?$/ : /\d\.sqlite$/
       const [path] = random.shuffle(paths.filter((one) => names.test(one)))
       if (path === undefined) return 'no file is damaged'
+      this.#stage.marks.hit('file of a database damaged')
+      server.databaseDamagedUntil = Infinity
       const bytes = readFileSync(path)
       const at = pageBytes * Math.floor((random.float() * bytes.length) / pageBytes)
       if (how === 'lost') rmSync(path)
@@ -120,6 +123,10 @@ export class Databases implements Workload {
   async close(): Promise<void> {
     for (const server of this.#stage.world.servers) this.ended(server, 'kill')
     for (const { own, standIn } of this.#files) await Promise.all([own.closed, standIn.closed])
+  }
+
+  #discarded(server: WorldServer): void {
+    server.databaseDamagedUntil = Math.min(server.databaseDamagedUntil, this.#stage.now)
   }
 
   #filesOf({ place }: WorldServer) {

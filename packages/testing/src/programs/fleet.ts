@@ -5,7 +5,6 @@
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { Broken, Script, Workload, WorldServer } from '../sim/index.ts'
 import type { Members } from './members.ts'
-import { ignoreOutage } from './outages.ts'
 import { type Checks, electionName, lockName, Program } from './program.ts'
 import type { Stage } from './stage.ts'
 import { dataPrefix, stateText } from './watches.ts'
@@ -73,7 +72,8 @@ export class Fleet implements Workload {
     stage.tell('the programs settle')
     const unanswered = new Set(this.running)
     for (const program of unanswered) {
-      stage.spawn(program.probe().then(() => unanswered.delete(program), ignoreOutage))
+      const answered = program.probe().then(() => unanswered.delete(program))
+      stage.spawn(answered.catch((error) => program.excuse(error)))
     }
     yield* world.waitUntil(() => {
       const waiting = [...unanswered].find(({ isRunning }) => isRunning)

@@ -9,6 +9,7 @@ import { decodeStoreCommand, splitPrincipal } from 'kontiki/internal/store'
 import { MissedRunsError, type Slot, textOf } from 'kontiki/internal/store-api'
 import type { ProcessRuntime } from '../simulated-program.ts'
 import type { Holders } from './holders.ts'
+import { isOwnFailure } from './outages.ts'
 import type { Stage } from './stage.ts'
 
 export const taskName = 'task'
@@ -107,7 +108,7 @@ export class Intervals {
   reported(program: ProcessRuntime, error: unknown): void {
     this.#stage.tell(`${program.process.host} reports of its task: ${String(error)}`)
     this.#stage.marks.hit('interval reported an error')
-    if ((error as { code?: string }).code === 'SERVER_FAILED') return
+    if (isOwnFailure(error, program)) return
     if (!(error instanceof MissedRunsError)) {
       this.#stage.fail('one run in each interval', `a task has failed with ${String(error)}`)
       return

@@ -18,7 +18,7 @@ import { Intervals, intervalSeconds, taskName } from './intervals.ts'
 import { Keys } from './keys.ts'
 import { type Guests, guestsOf } from './members.ts'
 import type { ActivityName } from './options.ts'
-import { ignoreOutage } from './outages.ts'
+import { ignoreOutage, isOwnFailure } from './outages.ts'
 import { usePrivateKeys } from './private-keys.ts'
 import type { Stage } from './stage.ts'
 import { dataPrefix, stateText, WatchCheck } from './watches.ts'
@@ -143,9 +143,14 @@ export class Program {
     closed()
   }
 
+  /** Throws the error of a call, unless a fault explains it. */
+  excuse(error: unknown): void {
+    if (!isOwnFailure(error, this.runtime)) ignoreOutage(error)
+  }
+
   async #repeat(task: () => Promise<void>): Promise<void> {
     while (this.isRunning) {
-      await task().catch(ignoreOutage)
+      await task().catch((error) => this.excuse(error))
       await this.#work(this.#stage.drawMs(10, 1200))
     }
   }

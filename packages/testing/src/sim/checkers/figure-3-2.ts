@@ -164,7 +164,7 @@ interface Applied {
   /** Hash of all entries through this index. */
   readonly hash: number
   /** The state machine's own digest; null if it was not computed. */
-  readonly machineDigest: number | null
+  machineDigest: number | null
 }
 
 /** What a server has applied since its last start. */
@@ -208,7 +208,7 @@ export class StateMachineSafety {
         'state machine safety',
         `after entry ${entry.index} the state of ${id} differs from that of ${first.by}`,
       )
-    }
+    } else first.machineDigest ??= machineDigest
   }
 
   /**

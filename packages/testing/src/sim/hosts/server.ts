@@ -28,6 +28,8 @@ export class WorldServer extends SimHost implements Struck {
   isRetired = false
   /** Whether its files were damaged since the disk was last emptied. */
   isDamaged = false
+  /** When its last damaged database was discarded. Infinity while the server still has it. */
+  databaseDamagedUntil: Milliseconds = -Infinity
   /** Whether the server has lost data, and must leave the cluster and join again. */
   mustRejoin = false
   /**
@@ -104,9 +106,8 @@ export class WorldServer extends SimHost implements Struck {
     const data = withCheckers(world, this, this.openData(process, plan, random))
     this.incarnation = data.incarnation
     // A damaged database returns errors as results, until the servers' own comparison finds that.
-    const mayDiverge = world.workloads.some(({ damageDatabase }) => damageDatabase)
     const digest = (): number | null => {
-      return mayDiverge && this.isDamaged
+      return this.databaseDamagedUntil === Infinity
         ? null
         : (this.running?.host.member.replica?.digest ?? null)
     }
