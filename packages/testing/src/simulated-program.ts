@@ -46,6 +46,8 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
   readonly process: ClusterProcess
   /** Called before the program sends a command, and with null before a query. */
   onRequest: (command: Uint8Array | null) => void = () => {}
+  /** How far its time of day is ahead of the true one. */
+  aheadMs = 0
   readonly #world: ProgramWorld
   readonly #time: Waits
   readonly #random: Random
@@ -77,7 +79,7 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
   }
 
   date(): number {
-    return (this.#world.startDateMs ?? 0) + Math.floor(this.#world.now)
+    return (this.#world.startDateMs ?? 0) + Math.floor(this.#world.now) + this.aheadMs
   }
 
   after(ms: number, action: () => void, isBackground = false): () => void {

@@ -47,6 +47,10 @@ test('a damaged database is replaced beside transactions', async () => {
   await findRun(hasLocksAndSql, ['SQL transaction committed', 'damaged database replaced'])
 }, 600_000)
 
+test('keys expire on time beside a wrong clock', async () => {
+  await findRun((run) => run.hasWrongClock, ['wrong clock outvoted', 'key of a program expired'])
+})
+
 test.each([
   ['restore', 'backup restored'],
   ['recover', 'cluster recovered from one directory'],

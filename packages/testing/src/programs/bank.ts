@@ -6,6 +6,7 @@
 import { type Database, defineDatabase, type Transaction } from '@kontiki/sqlite'
 import type { DiskMachine } from 'kontiki/internal/library'
 import { isDamage } from 'kontiki/internal/state-machine'
+import { requestBytesMax } from 'kontiki/internal/store-api'
 import type { Script, Workload } from '../sim/index.ts'
 import { ignoreOutage } from './outages.ts'
 import type { Stage } from './stage.ts'
@@ -80,6 +81,7 @@ export class Bank implements Workload {
         await stage.sleep(500).then(check)
       }
     }
+    if (stage.random.chance(0.3)) yield* stage.finish('a large write', this.#transferLarge(db))
     yield* stage.finish('the audit of the bank', check())
   }
 
@@ -96,15 +98,43 @@ export class Bank implements Workload {
     if (damaged.length === 0 || !isOfDamage) ignoreOutage(error)
   }
 
-  async #transfer(db: Database, work: (ms: number) => Promise<void>): Promise<void> {
+  /** Sends a transfer that exceeds one request. The leader may crash between its pieces. */
+  async #transferLarge(db: Database): Promise<void> {
+    const { world, random, marks, now } = this.#stage
+    const { leader, options } = world
+    if (leader !== null && random.chance(0.5)) {
+      world.later(random.between(0, 30 * (options.delayMeanMs + options.disk.syncMeanMs)), () => {
+        leader.crash('kill')
+        world.deployment.restart(leader)
+      })
+    }
+    const sql = `UPDATE accounts SET balance = balance + length(?) - ${requestBytesMax}`
+    const large = { sql, params: ['x'.repeat(requestBytesMax)] }
+    await this.#record(async (transfer) => {
+      const statements = [large, ...statementsOf(transfer)]
+      await (random.chance(0.5)
+        ? db.batch(statements)
+        : db.transaction((tx) => tx.batch(statements)))
+      marks.hit('SQL write sent in pieces')
+    }).catch((error) => this.#excuse(error, now))
+  }
+
+  #transfer(db: Database, work: (ms: number) => Promise<void>): Promise<void> {
+    const { random } = this.#stage
+    return this.#record((transfer) => {
+      if (random.chance(0.6)) return this.#inTransaction(db, transfer, work)
+      return random.chance(0.5) ? db.batch(statementsOf(transfer)) : db.call('transfer', transfer)
+    })
+  }
+
+  /** Draws a transfer, sends it, and records its outcome. */
+  async #record(send: (transfer: Transfer) => Promise<unknown>): Promise<void> {
     const { random } = this.#stage
     const account = (): number => random.integer(0, accounts - 1)
     const serial = this.#mustExist.push(null) - 1
     const transfer: Transfer = [serial, account(), account(), random.integer(1, 1000)]
     try {
-      if (random.chance(0.6)) await this.#inTransaction(db, transfer, work)
-      else if (random.chance(0.5)) await db.batch(statementsOf(transfer))
-      else await db.call('transfer', transfer)
+      await send(transfer)
       this.#mustExist[serial] = true
     } catch (error) {
       const { outcome } = error as { readonly outcome?: string }

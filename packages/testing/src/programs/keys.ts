@@ -84,13 +84,18 @@ export class Keys {
     // Until the feature is active, a key has a lease, which each new leader extends.
     if (entry === null || entry.leaseId !== 0n) return
     const lateMs = askedAtMs - (this.#puts.get(String(entry.value))?.latestEndMs ?? 0)
-    if (lateMs <= 0) return
+    if (lateMs <= this.#dateErrorMs) return
     stage.fail('leases last', `${entry.key} exists ${Math.round(lateMs)} ms after its time`)
   }
 
   /** A key that must still expire after the programs have stopped writing. */
   get left(): string | undefined {
     return this.#stage.history.existing(expiringPrefix)[0]?.key
+  }
+
+  /** A member with a wrong clock reads the other clocks, and waits this long for an answer. */
+  get #dateErrorMs(): Milliseconds {
+    return this.#stage.options.hasWrongClock ? 1000 : 0
   }
 
   #drawKey(): string {
@@ -109,6 +114,7 @@ export class Keys {
     const { leaseId, value: ended } = before as KeyLife
     if (leaseId === 0n) stage.marks.hit('key of a program expired')
     const earlyMs = (this.#puts.get(ended) as ExpiringPut).earliestEndMs - stage.now
-    if (earlyMs > 0) stage.fail('leases last', `${key} has ended ${Math.round(earlyMs)} ms early`)
+    if (earlyMs > this.#dateErrorMs)
+      stage.fail('leases last', `${key} has ended ${Math.round(earlyMs)} ms early`)
   }
 }

@@ -44,6 +44,10 @@ export class Members implements Workload {
     this.#stage = stage
   }
 
+  begin(): void {
+    if (this.#stage.options.hasWrongClock) this.#stage.spawn(this.#setClock())
+  }
+
   parts(server: WorldServer, parts: GivenParts): GivenParts {
     const member = (): SimulatedMember | undefined => this.running.get(server)
     const { client } = this.#stage.options
@@ -93,7 +97,24 @@ export class Members implements Workload {
   }
 
   warned(_: WorldServer, code: string): void {
+    if (code === 'CLOCK_SKEW') this.#stage.marks.hit('wrong clock outvoted')
     if (code === 'REPAIRED') this.#stage.marks.hit('member repaired beside programs')
+  }
+
+  /** Sets the clock of one server forth and back by hours, until the faults end. */
+  async #setClock(): Promise<void> {
+    const stage = this.#stage
+    const { world, random } = stage
+    let victim: WorldServer | null = null
+    while (!world.isHealed) {
+      await stage.sleep(stage.drawMs(500, 3000))
+      victim ??= world.leader
+      const server = victim && this.running.get(victim)?.server
+      // A member that has never heard a majority of the clocks can only trust its own.
+      if (server?.status().clock?.aheadMs == null) continue
+      server.aheadMs = random.pick([-2, 0, 2]) * 3_600_000
+      stage.tell(`the clock of ${server.id} is ${server.aheadMs} ms ahead`)
+    }
   }
 
   #machine(version: number): RecordedStore | StoreRouter {

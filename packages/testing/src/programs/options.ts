@@ -26,6 +26,7 @@ export interface ProgramOptions extends HostOptions {
   /** The chance that a server shares its member with workers. */
   readonly workersChance: number
   readonly hasAccessControl: boolean
+  readonly hasWrongClock: boolean
   /** Before this time, the programs work as with members of an earlier release. */
   readonly featuresFromMs: Milliseconds
   readonly disaster: 'restore' | 'recover' | null
@@ -51,6 +52,8 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
   const activities: ActivityName[] = random.shuffle(activityNames).slice(0, random.integer(2, 3))
   if (hasUpgrade) activities.push('machine')
   if (!isPlain && random.chance(0.6) && hasSql) activities.push('bank')
+  // A task uses the clock of its own process.
+  const hasTasks = activities.includes('every') || activities.includes('private')
   return {
     ...hosts,
     ...drawSettings(random, pace),
@@ -67,6 +70,12 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
     historyMs: random.pick([1000, 3000, 300_000]) * pace,
     workersChance: isPlain ? 0 : random.pick([0.4, 1]),
     hasAccessControl: !isPlain && random.chance(0.4),
+    hasWrongClock:
+      kind === 'onDisk' &&
+      servers >= 3 &&
+      activities.includes('keys') &&
+      !hasTasks &&
+      random.chance(0.7),
     featuresFromMs: isPlain ? random.pick([0, 0, 0.5]) * durationMs : 0,
     disaster: isPlain ? random.pick(['restore', 'recover', null]) : null,
   }

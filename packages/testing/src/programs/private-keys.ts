@@ -3,12 +3,14 @@
  * in advance, whichever faults strike between the calls.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { LockBusyError, type Store, taskKeys } from 'kontiki/internal/store-api'
+import { textCodec } from 'kontiki/internal/state-machine'
+import { LockBusyError, type Slot, type Store, taskKeys } from 'kontiki/internal/store-api'
+import type { History } from './history.ts'
 import type { Stage } from './stage.ts'
 
 type Expect = (what: string, found: unknown, expected: unknown) => void
 
-type Sequence = (store: Store, name: string, expect: Expect) => Promise<void>
+type Sequence = (store: Store, name: string, expect: Expect, history: History) => Promise<void>
 
 const batchesAndPages: Sequence = async (store, name, expect) => {
   const numbers = store.typed(`${name}/`, Number)
@@ -33,6 +35,66 @@ const timesToLive: Sequence = async (store, name, expect) => {
   expect('setTtl', await store.setTtl(name, null), true)
   expect('whether a key without a ttl ends', await ends(), false)
   await store.delete(name)
+}
+
+/** A refund of a rate limit changes a counter that exists, and never creates one. */
+const refunds: Sequence = async (store, name, expect) => {
+  const refund = (): Promise<number> => store.increment(name, -1, { create: false })
+  expect('a refund without a counter', [await refund(), await store.get(name)], [0, null])
+  const counts = await Promise.all([2, 3].map((by) => store.increment(name, by, { ttl: '1h' })))
+  expect('the count after two increments', Math.max(...counts), 5)
+  expect('two refunds', (await Promise.all([refund(), refund()])).sort(), [3, 4])
+  await store.delete(name)
+}
+
+const conditions: Sequence = async (store, name, expect) => {
+  const { revision } = await store.put(name, 1)
+  const swap = async (): Promise<unknown[]> => {
+    const { succeeded, entries } = await store.transaction({
+      if: [
+        { key: name, modRevision: revision },
+        { key: name, value: 1 },
+      ],
+      do: [{ put: name, value: 2, ttl: '1h' }],
+      else: [{ get: name }, { delete: name }],
+    })
+    return [succeeded, JSON.parse(JSON.stringify(entries))[0]?.value]
+  }
+  expect('a transaction', await swap(), [true, undefined])
+  expect('a repeated transaction', await swap(), [false, 2])
+}
+
+/** A watch leaves out bad values, and the key of an election from before its beginning. */
+const hiddenChanges: Sequence = async (store, name, expect, history) => {
+  const leadership = await store.election(`${name}/leader`).campaign()
+  const bad = store.typed(name, textCodec).put('/bad', 'no JSON')
+  const { revision: fromRevision } = await bad.finally(() => leadership.resign())
+  await store.put(`${name}/good`, 1)
+  const seen: string[] = []
+  const onError = (_: unknown, key: string): void => void seen.push(`error ${key}`)
+  for await (const change of store.typed(name).watch({ prefix: '/' }, { fromRevision, onError })) {
+    seen.push(change.kind)
+    if (change.kind === 'put') break
+  }
+  // After a compaction, a watch cannot tell what a deleted key was.
+  if (history.compactRevision <= fromRevision)
+    expect('the reports of a watch', seen, ['error /bad', 'put'])
+  await store.delete({ prefix: `${name}/` })
+}
+
+/** A run that ignores its signal ends at its time limit, and is no holder afterwards. */
+const endlessRun: Sequence = async (store, name, expect) => {
+  const stop = new AbortController()
+  let run: Slot | undefined
+  const task = (slot: Slot): Promise<void> => {
+    run = slot
+    return new Promise(() => {})
+  }
+  const onError = (): void => {
+    expect('whether a run is held after its time limit', run?.isHeld() ?? false, false)
+    stop.abort()
+  }
+  await store.every(name, '1s', task, { timeLimit: '2s', signal: stop.signal, onError })
 }
 
 const busyLock: Sequence = async (store, name, expect) => {
@@ -84,14 +146,26 @@ const repeatedRun: Sequence = async (store, name, expect) => {
   await store.every(name, '24h', task, settings)
 }
 
+const sequences = [
+  batchesAndPages,
+  timesToLive,
+  refunds,
+  conditions,
+  hiddenChanges,
+  endlessRun,
+  busyLock,
+  requestedRun,
+  repeatedRun,
+]
+
 export async function usePrivateKeys(stage: Stage, store: Store): Promise<void> {
   const { history, random } = stage
   const { generation } = history
   const name = `private-${random.uint32()}`
-  const sequence = random.pick([batchesAndPages, timesToLive, busyLock, requestedRun, repeatedRun])
-  await sequence(store, name, (what, found, expected) => {
+  const expect: Expect = (what, found, expected) => {
     // A restore or a recovery can undo the earlier calls.
     if (isDeepStrictEqual(found, expected) || history.generation !== generation) return
     stage.fail('promises are kept', `${name}: ${what} is ${found}, not ${expected}`)
-  })
+  }
+  await random.pick(sequences)(store, name, expect, history)
 }

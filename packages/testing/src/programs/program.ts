@@ -140,6 +140,9 @@ export class Program {
     this.#checks.intervals.ended(this.runtime)
     const closed = this.#checks.holders.closing(this.runtime)
     await this.#store.close()
+    if (this.#store instanceof MemberStore && this.#store.health().ok) {
+      this.#stage.fail('promises are kept', `${this.name} is healthy after its close`)
+    }
     closed()
   }
 

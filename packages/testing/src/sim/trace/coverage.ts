@@ -134,6 +134,8 @@ export const markNames = [
   'request without permission refused',
   'token accepted by another member',
   'SQL transaction committed',
+  'SQL write sent in pieces',
+  'wrong clock outvoted',
   'SQL transaction repeated after a conflict',
   'file of a database damaged',
   'damaged database replaced',
