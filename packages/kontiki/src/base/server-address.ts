@@ -198,3 +198,6 @@ function repetition(server: ListedServer, others: readonly ListedServer[]): stri
   if (other.line === server.line) return `${name} is listed twice`
   return `${name} is already listed in line ${other.line}`
 }
+
+/** The address of a server without a port. The domain is reserved, and never has records. */
+export const noAddress = 'alone.invalid:1'

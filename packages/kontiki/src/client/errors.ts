@@ -3,6 +3,7 @@
  * server.
  */
 import type { Outcome } from '../base/errors.ts'
+import { noAddress } from '../base/server-address.ts'
 import { type ClientResponseMessage, clientMethods } from '../wire/index.ts'
 import type { ClientOperation } from './operation.ts'
 import type { ServerLink } from './server-link.ts'
@@ -24,7 +25,7 @@ export function failureText(
   if (operation.onlyServer !== null) return problem
   const failures = servers.map(({ lastWord }) => lastWord).filter((text) => text !== null)
   const summary = `${problem} (${sendings(operation, outcome)})`
-  return [summary, ...failures.slice(0, serversMax)].join('; ')
+  return [summary, ...failures.slice(0, serversMax)].join('; ').replaceAll(noAddress, 'the member')
 }
 
 function sendings({ attempts, kind }: ClientOperation, outcome: Outcome): string {

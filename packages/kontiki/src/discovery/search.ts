@@ -1,11 +1,9 @@
 /** Looks up the addresses of the other instances, and follows the addresses that these report. */
+import { noAddress } from '../base/server-address.ts'
 import type { Milliseconds } from '../raft/index.ts'
 import { compareNames } from './cluster-names.ts'
 import type { Contacts } from './contacts.ts'
 import type { InstanceInfo } from './messages.ts'
-
-/** The address of a server without a port. The domain is reserved, and never has records. */
-export const noAddress = 'alone.invalid:1'
 
 /** The addresses in a response are followed for this time. */
 const reportedMs: Milliseconds = 3000

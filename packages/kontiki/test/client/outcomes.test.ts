@@ -1,5 +1,6 @@
 /** How operations end that do not succeed, and what the reported outcome guarantees. */
 import { describe, expect, test } from 'vitest'
+import { noAddress } from '../../src/base/server-address.ts'
 import { clientResponse, responseTo } from '../../src/wire/index.ts'
 import { FakeCluster } from './fake-cluster.ts'
 import { type FakeServer, World } from './world.ts'
@@ -27,6 +28,13 @@ describe('outcomes', () => {
     expect(message).toContain('never sent, had no effect')
     expect(message).toContain('had no effect); cannot connect to a:1; cannot connect to b:1')
     expect(message.split('\n')).toHaveLength(1)
+  })
+
+  test('an error names no address for a member without a port', () => {
+    const world = new World()
+    const pending = world.client([noAddress]).request('x', { timeoutMs: 500 })
+    world.run(600)
+    expect(pending.result?.error?.message).toMatch(/; cannot connect to the member$/)
   })
 
   test('a deadline passes after something was sent: unknown', () => {
