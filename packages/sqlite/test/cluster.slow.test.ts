@@ -235,7 +235,7 @@ test('a database runs beside the store', async () => {
   expect(await client.machines.db.all('SELECT name FROM seats')).toEqual([{ name: 'Ada' }])
   const { stdout } = await shell(servers, 'SELECT name FROM seats', '--machine', 'db')
   expect(stdout).toBe('name\nAda\n')
-  expect((await shell(servers, 'SELECT 1')).stderr).toContain('name that with --machine')
+  expect((await shell(servers, 'SELECT name FROM seats')).stdout).toBe(stdout)
   expect((await client.get('key'))?.value).toBe('value')
   await client.machines.db.compare()
   const path = join(newFolder(), 'copy.sqlite')

@@ -24,11 +24,14 @@ import {
 } from '../cli/arguments.ts'
 import { complain, reasonFor } from '../cli/errors.ts'
 import { printLines, tableLines } from '../cli/output.ts'
+import { viewOf } from '../diagnosis/cluster-view.ts'
+import { summarizeMachines } from '../diagnosis/machines.ts'
 import { readScript, StatementSplitter } from './sql-script.ts'
+import { clientsFor } from './status.ts'
 
 interface SqlFlags extends ClusterFlags {
   readonly timeout: number
-  readonly machine?: string
+  readonly machine?: string | undefined
   readonly json?: true
 }
 
@@ -37,6 +40,8 @@ interface Shell {
   readonly session: ShellSession
   readonly flags: SqlFlags
 }
+
+const statusTimeoutMs = 5000
 
 const uncommitted = 'the transaction has no COMMIT, so it is rolled back'
 
@@ -58,7 +63,7 @@ export function sqlCommand(): Command {
     .argument('[sql]', 'statements, separated by semicolons')
     .addOption(serversOption().makeOptionMandatory())
     .addOption(tlsOption())
-    .option('--machine <name>', 'use the database with this name beside the store')
+    .option('--machine <name>', 'the name of a database beside the store (default: the only one)')
     .addOption(userOption())
     .addOption(
       new Option('--timeout <time>', 'time limit for each statement')
@@ -66,7 +71,8 @@ export function sqlCommand(): Command {
         .default(30_000, '30s'),
     )
     .option('--json', 'print each row as a JSON object')
-    .action(async (sql: string | undefined, flags: SqlFlags) => {
+    .action(async (sql: string | undefined, given: SqlFlags) => {
+      const flags = { ...given, machine: given.machine ?? (await onlyDatabase(given)) }
       const [db, connection] = connect(flags)
       const isPrompt = sql === undefined && process.stdin.isTTY
       const shell = { db, session: new ShellSession(db), flags }
@@ -77,6 +83,23 @@ export function sqlCommand(): Command {
         await connection.close()
       }
     })
+}
+
+/** Returns the name of the only database beside the store, from the first server that answers. */
+async function onlyDatabase(flags: SqlFlags): Promise<string | undefined> {
+  const clients = addressList(flags.servers).map((server) => clientsFor(flags)([server]))
+  const answers = clients.map(async (client) => {
+    const reports = await client.status({ timeoutMs: Math.min(flags.timeout, statusTimeoutMs) })
+    const machines = summarizeMachines(viewOf(reports))
+    const names = machines.flatMap(({ kind, name }) => (kind === 'database' ? [name] : []))
+    if (names.length === 0) throw new Error('the server has reported no database')
+    return names
+  })
+  // If no server reports a database, the first statement fails with the reason.
+  const names = await Promise.any(answers).catch(() => [])
+  await Promise.all(clients.map((client) => client.close()))
+  if (names.length > 1) throw new Error(`choose a database with --machine: ${names.join(', ')}`)
+  return names[0] ?? undefined
 }
 
 function connect(flags: SqlFlags): [Database, { close(): Promise<void> }] {
