@@ -16,7 +16,7 @@ import { linkTo, place } from './place.ts'
 import { Tasks } from './tasks.tsx'
 import './style.css'
 
-const views = { Overview, Keys, Tasks, Locks, Leases, 'State machines': Machines }
+const views = { Overview, Keys, Tasks, Locks, Leases, 'SQL and machines': Machines }
 
 /** Returns the name of a view in the address: the last word of its title. */
 function idOf(title: string): string {
