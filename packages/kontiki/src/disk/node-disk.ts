@@ -100,6 +100,10 @@ export class NodeDisk implements Disk {
     return this.#system.readFileSync(join(this.#directory, name))
   }
 
+  stat(name: string): nodeFs.Stats {
+    return nodeFs.statSync(join(this.#directory, name))
+  }
+
   open(name: string): DiskFile {
     const system = this.#system
     const path = join(this.#directory, name)

@@ -29,6 +29,7 @@ import {
   isUnreadable,
   isUnusableLog,
   knownLogId,
+  mayBeLiveCopy,
   mendSmallFiles,
   metClusterName,
   olderCopyName,
@@ -200,15 +201,20 @@ export class DataDirectory {
     }
   }
 
-  /** When state machines that had diverged were last replaced; NaN if never. */
-  get divergedAt(): Milliseconds {
+  /** When diverged state machines were last replaced; `pending` before that; NaN if never. */
+  get divergedAt(): Milliseconds | 'pending' {
     if (!this.#disk.list().includes(divergedName)) return Number.NaN
-    return Number.parseInt(utf8Decode(this.#disk.read(divergedName)) ?? '', 10)
+    const text = utf8Decode(this.#disk.read(divergedName)) ?? ''
+    return text === 'pending\n' ? 'pending' : Number.parseInt(text, 10)
   }
 
-  noteDivergence(): void {
-    const bytes = utf8Encode(`${Math.floor(this.#parts.clock.now())}\n`)
-    this.#disk.create(divergedName, bytes, bytes.length)
+  noteDivergence(at: Milliseconds | 'pending'): void {
+    const bytes = utf8Encode(`${at}\n`)
+    try {
+      this.#disk.create(divergedName, bytes, bytes.length)
+    } catch {
+      // A full disk must not stop the repair. After a restart, the comparison finds the divergence.
+    }
   }
 
   /** Counts the start, and begins to protect the files. Call it when the open log is accepted. */
@@ -320,7 +326,8 @@ export class DataDirectory {
     const isKnown = progress.index === this.#recorded.index && sequence === this.#recorded.sequence
     if (isKnown || sequence === 1 || this.#foreignDirectory() !== null) return
     this.#recorded = progress
-    writeCommitted(this.#disk, progress, this.#parts.checksum, this.#began())
+    const writer = { segment: active.number, isClosed: this.#isClosed }
+    writeCommitted(this.#disk, { ...progress, ...writer }, this.#parts.checksum, this.#began())
   }
 
   #onceQuiet(then: () => void): void {
@@ -428,6 +435,7 @@ export class DataDirectory {
       return this.#open()
     } catch (error) {
       if (!isDamage(error) || !error.message.includes(committedProof)) throw error
+      if (!mayBeLiveCopy(this.#disk, error.file ?? '', this.#parts.checksum)) throw error
       this.#disk.remove(committedName)
       this.committed = null
       this.#committedEntry = { index: 0, term: 0 }
@@ -490,9 +498,12 @@ export class DataDirectory {
 }
 
 function withoutOthers(error: StorageError): StorageError {
+  const lastResort = error.message.includes(committedProof)
+    ? `; to start without the last writes, delete the file ${committedName}`
+    : ''
   const remedy =
     'nothing was changed; this server has no other members to get its data from: put an exact ' +
-    'copy of the file back, or restore a backup (kontiki restore)'
+    `copy of the file back, or restore a backup (kontiki restore)${lastResort}`
   const { code, file, offset } = error
   return new StorageError(code, `${problemOf(error)}; ${remedy}`, file, offset, { cause: error })
 }

@@ -142,7 +142,7 @@ export class ClusterMember {
       if (this.#phase.takesPart) this.replica?.receive(bytes, source.id)
       else this.#repairs.receive(bytes, source.id)
     })
-    if (this.#parts.data.machineFiles?.damage == null) this.#run()
+    if (this.#repairs.damageAtStart === null) this.#run()
     this.#repairs.start()
     if (!this.#founding.start() && record !== null && this.#skip.isDue) this.#settle(record)
     // Reported in a later turn, when the caller has had time to add its listeners.
@@ -172,6 +172,11 @@ export class ClusterMember {
 
   status(): ServerStatus {
     return this.#shown.status()
+  }
+
+  /** Whether the member's votes and acknowledgements count. Those of an older copy do not. */
+  get takesPart(): boolean {
+    return this.#phase.takesPart
   }
 
   get presence(): Presence {

@@ -19,11 +19,13 @@ import {
   type ClusterStatus,
   DivergenceError,
   isBelievable,
+  needsStateReadIdMin,
   type Replica,
 } from '../replica/index.ts'
 import {
   foreignFiles,
   isDamage,
+  lostFiles,
   reportsFiles,
   runnerOf,
   supersededFiles,
@@ -125,15 +127,27 @@ export class Repairs {
     return { repairs: { count: this.#count, pending, latest: this.#latest } }
   }
 
+  /** Why the start must not use the files of the machines on disk; null if it may. */
+  get damageAtStart(): Error | null {
+    const { directory, machineFiles } = this.#parts.data
+    if (machineFiles === undefined) return null
+    const hasDiverged = directory?.divergedAt === 'pending'
+    return hasDiverged ? lostFiles('differ from those of the majority') : machineFiles.damage
+  }
+
   /** Handles the damage that the start has found, and begins the background checks. */
   start(): void {
-    const { damage, directory, machineFiles } = this.#parts.data
+    const { damage, directory } = this.#parts.data
     if (directory === undefined) return
     for (const line of directory.mended) this.#report('DAMAGE', line, line)
     for (const line of directory.truncated) this.#warn('LOG_TRUNCATED', line)
     if (this.#isRebuilding) this.#rebuiltFor = 'the log was damaged before this start'
-    if (damage !== null) this.#wait(problemOf(damage), false).probe = this.#newProbe()
-    else if (machineFiles?.damage != null) this.#member.replica()?.fail(machineFiles.damage)
+    const { damageAtStart } = this
+    this.#hasDiverged = directory.divergedAt === 'pending'
+    if (damage !== null) {
+      this.#machineDamage = damageAtStart
+      this.#wait(problemOf(damage), false).probe = this.#newProbe()
+    } else if (damageAtStart !== null) this.#member.replica()?.fail(damageAtStart)
     this.#checkLater(directory)
   }
 
@@ -233,7 +247,7 @@ export class Repairs {
     if (isLogDamage(error) || error === this.#machineDamage) return true
     if (data.machineFiles === undefined || this.#hasReplacedMachines) return false
     if (!(error instanceof DivergenceError)) return isDamage(error)
-    return !(this.#parts.clock.now() - data.directory.divergedAt < divergenceMemoryMs)
+    return !(this.#parts.clock.now() - Number(data.directory.divergedAt) < divergenceMemoryMs)
   }
 
   /** Handles an error for which {@link survives} is true. */
@@ -242,7 +256,11 @@ export class Repairs {
     const keepsLog = !isLogDamage(error) && !reportsFiles(error, 'foreign') && !this.isWaiting
     const problem = problemOf(error).replace(/^server .* has stopped, because /, '')
     const isNews = this.#machineDamage === null
-    this.#hasDiverged ||= error instanceof DivergenceError
+    if (error instanceof DivergenceError) {
+      // A fetched snapshot brings the leader's digest, so a restart could not find this again.
+      this.#parts.data.directory?.noteDivergence('pending')
+      this.#hasDiverged = true
+    }
     if (!isLogDamage(error)) this.#machineDamage ??= error
     this.#hasReplacedMachines ||= !isLogDamage(error) && !isSuperseded
     const waiting = keepsLog ? this.#pause(problem, false) : this.#wait(problem, false)
@@ -274,7 +292,7 @@ export class Repairs {
   #replaceMachines(then: () => void): void {
     const { machineFiles, directory } = this.#parts.data
     const replaced = this.#then(() => {
-      if (this.#hasDiverged) directory?.noteDivergence()
+      if (this.#hasDiverged) directory?.noteDivergence(Math.floor(this.#parts.clock.now()))
       this.#hasDiverged = false
       this.#machineDamage = null
       then()
@@ -339,6 +357,14 @@ export class Repairs {
     return replica !== null && isRebuilding(replica.state)
   }
 
+  /** Whether a rebuild of the log leaves the files of the machines on disk as they are. */
+  get #keepsFiles(): boolean {
+    const { directory, machineFiles } = this.#parts.data
+    if (machineFiles === undefined) return true
+    const isWhole = this.#machineDamage === null && directory?.isOlderCopy === false
+    return isWhole && machineFiles.resume !== undefined
+  }
+
   get #fetchingLine(): string {
     return (
       `server ${this.#parts.plan.id} keeps its log, and serves no clients until it has the state ` +
@@ -362,9 +388,10 @@ export class Repairs {
   #newProbe(): LeaderProbe {
     const { plan, random } = this.#parts
     const { encode } = new MessageEncoder()
+    const needsState = this.#waiting?.isOlderCopy === false && !this.#keepsFiles
     return new LeaderProbe({
       id: plan.id,
-      requestId: damagedReadIdMin + random.uint32(),
+      requestId: (needsState ? needsStateReadIdMin : damagedReadIdMin) + random.uint32(),
       patienceMs: 2 * raftOptions(plan.raft).electionTimeoutMaxMs,
       send: (message) => this.#member.send(message.to, encode(message)),
     })
@@ -385,9 +412,8 @@ export class Repairs {
     const { machineFiles } = this.#parts.data
     waiting.probe = null
     const restart = (log: NewLog): void => this.#restart(log)
-    const isWhole = this.#machineDamage === null && !directory.isOlderCopy
     if (machineFiles === undefined) directory.rebuild(termMin, this.#with(restart))
-    else if (isWhole && machineFiles.resume !== undefined) {
+    else if (this.#keepsFiles) {
       directory.rebuild(
         termMin,
         this.#with((log) => this.#restartWithFiles(log)),

@@ -71,6 +71,8 @@ export interface ReadableDisk {
 }
 
 export interface Disk extends ReadableDisk {
+  /** Returns two values that a copy of a file does not keep. Throws on failure. */
+  stat?(name: string): { readonly ino: number; readonly ctimeMs: number } | undefined
   /** Opens an existing file. Throws on failure. */
   open(name: string): DiskFile
   /**

@@ -23,7 +23,7 @@ export { readBarrier } from './queries.ts'
 export type { ReplicaCounters, ReplicaEvents, ReplicaParts, ReplicaSnapshots } from './replica.ts'
 export { isBelievable, Replica, termMaxAt } from './replica.ts'
 export type { Reply } from './responses.ts'
-export { failure } from './responses.ts'
+export { failure, outcomeResponse } from './responses.ts'
 export type {
   GivenSnapshotOptions,
   SnapshotOptions,
@@ -32,6 +32,7 @@ export type {
 } from './snapshots.ts'
 export { defaultSnapshotOptions, snapshotOptions } from './snapshots.ts'
 export { DivergenceError } from './state-digests.ts'
+export { needsStateReadIdMin } from './state-fetch.ts'
 export type {
   ClusterStatus,
   EventLoopStatus,

@@ -6,6 +6,7 @@
  */
 import type { SnapshotStore, SnapshotWriter, Transport } from '../ports/index.ts'
 import {
+  damagedReadIdMin,
   type InstallSnapshotRequest,
   installSnapshotRequest,
   isSameSnapshot,
@@ -18,6 +19,12 @@ import {
 } from '../raft/index.ts'
 import { encodeStateMessage, type StateMessage } from '../wire/index.ts'
 import type { RaftDriver } from './driver.ts'
+
+/**
+ * A damaged server asks for a read index with such an id if it will give up its files too. They may
+ * be the last ones, so a leader without its state does not answer.
+ */
+export const needsStateReadIdMin: number = 2 * damagedReadIdMin
 
 /** A leader that ignores so many requests runs a release that does not know them. */
 const ignoredRequestsMax = 10

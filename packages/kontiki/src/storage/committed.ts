@@ -4,9 +4,11 @@
  * it must drop committed entries. The file is not synced, so it may be behind, but it is ahead
  * only in a copy of a running server's directory. A damaged or missing file is ignored.
  */
+import { utf8Encode } from '../base/bytes.ts'
 import type { Checksum } from '../base/crc32.ts'
 import type { Disk, ReadableDisk } from '../ports/index.ts'
 import type { LogIndex, Term } from '../raft/index.ts'
+import { identityName } from './directory-files.ts'
 import { getUint64, sectorBytes, setUint64, viewOf } from './format.ts'
 import { type KeptSegment, segmentName } from './segments.ts'
 
@@ -21,13 +23,20 @@ export interface DurableFrames {
   readonly salt: number
 }
 
+/** The content of the file. */
+interface Progress extends CommittedEntry, DurableFrames {
+  /** The number of the segment in use. */
+  readonly segment: number
+  readonly isClosed: boolean
+}
+
 export const committedName = 'committed'
 
 /** Part of the error for a log that ends before the recorded frames, and shows no other damage. */
 export const committedProof = 'the file committed shows that it was durable'
 
-/** The file has two records. Each has two numbers, followed by their checksum. */
-const [entryAt, framesAt] = [0, 20]
+/** The file has three records. Each has two numbers, followed by their checksum. */
+const [entryAt, framesAt, writerAt] = [0, 20, 40]
 const checkedBytes = 16
 
 /** Returns the entry that the file names; null if it names none. */
@@ -40,6 +49,26 @@ export function readCommitted(disk: ReadableDisk, checksum: Checksum): Committed
 export function readDurableFrames(disk: ReadableDisk, checksum: Checksum): DurableFrames | null {
   const numbers = readRecord(disk, framesAt, checksum)
   return numbers && { sequence: numbers[0], salt: numbers[1] }
+}
+
+/** Whether the directory may have been copied while its server wrote to this segment. */
+export function mayBeLiveCopy(disk: Disk, segment: string, checksum: Checksum): boolean {
+  const [closed, fingerprint] = readRecord(disk, writerAt, checksum) ?? [0, 0]
+  if (closed === 1) return false
+  return fingerprint === 0 || fingerprint !== fingerprintOf(disk, segment, checksum)
+}
+
+/**
+ * Tells files from their copies; 0 if that is not possible. A copy has a new inode, unless it was
+ * written over the original. That changes the ctime of a file that the server never changes.
+ */
+function fingerprintOf(disk: Disk, segment: string, checksum: Checksum): number {
+  try {
+    const values = [disk.stat?.(segment)?.ino, disk.stat?.(identityName)?.ctimeMs]
+    return values.includes(undefined) ? 0 : checksum(utf8Encode(values.join()), 0)
+  } catch {
+    return 0
+  }
 }
 
 function readRecord(disk: ReadableDisk, at: number, checksum: Checksum): [number, number] | null {
@@ -58,7 +87,7 @@ function readRecord(disk: ReadableDisk, at: number, checksum: Checksum): [number
 /** Writes the file in the background. Calls `done` afterwards, or at once, even after a failure. */
 export function writeCommitted(
   disk: Disk,
-  { index, term, sequence, salt }: CommittedEntry & DurableFrames,
+  { index, term, sequence, salt, segment, isClosed }: Progress,
   checksum: Checksum,
   done: () => void,
 ): void {
@@ -71,6 +100,7 @@ export function writeCommitted(
   }
   putRecord(entryAt, index, term)
   putRecord(framesAt, sequence, salt)
+  putRecord(writerAt, Number(isClosed), fingerprintOf(disk, segmentName(segment), checksum))
   try {
     const file = disk.open(committedName)
     file.write([bytes], 0, done)

@@ -4,6 +4,7 @@ export {
   committedName,
   committedProof,
   copySegments,
+  mayBeLiveCopy,
   readCommitted,
   writeCommitted,
 } from './committed.ts'

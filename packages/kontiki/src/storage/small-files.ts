@@ -24,7 +24,7 @@ export const metClusterName = 'met-cluster'
 /** An empty file: another server has reported that the directory is an older copy. */
 export const olderCopyName = 'older-copy'
 
-/** When state machines that had diverged were last replaced, in milliseconds as text. */
+/** When state machines that had diverged were last replaced, in milliseconds; or `pending`. */
 export const divergedName = 'diverged'
 
 export const clusterCopyName = 'cluster.copy'
@@ -79,6 +79,10 @@ export class SmallFiles implements Disk {
   rewrite(name: string): void {
     const bytes = this.#contents.get(name)
     if (bytes !== undefined) this.#disk.create(name, bytes, bytes.length)
+  }
+
+  stat(name: string): ReturnType<NonNullable<Disk['stat']>> {
+    return this.#disk.stat?.(name)
   }
 
   create(name: string, head: Uint8Array, size: number): void {

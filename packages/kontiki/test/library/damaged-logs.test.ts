@@ -53,11 +53,14 @@ test.each([
   expect(await b.query(value)).toBe(13)
 })
 
-test('a lone server reports the loss of its last writes', async () => {
+test('a lone server starts without its last writes only if the operator says so', async () => {
   const [cluster] = await start(1, 12)
   await cluster.close('a')
   fillEnd(cluster, 'a', 0, -4096)
-  expect(identityOf(await cluster.open('a')).repairs?.latest).toContain('without its last writes')
+  await expect(cluster.open('a')).rejects.toThrow('the last writes, delete the file committed')
+  cluster.kill('a')
+  removeFiles(cluster, 'a', 'committed')
+  expect(await (await cluster.open('a')).query(value)).toBeLessThan(12)
 })
 
 test('a lone server opens a live copy whose file committed is newer than its log', async () => {
