@@ -1,4 +1,5 @@
 /** The warnings of a host about its core, its state machine, and a cluster without a leader. */
+import { KontikiError } from '../base/errors.ts'
 import type { ClusterMember } from '../member/index.ts'
 import type { LogIndex, Milliseconds, Notice } from '../raft/index.ts'
 import { noticeWarning } from './notices.ts'
@@ -36,6 +37,10 @@ export class Warnings {
   }
 
   snapshotFailed(error: unknown): void {
+    if (error instanceof KontikiError && error.code === 'DIVERGED') {
+      this.#warn('DIVERGED', error.message)
+      return
+    }
     const problem = 'the state machine threw at snapshot(), and the log cannot be trimmed'
     this.#warn('SNAPSHOT_FAILED', `${problem}: ${this.#describe(error)}`)
   }

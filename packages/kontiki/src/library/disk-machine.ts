@@ -89,9 +89,10 @@ export interface DiskState {
   /**
    * Returns the state with its index, exactly as of this call, for another server or a backup. No
    * batch begins until this has resolved. Later ones must not change the chunks. If they are not
-   * read to their end, their iterator gets a call of `return`.
+   * read to their end, their iterator gets a call of `return`. If the iterator throws, the copy is
+   * not used. `isForMember` is true if the copy will replace the state of another server.
    */
-  snapshot(): MaybePromise<DiskSnapshot>
+  snapshot(isForMember?: boolean): MaybePromise<DiskSnapshot>
   /**
    * Replaces the state by that of such chunks, atomically and durably. If their iterator throws,
    * keep the old state and pass the exception on. Any other exception stops this server.

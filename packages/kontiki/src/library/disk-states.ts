@@ -224,7 +224,8 @@ export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn):
         () => state.sync(forgetThrough),
         (ended) => done(diagnosed(state, ended)),
       ),
-    snapshot: (done) => settle(async () => streamOf(await state.snapshot()), done),
+    snapshot: (done, isForMember) =>
+      settle(async () => streamOf(await state.snapshot(isForMember)), done),
     restore: (chunks, done) => {
       settle(() => state.restore(inTurns(chunks, pause)).then(() => state.stored()), done)
     },

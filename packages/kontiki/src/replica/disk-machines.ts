@@ -56,6 +56,8 @@ export class DiskMachines implements DiskHost {
   #restoring: Snapshot | null = null
   /** Until this time, somebody waits for a full snapshot. */
   #wantedUntil: Milliseconds = 0
+  /** Until this time, a member is among those that wait. */
+  #memberWaitsUntil: Milliseconds = 0
   /** Until this time, a new full snapshot stays the latest, so that they can open it. */
   #keptUntil: Milliseconds = 0
   /** After a failed copy, snapshots are small until this time, so that the log is still trimmed. */
@@ -178,8 +180,18 @@ export class DiskMachines implements DiskHost {
     const { role, now, options } = this.#parts.state()
     const known = peer !== null && role.kind === 'leader' ? role.peers.get(peer) : undefined
     const isAway = known !== undefined && now > known.provenContactAt + options.electionTimeoutMaxMs
-    if (!isAway && known?.diskIsFull !== true) this.#wantedUntil = now + this.#patienceMs
+    if (isAway || known?.diskIsFull === true) return false
+    this.#wantedUntil = now + this.#patienceMs
+    if (peer !== null) this.noteWaitingMember()
     return false
+  }
+
+  noteWaitingMember(): void {
+    this.#memberWaitsUntil = this.now() + this.#patienceMs
+  }
+
+  get isCopyForMember(): boolean {
+    return this.now() < this.#memberWaitsUntil
   }
 
   /*

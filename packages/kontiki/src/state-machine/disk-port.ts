@@ -49,7 +49,7 @@ export interface DiskPort {
   apply(batch: DiskBatch, done: Done<readonly Uint8Array[]>): void
   query(query: Uint8Array, done: Done<Uint8Array>): void
   sync(forgetThrough: LogIndex, done: Done<void>): void
-  snapshot(done: Done<StateStream>): void
+  snapshot(done: Done<StateStream>, isForMember?: boolean): void
   /** Reads one chunk in each turn at most. */
   restore(chunks: Iterable<Uint8Array>, done: Done<StoredCommands>): void
   comparedIndex?(): LogIndex | null
@@ -69,6 +69,8 @@ export interface DiskHost {
   wake(): void
   /** Whether the snapshot that begins now must contain the files. */
   readonly wantsFiles: boolean
+  /** Whether another member waits for those files, and not only a backup. */
+  readonly isCopyForMember?: boolean
   /** The last index of the latest durable snapshot. */
   readonly snapshotIndex: LogIndex
   /** Whether the snapshot that is being restored is durable. */

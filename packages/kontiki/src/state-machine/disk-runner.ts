@@ -293,7 +293,7 @@ export class DiskRunner extends Runner {
         this.#read(taking)
       }
     })
-    this.#port.snapshot(done)
+    this.#port.snapshot(done, this.host.isCopyForMember)
   }
 
   #read(taking: Taking): void {
