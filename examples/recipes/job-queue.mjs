@@ -26,7 +26,8 @@ export class JobQueue {
 
   /** Resolves with `{ error }`, which is null after a success; or with null before the end. */
   async outcome(id) {
-    return (await this.#store.get(this.#keysOf(id).outcome))?.value ?? null
+    const entry = await this.#store.get(this.#keysOf(id).outcome)
+    return entry === null ? null : entry.value
   }
 
   /**
@@ -35,10 +36,10 @@ export class JobQueue {
    *
    * A job begins at most `attempts` times, so one that crashes its workers is given up. If `handle`
    * throws, the job has failed for good, unless `delayMs` is set: the job then begins again after
-   * that time, which doubles with each attempt, up to an hour.
+   * that time, which doubles with each attempt, up to an hour. `onError` receives each error.
    */
-  work(handle, { signal, ttl = '10s', attempts = 5, delayMs = 0 } = {}) {
-    const worker = { handle, attempts, delayMs }
+  work(handle, { signal, ttl = '10s', ...rules } = {}) {
+    const worker = { ...rules, handle }
     const workWithOneLease = async () => {
       const lease = await this.#store.lease(ttl, { signal })
       const ended = signal ? AbortSignal.any([signal, lease.signal]) : lease.signal
@@ -56,14 +57,15 @@ export class JobQueue {
     for await (const entries of this.#store.observe({ prefix }, { signal })) {
       const keys = new Set(entries.map(({ key }) => key))
       // Jobs and claims both contain the id.
-      const free = entries.filter(({ value }) => !keys.has(this.#keysOf(value.id).claim))
+      const isFree = ({ value }) => !keys.has(this.#keysOf(value.id).claim)
+      const free = entries.filter(isFree)
       yield* free.sort((a, b) => a.createRevision - b.createRevision)
     }
   }
 
   async #run(
     { value: { id, input, begun = 0 }, modRevision },
-    { handle, attempts, delayMs },
+    { handle, attempts = 5, delayMs = 0, onError },
     lease,
     signal,
   ) {
@@ -88,6 +90,7 @@ export class JobQueue {
       changes = (await handle(input, { id, signal })) ?? []
     } catch (cause) {
       signal.throwIfAborted() // an interrupted job remains for another worker
+      onError?.(cause)
       error = String(cause)
     }
     const finish = { put: outcome, value: { error }, ttl: outcomeTtl }

@@ -125,7 +125,8 @@ describe.each(Object.values(published))('the tarball of %s', (name) => {
 
   test('contains no sources, tests or files of the build', () => {
     const unneeded = /(^|\/)src\/|\.test\.|\.map$|tsbuildinfo|\.built|\.log$/
-    expect(filesOf(name).filter((path) => unneeded.test(path))).toEqual([])
+    const files = filesOf(name).filter((path) => !path.startsWith('examples/service/'))
+    expect(files.filter((path) => unneeded.test(path))).toEqual([])
   })
 })
 
@@ -227,17 +228,24 @@ describe('the examples, copied beside the installed tarball,', () => {
 
   beforeAll(async () => {
     cpSync(join(modules, 'kontiki/examples'), join(folder, 'user/examples'), { recursive: true })
-    for (const name of ['fastify', 'drizzle-orm']) {
-      symlinkSync(join(root, 'node_modules', name), join(modules, name), 'dir')
-    }
+    link(['drizzle-orm'])
     const driver = await provideDriver()
     if (driver !== null) symlinkSync(driver, join(modules, 'better-sqlite3'), 'dir')
   }, 900_000)
 
+  test('include that of Drizzle, for which the package finds the ORM and the driver', async () => {
+    const blocks = blocksOf(readText('docs/guide/orms.md'))
+    const cwd = mkdtempSync(join(folder, 'user/drizzle-'))
+    writeFileSync(join(cwd, 'app.mjs'), blocks.find((one) => one.language === 'js')?.code ?? '')
+    const ended = await new Program([process.execPath, 'app.mjs'], { cwd }).end(170_000)
+    expect(ended).toMatchObject({ status: 0, stderr: '' })
+    expect(ended.stdout).toContain('balance: 70')
+  })
+
   test.each(printed.map(([, file, stdout]) => [file, stdout]))(
     'print what their README shows: %s',
     async (file, stdout) => {
-      const env = { PORTS: (await freePorts(6)).join(',') }
+      const env = { PORTS: (await freePorts(3)).join(',') }
       const options = { cwd: join(folder, 'user'), env, hasGroup: true }
       const path = join(options.cwd, `examples/${file}`.replace(/\.mts$/, '.mjs'))
       // Node 20 cannot run TypeScript.

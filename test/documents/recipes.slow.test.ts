@@ -1,10 +1,15 @@
-/** The recipes in examples/recipes, on simulated clusters whose servers and programs fail. */
+/** The recipes of the examples, on simulated clusters whose servers and programs fail. */
 import { join } from 'node:path'
 import { openCluster, type SimulatedStore } from '@kontiki/testing'
 import { bytesCodec } from 'kontiki'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { Events } from '../../examples/service/src/recipes/events.ts'
+import { Instances } from '../harness/instances.ts'
+import { waitFor } from '../harness/waiting.ts'
+import { readText } from '../tidy/tree.ts'
+import { withoutTypes } from './without-types.ts'
 
-/** The recipes are JavaScript, without types. */
+/** These recipes are JavaScript, without types. */
 const recipe = (name: string) => import(join(import.meta.dirname, `../../examples/recipes/${name}`))
 const { runCron } = await recipe('cron.mjs')
 const { changeDocument, FencedDocument } = await recipe('fenced-lock.mjs')
@@ -19,8 +24,8 @@ const seeds = Array.from({ length: Number(process.env.SEEDS ?? 10) }, (_, at) =>
 /** Simulated time, in which each election gives all leases their full time again. */
 const patienceMs = 600_000
 
-function open(seed: number) {
-  const cluster = openCluster(3, { store: true, seed, faults: true, historyMs: 2000 })
+function open(seed: number, historyMs = 2000) {
+  const cluster = openCluster(3, { store: true, seed, faults: true, historyMs })
   onTestFinished(() => cluster.close())
   const until = (condition: () => boolean) => cluster.until(condition, patienceMs)
   const { connect } = cluster
@@ -43,6 +48,42 @@ function openCalm() {
   return { cluster, store, queue: new JobQueue(store, 'jobs') }
 }
 
+test("the service's job queue is the recipe with types", () => {
+  const codeOf = (path: string) => withoutTypes(readText(path)).replace(/^\/\/.*|\s/gm, '')
+  const typed = codeOf('examples/service/src/recipes/job-queue.ts')
+  expect(typed).toBe(codeOf('examples/recipes/job-queue.mjs'))
+})
+
+test('the registry and the configuration work in real members, of which one restarts', async () => {
+  const instances = new Instances()
+  const start = async (name: string) => {
+    const store = await instances.open(name)
+    await store.ready()
+    inBackground(register(store, 'shop', name))
+    return { store, config: await followConfig(store, 'config', ({ price = 10 }) => price) }
+  }
+  const [a, b] = await Promise.all([start('a'), start('b'), start('c')])
+  const untilListed = async (names: string) => {
+    for await (const listed of discover(a.store, 'shop')) if (listed.join() === names) return
+  }
+  await untilListed('a,b,c')
+  await instances.close(b.store)
+  await untilListed('a,c')
+  await a.store.put('config', { price: 7 })
+  await waitFor('the new price', () => a.config.current === 7)
+  expect((await start('b')).config.current).toBe(7)
+  await untilListed('a,b,c')
+})
+
+test('an event that fails rejects those that wait behind it, but no later event', async () => {
+  const events = new Events<unknown>(openCalm().store, 'chat')
+  const received = events.subscribe('room')
+  const calls = [1n, 'waiting'].map((event) => events.publish('room', event))
+  expect(await Promise.allSettled(calls)).toMatchObject(Array(2).fill({ status: 'rejected' }))
+  await events.publish('room', 'later')
+  expect((await received.next()).value).toMatchObject({ event: 'later' })
+})
+
 test('a job that crashes its workers is given up, and the next job runs', async () => {
   const { cluster, queue } = openCalm()
   for (const id of ['bad', 'good']) await queue.add(id, id)
@@ -63,13 +104,15 @@ test('a job that throws is repeated after growing delays', async () => {
   await queue.add('1', null)
   let begun = 0
   const handle = () => Promise.reject(new Error(`attempt ${++begun}`))
-  inBackground(queue.work(handle, { attempts: 3, delayMs: 10_000 }))
+  const onError = vi.fn()
+  inBackground(queue.work(handle, { attempts: 3, delayMs: 10_000, onError }))
   const counts = []
   for (const ms of [9000, 6000, 14_000, 60_000]) {
     await cluster.run(ms)
     counts.push(begun)
   }
   expect(counts).toEqual([1, 2, 2, 3])
+  expect(onError).toHaveBeenCalledTimes(3)
   expect(await queue.outcome('1')).toEqual({ error: 'Error: attempt 3' })
 })
 
@@ -179,6 +222,33 @@ describe.each(seeds)('with seed %i,', (seed) => {
     await cluster.run(rule.windowMs + 2000)
     expect(await ada.get('requests/user')).toBeNull()
     await countRequest(ada, 'user', rule)
+  })
+
+  test("events arrive once and in each sender's order, also after a given id", async () => {
+    const { cluster, ada, bob, eve } = open(seed, patienceMs)
+    const numbers = Array.from({ length: 40 }, (_, at) => at)
+    const events = new Events<[sender: number, number: number]>(eve, 'chat')
+    const take = async (count: number, subscription: ReturnType<typeof events.subscribe>) => {
+      const taken = []
+      for await (const one of subscription) if (taken.push(one) === count) break
+      return taken
+    }
+    const subscription = events.subscribe('room')
+    await eve.ready()
+    const senders = [ada, bob].map((store) => new Events(store, 'chat'))
+    const calls = []
+    for (const number of numbers) {
+      calls.push(...senders.map((sender, at) => sender.publish('room', [at, number])))
+      if (number % 10 === 5) cluster.restart(cluster.leader ?? 's1')
+      await cluster.run(20)
+    }
+    await Promise.all(calls)
+    const all = await take(80, subscription)
+    for (const at of senders.keys()) {
+      const own = all.filter(({ event }) => event[0] === at)
+      expect(own.map(({ event }) => event[1])).toEqual(numbers)
+    }
+    expect(await take(50, events.subscribe('room', { after: all[29]?.id }))).toEqual(all.slice(30))
   })
 
   test('each job takes effect once, although workers crash and pause', async () => {

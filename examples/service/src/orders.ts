@@ -1,0 +1,86 @@
+/** The life of an order: a user places it, and then a job collects the payment, or it expires. */
+import { kyselyDialect } from 'kontiki/sqlite'
+import * as kysely from 'kysely'
+import type { ShopStore } from './machines.ts'
+import type { Charge } from './payments.ts'
+import { Events } from './recipes/events.ts'
+import { type Attempt, JobQueue } from './recipes/job-queue.ts'
+import type { Order, Status, Tables } from './schema.ts'
+
+const secondsToPay = 24 * 3600
+
+export class Orders {
+  /** Each user has a channel, which reports placed and paid orders. An event can be repeated. */
+  readonly events: Events<{ id: string; status: Status }>
+  readonly #store: ShopStore
+  readonly #db: kysely.Kysely<Tables>
+  readonly #payments: JobQueue<Order>
+
+  constructor(store: ShopStore) {
+    this.events = new Events(store, 'orders')
+    this.#store = store
+    this.#db = new kysely.Kysely({ dialect: kyselyDialect(store.machines.db, kysely) })
+    this.#payments = new JobQueue(store, 'payments')
+  }
+
+  find(user: string, id: string): Promise<(Order & { status: Status }) | undefined> {
+    return this.#db
+      .selectFrom('orders')
+      .select(['user', 'id', 'item', 'quantity', 'status'])
+      .where((row) => row.and({ user, id }))
+      .executeTakeFirst()
+  }
+
+  /**
+   * Stores an order and queues its payment. Resolves with false if another order has that id.
+   *
+   * No transaction spans the database and the keys. So each step is safe to repeat, and a client
+   * that gets no answer sends the same order again.
+   */
+  async place(order: Order): Promise<boolean> {
+    const { user, id, item, quantity } = order
+    await this.#db
+      .insertInto('orders')
+      .values(order)
+      .onConflict((conflict) => conflict.doNothing())
+      .execute()
+    const stored = await this.find(user, id)
+    if (stored?.item !== item || stored.quantity !== quantity) return false
+    if (stored.status === 'placed') {
+      await this.events.publish(user, { id, status: 'placed' })
+      await this.#payments.add(`${user}/${id}`, order)
+    }
+    return true
+  }
+
+  /** Runs payment jobs until the store closes. A failed job waits 1 s, then 2 s, 4 s and so on. */
+  collectPayments(charge: Charge, onError: (error: unknown) => void): Promise<void> {
+    const settings = { attempts: 8, delayMs: 1000, onError }
+    return this.#payments.work((order, attempt) => this.#pay(order, charge, attempt), settings)
+  }
+
+  /** An instance can crash after any step, and another instance then repeats all steps. */
+  async #pay(order: Order, charge: Charge, { id: key, signal }: Attempt): Promise<undefined> {
+    const { user, id, item } = order
+    if ((await this.find(user, id))?.status === 'expired') return
+    await charge(order, key, signal)
+    await this.#db
+      .updateTable('orders')
+      .set({ status: 'paid' })
+      .where((row) => row.and({ user, id }))
+      .execute()
+    await this.#store.machines.trending.commands.record({ key, item })
+    await this.events.publish(user, { id, status: 'paid' })
+  }
+
+  /** Marks the orders that have stayed unpaid for a day as expired. */
+  async expire(now: Date): Promise<{ expired: number }> {
+    const { numUpdatedRows } = await this.#db
+      .updateTable('orders')
+      .set({ status: 'expired' })
+      .where('status', '=', 'placed')
+      .where('placed_at', '<', now.getTime() / 1000 - secondsToPay)
+      .executeTakeFirstOrThrow()
+    return { expired: Number(numUpdatedRows) }
+  }
+}

@@ -1,0 +1,124 @@
+// A queue whose jobs take effect exactly once. A worker claims a job with a lease, so the job is
+// free again if the worker fails. A job can therefore begin several times. But its changes are in
+// the transaction that finishes it, and that succeeds only for the worker with the present claim.
+import type { Lease, Store, StoreEntry, StoreOperation } from 'kontiki'
+
+export type Attempt = { id: string; signal: AbortSignal }
+type Changes = StoreOperation<unknown>[]
+type Handler<Input> = (input: Input, attempt: Attempt) => Promise<Changes | undefined>
+type Rules = { attempts?: number; delayMs?: number; onError?: (error: unknown) => void }
+type WorkSettings = Rules & { signal?: AbortSignal; ttl?: number | string }
+type Job<Input> = StoreEntry<{ id: string; input: Input; begun?: number }>
+type Outcome = { error: string | null }
+
+/** An id is recognized for this long after its job has ended. */
+const outcomeTtl = '30d'
+
+export class JobQueue<Input> {
+  readonly #store: Store
+  readonly #prefix: string
+
+  constructor(store: Store, name: string) {
+    this.#store = store
+    this.#prefix = `queues/${encodeURIComponent(name)}/`
+  }
+
+  /** Adds a job, unless this id was added before. So it is safe to repeat after a timeout. */
+  async add(id: string, input: Input): Promise<boolean> {
+    const { job, outcome } = this.#keysOf(id)
+    const { succeeded } = await this.#store.transaction({
+      if: [job, outcome].map((key) => ({ key, version: 0 })),
+      do: [{ put: job, value: { id, input } }],
+    })
+    return succeeded
+  }
+
+  /** Resolves with `{ error }`, which is null after a success; or with null before the end. */
+  async outcome(id: string): Promise<Outcome | null> {
+    const entry = await this.#store.get(this.#keysOf(id).outcome)
+    return entry === null ? null : (entry.value as Outcome)
+  }
+
+  /**
+   * Runs one job after another, oldest first. `handle` returns the changes of a job, as operations
+   * of a transaction. Rejects when the signal aborts.
+   *
+   * A job begins at most `attempts` times, so one that crashes its workers is given up. If `handle`
+   * throws, the job has failed for good, unless `delayMs` is set: the job then begins again after
+   * that time, which doubles with each attempt, up to an hour. `onError` receives each error.
+   */
+  work(
+    handle: Handler<Input>,
+    { signal, ttl = '10s', ...rules }: WorkSettings = {},
+  ): Promise<void> {
+    const worker = { ...rules, handle }
+    const workWithOneLease = async () => {
+      const lease = await this.#store.lease(ttl, { signal })
+      const ended = signal ? AbortSignal.any([signal, lease.signal]) : lease.signal
+      try {
+        for await (const job of this.#freeJobs(ended)) await this.#run(job, worker, lease, ended)
+      } finally {
+        await lease.close()
+      }
+    }
+    return this.#store.retry(workWithOneLease, { signal })
+  }
+
+  async *#freeJobs(signal: AbortSignal): AsyncGenerator<Job<Input>> {
+    const prefix = `${this.#prefix}open/`
+    for await (const entries of this.#store.observe({ prefix }, { signal })) {
+      const keys = new Set(entries.map(({ key }) => key))
+      // Jobs and claims both contain the id.
+      const isFree = ({ value }: Job<Input>) => !keys.has(this.#keysOf(value.id).claim)
+      const free = (entries as Job<Input>[]).filter(isFree)
+      yield* free.sort((a, b) => a.createRevision - b.createRevision)
+    }
+  }
+
+  async #run(
+    { value: { id, input, begun = 0 }, modRevision }: Job<Input>,
+    { handle, attempts = 5, delayMs = 0, onError }: Rules & { handle: Handler<Input> },
+    lease: Lease,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { job, claim, outcome } = this.#keysOf(id)
+    signal.throwIfAborted()
+    const claimed = await this.#store.transaction({
+      if: [
+        { key: job, modRevision },
+        { key: claim, version: 0 },
+      ],
+      // The attempt is counted before it begins, because a worker that crashes cannot count it.
+      do: [
+        { put: claim, value: { id }, lease },
+        { put: job, value: { id, input, begun: begun + 1 } },
+      ],
+    })
+    if (!claimed.succeeded) return
+    let changes: Changes = []
+    let error: string | null = null
+    try {
+      if (begun >= attempts) throw new Error(`given up after ${attempts} attempts`)
+      changes = (await handle(input, { id, signal })) ?? []
+    } catch (cause) {
+      signal.throwIfAborted() // an interrupted job remains for another worker
+      onError?.(cause)
+      error = String(cause)
+    }
+    const finish = { put: outcome, value: { error }, ttl: outcomeTtl }
+    const isRepeated = error !== null && delayMs > 0 && begun + 1 < attempts
+    // A claim that belongs to no worker holds the job back until that claim expires.
+    const ttl = `${Math.min(delayMs * 2 ** begun, 3_600_000)}ms`
+    await this.#store.transaction({
+      if: [{ key: claim, modRevision: claimed.revision }],
+      do: isRepeated
+        ? [{ put: claim, value: { id }, ttl }]
+        : [...changes, finish, { delete: job }, { delete: claim }],
+    })
+  }
+
+  #keysOf(id: string) {
+    const key = (folder: string) => `${this.#prefix}${folder}/${id}`
+    return { job: key('open/jobs'), claim: key('open/claims'), outcome: key('outcomes') }
+  }
+}
