@@ -1,9 +1,9 @@
 /**
- * Adds a run of programs to a seed. It is a run of hosts whose workloads use promises, so the real
- * event loop gets a turn after each simulated event.
+ * Adds a run of programs to a seed. It is a run of hosts whose workloads use promises, which settle
+ * after each simulated event.
  */
 
-import { setImmediate as nextTurn } from 'node:timers/promises'
+import { setImmediate } from 'node:timers'
 import { openDriver } from '@kontiki/sqlite/internal'
 import { Random } from 'kontiki/internal/base/random.js'
 import {
@@ -38,6 +38,7 @@ import { Stage } from './stage.ts'
 import { SharedMembers } from './workers.ts'
 
 const programsEverySeeds = 3
+const eventsPerTurn = 64
 
 /** Like `runSeed`, and with a run of programs for some seeds. */
 export async function runWithPrograms(...given: Parameters<typeof runSeed>): Promise<RunResult> {
@@ -54,7 +55,7 @@ export async function runWithPrograms(...given: Parameters<typeof runSeed>): Pro
     },
   })
   world.tell(`options: ${JSON.stringify(options)}`)
-  await play(world)
+  await play(world, options.activities.includes('bank'))
   if (!world.isOver && options.hasUpgrade) await checkSharedState(stage, seed)
   if (!world.isOver && options.hasUpgrade) {
     const playDeploys = seed % 3 === 1 ? playRollbacks : playBadDeploys
@@ -126,7 +127,7 @@ function createWorkloads(stage: Stage): [Deployment, ...Workload[]] {
   return [deployment, ...rows.filter(([isUsed]) => isUsed).map(([, workload]) => workload)]
 }
 
-async function play(world: HostWorld): Promise<void> {
+function play(world: HostWorld, hasFiles: boolean): Promise<void> {
   const script = world.script()
   let hasEnded = false
   const resume = (): void => {
@@ -135,8 +136,15 @@ async function play(world: HostWorld): Promise<void> {
     else world.at(next.value, resume)
   }
   world.later(0, resume)
-  while (!hasEnded && !world.isOver) {
-    if (!isUsingFiles()) world.guard(() => world.step())
-    await nextTurn()
-  }
+  return new Promise((resolve) => {
+    const step = (): void => {
+      if (hasEnded || world.isOver) resolve()
+      else {
+        if (!hasFiles || !isUsingFiles()) world.guard(() => world.step())
+        setImmediate(step)
+      }
+    }
+    // Node settles promises between two immediates, also within one turn. Files need a whole turn.
+    for (let count = hasFiles ? 1 : eventsPerTurn; count > 0; count--) setImmediate(step)
+  })
 }
