@@ -11,7 +11,7 @@ export function lengthViolations(code: Code): Violation[] {
   const { path, lines } = code
   const violations: Violation[] = []
   for (const [i, line] of lines.entries()) {
-    const { length } = [...line]
+    const { length } = line.length > lineLengthMax ? [...line] : line
     if (length > lineLengthMax) violations.push(`${path}:${i + 1} is ${length} characters long`)
   }
   return violations
@@ -69,6 +69,7 @@ export function fileNameViolations(path: string): Violation[] {
 
 /** For classes, interfaces and types: no prefix that repeats the keyword, and no empty suffix. */
 export function typeNameViolations(code: Code): Violation[] {
+  if (!/\bI[A-Z][a-z]|Impl|Manager|Helper|Util/.test(code.text)) return []
   const violations: Violation[] = []
   const { ClassDeclaration, InterfaceDeclaration } = ts.SyntaxKind
   for (const node of code.nodes(ClassDeclaration, InterfaceDeclaration)) {
@@ -81,6 +82,7 @@ export function typeNameViolations(code: Code): Violation[] {
 }
 
 export function defaultExportViolations(code: Code): Violation[] {
+  if (!/\bexport\b/.test(code.text)) return []
   const violations: Violation[] = []
   const { ExportAssignment, DefaultKeyword, ExportSpecifier } = ts.SyntaxKind
   for (const node of code.nodes(ExportAssignment, DefaultKeyword, ExportSpecifier)) {
@@ -136,7 +138,7 @@ export function bannedViolations(code: Code): Violation[] {
 }
 
 export function consoleViolations(code: Code): Violation[] {
-  if (declaredIn(code).has('console')) return []
+  if (!code.text.includes('console') || declaredIn(code).has('console')) return []
   const violations: Violation[] = []
   for (const node of code.nodes(ts.SyntaxKind.Identifier)) {
     if (ts.isIdentifier(node) && node.text === 'console' && isFree(node)) {
@@ -193,6 +195,7 @@ const runners = new Set(['test', 'it', 'describe', 'suite'])
 
 /** Every test runs, always. */
 export function suspendedTestViolations(code: Code): Violation[] {
+  if (![...suspended].some((name) => code.text.includes(`.${name}`))) return []
   const violations: Violation[] = []
   for (const node of code.nodes(ts.SyntaxKind.PropertyAccessExpression)) {
     if (!ts.isPropertyAccessExpression(node) || !suspended.has(node.name.text)) continue

@@ -72,6 +72,7 @@ function bypassesIndex(path: string): boolean {
 
 /** Checks that a test imports no tests of another package. */
 export function testImportViolations(code: Code): Violation[] {
+  if (!/\w\/test\//.test(code.text)) return []
   const others = packages.filter((folder) => !code.path.startsWith(`${folder}/`))
   return importsOf(code)
     .filter(({ target }) => target.startsWith('.'))

@@ -34,7 +34,12 @@ export function readText(path: string): string {
   return readFileSync(join(root, path), 'utf8')
 }
 
-/** A file of code. */
+const withoutComments = {
+  languageVersion: ts.ScriptTarget.Latest,
+  jsDocParsingMode: ts.JSDocParsingMode.ParseNone,
+}
+
+/** A file of code. Parsing is slow, so a rule first searches the text, where that is possible. */
 export class Code {
   readonly path: string
   readonly text: string
@@ -49,7 +54,7 @@ export class Code {
   }
 
   get parsed(): ts.SourceFile {
-    this.#parsed ??= ts.createSourceFile(this.path, this.text, ts.ScriptTarget.Latest, true)
+    this.#parsed ??= ts.createSourceFile(this.path, this.text, withoutComments, true)
     return this.#parsed
   }
 

@@ -16,10 +16,11 @@ function listen(code: string): () => string[] {
 async function open() {
   /** How far the clocks of servers are ahead. */
   const ahead = new Map<string, number>()
-  const date = vi.spyOn(SimulatedProgram.prototype, 'date')
-  date.mockImplementation(function (this: SimulatedProgram & { id?: string }) {
+  // A spy would record each of the many calls.
+  SimulatedProgram.prototype.date = function (this: SimulatedProgram & { id?: string }) {
     return 1_800_000_000_000 + Math.floor(this.now()) + (ahead.get(this.id ?? '') ?? 0)
-  })
+  }
+  onTestFinished(() => void Reflect.deleteProperty(SimulatedProgram.prototype, 'date'))
   const warnings = listen('CLOCK_SKEW')
   const cluster = openCluster(3, { store: true })
   onTestFinished(() => cluster.close().then(() => void vi.restoreAllMocks()))

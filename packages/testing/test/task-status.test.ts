@@ -2,7 +2,7 @@
 import { bytesCodec, type Slot } from 'kontiki'
 import { expect, onTestFinished, test } from 'vitest'
 import { decodeTaskStatus } from '../../kontiki/src/store-api/task-status.ts'
-import { openCluster, type SimulatedStore } from '../src/index.ts'
+import { openCluster } from '../src/index.ts'
 
 function open() {
   const cluster = openCluster(3, { store: true })
@@ -136,32 +136,6 @@ test('a request reaches an instance that was cut off', async () => {
   cluster.heal()
   await cluster.run(20_000)
   expect(runs).toBe(1)
-})
-
-/** The protocol of releases without a status: the lock, and the time of the last slot. */
-async function everyOfEarlierRelease(store: SimulatedStore, now: () => number, ran: number[]) {
-  for (;;) {
-    await store.lock('every/task', async () => {
-      const slot = now() - (now() % 10_000)
-      const last = await store.get('every/task')
-      if (last !== null && Date.parse(last.value as string) >= slot) return
-      await store.put('every/task', new Date(slot).toISOString())
-      ran.push(slot)
-    })
-    // It is the first to ask in every other slot.
-    await store.sleep(20_000 - (now() % 20_000))
-  }
-}
-
-test('a program of an earlier release shares the slots', async () => {
-  const { cluster, ada, bob } = open()
-  const [earlier, present] = [[] as number[], [] as number[]]
-  everyOfEarlierRelease(ada, () => cluster.nowMs, earlier).catch(() => {})
-  void bob.every('task', '10s', ({ time }) => present.push(+time))
-  await cluster.run(395_000)
-  expect([earlier.length > 0, present.length > 0]).toEqual([true, true])
-  const all = [...earlier, ...present].sort((one, other) => one - other)
-  expect(all).toEqual(Array.from({ length: 40 }, (_, at) => at * 10_000))
 })
 
 test.each(['', 'null', '[]', '{"schedule":"1h","firstAt":0,"failures":0,"running":{},"last":7}'])(

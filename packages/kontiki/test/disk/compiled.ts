@@ -6,7 +6,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import ts from 'typescript'
+import { transformSync } from 'rolldown/utils'
 
 const root = fileURLToPath(new URL('../../src', import.meta.url))
 
@@ -25,15 +25,11 @@ export function compile(): Compiled {
     mkdirSync(join(out, folder))
     for (const name of readdirSync(join(root, folder))) {
       if (!name.endsWith('.ts')) continue
-      const { outputText } = ts.transpileModule(readFileSync(join(root, folder, name), 'utf8'), {
-        compilerOptions: {
-          module: ts.ModuleKind.ESNext,
-          target: ts.ScriptTarget.ES2023,
-          rewriteRelativeImportExtensions: true,
-          verbatimModuleSyntax: true,
-        },
+      const { code } = transformSync(name, readFileSync(join(root, folder, name), 'utf8'), {
+        typescript: { rewriteImportExtensions: true },
+        tsconfig: false,
       })
-      writeFileSync(join(out, folder, name.replace(/\.ts$/, '.js')), outputText)
+      writeFileSync(join(out, folder, name.replace(/\.ts$/, '.js')), code)
     }
   }
   return {

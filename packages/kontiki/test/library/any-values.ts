@@ -132,8 +132,10 @@ export function observed(root: unknown): unknown[] {
       facts.push([...object.entries()].flat().map(name))
     if (object instanceof Date) facts.push(object.getTime())
     for (const key of Reflect.ownKeys(object)) {
-      const property = Object.getOwnPropertyDescriptor(object, key)
-      facts.push(key, { ...property, value: name(property?.value) })
+      const { value, get, set, writable, enumerable, configurable } =
+        Object.getOwnPropertyDescriptor(object, key) ?? {}
+      // A flat list is compared much faster than one object for each property.
+      facts.push(key, name(value), get, set, writable, enumerable, configurable)
     }
   }
   return facts

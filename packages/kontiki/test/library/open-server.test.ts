@@ -1,21 +1,15 @@
 /** Three servers in one process, over TCP and with their logs on disk, as a program uses them. */
-import { afterEach, describe, expect, test } from 'vitest'
+import { describe, expect, type TestContext, test } from 'vitest'
 import { type Counter, value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { KontikiError } from '../../src/index.ts'
 import { Cluster, type CounterServer, steady } from './servers.ts'
 
-let cluster: Cluster | null = null
-
-async function start(count: number, settings = {}): Promise<Cluster> {
-  cluster = await Cluster.start(count, settings)
+async function start(t: TestContext, count: number, settings = {}): Promise<Cluster> {
+  const cluster = await Cluster.start(count, settings)
+  t.onTestFinished(() => cluster.end())
   return cluster
 }
-
-afterEach(async () => {
-  await cluster?.end()
-  cluster = null
-})
 
 function servers(of: Cluster): CounterServer[] {
   return [...of.running.values()]
@@ -31,9 +25,10 @@ async function failureOf(operation: Promise<unknown>): Promise<KontikiError> {
   throw new Error('it did not fail')
 }
 
-describe('openServer', () => {
-  test('every server proposes and answers, whichever leads', async () => {
-    const three = await start(3)
+// The tests mostly wait for elections and timeouts.
+describe.concurrent('openServer', () => {
+  test('every server proposes and answers, whichever leads', async (t) => {
+    const three = await start(t, 3)
     let sum = 0
     for (const [i, server] of servers(three).entries()) {
       sum += i + 1
@@ -45,8 +40,8 @@ describe('openServer', () => {
     }
   })
 
-  test('many concurrent commands through all servers are each executed once', async () => {
-    const three = await start(3)
+  test('many concurrent commands through all servers are each executed once', async (t) => {
+    const three = await start(t, 3)
     const client = three.client()
     const results = await Promise.all(
       Array.from({ length: 400 }, (_, i) => {
@@ -60,8 +55,8 @@ describe('openServer', () => {
     })
   })
 
-  test('when the leader is closed, the others continue, and clients only wait', async () => {
-    const three = await start(3)
+  test('when the leader is closed, the others continue, and clients only wait', async (t) => {
+    const three = await start(t, 3)
     const client = three.client()
     expect(await client.propose({ add: 1 })).toBe(1)
     const leader = await three.leader()
@@ -75,8 +70,8 @@ describe('openServer', () => {
     expect(afterwards.message).toContain(`server ${leader.id} was closed`)
   })
 
-  test('all servers are closed and opened again: no answered command is lost', async () => {
-    const three = await start(3)
+  test('all servers are closed and opened again: no answered command is lost', async (t) => {
+    const three = await start(t, 3)
     const [first] = servers(three) as [CounterServer]
     for (let i = 0; i < 20; i++) await first.propose({ add: 1 })
     for (const id of Object.keys(three.addresses)) await three.close(id)
@@ -88,8 +83,8 @@ describe('openServer', () => {
     await waitFor('the log to be applied once', () => machine.applied === 21)
   })
 
-  test('a minority that returns catches up', async () => {
-    const three = await start(3)
+  test('a minority that returns catches up', async (t) => {
+    const three = await start(t, 3)
     const client = three.client()
     await three.leader()
     await three.close('c')
@@ -98,8 +93,8 @@ describe('openServer', () => {
     await waitFor('the server to have all', () => three.machines.get('c')?.value === 50)
   })
 
-  test('without a majority nothing happens, and the client learns it in time', async () => {
-    const three = await start(3)
+  test('without a majority nothing happens, and the client learns it in time', async (t) => {
+    const three = await start(t, 3)
     const client = three.client()
     await client.propose({ add: 1 })
     await three.close('a')
@@ -110,8 +105,8 @@ describe('openServer', () => {
     expect(error.message).toContain('1500 ms')
   })
 
-  test('a server reports its role, term, leader and commits, and that it is closed', async () => {
-    const one = await start(1)
+  test('a server reports its role, term, leader and commits, and that it is closed', async (t) => {
+    const one = await start(t, 1)
     const [server] = servers(one) as [CounterServer]
     const reported: string[] = []
     const onCommit = (): number => reported.push('commit')
@@ -129,8 +124,8 @@ describe('openServer', () => {
     expect(server.status()).toMatchObject({ role: 'stopped', leaderId: null })
   })
 
-  test('a server reports elections', async () => {
-    const three = await start(3)
+  test('a server reports elections', async (t) => {
+    const three = await start(t, 3)
     const leader = await three.leader()
     const others = servers(three).filter((server) => server !== leader)
     const reported: string[] = []
@@ -149,8 +144,8 @@ describe('openServer', () => {
     })
   })
 
-  test('a command that makes the state machine throw fails, and all servers continue', async () => {
-    const three = await start(3)
+  test('a command that makes the machine throw fails, and all servers continue', async (t) => {
+    const three = await start(t, 3)
     const client = three.client()
     const warnings: string[] = []
     for (const server of servers(three)) {
@@ -179,8 +174,8 @@ describe('openServer', () => {
     expect(await again.query(value)).toBe(1)
   })
 
-  test('a state machine that exhausts the stack stops its server before it answers', async () => {
-    const one = await start(1)
+  test('a state machine that exhausts the stack stops its server before it answers', async (t) => {
+    const one = await start(t, 1)
     const [server] = servers(one) as [CounterServer]
     const errors: Error[] = []
     const ends: string[] = []
@@ -210,8 +205,8 @@ describe('openServer', () => {
     expect(errors).toHaveLength(2)
   })
 
-  test('a command is aborted by its signal', async () => {
-    const three = await start(3)
+  test('a command is aborted by its signal', async (t) => {
+    const three = await start(t, 3)
     const client = three.client()
     await client.propose({ add: 1 })
     await three.close('a')
@@ -225,8 +220,8 @@ describe('openServer', () => {
     expect(await never).toMatchObject({ code: 'ABORTED', outcome: 'notApplied' })
   })
 
-  test('a client gets the status of every server, or the reason why it is missing', async () => {
-    const three = await start(3, steady)
+  test('a client gets the status of every server, or the reason why it is missing', async (t) => {
+    const three = await start(t, 3, steady)
     const client = three.client()
     const leader = await three.leader()
     await client.propose({ add: 1 })
@@ -241,8 +236,8 @@ describe('openServer', () => {
     expect(reports.filter(({ status }) => status?.role === 'leader')).toHaveLength(1)
   })
 
-  test('only an operation fails that cannot be encoded or decoded', async () => {
-    const one = await start(1)
+  test('only an operation fails that cannot be encoded or decoded', async (t) => {
+    const one = await start(t, 1)
     const [server] = servers(one) as [CounterServer]
     const bad = await failureOf(server.propose({ add: Number.NaN }))
     expect(bad).toMatchObject({ code: 'REFUSED', outcome: 'notApplied' })

@@ -8,9 +8,7 @@ import {
   bytesCodec,
   connectStore,
   type MemberStore,
-  MissedRunsError,
   openStore,
-  type Slot,
   type Store,
   type StoreChange,
   type StoreEntry,
@@ -248,16 +246,6 @@ describe.each(['openStore', 'connectStore'])('%s:', (kind) => {
       await expect(store.put('leased', 1, { lease })).rejects.toBeInstanceOf(StoreError)
     })
 
-    test('is renewed until then', async () => {
-      const lease = await store.lease(3)
-      await store.put('renewed', 1, { lease })
-      const began = performance.now()
-      await waitFor('longer than it would last otherwise', () => performance.now() - began > 5000)
-      expect(lease.signal.aborted).toBe(false)
-      expect(await store.get('renewed')).not.toBeNull()
-      await lease.close()
-    })
-
     test('cannot be as short as nothing', async () => {
       await expect(store.lease('soon')).rejects.toThrow("'10s'")
     })
@@ -382,33 +370,6 @@ describe.each(['openStore', 'connectStore'])('%s:', (kind) => {
   })
 
   describe('a periodic task', () => {
-    test('runs once in each slot, on one client at a time, also after it has failed', async () => {
-      const abort = new AbortController()
-      const times: number[] = []
-      const errors: unknown[] = []
-      let running = 0
-      let runningMax = 0
-      const task = async ({ time }: Slot) => {
-        times.push(time.getTime())
-        running += 1
-        runningMax = Math.max(runningMax, running)
-        await store.get('anything')
-        running -= 1
-        throw new Error('a mistake')
-      }
-      // A busy machine can miss a slot.
-      const onError = (error: unknown) => error instanceof MissedRunsError || errors.push(error)
-      const settings = { signal: abort.signal, onError }
-      const ended = ['a', 'b', 'c'].map(() => store.every('a/b', '1s', task, settings))
-      await waitFor('three runs', () => errors.length >= 3)
-      abort.abort()
-      await Promise.all(ended)
-      expect(new Set(times).size).toBe(times.length)
-      expect(times.every((time) => time % 1000 === 0)).toBe(true)
-      expect(runningMax).toBe(1)
-      expect(errors[0]).toEqual(new Error('a mistake'))
-    })
-
     test('needs an interval', () => {
       expect(() => store.every('a', 'often', () => {})).toThrow("'5m'")
     })

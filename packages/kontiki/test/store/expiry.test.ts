@@ -8,7 +8,6 @@ import { withDate } from '../../src/store/dates.ts'
 import {
   type AccessChange,
   accessFeature,
-  anonymous,
   clusterMember,
   decodeStoreResult,
   encodeStoreRequest,
@@ -18,79 +17,12 @@ import {
   type KeyRange,
   keysWithPrefix,
   type Principal,
-  PrincipalPrefix,
-  type PutRequest,
   type RangeResult,
   type StoreCommand,
   StoreMachine,
-  type StoreSizes,
   wholeRange,
 } from '../../src/store/index.ts'
-
-const context = { term: 1, index: 1 }
-const one = (name: string): KeyRange => ({ kind: 'key', key: bytes(name) })
-const stateOf = (machine: StoreMachine) => Buffer.concat([...machine.snapshot()]).toString('hex')
-
-function put(name: string, ttlMs?: number, value = ''): PutRequest {
-  const plain = { key: bytes(name), value: bytes(value), leaseId: 0n, withPrevious: false }
-  return ttlMs === undefined ? { kind: 'put', ...plain } : { kind: 'put', ...plain, ttlMs }
-}
-
-function increment(name: string, by = 1, ttlMs?: number): StoreCommand {
-  return { kind: 'increment', key: bytes(name), by, ...(ttlMs && { ttlMs }) }
-}
-
-/** A store that adds dates to its own commands, as a leader does. */
-class Leader extends StoreMachine {
-  dateMs = 1_800_000_000_000
-
-  constructor(names = [expiryFeature], sizes?: StoreSizes) {
-    super(sizes)
-    this.features.activate({ version: 1, names })
-    this.expiryClock.date = () => this.dateMs
-  }
-
-  entryOf(command: StoreCommand, by: Principal = anonymous): Uint8Array {
-    return this.stamped(new PrincipalPrefix(by).before(encodeStoreRequest(command)))
-  }
-
-  run(command: StoreCommand, by?: Principal) {
-    return decodeStoreResult(this.apply(this.entryOf(command, by), context))
-  }
-
-  names(): string[] {
-    const entries = this.page(everyKey, this.describe().revision, Infinity)
-    return entries.map(({ key }) => utf8Decode(key) as string)
-  }
-
-  compact() {
-    this.run({ kind: 'compact', revision: this.describe().revision })
-    return this.describe()
-  }
-}
-
-test('a million puts with a ttl on 1,000 keys leave a store as large as the first thousand', () => {
-  const machine = new Leader()
-  const puts = Array.from({ length: 1000 }, (_, at) => put(`sessions/${at}`, 30 * 86_400_000))
-  const batches = Array.from({ length: 20 }, (_, at) => {
-    return encodeStoreRequest({ kind: 'batch', puts: puts.slice(50 * at, 50 * at + 50) })
-  })
-  const round = () => {
-    machine.dateMs += 1000
-    for (const batch of batches) machine.apply(machine.stamped(batch), context)
-    return machine.compact()
-  }
-  const first = round()
-  const firstSnapshot = stateOf(machine).length
-  let last = first
-  for (let count = 1; count < 1000; count++) last = round()
-  expect(last).toMatchObject({ revision: 1_000_001, keys: 1000, leases: 0, bytes: first.bytes })
-  expect(last.heldBytes).toBeLessThan(4 * first.heldBytes)
-  // Revisions and versions have more digits now.
-  expect(stateOf(machine).length).toBeLessThan(1.1 * firstSnapshot)
-  machine.run({ kind: 'delete', keys: everyKey, withPrevious: false })
-  expect(machine.compact()).toMatchObject({ keys: 0, bytes: 0 })
-})
+import { context, increment, Leader, one, put, stateOf } from './dated-store.ts'
 
 test.each([1, 2, 3])('keys end like those of a model, also after snapshots (seed %i)', (seed) => {
   const random = new Random(seed)
@@ -119,8 +51,8 @@ test.each([1, 2, 3])('keys end like those of a model, also after snapshots (seed
     leader.dateMs += random.chance(0.02) ? 10 * random.integer(-10, 30) : 10 * random.integer(0, 1)
     for (const [name, endMs] of ends) if (endMs <= leader.dateMs) ends.delete(name)
     const entry = leader.entryOf(next())
-    expect(follower.apply(entry, context)).toEqual(leader.apply(entry, context))
-    expect(leader.names()).toEqual([...ends.keys()].sort())
+    expect(follower.apply(entry, context).join()).toBe(leader.apply(entry, context).join())
+    expect(leader.names().join()).toBe([...ends.keys()].sort().join())
     if (step % 100 !== 0) continue
     expect(stateOf(follower)).toBe(stateOf(leader))
     follower = new StoreMachine()

@@ -2,6 +2,7 @@
  * Which messages between clients and servers are refused, and why, and that no received bytes make
  * the decoder throw.
  */
+import assert from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
 import { type Fields, ours } from '../../../../test/harness/reflection.ts'
 import { Random } from '../../src/base/random.ts'
@@ -121,7 +122,7 @@ test('changed messages never throw, and accepted ones pass every check', () => {
   const reasons = new Set<string>()
   let taken = 0
   for (let i = 0; i < 100_000; i++) {
-    const changed = Uint8Array.from(random.pick(valid))
+    const changed = new Uint8Array(random.pick(valid))
     for (let changes = random.integer(1, 3); changes > 0; changes--) {
       changed[random.integer(0, changed.length - 1)] = random.integer(0, 255)
     }
@@ -130,8 +131,8 @@ test('changed messages never throw, and accepted ones pass every check', () => {
       reasons.add(decoded.reason)
     } else if (decoded.kind === 'clientMessage') {
       taken++
-      expect(clientContradictionIn(decoded.message)).toBeNull()
-      expect(encodeClientMessage(decoded.message).length).toBeGreaterThan(0)
+      assert.equal(clientContradictionIn(decoded.message), null)
+      assert(encodeClientMessage(decoded.message).length > 0)
     }
   }
   // Noise that fails only one check would prove little.
