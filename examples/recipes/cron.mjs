@@ -1,6 +1,7 @@
 // A periodic task that runs on one instance at a time, and leaves out no period. `store.every`
-// alone does not repeat a run that fails. So a key records the first period that is not finished,
-// and each run continues there.
+// alone skips the periods of an outage. So a key records the first period that is not finished,
+// and each run continues there. A period can begin twice, so use `from` as the key of its result.
+// A period that always fails blocks the later ones.
 
 /**
  * Calls `task` after the end of each period, in order. Call this on all instances. If one fails
