@@ -189,6 +189,25 @@ describe.each<Name>(['Drizzle', 'Knex', 'Knex with commit()'])('nested in %s', (
   })
 })
 
+test('the running branches of a failed nested transaction of Prisma store nothing', async () => {
+  const create = Array.from({ length: 20 }, (_, i) => ({ id: i + 2 }))
+  const upsert = create.map((post) => ({ where: post, create: post, update: {} }))
+  for (const own of [db, members.connect()]) {
+    await subjects.Prisma(libraries, own).transaction(async (tx) => {
+      await failOneBranch(tx)
+      let write: Promise<unknown> | undefined
+      const failed = tx.transaction((nested) => {
+        write = nested.orm.user.update({ where: { id: 1 }, data: { posts: { upsert } } })
+        return Promise.all([write, addAndFail(nested)])
+      })
+      await expect(failed).rejects.toThrow('undo')
+      await write?.catch(ignore)
+      await add(tx, own === db ? 'a' : 'b')
+    })
+  }
+  expect([await added(), await posts()]).toEqual([['a', 'b'], 1])
+})
+
 test('a nested callback of Drizzle can use the outer object, and the commit waits', async () => {
   await open('Drizzle').transaction(async (tx) => {
     void tx.transaction(async () => {
@@ -247,16 +266,15 @@ test.each<[Name, (tx: Untyped) => Promise<unknown>]>([
   expect(await added()).toEqual(['a', 'b'])
 })
 
-test("Kysely's counters conflict only once they are read, also with its plugins", async () => {
-  const { CamelCasePlugin, ParseJSONResultsPlugin, InsertResult } = libraries.latestKysely
+test("Kysely's counters conflict only once they are read", async () => {
+  const { InsertResult } = libraries.latestKysely
   const { orm } = open('Kysely', { holdMs: 1 })
-  const plugged = orm.withPlugin(new CamelCasePlugin()).withPlugin(new ParseJSONResultsPlugin())
   const overtaken = (name: string, see: (inserted: Untyped) => unknown) =>
-    plugged.transaction().execute(async (tx: Untyped) => {
+    orm.transaction().execute(async (tx: Untyped) => {
       const inserted = await tx.insertInto('user').values({ name }).executeTakeFirstOrThrow()
       const updated = await tx.updateTable('user').set({ data: '[1]' }).executeTakeFirst()
       const first = tx.updateTable('user').set({ visits: 1 }).where('id', '=', 1)
-      expect(await first.returning('data as ownData').execute()).toEqual([{ ownData: [1] }])
+      expect(await first.returning('data as ownData').execute()).toEqual([{ ownData: '[1]' }])
       const deleted = await tx.deleteFrom('user').where('name', '=', 'other').executeTakeFirst()
       see(inserted)
       await add(other, 'other')
@@ -267,6 +285,20 @@ test("Kysely's counters conflict only once they are read, also with its plugins"
   expect(results[0]).toStrictEqual(new InsertResult(BigInt(id), 1n))
   expect(results.slice(1)).toEqual([{ numUpdatedRows: 3n }, { numDeletedRows: 1n }])
   await expect(overtaken('b', (one) => one.insertId)).rejects.toMatchObject({ code: 'CONFLICT' })
+})
+
+test("Kysely's plugins and compiled queries get the usual results in a transaction", async () => {
+  const { CamelCasePlugin, ParseJSONResultsPlugin, UpdateResult } = libraries.latestKysely
+  await open('Kysely').transaction(async ({ orm }) => {
+    const update = orm.updateTable('user').set({ visits: 1 })
+    for (const plugin of [new CamelCasePlugin(), new ParseJSONResultsPlugin()]) {
+      expect(await update.withPlugin(plugin).execute()).toStrictEqual([new UpdateResult(1n)])
+    }
+    expect(await orm.executeQuery(update.compile())).toMatchObject({
+      rows: [],
+      numAffectedRows: 1n,
+    })
+  })
 })
 
 test('a commit of Knex fails after a rollback', async () => {

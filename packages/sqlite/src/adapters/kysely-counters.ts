@@ -1,7 +1,8 @@
 /**
- * Kysely copies the counters of each write into a result of its own. In a transaction, that would
- * make them conditions of the commit. A dialect has no hook there, so this module wraps the methods
- * that copy. The results of other dialects pass through the wrappers unchanged.
+ * Kysely's builders copy the counters of each write into a result of their own. In a transaction,
+ * that would make the counters conditions of the commit. But for a query with an OUTPUT clause,
+ * which SQLite lacks, a builder returns the driver's rows as they are. So the dialect reports such a
+ * clause when the builder asks, and supplies the builder's usual result as the only row.
  */
 import { withGetters } from '../client/recorded-statement.ts'
 import type { Table } from '../engine/values.ts'
@@ -13,67 +14,54 @@ export interface KyselyResult<Shape = object> {
   insertId: bigint
 }
 
-interface Methods {
-  execute(...all: unknown[]): Promise<object[]>
-  withPlugin(plugin: object): Methods
-  transformResult(given: { result: Pick<KyselyResult, 'rows'> }): Promise<object>
+/** The root of the syntax tree of a compiled query. */
+export interface KyselyNode {
+  readonly kind: string
 }
 
-/** The source of each property in the result of a builder. */
-const copiedCounters = {
-  InsertQueryBuilder: { insertId: 'insertId', numInsertedOrUpdatedRows: 'numAffectedRows' },
-  UpdateQueryBuilder: { numUpdatedRows: 'numAffectedRows' },
-  DeleteQueryBuilder: { numDeletedRows: 'numAffectedRows' },
-} as const
-
-const deferred = new WeakSet<object>()
-const wrapped = new WeakSet<Methods>()
-
-export function kyselyResult(table: Table, isInTransaction: boolean): KyselyResult {
-  const read = (name: string) => BigInt(name === 'insertId' ? table.lastInsertRowid : table.changes)
-  const result = { rows: rowObjects(table), numAffectedRows: 0n, insertId: 0n }
-  deferred.add(withGetters(result, ['numAffectedRows', 'insertId'], read))
-  return isInTransaction ? result : { ...result }
+/** The class of each builder's result, and its counters. */
+const builderResults: Record<string, readonly [className: string, ...counters: string[]]> = {
+  InsertQueryNode: ['InsertResult', 'insertId', 'numInsertedOrUpdatedRows'],
+  UpdateQueryNode: ['UpdateResult', 'numUpdatedRows'],
+  DeleteQueryNode: ['DeleteResult', 'numDeletedRows'],
 }
 
-/** Wraps each class of the module `kysely` once. A program may have passed only some classes. */
-export function deferCounters(kysely: object): void {
-  const once = (name: string, wrap: (prototype: Methods) => void): void => {
-    const prototype = Reflect.get(kysely, name)?.prototype
-    if (prototype === undefined || wrapped.has(prototype)) return
-    wrapped.add(prototype)
-    wrap(prototype)
+/** Gives each query of a compiler a root node of its own, which `deferredResult` can extend. */
+export function withOwnNodes<Compiler>(compiler: Compiler): Compiler {
+  const own = compiler as { compileQuery(...all: unknown[]): { query: KyselyNode } }
+  const compile = own.compileQuery.bind(own)
+  own.compileQuery = (...all) => {
+    const compiled = compile(...all)
+    return Object.freeze({ ...compiled, query: { ...compiled.query } })
   }
-  for (const name of ['CamelCasePlugin', 'ParseJSONResultsPlugin']) once(name, wrapPlugin)
-  for (const [name, sources] of Object.entries(copiedCounters)) {
-    once(name, (prototype) => wrapBuilder(prototype, sources))
-  }
+  return compiler
 }
 
-function wrapPlugin(prototype: Methods): void {
-  const { transformResult } = prototype
-  prototype.transformResult = async function (given) {
-    if (!deferred.has(given.result)) return transformResult.call(this, given)
-    const onlyRows = { ...given, result: { rows: given.result.rows } }
-    return Object.assign(given.result, await transformResult.call(this, onlyRows))
-  }
+export function plainResult(table: Table): KyselyResult {
+  const { changes, lastInsertRowid } = table
+  const counters = { numAffectedRows: BigInt(changes), insertId: BigInt(lastInsertRowid) }
+  return { rows: rowObjects(table), ...counters }
 }
 
-function wrapBuilder(prototype: Methods, sources: Record<string, keyof KyselyResult>): void {
-  const { execute } = prototype
-  prototype.execute = async function (...all) {
-    let hidden: KyselyResult | undefined
-    const builder = this.withPlugin({
-      transformQuery: ({ node }: { node: object }) => node,
-      async transformResult({ result }: { result: KyselyResult }) {
-        if (deferred.has(result)) hidden = result
-        return hidden === undefined ? result : { rows: result.rows }
-      },
-    })
-    const results = await execute.apply(builder, all)
-    // With `returning`, Kysely returns the rows themselves.
-    if (hidden === undefined || results === hidden.rows) return results
-    const read = (name: string) => hidden?.[sources[name] as keyof KyselyResult]
-    return results.map((result) => withGetters(result, Object.keys(sources), read))
+/** Returns a result that reads a counter only when the program does. `kysely` is the module. */
+export function deferredResult(table: Table, kysely: object, node?: KyselyNode): KyselyResult {
+  const rows = rowObjects(table)
+  const [className = '', ...counters] = builderResults[node?.kind ?? ''] ?? []
+  const BuilderResult = Reflect.get(kysely, className)
+  // A plugin that has read the result may have passed other rows to the builder.
+  let wasRead = false
+  const read = (name: string): unknown => {
+    wasRead = true
+    if (name === 'rows') return rows
+    return BigInt(name === 'insertId' ? table.lastInsertRowid : table.changes)
   }
+  const hasOutput = (): boolean => {
+    if (!wasRead) rows[0] = withGetters(new BuilderResult(), counters, read)
+    return !wasRead
+  }
+  if (node !== undefined && BuilderResult !== undefined && table.columns.length === 0) {
+    Reflect.defineProperty(node, 'output', { get: hasOutput, configurable: true })
+  }
+  const result = { rows, numAffectedRows: 0n, insertId: 0n }
+  return withGetters(result, Object.keys(result), read)
 }

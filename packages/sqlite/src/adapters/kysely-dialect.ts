@@ -7,7 +7,13 @@ import { SqlError } from '../engine/errors.ts'
 import { isRead } from '../engine/sql-text.ts'
 import type { Params, Table } from '../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind } from './binding.ts'
-import { deferCounters, type KyselyResult, kyselyResult } from './kysely-counters.ts'
+import {
+  deferredResult,
+  type KyselyNode,
+  type KyselyResult,
+  plainResult,
+  withOwnNodes,
+} from './kysely-counters.ts'
 import {
   alreadyOpen,
   checkDatabase,
@@ -20,6 +26,7 @@ import {
 interface KyselyQuery {
   sql: string
   parameters: readonly unknown[]
+  query?: KyselyNode
 }
 
 interface KyselyConnection {
@@ -69,7 +76,6 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
   checkDatabase('kyselyDialect', db)
   const { nativeValues = false, ...ofTransactions } = adapterSettings('kyselyDialect', settings)
   const session = new Session(db, ofTransactions)
-  deferCounters(kysely)
   const nothing = async (): Promise<void> => {}
   const onSavepoint = (verb: string) => (connection: object, name: string) =>
     (connection as Connection).exec(`${verb} ${quotedName(name)}`)
@@ -82,14 +88,16 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
       Object.defineProperties(new kysely.SqliteAdapter(), {
         // Otherwise Kysely 0.29 would run one query at a time.
         supportsMultipleConnections: { value: true },
+        // See kysely-counters.ts.
+        supportsOutput: { value: true },
         acquireMigrationLock: onLock('lock'),
         releaseMigrationLock: onLock('unlock'),
       }),
     createIntrospector: (instance) => new kysely.SqliteIntrospector(instance),
-    createQueryCompiler: () => new kysely.SqliteQueryCompiler(),
+    createQueryCompiler: () => withOwnNodes(new kysely.SqliteQueryCompiler()),
     createDriver: () => ({
       ...{ init: nothing, destroy: nothing },
-      acquireConnection: async () => new Connection(session, nativeValues),
+      acquireConnection: async () => new Connection(kysely, session, nativeValues),
       releaseConnection: async (connection?: object) => (connection as Connection)?.release(),
       beginTransaction: (connection) => (connection as Connection).begin(),
       commitTransaction: (connection) => (connection as Connection).commit(),
@@ -109,6 +117,7 @@ const recordQuery = /^select "name", "timestamp" from ("(?:[^"]|"")+")/
  * migration. A transaction that a migration opens itself becomes a savepoint.
  */
 class Connection implements KyselyConnection {
+  readonly #kysely: object
   readonly #nativeValues: boolean
   readonly #shared: Session
   readonly #session: Session
@@ -120,7 +129,8 @@ class Connection implements KyselyConnection {
   /** The error of a lock that the cluster does not offer yet; null otherwise. */
   #notActive: SqlError | null = null
 
-  constructor(shared: Session, nativeValues: boolean) {
+  constructor(kysely: object, shared: Session, nativeValues: boolean) {
+    this.#kysely = kysely
     this.#nativeValues = nativeValues
     this.#shared = shared
     this.#session = shared.acquire()
@@ -130,7 +140,8 @@ class Connection implements KyselyConnection {
     const [sql, params] = bind(query.sql, query.parameters, this.#nativeValues)
     if (this.#notActive !== null && !isRead(sql)) throw this.#notActive
     const table = await (this.#isLocked ? this.#migrate(sql, params) : this.#table(sql, params))
-    return kyselyResult(table, this.#transaction !== null) as KyselyResult<Shape>
+    if (this.#transaction === null) return plainResult(table) as KyselyResult<Shape>
+    return deferredResult(table, this.#kysely, query.query) as KyselyResult<Shape>
   }
 
   /** Reads all rows at once, so that they belong to one state of the database. */

@@ -1,4 +1,5 @@
 /** A driver adapter for Prisma 7. It has the interfaces of `@prisma/driver-adapter-utils`. */
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { KontikiError } from 'kontiki'
 import { OptionError } from 'kontiki/internal/base/options.js'
 import type { Database } from '../client/database.ts'
@@ -80,18 +81,28 @@ function forPrisma(
   settings: PrismaAdapterSettings,
 ): PrismaTransaction {
   let hasEnded = false
+  let isUndoingNested = false
   const end = (how: 'commit' | 'rollback') => {
     hasEnded = true
     return transaction[how]().catch(throwForPrisma)
   }
   // Prisma's timeout does not stop a nested write. P2028 is its code for an expired transaction.
   const table: Session['table'] = async (sql, params) => {
-    if (!hasEnded) return transaction.table(sql, params)
+    if (!hasEnded && !isUndoingNested) return transaction.table(sql, params)
     const problem = "the transaction has ended: await each of its calls, or raise Prisma's timeout"
     throw new KontikiError('P2028', 'notApplied', problem)
   }
   const onSavepoint = (verb: string) => (name: string) =>
     transaction.exec(`${verb} ${quotedName(name)}`).catch(throwForPrisma)
+  // Prisma does not pass the nesting level of a statement. But the outer callback waits for this
+  // rollback, so the statements that arrive meanwhile come from branches of the failed callback.
+  const rollbackToSavepoint = async (name: string): Promise<void> => {
+    isUndoingNested = true
+    await onSavepoint('ROLLBACK TO')(name).finally(async () => {
+      await nextTurn()
+      isUndoingNested = false
+    })
+  }
   return {
     ...queryable({ table }, settings),
     // Prisma then calls `commit` and `rollback`, and sends no SQL for them.
@@ -99,7 +110,7 @@ function forPrisma(
     commit: () => end('commit'),
     rollback: () => end('rollback'),
     createSavepoint: onSavepoint('SAVEPOINT'),
-    rollbackToSavepoint: onSavepoint('ROLLBACK TO'),
+    rollbackToSavepoint,
     releaseSavepoint: onSavepoint('RELEASE'),
   }
 }
