@@ -1,9 +1,10 @@
 /** Helper processes and threads among tools that use their channels, and during shortages. */
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { Program } from '@kontiki/testing/internal/process'
-import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { HelperProcess, helperEnvironment } from '../src/member/helper-process.ts'
 import { Copy, newFolder } from './copy.ts'
@@ -54,6 +55,30 @@ test('a helper that aborts during its start is started again, and its job succee
 
 test('a helper whose program cannot run fails its job', async () => {
   await expect(select(helperAfter('process.exit(1)'), 7)).rejects.toThrow('ended: 1')
+})
+
+test('an entry waits for no new helper during or after a slow query', async () => {
+  const copy = new Copy()
+  await copy.write('CREATE TABLE t (x)')
+  const started = vi.fn()
+  subscribe('child_process', started)
+  onTestFinished(() => void unsubscribe('child_process', started))
+  const endless = 'WITH n (i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT count(*) FROM n'
+  const stopped = expect(copy.db.get(endless, [], { timeoutMs: 500 })).rejects.toThrow('stopped')
+  started.mockClear()
+  await copy.write('UPDATE t SET x = 1')
+  await stopped
+  await copy.write('UPDATE t SET x = 2')
+  expect(started).not.toHaveBeenCalled()
+})
+
+test('a job that is aborted during the start leaves the helper to the next job', async () => {
+  const helper = helperAfter('')
+  const abort = new AbortController()
+  const aborted = helper.run(['checkPages'], abort.signal)
+  abort.abort(new Error('too late'))
+  await expect(aborted).rejects.toThrow('too late')
+  expect(await select(helper, 7)).toEqual([[7]])
 })
 
 test("a helper gets Yarn's loaders, and no other tool of the program", () => {

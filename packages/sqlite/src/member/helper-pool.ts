@@ -42,6 +42,11 @@ export class HelperPool {
   readonly #idle = new Map<Helper, () => void>()
   readonly #reading = new Set<Helper>()
   readonly #waiting = new Set<() => void>()
+  /**
+   * The helper of the last entry. No query gets it: the next entry would have to wait for the start
+   * of a process, and a leader that applies entries later than its followers hands over.
+   */
+  #applier: Helper | null = null
   #queries = 0
   #isClosed = false
 
@@ -105,9 +110,12 @@ export class HelperPool {
 
   async #attempt(job: unknown[], signal?: AbortSignal): Promise<Reply> {
     signal?.throwIfAborted()
-    const child = this.#takeAny()
+    const child = this.#takeAny(job[0] === 'read' ? this.#applier : null)
+    if (job[0] === 'apply') this.#applier = child
     if (job[0] === 'read') this.#reading.add(child)
     const reply = await child.run(job, signal).catch((error) => {
+      // A job that was aborted during the start of its helper leaves that helper usable.
+      this.#makeIdle(child)
       // `restartQueries` has taken it out of the set, and may do so any number of times.
       if (job[0] === 'read' && !this.#reading.delete(child)) return this.#attempt(job, signal)
       throw error
@@ -125,9 +133,10 @@ export class HelperPool {
     )
   }
 
-  #takeAny(): Helper {
+  #takeAny(except: Helper | null = null): Helper {
     if (this.#isClosed) throw new Error('the database is closed')
-    return this.#take([...this.#idle.keys()].at(-1) ?? this.#start())
+    const idle = [...this.#idle.keys()].filter((one) => one !== except)
+    return this.#take(idle.find((one) => one === this.#applier) ?? idle.at(-1) ?? this.#start())
   }
 
   #turn(signal: AbortSignal): Promise<void> {

@@ -34,14 +34,15 @@ export class HelperProcess {
     return this.#failure === null && !this.#killed.signal.aborted
   }
 
-  /** Rejects if the process ends first, with its signal as `code`. `signal` kills the process. */
+  /** Rejects if the process ends first, with its signal as `code`. `signal` stops the job. */
   run(job: unknown[], signal?: AbortSignal): Promise<Reply> {
     return new Promise((resolve, reject) => {
       if (this.#failure !== null) throw this.#failure
       const number = ++this.#jobCount
       const forget = onAbort(signal, () => {
         reject(signal?.reason)
-        void this.kill()
+        if (this.#isReady) void this.kill()
+        else this.#jobs.delete(number)
       })
       const end = (reply: Reply | Error): void => {
         forget()
