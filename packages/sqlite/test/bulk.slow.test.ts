@@ -109,6 +109,13 @@ test('a write with a missing piece is not applied, and abandoned pieces are limi
   await expect(copy.propose(['join', '129', 1])).rejects.toThrow(malformed().message)
 })
 
+test('a later write does not overtake a write in pieces', async () => {
+  await member.run('CREATE TABLE ordered (text)')
+  const insert = (text: string) => member.run('INSERT INTO ordered VALUES (?)', [text])
+  const results = await Promise.all(['x'.repeat(3e6), 'later'].map(insert))
+  expect(results.map((one) => one.lastInsertRowid)).toEqual([1, 2])
+})
+
 test('a large write stays too large while members of an earlier release remain', async () => {
   const copy = new Copy()
   copy.features = [revision2]

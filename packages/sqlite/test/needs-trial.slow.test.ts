@@ -1,9 +1,10 @@
 /** A write skips its trial only if its cost is known to be small. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { openCluster } from '@kontiki/testing'
-import { beforeAll, expect, test } from 'vitest'
+import { beforeAll, expect, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { decodeCommand } from '../src/engine/commands.ts'
+import type { Transaction } from '../src/index.ts'
 import { Copy } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
@@ -88,6 +89,77 @@ test('a later write does not overtake a write that is in its trial', async () =>
   expect(update.changes).toBe(1001)
 })
 
+/** Keeps all trials of a copy from beginning until the returned function is called. */
+function delayTrials({ file: { requests } }: Copy): () => void {
+  const run = requests.trials.run.bind(requests.trials)
+  let resume = () => {}
+  const resumed = new Promise<void>((resolve) => {
+    resume = resolve
+  })
+  vi.spyOn(requests.trials, 'run').mockImplementation((one) => resumed.then(() => run(one)))
+  return resume
+}
+
+test.each([
+  ['a long insert', `INSERT INTO t VALUES ${'(1), '.repeat(1000)} (1)`],
+  ['a scan that writes large values', 'UPDATE t SET x = randomblob(9)'],
+  ['an index on an expression', 'CREATE INDEX i ON t (x || x)'],
+])('no write overtakes %s, however long its trial takes', async (_, sql) => {
+  const copy = new Copy()
+  await copy.write('CREATE TABLE t (x)')
+  const resume = delayTrials(copy)
+  const insert = (timeoutMs: number) => copy.db.run('INSERT INTO t VALUES (2)', [], { timeoutMs })
+  const [first, hasty, last] = [copy.db.run(sql), insert(300), insert(60_000)]
+  await expect(hasty).rejects.toMatchObject({ code: 'TIMEOUT', outcome: 'notApplied' })
+  resume()
+  await Promise.all([first, last])
+  expect(copy.log.slice(1).map(({ command }) => decodeCommand(command)[2])).toEqual([true, false])
+})
+
+test('writes overtake a trial that may never end, in their own order', async () => {
+  const copy = new Copy()
+  await copy.write('CREATE TABLE t (x)')
+  const resume = delayTrials(copy)
+  const join = copy.db.run('INSERT INTO t SELECT count(*) FROM t a, t b')
+  await Promise.all([1, 2].map((x) => copy.db.run('INSERT INTO t VALUES (?)', [x])))
+  resume()
+  await join
+  expect(await copy.rows('SELECT x FROM t')).toEqual([[1], [2], [4]])
+})
+
+test('a procedure with too much work fails before the log, and a brief one is trusted', async () => {
+  const all = (tx: Transaction, ...statements: string[]) => statements.map((sql) => tx.get(sql))
+  const scans = (tx: Transaction) => all(tx, ...new Array(9000).fill('SELECT sum(x) FROM t'))
+  const procedures = { all: { 1: all }, scans: { 1: scans }, empty: { 1: () => null } }
+  const copy = new Copy({ procedures, trialTimeoutMs: 1500 })
+  await copy.write(
+    `CREATE TABLE t AS ${series(100_000)} SELECT 0 AS x FROM n`,
+    'CREATE INDEX useless ON t (x)',
+  )
+  const insert = "INSERT INTO t SELECT 1 WHERE 'a' LIKE 'a'"
+  const join = 'SELECT count(*) FROM t a JOIN t b USING (x) JOIN t c USING (x)'
+  const tooMuchWork = { code: 'TOO_MUCH_WORK', outcome: 'notApplied' }
+  await expect(copy.db.call('all', [insert, join])).rejects.toMatchObject(tooMuchWork)
+  await expect(copy.db.call('scans')).rejects.toMatchObject(tooMuchWork)
+  expect(copy.log).toHaveLength(1)
+  await copy.db.call('all', [insert])
+  expect(await copy.rows('SELECT sum(x) FROM t')).toEqual([[1]])
+  const trials = vi.spyOn(copy.file.requests.trials, 'run')
+  for (let i = 0; i < 50; i++) await copy.db.call('empty')
+  expect(trials.mock.calls.length).toBeLessThan(10)
+})
+
+test('a client without a copy keeps its first writes out of the log while they are held', async () => {
+  const copy = new Copy()
+  await copy.write('CREATE TABLE t (x)')
+  const tx = await copy.db.begin({ exclusive: true })
+  const before = copy.log.length
+  const write = copy.db.run('INSERT INTO t VALUES (1)', [], { timeoutMs: 300 })
+  await expect(write).rejects.toMatchObject({ code: 'TIMEOUT' })
+  expect(copy.log).toHaveLength(before)
+  await tx.rollback()
+})
+
 test('writes keep their order while they wait for a transaction', async () => {
   await using cluster = openCluster(3, {
     database: { migrations: ['CREATE TABLE t (x)'] },
@@ -107,6 +179,8 @@ test('a write that the log has held back stays ahead of a later write', async ()
   await copy.write('CREATE TABLE t (x)')
   const insert = (x: number) => copy.db.run('INSERT INTO t VALUES (?)', [x])
   const tx = await copy.db.begin({ holdMs: Infinity })
+  // The estimates of the two writes precede the transaction.
+  vi.spyOn(copy.file.requests, 'isHeld').mockReturnValueOnce(false).mockReturnValueOnce(false)
   const apply = copy.apply.bind(copy)
   const answers: (() => void)[] = []
   copy.apply = (entries) => apply(entries).then(() => new Promise((answer) => answers.push(answer)))

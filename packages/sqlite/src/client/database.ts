@@ -28,6 +28,7 @@ import {
   type PackedTable,
   type Params,
 } from '../engine/values.ts'
+import type { WriteCommand } from './estimator.ts'
 import { OuterWrites, type Written } from './outer-writes.ts'
 import { catchUp, type Route, startDeadline } from './route.ts'
 import { noParams, Statements } from './statements.ts'
@@ -39,7 +40,7 @@ import {
   turnSettingsOf,
 } from './transaction.ts'
 import { TurnTaker } from './turn-taker.ts'
-import { type WriteCommand, Writer } from './writer.ts'
+import { Writer } from './writer.ts'
 
 /** The settings of `Database.call`. */
 export interface CallSettings extends OperationSettings {

@@ -45,6 +45,16 @@ export class TurnTaker {
     }
   }
 
+  /** The name of the exclusive transaction for which plain writes wait, if any. */
+  get behind(): string | null {
+    return this.#writes?.isWaiting ? this.#writes.behind : null
+  }
+
+  /** Lets the waiting writes go ahead of any transaction that is not exclusive. */
+  endPatience(): void {
+    this.#writes?.endPatience()
+  }
+
   newTicket(): Ticket {
     return `${this.#name}/${++this.#tickets}`
   }
@@ -125,6 +135,15 @@ class WaitingWrites {
     )
   }
 
+  get behind(): string | null {
+    return this.#behind
+  }
+
+  endPatience(): void {
+    this.#isOverdue = true
+    this.#goAheadIfOverdue()
+  }
+
   async add<Result>(
     { number, deadline, patienceMs }: WaitingWrite,
     run: () => Promise<Result>,
@@ -133,10 +152,7 @@ class WaitingWrites {
     const waited = new Promise<unknown>((resolve) => {
       endWait = resolve
     })
-    const overdue = (): void => {
-      this.#isOverdue = true
-      this.#goAheadIfOverdue()
-    }
+    const overdue = (): void => this.endPatience()
     const cancel = patienceMs < Infinity ? this.#route.runtime.after(patienceMs, overdue) : null
     this.#writes.set(number, endWait)
     try {

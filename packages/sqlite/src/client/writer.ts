@@ -4,61 +4,48 @@
  * waits for a turn, also before the log.
  */
 import type { OperationSettings } from 'kontiki'
-import { type Deadline, waitAtMost } from 'kontiki/internal/library'
-import type { Command, Step } from '../engine/commands.ts'
-import { type Estimates, isOfSchema, isUnbounded, sumEstimates } from '../engine/needs-trial.ts'
-import { checkWriteSize } from '../engine/pieces.ts'
+import type { Deadline } from 'kontiki/internal/library'
+import { uncertainMs } from '../engine/needs-trial.ts'
+import { checkWriteSize, pieceBytes } from '../engine/pieces.ts'
+import type { Place, Ticket, TrialRequest } from '../engine/requests.ts'
 import { repeat } from '../engine/runtime.ts'
-import { statementsOf } from '../engine/sql-text.ts'
 import { renewEveryMs } from '../engine/turns.ts'
 import { decodeResponse, encodeCommand } from '../engine/values.ts'
-import {
-  ask,
-  askNearest,
-  catchUp,
-  isUnknownToServer,
-  type Route,
-  runTrial,
-  startDeadline,
-} from './route.ts'
+import { type Estimate, Estimator, memoryMs, type WriteCommand } from './estimator.ts'
+import { ask, catchUp, isUnknownToServer, type Route, runTrial, startDeadline } from './route.ts'
 import { leaveTurn } from './turn.ts'
 import type { TurnTaker, WaitingWrite } from './turn-taker.ts'
+import { WriteOrder } from './write-order.ts'
 
-export type WriteCommand = Extract<Command, readonly ['batch' | 'call' | 'migrate', ...unknown[]]>
-
-/** How long a client relies on what it has learnt: another can add a trigger, or end a deploy. */
-const memoryMs = 1000
-const knownMax = 1000
 /** A write with this estimate needs no trial, however short its timeout is. */
 const smallMs = 5000
 /** A migration with this estimate is sent like any other write. */
 const briefMs = 250
-/** A write waits this long for the trial of an earlier write, and then overtakes that write. */
-const orderMsMax = 2000
-/** A longer batch needs a trial if any of its statements loops over a table. */
-const scansMax = 100
 
 interface Write extends WaitingWrite {
+  readonly command: WriteCommand
   readonly bytes: Uint8Array
-  isTried: boolean
+  isTried?: boolean
 }
+
+/** The result of a write; null if the log has held the write back. */
+type Applied = [unknown] | null
 
 export class Writer {
   readonly #route: Route
   readonly #turns: TurnTaker
-  /** The estimate of each recent statement, in milliseconds. */
-  readonly #estimates = new Map<string, number>()
-  #forgetAt = 0
+  readonly #estimator: Estimator
+  readonly #order: WriteOrder
   #count = 0
   /** Until all members have trials and turns, writes are sent as earlier releases sent them. */
-  #isInactive = false
-  /** The last write that is being estimated or tried. Later writes wait, to keep their order. */
-  #preparing: Promise<unknown> | null = null
+  #inactiveUntil = -Infinity
   #lastSent: Promise<unknown> | null = null
 
   constructor(route: Route, turns: TurnTaker) {
     this.#route = route
     this.#turns = turns
+    this.#estimator = new Estimator(route)
+    this.#order = new WriteOrder(turns)
   }
 
   /** `bytes` is the encoded command. */
@@ -69,94 +56,52 @@ export class Writer {
   ): Promise<unknown> {
     const deadline = startDeadline(this.#route, settings)
     checkWriteSize('a write', bytes.length)
-    this.#forget()
-    const isKnownInactive = this.#isInactive
+    const isKnownInactive = deadline.clock.now() < this.#inactiveUntil
     if (!isKnownInactive) {
       try {
         const patienceMs = deadline.timeoutMs / 2
-        const write = { number: ++this.#count, bytes, isTried: false, deadline, patienceMs }
-        const prepared = this.#prepare(write, statementsIn(command), settings)
-        const estimateMs = typeof prepared === 'number' ? prepared : await prepared
-        const isExclusive = command[0] === 'migrate' && estimateMs > briefMs
-        return (await (isExclusive ? this.#migrate(write) : this.#send(write)))?.[0]
+        const write = { number: ++this.#count, command, bytes, deadline, patienceMs }
+        const estimate = this.#estimator.estimate(command, bytes.length, settings)
+        const isSmall = 'ms' in estimate && estimate.ms <= briefMs && bytes.length <= pieceBytes
+        if (isSmall && this.#order.isEmpty) return (await this.#send(write))?.[0]
+        return (await this.#sendInOrder(write, estimate, settings))?.[0]
       } catch (error) {
         if (!isUnknownToServer(error)) throw error
       }
     }
     const result = decodeResponse(await this.#route.propose(bytes, settings))
-    if (!isKnownInactive) this.#isInactive = true
+    if (!isKnownInactive) this.#inactiveUntil = deadline.clock.now() + memoryMs
     return result
   }
 
-  #forget(): void {
-    const now = this.#route.runtime.now()
-    if (now < this.#forgetAt && this.#estimates.size < knownMax) return
-    this.#forgetAt = now + memoryMs
-    this.#estimates.clear()
-    this.#isInactive = false
-  }
-
-  /** Runs the trial of a write if it needs one. Returns its estimate, in milliseconds. */
-  #prepare(
+  /** Sends a write after the earlier ones, and after its trial if it needs one. */
+  async #sendInOrder(
     write: Write,
-    statements: readonly string[],
+    estimate: Estimate | Promise<Estimate>,
     settings: OperationSettings,
-  ): number | Promise<number> {
-    const { bytes, deadline } = write
-    const limitMs = Math.max(deadline.timeoutMs, smallMs)
-    const sum = (all: Map<string, number>): number => sumEstimates(statements, all, bytes.length)
-    const isKnown = statements.length <= scansMax && statements.every((s) => this.#estimates.has(s))
-    const estimate = isKnown ? sum(this.#estimates) : this.#ask(statements, settings).then(sum)
-    const earlier = this.#preparing
-    if (earlier === null && typeof estimate === 'number' && estimate < limitMs) return estimate
-    const inOrder = after(earlier && this.#follow(earlier, write), deadline)
-    const preparing = Promise.all([estimate, inOrder])
-      .then(async ([ms]) => {
-        write.patienceMs = deadline.leftMs / 2
-        write.isTried = ms >= limitMs
-        if (write.isTried) await this.#try(write, settings)
-        return ms
-      })
-      .finally(() => {
-        if (this.#preparing === preparing) this.#preparing = null
-      })
-    this.#preparing = preparing
-    return preparing
-  }
-
-  /** While the earlier write waits for a transaction, overtaking it would gain nothing. */
-  async #follow(earlier: Promise<unknown>, { deadline, patienceMs }: Write): Promise<void> {
-    const orderMs = Math.min(patienceMs, orderMsMax)
-    await waitAtMost(deadline.clock, orderMs, earlier)
-    if (this.#turns.hasWaitingWrites)
-      await waitAtMost(deadline.clock, patienceMs - orderMs, earlier)
-  }
-
-  /** Returns the estimates of the statements; none if one of them has no bound. */
-  async #ask(
-    statements: readonly string[],
-    settings: OperationSettings,
-  ): Promise<Map<string, number>> {
-    const distinct = [...new Set(statements)]
-    const changesSchema = distinct.some(isOfSchema)
-    if (changesSchema) this.#estimates.clear()
-    if (isUnbounded(distinct)) return new Map()
-    const areRepeated = statements.length > scansMax
-    const request = { kind: 'judge', statements: distinct, areRepeated } as const
-    // Servers of earlier releases answer `false` in place of the estimates.
-    const answer = ((await askNearest(this.#route, request, settings)) || []) as Estimates
-    const estimates = new Map(
-      distinct.map((sql, i) => [sql, answer === true ? Infinity : (answer[i] ?? 0)]),
-    )
-    // For several statements, `true` does not show which of them is the reason.
-    if (changesSchema || (answer === true && statements.length > 1)) return estimates
-    for (const [sql, ms] of estimates) this.#estimates.set(sql, ms)
-    return estimates
+  ): Promise<Applied> {
+    const { command, deadline } = write
+    const place = this.#order.join(write)
+    try {
+      const [{ ms, isHeld }] = await Promise.all([estimate, place.reached])
+      write.patienceMs = deadline.leftMs / 2
+      if (ms === Infinity) place.mark('mayBeOvertaken')
+      const isLong = ms >= Math.min(Math.max(deadline.timeoutMs, smallMs), uncertainMs)
+      if (isLong && !this.#estimator.isBrief(command)) await this.#try(write, settings)
+      const isExclusive = command[0] === 'migrate' && ms > briefMs
+      const sent = isExclusive ? this.#migrate(write) : this.#send(write, isHeld)
+      // A later write could enter the log between the pieces of this one.
+      return write.bytes.length > pieceBytes ? await sent : sent
+    } finally {
+      place.mark('left')
+    }
   }
 
   /** The trial has a timeout of its own, and so has the write after it. */
   async #try(write: Write, settings: OperationSettings): Promise<void> {
     const route = this.#route
+    // The trial of a procedure may leave statements out, so the limits on their work remain.
+    write.isTried = write.command[0] !== 'call'
     if (this.#turns.areWritesHeld !== false) {
       // This trial would end that of an open transaction, and could miss the tables of a migration.
       const startedAt = route.runtime.now()
@@ -173,40 +118,41 @@ export class Writer {
       if (!route.copy?.requests) ask(route, { kind: 'keep', ticket }).catch(() => {})
     })
     try {
-      await runTrial(route, deadline, (place, timeoutMs) => {
-        return { kind: 'write', ticket, place: place ?? 'helper', timeoutMs, command: write.bytes }
-      })
+      const [, isBrief] = await runTrial(route, deadline, trialOf(write, ticket))
+      if (isBrief === true) this.#estimator.noteBrief(write.command)
     } catch (error) {
       if (settings.signal?.aborted) leaveTurn(route, ticket)
-      throw error
+      // Servers of earlier releases try no procedures.
+      if (write.command[0] !== 'call' || !isUnknownToServer(error)) throw error
+      this.#estimator.noteBrief(write.command)
     } finally {
       stopAsking()
     }
     write.deadline = startDeadline(route, settings)
   }
 
-  async #send(write: Write): Promise<[unknown] | null> {
-    const result = this.#turns.areWritesHeld ? null : await this.#propose(write, false)
+  async #send(write: Write, isHeld = false): Promise<Applied> {
+    const mustWait = this.#turns.areWritesHeld ?? isHeld
+    const result = mustWait ? null : await this.#propose(write, false)
     return result ?? this.#turns.inTurn(write, () => this.#propose(write, true))
   }
 
   /** Behind a long migration in the log, other writes would time out with an unknown outcome. */
-  async #migrate(write: Write): Promise<[unknown] | null> {
+  async #migrate(write: Write): Promise<Applied> {
     const turn = await this.#turns.take(write.deadline, { claim: 'a migration', holdMs: Infinity })
     return this.#propose(write, true).finally(() => turn.leave())
   }
 
-  /** Resolves with the result of the write; with null if the log has held the write back. */
   async #propose(
-    { bytes, isTried, deadline }: Write,
+    { bytes, isTried = false, deadline }: Write,
     hasWaited: boolean,
-  ): Promise<[unknown] | null> {
+  ): Promise<Applied> {
     const { timeoutMs, signal } = deadline.settings
     // With the last milliseconds of its timeout, a write would end with an unknown outcome.
     const limits = { timeoutMs: Math.max(timeoutMs, deadline.timeoutMs / 2), signal }
     const sent = this.#route.propose(encodeCommand(['write', bytes, isTried, hasWaited]), limits)
     this.#lastSent = sent
-    return decodeResponse(await sent) as [unknown] | null
+    return decodeResponse(await sent) as Applied
   }
 }
 
@@ -216,9 +162,10 @@ function after(earlier: Promise<unknown> | null, deadline: Deadline): Promise<un
   return ended && deadline.within(ended, 'the write has waited for an earlier write')
 }
 
-function statementsIn(command: WriteCommand): string[] {
-  // The code of a procedure exists only in the members' own processes, so no helper can try it.
-  if (command[0] === 'call') return []
-  if (command[0] === 'migrate') return statementsOf(command[2])
-  return (command.slice(1) as Step[]).map(([sql]) => sql)
+/** Returns the function that makes the requests of a write's trial. */
+function trialOf({ command: [kind], bytes }: Write, ticket: Ticket) {
+  return (place: Place | null, timeoutMs: number): TrialRequest => {
+    const trial = { ticket, place: place ?? 'helper', timeoutMs, command: bytes }
+    return kind === 'call' ? { kind, ...trial, passed: [] } : { kind: 'write', ...trial }
+  }
 }

@@ -17,6 +17,8 @@ export interface Cost {
   readonly scans: boolean
   /** The number of writes into which triggers can multiply one row. */
   readonly runs: number
+  /** Whether the scan may be repeated, or may write values of any size. */
+  readonly isUncertain?: boolean
 }
 
 export interface Effects {
@@ -146,7 +148,7 @@ function costOf(programs: readonly Step[][], runs: number): Cost | null {
   const reads = steps.some(({ opcode, table }) => opcode === 'OpenRead' && table === scan.table)
   const mayRepeat = has(/^Yield$/) || (loops.length > 1 && reads && has(/^DecrJumpZero$/))
   const mayGrow = steps.some(({ p4 }) => p4.startsWith('randomblob('))
-  return mayRepeat || mayGrow ? null : { scans: true, runs }
+  return { scans: true, runs, isUncertain: mayRepeat || mayGrow }
 }
 
 function nestsOf(program: readonly Step[]): Nest[] {

@@ -9,8 +9,14 @@ import { tokensOf } from './sql-text.ts'
 /** The most milliseconds that each statement is expected to take; `true` if one has no bound. */
 export type Estimates = readonly number[] | true
 
+/**
+ * The estimate of a write whose time usually grows no faster than its data, such as a long insert.
+ * It needs a trial, as a write with the estimate Infinity does, but no later write overtakes it.
+ */
+export const uncertainMs: number = 2 ** 40
+
 /** Preparing longer SQL, or preparing for longer, would hold the event loop. */
-export const judgedLengthMax = 4096
+const judgedLengthMax = 4096
 const judgingMsMax = 5
 
 /** The speed at which a slow machine reads and rewrites a table. */
@@ -21,13 +27,26 @@ const msPerCharacter = 0.001
 const usualStatementBytes = 500
 
 const schemaVerbs = ['create', 'drop', 'alter', 'reindex', 'pragma', 'begin', 'commit', 'end']
+const hasQuery = /\bselect\b/i
 const tableDefinition = "SELECT sql FROM sqlite_schema WHERE type = 'table' AND lower(name) = ?"
 
-/** Whether the text alone shows that the time of these statements has no known bound. */
-export function isUnbounded(statements: readonly string[]): boolean {
-  // The work of other statements is unknown until the schema has changed.
-  if (statements.some(isOfSchema)) return statements.some((s) => !isOfSchema(s) || computesRows(s))
-  return statements.some((sql) => sql.length > judgedLengthMax)
+/** Returns the estimate of statements whose text alone shows that they need a trial, or null. */
+export function estimateByText(statements: readonly string[]): number | null {
+  if (statements.some(isOfSchema)) {
+    // The work of other statements is unknown until the schema has changed.
+    if (!statements.every(isOfSchema)) return Infinity
+    return uncertainUnless(statements.filter(computesRows), (sql) => hasQuery.test(sql))
+  }
+  const long = statements.filter((sql) => sql.length > judgedLengthMax)
+  return uncertainUnless(long, (sql) => !/^\s*(insert|replace)\b/i.test(sql) || hasQuery.test(sql))
+}
+
+function uncertainUnless(
+  statements: readonly string[],
+  isUnbounded: (sql: string) => boolean,
+): number | null {
+  if (statements.length === 0) return null
+  return statements.some(isUnbounded) ? Infinity : uncertainMs
 }
 
 /** With `areRepeated`, the write has so many statements that one loop in each is too much. */
@@ -37,7 +56,7 @@ export function estimate(
   areRepeated: boolean,
   limitMs: number = Infinity,
 ): Estimates {
-  if (isUnbounded(statements)) return true
+  if (estimateByText(statements) !== null) return true
   const endsAt = runtime.now() + judgingMsMax
   connection.refresh()
   const read = (pragma: string): number => Number(connection.own(`PRAGMA ${pragma}`).get()?.[0])
@@ -49,7 +68,7 @@ export function estimate(
     if (i > 0 && runtime.now() > endsAt) return Infinity
     return estimateStatement(connection, sql, areRepeated ? Infinity : scanMs)
   })
-  return estimates.some((ms) => ms >= limitMs) || estimates
+  return estimates.includes(Infinity) || estimates.map((ms) => (ms < limitMs ? ms : uncertainMs))
 }
 
 /** Returns the estimate of a whole write, whose command has this number of bytes. */
@@ -63,7 +82,7 @@ export function sumEstimates(
   for (const sql of statements) {
     sumMs += growth * (estimates.get(sql) ?? Infinity)
     // INSERT … SELECT can double the table that the next statement scans.
-    if (statements.length > 1 && /\binto\b/i.test(sql) && /\bselect\b/i.test(sql)) growth *= 2
+    if (statements.length > 1 && /\binto\b/i.test(sql) && hasQuery.test(sql)) growth *= 2
   }
   return sumMs
 }
@@ -105,13 +124,15 @@ function estimateSchemaChange(connection: Connection, sql: string, scanMs: numbe
   const table = tokens.find((_, i) => tokens[i - 1]?.text === 'on')?.name ?? ''
   const definition = String(connection.own(tableDefinition).get(table)?.[0])
   // An index on a generated column evaluates the expression of that column.
-  return /\bas\b/i.test(definition) ? Infinity : scanMs
+  return /\bas\b/i.test(definition) ? uncertainMs : scanMs
 }
 
-function estimateStatement(connection: Connection, sql: string, scanMs: number): number {
+/** `scanMs` is the time of one loop over a table. */
+export function estimateStatement(connection: Connection, sql: string, scanMs: number): number {
   try {
     const { cost, writesVirtual } = connection.write(sql)
-    if (cost === null || (writesVirtual && commandsIndex(sql))) return Infinity
+    if (cost === null) return Infinity
+    if (cost.isUncertain || (writesVirtual && commandsIndex(sql))) return uncertainMs
     return cost.runs * (cost.scans ? scanMs : sql.length * msPerCharacter)
   } catch {
     // This copy may lack the latest tables. The trial waits for them, or reports the error.

@@ -37,8 +37,16 @@ interface WriteRequest extends TrialFields {
   readonly command: Uint8Array
 }
 
+/** Runs a command `call`. The server chooses the places. */
+export interface CallRequest extends TrialFields {
+  readonly kind: 'call'
+  readonly command: Uint8Array
+  /** The statements without a bound that have ended in time in a helper. */
+  readonly passed: readonly string[]
+}
+
 /** Runs the next statement of a transaction. */
-interface StepRequest extends TrialFields {
+export interface StepRequest extends TrialFields {
   readonly kind: 'step'
   readonly start: Start
   /** The number of statements that the open trial must have run. With 0, it begins again. */
@@ -49,13 +57,13 @@ interface StepRequest extends TrialFields {
   readonly seen: Uint8Array
 }
 
-export type TrialRequest = WriteRequest | StepRequest
+export type TrialRequest = WriteRequest | CallRequest | StepRequest
 
 export type TrialAnswer =
   /** The client must send the whole trial again, for this place. */
   | readonly ['again', Place]
-  /** The write has ended in time. */
-  | readonly ['passed']
+  /** The write has ended in time. `isBrief`: a procedure has hardly held the event loop. */
+  | readonly ['passed', isBrief?: boolean]
   | readonly ['result', digest: Uint8Array, table: PackedTable, corrections?: Correction[]]
   /** The statement has failed, and the transaction can go on. */
   | readonly [
@@ -109,7 +117,10 @@ export type Request =
   | ({ readonly kind: 'leave' } & TurnFields)
   /** Ends only the trial. */
   | { readonly kind: 'end'; readonly ticket: Ticket }
-  /** Asks for the estimates that decide whether a write with these statements needs a trial. */
+  /**
+   * Asks for the estimates that decide whether a write with these statements needs a trial. While
+   * plain writes must wait, the text `held` follows the last estimate.
+   */
   | {
       readonly kind: 'judge'
       readonly statements: readonly string[]
@@ -121,11 +132,13 @@ export const nameLengthMax = 200
 const ticket: Check = (value) => typeof value === 'string' && value.length <= nameLengthMax
 const claim: Check = (value) => value === undefined || ticket(value)
 const place: Check = (value) => value === 'server' || value === 'helper' || value === 'copy'
+const areTexts: Check = (all) => Array.isArray(all) && all.every(isText)
 const trial = { ticket, place, timeoutMs: isCount }
 
 /** The fields of each request, in the order in which they are sent. */
 const shapes: { [One in Request as One['kind']]: Record<Exclude<keyof One, 'kind'>, Check> } = {
   write: { ...trial, command: isBytes },
+  call: { ...trial, command: isBytes, passed: areTexts },
   step: {
     ...trial,
     start: isStart,
@@ -139,7 +152,7 @@ const shapes: { [One in Request as One['kind']]: Record<Exclude<keyof One, 'kind
   leave: { ticket, claim },
   end: { ticket },
   piece: { id: ticket, position: isCount, count: isCount, bytes: isBytes },
-  judge: { statements: (all) => Array.isArray(all) && all.every(isText), areRepeated: isSwitch },
+  judge: { statements: areTexts, areRepeated: isSwitch },
 }
 
 /** A request is `[null, [kind, …fields]]`, whereas a query of SQL begins with its text. */

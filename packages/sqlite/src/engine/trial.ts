@@ -2,10 +2,11 @@
  * A trial runs statements in a SQLite transaction that is never committed. The transaction stays
  * open between the statements of an interactive transaction, until `end` rolls it back.
  */
-import type { Runtime } from '../engine/runtime.ts'
 import type { Engine } from './engine.ts'
 import { codeOf, SqlError, sharedError } from './errors.ts'
-import type { Ticket, TrialAnswer, TrialRequest } from './requests.ts'
+import { type ProcedureEnd, tryProcedure } from './procedure-trial.ts'
+import type { Procedures } from './procedures.ts'
+import type { StepRequest, Ticket, TrialAnswer, TrialRequest } from './requests.ts'
 import {
   beginStatements,
   decodeWrapped,
@@ -18,15 +19,18 @@ import {
 /** A trial ends with `fatal` if its write fails, or if its transaction cannot go on. */
 export type TrialEnd =
   | TrialAnswer
+  | ProcedureEnd
   | readonly ['fatal', code: string, message: string, statement: number | null]
 
 export class Trial {
   readonly #engine: Engine
+  readonly #procedures: Procedures
   /** The transaction whose trial is open, and the number of its statements that have run. */
   #open: { readonly ticket: Ticket; count: number; digest?: Uint8Array } | null = null
 
-  constructor(engine: Engine) {
+  constructor(engine: Engine, procedures: Procedures = {}) {
     this.#engine = engine
+    this.#procedures = procedures
   }
 
   run(request: TrialRequest): TrialEnd {
@@ -55,7 +59,7 @@ export class Trial {
   }
 
   /** An exhausted AUTOINCREMENT has the error of a full disk. A slower run tells them apart. */
-  #attemptTwice(request: TrialRequest): TrialAnswer {
+  #attemptTwice(request: TrialRequest): TrialEnd {
     const { connection } = this.#engine
     try {
       return this.#attempt(request)
@@ -68,9 +72,9 @@ export class Trial {
     }
   }
 
-  #attempt(request: TrialRequest): TrialAnswer {
+  #attempt(request: TrialRequest): TrialEnd {
     const { kind, ticket, place } = request
-    const { connection, runtime } = this.#engine
+    const { connection } = this.#engine
     const from = kind === 'step' ? request.from : 0
     if (from === 0) {
       this.end()
@@ -88,7 +92,7 @@ export class Trial {
     const hadChangedSchema = from > 0 && connection.hasChangedSchema
     if (hadChangedSchema) connection.hasChangedSchema = false
     try {
-      const answer = this.#engine.attempt((executor) => runRequest(executor, request, runtime))
+      const answer = this.#engine.attempt((executor) => this.#execute(executor, request))
       if (kind === 'step') open.count += request.replayed.length + 1
       if (answer?.[0] === 'result' || answer?.[0] === 'failed') open.digest = answer[1]
       return answer ?? ['again', 'helper']
@@ -96,14 +100,21 @@ export class Trial {
       connection.hasChangedSchema ||= hadChangedSchema
     }
   }
-}
 
-function runRequest(executor: Executor, request: TrialRequest, runtime: Runtime): TrialAnswer {
-  if (request.kind === 'write') {
+  #execute(executor: Executor, request: TrialRequest): TrialEnd {
+    if (request.kind === 'step') return runStep(executor, request)
+    const { runtime } = this.#engine
     const entry = { index: 0, dateMs: runtime.date(), seed: Buffer.from(runtime.newId()) }
+    if (request.kind === 'call') {
+      executor.connection.functions.begin(entry)
+      return tryProcedure(this.#engine, this.#procedures, request)
+    }
     executor.execute(entry, decodeWrapped(request.command), true)
     return ['passed']
   }
+}
+
+function runStep(executor: Executor, request: StepRequest): TrialAnswer {
   const { start, from, replayed, next } = request
   if (from === 0) beginStatements(executor, start)
   const corrections = replay(executor, start, from, replayed)
@@ -115,7 +126,7 @@ function runRequest(executor: Executor, request: TrialRequest, runtime: Runtime)
 }
 
 /** Returns the answer for the client, or throws the error that has ended the trial. */
-export function answerOrThrow(end: TrialEnd): TrialAnswer {
+export function answerOrThrow(end: TrialEnd): TrialEnd {
   if (end[0] === 'fatal') throw new SqlError(end[1], end[2], end[3])
   return end
 }

@@ -13,6 +13,7 @@ import { isHeld } from '../engine/transaction-commands.ts'
 import { answerOrThrow } from '../engine/trial.ts'
 import { askEveryMs, Turns } from '../engine/turns.ts'
 import { encode, encodeError } from '../engine/values.ts'
+import { CallTrials } from './call-trials.ts'
 import { RequestPieces } from './request-pieces.ts'
 import { type TrialHost, Trials } from './trials.ts'
 
@@ -26,6 +27,7 @@ export class RequestServer {
   /** Followers answer queries too, but only the leader may give out turns. */
   isLeader: () => boolean = () => true
   readonly #host: RequestHost
+  readonly #calls: CallTrials
   readonly #pieces = new RequestPieces()
   readonly #turns = new Turns()
   /** Ends the wait of a ticket's request `take`. */
@@ -36,6 +38,7 @@ export class RequestServer {
   constructor(host: RequestHost) {
     this.#host = host
     this.trials = new Trials(host)
+    this.#calls = new CallTrials(host, this.trials)
   }
 
   /** Answers a request from the network. */
@@ -69,8 +72,12 @@ export class RequestServer {
       }
       case 'judge': {
         const { engine } = this.#host.current()
-        return estimate(engine, request.statements, request.areRepeated, this.#host.trialTimeoutMs)
+        const { statements, areRepeated } = request
+        const estimates = estimate(engine, statements, areRepeated, this.#host.trialTimeoutMs)
+        return estimates !== true && this.isHeld() ? [...estimates, 'held'] : estimates
       }
+      case 'call':
+        return answerOrThrow(await this.#calls.run(request))
       default:
         return answerOrThrow(await this.trials.run(request))
     }

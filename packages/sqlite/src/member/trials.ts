@@ -13,6 +13,7 @@ import { join } from 'node:path'
 import { sleep } from 'kontiki/internal/library'
 import type { DriverName } from '../engine/driver.ts'
 import { Engine } from '../engine/engine.ts'
+import type { Procedures } from '../engine/procedures.ts'
 import type { Place, Ticket, TrialRequest } from '../engine/requests.ts'
 import type { Runtime } from '../engine/runtime.ts'
 import { Trial, type TrialEnd } from '../engine/trial.ts'
@@ -24,6 +25,7 @@ export interface TrialHost {
   readonly directory: string
   readonly runtime: Runtime
   readonly driver?: DriverName | undefined
+  readonly procedures?: Procedures | undefined
   readonly trialTimeoutMs?: number | undefined
   /** The file of the database, which a restore or an import replaces. */
   current(): { readonly path: string; readonly engine: Engine; readonly helpers: HelperPool }
@@ -31,7 +33,7 @@ export interface TrialHost {
   lock(job: () => Promise<void>): Promise<void>
 }
 
-const defaultTrialTimeoutMs = 30_000
+export const defaultTrialTimeoutMs = 30_000
 /** The time of grace is about the time that a copy would take, within these bounds. */
 const graceMsMin = 250
 const graceMsMax = 2000
@@ -229,7 +231,7 @@ export class Trials {
       const { driver, runtime } = this.#host
       const engine = new Engine(this.#host.current().path, { role: 'server', driver, runtime })
       engine.connection.driver.exec('PRAGMA cache_size = -4000')
-      this.#own = { engine, trial: new Trial(engine) }
+      this.#own = { engine, trial: new Trial(engine, this.#host.procedures) }
     }
     const { trial } = this.#own
     session.run = (request) => trial.run(request)
@@ -262,7 +264,7 @@ export class Trials {
   }
 }
 
-function tooMuchWork(setting: string, limitMs: number): TrialEnd {
+export function tooMuchWork(setting: string, limitMs: number): TrialEnd {
   const problem = `the SQL did not end within ${limitMs} ms in its trial, and has changed nothing`
   const advice = `add an index, write in smaller parts, or raise ${setting}`
   return ['fatal', 'TOO_MUCH_WORK', `${problem}: ${advice}`, null]

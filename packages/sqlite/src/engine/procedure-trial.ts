@@ -1,0 +1,50 @@
+/**
+ * The trial of a procedure. Its code exists only in the server's process, where nothing can stop a
+ * statement. So the trial ends before a statement without a bound, and a helper tries that first.
+ */
+import type { Step } from './commands.ts'
+import type { Engine } from './engine.ts'
+import { estimateStatement, uncertainMs } from './needs-trial.ts'
+import { activeProcedure, callProcedure, featuresOf, type Procedures } from './procedures.ts'
+import type { CallRequest } from './requests.ts'
+import { decodeWrapped } from './transaction-commands.ts'
+import { malformed, type PackedTable, resultBytesMax } from './values.ts'
+
+export type ProcedureEnd =
+  | readonly ['passed', isBrief: boolean]
+  | readonly ['late']
+  /** The statements so far. The last one has no bound, and has not run. */
+  | readonly ['unbounded', steps: readonly Step[]]
+
+const briefMs = 50
+
+/** Runs a procedure in the open SQLite transaction. */
+export function tryProcedure(
+  { connection, runtime }: Engine,
+  procedures: Procedures,
+  request: CallRequest,
+): ProcedureEnd {
+  const command = decodeWrapped(request.command)
+  if (command[0] !== 'call') throw malformed()
+  const [, name, version, args] = command
+  const procedure = activeProcedure(procedures, featuresOf(procedures), name, version)
+  const startedAt = runtime.now()
+  const steps: Step[] = []
+  let end: ProcedureEnd | undefined
+  const execute = (sql: string, params: unknown): PackedTable => {
+    const statement = connection.write(sql)
+    connection.limit(statement)
+    steps.push([sql, params, null])
+    const isBounded = estimateStatement(connection, sql, 0) < uncertainMs
+    if (!isBounded && !request.passed.includes(sql)) end = ['unbounded', steps]
+    if (runtime.now() - startedAt > request.timeoutMs) end = ['late']
+    if (end !== undefined) throw new Error('the trial of this procedure has ended')
+    return connection.run(statement, params, resultBytesMax)
+  }
+  try {
+    callProcedure(procedure, args, execute, () => {})
+  } catch {
+    // Only the time counts here. The entry reports a failure of the procedure.
+  }
+  return end ?? ['passed', runtime.now() - startedAt < briefMs]
+}

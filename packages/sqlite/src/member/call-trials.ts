@@ -1,0 +1,56 @@
+/** Tries procedures: on the event loop, and each statement without a bound first in a helper. */
+import type { CallRequest, Ticket } from '../engine/requests.ts'
+import type { TrialEnd } from '../engine/trial.ts'
+import { encode } from '../engine/values.ts'
+import { defaultTrialTimeoutMs, type TrialHost, type Trials, tooMuchWork } from './trials.ts'
+
+/** The procedure begins again after each of these statements, so only the first ones are tried. */
+const unboundedMax = 10
+
+export class CallTrials {
+  readonly #host: TrialHost
+  readonly #trials: Trials
+  /** A client repeats a request that is not answered soon. */
+  readonly #running = new Map<Ticket, Promise<TrialEnd>>()
+
+  constructor(host: TrialHost, trials: Trials) {
+    this.#host = host
+    this.#trials = trials
+  }
+
+  async run(request: CallRequest): Promise<TrialEnd> {
+    const running = this.#running.get(request.ticket) ?? this.#run(request)
+    this.#running.set(request.ticket, running)
+    const end = await running.catch(() => null).finally(() => this.#running.delete(request.ticket))
+    // A call fails in its trial only because of its time. The entry reports any other failure.
+    return end === null || (end[0] === 'fatal' && end[1] !== 'TOO_MUCH_WORK') ? ['passed'] : end
+  }
+
+  async #run(request: CallRequest): Promise<TrialEnd> {
+    const { runtime, trialTimeoutMs = defaultTrialTimeoutMs } = this.#host
+    const limitMs = Math.min(request.timeoutMs, trialTimeoutMs)
+    const endsAt = runtime.now() + request.timeoutMs
+    const leftMs = (): number => Math.max(1, Math.ceil(endsAt - runtime.now()))
+    const passed: string[] = []
+    // A slow statement that has passed would not end in time on the event loop too.
+    while (passed.length < unboundedMax && leftMs() > request.timeoutMs * (2 / 3)) {
+      const timeoutMs = Math.min(limitMs, leftMs())
+      const end = await this.#trials.run({ ...request, place: 'server', timeoutMs, passed })
+      if (end[0] === 'late') {
+        return tooMuchWork(limitMs < trialTimeoutMs ? 'timeoutMs' : 'trialTimeoutMs', limitMs)
+      }
+      if (end[0] !== 'unbounded') return end
+      const [, steps] = end
+      const tried = await this.#trials.run({
+        kind: 'write',
+        ticket: request.ticket,
+        place: request.place === 'copy' ? 'copy' : 'helper',
+        timeoutMs: leftMs(),
+        command: encode(['batch', ...steps]),
+      })
+      if (tried[0] !== 'passed') return tried
+      passed.push(steps.at(-1)?.[0] ?? '')
+    }
+    return ['passed']
+  }
+}
