@@ -3,6 +3,7 @@
  * the index of the last one. What a command does never depends on the others in its transaction,
  * because each server groups them differently.
  */
+import { randomUUID } from 'node:crypto'
 import { LocalFailure } from 'kontiki/internal/state-machine'
 import { withPortableText } from './builds.ts'
 import { checksumPart } from './checksum.ts'
@@ -19,7 +20,7 @@ import { dropStatistics } from './imported-file.ts'
 import { buildRun, noteBuild, readNote, writeNote } from './notes.ts'
 import { executePieceCommand } from './pieces.ts'
 import { activeProcedure, callProcedure, type Procedures } from './procedures.ts'
-import { type Runtime, realRuntime } from './runtime.ts'
+import type { Runtime } from './runtime.ts'
 import { statementsOf, tokensOf } from './sql-text.ts'
 import { type Executor, executeTransactionCommand } from './transaction-commands.ts'
 import {
@@ -36,6 +37,16 @@ export interface Work {
   readonly features: readonly string[]
 }
 
+type EngineRuntime = Pick<Runtime, 'now' | 'date' | 'newId' | 'isSimulated'>
+
+/** With `realRuntime`, a helper would load the whole library, while an entry waits for its start. */
+const helperRuntime: EngineRuntime = {
+  now: () => performance.now(),
+  date: () => Date.now(),
+  newId: randomUUID,
+  isSimulated: false,
+}
+
 export interface EngineSettings {
   /** `server` leaves long statements and imports to a helper, and `helper` leaves it the code. */
   readonly role: 'server' | 'helper'
@@ -43,7 +54,7 @@ export interface EngineSettings {
   /** The index of a command that fails without being run. */
   readonly skipEntry?: number | undefined
   readonly driver?: DriverName | undefined
-  readonly runtime?: Runtime | undefined
+  readonly runtime?: EngineRuntime | undefined
   readonly warn?: (code: string, text: string) => void
 }
 
@@ -68,7 +79,7 @@ const notHere = Symbol('not here')
 
 export class Engine {
   readonly connection: Connection
-  readonly runtime: Runtime
+  readonly runtime: EngineRuntime
   readonly #settings: EngineSettings
   /** Whether the running command is the first of its transaction, and must be the last. */
   #isFirst = false
@@ -87,7 +98,7 @@ export class Engine {
 
   constructor(path: string, settings: EngineSettings) {
     this.connection = new Connection(path, settings.driver)
-    this.runtime = settings.runtime ?? realRuntime
+    this.runtime = settings.runtime ?? helperRuntime
     this.#settings = settings
   }
 
