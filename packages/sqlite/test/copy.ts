@@ -24,17 +24,20 @@ export class Copy {
   readonly log: Work['commands'][number][] = []
   readonly results: Uint8Array[] = []
   features: string[]
+  #applying: Promise<unknown> | null = null
 
   constructor(definition: DatabaseDefinition = {}, folder = newFolder()) {
     const file = new DatabaseFile(folder, definition)
     onTestFinished(() => file.close())
     this.file = file
     this.features = databaseFeatures(definition.procedures ?? {})
+    let proposed = 0
     const propose = async (command: Uint8Array): Promise<Uint8Array> => {
-      const index = file.stored().index + 1
+      const index = (this.#applying === null ? file.stored().index : proposed) + 1
+      proposed = index
       const dateMs = Date.UTC(2001, 1, 3, 4, 5, 6, 789)
       await this.apply([{ command, index, dateMs, seed: Uint8Array.of(1) }])
-      return this.results.at(-1) as Uint8Array
+      return this.results[this.log.findLastIndex((one) => one.index === index)] as Uint8Array
     }
     const query = async (bytes: Uint8Array) => file.query(bytes)
     const route = { propose, query, timeoutMs: 60_000, runtime: realRuntime, copy: null }
@@ -43,6 +46,14 @@ export class Copy {
 
   /** Applies entries in as few transactions as the database likes. */
   async apply(entries: Work['commands']): Promise<void> {
+    const applying = this.#applying?.then(() => this.#apply(entries)) ?? this.#apply(entries)
+    this.#applying = applying
+    await applying.finally(() => {
+      if (this.#applying === applying) this.#applying = null
+    })
+  }
+
+  async #apply(entries: Work['commands']): Promise<void> {
     for (let done = 0; done < entries.length; ) {
       const batch = { commands: entries.slice(done), features: this.features, version: 1 }
       const results = await this.file.apply(batch)

@@ -128,7 +128,7 @@ test('writes overtake a trial that may never end, in their own order', async () 
 })
 
 test('a procedure with too much work fails before the log, and a brief one is trusted', async () => {
-  const all = (tx: Transaction, ...statements: string[]) => statements.map((sql) => tx.get(sql))
+  const all = (tx: Transaction, ...statements: string[]) => statements.map((sql) => tx.all(sql))
   const scans = (tx: Transaction) => all(tx, ...new Array(9000).fill('SELECT sum(x) FROM t'))
   const procedures = { all: { 1: all }, scans: { 1: scans }, empty: { 1: () => null } }
   const copy = new Copy({ procedures, trialTimeoutMs: 1500 })

@@ -21,6 +21,8 @@ export interface WaitingWrite {
 }
 
 export class TurnTaker {
+  /** The last write that was sent without a turn. If the log holds it back, it must stay ahead. */
+  lastAttempt: Promise<unknown> | null = null
   readonly #route: Route
   readonly #name: string
   #tickets = 0
@@ -104,7 +106,9 @@ export class TurnTaker {
    * transaction that is not exclusive.
    */
   inTurn<Result>(write: WaitingWrite, run: () => Promise<Result>): Promise<Result> {
-    if (!this.#writes?.isWaiting) this.#writes = new WaitingWrites(this.#route, this.newTicket())
+    if (!this.#writes?.isWaiting) {
+      this.#writes = new WaitingWrites(this.#route, this.newTicket(), this.lastAttempt)
+    }
     return this.#writes.add(write, run)
   }
 }
@@ -121,18 +125,22 @@ class WaitingWrites {
   #behind: string | null = null
   #isOverdue = false
 
-  constructor(route: Route, ticket: Ticket) {
+  constructor(route: Route, ticket: Ticket, earlier: Promise<unknown> | null) {
     this.#route = route
     this.#ticket = ticket
     const untilStopped = Deadline.start({ signal: this.#stop.signal }, route.runtime)
-    queue(route, { kind: 'take', ticket, isWrite: true, claim: '' }, untilStopped, (name) => {
-      // A new leader lacks the name until the transaction has renewed its turn.
-      this.#behind = name || (this.#behind ?? '')
-      this.#goAheadIfOverdue()
-    }).then(
-      () => this.#endWait(),
-      (error) => this.#endWait(error),
-    )
+    const wait = () =>
+      queue(route, { kind: 'take', ticket, isWrite: true, claim: '' }, untilStopped, (name) => {
+        // A new leader lacks the name until the transaction has renewed its turn.
+        this.#behind = name || (this.#behind ?? '')
+        this.#goAheadIfOverdue()
+      })
+    Promise.resolve(earlier)
+      .then(wait, wait)
+      .then(
+        () => this.#endWait(),
+        (error) => this.#endWait(error),
+      )
   }
 
   get behind(): string | null {

@@ -133,7 +133,9 @@ export class Writer {
 
   async #send(write: Write, isHeld = false): Promise<Applied> {
     const mustWait = this.#turns.areWritesHeld ?? isHeld
-    const result = mustWait ? null : await this.#propose(write, false)
+    const attempt = mustWait ? null : this.#propose(write, false)
+    if (attempt !== null) this.#turns.lastAttempt = attempt
+    const result = attempt && (await attempt)
     return result ?? this.#turns.inTurn(write, () => this.#propose(write, true))
   }
 
