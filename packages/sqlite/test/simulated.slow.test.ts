@@ -125,3 +125,38 @@ test('endless statements fail, and queries have the simulated time', async () =>
   const today = await cluster.db.get('SELECT date() AS day, count(n) AS count FROM t')
   expect(today).toEqual({ day: '2030-01-01', count: 0 })
 })
+
+test('the seed fixes the random numbers of queries', async () => {
+  const draw = async () => {
+    await using cluster = openCluster(1, { database: {}, seed: 1 })
+    return [await cluster.db.get('SELECT random()'), await cluster.db.get('SELECT random()')]
+  }
+  const first = await draw()
+  expect(first[0]).not.toEqual(first[1])
+  expect(await draw()).toEqual(first)
+})
+
+test('the first server with a new program runs its migrations', async () => {
+  const program = (...later: string[]) => {
+    return { db: defineDatabase({ migrations: ['CREATE TABLE t (a)', ...later] }) }
+  }
+  let machines = program()
+  await using cluster = openCluster(3, {
+    store: true,
+    machines,
+    machinesOn: () => machines,
+    seed: 1,
+  })
+  const { db } = cluster.connect('old').machines
+  await db.run('INSERT INTO t VALUES (1)')
+  machines = program('ALTER TABLE t ADD b; UPDATE t SET b = a')
+  cluster.crash('a')
+  cluster.restart('a')
+  await cluster.run(10_000)
+  expect(await db.all('SELECT * FROM t')).toEqual([{ a: 1, b: 1 }])
+  await cluster.settle()
+  machines = program('ALTER TABLE t ADD b; UPDATE t SET b = a', 'no SQL')
+  cluster.crash('b')
+  cluster.restart('b')
+  await expect(cluster.settle()).rejects.toThrow('migration 3')
+})

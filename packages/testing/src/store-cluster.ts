@@ -3,7 +3,7 @@
  * process that can crash or pause. Leases, locks and periodic tasks use the simulated time.
  */
 
-import type { Database } from '@kontiki/sqlite'
+import { type Database, SqlError } from '@kontiki/sqlite'
 import { isDatabase } from '@kontiki/sqlite/internal'
 import { checkCount, OptionError } from 'kontiki/internal/base/options.js'
 import { checkTime } from 'kontiki/internal/client'
@@ -83,6 +83,7 @@ export class StoreSimulation {
   readonly #programs = new WeakMap<object, SimulatedMachines | undefined>()
   /** A client of each database. */
   #databases: readonly Database[] = []
+  readonly #failedMigrations = new Map<ServerId, SqlError>()
   #ended: Error | null = null
 
   constructor(settings: StoreClusterSettings & Partial<StoreMachinesSettings<SimulatedMachines>>) {
@@ -129,7 +130,16 @@ export class StoreSimulation {
       const member = new SimulatedMember(program, machine, this.#limits)
       server.program = program
       // The calls of a member also decide who gives out turns, and compare the databases.
-      program.addMachines({}, member.bytes, this.#programs.get(machine), timeoutMs, member)
+      const own = this.#programs.get(machine)
+      const { machines } = program.addMachines({}, member.bytes, own, timeoutMs, member)
+      const failed = (error: unknown): void => {
+        if (error instanceof SqlError) this.#failedMigrations.set(server.id, error)
+      }
+      this.#failedMigrations.delete(server.id)
+      for (const [name, one] of Object.entries((this.isDeploy && own) || {})) {
+        // This runs the migrations of the server's program.
+        if (one instanceof DiskMachine) (machines[name] as Database).ready().catch(failed)
+      }
     }
     for (const server of world.servers) world.onStart(server)
     const databases = Object.entries(this.#machines ?? {}).filter(
@@ -144,12 +154,13 @@ export class StoreSimulation {
     return (name, values = jsonCodec()) => this.#connect(world, time, name, values)
   }
 
-  /** Makes the servers compare the contents of their databases. */
+  /** Makes the servers compare the contents of their databases. Throws a failed migration. */
   async compareDatabases(): Promise<void> {
     // In the middle of a deploy, a new database has no contents yet.
     const unlessInactive = (error: { code?: string }) =>
       error.code === 'NOT_ACTIVE' || Promise.reject(error)
     for (const db of this.#databases) await db.compare().catch(unlessInactive)
+    for (const error of this.#failedMigrations.values()) throw error
   }
 
   /** Ends all clients, because the cluster was closed or has failed. */

@@ -213,7 +213,8 @@ export class Engine {
     try {
       const statement = connection.query(sql, this.runtime.isSimulated)
       if (role === 'server' && !statement.isQuick) return null
-      connection.functions.begin(null, this.runtime.date())
+      const seed = this.runtime.isSimulated ? this.runtime.newId() : undefined
+      connection.functions.begin(null, this.runtime.date(), seed)
       if (this.runtime.isSimulated) connection.limit(statement)
       return connection.run(statement, params, bytesMax, isFirstOnly ? 1 : Infinity)
     } catch (error) {

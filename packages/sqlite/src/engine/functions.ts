@@ -42,6 +42,8 @@ export class Functions {
   /** Null in a query. */
   #entry: Entry | null = null
   #dateMs: number | null = null
+  /** Null for the random numbers of this server. */
+  #seed: Uint8Array | string | null = null
   #draws = 0
 
   constructor(plain: Driver) {
@@ -69,8 +71,9 @@ export class Functions {
     })
   }
 
-  /** Begins a write, or a query, which has the clock and the random numbers of this server. */
-  begin(entry: Entry | null, dateMs: number | null = entry?.dateMs ?? null): void {
+  /** Begins a write, or a query. A query has a `seed` only in a simulation. */
+  begin(entry: Entry | null, dateMs: number | null = entry?.dateMs ?? null, seed?: string): void {
+    this.#seed = entry?.seed ?? seed ?? null
     this.#entry = entry
     this.#dateMs = dateMs
     this.#draws = 0
@@ -81,12 +84,11 @@ export class Functions {
   }
 
   #random(outputLength: number): Buffer {
-    if (this.#entry === null) return randomBytes(outputLength)
-    const { seed, index } = this.#entry
+    if (this.#seed === null) return randomBytes(outputLength)
     const hash = createHash('shake256', { outputLength })
     return hash
-      .update(seed)
-      .update(`${index} ${this.#draws++}`)
+      .update(this.#seed)
+      .update(`${this.#entry?.index} ${this.#draws++}`)
       .digest()
   }
 
