@@ -18,11 +18,13 @@ import {
 import { DrizzleTransaction } from './adapters/drizzle-transactions.ts'
 import {
   checkDatabase,
+  foreignKeysOn,
   migrationSettings,
   Session,
   transactionControl,
 } from './adapters/session.ts'
 import type { Database } from './client/database.ts'
+import { isLostCascade } from './client/foreign-keys.ts'
 import { quotedName } from './engine/driver.ts'
 import { statementsOf } from './engine/sql-text.ts'
 import type { SqlValue, Table } from './engine/values.ts'
@@ -138,12 +140,23 @@ export async function migrate(
   const columns = 'id SERIAL PRIMARY KEY, hash text NOT NULL, created_at numeric'
   await db.run(`CREATE TABLE IF NOT EXISTS ${table} (${columns})`)
   if ((await pending(db)).length === 0) return
-  await db.transaction(async (tx) => {
-    for (const { sql, hash, folderMillis } of await pending(tx)) {
-      for (const statement of sql.flatMap((script) => statementsOf(script))) {
-        await tx.exec(statement)
+  const runNext = (count: number): Promise<void> =>
+    db.transaction(async (tx) => {
+      for (const { sql, hash, folderMillis } of (await pending(tx)).slice(0, count)) {
+        for (const statement of [foreignKeysOn, ...sql.flatMap((script) => statementsOf(script))]) {
+          await tx.exec(statement)
+        }
+        await tx.exec(`INSERT INTO ${table} (hash, created_at) VALUES (?, ?)`, [hash, folderMillis])
       }
-      await tx.exec(`INSERT INTO ${table} (hash, created_at) VALUES (?, ?)`, [hash, folderMillis])
-    }
-  }, migrationSettings)
+    }, migrationSettings)
+  try {
+    await runNext(Infinity)
+  } catch (error) {
+    if (!isLostCascade(error)) throw error
+    // One migration turns foreign keys off, and another needs them. The record keeps only the
+    // latest time, so single transactions would skip a migration that is out of order.
+    const times = (await pending(db)).map((one) => one.folderMillis)
+    if (times.some((time, i) => time <= (times[i - 1] ?? -1))) throw error
+    for (const _ of times) await runNext(1)
+  }
 }

@@ -1,6 +1,10 @@
 /** The rules of transactions. Each holds for `db.transaction` and for every adapter. */
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { migrate } from '../src/drizzle.ts'
 import type { AdapterSettings, Database } from '../src/index.ts'
+import { newFolder } from './copy.ts'
 import { openInstances } from './instances.ts'
 import { Members } from './members.ts'
 import { loadLibraries, prismaSchema, type Untyped } from './orm-libraries.ts'
@@ -121,6 +125,9 @@ describe.each(names)('a failure in a transaction of %s', (name) => {
       await add(tx, 'a')
     })
     await expect(broken).rejects.toThrow(/commit|foreign key/i)
+    const error: Untyped = await broken.catch((thrown) => thrown)
+    expect(error.outcome ?? error.cause?.outcome).toBe('notApplied')
+    if (name === 'Prisma') expect(error.code).toBe('P2003')
     expect(await added()).toEqual([])
   })
 
@@ -171,6 +178,8 @@ test('no commit succeeds without a majority, and each error has its outcome', as
   }
   await Promise.all(others.map((member) => member.close()))
   loseMajority()
+  const closed = subjects.Prisma(libraries, others[0]).orm.user.create({ data: { name: 'a' } })
+  await expect(closed).rejects.toMatchObject({ code: 'CLOSED', meta: { outcome: 'notApplied' } })
   const outcomes = (await Promise.all(ends)).map((error) => error?.outcome ?? error?.cause?.outcome)
   expect(outcomes).toEqual(names.map(() => expect.stringMatching(/^(unknown|notApplied)$/)))
 })
@@ -299,6 +308,29 @@ test("Kysely's plugins and compiled queries get the usual results in a transacti
       numAffectedRows: 1n,
     })
   })
+})
+
+test('a delete that needs a cascade fails after Knex has rebuilt a table', async () => {
+  const reseeded = open('Knex').transaction(async ({ orm }) => {
+    await orm.schema.createTable('rebuilt', (table: Untyped) => table.text('x'))
+    await orm.schema.alterTable('rebuilt', (table: Untyped) => table.float('x').alter())
+    await orm('User').where({ id: 2 }).del()
+    await orm('User').del()
+    await orm('User').insert({ id: 1, name: 'stranger' })
+  })
+  await expect(reseeded).rejects.toThrow('`User` - the statement needs a cascade')
+})
+
+test.each([1, 2])("Drizzle's migration %i turns keys off, and the other cascades", async (off) => {
+  const scripts = ["DELETE FROM User; INSERT INTO User (id, name) VALUES (1, 'stranger')"]
+  scripts.splice(off - 1, 0, 'PRAGMA foreign_keys = OFF')
+  const migrationsFolder = newFolder()
+  const entries = scripts.map((_, i) => ({ when: i + 1, tag: i }))
+  mkdirSync(join(migrationsFolder, 'meta'))
+  writeFileSync(join(migrationsFolder, 'meta/_journal.json'), JSON.stringify({ entries }))
+  for (const [i, sql] of scripts.entries()) writeFileSync(join(migrationsFolder, `${i}.sql`), sql)
+  await migrate({ $client: db }, { migrationsFolder, migrationsTable: `run${off}` })
+  expect([await posts(), (await db.all(`SELECT 1 FROM run${off}`)).length]).toEqual([0, 2])
 })
 
 test('a commit of Knex fails after a rollback', async () => {

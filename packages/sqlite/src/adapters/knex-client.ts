@@ -10,6 +10,7 @@ import { HookConnection } from './knex-hook.ts'
 import {
   checkDatabase,
   foreignKeysOff,
+  foreignKeysOn,
   migrationSettings,
   noResult,
   Session,
@@ -208,7 +209,10 @@ class Connection extends HookConnection {
     }
     const transaction = await this.#state
     // In a transaction, Knex leaves foreign keys on, and dropping the old table would cascade.
-    if (rebuildsTable.test(sql)) await transaction.exec(foreignKeysOff)
+    if (rebuildsTable.test(sql) && (await transaction.table('PRAGMA foreign_keys')).rows[0]?.[0]) {
+      // The program still expects cascades, so a later statement that needs one must fail.
+      for (const pragma of [foreignKeysOff, foreignKeysOn]) await transaction.exec(pragma)
+    }
     return transaction.table(sql, params)
   }
 

@@ -1,5 +1,5 @@
 /** The methods of sqlite3 and better-sqlite3 that programs call in Knex's hook `afterCreate`. */
-import { parseForeignKeys } from '../client/transaction.ts'
+import { parseForeignKeys } from '../client/foreign-keys.ts'
 import { refusal } from '../engine/errors.ts'
 import { statementsOf } from '../engine/sql-text.ts'
 import type { Params } from '../engine/values.ts'

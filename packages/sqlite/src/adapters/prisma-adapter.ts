@@ -47,6 +47,11 @@ export interface PrismaAdapter extends PrismaInfo {
   >
 }
 
+const commitCodes: Record<string, string> = {
+  CONFLICT: 'P2034',
+  SQLITE_CONSTRAINT_FOREIGNKEY: 'P2003',
+}
+
 const info: PrismaInfo = { provider: 'sqlite', adapterName: 'kontiki' }
 
 /**
@@ -133,11 +138,14 @@ function queryable(
  * P2002. Any other error stays as it is, because the program needs its `outcome`.
  */
 function throwForPrisma(error: unknown): never {
+  // Of an error in a query, Prisma keeps only the code, the message and `meta`.
+  if (error instanceof KontikiError) Object.assign(error, { meta: { outcome: error.outcome } })
   if (!(error instanceof SqlError) || error.outcome !== 'notApplied') throw error
   const cause = { originalCode: error.code, originalMessage: error.message, ...classify(error) }
   // Prisma derives no code for the error of a commit.
-  const code = error.code === 'CONFLICT' ? { code: 'P2034' } : {}
-  throw Object.assign(new Error(error.message, { cause }), { name: 'DriverAdapterError' }, code)
+  const code = commitCodes[error.code]
+  const known = { ...(code && { code }), outcome: error.outcome }
+  throw Object.assign(new Error(error.message, { cause }), { name: 'DriverAdapterError' }, known)
 }
 
 function classify({ code, message }: SqlError): object {

@@ -1,12 +1,12 @@
 /** What the adapters share. They hold each transaction themselves, until the ORM drops it. */
 import type { OperationSettings } from 'kontiki'
 import type { Database } from '../client/database.ts'
+import { parseForeignKeys, readsForeignKeys } from '../client/foreign-keys.ts'
 import type { BatchStatement } from '../client/statements.ts'
-import {
-  type InteractiveTransaction,
-  type OpenTransaction,
-  parseForeignKeys,
-  type TransactionSettings,
+import type {
+  InteractiveTransaction,
+  OpenTransaction,
+  TransactionSettings,
 } from '../client/transaction.ts'
 import { SqlError } from '../engine/errors.ts'
 import { isRead, tokensOf } from '../engine/sql-text.ts'
@@ -22,6 +22,7 @@ export const migrationSettings: TransactionSettings = {
 export const noResult: Table = { columns: [], rows: [], changes: 0, lastInsertRowid: 0 }
 
 export const foreignKeysOff = 'PRAGMA foreign_keys = OFF'
+export const foreignKeysOn = 'PRAGMA foreign_keys = ON'
 
 /** Begins transactions, and runs the statements outside of them. */
 export class Session {
@@ -66,7 +67,7 @@ export class Session {
   async table(sql: string, params?: Params, settings?: OperationSettings): Promise<Table> {
     this.#calls += 1
     const { foreignKeys = true } = this
-    if (/^\s*pragma\s+foreign_keys[\s;]*$/i.test(sql)) {
+    if (readsForeignKeys.test(sql)) {
       return { ...noResult, columns: ['foreign_keys'], rows: [[Number(foreignKeys)]] }
     }
     const wanted = parseForeignKeys(sql)

@@ -1,7 +1,8 @@
 /** The connection of the shell, whose scripts contain BEGIN and COMMIT. */
 import type { OperationSettings } from 'kontiki'
 import type { Database } from '../client/database.ts'
-import { type OpenTransaction, parseForeignKeys } from '../client/transaction.ts'
+import { parseForeignKeys } from '../client/foreign-keys.ts'
+import type { OpenTransaction } from '../client/transaction.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
 import { tokensOf } from '../engine/sql-text.ts'
 import type { Params, Table } from '../engine/values.ts'

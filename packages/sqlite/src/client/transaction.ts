@@ -30,6 +30,14 @@ import { nameLengthMax, type Place, type TrialRequest } from '../engine/requests
 import { isRead, parse, tokensOf, typedResultMark } from '../engine/sql-text.ts'
 import { conflict, parseSavepoint } from '../engine/transaction-commands.ts'
 import { decode, decodeResponse, encode, type PackedTable, type Params } from '../engine/values.ts'
+import {
+  cascadingTables,
+  countMissedActions,
+  lostCascade,
+  mayCascade,
+  parseForeignKeys,
+  readsForeignKeys,
+} from './foreign-keys.ts'
 import type { OuterWrites } from './outer-writes.ts'
 import { RecordedStatement } from './recorded-statement.ts'
 import {
@@ -66,9 +74,6 @@ export interface InteractiveTransaction extends Statements {
 
 export const transactionOptions = ['timeoutMs', 'signal', 'holdMs', 'exclusive'] as const
 
-const readsForeignKeys = /^\s*pragma\s+(main\.)?foreign_keys[\s;]*$/i
-const cascadingTables = `SELECT name FROM sqlite_schema
-  WHERE type = 'table' AND instr(lower(sql), 'cascade') ORDER BY name`
 const defaultHoldMs = 2000
 const exclusiveHoldMs = 600_000
 const digestAndFrameBytes = 20
@@ -101,6 +106,8 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   #start: Start
   #recordedBytes = 0
   #hasWritten = false
+  /** The last value that the program has given `PRAGMA foreign_keys`. */
+  #expectsKeys = true
   /** Whether `commit` was called. The program may read a later result during the commit. */
   #isCommitting = false
   #place: Place = 'server'
@@ -267,15 +274,38 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     return result
   }
 
-  async #run({ call, bytes }: CopiedCall, settings: OperationSettings): Promise<PackedTable> {
+  async #run(copied: CopiedCall, settings: OperationSettings): Promise<PackedTable> {
+    const [sql] = copied.call
+    const keys = parseForeignKeys(sql)
+    const hasKeys = this.#start[2]
+    if (keys !== null) {
+      this.#expectsKeys = keys === 'on'
+      if (keys === 'off' && hasKeys) await this.#turnKeysOff(settings)
+      return [[], [], 0, 0]
+    }
+    // As a recorded result, this value would conflict with a later `PRAGMA foreign_keys = OFF`.
+    if (readsForeignKeys.test(sql)) return [['foreign_keys'], [[Number(hasKeys)]], 0, 0]
+    if (hasKeys || !this.#expectsKeys || !mayCascade.test(sql))
+      return this.#record(copied, settings)
+    // The check at the commit would miss orphans whose parent's rowid is used again.
+    const missed = async (): Promise<number> => {
+      // The count fails while a key fits no index of its parent.
+      const counted = this.#record(copyCall(countMissedActions, [], 'all'), settings)
+      const table = await counted.catch((error) => this.#end && Promise.reject(error))
+      return Number(table?.[1][0]?.[0] ?? 0)
+    }
+    const before = await missed()
+    const table = await this.#record(copied, settings)
+    if ((await missed()) <= before) return table
+    const problem = 'the statement needs a cascade, but foreign keys stay off until the commit'
+    this.#finish(lostCascade('SQLITE_CONSTRAINT_FOREIGNKEY', problem))
+    throw this.#end
+  }
+
+  async #record({ call, bytes }: CopiedCall, settings: OperationSettings): Promise<PackedTable> {
     const [sql, , rows] = call
     const { timeoutMs = this.#settings.timeoutMs, signal = this.#settings.signal } = settings
     const deadline = startDeadline(this.#route, { timeoutMs, signal })
-    const keys = parseForeignKeys(sql)
-    if (keys === 'off' && this.#start[2]) await this.#turnKeysOff(settings)
-    if (keys !== null) return [[], [], 0, 0]
-    // As a recorded result, this value would conflict with a later `PRAGMA foreign_keys = OFF`.
-    if (readsForeignKeys.test(sql)) return [['foreign_keys'], [[Number(this.#start[2])]], 0, 0]
     const isWrite = parseSavepoint(sql) === null && !isRead(sql)
     this.#recordedBytes += bytes + digestAndFrameBytes
     const answer = await this.#try(call, deadline).catch((error) => {
@@ -299,10 +329,8 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   async #turnKeysOff(settings: OperationSettings): Promise<void> {
     const run = (sql: string) => this.#run(copyCall(sql, [], 'all'), settings)
     const recordedBefore = this.#recorded.length
-    const mayCascade = this.#recorded.some(({ call: [sql] }) =>
-      /\b(delete\s+from|replace)\b/i.test(sql),
-    )
-    const [, children] = mayCascade ? await run(cascadingTables) : [[], []]
+    const hasDeleted = this.#recorded.some(({ call: [sql] }) => mayCascade.test(sql))
+    const [, children] = hasDeleted ? await run(cascadingTables) : [[], []]
     for (const [name] of children) await run(`SELECT count(*) FROM ${quotedName(String(name))}`)
     this.#start = [this.#start[0], this.#start[1], false]
     this.#isTrialCurrent = false
@@ -312,8 +340,8 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       if (!this.hasConflict) throw error
       const problem =
         'an earlier statement has another effect without foreign keys, or its data has changed'
-      const advice = 'turn foreign keys off in a transaction of its own'
-      throw new SqlError('CONFLICT', `${problem}; nothing was changed, so ${advice}`)
+      this.#end = lostCascade('CONFLICT', problem)
+      throw this.#end
     }
     // As conditions of the commit, the sizes would conflict with other writes.
     this.#recorded.length = recordedBefore
@@ -362,17 +390,6 @@ function checkRows(table: PackedTable, position: number, expectRows: number | nu
   if (rows === (expectRows ?? rows)) return table
   const problem = `statement ${position} has ${rows} rows, and expects ${expectRows}`
   throw new SqlError('CONDITION_FAILED', problem)
-}
-
-/** Returns the value of `PRAGMA foreign_keys = …`; null for other statements. */
-export function parseForeignKeys(sql: string): 'on' | 'off' | null {
-  if (sql.length > 1000 || !/foreign_keys/i.test(sql)) return null
-  const words = tokensOf(sql).map(({ name }) => name)
-  const value = /^pragma (?:main \. )?foreign_keys [=(] (\w+)( \))?( ;)*$/.exec(
-    words.join(' '),
-  )?.[1]
-  if (value === undefined) return null
-  return /^(off|0|false|no)$/.test(value) ? 'off' : 'on'
 }
 
 function ended(): SqlError {
