@@ -1,7 +1,9 @@
 /** What makes a transaction conflict, and what happens when its callback runs again. */
+
 import { inspect } from 'node:util'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { decodeCommand } from '../src/engine/commands.ts'
 import { revision2 } from '../src/engine/features.ts'
 import { encode } from '../src/engine/values.ts'
 import type { InteractiveTransaction } from '../src/index.ts'
@@ -100,26 +102,40 @@ test('a long script of migrations is applied in an exclusive turn', async () => 
   expect(wasExclusive).toBe(true)
 })
 
+/** Changes the next rowid before each commit. `then` runs before the commit is answered. */
+function disturbCommits(copy: Copy, then = (_attempt: number) => {}): void {
+  const { propose } = copy.route
+  let attempts = 0
+  copy.route.propose = async (command) => {
+    if (decodeCommand(command)[0] !== 'commit') return propose(command)
+    await copy.write(insert('other'))
+    return propose(command).finally(() => then(++attempts))
+  }
+}
+
 test('a counter that is first read during the commit, and then changes, is reported', async () => {
   const warnings = watchWarnings()
   const copy = await open()
   const tx = await copy.db.begin()
   const inserted = await tx.run(insert('a'))
-  await copy.write(insert('other'))
-  const apply = copy.apply.bind(copy)
-  copy.apply = (entries) => apply(entries).then(() => expect(inserted.lastInsertRowid).toBe(1))
+  disturbCommits(copy, (attempt) => attempt === 3 && expect(inserted.lastInsertRowid).toBe(3))
   await tx.commit()
   expect(warnings()).toContain('KONTIKI_READ_DURING_COMMIT')
+  expect(inserted.lastInsertRowid).toBe(4)
 })
 
-test('before the third revision, a commit works, and each counter is a condition', async () => {
+test('only an unread counter that keeps changing needs the third revision', async () => {
   const copy = await open()
   copy.features = [revision2]
-  await copy.db.transaction((tx) => tx.run(insert('a')))
-  const tx = await copy.db.begin()
-  await tx.run(insert('b'))
-  await copy.write(insert('other'))
-  await expect(tx.commit()).rejects.toMatchObject(conflict)
+  const overtaken = async () => {
+    const tx = await copy.db.begin()
+    await tx.run(insert('a'))
+    await copy.write(insert('other'))
+    await tx.commit()
+  }
+  await overtaken()
+  disturbCommits(copy)
+  await expect(overtaken()).rejects.toMatchObject(conflict)
 })
 
 test('a write on db inside its transaction is applied once, with a warning', async () => {

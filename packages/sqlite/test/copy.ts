@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
 import { Database } from '../src/client/database.ts'
+import type { Route } from '../src/client/route.ts'
 import type { Command } from '../src/engine/commands.ts'
 import type { DatabaseDefinition } from '../src/engine/definition.ts'
 import type { Work } from '../src/engine/engine.ts'
@@ -20,6 +21,7 @@ export function newFolder(): string {
 
 export class Copy {
   readonly file: DatabaseFile
+  readonly route: Route
   readonly db: Database
   readonly log: Work['commands'][number][] = []
   readonly results: Uint8Array[] = []
@@ -40,8 +42,8 @@ export class Copy {
       return this.results[this.log.findLastIndex((one) => one.index === index)] as Uint8Array
     }
     const query = async (bytes: Uint8Array) => file.query(bytes)
-    const route = { propose, query, timeoutMs: 60_000, runtime: realRuntime, copy: null }
-    this.db = new Database(route, definition.migrations ?? [])
+    this.route = { propose, query, timeoutMs: 60_000, runtime: realRuntime, copy: null }
+    this.db = new Database(this.route, definition.migrations ?? [])
   }
 
   /** Applies entries in as few transactions as the database likes. */

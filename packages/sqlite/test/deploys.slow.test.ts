@@ -1,9 +1,12 @@
-/** `store.ready()` and `store.health()` cover the databases beside the store. */
-import { connectStore, type MemberStore } from 'kontiki'
+/** Databases in a deploy: readiness, health, and the way back to the earlier program. */
+import { connectStore, type MemberStore, openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { Instances } from '../../../test/harness/instances.ts'
-import { defineDatabase } from '../src/index.ts'
+import { loadRelease } from '../../../test/releases/libraries.ts'
+import { typedResultMark } from '../src/engine/sql-text.ts'
+import { type Database, defineDatabase, openDatabase, type Transaction } from '../src/index.ts'
+import { newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 
@@ -30,4 +33,39 @@ test('the first instance with a new database is ready before the others have it'
   await instances.close(a as MemberStore)
   const [again] = await instances.ready('a', program(first))
   expect(again?.server.status().features?.active?.names).not.toContain('machines.db@1')
+})
+
+const temporary = 'CREATE TEMP TABLE scratch (x)'
+const procedures = { scratch: { 1: (tx: Transaction) => tx.run(temporary) } }
+
+test('release 0.2.2 can return, and so can a program without an unused procedure', async () => {
+  const earlier = (await loadRelease('0.2.2')).sqlite as unknown as {
+    openDatabase: typeof openDatabase
+  }
+  const settings = { dataDir: newFolder(), migrations: [first], timeoutMs: 60_000 }
+  const use = async (opening: ReturnType<typeof openDatabase>) => {
+    await using db = await opening
+    await db.transaction((tx) => tx.run("INSERT INTO users VALUES ('create temp')"))
+    return (await db.run("UPDATE users SET email = 'join' WHERE email LIKE '%'")).changes
+  }
+  expect(await use(earlier.openDatabase(settings))).toBe(3)
+  expect(await use(openDatabase(settings))).toBe(4)
+  expect(await use(earlier.openDatabase(settings))).toBe(5)
+  expect(await use(openDatabase({ ...settings, procedures }))).toBe(6)
+  expect(await use(openDatabase(settings))).toBe(7)
+})
+
+test.each<[string, (db: Database) => Promise<unknown>]>([
+  ['a temporary table', (db) => db.transaction((tx) => tx.exec(temporary))],
+  ['a temporary table of a procedure', (db) => db.call('scratch')],
+  ['a large write', (db) => db.batch([{ sql: 'SELECT length(?)', params: ['x'.repeat(5e6)] }])],
+  ['a typed result', (db) => db.batch([{ sql: `SELECT 1${typedResultMark}` }])],
+])('%s activates the third revision', async (_, use) => {
+  const machines = { db: defineDatabase({ procedures }) }
+  await using store = await openStore({ dataDir: newFolder(), machines, timeoutMs: 60_000 })
+  const active = () => store.server.status().features?.active?.names.join()
+  await store.machines.db.ready()
+  expect(active()).not.toContain('revision-3')
+  await use(store.machines.db)
+  expect(active()).toContain('revision-3')
 })

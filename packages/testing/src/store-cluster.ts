@@ -132,13 +132,14 @@ export class StoreSimulation {
       // The calls of a member also decide who gives out turns, and compare the databases.
       const own = this.#programs.get(machine)
       const { machines } = program.addMachines({}, member.bytes, own, timeoutMs, member)
+      const databases = machines as Record<string, Database>
       const failed = (error: unknown): void => {
         if (error instanceof SqlError) this.#failedMigrations.set(server.id, error)
       }
       this.#failedMigrations.delete(server.id)
       for (const [name, one] of Object.entries((this.isDeploy && own) || {})) {
         // This runs the migrations of the server's program.
-        if (one instanceof DiskMachine) (machines[name] as Database).ready().catch(failed)
+        if (one instanceof DiskMachine) databases[name]?.ready().catch(failed)
       }
     }
     for (const server of world.servers) world.onStart(server)

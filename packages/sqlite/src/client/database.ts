@@ -20,7 +20,7 @@ import {
 } from '../engine/commands.ts'
 import { changedMigration } from '../engine/engine.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
-import { isRead, remembered } from '../engine/sql-text.ts'
+import { isRead, remembered, temporaryRefused } from '../engine/sql-text.ts'
 import {
   decodeResponse,
   encode,
@@ -30,7 +30,7 @@ import {
 } from '../engine/values.ts'
 import type { WriteCommand } from './estimator.ts'
 import { OuterWrites, type Written } from './outer-writes.ts'
-import { catchUp, type Route, startDeadline } from './route.ts'
+import { activateRevision3, catchUp, type Route, startDeadline } from './route.ts'
 import { noParams, Statements } from './statements.ts'
 import {
   type InteractiveTransaction,
@@ -277,7 +277,15 @@ export class Database extends Statements {
   async #write(command: WriteCommand, settings: OperationSettings): Promise<unknown> {
     const bytes = encodeCommand(command)
     if (!this.#isMigrated) await this.#migrated(settings)
-    return await this.#outerWrites.once(bytes, () => this.#writer.write(command, bytes, settings))
+    const send = (): Promise<unknown> => this.#writer.write(command, bytes, settings)
+    if (command[0] !== 'call') return await this.#outerWrites.once(bytes, send)
+    // The leader cannot tell from a call that its procedure creates a temporary object.
+    const afterActivation = async (error: SqlError): Promise<unknown> => {
+      const isEarly = error.code === 'REFUSED' && error.message === temporaryRefused().message
+      if (isEarly && (await activateRevision3(this.#route, settings))) return send()
+      throw error
+    }
+    return await this.#outerWrites.once(bytes, () => send().catch(afterActivation))
   }
 
   /** Returns how many of the migrations have run. Throws if one of them had another text. */

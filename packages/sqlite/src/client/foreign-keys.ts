@@ -2,8 +2,10 @@
  * SQLite ignores `PRAGMA foreign_keys` inside a transaction, so a transaction that turns the keys off
  * runs all of its statements without them. It fails if that would lose the effect of a cascade.
  */
+import { quotedName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
 import { tokensOf } from '../engine/sql-text.ts'
+import type { PackedTable } from '../engine/values.ts'
 
 export const readsForeignKeys: RegExp = /^\s*pragma\s+(main\.)?foreign_keys[\s;]*$/i
 export const mayCascade: RegExp = /\b(delete\s+from|replace)\b/i
@@ -12,9 +14,21 @@ export const cascadingTables = `SELECT name FROM sqlite_schema
   WHERE type = 'table' AND instr(lower(sql), 'cascade') ORDER BY name`
 
 /** Counts the rows without a parent which an action of their key would have deleted or changed. */
-export const countMissedActions = `SELECT count(*) FROM pragma_foreign_key_check AS broken
-  WHERE broken.fkid IN (SELECT id FROM pragma_foreign_key_list(broken."table")
-    WHERE on_delete NOT IN ('NO ACTION', 'RESTRICT'))`
+export async function countMissedActions(
+  run: (sql: string) => Promise<PackedTable>,
+): Promise<number> {
+  const [, orphans] = await run('PRAGMA foreign_key_check')
+  let count = 0
+  for (const table of new Set(orphans.map(([name]) => name))) {
+    const [columns, keys] = await run(`PRAGMA foreign_key_list(${quotedName(table)})`)
+    const acting = keys.filter((key) =>
+      /^(CASCADE|SET)/.test(`${key[columns.indexOf('on_delete')]}`),
+    )
+    const ids = acting.map(([id]) => id)
+    count += orphans.filter(([name, , , id = null]) => name === table && ids.includes(id)).length
+  }
+  return count
+}
 
 const advice = 'nothing was changed, so turn foreign keys off in a transaction of its own'
 

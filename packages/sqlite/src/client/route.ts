@@ -12,7 +12,7 @@ import {
   type TrialRequest,
 } from '../engine/requests.ts'
 import type { Runtime } from '../engine/runtime.ts'
-import { decode, decodeResponse, malformed, type PackedTable } from '../engine/values.ts'
+import { decode, decodeResponse, encode, malformed, type PackedTable } from '../engine/values.ts'
 
 /** How a database reaches its cluster. */
 export interface Route extends DiskCalls {
@@ -75,6 +75,12 @@ export function askNearest(
 /** Whether a server lacks a command or a request, or the log has not activated it yet. */
 export function isUnknownToServer(error: unknown): boolean {
   return error instanceof SqlError && error.message === malformedMessage
+}
+
+/** Sends a command that only needs the feature `revision3`. Resolves with whether that is active. */
+export async function activateRevision3(route: Route, limits: OperationSettings): Promise<boolean> {
+  const sent = route.propose(encode(['join', '', 0]), limits)
+  return !(await sent.then(decodeResponse).catch(isUnknownToServer))
 }
 
 /** Servers of earlier releases take no pieces either, and the earlier form is shorter. */

@@ -25,9 +25,10 @@ import {
 } from '../engine/commands.ts'
 import { quotedName } from '../engine/driver.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
+import { isOfRevision3 } from '../engine/feature-use.ts'
 import { checkWriteSize } from '../engine/pieces.ts'
 import { nameLengthMax, type Place, type TrialRequest } from '../engine/requests.ts'
-import { isRead, parse, tokensOf, typedResultMark } from '../engine/sql-text.ts'
+import { isRead, isTemporaryDefinition } from '../engine/sql-text.ts'
 import { conflict, parseSavepoint } from '../engine/transaction-commands.ts'
 import { decode, decodeResponse, encode, type PackedTable, type Params } from '../engine/values.ts'
 import {
@@ -41,7 +42,8 @@ import {
 import type { OuterWrites } from './outer-writes.ts'
 import { RecordedStatement } from './recorded-statement.ts'
 import {
-  isUnknownToServer,
+  activateRevision3,
+  catchUp,
   needsEarlierForm,
   type Route,
   runTrial,
@@ -224,37 +226,55 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     return this.#writes.get(table)?.watch(unpack(table)) ?? unpack(table)
   }
 
+  /**
+   * The first entries make every counter a condition. That form needs no `revision3`, whose
+   * activation ends the way back to earlier releases. After a conflict, a new trial finds the present
+   * counters. Only if other writes keep changing those does the entry leave them open.
+   */
   async #commit(): Promise<void> {
+    for (let attempt = 1; ; attempt++) {
+      const statements = this.#recorded.map((one) => one.toRecorded())
+      try {
+        return await this.#send(withAllSeen(statements))
+      } catch (error) {
+        if (!(error instanceof SqlError) || error.code !== 'CONFLICT') throw error
+        const [call, , unseen] = statements[error.statement ?? -1] ?? []
+        await this.#checkActive(call?.[0] ?? '', error.statement)
+        if (unseen === undefined) throw error
+        await this.#tryAgain()
+        if (attempt === 1) continue
+        return await this.#send(this.#recorded.map((one) => one.toRecorded())).catch((last) => {
+          throw needsEarlierForm(last) ? error : last
+        })
+      }
+    }
+  }
+
+  async #send(statements: readonly Recorded[]): Promise<void> {
     const route = this.#route
-    const deadline = startDeadline(route, this.#settings)
-    const send = async (all: readonly Recorded[]): Promise<unknown> =>
-      decodeResponse(await route.propose(encode(['commit', this.#start, all]), deadline.settings))
     route.copy?.requests?.answer({ kind: 'end', ticket: this.#turn.ticket }).catch(() => {})
-    const statements = this.#recorded.map((one) => one.toRecorded())
-    const corrections = await send(statements)
-      .catch((error) => {
-        return needsEarlierForm(error) ? send(withAllSeen(statements)) : Promise.reject(error)
-      })
-      .catch((error) => this.#explain(error, deadline))
-    if (this.#correct(corrections as Correction[] | null) === undefined) return
+    const { settings } = startDeadline(route, this.#settings)
+    const response = await route.propose(encode(['commit', this.#start, statements]), settings)
+    if (this.#correct(decodeResponse(response) as Correction[] | null) === undefined) return
     const problem =
       'changes or lastInsertRowid was first read during a commit, which has changed it'
     warnOnce('KONTIKI_READ_DURING_COMMIT', `${problem}: read it before or after the commit`)
   }
 
+  /** Runs all statements on the latest state. Throws if the program has seen another result. */
+  async #tryAgain(): Promise<void> {
+    const deadline = startDeadline(this.#route, this.#settings)
+    if (this.#route.copy?.requests) await catchUp(this.#route, deadline.settings)
+    this.#isTrialCurrent = false
+    await this.#try(['SELECT 1', [], 'none'], deadline)
+  }
+
   /** A trial has the latest rules. The log reports a conflict if it has not activated them yet. */
-  async #explain(error: SqlError, deadline: Deadline): Promise<never> {
-    const sql = this.#recorded[error.statement ?? -1]?.call[0]
-    if (error.code !== 'CONFLICT' || sql === undefined) throw error
-    const isTemporary =
-      tokensOf(sql)[0]?.text === 'create' && parse(sql, 'query', true).createsTemporary
-    if (!isTemporary && !sql.endsWith(typedResultMark)) throw error
-    // This command changes nothing, and needs the same rules.
-    const probe = this.#route.propose(encode(['join', '', 0]), deadline.settings)
-    if (!(await probe.then(decodeResponse).catch(isUnknownToServer))) throw error
-    const what = isTemporary ? 'temporary objects' : "Prisma's nativeValues"
-    const remedy = 'all members must run a release of Kontiki that has them'
-    throw new SqlError('NOT_ACTIVE', `${what} are not active yet: ${remedy}`, error.statement)
+  async #checkActive(sql: string, position: number | null): Promise<void> {
+    if (!isOfRevision3(sql) || (await activateRevision3(this.#route, this.#settings))) return
+    const what = isTemporaryDefinition(sql) ? 'temporary objects' : "Prisma's nativeValues"
+    const remedy = 'all members must be up, and run a release of Kontiki that has them'
+    throw new SqlError('NOT_ACTIVE', `${what} are not active yet: ${remedy}`, position)
   }
 
   /** Returns the first position whose earlier counters the program has read meanwhile, if any. */
@@ -288,12 +308,11 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     if (hasKeys || !this.#expectsKeys || !mayCascade.test(sql))
       return this.#record(copied, settings)
     // The check at the commit would miss orphans whose parent's rowid is used again.
-    const missed = async (): Promise<number> => {
-      // The count fails while a key fits no index of its parent.
-      const counted = this.#record(copyCall(countMissedActions, [], 'all'), settings)
-      const table = await counted.catch((error) => this.#end && Promise.reject(error))
-      return Number(table?.[1][0]?.[0] ?? 0)
-    }
+    const missed = (): Promise<number> =>
+      countMissedActions((check) => this.#record(copyCall(check, [], 'all'), settings)).catch(
+        // The orphans exceed one result, or a key fits no index of its parent.
+        (error) => (this.#end === null ? Infinity : Promise.reject(error)),
+      )
     const before = await missed()
     const table = await this.#record(copied, settings)
     if ((await missed()) <= before) return table

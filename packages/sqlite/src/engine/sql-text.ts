@@ -172,9 +172,7 @@ export function parse(text: string, use: Use = 'query', allowsTemporary = false)
   })
   if (refused !== undefined) throw refusal(refused.name, outside)
   const createsTemporary = verb === 'create' && isTemporary(tokens)
-  if (createsTemporary && !allowsTemporary) {
-    throw refusal('a temporary object', 'it would exist only in one connection of each server')
-  }
+  if (createsTemporary && !allowsTemporary) throw temporaryRefused()
   const replacement = verb === 'pragma' && !explains ? replacePragma(tokens, use) : null
   if (replacement !== null) {
     return { sql: replacement, slots: [], verb: 'select', isRead: true, unequal: null }
@@ -238,6 +236,17 @@ function withoutRootPages(sql: string, [first, second]: readonly Token[]): strin
 /** Whether a statement is a query. The text of a bulk insert is not read, which would take long. */
 export function isRead(text: string): boolean {
   return !/^\s*(insert|replace|update|delete)\b/i.test(text) && parse(text, 'query', true).isRead
+}
+
+export function isTemporaryDefinition(sql: string): boolean {
+  if (!/\bcreate\b/i.test(sql) || !/\btemp/i.test(sql)) return false
+  const tokens = tokensOf(sql).filter(({ text }) => text !== ';')
+  return tokens[0]?.text === 'create' && isTemporary(tokens)
+}
+
+/** The error of a temporary object before the feature `revision3`. */
+export function temporaryRefused(): SqlError {
+  return refusal('a temporary object', 'it would exist only in one connection of each server')
 }
 
 function isTemporary(tokens: readonly Token[]): boolean {

@@ -15,6 +15,7 @@ import { activationPauseMs, Database } from '../client/database.ts'
 import { withPieces } from '../client/pieces.ts'
 import type { Route } from '../client/route.ts'
 import { checkDefinition, type DatabaseDefinition } from '../engine/definition.ts'
+import { featureUseOf } from '../engine/feature-use.ts'
 import { databaseFeatures } from '../engine/features.ts'
 import { type Runtime, realRuntime } from '../engine/runtime.ts'
 import { compareMembers, keepComparing } from './comparison.ts'
@@ -67,6 +68,7 @@ export function machineOf<Calls>(
   const machine: DiskMachineDefinition<Calls> = {
     version: 1,
     features: databaseFeatures(definition.procedures ?? {}),
+    use: featureUseOf(definition.procedures ?? {}),
     open(directory) {
       const file = new DatabaseFile(directory, definition)
       opened?.(file)

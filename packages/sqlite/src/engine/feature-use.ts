@@ -1,0 +1,52 @@
+/** Finds the features that a command needs, so that the leader activates each at its first use. */
+import type { FeatureUse } from 'kontiki/internal/state-machine'
+import { type Command, decodeCommand, type Step } from './commands.ts'
+import { revision3 } from './features.ts'
+import { featuresOf, type Procedures } from './procedures.ts'
+import { isTemporaryDefinition, statementsOf, typedResultMark } from './sql-text.ts'
+import { decodeWrapped } from './transaction-commands.ts'
+
+/** A command without these words needs no feature. Most writes are therefore not decoded. */
+const words = /call|commit|piece|join|temp/i
+const searchedBytesMax = 64 * 1024
+
+export function featureUseOf(procedures: Procedures): FeatureUse {
+  const additions = featuresOf(procedures)
+  const usedBy: FeatureUse['usedBy'] = (bytes, kind) => {
+    if (kind !== 'command' || isPlain(bytes)) return []
+    try {
+      const outer = decodeCommand(bytes)
+      const command = outer[0] === 'write' ? decodeWrapped(outer[1]) : outer
+      if (command[0] === 'call') return additions.filter((one) => one.startsWith(`${command[1]}@`))
+      return needsRevision3(command) ? [revision3] : []
+    } catch {
+      // The entry reports that it is malformed.
+      return []
+    }
+  }
+  return { additions, onDemand: [revision3], usedBy }
+}
+
+/** Whether a statement has another result under the feature `revision3`. */
+export function isOfRevision3(sql: string): boolean {
+  return sql.endsWith(typedResultMark) || isTemporaryDefinition(sql)
+}
+
+function isPlain({ buffer, byteOffset, length }: Uint8Array): boolean {
+  if (length > searchedBytesMax) return false
+  const text = Buffer.from(buffer, byteOffset, length).toString('latin1')
+  return !words.test(text) && !text.includes(typedResultMark)
+}
+
+function needsRevision3(command: Command): boolean {
+  switch (command[0]) {
+    case 'batch':
+      return (command.slice(1) as Step[]).some(([sql]) => isOfRevision3(sql))
+    case 'migrate':
+      return /\btemp/i.test(command[2]) && statementsOf(command[2]).some(isOfRevision3)
+    case 'commit':
+      return command[2].some(([[sql], , unseen]) => unseen !== undefined || isOfRevision3(sql))
+    default:
+      return command[0] === 'piece' || command[0] === 'join'
+  }
+}
