@@ -22,6 +22,9 @@ interface AutopilotRunnerParts {
 /** A step is reported when it has been impossible for this time. */
 const blockedMaxMs: Milliseconds = 10_000
 
+/** The same time for the replacement of a voter that has closed. */
+const restartMs: Milliseconds = 60_000
+
 export class AutopilotRunner {
   readonly #parts: AutopilotRunnerParts
   /** For members without an answer in this term: when that was first noticed. */
@@ -73,8 +76,13 @@ export class AutopilotRunner {
   #reportBlocked(input: AutopilotInput): void {
     const now = this.#parts.now()
     const texts = this.#refusal === null ? blockedSteps(input) : [this.#refusal]
+    const delayOf = (text: string): Milliseconds => {
+      return text === this.#refusal || blockedSteps(input, true).includes(text)
+        ? blockedMaxMs
+        : restartMs
+    }
     const before = this.#blocked
-    this.#blocked = new Map(texts.map((text) => [text, before.get(text) ?? now + blockedMaxMs]))
+    this.#blocked = new Map(texts.map((text) => [text, before.get(text) ?? now + delayOf(text)]))
     for (const [text, dueAt] of this.#blocked) {
       if (now < dueAt) continue
       this.#blocked.set(text, Number.POSITIVE_INFINITY)

@@ -63,7 +63,7 @@ export function nextDecision(input: AutopilotInput): Decision | null {
 }
 
 /** Returns the steps that are needed but not possible now, each with its reason. */
-export function blockedSteps(input: AutopilotInput): string[] {
+export function blockedSteps(input: AutopilotInput, expectsRestarts = false): string[] {
   const { size, members, voters, learners, newcomers } = assess(input)
   const additions = newcomers.flatMap((info) => {
     const obstacle = obstacleFor(info, members)
@@ -78,8 +78,9 @@ export function blockedSteps(input: AutopilotInput): string[] {
   })
   const candidate = learners.find(({ gone }) => gone === null)
   const why = candidate ? `${candidate.id} has not caught up` : 'there is no learner'
-  const replacements = voters.flatMap(({ id, gone }) => {
-    return gone === null ? [] : `cannot replace ${id} (${gone}): ${why}`
+  const replacements = voters.flatMap(({ id, gone, hasLeft }) => {
+    if (gone === null || (hasLeft && expectsRestarts)) return []
+    return `cannot replace ${id} (${gone}): ${why}`
   })
   const promotions = voters.length < size ? [`has ${voters.length} of ${size} voters: ${why}`] : []
   return [...additions, ...changes, ...replacements, ...promotions]

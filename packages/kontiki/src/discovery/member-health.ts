@@ -26,6 +26,8 @@ export interface MemberHealth extends Member {
   readonly runsAt: string
   /** The member is silent, and a newcomer cannot be added until it is removed. */
   readonly isInTheWay: boolean
+  /** The member closes or has closed, perhaps only for a restart. */
+  readonly hasLeft: boolean
   /** Why the member is given up; null if it is not. */
   readonly gone: string | null
 }
@@ -78,13 +80,14 @@ function assessMember(member: Member, input: AutopilotInput): MemberHealth {
   const own = running.find((info) => isOf(info, member, input))
   // A member that answers again has restarted since its last report.
   const hasClosed = !isLive && closed.some((info) => isOf(info, member, input))
+  const hasLeft = own?.isLeaving ?? hasClosed
   const reasons = [
-    (own?.isLeaving ?? hasClosed) && `${id} has closed`,
+    hasLeft && `${id} has closed`,
     isSilent && silentMs >= replaceAfterMs && `${id} is silent for ${replaceAfterMs / 1000} s`,
   ]
   const gone = reasons.find((reason) => reason !== false) ?? null
   const runsAt = (isLive ? movedTo : null) ?? own?.address ?? address
-  return { ...member, isLive, isSilent, runsAt, isInTheWay: false, gone }
+  return { ...member, isLive, isSilent, hasLeft, runsAt, isInTheWay: false, gone }
 }
 
 /** Returns the member because of which a newcomer cannot be added; undefined if there is none. */

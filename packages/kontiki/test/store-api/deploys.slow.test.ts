@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { Instances } from '../../../../test/harness/instances.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { defineMachine, type MemberStore, type WithMachines } from '../../src/index.ts'
+import { defineMachine, type MemberStore, openAdmin, type WithMachines } from '../../src/index.ts'
 
 type Three = [MemberStore, MemberStore, MemberStore]
 
@@ -65,13 +65,16 @@ test('a state machine forbids the rollback only after its first use', async () =
 test('instances are healthy while they have a majority, and clean stops are quiet', async () => {
   const instances = new Instances()
   const [a, b, c] = (await instances.ready('abc')) as Three
+  const admin = openAdmin({ servers: [c.server.address] })
+  await admin.transferLeadership(c.server.id).finally(() => admin.close())
   instances.told.length = 0
   await instances.close(c)
   expect(c.health()).toEqual({ ok: false, reason: 'the store is closed' })
-  await expect(a.ready({ timeoutMs: 3000 })).rejects.toMatchObject({ code: 'TIMEOUT' })
+  // The leader reports a step that has been impossible for ten seconds.
+  await expect(a.ready({ timeoutMs: 12_000 })).rejects.toMatchObject({ code: 'TIMEOUT' })
   await waitFor('healthy survivors', () => a.health().ok && b.health().ok)
   const [again] = (await instances.ready('c')) as Three
-  expect(instances.told.filter((line) => /^(MEMBER|CONNECTION)_/.test(line))).toEqual([])
+  expect(instances.told.filter((line) => /^(MEMBER_|CONNECTION_|WAITING)/.test(line))).toEqual([])
   await instances.close(b, again)
   await waitFor('the reason', () => a.health().reason?.includes('has no leader'))
   await instances.open('b')
