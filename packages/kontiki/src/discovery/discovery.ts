@@ -379,7 +379,8 @@ export class Discovery {
         'an empty cluster is founded with all of its voters',
       )
       assert(founders[0]?.id === input.own.id, 'the first of the founders founds the cluster')
-      const clusterId = clusterIdOf(founders, this.#parts.hash)
+      const { idPrefix = '' } = input
+      const clusterId = idPrefix + clusterIdOf(founders, this.#parts.hash).slice(idPrefix.length)
       this.#member.enter({ clusterId, founders }, false)
       this.#decided(`founds cluster ${clusterId} of ${founders.map(({ id }) => id).join(', ')}`)
       for (const { address, info } of input.probes) if (info) this.#contacts.ask(address, 0)
@@ -472,7 +473,8 @@ export class Discovery {
     const { size, now } = this.#parts
     const uptimeMs = now() - this.#startedAt
     const own = { ...this.#info, hasMetCluster: this.#member.presence.hasMetCluster }
-    return { own, size, uptimeMs, lookUpProblem: this.#search.problem, probes }
+    const idPrefix = own.backup === undefined ? '' : this.#parts.hash(own.backup).slice(0, 8)
+    return { own, size, idPrefix, uptimeMs, lookUpProblem: this.#search.problem, probes }
   }
 
   #answerTo(probe: Probe): ProbeResponse {

@@ -46,6 +46,8 @@ export interface ProbeResult {
 export interface FoundingInput {
   readonly own: InstanceInfo
   readonly size: number
+  /** For a restored instance: how the id of a cluster from its backup begins. */
+  readonly idPrefix?: string
   readonly uptimeMs: Milliseconds
   /** Why the last look-up gave no addresses; null if it gave some. */
   readonly lookUpProblem: string | null
@@ -67,7 +69,9 @@ export function nextFoundingStep(input: FoundingInput): FoundingStep {
     return { kind: 'join', record: { clusterId, founders }, through: cofounder }
   }
   const infos = all.filter((info) => compareWithCluster(own, info, all) !== 'other')
-  if (own.backup !== undefined && (own.hasMetCluster || infos.some((one) => one.clusterId))) {
+  const ids = infos.flatMap(({ clusterId }) => clusterId || [])
+  const isForeign = (id: string): boolean => !input.idPrefix || !id.startsWith(input.idPrefix)
+  if (own.backup !== undefined && (ids.length === 0 ? own.hasMetCluster : ids.some(isForeign))) {
     return wait(
       'its directory was restored from a backup, but a cluster exists; to join it, empty this ' +
         'directory; to replace it, stop all instances, empty their directories, and restore again',
@@ -119,6 +123,7 @@ function withoutLeader(input: FoundingInput, infos: readonly InstanceInfo[]): Fo
     const restored = infos.find(({ backup }) => backup !== undefined)
     return wait(restored ? `${restored.id} will found one from its backup` : noLeader)
   }
+  if (infos.some(({ clusterId }) => clusterId !== '')) return wait(noLeader)
   const missing = missingAnswer(input)
   if (missing !== null) return wait(missing)
   const unreachable = infos.find((one) => {
@@ -146,7 +151,7 @@ function amongNewcomers(
   const twin = all.find((one, at) => all.findIndex(({ id }) => id === one.id) !== at)
   if (twin !== undefined) return wait(`two instances are named ${twin.id}`)
   if (own.backup !== undefined) {
-    // The highest incarnation founds, because its snapshot has the index that all founders need.
+    // The highest incarnation founds, because all founders continue at that index.
     const restored = all.filter(({ backup }) => backup !== undefined).reverse()
     const other = restored.find(({ backup }) => backup !== own.backup)
     return other ? wait(`${other.id} was restored from another backup`) : foundedBy(restored, own)

@@ -3,7 +3,7 @@
  * that is made from old data. The commands that write the data directory cannot always do that:
  *
  * - Each founder is restored at another time, but all need the same snapshot. The incarnation of a
- *   restored directory is the index of its snapshot, so all founders skip to the highest one.
+ *   restored directory is the index at which it would continue, and all skip to the highest one.
  * - `kontiki recover` cannot apply a log to the state machine of another program.
  */
 import type { Checksum } from '../base/crc32.ts'
@@ -87,8 +87,18 @@ export class Skip {
     }
     this.#attempt(ended, () => {
       if (this.backup === null) this.#applyLog(ended)
-      else this.#moveSnapshot(Math.max(...(founders ?? []).map((one) => one.incarnation)), ended)
+      else if (founders === null) ended(this.#whyNoFollower())
+      else this.#moveSnapshot(Math.max(...founders.map((one) => one.incarnation)), ended)
     })
+  }
+
+  /**
+   * A snapshot that still has the index of its backup comes before the whole log of a cluster from
+   * that backup. So the server can join, and gets the leader's snapshot like any late follower.
+   */
+  #whyNoFollower(): Error | null {
+    const isEarlier = (this.#recovered?.snapshot?.lastIndex ?? 0) < this.#parts.data.incarnation
+    return isEarlier ? null : new Error('a cluster has its backup already, so empty its directory')
   }
 
   #moveSnapshot(lastIndex: number, done: Done): void {

@@ -35,6 +35,8 @@ test.each<[string, ProbeResult[], Partial<FoundingInput>?]>([
   ['i5 will found one', [seen(info(5, restored))], { own: info(2, { backup: 'one' }) }],
   ['from another backup', [seen(info(1, restored))], { own: info(2, { backup: 'two' }) }],
   ['but a cluster exists', [seen(info(5, member))], { own: info(2, { backup: 'one' }) }],
+  ['but a cluster exists', [seen(info(5, member))], { own: info(2, restored), idPrefix: 'x' }],
+  ['no leader of it', [seen(info(5, member))], { own: info(2, { backup: 'one' }), idPrefix: 'f' }],
   ['but a cluster exists', [], { own: info(2, restored) }],
   ['other:1 may belong to one', [silent], { own: info(2, { backup: 'one' }) }],
   ['3 of 5 instances', [], { size: 5 }],

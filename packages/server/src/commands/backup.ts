@@ -113,8 +113,8 @@ interface RestoreGiven {
 export function restoreCommand(): Command {
   return new Command('restore')
     .description(
-      'Creates a data directory from a backup. With discovery, run it for one instance, and ' +
-        'start the others with empty directories. With a list of servers, run it for each ' +
+      'Creates a data directory from a backup. With discovery, run it for one instance or ' +
+        'all, and empty the other directories. With a list of servers, run it for each ' +
         'server, with its --id. Their number, names and addresses can differ from the old ones.',
     )
     .argument('<file>', "a file of `kontiki backup` or `etcdctl snapshot save`, or etcd's database")
@@ -135,7 +135,12 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
     const found = isBolt(file) ? checkEtcdSnapshot(file) : checkBackup(file)
     // Directories that are restored in the same millisecond need different incarnations.
     const nowMs = Date.now() + Math.random()
-    const { incarnation, write } = restorationOf(found, given.bumpRevision ?? null, nowMs)
+    const { incarnation, write } = restorationOf(
+      found,
+      given.bumpRevision ?? null,
+      nowMs,
+      !isBolt(file),
+    )
     const directory = { flag: '--data-dir', path: dataDir, serverId: id, incarnation }
     await createDirectory(directory, (log) => {
       writeFormerMembers(dataDir, found.voters)
@@ -149,7 +154,7 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
     ]
     const lines = [
       `${dataDir} is server ${id} with the data of ${found.origin}.`,
-      'With discover, empty the directories of the other instances. Then start all as usual.',
+      'With discover, restore or empty the other directories. Then start all, in any order.',
       ...(given.id === undefined
         ? ['With a list of servers, restore with --id instead.']
         : withList),
@@ -280,12 +285,14 @@ interface Restoration {
 
 /**
  * Decides what a restored directory contains. `bumpRevision` is the number of revisions to skip, or
- * null for the default.
+ * null for the default. With `mayJoin`, the snapshot keeps its index until the server founds a
+ * cluster, so that the server can also join one that others have founded from the same backup.
  */
 export function restorationOf(
   { lastIndex, lastTerm, isStore, content, digest }: Omit<CheckedBackup, 'origin' | 'voters'>,
   bumpRevision: number | null,
   nowMs: number,
+  mayJoin = false,
 ): Restoration {
   const bump = isStore ? bumpRevision : 0
   const revision = isStore ? revisionIn(content()) : 0
@@ -295,8 +302,10 @@ export function restorationOf(
     // The servers that are started with the directories become the members.
     const configuration = encodeConfiguration(emptyConfiguration)
     const raised = bump === null ? index : revision + bump
-    const pieces = bump === 0 ? content() : withRevision(content(), raised)
-    await saveSnapshot(log, state, { lastIndex: index, lastTerm, configuration }, pieces)
+    const pieces =
+      bump === 0 || (bump === null && mayJoin) ? content() : withRevision(content(), raised)
+    const point = { lastIndex: mayJoin ? lastIndex : index, lastTerm, configuration }
+    await saveSnapshot(log, state, point, pieces)
     const backup = backupMark(digest.toString('hex').slice(0, 16), bump, index)
     return { clusterId: '', founders: null, backup }
   }

@@ -38,16 +38,21 @@ test.for(['c', 'ab', 'abc'])('three instances start with %s restored', async (re
   await expectOneCluster()
 })
 
-test('a restored instance serves alone, and a later restore does not join it', async () => {
-  const { instances, restore, expectOneCluster } = await lostCluster()
+test('restored instances join one after the other, but not with another backup', async () => {
+  const { instances, run, restore, expectOneCluster } = await lostCluster()
+  await restore('b')
   await restore('a')
   await (await instances.open('a')).put('later', 1)
+  await restore('c')
+  await run('backup', 'copy', '--data-dir', instances.path('a'))
   await restore('late')
   const late = await instances.open('late')
   await instances.hears(/was restored from a backup, but a cluster exists/)
   expect(late.health().ok).toBe(false)
   await instances.close(late)
-  await instances.ready('bc')
+  for (const store of await instances.ready('bc')) {
+    expect(await store.get('later', { consistency: 'stale' })).toMatchObject({ value: 1 })
+  }
   await expectOneCluster()
 })
 
