@@ -14,7 +14,7 @@ import type { HostParts } from './parts.ts'
 type Failures = readonly (readonly [MigrationTrial, problem: string])[]
 
 /** A failure counts after this time. The state between two commands may be wrong for a moment. */
-const lastingMs = 2000
+export const lastingMs = 2000
 
 /** The pause between two trials: while their outcome is open, and otherwise. */
 const [retryMs, repeatMs] = [50, 2000]

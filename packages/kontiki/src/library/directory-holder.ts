@@ -1,4 +1,5 @@
 /** The links to the process that runs the server of a data directory, from both sides. */
+
 import { resolve } from 'node:path'
 import type { OpenChannel } from '../client/index.ts'
 import {
@@ -20,6 +21,7 @@ import {
 } from '../link/index.ts'
 import type { Connection, Listener } from '../ports/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
+import { type Runnable, runnerOf } from '../state-machine/index.ts'
 import { framedLocally } from '../transport/index.ts'
 import type { KontikiServer } from './open-server.ts'
 
@@ -36,10 +38,10 @@ const listeners = new WeakMap<object, Listener>()
 export function shareServer(
   server: Pick<KontikiServer, 'on'> & { readonly host: Host },
   sharing: Sharing,
-  dataDir: string | null,
+  { dataDir, machine }: { readonly dataDir: string | null; readonly machine: Runnable },
   lock: DirectoryLock | null,
 ): void {
-  const workers = new Workers(server.host, { ...sharing, later })
+  const workers = new Workers(server.host, { ...sharing, later, machine: runnerOf(machine) })
   server.host.workers = workers
   listeners.set(server, workers.accept)
   server.on('leader', () => queueMicrotask(() => workers.report()))

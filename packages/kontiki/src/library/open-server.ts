@@ -249,7 +249,7 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
     if (server.host.failure !== null) throw server.host.failure
     reportOperations(server, settings.telemetry)
     reportServer(server, settings.telemetry)
-    if (sharing !== undefined) shareServer(server, sharing, plan.dataDir, place.lock)
+    if (sharing) shareServer(server, sharing, plan, place.lock)
   } catch (error) {
     await listener.stop()
     if (server !== null) await server.close()

@@ -3,6 +3,7 @@
  * process. It has a client of its own, whose session repeats the commands that were under way when
  * the server ended. When the handle closes, every promise that it has returned settles.
  */
+
 import { resolve } from 'node:path'
 import { assert } from '../base/assert.ts'
 import type { Random } from '../base/random.ts'
@@ -40,9 +41,11 @@ import {
   type QuerySettings,
 } from './operations.ts'
 import { makeRandom, ownClientOptions } from './options.ts'
+import { migrationsTried } from './readiness.ts'
 import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
 import { differenceOf, identityOf, thisProcess } from './shared-identity.ts'
 import { onAbort } from './signals.ts'
+import { type TriedMachine, tryMigrations } from './worker-trials.ts'
 
 interface SharedSettings<Value> {
   readonly dataDir?: string
@@ -89,6 +92,8 @@ const realParts: RemoteParts = {
 /** The longest pause between two attempts to reach the holder. */
 const retryMs = 100
 
+const stateAttemptsMax = 20
+
 /**
  * Starts a server, or attaches to the one that runs with the same settings. Only a server that
  * starts at once in this thread needs no {@link RemoteServer}. The settings must be parsed.
@@ -108,13 +113,15 @@ export async function openOrAttach<Opened extends OwnMember, Value>(
   })
   if (first !== null && !(first.server instanceof MemberThread)) return first as never
   const server = new RemoteServer<Value, Opened>(settings)
-  await server.begin(first ?? { identity, open, machine: create() })
+  await server.begin(first ?? { identity, open, machine: create(), create })
   return server
 }
 
 /** What a worker needs to share the member of a directory. */
 interface Claim<Opened> {
   readonly machine: Pick<ByteMachine, 'features'>
+  /** Returns another state machine. With the setting `stateMachine`, it is the same object. */
+  readonly create?: () => TriedMachine
   readonly identity: SharedIdentity
   readonly open: Open<Opened>
 }
@@ -133,6 +140,8 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   #operations!: Operations<Value, Value, Value, Value>
   #leaderId: string | null = null
   #attachment: Attachment | null = null
+  /** The claim of a worker, until the worker has tried its migrations. */
+  #untried: Claim<Opened> | null = null
   #link!: HostLink
   /** The latest report of another holder. */
   #report!: WorkerReport
@@ -159,6 +168,8 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     const began = new Promise<Error | null>((settle) => {
       this.#began = settle
     })
+    const names = source.machine.features?.known.names ?? []
+    if (names.some((name) => name.includes('migrate.'))) this.#untried = source
     this.#attachment = this.#attachmentOf(source)
     this.#attachment.begin()
     const forget = onAbort(signal, () => this.#fail(signal?.reason))
@@ -202,9 +213,26 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     for (;;) {
       this.#ending.signal.throwIfAborted()
       if (deadline.isOver) throw deadline.error(`server ${this.id} is not ready`)
-      if (await this.#isReady(deadline)) return
+      if (await this.#isReady(deadline)) return await this.migrationsTried(deadline)
       if (!this.#ending.signal.aborted) await deadline.pause(retryMs)
     }
+  }
+
+  /** Waits until the migrations of this program have been tried. Rejects if one of them fails. */
+  async migrationsTried(deadline: Deadline): Promise<void> {
+    // A holder sends no state while it closes, and never if no snapshot can contain that state.
+    for (let attempt = 0; this.own === null; attempt++) {
+      const { sendsStates, status } = this.#report
+      if (!sendsStates || attempt === stateAttemptsMax) return
+      const machine = this.#untried?.create?.()
+      if (machine === undefined || machine === this.#untried?.machine) return
+      const [active, link] = [status.features?.active ?? null, this.#link]
+      if (await tryMigrations({ machine, active, link, clock: this.#parts.clock, deadline })) {
+        this.#untried = null
+      } else await deadline.pause(retryMs)
+      this.#ending.signal.throwIfAborted()
+    }
+    await migrationsTried(this, deadline)
   }
 
   /** Without a server in this process, the status is up to a second old. */

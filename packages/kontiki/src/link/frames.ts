@@ -11,6 +11,8 @@ export type WorkerRequest =
   | AttachRequest
   /** Answered when the server is ready. */
   | { readonly kind: 'ready' }
+  /** See state-copies.ts. `machine` is the name beside the store, or ''. */
+  | { readonly kind: 'state'; readonly machine: string }
   /** Client messages follow: for the server at an address, or for the holder's own server. */
   | { readonly kind: 'channel'; readonly address: string | null }
 
@@ -39,6 +41,8 @@ export interface WorkerReport {
   readonly status: ServerStatus
   /** Whether the holder relies on this worker to take over. */
   readonly isSuccessor?: boolean
+  /** Whether the holder answers the request `state`. */
+  readonly sendsStates?: boolean
   /** The number of workers on which the holder relies. */
   readonly successors?: number
   /** The features that all of these workers have; null if no worker limits the features. */

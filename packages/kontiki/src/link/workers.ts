@@ -1,9 +1,16 @@
 /** The holder's side of a link: serves the workers, threads and calls that use its member. */
+
 import { assert } from '../base/assert.ts'
 import type { Cancel, OpenChannel } from '../client/index.ts'
 import type { Connection, ConnectionHandlers, Listener } from '../ports/index.ts'
 import { type ClientReplica, clientListener, type ServerStatus } from '../replica/index.ts'
-import { canRun, commonStatus, type FeatureStatus, type Features } from '../state-machine/index.ts'
+import {
+  canRun,
+  commonStatus,
+  type FeatureStatus,
+  type Features,
+  type Runner,
+} from '../state-machine/index.ts'
 import { decodeFromClient, encodeClientMessage } from '../wire/index.ts'
 import {
   type AttachRequest,
@@ -14,6 +21,7 @@ import {
   type WorkerRequest,
 } from './frames.ts'
 import type { Later } from './host-link.ts'
+import { sendState } from './state-copies.ts'
 import { assumedFeatures, commonFeatures } from './worker-features.ts'
 
 /** What the workers use of a `Host`. */
@@ -34,6 +42,8 @@ export interface Sharing {
 
 interface WorkersParts extends Sharing {
   readonly later: Later
+  /** The member's state machine, of which workers can get copies. */
+  readonly machine?: Runner
 }
 
 const reportEveryMs = 1000
@@ -97,6 +107,7 @@ export class Workers {
       identity: this.#parts.identity,
       address,
       status,
+      sendsStates: this.#parts.machine !== undefined,
       successors: successors.length,
       workerFeatures: status.features && commonFeatures(this.#programs(status.features)),
     }
@@ -150,6 +161,13 @@ export class Workers {
 
   #begin(connection: Connection, request: WorkerRequest): Partial<ConnectionHandlers> {
     if (request.kind === 'channel') return this.#channel(connection, request.address)
+    if (request.kind === 'state') {
+      const { machine } = this.#parts
+      return sendState(
+        connection,
+        request.machine ? machine?.guests().get(request.machine) : machine,
+      )
+    }
     if (request.kind === 'ready') {
       const waiting = this.#host.ready(Infinity, ({ error }) => {
         if (error === null) connection.send(encodeFrame(true))

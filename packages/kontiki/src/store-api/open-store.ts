@@ -179,9 +179,11 @@ export class MemberStore<Value = unknown> extends Store<Value> {
   override async ready(settings: QuerySettings = {}): Promise<void> {
     const deadline = Deadline.startLeniently(settings ?? {}, this.#member.runtime, Infinity)
     await super.ready(settings)
-    // The member of another process tries the migrations of that process's program.
-    const isWorker = this.server instanceof RemoteServer && this.server.own === null
-    if (!isWorker && settings?.consistency !== 'stale') await migrationsTried(this.server, deadline)
+    const { server } = this
+    if (settings?.consistency !== 'stale') {
+      if (server instanceof RemoteServer) await server.migrationsTried(deadline)
+      else await migrationsTried(server, deadline)
+    }
     const { cluster } = this.server.status()
     // A holder of an earlier release reports only the size.
     if (!(cluster?.discovers ?? cluster?.size)) return

@@ -116,6 +116,23 @@ test('openServer shares a machine of defineMachine', async () => {
   expect(await second.commands.add()).toBe(3)
 })
 
+test('a worker tries its migrations on the state of the holder', async () => {
+  const worker = workersOf()
+  const program = (migrate: Record<number, (state: string[]) => void>) => {
+    const commands = { add: (state: string[]) => state.push('x'.repeat(300_000)) }
+    const version = 1 + Object.keys(migrate).length
+    const list = kontiki.defineMachine({ version, state: (): string[] => [], migrate, commands })
+    return worker({ machines: { list } })
+  }
+  await Reflect.get(await program({}), 'machines').list.commands.add()
+  const wrong = await program({ 2: ([text]) => expect.fail(`${text?.length} letters`) })
+  await expect(wrong.ready()).rejects.toMatchObject({
+    code: 'MIGRATION_FAILED',
+    message: expect.stringMatching(/^machines.list: .*300000 letters/),
+  })
+  await (await program({ 2: (state) => void expect(state).toHaveLength(1) })).ready()
+})
+
 test('a new version waits for all workers, also across a takeover', async () => {
   const worker = workersOf()
   const openVersion = (version: number) => worker({ machines: { counter: counter(version) } })

@@ -1,0 +1,77 @@
+/** A worker that does not run the member tries its migrations on a copy of the holder's state. */
+
+import { finish } from '../base/steps.ts'
+import { KontikiError } from '../client/index.ts'
+import { lastingMs } from '../host/index.ts'
+import { fetchState, type HostLink } from '../link/index.ts'
+import {
+  type Activation,
+  type ByteMachine,
+  type Features,
+  featuresOfGuest,
+  Runner,
+  textOf,
+} from '../state-machine/index.ts'
+import type { CallClock } from './clock.ts'
+import type { Deadline } from './deadline.ts'
+
+export type TriedMachine = Runner | Pick<ByteMachine, 'features' | 'restoreInSteps'>
+
+interface Trial {
+  /** A new state machine of the worker's program, which no server uses. */
+  readonly machine: TriedMachine
+  /** From the holder's last report, which may be older than the state. */
+  readonly active: Features | null
+  readonly link: HostLink
+  readonly clock: CallClock
+  readonly deadline: Deadline
+}
+
+const retryMs = 50
+
+/** Rejects if a migration keeps failing. Resolves with false if the holder has sent no state. */
+export async function tryMigrations(trial: Trial): Promise<boolean> {
+  const { machine, active, clock, deadline } = trial
+  const machines = machine instanceof Runner ? machine.guests() : new Map([['', machine]])
+  for (const [name, one] of machines) {
+    const { version = 0 } =
+      (name === '' || active === null ? active : featuresOfGuest(name, active)) ?? {}
+    const { known, initialStates } = one.features?.status ?? {}
+    const migrates = (feature: string) => Number(/^migrate\.(\d+)$/.exec(feature)?.[1]) > version
+    // Without a record of its initial state, a program may have only one object for its state.
+    if (!known?.names.some(migrates) || !initialStates?.['']) continue
+    for (const began = clock.now(); ; await deadline.pause(retryMs)) {
+      const chunks = await stateOf(name, trial)
+      if (chunks === null) return false
+      const problem = problemWith(one, chunks, { ...known, initialStates })
+      if (problem === null) break
+      if (clock.now() - began < lastingMs && !deadline.isOver) continue
+      const subject = name && `machines.${name}: `
+      throw new KontikiError('MIGRATION_FAILED', 'notApplied', subject + problem)
+    }
+  }
+  return true
+}
+
+function stateOf(name: string, { link, deadline }: Trial): Promise<Iterable<Uint8Array> | null> {
+  let fetch: ReturnType<typeof fetchState> | undefined
+  const fetched = new Promise<Iterable<Uint8Array> | null>((done) => {
+    fetch = fetchState(link, name, done)
+  })
+  const problem = 'this worker has not tried its migrations yet'
+  return deadline.within(fetched, problem).finally(() => fetch?.close())
+}
+
+function problemWith(
+  machine: TriedMachine,
+  chunks: Iterable<Uint8Array>,
+  activation: Activation,
+): string | null {
+  try {
+    if (machine.restoreInSteps) finish(machine.restoreInSteps(chunks))
+  } catch (error) {
+    return `this program cannot read the present state: ${textOf(error)}`
+  }
+  const [trial] = machine.features?.hooks?.trials(activation) ?? []
+  return trial === undefined ? null : finish(trial.run())
+}
