@@ -7,6 +7,11 @@ services:
     # A voter waits up to 20 seconds for a learner to take its seat.
     stop_grace_period: 30s
     deploy: { replicas: 3 }
+    # With /readyz, `up --wait` ends when the cluster serves and would survive the loss of a server.
+    healthcheck:
+      test: [CMD, node, -e, "fetch('http://127.0.0.1:2381/readyz').then(({ ok }) => process.exit(ok ? 0 : 1))"]
+      interval: 5s
+      start_period: 5m
     # Each container has its own volume, which the image declares.
     environment:
       # Docker's name server has the addresses of all containers of a service.

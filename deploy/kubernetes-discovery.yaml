@@ -74,6 +74,8 @@ spec:
             httpGet: { path: /livez, port: metrics }
             timeoutSeconds: 5
             failureThreshold: 6
+          # /readyz first succeeds when it is safe to stop the next pod. Afterwards it fails only
+          # while this pod cannot serve, and not because another pod has stopped.
           readinessProbe:
             httpGet: { path: /readyz, port: metrics }
             periodSeconds: 2

@@ -256,4 +256,6 @@ test('Kubernetes accepts the manifest, under its strictest rules for pods', asyn
   const withDiscovery = await machine.run(`${strict}; ${apply}`)
   expect(withDiscovery.match(/ created /g)).toHaveLength(3)
   expect(withDiscovery).not.toContain('PodSecurity')
+  const app = await machine.run('kubectl create --dry-run=server -f deploy/kubernetes-app.yaml')
+  expect(app.match(/ created /g)).toHaveLength(4)
 })
