@@ -139,6 +139,14 @@ export class AccessControl implements AccessState {
     return { isEnabled, revision, secret, users: new Map(this.#users), roles: new Map(this.#roles) }
   }
 
+  /** Returns the state without the secret and the hashes of the passwords. */
+  withoutSecrets(): AccessState {
+    const users = [...this.#users].map(
+      ([name, one]) => [name, { ...one, passwordHash: '' }] as const,
+    )
+    return { ...this.capture(), secret: '', users: new Map(users) }
+  }
+
   restore(state: AccessState | undefined): void {
     this.isEnabled = state?.isEnabled ?? false
     this.revision = state?.revision ?? 0

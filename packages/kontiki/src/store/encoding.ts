@@ -74,6 +74,7 @@ const codes = {
   checkpoint: 20,
   increment: 21,
   expire: 22,
+  users: 23,
 } as const
 
 /** Follows a query `withExpiries`. A command with this byte is malformed in every release. */
@@ -144,6 +145,7 @@ export function decodeStoreCommand(bytes: Uint8Array): StoreCommand | null {
     case 'leases':
     case 'renewLease':
     case 'stats':
+    case 'users':
       return null
     default:
       return request
@@ -161,6 +163,7 @@ export function decodeStoreQuery(bytes: Uint8Array): StoreQuery | null {
     case 'leases':
     case 'renewLease':
     case 'stats':
+    case 'users':
       return request
     case 'transaction':
       return isReadOnly(request) ? request : null
@@ -254,6 +257,7 @@ function writeRequest(writer: ByteWriter, request: Request): void {
     case 'expire':
     case 'leases':
     case 'stats':
+    case 'users':
       if ('from' in request) writeLeaseId(writer, request.from)
       break
     default:
@@ -357,6 +361,8 @@ function readRequest(reader: ByteReader, depthLeft: number): Request | null {
       return { kind: 'renewLease', leaseId: readLeaseId(reader) }
     case codes.leases:
       return { kind: 'leases', ...(reader.remaining === 0 ? {} : { from: readLeaseId(reader) }) }
+    case codes.users:
+      return { kind: 'users' }
     case codes.stats:
       return { kind: 'stats' }
     case codes.page: {

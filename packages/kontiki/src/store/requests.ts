@@ -5,7 +5,7 @@
  */
 import { compareBytes, latin1Decode, latin1Encode, noBytes } from '../base/bytes.ts'
 import type { LogIndex, Milliseconds, Term } from '../raft/index.ts'
-import type { AccessChange } from './access.ts'
+import type { AccessChange, AccessState } from './access.ts'
 
 /**
  * One key, or all keys from `first` on that are below `end`. Keys are compared by unsigned bytes.
@@ -238,6 +238,8 @@ export type StoreQuery =
   /** With `from`, the answer has only the lowest {@link leasePageMax} ids from that one on. */
   | { readonly kind: 'leases'; readonly from?: bigint }
   | { readonly kind: 'stats' }
+  /** Lists the users and roles. It needs the role root. */
+  | { readonly kind: 'users' }
   | PageRequest
   | ChangesRequest
 
@@ -308,6 +310,7 @@ export type StoreResult<Entries = readonly KeyValue[]> =
     }
   | { readonly kind: 'leases'; readonly revision: number; readonly leaseIds: readonly bigint[] }
   | ({ readonly kind: 'stats' } & StoreStats)
+  | { readonly kind: 'users'; readonly revision: number; readonly access: AccessState }
   /**
    * The result is too large for a message. Each server keeps it for some time, as that of the log
    * entry at `index`.

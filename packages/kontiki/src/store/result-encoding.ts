@@ -7,7 +7,12 @@ import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import { Slab } from '../base/slab.ts'
 import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
-import { hasPrincipal, splitPrincipal } from './access-encoding.ts'
+import {
+  hasPrincipal,
+  readAccessState,
+  splitPrincipal,
+  writeAccessState,
+} from './access-encoding.ts'
 import {
   formatVersion,
   readEntry,
@@ -51,6 +56,7 @@ const resultCodes = {
   changes: 10,
   batch: 11,
   sum: 12,
+  users: 13,
 } as const
 
 /** Encodes the result of a command. Sessions keep it for repeated requests. */
@@ -181,6 +187,9 @@ function writeResult(writer: ByteWriter, result: ListedResult, writeList: ListWr
     case 'leases':
       writeList(writer.number(result.leaseIds.length), result.leaseIds, writeLeaseId)
       break
+    case 'users':
+      writeAccessState(writer, result.access)
+      break
     case 'stats':
       writer.number(result.compactRevision + 1).number(result.keys)
       writer.number(result.leases).number(result.heldBytes)
@@ -232,6 +241,8 @@ function readResult(reader: ByteReader, depthLeft: number): StoreResult | null {
     }
     case resultCodes.leases:
       return { kind: 'leases', revision, leaseIds: readList(reader, () => readLeaseId(reader)) }
+    case resultCodes.users:
+      return { kind: 'users', revision, access: readAccessState(reader) }
     case resultCodes.stats: {
       const [compactRevision, keys] = [reader.number() - 1, reader.number()]
       const [leases, heldBytes] = [reader.number(), reader.number()]

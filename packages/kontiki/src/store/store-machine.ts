@@ -199,7 +199,7 @@ export class StoreMachine implements ByteMachine {
     let result: ListedResult =
       command === null ||
       !(hasDatePrefix(rest) ? yield* this.#takeDate(rest, command, by) : !needsDate(command)) ||
-      !this.#isActive(command)
+      !this.#isActive(command, by)
         ? refusal('malformed')
         : (this.#putAtOnce(command, by) ?? (yield* this.executeInSteps(command, term, by)))
     if (isLarge(result)) {
@@ -301,6 +301,8 @@ export class StoreMachine implements ByteMachine {
         return this.#clocks.renewLease(query.leaseId, revision)
       case 'leases':
         return { kind: 'leases', revision, leaseIds: yield* this.#leases.ids(query.from, pace) }
+      case 'users':
+        return { kind: 'users', revision, access: this.access.withoutSecrets() }
       case 'stats':
         return { kind: 'stats', ...this.describe() }
       case 'changes':
@@ -468,18 +470,22 @@ export class StoreMachine implements ByteMachine {
     this.watches.restored(records, this.#revision, this.#compactRevision)
   }
 
-  #isActive(command: StoreCommand): boolean {
+  #isActive(command: StoreCommand, by: Principal): boolean {
     if (command.kind === 'checkpoint') return this.features.has(checkpointsFeature)
-    return !needsEtcdRules(command) || this.#uses(etcdRulesFeature)
+    return !needsEtcdRules(command) || this.#uses(etcdRulesFeature, command, by)
   }
 
   /**
    * Asks for a feature, and returns whether it is active. Until then its commands are `malformed`,
    * as on servers with an older program.
    */
-  #uses(feature: string): boolean {
-    this.features.want(feature)
-    return this.features.has(feature)
+  #uses(feature: string, command: StoreCommand, by: Principal): boolean {
+    if (this.features.has(feature)) return true
+    // An activation ends the way back to an older program, so a denied command asks for none.
+    const isAllowed = (one: StoreCommand) => typeof this.access.check(by, one) !== 'string'
+    const parts = command.kind === 'batch' ? command.puts : [command]
+    if (parts.some(isAllowed)) this.features.want(feature)
+    return false
   }
 
   #pace(): Pace {
@@ -571,13 +577,7 @@ export class StoreMachine implements ByteMachine {
     // An older program cannot decode a refund, and so deletes no key at its date.
     const isRefund = command.kind === 'increment' && command.ifExists
     const feature = isRefund && this.features.has(expiryFeature) ? refundsFeature : expiryFeature
-    if (!this.features.has(feature)) {
-      // An activation ends the way back to an older program, so a denied command asks for none.
-      const isAllowed = (one: StoreCommand) => typeof this.access.check(by, one) !== 'string'
-      const parts = command.kind === 'batch' ? command.puts : [command]
-      if (parts.some(isAllowed)) this.features.want(feature)
-      return false
-    }
+    if (!this.#uses(feature, command, by)) return false
     this.#dateMs = dateMs
     if (this.#expiries.nextDateMs > dateMs) return true
     const pace = this.#pace()
@@ -661,7 +661,7 @@ export class StoreMachine implements ByteMachine {
         this.#clocks.checkpoints.apply(command, term, this.#leases)
         return this.#done()
       case 'access': {
-        if (!this.#uses(accessFeature)) return refusal('malformed')
+        if (!this.#uses(accessFeature, command, by)) return refusal('malformed')
         const problem = this.access.change(command.change, by)
         return problem === null ? this.#done() : refusal(problem)
       }

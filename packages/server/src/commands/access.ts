@@ -1,8 +1,9 @@
-/** `kontiki access`: changes the users and roles of a store, through its native port. */
+/** `kontiki access`: lists and changes the users and roles of a store, through its native port. */
+
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Argument, Command } from 'commander'
 import { StoreError } from 'kontiki'
-import { utf8Encode } from 'kontiki/internal/base/bytes.js'
+import { bytesEqual, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { type AccessChange, type KeyRange, keysWithPrefix } from 'kontiki/internal/store'
 import { hashPassword, newSecret, StoreClient } from 'kontiki/internal/store-api'
 import {
@@ -13,6 +14,7 @@ import {
   tlsOption,
   userOption,
 } from '../cli/arguments.ts'
+import { printLines } from '../cli/output.ts'
 
 type Flags = ClusterFlags & { readonly password?: boolean; readonly prefix?: true }
 
@@ -25,7 +27,7 @@ const [attemptsMax, pauseMs] = [25, 200]
 
 export function accessCommand(): Command {
   const access = new Command('access').description(
-    'Changes the users, roles and permissions of a store. See docs/operations/access.md.',
+    'Lists and changes the users and roles of a store. See docs/operations/access.md.',
   )
   const add = (usage: string, description: string): Command => {
     return access
@@ -35,6 +37,9 @@ export function accessCommand(): Command {
       .addOption(tlsOption())
       .addOption(userOption())
   }
+  add('list', 'Shows the users with their roles, and the roles with their permissions.').action(
+    list,
+  )
   add('add-user <name>', `Adds a user, with the password in ${passwordVariable}.`)
     .option('--no-password', 'the user logs in with a client certificate')
     .action(async (user, flags: Flags) => {
@@ -95,8 +100,43 @@ function newPasswordHash(): Promise<string> {
   return hashPassword(password)
 }
 
+function connect(flags: Flags): StoreClient {
+  return new StoreClient({ servers: addressList(flags.servers), ...accessSettings(flags) })
+}
+
+async function list(flags: Flags): Promise<void> {
+  const client = connect(flags)
+  const result = await client
+    .ask({ kind: 'users' })
+    .catch((error) => (error.code === 'malformed' ? null : Promise.reject(error)))
+    .finally(() => client.close())
+  if (result?.kind !== 'users') throw new Error('the servers cannot list users yet: upgrade them')
+  const { isEnabled, users, roles } = result.access
+  const ofUsers = [...users].map(
+    ([name, user]) => `user ${name}: ${user.roles.join(', ') || 'no role'}`,
+  )
+  const ofRoles = [...roles].map(([name, permissions]) => {
+    const texts = permissions.map(({ type, keys }) => `${type.toLowerCase()} ${formatKeys(keys)}`)
+    return `role ${name}: ${name === 'root' ? 'everything' : texts.join(', ') || 'no permission'}`
+  })
+  printLines([
+    `access control is ${isEnabled ? 'on' : 'off'}`,
+    ...ofUsers.sort(),
+    ...ofRoles.sort(),
+  ])
+}
+
+function formatKeys(keys: KeyRange): string {
+  const text = (key: Uint8Array): string => JSON.stringify(Buffer.from(key).toString())
+  if (keys.kind === 'key') return text(keys.key)
+  if (keys.end === null) return `from ${text(keys.first)}`
+  const prefixed = keysWithPrefix(keys.first)
+  const isPrefix = prefixed.kind === 'range' && prefixed.end && bytesEqual(prefixed.end, keys.end)
+  return isPrefix ? `prefix ${text(keys.first)}` : `from ${text(keys.first)} to ${text(keys.end)}`
+}
+
 async function send(flags: Flags, change: AccessChange): Promise<void> {
-  const client = new StoreClient({ servers: addressList(flags.servers), ...accessSettings(flags) })
+  const client = connect(flags)
   try {
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       try {

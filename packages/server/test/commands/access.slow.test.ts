@@ -40,6 +40,15 @@ test('users and passwords change in a cluster with a state machine', async () =>
   await change('enable')
   expect([await put('first'), await put('first', 'other')]).toEqual(['ok', 'permissionDenied'])
   expect(await run('disable')).toMatchObject({ status: 1 })
+  expect((await run('list --user root')).stdout.split('\n')).toEqual([
+    'access control is on',
+    'user ada: shop',
+    'user root: root',
+    'role shop: readwrite prefix "shop/"',
+    '',
+  ])
+  await change('set-password ada --user root', 'r')
+  expect((await run('list --user ada')).stderr).toMatch(/permission/)
   await change('set-password ada --user root', 'second')
   expect([await put('first'), await put('second')]).toEqual(['DENIED', 'ok'])
   await change('revoke shop shop/ --prefix --data-dir data')

@@ -239,6 +239,7 @@ class Draft {
         return result.kind === 'range' ? { ...result, count: result.entries.length } : result
       }
       case 'access':
+      case 'users':
       case 'checkpoint':
       case 'increment':
       case 'expire':
@@ -653,6 +654,7 @@ export function requestText(input: StoreInput): string {
       return `get the changes of ${keysText(input.keys)} from ${input.from.revision} on`
     case 'leases':
     case 'stats':
+    case 'users':
       return `get the ${input.kind}`
     default:
       return `${input.kind} ${input.leaseId}`
