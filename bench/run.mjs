@@ -52,6 +52,7 @@ const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]...
   --sizes LIST         size: GiB of keys and values in a store (0.4,4)
   --values LIST        size: bytes of a value (500,5000)
   --systems LIST       etcd, size: the systems to measure (kontiki,etcd)
+  --delay MS           etcd, redis, sqlite: the delay between two hosts, in each direction (0)
   --tls                etcd: TLS with certificates on all connections
   --warm               no effect: etcd measures new and warm servers
   --node FILE          etcd: the binary of Node for Kontiki (this one)
@@ -80,6 +81,7 @@ function readArguments() {
     sizes: { type: 'string', default: '0.4,4' },
     values: { type: 'string', default: '500,5000' },
     systems: { type: 'string', default: 'kontiki,etcd' },
+    delay: { type: 'string', default: '0' },
     tls: { type: 'boolean', default: false },
     warm: { type: 'boolean', default: false },
     node: { type: 'string' },
@@ -122,6 +124,7 @@ const settings = {
   sizesGiB: values.sizes.split(',').map((text) => numberOf('sizes', text, 16)),
   valueBytes: values.values.split(',').map((text) => Math.ceil(numberOf('values', text, 2 ** 20))),
   systems: values.systems.split(','),
+  delayMs: values.delay === '0' ? 0 : numberOf('delay', values.delay, 50),
   hasTls: values.tls,
   node: values.node,
   warmUpMs: 1000,
@@ -131,6 +134,9 @@ for (const name of settings.kinds === undefined ? [] : names) {
   const { kindNames = settings.kinds } = await import(benchmarks[name])
   const kind = settings.kinds.find((one) => !kindNames.includes(one))
   if (kind !== undefined) fail(`${name} has no kind ${kind}; use ${kindNames.join(', ')}`)
+}
+for (const name of settings.delayMs > 0 ? names : []) {
+  if (!['etcd', 'redis', 'sqlite'].includes(name)) fail(`${name} takes no --delay`)
 }
 for (const system of settings.systems) {
   if (system !== 'kontiki' && system !== 'etcd') {
@@ -142,6 +148,10 @@ if (settings.node !== undefined && spawnSync(settings.node, ['--version']).statu
 }
 const rounds = numberOf('rounds', values.rounds, 1000)
 const base = readyFiles()
+const delayed =
+  settings.delayMs > 0
+    ? (await import('./dist/delay.js')).delayedBy(settings.delayMs)
+    : async (ports) => ports
 const about = machine(process.env.KONTIKI_BENCH_DIR ?? tmpdir())
 for (const [what, value] of Object.entries(about)) process.stdout.write(`${what}: ${value}\n`)
 
@@ -157,7 +167,7 @@ for (let round = 1; round <= rounds; round++) {
     process.stderr.write(`round ${round} of ${rounds}: ${name}\n`)
     try {
       const measureMs = settings.measureMs || (benchmark.measureMs ?? 3000)
-      for (const row of await benchmark.run({ ...settings, measureMs })) {
+      for (const row of await benchmark.run({ ...settings, measureMs, delayed })) {
         const key = [row.what, row.inFlight ?? '', row.payloadBytes ?? ''].join(' ').trim()
         const rows = measured.get(key) ?? []
         rows.push(row)

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { freePorts, Program } from '@kontiki/testing/internal/process'
-import { makeDirectory } from '../load/group.mjs'
+import { type Delayed, makeDirectory } from '../load/group.mjs'
 import { MissingPeer } from '../peers/line-process.mjs'
 
 export const packages = 'etcd-server golang-go golang-etcd-server-dev'
@@ -30,23 +30,30 @@ export class EtcdServers {
   readonly #directory = makeDirectory('etcd')
 
   /** With certificates for e0, e1 and e2, all connections have TLS and need certificates. */
-  static async start(command: readonly string[], certificates?: string): Promise<EtcdServers> {
-    const cluster = new EtcdServers(command, await freePorts(2 * size), certificates)
+  static async start(
+    command: readonly string[],
+    certificates?: string,
+    delayed?: Delayed,
+  ): Promise<EtcdServers> {
+    const ports = await freePorts(2 * size)
+    const reachedAt = (await delayed?.(ports.slice(size))) ?? ports.slice(size)
+    const cluster = new EtcdServers(command, [...ports, ...reachedAt], certificates)
     if (cluster.servers.every(({ child }) => child.pid !== undefined)) return cluster
     await cluster.stop()
     const install = `apt-get install -y --no-install-recommends ${packages}`
     throw new MissingPeer(`there is no ${command[0]}; install etcd with: ${install}`)
   }
 
+  /** `ports` has those for clients, those for peers, and those at which the peers are reached. */
   private constructor(command: readonly string[], ports: readonly number[], certificates?: string) {
     const urls = ports.map((port) => `${certificates ? 'https' : 'http'}://127.0.0.1:${port}`)
-    const peers = urls.slice(size)
+    const peers = urls.slice(2 * size)
     this.endpoints = urls.slice(0, size)
     this.#commands = this.endpoints.map((endpoint, number) => [
       ...command,
       `--name=e${number}`,
       `--data-dir=${this.#directory}/e${number}`,
-      `--listen-peer-urls=${peers[number]}`,
+      `--listen-peer-urls=${urls[size + number]}`,
       `--initial-advertise-peer-urls=${peers[number]}`,
       `--listen-client-urls=${endpoint}`,
       `--advertise-client-urls=${endpoint}`,

@@ -9,7 +9,7 @@ import { connect } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { waitFor } from '@kontiki/testing/internal/process'
-import { makeDirectory } from '../load/group.mjs'
+import { type Delayed, makeDirectory } from '../load/group.mjs'
 import { columns, figure, median } from '../load/table.mjs'
 import { buildDriver, LineProcess } from '../peers/line-process.mjs'
 import { measureBareExchange } from './bare-exchange.ts'
@@ -55,6 +55,8 @@ interface Settings {
   readonly hasTls: boolean
   readonly node?: string
   readonly measureMs: number
+  readonly delayMs: number
+  readonly delayed: Delayed
 }
 
 interface Row {
@@ -85,7 +87,7 @@ export async function run(settings: Settings): Promise<Row[]> {
     // The second system can suffer from the writes of the first, so they take turns.
     for (const system of rounds++ % 2 ? [...settings.systems].reverse() : settings.systems) {
       const command = system === 'kontiki' ? kontikiOn(settings.node) : [system]
-      const cluster = await EtcdServers.start(command, certificates)
+      const cluster = await EtcdServers.start(command, certificates, settings.delayed)
       if (rounds === 1) console.log(describe(system, command, settings))
       const client = new LineProcess(driver, [cluster.endpoints.join(), ...clientFiles])
       try {
@@ -100,7 +102,7 @@ export async function run(settings: Settings): Promise<Row[]> {
   } finally {
     if (certificates) rmSync(certificates, { recursive: true })
   }
-  if ((settings.kinds ?? kindNames).includes('put-1')) {
+  if (settings.delayMs === 0 && (settings.kinds ?? kindNames).includes('put-1')) {
     const value = await measureBareExchange(settings.measureMs)
     rows.push(Object.assign({ what: 'bare put-1', unit: '/s', value }, { isPrinted: true }))
   }

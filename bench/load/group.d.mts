@@ -1,7 +1,10 @@
 /** The types of group.mjs. */
 
+/** Resolves with the ports at which another host reaches these ports. */
+export type Delayed = (ports: readonly number[]) => Promise<readonly number[]>
+
 export class Group {
-  static start(program: string, settings: object, count?: number): Promise<Group>
+  static start(program: string, settings: object, count?: number, delayed?: Delayed): Promise<Group>
   ask<Answer>(number: number, ask: string, more?: object): Promise<Answer>
   find(ask: string): Promise<number>
   stop(): Promise<void>

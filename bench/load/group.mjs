@@ -19,12 +19,12 @@ export class Group {
   #asked = 0
   #waiting = new Map()
 
-  static async start(program, settings, count = 3) {
+  static async start(program, settings, count = 3, delayed = undefined) {
     const group = new Group()
     group.program = program
-    group.settings = settings
     group.directory = makeDirectory('data')
     group.ports = await freePorts(count)
+    group.settings = { ...settings, reachedAt: await delayed?.(group.ports) }
     for (let number = 0; number < count; number++) group.#add(number)
     try {
       await Promise.all(group.members.map((_, number) => group.ask(number, 'start')))

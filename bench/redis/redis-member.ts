@@ -7,10 +7,12 @@ import { type Calls, fill, type Load, measure } from './workloads.ts'
 interface Given {
   readonly number: number
   readonly ports: readonly number[]
+  /** The ports at which the members reach each other. */
+  readonly reachedAt: readonly number[]
   readonly directory: string
 }
 
-const { number, ports, directory } = JSON.parse(process.argv[2] as string) as Given
+const { number, ports, reachedAt, directory } = JSON.parse(process.argv[2] as string) as Given
 let store: MemberStore
 
 const calls: Calls = {
@@ -24,9 +26,9 @@ const calls: Calls = {
 
 answerParent({
   async start(): Promise<void> {
-    const servers = ports.map((port, at) => `s${at}=127.0.0.1:${port}`).join()
-    const id = `s${number}`
-    store = await openStore({ id, servers, dataDir: join(directory, id), bootstrap: true })
+    const servers = reachedAt.map((port, at) => `s${at}=127.0.0.1:${port}`).join()
+    const [id, listen] = [`s${number}`, `127.0.0.1:${ports[number]}`]
+    store = await openStore({ id, servers, listen, dataDir: join(directory, id), bootstrap: true })
     await store.ready()
   },
   follows: (): boolean => store.server.status().role === 'follower',

@@ -1,6 +1,6 @@
 /** The benchmark `redis`: the same calls of a Node program, of Kontiki and of Valkey or Redis. */
 import { fileURLToPath } from 'node:url'
-import { Group } from '../load/group.mjs'
+import { type Delayed, Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'
 import { columns, figure, median } from '../load/table.mjs'
 import { findServer, withValkey } from './valkey.ts'
@@ -17,9 +17,13 @@ export const kindNames = Object.keys(workloads)
 const program = fileURLToPath(new URL('./redis-member.js', import.meta.url))
 const levels = [1, 64]
 
+/** The first pass shows new servers. Node still compiles much code in the second. */
+const allPasses = [': new', ': warm-up', '']
+
 interface Settings {
   readonly kinds?: readonly string[]
   readonly measureMs: number
+  readonly delayed: Delayed
 }
 
 interface Row {
@@ -31,17 +35,20 @@ interface Row {
 
 let rounds = 0
 
-export async function run({ kinds = kindNames, measureMs }: Settings): Promise<Row[]> {
+export async function run({ kinds = kindNames, measureMs, delayed }: Settings): Promise<Row[]> {
   const { version } = findServer()
   if (rounds === 0) console.log(`Kontiki on Node ${process.version}; ${version}`)
   const rows: Row[] = []
-  const measureAll = async (system: string, one: (load: Load) => Promise<Measured>) => {
+  const measureAll = async (
+    system: string,
+    one: (load: Load) => Promise<Measured>,
+    passes = allPasses,
+  ) => {
     // Many calls at once come first, because Node compiles the code sooner then.
     const loads = kinds.flatMap((kind) =>
       levels.toReversed().map((inFlight) => ({ kind, inFlight })),
     )
-    // The first pass shows new servers. Node still compiles much code in the second.
-    for (const pass of [': new', ': warm-up', '']) {
+    for (const pass of passes) {
       for (const load of loads) {
         const { perSecond: value, failed } = await one({ ...load, measureMs })
         const what = `${system} ${load.kind}-${load.inFlight}${pass}`
@@ -51,7 +58,7 @@ export async function run({ kinds = kindNames, measureMs }: Settings): Promise<R
     }
   }
   const kontiki = async (): Promise<void> => {
-    const group = await Group.start(program, {})
+    const group = await Group.start(program, {}, 3, delayed)
     try {
       await group.ask(0, 'fill')
       await measureAll('store', async (load) => {
@@ -62,9 +69,10 @@ export async function run({ kinds = kindNames, measureMs }: Settings): Promise<R
     }
   }
   const valkey = (): Promise<void> => {
-    return withValkey(async (calls) => {
+    return withValkey(delayed, async (calls, withoutWait) => {
       await fill(calls)
       await measureAll('redis', (load) => measure(calls, load))
+      await measureAll('unconfirmed', (load) => measure(withoutWait, load), [''])
     })
   }
   // The second system can suffer from the writes of the first, so they take turns.
@@ -83,14 +91,15 @@ export function report(figures: readonly Row[]): string {
   const counted = names.filter((name) => !name.startsWith('stale'))
   const summary = (name: string, of: (ratios: number[]) => number | null): string[] => {
     const values = ['', ': new'].map((pass) => of(counted.map((one) => ratioOf(one + pass))))
-    return [`${name}, without stale`, '', '', ...values.map(figure)]
+    return [`${name}, without stale`, '', '', ...values.map(figure), '']
   }
   const table = columns(
-    ['workload', 'Kontiki /s', 'Redis /s', 'ratio', 'when new'],
+    ['workload', 'Kontiki /s', 'Redis /s', 'ratio', 'when new', 'Redis without WAIT /s'],
     [
       ...names.map((name) => {
         const rates = [rateOf(`store ${name}`), rateOf(`redis ${name}`)]
-        return [name, ...[...rates, ratioOf(name), ratioOf(`${name}: new`)].map(figure)]
+        const ratios = [ratioOf(name), ratioOf(`${name}: new`)]
+        return [name, ...[...rates, ...ratios, rateOf(`unconfirmed ${name}`)].map(figure)]
       }),
       summary(
         'geometric mean',
@@ -99,7 +108,9 @@ export function report(figures: readonly Row[]): string {
       summary('median', median),
     ],
   )
-  const failures = figures.filter(({ what, failed }) => /^(store|redis) /.test(what) && failed)
+  const failures = figures.filter(
+    ({ what, failed }) => /^(store|redis|unconfirmed) /.test(what) && failed,
+  )
   const notes = failures.map(({ what, failed }) => `${what}: ${failed} calls failed\n`)
   return `\n${table}${notes.join('')}`
 }

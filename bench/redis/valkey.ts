@@ -4,7 +4,7 @@ import { mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process'
 import { Redis } from 'ioredis'
-import { makeDirectory } from '../load/group.mjs'
+import { type Delayed, makeDirectory } from '../load/group.mjs'
 import { MissingPeer } from '../peers/line-process.mjs'
 import type { Calls } from './workloads.ts'
 
@@ -22,23 +22,31 @@ export function findServer(): { program: string; version: string } {
   )
 }
 
-/** Starts the three servers, runs an action with their calls, and stops them. */
-export async function withValkey(action: (calls: Calls) => Promise<void>): Promise<void> {
+/**
+ * Starts the three servers, runs an action with their calls, and stops them. The program is on the
+ * host of a replica.
+ */
+export async function withValkey(
+  delayed: Delayed,
+  action: (calls: Calls, withoutWait: Calls) => Promise<void>,
+): Promise<void> {
   const { program } = findServer()
   const directory = makeDirectory('valkey')
   const ports = await freePorts(3)
+  const [primaryPort] = await delayed(ports.slice(0, 1))
   const servers = ports.map((port, at) => {
     const cwd = join(directory, String(at))
     mkdirSync(cwd)
     const durable = ['--appendonly', 'yes', '--appendfsync', 'always', '--save', '']
-    const source = at === 0 ? [] : ['--replicaof', '127.0.0.1', String(ports[0])]
+    const source = at === 0 ? [] : ['--replicaof', '127.0.0.1', String(primaryPort)]
     const place = ['--bind', '127.0.0.1', '--port', String(port), '--repl-diskless-sync-delay', '0']
     return new Program([program, ...place, ...durable, ...source], { cwd })
   })
   const clients: Redis[] = []
   const connect = (at: number): Redis => {
+    const port = at === 0 ? primaryPort : ports[at]
     // The first attempts fail while the server starts.
-    clients.push(new Redis(ports[at] as number, '127.0.0.1').on('error', () => {}))
+    clients.push(new Redis(port as number, '127.0.0.1').on('error', () => {}))
     return clients.at(-1) as Redis
   }
   const primary = connect(0)
@@ -46,7 +54,8 @@ export async function withValkey(action: (calls: Calls) => Promise<void>): Promi
     await waitFor('two replicas are online', async () => {
       return (await primary.info('replication')).match(/state=online/g)?.length === 2
     })
-    await action(callsOf(connect, (await primary.script('LOAD', unlock)) as string))
+    const unlockHash = (await primary.script('LOAD', unlock)) as string
+    await action(callsOf(connect, unlockHash, true), callsOf(connect, unlockHash, false))
   } finally {
     for (const client of clients) client.disconnect()
     await Promise.all(servers.map((server) => server.kill()))
@@ -54,11 +63,12 @@ export async function withValkey(action: (calls: Calls) => Promise<void>): Promi
   }
 }
 
-function callsOf(connect: (server: number) => Redis, unlockHash: string): Calls {
+function callsOf(connect: (server: number) => Redis, unlockHash: string, waits: boolean): Calls {
   const [primary, replica] = [connect(0), connect(1)]
   const idle: Redis[] = []
   /** `WAIT` blocks its connection, so each concurrent write has a connection of its own. */
   const replicated = async (write: (client: Redis) => Promise<unknown>): Promise<unknown> => {
+    if (!waits) return write(primary)
     const client = idle.pop() ?? connect(0)
     // `WAITAOF` would measure the timer with which a replica reports its syncs.
     const [result, replicas] = await Promise.all([write(client), client.wait(1, 5000)])

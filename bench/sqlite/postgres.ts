@@ -5,7 +5,7 @@ import { chownSync, existsSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { freePorts, waitFor } from '@kontiki/testing/internal/process'
 import pg from 'pg'
-import { makeDirectory } from '../load/group.mjs'
+import { type Delayed, makeDirectory } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
 import type { Times } from './sqlite.ts'
 import { accountsSchema, nextAccounts } from './transfer.ts'
@@ -24,7 +24,11 @@ export const transferWarming: Times & { inFlight: number } = {
   measureMs: 5000,
 }
 
-export async function measurePostgres(levels: readonly number[], times: Times): Promise<object[]> {
+export async function measurePostgres(
+  levels: readonly number[],
+  times: Times,
+  delayed: Delayed,
+): Promise<object[]> {
   if (!existsSync(versions)) {
     console.error('PostgreSQL is left out: install the package postgresql of Debian')
     return []
@@ -36,7 +40,9 @@ export async function measurePostgres(levels: readonly number[], times: Times): 
   const user = process.getuid?.() === 0 ? { uid: idOf('-u'), gid: idOf('-g') } : undefined
   if (user !== undefined) chownSync(cwd, user.uid, user.gid)
   const options = { cwd, ...user, stdio: 'ignore' } as const
-  const [port = 0, ...standbyPorts] = await freePorts(3)
+  const [primaryPort = 0, ...standbyPorts] = await freePorts(3)
+  // The program and the standbys are on other hosts than the primary.
+  const [port = 0] = await delayed([primaryPort])
   const pool = new pg.Pool({
     host: '127.0.0.1',
     port,
@@ -54,7 +60,7 @@ export async function measurePostgres(levels: readonly number[], times: Times): 
   }
   try {
     execFileSync(join(bin, 'initdb'), ['-D', 'primary', '-U', 'bench', '-A', 'trust'], options)
-    serve('primary', port)
+    serve('primary', primaryPort)
     await waitFor('PostgreSQL answers', () => pool.query('SELECT 1'))
     for (const at of standbyPorts) {
       const source = ['-h', '127.0.0.1', '-p', String(port), '-U', 'bench', '-c', 'fast']

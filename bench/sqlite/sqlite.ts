@@ -1,6 +1,6 @@
 /** Benchmark of `openDatabase`: inserts against PostgreSQL, and stale reads against SQLite alone. */
 import { fileURLToPath } from 'node:url'
-import { Group } from '../load/group.mjs'
+import { type Delayed, Group } from '../load/group.mjs'
 import type { Measured } from '../load/loops.mjs'
 import { MissingPeer } from '../peers/line-process.mjs'
 import { measurePostgres, transferWarming, warming } from './postgres.ts'
@@ -15,9 +15,13 @@ export interface Times {
   readonly measureMs: number
 }
 
-export async function run({ warmUpMs, measureMs }: Times): Promise<object[]> {
+export async function run({
+  warmUpMs,
+  measureMs,
+  delayed,
+}: Times & { delayed: Delayed }): Promise<object[]> {
   const rows: object[] = []
-  const group = await Group.start(program, {}).catch((error: Error) => {
+  const group = await Group.start(program, {}, 3, delayed).catch((error: Error) => {
     if (!error.message.startsWith('no driver')) throw error
     throw new MissingPeer('it needs Node 24, or: npm run sqlite -- driver')
   })
@@ -45,5 +49,5 @@ export async function run({ warmUpMs, measureMs }: Times): Promise<object[]> {
   } finally {
     await group.stop()
   }
-  return [...rows, ...(await measurePostgres(levels, { warmUpMs, measureMs }))]
+  return [...rows, ...(await measurePostgres(levels, { warmUpMs, measureMs }, delayed))]
 }
