@@ -54,7 +54,11 @@ function messageFields(message: Message): Fields {
       const LeaderCommit = message.leaderCommit
       const Entries = message.entries.map(entryFields)
       const head = { Term, PrevLogIndex, PrevLogTerm, LeaderCommit, LeaderId: from }
-      const ours = { RequestId, IsAnnouncement: message.isAnnouncement ?? false }
+      const Receipts = message.offer?.map((one) =>
+        withoutZeros({ Ticket: one.ticket, Index: one.index }),
+      )
+      const offer = Receipts && { Offer: withoutZeros({ Receipts }) }
+      const ours = { RequestId, IsAnnouncement: message.isAnnouncement ?? false, ...offer }
       return { AppendEntriesRequest: withoutZeros({ ...head, Entries, ...ours }) }
     }
     case 'appendEntriesResponse': {
@@ -141,6 +145,7 @@ export function withoutOurs(fields: Fields): Fields {
     'HintTerm',
     'DiskFull',
     'IsAnnouncement',
+    'Offer',
     'Kind',
     'Command',
     'Hops',

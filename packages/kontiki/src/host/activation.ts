@@ -157,7 +157,8 @@ export class Activator {
     const leaderId = replica && leaderIdOf(replica.state)
     if (request.kind !== 'clientQueryRequest' || leaderId === null || this.#isPassingQuery) return
     this.#isPassingQuery = true
-    const fields = { consistency: 'stale', query: Uint8Array.from(request.query) } as const
+    const query = Uint8Array.from(request.query)
+    const fields = { consistency: 'stale', query, origin: '', originTerm: 0 } as const
     const options = { address: this.#member.addressOf(leaderId), timeoutMs: unusedMs }
     const done = (): void => {
       this.#isPassingQuery = false

@@ -2,6 +2,7 @@
  * One server with all its decisions: its member, its discovery and its own client. The host uses
  * only ports and callbacks. `openServer` gives it real parts, and the simulator simulated ones.
  */
+
 import { assert } from '../base/assert.ts'
 import {
   type Cancel,
@@ -15,13 +16,19 @@ import { Discovery } from '../discovery/index.ts'
 import { ClusterMember } from '../member/index.ts'
 import type { Listener, ServerListener } from '../ports/index.ts'
 import { leaderIdOf, type Milliseconds, type ServerId, type Term } from '../raft/index.ts'
-import { clientListener, type ReplicaEvents, type ServerStatus } from '../replica/index.ts'
+import {
+  clientListener,
+  type ReplicaEvents,
+  type ServerStatus,
+  serviceOptions,
+} from '../replica/index.ts'
 import { StorageError } from '../storage/index.ts'
 import { Activator } from './activation.ts'
 import { withdraw } from './closing.ts'
 import { ClusterDate } from './cluster-date.ts'
 import { type AskStatus, leaderComparison } from './comparison.ts'
 import { notesDeparture } from './departure.ts'
+import { Forwarding } from './forwarding.ts'
 import { LocalChannel } from './local-channel.ts'
 import { proposeMigration, snapshotAfterMigration } from './migration.ts'
 import { MigrationTrials } from './migration-trials.ts'
@@ -45,6 +52,7 @@ export class Host {
   /** Null if no other process can use this server. */
   workers: HostWorkers | null = null
   readonly #parts: HostParts
+  readonly #forwarding: Forwarding
   readonly #warnings: Warnings
   readonly #trials: MigrationTrials
   readonly #activator: Activator
@@ -85,7 +93,13 @@ export class Host {
     this.discovery = this.#createDiscovery()
     const plain = channelsOver(parts.clientDialer)
     const proven = guard === undefined ? plain : withMemberProof(plain, guard.memberProof)
-    this.elsewhere = withinCluster(proven, this.member)
+    this.#forwarding = new Forwarding({
+      member: this.member,
+      random: parts.random.fork('tickets'),
+      defer: parts.defer,
+      responseBytesMax: serviceOptions(plan.service).responseBytesMax,
+    })
+    this.elsewhere = this.#forwarding.over(withinCluster(proven, this.member))
     this.client = this.#createClient()
     this.#compareWith = leaderComparison(this.member, this.statusOf, (problem) => {
       this.#leaderDiffers(problem)
@@ -242,8 +256,10 @@ export class Host {
         defer(() => this.#followLeader())
         emit('leader', { leaderId, term })
       },
+      offered: (receipts, term) => this.#forwarding.offered(receipts, term),
       applied: (entry, outcome) => {
         observer.applied?.(entry, outcome)
+        this.#forwarding.applied(entry, outcome)
         // After its first entry, a new leader knows which features are active.
         if (entry.term > this.#appliedTerm) defer(() => this.#check())
         this.#appliedTerm = entry.term

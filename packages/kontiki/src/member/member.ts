@@ -317,6 +317,7 @@ export class ClusterMember {
       addressOf: (id) => this.#addresses.addressOf(id),
       openAddressOf: (id) => this.transport.openAddressOf(id),
       incarnationOf: (id) => this.#incarnationOf(id),
+      isAdmitted: (id) => this.transport.hasAdmitted(id),
       cluster: () => this.#clusterStatus(),
       ...(eventLoop === undefined ? {} : { eventLoop }),
       measured: this.#parts.measured,

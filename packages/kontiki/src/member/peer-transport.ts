@@ -319,6 +319,11 @@ export class PeerTransport implements Transport {
     return answered ?? this.#incoming.from(id)[0]?.hello.from ?? null
   }
 
+  /** Whether this server has accepted a hello of the peer, and so counts the peer's answers. */
+  hasAdmitted(id: string): boolean {
+    return this.#incoming.from(id).length > 0
+  }
+
   /** Returns the address at which a peer answers. It is an earlier one if the new one is wrong. */
   openAddressOf(id: string): string | null {
     return this.#peers.get(id)?.links.normal.openAddress ?? null

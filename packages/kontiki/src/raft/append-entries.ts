@@ -17,6 +17,7 @@ import {
   appendEntriesObsolete,
   appendEntriesRefused,
 } from './message.ts'
+import { takeOffer } from './offers.ts'
 import { notice, sendAfterSave, sendNow } from './outbox.ts'
 import { becomeFollower } from './role.ts'
 import type { RaftState } from './state.ts'
@@ -52,6 +53,7 @@ export function handleAppendEntriesRequest(raft: RaftState, request: AppendEntri
   // Step 5. Commit and acknowledge only the entries that this request has verified.
   const verifiedIndex = prevLogIndex + request.entries.length
   learnCommitIndex(raft, request.leaderCommit, verifiedIndex)
+  if (request.offer !== undefined) takeOffer(raft, prevLogIndex)
   if (request.isAnnouncement === true) return
   const { currentTerm, diskIsFull } = raft
   const send = mayAcknowledgeNow(raft, verifiedIndex) ? sendNow : sendAfterSave

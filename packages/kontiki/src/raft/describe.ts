@@ -91,7 +91,8 @@ function describeAppendEntries(request: AppendEntriesRequest): string {
   const { term, prevLogIndex, prevLogTerm, leaderCommit } = request
   const entries = request.entries.map(describeEntry).join(', ')
   const place = `term=${term} prev=${prevLogIndex}@${prevLogTerm}`
-  return `AppendEntriesRequest ${place} entries=[${entries}] leaderCommit=${leaderCommit}`
+  const offer = request.offer === undefined ? '' : ' offer'
+  return `AppendEntriesRequest ${place} entries=[${entries}] leaderCommit=${leaderCommit}${offer}`
 }
 
 function describeOutcome(response: AppendEntriesResponse): string {

@@ -7,6 +7,7 @@ import { assert } from '../base/assert.ts'
 import { countOwnVote } from './election.ts'
 import { campaignLater, resetElectionTimer } from './election-timer.ts'
 import type { DiskSpace, Saved } from './input.ts'
+import { commitOffered } from './offers.ts'
 import { notice } from './outbox.ts'
 import type { Peer } from './peer.ts'
 import { hasQuorum } from './quorum.ts'
@@ -37,6 +38,7 @@ export function handleSaved(raft: RaftState, saved: Saved): void {
   }
   countOwnVote(raft)
   if (raft.role.kind === 'leader') advanceCommitIndex(raft)
+  commitOffered(raft)
 }
 
 /*

@@ -60,11 +60,13 @@ export type {
   Input,
   Paused,
   ProposalId,
+  ProposalOrigin,
   Propose,
   ProposedKind,
   Read,
   ReadConsistency,
   ReadId,
+  ReadOrigin,
   Receive,
   Resume,
   Saved,
@@ -88,6 +90,7 @@ export type {
   PreVoteResponse,
   ReadIndexRequest,
   ReadIndexResponse,
+  Receipt,
   RequestVoteRequest,
   RequestVoteResponse,
   TimeoutNowRequest,
@@ -107,6 +110,7 @@ export {
   requestVoteResponse,
   timeoutNowRequest,
 } from './message.ts'
+export { readIndexOf } from './offers.ts'
 export type { RaftOptions } from './options.ts'
 export { defaultOptions, raftOptions } from './options.ts'
 export type { Peer } from './peer.ts'

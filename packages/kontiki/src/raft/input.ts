@@ -44,6 +44,14 @@ export interface Propose {
   /** The kind of the new entry. The core does not interpret the kind or the command. */
   readonly entryKind: ProposedKind
   readonly command: Uint8Array
+  /** The follower that waits for this entry, and so receives an offer of its commit. */
+  readonly origin?: ProposalOrigin | undefined
+}
+
+/** A follower that has forwarded a proposal, and its own number for that proposal. */
+export interface ProposalOrigin {
+  readonly id: ServerId
+  readonly ticket: number
 }
 
 /** The kinds of entries that can be proposed. The core creates the others itself. */
@@ -56,6 +64,14 @@ export interface Read {
   readonly kind: 'read'
   readonly readId: ReadId
   readonly consistency: ReadConsistency
+  /** The follower that has forwarded the read. Its term counts like the answer to a heartbeat. */
+  readonly origin?: ReadOrigin | undefined
+}
+
+/** A follower that has forwarded a read, and its term after that read had begun. */
+export interface ReadOrigin {
+  readonly id: ServerId
+  readonly term: Term
 }
 
 /**

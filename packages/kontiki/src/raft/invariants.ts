@@ -134,7 +134,9 @@ export function checkStep(before: StateSnapshot, raft: RaftState, input: Input):
   if (before.role === 'leader' && isSameTerm) {
     assert(raft.log.epoch === before.epoch, 'a leader removes no entries (Leader Append-Only)')
   }
-  if (raft.commitIndex > before.commitIndex && raft.role.kind === 'leader') {
+  // A follower counts disks only for an offer, which its own save can complete.
+  const hasCounted = raft.role.kind === 'leader' || input.kind === 'saved'
+  if (raft.commitIndex > before.commitIndex && hasCounted) {
     assert(
       raft.log.termAt(raft.commitIndex) === raft.currentTerm,
       'a leader counts only entries of its term (§3.6.2)',

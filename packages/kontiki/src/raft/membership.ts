@@ -164,7 +164,7 @@ function isInContact(raft: RaftState, leader: Leader, id: ServerId): boolean {
 }
 
 /** Whether no change is under way: the newest configuration is committed, and is not joint. */
-function isSettled(raft: RaftState, leader: Leader): boolean {
+export function isSettled(raft: RaftState, leader: Leader): boolean {
   return isDecided(raft, leader) && !isJoint(raft.configuration)
 }
 

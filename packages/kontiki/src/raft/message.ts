@@ -53,6 +53,17 @@ export interface AppendEntriesRequest {
   readonly requestId: RequestId
   /** True if it only announces `leaderCommit`. Then a success needs no answer. */
   readonly isAnnouncement?: boolean | undefined
+  /**
+   * Present if the leader offers the entries through prevLogIndex: they are committed once the
+   * receiver has saved them (offers.ts). The list has the receiver's own proposals among them.
+   */
+  readonly offer?: readonly Receipt[] | undefined
+}
+
+/** The place in the log of a proposal that a follower has forwarded with this ticket. */
+export interface Receipt {
+  readonly ticket: number
+  readonly index: LogIndex
 }
 
 /** The answer to an AppendEntries. */
@@ -213,6 +224,7 @@ export function appendEntriesRequest(
   leaderCommit: LogIndex,
   requestId: RequestId,
   isAnnouncement = false,
+  offer?: readonly Receipt[],
 ): AppendEntriesRequest {
   return {
     kind: 'appendEntriesRequest',
@@ -225,6 +237,7 @@ export function appendEntriesRequest(
     leaderCommit,
     requestId,
     isAnnouncement: isAnnouncement || undefined,
+    offer,
   }
 }
 

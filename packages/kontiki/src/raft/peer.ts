@@ -5,9 +5,10 @@
  */
 
 import { assert } from '../base/assert.ts'
+import { Fifo } from '../base/fifo.ts'
 import type { Install } from './install-snapshot.ts'
 import { LegacyCredit } from './legacy-peer.ts'
-import type { FollowerCondition } from './message.ts'
+import type { FollowerCondition, Receipt } from './message.ts'
 import type { LogIndex, Milliseconds, RequestId, ServerId } from './types.ts'
 
 /** An AppendEntries that has not been answered. */
@@ -98,8 +99,12 @@ export class Peer {
   firstRequestId: RequestId
   /** The peer certainly knows that entries through here are committed. */
   knownCommit: LogIndex
-  /** The peer has been sent that entries through here are committed. */
+  /** The peer has been sent that entries through here are committed, or an offer of them. */
   sentCommit: LogIndex
+  /** The last entry for which a call on the peer waits; 0 if the peer takes no offers. */
+  awaitedIndex: LogIndex
+  /** The peer's own proposals that have not been offered yet: see offers.ts. */
+  readonly receipts: Fifo<Receipt>
   /** The progress of a learner; null for voters and for servers that were removed. */
   catchUp: CatchUp | null
   /** The data directory that the peer must have, by the configuration; null if any will do. */
@@ -117,6 +122,8 @@ export class Peer {
     this.firstRequestId = firstRequestId
     this.knownCommit = 0
     this.sentCommit = 0
+    this.awaitedIndex = 0
+    this.receipts = new Fifo()
     this.catchUp = null
     this.incarnation = null
     this.departsAt = null

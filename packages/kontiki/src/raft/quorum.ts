@@ -43,6 +43,11 @@ export function hasQuorum(configuration: Configuration, servers: ReadonlySet<Ser
   return hasMajority(voters, servers) && (votersOld === null || hasMajority(votersOld, servers))
 }
 
+/** Whether two servers are a quorum, as any two of three voters are. */
+export function isQuorumOfTwo(configuration: Configuration, a: ServerId, b: ServerId): boolean {
+  return reachedByQuorum(configuration, (id) => (id === a || id === b ? 1 : 0)) === 1
+}
+
 function hasMajority(group: readonly ServerId[], servers: ReadonlySet<ServerId>): boolean {
   if (group.length === 0) return false
   let count = 0

@@ -34,6 +34,7 @@ import { considerLeaving, dropLease, quorumDeadline } from './leadership.ts'
 import { handleDisconnected } from './lost-leader.ts'
 import { changeMembership, continueChange } from './membership.ts'
 import { isAnswer, type Message } from './message.ts'
+import { offerCommits } from './offers.ts'
 import { takeOutbox } from './outbox.ts'
 import {
   askForProof,
@@ -335,6 +336,7 @@ function lead(raft: RaftState): void {
   if (round !== null) askForProof(raft, round)
   // A leader that is a majority by itself needs no answers.
   if (round !== null) settleReads(raft)
+  offerCommits(raft, role)
   announceCommit(raft, role)
   timeSuccessors(raft, role)
   considerLeaving(raft, role, 'batch')

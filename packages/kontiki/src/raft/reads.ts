@@ -3,6 +3,7 @@
  * round of heartbeats that it still leads. The state machine may answer once it has applied the log
  * up to that index. One round serves all waiting reads. Followers ask the leader for the index.
  */
+
 import type { ReadRefusal } from './effects.ts'
 import type { Read, ReadId } from './input.ts'
 import { leaseDeadline } from './leadership.ts'
@@ -12,8 +13,9 @@ import {
   readIndexRequest,
   readIndexResponse,
 } from './message.ts'
+import { mayOffer, readIndexOf } from './offers.ts'
 import { type Outbox, sendAfterSave, sendNow } from './outbox.ts'
-import { reachedByQuorum } from './quorum.ts'
+import { isQuorumOfTwo, reachedByQuorum } from './quorum.ts'
 import { pulse } from './replication.ts'
 import { type Follower, type Leader, leaderIdOf } from './role.ts'
 import type { RaftState } from './state.ts'
@@ -23,14 +25,18 @@ import type { LogIndex, Milliseconds, RequestId, ServerId } from './types.ts'
 const roundsMax = 2
 
 /** Accepts or refuses a read. The leader serves it; a follower asks its leader for an index. */
-export function handleRead(raft: RaftState, { readId, consistency }: Read): void {
-  const { role, outbox, options, now, commitIndex } = raft
+export function handleRead(raft: RaftState, { readId, consistency, origin }: Read): void {
+  const { role, outbox, options, now } = raft
   const leaderId = leaderIdOf(raft)
   let refusal: ReadRefusal = 'overloaded'
   if (role.kind === 'leader') {
     const reader = { from: null, id: readId }
     if (consistency === 'lease' && knowsCommitted(raft, role) && now < leaseDeadline(raft, role)) {
-      grant(raft, reader, commitIndex)
+      grant(raft, reader, readIndexOf(raft, role))
+      return
+    }
+    if (origin?.term === raft.currentTerm && isOwnProof(raft, role, origin.id)) {
+      grant(raft, reader, readIndexOf(raft, role))
       return
     }
     if (role.reads.count < options.readsMax) {
@@ -61,12 +67,12 @@ function knowsCommitted(raft: RaftState, leader: Leader): boolean {
  * anything is sent, so that the batch's own messages count for the round.
  */
 export function beginReadRound(raft: RaftState): ReadRound | null {
-  const { role, commitIndex } = raft
+  const { role } = raft
   if (role.kind !== 'leader' || role.reads.waiting.length === 0) return null
   if (role.reads.rounds.length >= roundsMax || !knowsCommitted(raft, role)) return null
   const after = new Map<ServerId, RequestId>()
   for (const peer of role.peers.values()) after.set(peer.id, peer.nextRequestId - 1)
-  const round: ReadRound = { index: commitIndex, readers: role.reads.waiting, after }
+  const round: ReadRound = { index: readIndexOf(raft, role), readers: role.reads.waiting, after }
   role.reads.waiting = []
   role.reads.rounds.push(round)
   return round
@@ -115,7 +121,7 @@ interface Reader {
 
 /** One round of heartbeats, and the reads that it serves. */
 interface ReadRound {
-  /** The leader's commitIndex when the round began, at which its reads are served. */
+  /** The leader's read index when the round began, at which its reads are served. */
   readonly index: LogIndex
   readonly readers: readonly Reader[]
   /**
@@ -257,8 +263,11 @@ export function handleReadIndexRequest(raft: RaftState, request: ReadIndexReques
   if (role.kind === 'leader' && term === currentTerm) {
     if (role.reads.isAwaited(from, requestId)) return
     if (requestId < damagedReadIdMin && isOwnProof(raft, role, from)) {
-      grant(raft, { from, id: requestId }, raft.commitIndex)
-      return
+      const index = readIndexOf(raft, role)
+      if (tellOfCommit(raft, role, from, index)) {
+        grant(raft, { from, id: requestId }, index)
+        return
+      }
     }
     if (role.reads.count < options.readsMax) {
       role.reads.add({ from, id: requestId })
@@ -271,12 +280,22 @@ export function handleReadIndexRequest(raft: RaftState, request: ReadIndexReques
 /**
  * Whether a follower's request needs no round. It was sent in this term after its reads began, so
  * it proves as much as an answer to a heartbeat. Of three voters, that one and the leader are a
- * quorum. A follower that has not been told the commit index learns it from the round.
+ * quorum.
  */
 function isOwnProof(raft: RaftState, leader: Leader, from: ServerId): boolean {
-  const isTold = (leader.peers.get(from)?.sentCommit ?? 0) >= raft.commitIndex
-  if (!isTold || !knowsCommitted(raft, leader)) return false
-  return reachedByQuorum(raft.configuration, (id) => (id === raft.id || id === from ? 1 : 0)) === 1
+  return knowsCommitted(raft, leader) && isQuorumOfTwo(raft.configuration, raft.id, from)
+}
+
+/**
+ * Arranges that a follower can apply the log through its read index. Returns false if the follower
+ * has to learn the commit index from a round.
+ */
+function tellOfCommit(raft: RaftState, leader: Leader, from: ServerId, index: LogIndex): boolean {
+  const peer = leader.peers.get(from)
+  if (peer === undefined) return false
+  if (!mayOffer(raft, leader, peer)) return peer.sentCommit >= raft.commitIndex
+  peer.awaitedIndex = Math.max(peer.awaitedIndex, index)
+  return true
 }
 
 /** Handles the leader's answer on the follower. `receive` has dropped those of earlier terms. */

@@ -3,6 +3,7 @@
  * followers, and committing what a quorum holds. Entries are sent once per batch of inputs, in
  * `replicate`. Followers that do not echo request ids are handled in legacy-peer.ts.
  */
+
 import { assert } from '../base/assert.ts'
 import { hasRoomToPropose } from './disk.ts'
 import type { Refusal } from './effects.ts'
@@ -16,6 +17,7 @@ import {
   wantsLegacyRequest,
 } from './legacy-peer.ts'
 import { type AppendEntriesResponse, appendEntriesRequest } from './message.ts'
+import { noteOrigin } from './offers.ts'
 import { notice, sendNow } from './outbox.ts'
 import type { Inflight, Peer } from './peer.ts'
 import { reachedByQuorum } from './quorum.ts'
@@ -367,6 +369,7 @@ export function clientRequest(raft: RaftState, proposal: Propose): void {
   const index = log.lastIndex + 1
   log.append(entry(index, currentTerm, entryKind, command))
   role.uncommittedBytes += command.length
+  if (proposal.origin !== undefined) noteOrigin(role, proposal.origin, index)
   outbox.answers.push({ kind: 'accepted', proposalId, index, term: currentTerm })
 }
 

@@ -30,6 +30,8 @@ export interface Follower {
   /** The leader of the current term, once this server has heard it. Clients are sent there. */
   leaderId: ServerId | null
   readonly reads: RelayedReads
+  /** The last entry that this leader has offered: see offers.ts. */
+  offeredIndex: LogIndex
 }
 
 /** Asks the other voters whether they would elect it, before it starts an election (§9.6). */
@@ -66,6 +68,8 @@ export interface Leader {
   heartbeatDeadline: Milliseconds
   /** When followers are told of a commit, unless entries carry it before; infinity if all know. */
   announceAt: Milliseconds
+  /** The last entry that was offered to a follower, which may have applied it: see offers.ts. */
+  offeredIndex: LogIndex
   /** Total size of the commands in the log after commitIndex. */
   uncommittedBytes: number
   readonly reads: PendingReads
@@ -105,7 +109,7 @@ export function becomeFollower(
     noteMatches(raft, role)
   }
   leaveRole(raft, leaderId)
-  raft.role = { kind: 'follower', leaderId, reads: new RelayedReads() }
+  raft.role = { kind: 'follower', leaderId, reads: new RelayedReads(), offeredIndex: 0 }
   if (leaderId !== null) leaderIsKnown(raft, leaderId)
   noticeRole(raft, leaderId, reason)
 }
@@ -169,6 +173,7 @@ export function becomeLeader(raft: RaftState): void {
     firstIndexOfTerm: nextIndex,
     heartbeatDeadline: raft.now + raft.options.heartbeatIntervalMs,
     announceAt: Number.POSITIVE_INFINITY,
+    offeredIndex: 0,
     uncommittedBytes: uncommittedBytes(raft),
     reads: new PendingReads(),
     leaseFrom: Number.NEGATIVE_INFINITY,

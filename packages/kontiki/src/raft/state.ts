@@ -176,7 +176,7 @@ export function initialState(setup: RaftSetup): RaftState {
     now,
     currentTerm: recovered.currentTerm,
     votedFor: recovered.votedFor,
-    role: { kind: 'follower', leaderId: null, reads: new RelayedReads() },
+    role: { kind: 'follower', leaderId: null, reads: new RelayedReads(), offeredIndex: 0 },
     electionDeadline: 0,
     leaderContactAt: firstLeaderContactAt(options, recovered.currentTerm, now),
     leaderLostAt: Number.NEGATIVE_INFINITY,

@@ -14,6 +14,7 @@ import type {
   LogIndex,
   Notice,
   ProposalId,
+  ProposalOrigin,
   ProposedKind,
   ServerId,
 } from '../raft/index.ts'
@@ -69,6 +70,8 @@ export interface ClientServiceParts {
   readonly status: (isBrief: boolean) => string
   /** Handles an operator's request; null if this server has no administration. */
   readonly admin: ((request: OperatorRequest, reply: Reply) => void) | null
+  /** Whether a server may be the origin of a request. Default: no server may. */
+  readonly isAdmitted?: ((id: ServerId) => boolean) | undefined
   readonly options: ServiceOptions
 }
 
@@ -265,7 +268,13 @@ export class ClientService {
     }
     const proposalId = nextId()
     this.#waiters.add(new Waiter(proposalId, clientId, sequenceNum, caller, payload.length))
-    server.propose(proposalId, payload, entryKindOf(request))
+    server.propose(proposalId, payload, entryKindOf(request), this.#originOf(request))
+  }
+
+  #originOf(request: LoggedRequest): ProposalOrigin | undefined {
+    if (request.kind !== 'clientRequest' || request.origin === '') return undefined
+    const { origin: id, ticket } = request
+    return this.#parts.isAdmitted?.(id) ? { id, ticket } : undefined
   }
 
   /** Adds a repeated request to the one that already waits. One entry in the log answers both. */

@@ -17,12 +17,14 @@ import {
   type Notice,
   overtakesEntries,
   type ProposalId,
+  type ProposalOrigin,
   type ProposedKind,
   type Raft,
   type RaftState,
   type ReadConsistency,
   type ReadEntries,
   type ReadId,
+  type ReadOrigin,
   type Save,
   type ServerId,
   saved,
@@ -136,8 +138,13 @@ export class RaftDriver {
    * Proposes a log entry. The `answer` callback gets the result in the same turn. There is no
    * answer if the server is not running.
    */
-  propose(proposalId: ProposalId, command: Uint8Array, entryKind: ProposedKind = 'command'): void {
-    this.#accept({ kind: 'propose', proposalId, entryKind, command })
+  propose(
+    proposalId: ProposalId,
+    command: Uint8Array,
+    entryKind: ProposedKind = 'command',
+    origin?: ProposalOrigin,
+  ): void {
+    this.#accept({ kind: 'propose', proposalId, entryKind, command, origin })
   }
 
   /**
@@ -145,8 +152,8 @@ export class RaftDriver {
    * timeout after leadership is lost. A suspended server answers only after it resumes, and a
    * closed one never.
    */
-  read(readId: ReadId, consistency: ReadConsistency): void {
-    this.#accept({ kind: 'read', readId, consistency })
+  read(readId: ReadId, consistency: ReadConsistency, origin?: ReadOrigin): void {
+    this.#accept({ kind: 'read', readId, consistency, origin })
   }
 
   /** Proposes another configuration. The `answer` callback gets the result, as for a proposal. */

@@ -16,7 +16,7 @@ import {
   type RequestOf,
   responseTo,
 } from '../wire/index.ts'
-import type { ServiceOptions } from './client-service.ts'
+import type { ClientServiceParts, ServiceOptions } from './client-service.ts'
 import type { RaftDriver } from './driver.ts'
 import {
   type Caller,
@@ -36,7 +36,7 @@ interface Reader {
   readonly mayRead?: () => boolean
 }
 
-interface ReadingParts {
+interface ReadingParts extends Pick<ClientServiceParts, 'isAdmitted'> {
   readonly server: Pick<RaftDriver, 'read' | 'soon' | 'state'>
   readonly machine: Pick<SessionMachine, 'query'> &
     Partial<Pick<SessionMachine, 'queryInSteps' | 'queryLater' | 'delayQuery'>>
@@ -137,7 +137,9 @@ export class Reading {
       this.#bytes += query.length
       const readId = nextId()
       this.#asked.set(readId, reader)
-      server.read(readId, consistency)
+      const { origin: id, originTerm: term } = request
+      const isForwarded = id !== '' && this.#parts.isAdmitted?.(id)
+      server.read(readId, consistency, isForwarded ? { id, term } : undefined)
     }
   }
 

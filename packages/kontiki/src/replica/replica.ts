@@ -20,6 +20,7 @@ import {
   Raft,
   type RaftOptions,
   type RaftState,
+  type Receipt,
   type ServerId,
   type Snapshot,
   type Term,
@@ -139,6 +140,7 @@ export class Replica {
     this.#service = new ClientService({
       ...common,
       machine: this.#machine,
+      isAdmitted: parts.isAdmitted,
       hasStamps: this.#runner.hasStamps,
       clock: parts.clock,
       status: (isBrief) => JSON.stringify(isBrief ? this.#briefStatus() : this.status()),
@@ -173,6 +175,9 @@ export class Replica {
   /** Handles a message that is already decoded. */
   receiveMessage(message: Message): void {
     if (isBelievable(message, this.#parts.clock.now())) {
+      if (message.kind === 'appendEntriesRequest' && message.offer !== undefined) {
+        this.#events.offered?.(message.offer, message.term)
+      }
       this.#server.receive(message)
       this.#observations.observer?.received(message)
     } else this.counters.termLeaps += 1
@@ -583,6 +588,8 @@ export interface ReplicaParts {
   readonly openAddressOf?: (id: ServerId) => string | null
   /** Identifies the data directory of a connected server; null if unknown. */
   readonly incarnationOf?: (id: ServerId) => number | null
+  /** Whether this server counts the answers of another one. Only such a server gets offers. */
+  readonly isAdmitted?: (id: ServerId) => boolean
   /** Delays of the event loop, if they are measured. */
   readonly eventLoop?: () => EventLoopStatus
   /** The parts of the status that only a real server has. */
@@ -611,6 +618,8 @@ export interface ReplicaEvents {
   roleChanged(role: ServerRole, term: Term, why: string): void
   /** The leader changed, or is unknown now (null). */
   leaderChanged(leaderId: ServerId | null, term: Term): void
+  /** The leader of `term` has named the entries of commands that this server has forwarded. */
+  offered(receipts: readonly Receipt[], term: Term): void
   /** The state machine applied a committed entry. */
   applied(entry: Entry, outcome: Outcome): void
   /**

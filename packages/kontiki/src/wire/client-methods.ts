@@ -76,6 +76,9 @@ export const clientMethods = {
       /** All lower numbers of the session have received their responses. 0 without a session. */
       lowestUnanswered: 'number',
       command: 'bytes',
+      /** The follower that forwards the command, and its number for it; otherwise '' and 0. */
+      origin: 'text',
+      ticket: 'number',
     },
     response: {
       /** The response of the state machine. */
@@ -90,7 +93,13 @@ export const clientMethods = {
     title: 'the query',
     answeredBy: 'leader',
     isRepeatable: true,
-    request: { consistency: 'consistency', query: 'bytes' },
+    request: {
+      consistency: 'consistency',
+      query: 'bytes',
+      /** The follower that forwards the query, and its term; otherwise '' and 0. */
+      origin: 'text',
+      originTerm: 'number',
+    },
     response: {
       response: 'bytes',
       /** The response reflects at least the entries up to this one; 0 unless the status is `ok`. */
@@ -292,8 +301,11 @@ export function clientRequest(
   sequenceNum: number,
   lowestUnanswered: number,
   command: Uint8Array,
+  origin = '',
+  ticket = 0,
 ): RequestOf<'command'> {
-  return { kind: 'clientRequest', requestId, clientId, sequenceNum, lowestUnanswered, command }
+  const kind = 'clientRequest'
+  return { kind, requestId, clientId, sequenceNum, lowestUnanswered, command, origin, ticket }
 }
 
 export function clientResponse(
@@ -311,8 +323,10 @@ export function clientQueryRequest(
   requestId: number,
   consistency: Consistency,
   query: Uint8Array,
+  origin = '',
+  originTerm = 0,
 ): RequestOf<'query'> {
-  return { kind: 'clientQueryRequest', requestId, consistency, query }
+  return { kind: 'clientQueryRequest', requestId, consistency, query, origin, originTerm }
 }
 
 export function clientQueryResponse(

@@ -9,6 +9,7 @@ import {
   appendEntriesRequest,
   type Entry,
   entry,
+  type Receipt,
   type ServerId,
 } from '../raft/index.ts'
 import { bytesFieldLength, numberFieldLength, putVarint, varintLength } from './fast-fields.ts'
@@ -52,6 +53,7 @@ class Reader {
     const requestId = this.#numberOf16(bytes.length)
     const isAnnouncement = tags.isAnnouncement.every((byte, i) => bytes[this.#at + i] === byte)
     if (isAnnouncement) this.#at += tags.isAnnouncement.length
+    const offer = this.#offer()
     if (this.#hasFailed || this.#at !== bytes.length) return null
     return appendEntriesRequest(
       from,
@@ -63,7 +65,23 @@ class Reader {
       leaderCommit,
       requestId,
       isAnnouncement,
+      offer,
     )
+  }
+
+  /** Reads the offer, which is the last field. */
+  #offer(): Receipt[] | undefined {
+    const bytes = this.#bytes
+    if (bytes[this.#at] !== 0x92 || bytes[this.#at + 1] !== 0x01) return undefined
+    this.#at += 2
+    if (this.#varint() + this.#at !== bytes.length) this.#hasFailed = true
+    const receipts: Receipt[] = []
+    while (bytes[this.#at] === 0x0a && !this.#hasFailed) {
+      const end = this.#number(0x0a) + this.#at
+      receipts.push({ ticket: this.#number(0x08), index: this.#number(0x10) })
+      if (this.#at !== end) this.#hasFailed = true
+    }
+    return receipts
   }
 
   /**
@@ -174,6 +192,10 @@ const tags = {
   requestId: [0x80, 0x01],
   /** With its value, true. */
   isAnnouncement: [0x88, 0x01, 0x01],
+  offer: [0x92, 0x01],
+  receipt: [0x0a],
+  ticket: [0x08],
+  receiptIndex: [0x10],
   index: [0x08],
   entryTerm: [0x10],
   commandName: [0x1a],
@@ -206,7 +228,8 @@ export class AppendEntriesWriter {
       bytesFieldLength(5, this.#leaderIdBytes.length) +
       entriesLength +
       numberFieldLength(16, requestId) +
-      (message.isAnnouncement === true ? tags.isAnnouncement.length : 0)
+      (message.isAnnouncement === true ? tags.isAnnouncement.length : 0) +
+      (message.offer === undefined ? 0 : bytesFieldLength(18, offerLength(message.offer)))
     const bytes = new Uint8Array(tags.envelope.length + varintLength(body) + body)
     let at = putVarint(bytes, putTag(bytes, 0, tags.envelope), body)
     at = putNumber(bytes, at, tags.term, term)
@@ -217,7 +240,11 @@ export class AppendEntriesWriter {
     if (isKnown) bytes.set(this.#encoded, at)
     else if (entries.length > 0) this.#putEntries(bytes, at, entries)
     at = putNumber(bytes, at + entriesLength, tags.requestId, requestId)
-    if (message.isAnnouncement === true) bytes.set(tags.isAnnouncement, at)
+    if (message.isAnnouncement === true) {
+      bytes.set(tags.isAnnouncement, at)
+      at += tags.isAnnouncement.length
+    }
+    if (message.offer !== undefined) putOffer(bytes, at, message.offer)
     return bytes
   }
 
@@ -263,6 +290,23 @@ function putEntry(bytes: Uint8Array, start: number, one: Entry): number {
     code === 0 && kind === 'command' ? tags.commandName : tags.command,
     command,
   )
+}
+
+function offerLength(receipts: readonly Receipt[]): number {
+  return receipts.reduce((sum, receipt) => sum + bytesFieldLength(1, receiptLength(receipt)), 0)
+}
+
+function receiptLength({ ticket, index }: Receipt): number {
+  return numberFieldLength(1, ticket) + numberFieldLength(2, index)
+}
+
+function putOffer(bytes: Uint8Array, start: number, receipts: readonly Receipt[]): void {
+  let at = putVarint(bytes, putTag(bytes, start, tags.offer), offerLength(receipts))
+  for (const receipt of receipts) {
+    at = putVarint(bytes, putTag(bytes, at, tags.receipt), receiptLength(receipt))
+    at = putNumber(bytes, at, tags.ticket, receipt.ticket)
+    at = putNumber(bytes, at, tags.receiptIndex, receipt.index)
+  }
 }
 
 function putTag(bytes: Uint8Array, at: number, tag: readonly number[]): number {

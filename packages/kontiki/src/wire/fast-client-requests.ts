@@ -5,6 +5,7 @@
  * the same bytes.
  */
 import { broken } from '../base/assert.ts'
+import { bytesEqual, noBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
 import {
   type ClientMessage,
   type Consistency,
@@ -45,8 +46,10 @@ const tag2 = varintOf(2)
 const tag3 = varintOf(3)
 const tag4 = varintOf(4)
 const tag6 = varintOf(6)
+const tag7 = varintOf(7)
 const bytes3 = bytesOf(3)
 const bytes5 = bytesOf(5)
+const bytes6 = bytesOf(6)
 
 const writer = new DirectWriter()
 const reader = new DirectReader()
@@ -64,13 +67,15 @@ export function encodeDirectly(message: ClientMessage): Uint8Array | null {
         numberLength(clientId) +
         numberLength(sequenceNum) +
         numberLength(lowestUnanswered) +
-        bytesLength(command)
+        bytesLength(command) +
+        originLength(message.origin, message.ticket)
       begin(tags.clientRequest, length)
       writer.number(tag1, requestId)
       writer.number(tag2, clientId)
       writer.number(tag3, sequenceNum)
       writer.number(tag4, lowestUnanswered)
       writer.bytes(bytes5, command)
+      writeOrigin(message.origin, message.ticket)
       return finish()
     }
     case 'clientQueryRequest': {
@@ -78,11 +83,15 @@ export function encodeDirectly(message: ClientMessage): Uint8Array | null {
       const consistency = consistencies.indexOf(message.consistency)
       begin(
         tags.clientQueryRequest,
-        numberLength(requestId) + numberLength(consistency) + bytesLength(query),
+        numberLength(requestId) +
+          numberLength(consistency) +
+          bytesLength(query) +
+          originLength(message.origin, message.originTerm),
       )
       writer.number(tag1, requestId)
       writer.number(tag2, consistency)
       writer.bytes(bytes3, query)
+      writeOrigin(message.origin, message.originTerm)
       return finish()
     }
     case 'clientResponse':
@@ -102,6 +111,35 @@ export function encodeDirectly(message: ClientMessage): Uint8Array | null {
     default:
       return null
   }
+}
+
+/** The origin that was encoded or decoded last. A process meets only a few. */
+let lastOrigin = { name: '', bytes: noBytes }
+
+function bytesOfOrigin(name: string): Uint8Array {
+  if (name === '') return noBytes
+  if (name !== lastOrigin.name) lastOrigin = { name, bytes: utf8Encode(name) }
+  return lastOrigin.bytes
+}
+
+function originLength(name: string, ticketOrTerm: number): number {
+  return bytesLength(bytesOfOrigin(name)) + numberLength(ticketOrTerm)
+}
+
+function writeOrigin(name: string, ticketOrTerm: number): void {
+  writer.bytes(bytes6, bytesOfOrigin(name))
+  writer.number(tag7, ticketOrTerm)
+}
+
+/** Returns null if the name is not valid UTF-8. */
+function readOrigin(): string | null {
+  const length = reader.bytes(bytes6)
+  if (length === 0) return ''
+  const bytes = reader.view(length)
+  if (bytesEqual(bytes, lastOrigin.bytes)) return lastOrigin.name
+  const name = utf8Decode(bytes)
+  if (name !== null) lastOrigin = { name, bytes: new Uint8Array(bytes) }
+  return name
 }
 
 function begin(tag: number, length: number): void {
@@ -136,16 +174,21 @@ function decodeFields(tag: number, keeps: 'views' | 'copies'): ClientMessage | n
       const requestId = reader.number(tag1)
       const clientId = reader.number(tag2)
       const sequenceNum = reader.number(tag3)
-      const lowestUnanswered = reader.number(tag4)
+      const lowest = reader.number(tag4)
       const length = reader.bytes(bytes5)
       const command = keeps === 'views' ? reader.view(length) : reader.copy(length)
-      return clientRequest(requestId, clientId, sequenceNum, lowestUnanswered, command)
+      const origin = readOrigin()
+      if (origin === null) return null
+      const ticket = reader.number(tag7)
+      return clientRequest(requestId, clientId, sequenceNum, lowest, command, origin, ticket)
     }
     case tags.clientQueryRequest: {
       const requestId = reader.number(tag1)
       const consistency = consistencies[reader.number(tag2)]
       const query = reader.copy(reader.bytes(bytes3))
-      return consistency === undefined ? null : clientQueryRequest(requestId, consistency, query)
+      const origin = readOrigin()
+      if (consistency === undefined || origin === null) return null
+      return clientQueryRequest(requestId, consistency, query, origin, reader.number(tag7))
     }
     case tags.clientResponse:
     case tags.clientQueryResponse: {

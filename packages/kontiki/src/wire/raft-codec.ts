@@ -327,6 +327,9 @@ function fromRequest(
     numberOf(request.LeaderCommit),
     numberOf(request.RequestId),
     request.IsAnnouncement ?? false,
+    request.Offer?.Receipts?.map(({ Ticket, Index }) => {
+      return { ticket: numberOf(Ticket), index: numberOf(Index) }
+    }),
   )
 }
 

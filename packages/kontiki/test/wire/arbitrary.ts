@@ -77,6 +77,9 @@ export const anyAppendEntriesRequest: fc.Arbitrary<AppendEntriesRequest> = fc
       leaderCommit,
       requestId,
       requestId % 2 === 1 && entries.length === 0,
+      requestId % 3 === 1 && entries.length === 0
+        ? [requestId, leaderCommit].slice(index % 3).map((ticket) => ({ ticket, index }))
+        : undefined,
     )
   })
 

@@ -109,6 +109,7 @@ describe('sizes', () => {
           request.leaderCommit,
           request.requestId,
           request.isAnnouncement,
+          request.offer,
         )
         const entriesBytes = request.entries.reduce((sum, one) => sum + sizeOfEntry(one), 0)
         const wrapper = (bytes: Uint8Array): number => (bytes.length > 129 ? 3 : 2)
@@ -158,6 +159,8 @@ describe('sizes', () => {
     fc.assert(
       fc.property(anyAppendEntriesRequest, (request) => {
         const entriesBytes = request.entries.reduce((sum, one) => sum + sizeOfEntry(one), 0)
+        // No offer is sent in a datagram.
+        fc.pre(request.offer === undefined)
         expect(encodeMessage(request).length).toBeLessThanOrEqual(overhead + entriesBytes)
       }),
     )

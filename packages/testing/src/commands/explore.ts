@@ -13,6 +13,7 @@ const bounds: Readonly<Record<keyof Scope, readonly [string, string, number, num
   candidates: ['--candidates', 'number of servers that may start elections', 1, 5],
   entriesMax: ['--entries-max', 'maximum number of entries in one message; 0: no limit', 0, 1],
   commands: ['--commands', 'number of commands', 0, 6],
+  offers: ['--offers', '1: commands come from followers, and their saves take time', 0, 1],
   crashes: ['--crashes', 'number of crashes, each with a restart', 0, 6],
   heartbeats: ['--heartbeats', 'number of heartbeats beyond the first of each leader', 0, 6],
   statesMax: ['--states-max', 'stop after this number of states', 1, 50_000_000],

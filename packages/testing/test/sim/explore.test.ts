@@ -33,6 +33,12 @@ describe('a scope', () => {
     expect(terms.states).toBeGreaterThan(base)
   })
 
+  test('with offers has more states, and all guarantees still hold', () => {
+    const result = explore({ ...small, offers: 1, crashes: 1 })
+    expect(result).toMatchObject({ isExhausted: true, breach: null })
+    expect(result.states).toBeGreaterThan(explore({ ...small, crashes: 1 }).states)
+  })
+
   test('that is too large is given up, and not reported as complete', () => {
     const result = explore({ ...defaultScope, statesMax: 5000 })
     expect(result.isExhausted).toBe(false)

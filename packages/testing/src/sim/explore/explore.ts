@@ -15,6 +15,7 @@ import {
   type LocalAction,
   proposeAction,
   type ServerAction,
+  saveAction,
   timeoutAction,
   Worlds,
 } from './world.ts'
@@ -135,6 +136,7 @@ class Search {
       if (what === timeoutAction) return `timeout  ${server}`
       if (what === heartbeatAction) return `heartbeat  ${server}`
       if (what === crashAction) return `crash and restart  ${server}`
+      if (what === saveAction) return `save  ${server}`
       if (what <= proposeAction) return `propose  ${server} "${commandOf(what)}"`
       return `deliver  ${this.#worlds.messages.text(what)}`
     })
@@ -158,6 +160,11 @@ export interface Scope {
   readonly entriesMax: 0 | 1
   /** Total number of commands that clients propose. */
   readonly commands: number
+  /**
+   * With 1, each command comes from a follower, which receives an offer of its commit. A command is
+   * then saved by an action of its own, and a crash before that action loses the command.
+   */
+  readonly offers: 0 | 1
   /** Total number of crashes, each followed by a restart. */
   readonly crashes: number
   /** Total number of heartbeats, except those that a new leader sends at once. */
@@ -179,6 +186,7 @@ export const defaultScope: Scope = {
   candidates: 2,
   entriesMax: 0,
   commands: 2,
+  offers: 0,
   crashes: 1,
   heartbeats: 0,
   statesMax: 4_000_000,

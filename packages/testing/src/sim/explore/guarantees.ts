@@ -19,7 +19,8 @@ export function breachIn(
     leaderAppendOnly(before, world) ??
     stateMachineSafety(world) ??
     leaderCompleteness(world) ??
-    committedIsHeld(before, world)
+    committedIsHeld(before, world) ??
+    readsSeeCommits(world)
   )
 }
 
@@ -128,4 +129,15 @@ function committedIsHeld(before: ClusterState | null, world: ClusterState): Brea
   if (missing === undefined) return null
   const detail = `entry ${missing.index}@${missing.term} is committed, but no majority has it`
   return { invariant: 'Committed entries are on a majority', detail }
+}
+
+/** Checks that no follower has committed an entry of its leader beyond that leader's read index. */
+function readsSeeCommits({ servers, committed }: ClusterState): Breach | null {
+  for (const { server, readIndex, currentTerm } of servers) {
+    if (readIndex === null || committed.at(-1)?.term !== currentTerm) continue
+    if (readIndex >= committed.length) continue
+    const detail = `leader ${server} would read at ${readIndex}, before entry ${committed.length}`
+    return { invariant: 'Reads see all commits', detail }
+  }
+  return null
 }

@@ -3,15 +3,14 @@
  * messages ever sent, and each of them may arrive at any time. This covers lost messages, repeated
  * ones, and every order. Of earlier events, a state holds only what the checks need.
  */
+
 import { assert } from 'kontiki/internal/base/assert.js'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import type { Recovered } from 'kontiki/internal/ports'
 import {
   describeMessage,
-  type Effects,
   type Entry,
-  type Input,
   isSameEntry,
   type Message,
   majorityOf,
@@ -19,11 +18,12 @@ import {
   Raft,
   type RaftState,
   type Role,
+  readIndexOf,
   type Save,
   type ServerId,
-  saved,
   type Term,
 } from 'kontiki/internal/raft'
+import { DrivenCore } from './driven-core.ts'
 import type { Scope } from './explore.ts'
 
 export interface ClusterState {
@@ -65,7 +65,7 @@ export class Worlds {
     this.#scope = scope
     this.voters = Array.from({ length: scope.servers }, (_, i) => String(i + 1))
     this.messages = new Messages(this.voters)
-    this.#locals = new LocalStates(this.voters, this.messages, scope.entriesMax)
+    this.#locals = new LocalStates(this.voters, this.messages, scope)
   }
 
   get localStates(): number {
@@ -97,10 +97,11 @@ export class Worlds {
       this.#take(world, at, proposeAction - used, visit)
     }
     if (isLeader && world.heartbeatsLeft > 0) this.#take(world, at, heartbeatAction, visit)
-    // Only candidates and leaders crash here. A follower that crashes only loses what it has
-    // applied and its leader's id, and learns both again. That is not worth the many additional
-    // states.
-    const mayCrash = world.crashesLeft > 0 && server.role !== 'follower'
+    const isSaving = server.durableIndex < server.log.length
+    if (isSaving) this.#take(world, at, saveAction, visit)
+    // A follower without unsaved entries does not crash here. It would only lose what it has
+    // applied and its leader's id, and learn both again. That is not worth the additional states.
+    const mayCrash = world.crashesLeft > 0 && (server.role !== 'follower' || isSaving)
     if (mayCrash) this.#take(world, at, crashAction, visit)
     for (const id of world.messages) {
       if (this.messages.to[id] === at) this.#take(world, at, id, visit)
@@ -233,9 +234,11 @@ function withCommitted(committed: readonly Entry[], server: LocalState): readonl
   return [...committed, ...server.log.slice(committed.length, server.commitIndex)]
 }
 
-/** Whether a majority of the servers has the entry. */
+/** Whether a majority of the servers has saved the entry. */
 export function heldByMajority(world: ClusterState, entry: Entry): boolean {
-  const holders = world.servers.filter((server) => isSame(server.log[entry.index - 1], entry))
+  const holders = world.servers.filter(({ log, durableIndex }) => {
+    return entry.index <= durableIndex && isSame(log[entry.index - 1], entry)
+  })
   return holders.length >= majorityOf(world.servers.length)
 }
 
@@ -247,15 +250,16 @@ export function isSame(a: Entry | undefined, b: Entry | undefined): boolean {
 // The state of a single server. The core is a function of its recovered data and the inputs since
 // then, so a local state is stored as this history. A transition is computed once, by replaying the
 // history. There are few local states, however many global ones consist of them. Saves are durable
-// at once here; the simulator tests what happens before they are.
+// at once here, except those of commands in a scope with offers.
 
 /** An action of one server: one of the constants below, or the number of a message that arrives. */
 export type LocalAction = number
 export const timeoutAction: LocalAction = -1
 export const heartbeatAction: LocalAction = -2
 export const crashAction: LocalAction = -3
+export const saveAction: LocalAction = -4
 /** A client proposes a command; for the n-th one it is this number minus n. */
-export const proposeAction: LocalAction = -4
+export const proposeAction: LocalAction = -5
 
 /** The command of a proposal; the first one is `x`. */
 export function commandOf(action: LocalAction): string {
@@ -271,6 +275,9 @@ export interface LocalState {
   readonly role: Role['kind']
   readonly log: readonly Entry[]
   readonly commitIndex: number
+  readonly durableIndex: number
+  /** Null unless the server leads. */
+  readonly readIndex: number | null
   /** The data with which the server started, and its actions since then. */
   readonly recovered: Recovered
   readonly history: readonly LocalAction[]
@@ -292,11 +299,11 @@ const electionTimeoutMs = 1_000_000
 class LocalStates {
   readonly #voters: readonly ServerId[]
   readonly #messages: Messages
-  readonly #entriesMax: 0 | 1
+  readonly #scope: Scope
   readonly #byKey = new Map<string, LocalState>()
 
-  constructor(voters: readonly ServerId[], messages: Messages, entriesMax: 0 | 1) {
-    this.#entriesMax = entriesMax
+  constructor(voters: readonly ServerId[], messages: Messages, scope: Scope) {
+    this.#scope = scope
     this.#voters = voters
     this.#messages = messages
   }
@@ -321,53 +328,46 @@ class LocalStates {
   }
 
   #crash(state: LocalState): Transition {
-    const saves: Save[] = []
-    this.#replay(state, saves)
-    const recovered = saves.reduce(withSaved, state.recovered)
+    const recovered = this.#replay(state).durable.reduce(withSaved, state.recovered)
     const next = this.#intern(state.server, this.#boot(state.server, recovered), recovered, [])
     return { next, sent: [] }
   }
 
   #happen(state: LocalState, action: LocalAction): Transition {
-    const raft = this.#replay(state)
-    const sent = this.#perform(raft, action).map((message) => this.#messages.idOf(message))
+    const core = this.#replay(state)
+    const sent = this.#perform(core, action).map((message) => this.#messages.idOf(message))
     const history = [...state.history, action]
-    return { next: this.#intern(state.server, raft, state.recovered, history), sent }
+    return { next: this.#intern(state.server, core, state.recovered, history), sent }
   }
 
-  /** Replays a server's history. Adds everything saved since its start to `saves`. */
-  #replay(state: LocalState, saves: Save[] = []): Raft {
-    const raft = this.#boot(state.server, state.recovered)
-    for (const action of state.history) this.#perform(raft, action, saves)
-    return raft
+  #replay(state: LocalState): DrivenCore {
+    const core = this.#boot(state.server, state.recovered)
+    for (const action of state.history) this.#perform(core, action)
+    return core
   }
 
   /** Performs an action and everything that follows immediately. Returns the messages sent. */
-  #perform(raft: Raft, action: LocalAction, saves: Save[] = []): Message[] {
-    const { state } = raft
-    const { role } = state
-    if (action === timeoutAction) {
-      return stepAll(raft, { kind: 'tick' }, Math.max(state.now, state.electionDeadline), saves)
-    }
+  #perform(core: DrivenCore, action: LocalAction): Message[] {
+    const { id, role, electionDeadline } = core.raft.state
+    if (action === saveAction) return core.save()
+    if (action === timeoutAction) return core.step({ kind: 'tick' }, electionDeadline)
     if (action === heartbeatAction) {
       assert(role.kind === 'leader', 'heartbeats come from leaders')
-      return stepAll(raft, { kind: 'tick' }, Math.max(state.now, role.heartbeatDeadline), saves)
+      return core.step({ kind: 'tick' }, role.heartbeatDeadline)
     }
     if (action <= proposeAction) {
       const command = utf8Encode(commandOf(action))
-      return stepAll(
-        raft,
-        { kind: 'propose', proposalId: 0, entryKind: 'command', command },
-        state.now,
-        saves,
-      )
+      const followers = this.#scope.offers === 1 ? this.#roundFrom(id).slice(1) : []
+      const follower = followers[(proposeAction - action) % followers.length]
+      const origin = follower === undefined ? undefined : { id: follower, ticket: 1 }
+      return core.step({ kind: 'propose', proposalId: 0, entryKind: 'command', command, origin })
     }
     assert(action >= 0, 'a crash is not a step')
-    return stepAll(raft, { kind: 'receive', message: this.#messages.get(action) }, state.now, saves)
+    return core.step({ kind: 'receive', message: this.#messages.get(action) })
   }
 
-  #boot(server: ServerId, recovered: Recovered): Raft {
-    return new Raft({
+  #boot(server: ServerId, recovered: Recovered): DrivenCore {
+    const raft = new Raft({
       id: server,
       voters: this.#roundFrom(server),
       options: {
@@ -375,13 +375,14 @@ class LocalStates {
         electionTimeoutMaxMs: electionTimeoutMs,
         heartbeatIntervalMs: 1,
         inflightMessagesMax: 1,
-        ...(this.#entriesMax === 1 ? { appendEntriesBytesMax: 1 } : {}),
+        ...(this.#scope.entriesMax === 1 ? { appendEntriesBytesMax: 1 } : {}),
         verify: true,
       },
       random: new Random(server),
       now: 0,
       recovered,
     })
+    return new DrivenCore(raft, this.#scope.offers === 1)
   }
 
   /**
@@ -395,11 +396,12 @@ class LocalStates {
 
   #intern(
     server: ServerId,
-    raft: Raft,
+    { raft, pending }: DrivenCore,
     recovered: Recovered,
     history: readonly LocalAction[],
   ): LocalState {
-    const key = `${server} ${stateKey(raft.state)}`
+    const held = pending.map(({ thenSend }) => thenSend.map((one) => this.#messages.idOf(one)))
+    const key = `${server} ${stateKey(raft.state)} ${held.join(';')}`
     const known = this.#byKey.get(key)
     if (known !== undefined) return known
     const { state } = raft
@@ -410,6 +412,8 @@ class LocalStates {
       role: state.role.kind,
       log: state.log.slice(1, state.log.lastIndex + 1),
       commitIndex: state.commitIndex,
+      durableIndex: state.durableIndex,
+      readIndex: state.role.kind === 'leader' ? readIndexOf(state, state.role) : null,
       recovered,
       history,
       transitions: new Map(),
@@ -424,19 +428,6 @@ function withSaved(before: Recovered, save: Save): Recovered {
   const { currentTerm, votedFor, truncateFrom, entries } = save
   const kept = truncateFrom === null ? before.entries : before.entries.slice(0, truncateFrom - 1)
   return { currentTerm, votedFor, entries: [...kept, ...entries] }
-}
-
-function stepAll(raft: Raft, input: Input, now: number, saves: Save[]): Message[] {
-  const sent: Message[] = []
-  raft.step(input, now)
-  for (;;) {
-    const effects: Effects = raft.takeEffects()
-    sent.push(...effects.send)
-    if (effects.save === null) return sent
-    saves.push(effects.save)
-    raft.step(saved(effects.save), now)
-    sent.push(...effects.save.thenSend)
-  }
 }
 
 /**
@@ -455,13 +446,13 @@ function stateKey(raft: RaftState): string {
   const head = `${place} ${disk} ${raft.lastApplied} ${role.kind}`
   switch (role.kind) {
     case 'follower':
-      return `${head} ${role.leaderId}`
+      return `${head} ${role.leaderId} ${role.offeredIndex}`
     case 'preCandidate':
     case 'candidate':
       return `${head} ${[...role.votesGranted].sort().join(',')}`
     case 'leader': {
       const peers = [...role.peers.values()].map(peerKey).join(';')
-      return `${head} ${role.firstIndexOfTerm} ${peers}`
+      return `${head} ${role.firstIndexOfTerm} ${role.offeredIndex} ${peers}`
     }
   }
 }
@@ -475,7 +466,8 @@ function peerKey(peer: Peer): string {
   const flags = [peer.echoes, peer.streaming, peer.probing, peer.forgetful].join()
   const { nextRequestId, refusalsFrom, matchKnownFrom, unanswered } = peer
   const ids = [nextRequestId, refusalsFrom, matchKnownFrom, Math.min(unanswered, 3)].join()
-  return `${peer.id} ${peer.nextIndex} ${peer.matchIndex} ${flags} ${ids} [${inflight}]`
+  const offers = peer.awaitedIndex === 0 ? '' : `${peer.awaitedIndex}/${peer.sentCommit}`
+  return `${peer.id} ${peer.nextIndex} ${peer.matchIndex} ${flags} ${ids} [${inflight}] ${offers}`
 }
 
 // The messages of an exploration. Each one is stored once, and states refer to it by number.

@@ -1,7 +1,7 @@
 /**
  * Records the servers' responses to clients and the outcomes of client entries for the coverage
- * marks. It changes nothing. It checks only one rule itself: the index of a server's answers to
- * queries never decreases.
+ * marks. It changes nothing. It checks two rules itself: the index of a server's answers to queries
+ * never decreases, and a linearizable query sees every entry that any server had applied before.
  */
 import type { ClientEvent, RequestResult } from 'kontiki/internal/client'
 import type { Entry, LogIndex, Milliseconds, RaftState } from 'kontiki/internal/raft'
@@ -99,10 +99,15 @@ export class ServiceObserver {
     const { role, commitIndex } = serving.state
     const askedAt = this.#world.now
     const { answeredTo } = serving
+    const leastIndex = request.consistency === 'linearizable' ? this.#appliedTo : 0
     const isEarly = role.kind === 'leader' && commitIndex < role.firstIndexOfTerm
     return (response) => {
       if (response.kind === 'clientQueryResponse') {
         if (response.status === 'ok') {
+          if (response.index < leastIndex) {
+            const what = `reads at ${response.index}, but entry ${leastIndex} was applied before`
+            this.#world.fail('linearizability', `${serving.owner.id} ${what}`)
+          }
           this.#answered(serving, request, response, askedAt, answeredTo)
           if (isEarly && request.consistency !== 'stale') {
             this.#marks.hit('read waited for the no-op')

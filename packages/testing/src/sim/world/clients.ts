@@ -3,6 +3,7 @@
  * all servers, and at the end the whole history. This file also has the servers' side: their
  * connections, and what a server regularly does for its store.
  */
+
 import { noBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import {
@@ -23,6 +24,7 @@ import {
   type StoreSizes,
   StoreUpkeep,
 } from 'kontiki/internal/store'
+import type { ClientRequestMessage } from 'kontiki/internal/wire'
 import { type Consistency, clientRequest } from 'kontiki/internal/wire'
 import { requestText } from '../../linearizability/index.ts'
 import { SimConnections, type SimProcess } from '../network/connections.ts'
@@ -97,6 +99,16 @@ export class Clients {
     )
   }
 
+  /** Returns a request as it would arrive if its client were that of another server. */
+  #asForwarded(owner: SimServer, request: ClientRequestMessage): ClientRequestMessage {
+    const { id: origin, ticket = 0 } = owner.originOf(request.requestId) ?? {}
+    if (origin === undefined) return request
+    if (request.kind === 'clientRequest') return { ...request, origin, ticket }
+    const { state } = this.#world.serverNamed(origin)
+    if (request.kind !== 'clientQueryRequest' || state?.role.kind !== 'follower') return request
+    return { ...request, origin, originTerm: state.currentTerm }
+  }
+
   /** Accepts client connections for a server in this process. */
   serve(
     owner: SimServer,
@@ -118,7 +130,8 @@ export class Clients {
           return
         }
         const takes = request.kind === 'clientRequest' && life.state.role.kind === 'leader'
-        life.replica.handleClient(request, this.observer.asked(serving, request, reply))
+        const observed = this.observer.asked(serving, request, reply)
+        life.replica.handleClient(this.#asForwarded(owner, request), observed)
         if (takes) this.#world.director?.accepted(owner)
       },
     }))

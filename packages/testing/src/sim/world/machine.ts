@@ -3,9 +3,11 @@
  * and the real storage. It can be crashed, started and paused. Also here: how a start is judged
  * when the disk was damaged.
  */
+
 import { assert } from 'kontiki/internal/base/assert.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import type { Recovered } from 'kontiki/internal/ports'
+import type { ProposalOrigin } from 'kontiki/internal/raft'
 import {
   type ChangeMembership,
   isVoter,
@@ -97,13 +99,23 @@ export class SimServer implements CheckedServer {
     })
   }
 
+  /**
+   * Returns the server that is taken to have forwarded a request, so that it receives offers. The
+   * servers take turns. Other implementations forward nothing.
+   */
+  originOf(ticket: number): ProposalOrigin | undefined {
+    const { serverIds } = this.#world
+    const id = serverIds[ticket % serverIds.length] as ServerId
+    return id === this.id || this.#world.isForeignLink(this.id, id) ? undefined : { id, ticket }
+  }
+
   /** Sends a new proposal to the server, without delay. */
   propose(): Proposal {
     const { workload, trace, now } = this.#world
     const proposal = workload.propose()
     const take = ({ replica }: ServerProcess): void => {
       trace.add('propose', this.place, proposal.id)
-      replica.driver.propose(proposal.id, proposal.command)
+      replica.driver.propose(proposal.id, proposal.command, 'command', this.originOf(proposal.id))
     }
     const missed = (): void => {
       if (!this.isUp) proposal.status = 'refused'

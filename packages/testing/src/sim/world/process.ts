@@ -111,6 +111,7 @@ export class ServerProcess {
       },
       random: random.fork('raft'),
       incarnationOf: (id) => world.identities.connectedAs(owner, world.serverNamed(id)),
+      isAdmitted: (id) => world.identities.connectedAs(owner, world.serverNamed(id)) !== null,
       raft: world.options.raft,
       // The checkers compare the digests after every entry.
       digestEveryEntries: null,

@@ -1,0 +1,129 @@
+/**
+ * Saves a round trip for the calls that a follower forwards to its leader, for its own client and
+ * for its workers. A command gets a ticket. The leader's offer (raft/offers.ts) names the entry of
+ * that ticket, and the follower answers when it applies the entry. The leader answers too, and the
+ * first answer counts. A query gets the follower's term, which spares the leader its heartbeats.
+ */
+import { Fifo } from '../base/fifo.ts'
+import { NumberRing } from '../base/number-ring.ts'
+import type { Random } from '../base/random.ts'
+import type { ChannelEvents, OpenChannel } from '../client/index.ts'
+import type { ClusterMember } from '../member/index.ts'
+import type { Entry, Receipt, Term } from '../raft/index.ts'
+import { outcomeResponse } from '../replica/index.ts'
+import type { Outcome } from '../state-machine/index.ts'
+import {
+  type ClientRequestMessage,
+  type ClientResponseMessage,
+  clientQueryRequest,
+  clientRequest,
+} from '../wire/index.ts'
+
+interface ForwardingParts {
+  readonly member: Pick<ClusterMember, 'id' | 'replica' | 'takesPart'>
+  readonly random: Random
+  readonly defer: (callback: () => void) => void
+  readonly responseBytesMax: number
+}
+
+/** A forwarded command without an answer. */
+interface Call {
+  readonly kind: 'clientRequest'
+  readonly requestId: number
+  readonly ticket: number
+  readonly reply: ChannelEvents['message']
+}
+
+export class Forwarding {
+  readonly #parts: ForwardingParts
+  readonly #byTicket = new NumberRing<Call>()
+  /** The receipts of the leader of `#term` whose entries are not applied yet, in log order. */
+  readonly #receipts = new Fifo<Receipt>()
+  #term: Term = 0
+  #lastTicket: number
+  #answers: [Call, ClientResponseMessage][] = []
+
+  constructor(parts: ForwardingParts) {
+    this.#parts = parts
+    // Neither an earlier process of this member nor a client may have the same tickets.
+    this.#lastTicket = parts.random.uint32() * 2 ** 20 + (parts.random.uint32() >>> 12)
+  }
+
+  /** Returns channels whose requests name this member as their origin. */
+  over(open: OpenChannel): OpenChannel {
+    return (address, events) => {
+      const calls = new NumberRing<Call>()
+      const forget = (call: Call): void => {
+        calls.delete(call.requestId)
+        this.#byTicket.delete(call.ticket)
+      }
+      const reply = (response: ClientResponseMessage): void => {
+        if (response.kind === 'clientResponse') {
+          const call = calls.get(response.requestId)
+          if (call === null) return
+          forget(call)
+        }
+        events.message(response)
+      }
+      const closed = (error: Error | null): void => {
+        for (const [, call] of calls.entries()) forget(call)
+        events.closed(error)
+      }
+      const channel = open(address, { ...events, message: reply, closed })
+      const send = (request: ClientRequestMessage): boolean => {
+        if (request.kind !== 'clientRequest') return channel.send(this.#withTerm(request))
+        const { kind, requestId, clientId, sequenceNum, lowestUnanswered: low, command } = request
+        if (calls.get(requestId) !== null) return false
+        const [origin, ticket] = [this.#parts.member.id, ++this.#lastTicket]
+        const named = clientRequest(requestId, clientId, sequenceNum, low, command, origin, ticket)
+        if (!channel.send(named)) return false
+        const call = { kind, requestId, ticket, reply }
+        calls.set(requestId, call)
+        this.#byTicket.set(ticket, call)
+        return true
+      }
+      return { send, close: () => channel.close() }
+    }
+  }
+
+  /** Takes the receipts of an offer. Their entries have the term of that offer. */
+  offered(receipts: readonly Receipt[], term: Term): void {
+    if (term !== this.#term) this.#receipts.takeAll()
+    this.#term = term
+    // While the state machine is behind, the leader answers the calls.
+    while (this.#receipts.first && this.#byTicket.get(this.#receipts.first.ticket) === null) {
+      this.#receipts.shift()
+    }
+    for (const receipt of receipts) this.#receipts.push(receipt)
+  }
+
+  /** Answers the call that this entry came from, if it is a call of this member. */
+  applied({ index, term }: Entry, outcome: Outcome): void {
+    while ((this.#receipts.first?.index ?? Infinity) <= index) {
+      const receipt = this.#receipts.shift() as Receipt
+      const call = this.#byTicket.get(receipt.ticket)
+      if (call === null || receipt.index !== index || term !== this.#term) continue
+      // A failure may have its cause in this member, so the caller waits for the leader's answer.
+      if (outcome.kind === 'failed' || !this.#parts.member.takesPart) continue
+      const response = outcomeResponse(call, outcome, index, this.#parts.responseBytesMax)
+      // The caller may send another command, which must not reach the core during one of its steps.
+      if (this.#answers.push([call, response]) === 1) this.#parts.defer(() => this.#deliver())
+    }
+  }
+
+  #deliver(): void {
+    const answers = this.#answers
+    this.#answers = []
+    for (const [call, response] of answers) call.reply(response)
+  }
+
+  #withTerm(request: ClientRequestMessage): ClientRequestMessage {
+    const { id, replica, takesPart } = this.#parts.member
+    if (request.kind !== 'clientQueryRequest') return request
+    if (!takesPart || replica === null || replica.isStopped || replica.isSuspended) return request
+    const { role, currentTerm } = replica.state
+    if (role.kind !== 'follower' || role.leaderId === null) return request
+    const { requestId, consistency, query } = request
+    return clientQueryRequest(requestId, consistency, query, id, currentTerm)
+  }
+}

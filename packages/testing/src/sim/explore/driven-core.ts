@@ -1,0 +1,41 @@
+/** The core of one server in an exploration, with the disk that performs its saves. */
+import { type Input, type Message, type Raft, type Save, saved } from 'kontiki/internal/raft'
+
+export class DrivenCore {
+  readonly raft: Raft
+  /** The saves since the start that a crash would keep. */
+  readonly durable: Save[] = []
+  /** The saves that wait for `save`, oldest first. */
+  readonly pending: Save[] = []
+  readonly #delaysCommands: boolean
+
+  constructor(raft: Raft, delaysCommands: boolean) {
+    this.raft = raft
+    this.#delaysCommands = delaysCommands
+  }
+
+  /** Processes an input, not before the time `at`. Returns the messages that are sent. */
+  step(input: Input, at = 0): Message[] {
+    const { raft } = this
+    raft.step(input, Math.max(at, raft.state.now))
+    const { send, save } = raft.takeEffects()
+    const sent = [...send]
+    if (save === null) return sent
+    this.pending.push(save)
+    if (!this.#mayWait(save)) while (this.pending.length > 0) sent.push(...this.save())
+    return sent
+  }
+
+  /** Makes the oldest pending save durable. Returns the messages that are sent. */
+  save(): Message[] {
+    const save = this.pending.shift() as Save
+    this.durable.push(save)
+    return [...save.thenSend, ...this.step(saved(save))]
+  }
+
+  /** A new term never waits, because the explorer drops messages of terms that are over. */
+  #mayWait({ currentTerm, entries }: Save): boolean {
+    if (!this.#delaysCommands || currentTerm > this.raft.state.durableTerm) return false
+    return entries.some(({ kind }) => kind === 'command')
+  }
+}
