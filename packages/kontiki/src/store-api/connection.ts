@@ -280,6 +280,12 @@ export abstract class StoreConnection {
     )
   }
 
+  /** Returns a key from the member's own copy, unconfirmed; null if that copy is probably old. */
+  guess(query: RangeRequest): RangeResult | null {
+    const own = this.#seenRevision > 0 && !this.closed.aborted && this.#localReads?.guess(query)
+    return own && own.revision >= this.#seenRevision ? own : null
+  }
+
   #readLocally(query: StoreQuery, settings: QuerySettings = {}): ReturnType<LocalReads['read']> {
     const { timeoutMs = this.timeoutMs } = settings
     const hasTime = typeof timeoutMs === 'number' && timeoutMs > confirmationMsMax

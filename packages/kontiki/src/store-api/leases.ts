@@ -15,6 +15,9 @@ const holdersMs = 5000
 /** How long `close` waits for the revocation of the leases. Otherwise they expire. */
 const revocationsMs = 1000
 
+/** A call that gives up waits this long for the deletion of its keys. */
+export const leaveMs = 250
+
 /** The lock or election that a lease is for. */
 export interface LockOfLease {
   /** A renewal counts only if this resolves too. The code `leaseNotFound` ends the lease. */
@@ -26,6 +29,8 @@ export interface LockOfLease {
   readonly release?: (() => Promise<boolean>) | undefined
   /** Called when the lease is closed or lost. */
   stopped(): void
+  /** Called while the grant or renewal is on its way, so that the keys can follow it at once. */
+  readonly requested?: ((leaseId: bigint) => void) | undefined
   /** If true, the lock gets a new lease even if there is a spare one. */
   readonly needsGrant: boolean
 }
@@ -35,6 +40,8 @@ export class Leases {
   readonly #beginnings: WatchBeginnings
   /** The leases that may still exist. Those of locks are mapped to the end of their use. */
   readonly #leases = new BusyMap<Lease, Promise<unknown> | null>()
+  /** The leases whose grant or renewal is on its way, together with the keys of a lock. */
+  readonly #requested = new Set<Grant>()
   readonly #spares = new SpareLeases()
   /** This clock includes the suspends of the host, because a lease also ages during those. */
   readonly #clock: CallClock = {
@@ -49,7 +56,7 @@ export class Leases {
 
   /** Whether `close` has nothing to revoke. */
   get isEmpty(): boolean {
-    return this.#leases.size === 0 && this.#spares.isEmpty
+    return this.#leases.size + this.#requested.size === 0 && this.#spares.isEmpty
   }
 
   /** The total time of the host's suspends. A time of day that is set forward counts too. */
@@ -66,9 +73,9 @@ export class Leases {
     const ttlSeconds = secondsOf('ttl', ttl)
     this.#connection.closed.throwIfAborted()
     const takesSpare = lock?.release !== undefined && !lock.needsGrant
-    const spare = takesSpare ? await this.#takeSpare(ttlSeconds, settings) : null
-    const grant = spare ?? (await this.#grant(ttlSeconds, lock !== undefined, settings))
-    // The lease has no keys, and expires.
+    const spare = takesSpare ? await this.#takeSpare(ttlSeconds, lock, settings) : null
+    const grant = spare ?? (await this.#grant(ttlSeconds, lock, settings))
+    // `close` has revoked the lease if it has keys. Otherwise the lease expires.
     this.#connection.closed.throwIfAborted()
     const lease = new Lease(grant.id, ttlSeconds * 1000, grant.renewedAt, this.#connection.closed, {
       runtime: this.#clock,
@@ -85,15 +92,40 @@ export class Leases {
 
   async #grant(
     ttlSeconds: number,
-    isOfLock: boolean,
+    lock: LockOfLease | undefined,
     settings?: OperationSettings,
   ): Promise<Grant> {
-    const id = isOfLock
+    const id = lock
       ? lockLeaseId(this.#connection.runtime.leaseId())
       : this.#connection.runtime.leaseId()
     const grantedAt = this.#clock.now()
-    await this.#connection.propose({ kind: 'grantLease', leaseId: id, ttlSeconds }, settings)
-    return { id, ttlSeconds, grantedAt, renewedAt: grantedAt }
+    const grant = { id, ttlSeconds, grantedAt, renewedAt: grantedAt }
+    const command = { kind: 'grantLease', leaseId: id, ttlSeconds } as const
+    await this.#withKeys(grant, lock, this.#connection.propose(command, settings))
+    return grant
+  }
+
+  /** Lets a lock send its keys behind a request for their lease. A failure removes those keys. */
+  async #withKeys(
+    grant: Grant,
+    lock: LockOfLease | undefined,
+    request: Promise<unknown>,
+  ): Promise<void> {
+    if (lock?.requested === undefined) return void (await request)
+    lock.requested(grant.id)
+    this.#requested.add(grant)
+    try {
+      await request
+    } catch (error) {
+      await waitAtMost(
+        this.#clock,
+        leaveMs,
+        this.#revoke(grant).catch(() => {}),
+      )
+      throw error
+    } finally {
+      this.#requested.delete(grant)
+    }
   }
 
   async #renew(grant: Grant, settings?: OperationSettings): Promise<void> {
@@ -102,11 +134,15 @@ export class Leases {
     grant.renewedAt = sentAt
   }
 
-  async #takeSpare(ttlSeconds: number, settings?: OperationSettings): Promise<Grant | null> {
+  async #takeSpare(
+    ttlSeconds: number,
+    lock: LockOfLease,
+    settings?: OperationSettings,
+  ): Promise<Grant | null> {
     const grant = this.#spares.take(ttlSeconds, this.#clock.now())
     if (grant === null || !needsRenewal(grant, this.#clock.now())) return grant
     try {
-      await this.#renew(grant, settings)
+      await this.#withKeys(grant, lock, this.#renew(grant, settings))
       return grant
     } catch (error) {
       if (error instanceof StoreError) return null
@@ -153,9 +189,9 @@ export class Leases {
 
   /** The waits are limited, because an action can ignore its signal or wait for `close` itself. */
   async close(): Promise<void> {
-    const spares = this.#spares.takeAll(this.#clock.now())
+    const unused = [...this.#spares.takeAll(this.#clock.now()), ...this.#requested]
     const leases = this.#leases.entries()
-    const revocations = spares.map((grant) => this.#revoke(grant).catch(() => {}))
+    const revocations = unused.map((grant) => this.#revoke(grant).catch(() => {}))
     const released = leases.map(async ([lease, used]) => {
       await used
       revocations.push(lease.close())

@@ -3,10 +3,12 @@
  * read index (§6.4), and no key or value crosses the network. A member that cannot confirm its
  * state in time leaves the read to the leader.
  */
+
 import { assert } from '../base/assert.ts'
 import { Slab } from '../base/slab.ts'
 import { onAbort, type QuerySettings } from '../library/index.ts'
 import type { ClusterMember } from '../member/index.ts'
+import { leaderIdOf } from '../raft/index.ts'
 import { readBarrier } from '../replica/index.ts'
 import {
   clusterMember,
@@ -21,6 +23,9 @@ import { clientQueryRequest } from '../wire/index.ts'
 
 /** A member that needs longer for a read index is behind, or has lost its leader. */
 export const confirmationMsMax = 200
+
+/** Before a guess, this number of entries that are not applied yet is searched for the key. */
+const searchedEntries = 16
 
 const barrier = clientQueryRequest(1, 'linearizable', readBarrier)
 
@@ -63,8 +68,23 @@ export class LocalReads {
     }
     return this.#confirmUnless(signal).then((isCurrent) => {
       const canRead = isCurrent && signal?.aborted !== true && !this.#mustWait(query)
+      if (canRead) this.#member.replica?.countRead()
       return canRead ? this.#answer(query) : null
     })
+  }
+
+  /** Reads a key without a confirmation. Returns null if there is a sign that the key is old. */
+  guess(query: RangeRequest): RangeResult | null {
+    const { replica } = this.#member
+    if (query.keys.kind !== 'key' || problemOf(query) !== null || this.#isSlow) return null
+    if (replica === null || leaderIdOf(replica.state) === null || this.#mustWait(query)) return null
+    const { log } = replica.state
+    const first = Math.max(replica.lastApplied + 1, log.tailIndex, log.lastIndex - searchedEntries)
+    for (let index = first; index <= log.lastIndex; index++) {
+      const { buffer, byteOffset, length } = log.entryAt(index).command
+      if (Buffer.from(buffer, byteOffset, length).indexOf(query.keys.key) >= 0) return null
+    }
+    return this.#answer(query)
   }
 
   /** Resolves with false as soon as the signal aborts. The other reads continue to wait. */
@@ -117,7 +137,6 @@ export class LocalReads {
   #answer(query: RangeRequest): RangeResult | null {
     const result = this.#machine.answer(query, clusterMember)
     if (result.kind !== 'range') return null
-    this.#member.replica?.countRead()
     // The program may change the bytes that it receives, and these are the store's own.
     const entries = result.entries.map((entry) => {
       return { ...entry, key: copies.copy(entry.key), value: copies.copy(entry.value) }

@@ -1,4 +1,5 @@
 /** Acquires one or several locks with one lease, and ends that lease if a lock is lost. */
+
 import { assert } from '../base/assert.ts'
 import { BusyMap } from '../base/busy-map.ts'
 import { OptionError, plainText } from '../base/options.ts'
@@ -16,6 +17,7 @@ import {
 import { bytesOf, type StoreConnection } from './connection.ts'
 import { StoreError } from './errors.ts'
 import type { Lease } from './lease.ts'
+import { leaveMs } from './leases.ts'
 import { LockBusyError } from './lock-errors.ts'
 import { type EnteredPlace, LockQueue, type Place } from './lock-queue.ts'
 import type { HeldKeys } from './own-deletions.ts'
@@ -53,9 +55,6 @@ export interface Holding extends Place, HeldKeys {
 
 /** A request gets at least this time, so that a free lock is acquired however short `wait` is. */
 const requestMs = 1000
-
-/** A call that gives up waits this long for the deletion of its keys. */
-const leaveMs = 250
 
 /** A list that holds up another client enters its queues again after this time, then twice it. */
 const giveWayMs = 1000
@@ -123,6 +122,8 @@ interface LockRequest {
   readonly sharesLease: boolean
 }
 
+type Entered = ReturnType<typeof LockQueue.enterAll>
+
 /** One lease's way through the queues. */
 class Attempt {
   readonly #connection: StoreConnection
@@ -134,6 +135,8 @@ class Attempt {
   readonly #waiting = new Set<LockQueue>()
   /** Null until all locks are held. */
   #heldWith: Lease | null = null
+  /** The request for the keys, if it has left together with the request for their lease. */
+  #earlyKeys: Entered | null = null
   #wasGoneAtRelease = false
   #cancelWatch = (): void => {}
 
@@ -151,9 +154,7 @@ class Attempt {
     const { signal } = this.#request
     const lease = await this.#lease()
     try {
-      const enter = (ended: AbortSignal): Promise<void> => this.#enter(lease, ended)
-      const { closed } = connection
-      await (signal ? withFirstOf([closed, signal], enter) : enter(closed))
+      await this.#enter(lease)
       if (this.#waiting.size > 0) {
         await withFirstOf([lease.signal, signal], (ended) => this.#waitForTurns(ended))
       }
@@ -177,6 +178,7 @@ class Attempt {
       // The watch of `guard` can be on a server that is behind, so each renewal reads the keys too.
       confirm: (timeoutMs) => this.#confirm(timeoutMs),
       release: sharesLease ? () => this.#release() : undefined,
+      requested: earlier.length === 0 ? (leaseId) => this.#putKeysEarly(leaseId) : undefined,
       stopped: () => this.#stopped(),
       // In an outage, this call then fails by its own timeout, and not by that of an earlier one.
       needsGrant: earlier.length > 0,
@@ -210,10 +212,26 @@ class Attempt {
     }
   }
 
-  async #enter(lease: Lease, ended: AbortSignal): Promise<void> {
-    const { queues, value, waitMs } = this.#request
-    const candidate = { leaseId: lease.id, value, ifFree: waitMs === 0 }
-    const entered = await LockQueue.enterAll(queues, candidate, this.#settings(ended))
+  #putKeys(leaseId: bigint): Entered {
+    const { queues, value, waitMs, signal } = this.#request
+    const { closed } = this.#connection
+    const candidate = { leaseId, value, ifFree: waitMs === 0 }
+    const put = (ended: AbortSignal) => LockQueue.enterAll(queues, candidate, this.#settings(ended))
+    return signal ? withFirstOf([closed, signal], put) : put(closed)
+  }
+
+  #putKeysEarly(leaseId: bigint): void {
+    this.#earlyKeys = this.#putKeys(leaseId)
+    // If the request for the lease fails, its error is the one that counts.
+    this.#earlyKeys.catch(() => {})
+  }
+
+  async #enter(lease: Lease): Promise<void> {
+    const { waitMs } = this.#request
+    // During a change of the leader, the keys can overtake the grant of their lease.
+    const again = (error: unknown) =>
+      isGone(error) ? this.#putKeys(lease.id) : Promise.reject(error)
+    const entered = await (this.#earlyKeys?.catch(again) ?? this.#putKeys(lease.id))
     if (entered instanceof LockQueue) throw new LockBusyError(entered.name)
     if (!lease.isValid) throw new StoreError('leaseNotFound')
     this.#places = entered

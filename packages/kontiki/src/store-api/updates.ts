@@ -11,6 +11,8 @@ import { checkSignal, onAbort, type ProposeSettings } from '../library/index.ts'
 import {
   datedRange,
   type KeyValue,
+  type RangeRequest,
+  type RangeResult,
   type StoreResult,
   type TransactionRequest,
   wholeRange,
@@ -69,11 +71,21 @@ interface Round {
   deadlineMs: number
   /** Aborts when no call is left. */
   readonly abandoned: AbortController
-  /** Whether a transaction is on its way. */
+  /** Whether a transaction is on its way, or has stored the value. */
   isWriting: boolean
   /** Resolves with whether other programs give way to this round; null unless it has asked. */
   turn: Promise<boolean> | null
 }
+
+/** The errors that the functions of calls have thrown. */
+type Failures = ReadonlyMap<Call, { readonly error: unknown }>
+
+/** The result of one attempt of a round. `entry` is the base of the next attempt. */
+type Attempt =
+  | { readonly kind: 'stored'; readonly failures: Failures; readonly end: EndOfPut }
+  | { readonly kind: 'unchanged'; readonly failures: Failures }
+  | { readonly kind: 'conflict'; readonly entry: KeyValue | undefined }
+  | { readonly kind: 'again'; readonly entry: KeyValue | undefined }
 
 /** The most calls in a round. The functions of a round run without a pause of the event loop. */
 const roundCallsMax = 1000
@@ -182,57 +194,94 @@ export class Updates {
     void round.turn?.then((hasTurn) => hasTurn && this.#turns.end(queue.name))
   }
 
+  /** Writes the changes of a round. The first attempt does not wait for the read, if it can. */
   async #write(key: Uint8Array, round: Round): Promise<void> {
     const connection = this.#connection
-    const read = { ...wholeRange, keys: { kind: 'key', key } } as const
-    const reading = this.#send(round, 'range', (limits) => {
-      return connection.range({ ...datedRange, keys: read.keys }, limits)
-    })
-    const [present] = await Promise.all([reading, this.#giveWay(round)])
-    let [entry] = present.entries
-    round.queue.end.read(present, connection.runtime.now())
-    for (;;) {
-      const session = [...round.calls].some((call) => call.session !== false)
-      const callsBefore = round.calls.size
-      const { value, changes, failures } = compute(round.calls, entry)
-      let end = value === null ? null : this.#endOf(round.queue, changes, entry)
-      if (entry === undefined && changes[0]?.update.leaseOfNewKey !== undefined && !end?.ttlMs) {
-        end = { leaseId: await changes[0].update.leaseOfNewKey(this.#limitsOf(round)) }
+    const query = { ...datedRange, keys: { kind: 'key', key } } as const
+    const reading = Promise.all([
+      this.#send(round, 'range', (limits) => connection.range(query, limits)),
+      this.#giveWay(round),
+    ]).then(([present]) => present)
+    let attempt = await this.#attemptEarly(round, query, reading)
+    // Only later rounds need the read that has gone along with a successful write.
+    const present = await (attempt?.kind === 'stored' ? reading.catch(() => null) : reading)
+    if (present !== null) round.queue.end.read(present, connection.runtime.now())
+    attempt ??= await this.#attempt(round, present?.entries[0])
+    while (attempt.kind === 'conflict' || attempt.kind === 'again') {
+      if (attempt.kind === 'conflict') {
+        this.#askForTurn(round)
+        await this.#giveWay(round)
       }
-      if (value !== null && end !== null) {
-        // The value must not contain the change of a call that has given up meanwhile.
-        if (round.calls.size !== callsBefore) continue
-        const operand = entry?.modRevision ?? 0
-        const command: TransactionRequest = {
-          kind: 'transaction',
-          conditions: [{ keys: read.keys, comparison: 'equal', target: 'modRevision', operand }],
-          success: [Object.assign(putOf(key, value, null), end)],
-          failure: [read],
-        }
-        round.isWriting = true
-        const result = await this.#send(round, 'transaction', (limits) => {
-          return this.#transact(command, { ...limits, session })
-        }).catch(changes[0]?.update.leaseOfNewKey === undefined ? unlessLeaseEnded : null)
-        round.isWriting = false
-        round.queue.answeredAtMs = connection.runtime.now()
-        if (result === null) {
-          round.queue.end.leaseEnded(connection.runtime.now())
-          continue
-        }
-        if (result.kind !== 'transaction') return unexpected(result)
-        if (!result.succeeded) {
-          const [found] = result.results
-          ;[entry] = found?.kind === 'range' ? found.entries : unexpected(result)
-          this.#askForTurn(round)
-          await this.#giveWay(round)
-          continue
-        }
-        round.queue.end.stored(end, connection.runtime.now())
-      }
-      // A function may have thrown because of an earlier change, which counts only now.
-      for (const call of round.calls) call.settle(failures.get(call))
-      return
+      attempt = await this.#attempt(round, attempt.entry)
     }
+    if (attempt.kind === 'stored') round.queue.end.stored(attempt.end, connection.runtime.now())
+    // A function may have thrown because of an earlier change, which counts only now.
+    for (const call of round.calls) call.settle(attempt.failures.get(call))
+  }
+
+  /**
+   * Makes an attempt on the member's own copy of the key. The condition of the write checks that
+   * copy. Any other result counts only if `reading` confirms the copy; otherwise this returns null.
+   */
+  async #attemptEarly(
+    round: Round,
+    query: RangeRequest,
+    reading: Promise<RangeResult>,
+  ): Promise<Attempt | null> {
+    reading.catch(() => {})
+    // No function runs during the call of `update` itself.
+    await null
+    const own = this.#connection.guess(query)
+    if (own === null) return null
+    const [entry] = own.entries
+    const isCurrent = async () => (await reading).entries[0]?.modRevision === entry?.modRevision
+    try {
+      const attempt = await this.#attempt(round, entry)
+      if (attempt.kind === 'again') return null
+      return attempt.kind !== 'unchanged' || (await isCurrent()) ? attempt : null
+    } catch (error) {
+      if (!(error instanceof StoreError || isAboutSize(error))) throw error
+      round.isWriting = false
+      if (await isCurrent()) throw error
+      return null
+    }
+  }
+
+  /** Computes the new value from `entry`, and writes it if the key still has that entry. */
+  async #attempt(round: Round, entry: KeyValue | undefined): Promise<Attempt> {
+    const { queue, calls } = round
+    const session = [...calls].some((call) => call.session !== false)
+    const callsBefore = calls.size
+    const { value, changes, failures } = compute(calls, entry)
+    let end = value === null ? null : this.#endOf(queue, changes, entry)
+    if (entry === undefined && changes[0]?.update.leaseOfNewKey !== undefined && !end?.ttlMs) {
+      end = { leaseId: await changes[0].update.leaseOfNewKey(this.#limitsOf(round)) }
+    }
+    if (value === null || end === null) return { kind: 'unchanged', failures }
+    // The value must not contain the change of a call that has given up meanwhile.
+    if (calls.size !== callsBefore) return { kind: 'again', entry }
+    const [keys, operand] = [{ kind: 'key', key: queue.key } as const, entry?.modRevision ?? 0]
+    const command: TransactionRequest = {
+      kind: 'transaction',
+      conditions: [{ keys, comparison: 'equal', target: 'modRevision', operand }],
+      success: [Object.assign(putOf(queue.key, value, null), end)],
+      failure: [{ ...wholeRange, keys }],
+    }
+    round.isWriting = true
+    const result = await this.#send(round, 'transaction', (limits) => {
+      return this.#transact(command, { ...limits, session })
+    }).catch(changes[0]?.update.leaseOfNewKey === undefined ? unlessLeaseEnded : null)
+    queue.answeredAtMs = this.#connection.runtime.now()
+    if (result !== null && result.kind !== 'transaction') return unexpected(result)
+    if (result?.succeeded) return { kind: 'stored', end, failures }
+    round.isWriting = false
+    if (result === null) {
+      queue.end.leaseEnded(queue.answeredAtMs)
+      return { kind: 'again', entry }
+    }
+    const [found] = result.results
+    if (found?.kind !== 'range') return unexpected(result)
+    return { kind: 'conflict', entry: found.entries[0] }
   }
 
   /** Returns the lease or the expiry of a new value; null if that value would end at once. */
