@@ -2,12 +2,56 @@
 // these mutants have clients with sessions.
 
 const reads = 'packages/kontiki/src/raft/reads.ts'
+const offers = 'packages/kontiki/src/raft/offers.ts'
+
+/** Only in such a cluster are the leader and one follower a majority. */
+const threeVoters = { servers: 3, foreign: 0 }
 
 /** Faults that often lead to two leaders at a time, and no others that take time. */
 const rivals = { servers: 5, faults: ['partitions', 'ambushes', 'oneWayCuts', 'pauses'] }
 
 /** @type {import('./list.mjs').Mutant[]} */
 const readsOfCore = [
+  {
+    name: 'read-index-below-an-offer',
+    file: offers,
+    replace: 'return Math.max(commitIndex, leader.offeredIndex)',
+    by: 'return commitIndex',
+    bug: 'a read misses a write that a follower has committed through an offer',
+    overrides: threeVoters,
+  },
+  {
+    name: 'offer-taken-before-own-save',
+    file: offers,
+    replace: 'Math.min(role.offeredIndex, durableIndex)',
+    by: 'role.offeredIndex',
+    bug: 'a follower commits an offered entry that its own disk has not saved',
+    overrides: threeVoters,
+  },
+  {
+    name: 'offer-before-save',
+    file: offers,
+    replace: 'peer.nextIndex - 1, raft.durableIndex)',
+    by: 'peer.nextIndex - 1)',
+    bug: 'a leader offers an entry that its own disk has not saved',
+    overrides: threeVoters,
+  },
+  {
+    name: 'offer-used-in-a-later-term',
+    file: 'packages/kontiki/src/raft/role.ts',
+    replace: 'new RelayedReads(), offeredIndex: 0 }',
+    by: "new RelayedReads(), offeredIndex: role.kind === 'follower' ? role.offeredIndex : 0 }",
+    bug: 'a follower keeps an offer when its term ends, and counts disks for an old entry (§3.6.2)',
+    overrides: threeVoters,
+  },
+  {
+    name: 'origin-of-another-term-proves-a-read',
+    file: reads,
+    replace: 'origin?.term === raft.currentTerm &&',
+    by: 'origin !== undefined &&',
+    bug: 'a deposed leader answers the read of a follower that has a new leader',
+    overrides: { ...rivals, ...threeVoters },
+  },
   {
     name: 'read-before-no-op',
     file: reads,
@@ -56,8 +100,8 @@ const readsOfCore = [
   {
     name: 'read-proven-by-its-asker',
     file: reads,
-    replace: '(id === raft.id || id === from ? 1 : 0)',
-    by: '(id === from ? 1 : 1)',
+    replace: ' && isQuorumOfTwo(raft.configuration, raft.id, from)',
+    by: '',
     bug: "a follower's own request confirms its read, although the two servers are no majority",
     tests: ['packages/kontiki/test/dissertation/6-4-reads.test.ts'],
   },

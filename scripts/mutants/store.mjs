@@ -386,7 +386,7 @@ export const mutantsOfPrograms = [
   {
     name: 'update-overwrites',
     file: storeApi('updates'),
-    replace: "[{ keys: read.keys, comparison: 'equal', target: 'modRevision', operand }]",
+    replace: "[{ keys, comparison: 'equal', target: 'modRevision', operand }]",
     by: '[]',
     bug: '`update` overwrites the change of another program',
     overrides: ofPrograms,

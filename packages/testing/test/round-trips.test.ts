@@ -50,7 +50,9 @@ async function openMembers() {
   }
   await cluster.until(() => cluster.leader !== null)
   for (const store of stores) {
-    await finish(Promise.all([store.increment('n', 1, { ttl: '1h' }), store.machines.tally.add()]))
+    await finish(
+      Promise.all([store.increment('n', 1, { ttl: '1h' }), store.machines.tally.commands.add()]),
+    )
   }
   type Member = (typeof stores)[number]
   const leader = stores.find(({ id }) => id === cluster.leader) as Member
@@ -64,17 +66,17 @@ test.each(['leader', 'follower'] as const)(
     const { cluster, finish, [role]: store } = await openMembers()
     const now = () => cluster.nowMs
     const calls: Record<string, () => Promise<number>> = {
-      put: () => store.put('k', 1).then(now),
-      'put without a session': () => store.put('k', 2, { session: false }).then(now),
+      put: () => store.put('stock', 1).then(now),
+      'put without a session': () => store.put('stock', 2, { session: false }).then(now),
       increment: () => store.increment('n').then(now),
-      get: () => store.get('k').then(now),
-      list: () => store.list().then(now),
-      update: () => store.update('k', (n = 0) => n + 1).then(now),
-      'update that throws': () => store.update('k', () => expect.fail()).then(now, now),
+      get: () => store.get('stock').then(now),
+      entries: () => store.entries({ prefix: 'stock' }).next().then(now),
+      update: () => store.update('stock', (n = 0) => n + 1).then(now),
+      'update that throws': () => store.update('stock', () => expect.fail()).then(now, now),
       'lock with a new lease': () => store.lock('l', now),
       'lock with a renewed lease': () => store.lock('l', now),
-      'command of a machine': () => store.machines.tally.add().then(now),
-      'query of a machine': () => store.machines.tally.count().then(now),
+      'command of a machine': () => store.machines.tally.commands.add().then(now),
+      'query of a machine': () => store.machines.tally.queries.count().then(now),
     }
     for (const [name, call] of Object.entries(calls)) {
       await cluster.run(1500)
@@ -87,19 +89,20 @@ test.each(['leader', 'follower'] as const)(
 
 test('every member reads a write as soon as a follower has answered it', async () => {
   const { finish, leader, follower, other } = await openMembers()
-  const read = () => Promise.all([leader, follower, other].map((store) => store.get('k')))
+  const read = () =>
+    Promise.all([leader, follower, other].map(async (store) => (await store.get('stock'))?.value))
   for (const value of [1, 2, 3]) {
-    expect(await finish(follower.put('k', value).then(read))).toEqual([value, value, value])
+    expect(await finish(follower.put('stock', value).then(read))).toEqual([value, value, value])
   }
 })
 
 test.each(['a value', 'an error'])('%s from an old copy does not end an update', async (kind) => {
   const { cluster, finish, leader, follower, other } = await openMembers()
-  await finish(follower.put('k', 1))
+  await finish(follower.put('stock', 1))
   cluster.partition([leader.id, other.id], [follower.id])
-  await finish(leader.put('k', 10))
+  await finish(leader.put('stock', 10))
   const seen: unknown[] = []
-  const updated = follower.update('k', (n = 0) => {
+  const updated = follower.update('stock', (n = 0) => {
     seen.push(n)
     if (n === 1 && kind === 'an error') throw new Error('too little')
     return n + 1

@@ -26,7 +26,8 @@ export function noteOrigin(leader: Leader, { id, ticket }: ProposalOrigin, index
 export function offerCommits(raft: RaftState, leader: Leader): void {
   for (const peer of leader.peers.values()) {
     const index = Math.min(peer.awaitedIndex, peer.nextIndex - 1, raft.durableIndex)
-    if (index > peer.sentCommit && index > raft.log.baseIndex && mayOffer(raft, leader, peer)) {
+    const isNews = index > Math.max(peer.offeredIndex, peer.sentCommit, raft.log.baseIndex)
+    if (isNews && mayOffer(raft, leader, peer)) {
       leader.offeredIndex = Math.max(leader.offeredIndex, index)
       offer(raft, peer, index)
     }
@@ -57,7 +58,8 @@ function offer(raft: RaftState, peer: Peer, index: LogIndex): void {
     raft,
     appendEntriesRequest(id, to, term, index, lastTerm, [], commitIndex, number, true, receipts),
   )
-  peer.sentCommit = index
+  peer.offeredIndex = index
+  peer.sentCommit = Math.min(commitIndex, index)
 }
 
 /** Takes an offer of the current leader. The follower's log must match through `index`. */

@@ -99,8 +99,10 @@ export class Peer {
   firstRequestId: RequestId
   /** The peer certainly knows that entries through here are committed. */
   knownCommit: LogIndex
-  /** The peer has been sent that entries through here are committed, or an offer of them. */
+  /** The peer has been sent that entries through here are committed. */
   sentCommit: LogIndex
+  /** The last entry that the peer has been offered: see offers.ts. */
+  offeredIndex: LogIndex
   /** The last entry for which a call on the peer waits; 0 if the peer takes no offers. */
   awaitedIndex: LogIndex
   /** The peer's own proposals that have not been offered yet: see offers.ts. */
@@ -122,6 +124,7 @@ export class Peer {
     this.firstRequestId = firstRequestId
     this.knownCommit = 0
     this.sentCommit = 0
+    this.offeredIndex = 0
     this.awaitedIndex = 0
     this.receipts = new Fifo()
     this.catchUp = null
@@ -158,6 +161,11 @@ export class Peer {
   /** The `matchIndex`, or 0 while the peer is known to have lost entries. */
   get heldIndex(): LogIndex {
     return this.forgetful ? 0 : this.matchIndex
+  }
+
+  /** The commit index that the peer reaches with the messages so far, and the saves so far. */
+  get toldCommit(): LogIndex {
+    return Math.max(this.sentCommit, Math.min(this.offeredIndex, this.matchIndex))
   }
 
   get inflightMessages(): number {

@@ -16,7 +16,7 @@ import {
 import { mayOffer, readIndexOf } from './offers.ts'
 import { type Outbox, sendAfterSave, sendNow } from './outbox.ts'
 import { isQuorumOfTwo, reachedByQuorum } from './quorum.ts'
-import { pulse } from './replication.ts'
+import { announce, pulse } from './replication.ts'
 import { type Follower, type Leader, leaderIdOf } from './role.ts'
 import type { RaftState } from './state.ts'
 import type { LogIndex, Milliseconds, RequestId, ServerId } from './types.ts'
@@ -293,7 +293,9 @@ function isOwnProof(raft: RaftState, leader: Leader, from: ServerId): boolean {
 function tellOfCommit(raft: RaftState, leader: Leader, from: ServerId, index: LogIndex): boolean {
   const peer = leader.peers.get(from)
   if (peer === undefined) return false
-  if (!mayOffer(raft, leader, peer)) return peer.sentCommit >= raft.commitIndex
+  const isTold = peer.toldCommit >= raft.commitIndex
+  if (!mayOffer(raft, leader, peer) || peer.nextIndex <= raft.commitIndex) return isTold
+  if (!isTold) announce(raft, peer)
   peer.awaitedIndex = Math.max(peer.awaitedIndex, index)
   return true
 }

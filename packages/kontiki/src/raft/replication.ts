@@ -317,7 +317,7 @@ export function announceCommit(raft: RaftState, leader: Leader): void {
   leader.announceAt = Number.POSITIVE_INFINITY
   for (const peer of leader.peers.values()) {
     if (!peer.streaming || peer.inflightLoads > 0 || needsSnapshot(raft, peer)) continue
-    const untold = Math.min(raft.commitIndex, peer.nextIndex - 1) - peer.sentCommit
+    const untold = Math.min(raft.commitIndex, peer.nextIndex - 1) - peer.toldCommit
     if (untold > 1 && raft.now < dueAt) leader.announceAt = dueAt
     else if (untold > 0) announce(raft, peer)
   }
@@ -327,7 +327,7 @@ export function announceCommit(raft: RaftState, leader: Leader): void {
  * Sends the commitIndex without asking for an answer, which would be two of the ten messages of a
  * single write. The next heartbeat repairs a loss. A server that leaves must confirm the news.
  */
-function announce(raft: RaftState, peer: Peer): void {
+export function announce(raft: RaftState, peer: Peer): void {
   if (peer.echoes !== true || peer.departsAt !== null) {
     pulse(raft, peer)
     return

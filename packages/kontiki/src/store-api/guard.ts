@@ -139,6 +139,17 @@ export class StoreGuard implements ServerGuard {
     return log.has(index)
   }
 
+  /** Whether a follower may have answered a change of the users that this leader has not applied. */
+  get hasOfferedUsers(): boolean {
+    const { replica } = this.#server.member
+    if (replica?.state.role.kind !== 'leader') return false
+    const { log, role } = replica.state
+    for (let index = replica.lastApplied + 1; index <= role.offeredIndex; index++) {
+      if (index < log.tailIndex || changesAccess(log.entryAt(index))) return true
+    }
+    return false
+  }
+
   protect(connection: Connection): ClientReplica {
     return new GuardedConnection(this, this.#server, connection)
   }
@@ -243,6 +254,8 @@ class GuardedConnection implements ClientReplica {
     const { principal } = this.#sender
     // The entries that the leader has not applied yet may enable access control, or revoke root.
     if (question?.kind === 'change' && this.#server.leadsWithOldState) return notCurrent
+    const isForRoot = !requestsOfUsers.has(request.kind)
+    if (isForRoot && this.#guard.hasOfferedUsers) return notCurrent
     if (readsOwnData(request, question) && this.#guard.hasOldUsers) return notCurrent
     // The log would refuse the command for good, although the client's password may be right.
     const isEarly = 'command' in request && this.#isUnverified && this.#server.leadsWithOldState

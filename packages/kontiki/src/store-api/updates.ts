@@ -52,7 +52,7 @@ interface Call {
 interface Queue {
   readonly key: Uint8Array
   readonly name: string
-  readonly end: KeyEnd
+  end: KeyEnd
   readonly calls: Set<Call>
   /** When the cluster last answered a write of these updates. */
   answeredAtMs: number
@@ -71,7 +71,7 @@ interface Round {
   deadlineMs: number
   /** Aborts when no call is left. */
   readonly abandoned: AbortController
-  /** Whether a transaction is on its way, or has stored the value. */
+  /** Whether a transaction is on its way. */
   isWriting: boolean
   /** Resolves with whether other programs give way to this round; null unless it has asked. */
   turn: Promise<boolean> | null
@@ -203,10 +203,15 @@ export class Updates {
       this.#giveWay(round),
     ]).then(([present]) => present)
     let attempt = await this.#attemptEarly(round, query, reading)
-    // Only later rounds need the read that has gone along with a successful write.
-    const present = await (attempt?.kind === 'stored' ? reading.catch(() => null) : reading)
-    if (present !== null) round.queue.end.read(present, connection.runtime.now())
-    attempt ??= await this.#attempt(round, present?.entries[0])
+    const { end, calls: laterCalls } = round.queue
+    if (attempt?.kind === 'stored') {
+      // Only the calls that already wait need the read. The next round gives way all the same.
+      if (laterCalls.size === 0) round.queue.end = new KeyEnd()
+      settle(round, attempt.failures)
+    }
+    const present = await reading
+    end.read(present, connection.runtime.now())
+    attempt ??= await this.#attempt(round, present.entries[0])
     while (attempt.kind === 'conflict' || attempt.kind === 'again') {
       if (attempt.kind === 'conflict') {
         this.#askForTurn(round)
@@ -214,9 +219,8 @@ export class Updates {
       }
       attempt = await this.#attempt(round, attempt.entry)
     }
-    if (attempt.kind === 'stored') round.queue.end.stored(attempt.end, connection.runtime.now())
-    // A function may have thrown because of an earlier change, which counts only now.
-    for (const call of round.calls) call.settle(attempt.failures.get(call))
+    if (attempt.kind === 'stored') end.stored(attempt.end, connection.runtime.now())
+    settle(round, attempt.failures)
   }
 
   /**
@@ -234,6 +238,9 @@ export class Updates {
     const own = this.#connection.guess(query)
     if (own === null) return null
     const [entry] = own.entries
+    // A key that may end during the call is read first, so that the new value ends with it.
+    const leftMs = (entry?.expiresAt ?? Infinity) - (own.dateMs ?? 0)
+    if ((entry?.leaseId ?? 0n) !== 0n || leftMs < this.#connection.conflictsMs) return null
     const isCurrent = async () => (await reading).entries[0]?.modRevision === entry?.modRevision
     try {
       const attempt = await this.#attempt(round, entry)
@@ -271,10 +278,10 @@ export class Updates {
     const result = await this.#send(round, 'transaction', (limits) => {
       return this.#transact(command, { ...limits, session })
     }).catch(changes[0]?.update.leaseOfNewKey === undefined ? unlessLeaseEnded : null)
+    round.isWriting = false
     queue.answeredAtMs = this.#connection.runtime.now()
     if (result !== null && result.kind !== 'transaction') return unexpected(result)
     if (result?.succeeded) return { kind: 'stored', end, failures }
-    round.isWriting = false
     if (result === null) {
       queue.end.leaseEnded(queue.answeredAtMs)
       return { kind: 'again', entry }
@@ -328,6 +335,11 @@ export class Updates {
     const problem = 'it timed out while other changes of the key came first (had no effect)'
     throw new KontikiError('TIMEOUT', 'notApplied', problem)
   }
+}
+
+/** Ends the calls of a round. A function may have thrown because of an earlier call's change. */
+function settle({ calls }: Round, failures: Failures): void {
+  for (const call of calls) call.settle(failures.get(call))
 }
 
 function emptyQueue(key: Uint8Array, name: string): Queue {
