@@ -148,3 +148,18 @@ test('the signal of a lock ends the wait while the cluster does not answer', asy
   abort.abort()
   await expect(waiting).rejects.toMatchObject({ code: 'ABORTED' })
 })
+
+test.each([1, 2, 3, 4])(
+  'a partition cuts the first connections too, with seed %i',
+  async (seed) => {
+    const { cluster, ada } = open({ seed })
+    await ada.put('before', 1)
+    await cluster.run(100)
+    const cut = cluster.serverIds.findLast((id) => id !== cluster.leader) as string
+    const lastIndex = cluster.status(cut)?.lastLogIndex
+    cluster.partition([cut], ['ada', ...cluster.serverIds.filter((id) => id !== cut)])
+    await ada.put('during', 2)
+    await cluster.run(100)
+    expect(cluster.status(cut)?.lastLogIndex).toBe(lastIndex)
+  },
+)

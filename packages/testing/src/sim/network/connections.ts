@@ -195,6 +195,9 @@ export class SimConnections {
         if (there?.isSilent !== true) dialled.learn(refusedError, this.delay())
         return
       }
+      // The host at the address may have started after the attempt began.
+      dialled.street = this.street(dialled.process.host, there.process.host)
+      listening.street = this.street(there.process.host, dialled.process.host)
       this.#accept(listening, there)
       listening.street.pass(() => dialled.process.at(this.world.now + this.delay(), answer))
     }
@@ -300,7 +303,7 @@ class LineEnd implements Connection {
   readonly remote: string
   readonly line: Line
   /** The path to the other end. */
-  readonly street: Street
+  street: Street
   readonly #network: SimConnections
   process: SimProcess
   /** Null at the accepting end until the connection has been accepted. */
