@@ -15,6 +15,8 @@ export class ExpiryClock {
   /** Called when a read begins to wait. The upkeep then proposes the command `expire`. */
   onWaiting: () => void = () => {}
   readonly #expiries: () => Expiries
+  /** The date of the last command that has asked for one. */
+  #askedAtMs: Milliseconds = 0
 
   /** `expiries` returns those of the store, which a restored snapshot replaces. */
   constructor(expiries: () => Expiries) {
@@ -27,11 +29,16 @@ export class ExpiryClock {
     return expiries.size > 0 && this.date !== null && expiries.nextDateMs <= this.date()
   }
 
-  /** Adds the date to a command that asks for one, and to any command while keys are overdue. */
-  stamp(bytes: Uint8Array): Uint8Array {
+  /**
+   * Adds the date to a command that asks for one, and to any command while keys may be overdue.
+   * That includes the keys of entries after `appliedDateMs`, which a follower may have answered.
+   */
+  stamp(bytes: Uint8Array, appliedDateMs: Milliseconds): Uint8Array {
     if (this.date === null) return bytes
     const [, command] = splitPrincipal(bytes)
-    if (!hasDatePrefix(command) && !(this.hasOverdueKeys && isStoreRequest(command))) return bytes
+    const mayBeOverdue = this.#askedAtMs > appliedDateMs || this.hasOverdueKeys
+    if (hasDatePrefix(command)) this.#askedAtMs = Math.floor(this.date())
+    else if (!mayBeOverdue || !isStoreRequest(command)) return bytes
     return withDate(bytes.subarray(0, bytes.length - command.length), command, this.date())
   }
 

@@ -180,7 +180,8 @@ export class StoreMachine implements ByteMachine {
 
   /** Returns a client's command as it shall be in the log. */
   stamped(bytes: Uint8Array): Uint8Array {
-    return this.expiryClock.stamp(bytes)
+    const hasExpiry = this.features.has(expiryFeature)
+    return this.expiryClock.stamp(bytes, hasExpiry ? this.#dateMs : Infinity)
   }
 
   /** Lets a linearizable read wait until its keys whose time is over are deleted. */

@@ -123,6 +123,14 @@ test('a read waits only for its own overdue keys, and not for those that end lat
   expect(waits.map((isOver) => isOver?.())).toEqual([true, true])
 })
 
+test('a command finds a key expired whose put the leader had not applied yet', () => {
+  const machine = new Leader()
+  const first = machine.entryOf(put('token', 100))
+  machine.dateMs += 150
+  for (const entry of [first, machine.entryOf(put('other'))]) machine.apply(entry, context)
+  expect(machine.names()).toEqual(['other'])
+})
+
 test("only the leader's date counts, and other commands stay as they are", () => {
   const machine = new Leader()
   machine.run(put('token', 1000))
