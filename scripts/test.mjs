@@ -26,9 +26,9 @@ class Reporter extends DefaultReporter {
     super({ isTTY: isTerminal })
   }
 
-  /** Shows progress only on a terminal. Elsewhere the failed tests come first. */
+  /** Shows progress only on a terminal. Elsewhere only a failed slow file is shown at once. */
   printTestModule(module) {
-    if (isTerminal) super.printTestModule(module)
+    if (isTerminal || (slow && !module.ok())) super.printTestModule(module)
   }
 
   onTestRunEnd(modules, unhandledErrors, reason) {

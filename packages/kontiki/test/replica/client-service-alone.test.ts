@@ -84,7 +84,7 @@ function rig(options: GivenServiceOptions = {}) {
     return service.answer({ kind: 'accepted', proposalId, index, term })
   }
   const lose = () => {
-    state.role = { kind: 'follower', leaderId: null, reads: new RelayedReads() }
+    state.role = { kind: 'follower', leaderId: null, reads: new RelayedReads(), offeredIndex: 0 }
     service.notice({
       kind: 'roleChanged',
       role: 'follower',

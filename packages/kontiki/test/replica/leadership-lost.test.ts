@@ -136,7 +136,7 @@ test('a client that is answered may ask again at once', () => {
     if (sequenceNum > 3) return
     const clientId = 7
     const command = new Uint8Array(1)
-    const request = { clientId, sequenceNum, lowestUnanswered: 1, command }
+    const request = { clientId, sequenceNum, lowestUnanswered: 1, command, origin: '', ticket: 0 }
     leader.replica.handleClient({ kind: 'clientRequest', requestId: 1, ...request }, (response) => {
       statuses.push(response.status)
       askAgain(sequenceNum + 1)

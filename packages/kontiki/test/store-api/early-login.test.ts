@@ -25,7 +25,10 @@ function connect(hasOldUsers: boolean, certifiedName = '') {
 
 test.each([
   [requestOf('watch', 2, { query: bytes }), 1],
-  [requestOf('query', 2, { query: bytes, consistency: 'linearizable' }), 1],
+  [
+    requestOf('query', 2, { query: bytes, consistency: 'linearizable', origin: '', originTerm: 0 }),
+    1,
+  ],
   [{ kind: 'clientRequest', requestId: 2, command: bytes } as ClientRequestMessage, 0],
 ])('only a client with credentials must repeat its request (%#)', async (request, closings) => {
   const { send, close } = connect('command' in request)

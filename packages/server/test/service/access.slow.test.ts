@@ -198,6 +198,8 @@ describe("Kontiki's own port", () => {
       sequenceNum: 1,
       lowestUnanswered: 1,
       command: encodeStoreRequest(wholeRange),
+      origin: '',
+      ticket: 0,
     }
     expect(await root('command', read)).toMatchObject({ status: 'ok' })
     expect(await app('command', read)).toMatchObject({ status: 'sessionExpired' })

@@ -122,6 +122,7 @@ export class FakeCluster {
       term,
       peers,
       freshRequestId: 1,
+      offeredIndex: 0,
       firstIndexOfTerm: up.log.lastIndex + 1,
       announceAt: Number.POSITIVE_INFINITY,
       heartbeatDeadline: 0,

@@ -77,7 +77,7 @@ describe('a new configuration', () => {
     append(cluster, 1, 1, ['s1', 's2', 's4'], ['s1', 's2', 's3'])
     cluster.look()
     const { up } = cluster.server(1)
-    up.role = { kind: 'follower', leaderId: null, reads: new RelayedReads() }
+    up.role = { kind: 'follower', leaderId: null, reads: new RelayedReads(), offeredIndex: 0 }
     up.log.truncateSuffix(2)
     cluster.look()
     cluster.lead(1, 2)
@@ -95,7 +95,12 @@ describe('a new configuration', () => {
 test('a configuration may be committed even if its leader has stepped down at once', () => {
   const cluster = withLeader()
   append(cluster, 1, 1, ['s2', 's3'], ['s1', 's2', 's3'])
-  cluster.server(1).up.role = { kind: 'follower', leaderId: null, reads: new RelayedReads() }
+  cluster.server(1).up.role = {
+    kind: 'follower',
+    leaderId: null,
+    reads: new RelayedReads(),
+    offeredIndex: 0,
+  }
   cluster.look()
   cluster.server(1).restart().append(1).up.currentTerm = 1
   append(cluster, 1, 1, ['s2', 's3'], ['s1', 's2', 's3'])
