@@ -1,4 +1,5 @@
 /** Runs of periodic tasks that fail, hang or are interrupted, in simulated time. */
+import { once } from 'node:events'
 import type { EverySettings, Slot } from 'kontiki'
 import { expect, onTestFinished, test } from 'vitest'
 import { openCluster, type SimulatedStore } from '../src/index.ts'
@@ -54,6 +55,20 @@ test.each([
   expect(task.warnings).toEqual([expect.stringMatching(/^KONTIKI_TASK_INTERRUPTED .*'bill'/)])
   expect(task.errors).toEqual([])
 })
+
+test.each([1, 2])(
+  'a run that returns at its signal is interrupted, with %i attempts',
+  async (attempts) => {
+    const task = start('1d', { attempts }, (number): unknown => {
+      return number > 1 || once(task.runs[0]?.signal as AbortSignal, 'abort')
+    })
+    await task.cluster.run(3000)
+    await task.runs[0]?.store.close()
+    await task.cluster.run(30_000)
+    expect(task.runs).toHaveLength(attempts)
+    expect(task.warnings).toEqual([expect.stringMatching(/^KONTIKI_TASK_INTERRUPTED/)])
+  },
+)
 
 test('failures are repeated after growing delays, and each slot has its own attempts', async () => {
   const task = start('1m', { attempts: 3 }, () => Promise.reject(new Error('no paper')))

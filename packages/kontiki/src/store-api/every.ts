@@ -34,7 +34,8 @@ export interface EverySettings {
   readonly onError?: (error: unknown) => void
   /**
    * How often the run of one slot may begin. A run that fails or is interrupted is tried again, on
-   * any instance, until the slot ends. The delays double from 5 seconds to 10 minutes. Default: 1.
+   * any instance, until the slot ends. The delays double from 5 seconds to 10 minutes. A run that
+   * returns after its signal has aborted counts as interrupted. Default: 1.
    */
   readonly attempts?: number | undefined
   /**

@@ -59,7 +59,13 @@ export class TaskRunner {
     const cancelWarning = this.#warnIfLong(slotAt)
     let written: Promise<void> | undefined
     try {
-      written = end('ok', await this.#call({ ...slot, isHeld: () => held.lease.isValid }))
+      const result = await this.#call({ ...slot, isHeld: () => held.lease.isValid })
+      // A function can obey its signal by returning early.
+      if (this.#definition.attempts > 1) slot.signal.throwIfAborted()
+      if (this.#connection.closed.aborted) {
+        this.#warnOfInterruption(slotAt, held.revision, 'its store has closed before its end')
+      }
+      written = end('ok', result)
       return true
     } catch (error) {
       written = end(ended.aborted ? 'stopped' : 'failed', error)
