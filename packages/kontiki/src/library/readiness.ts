@@ -60,6 +60,12 @@ export function whyUnhealthy(status: ServerStatus): string | null {
   if (cluster?.waiting) return cluster.waiting
   if (cluster?.repairs?.pending) return `server ${id} is being repaired: ${cluster.repairs.pending}`
   if (part === 'joining' || part === 'removed') return `server ${id} is not a member`
+  // Other calls go to the leader, but the queries of a database wait for this member's copy.
+  const { disk, machine } = status
+  if (machine.onDisk === true && (disk !== 'well' || machine.copying === 'receiving')) {
+    const why = { full: 'its disk is full', silent: 'its disk hangs', well: 'it receives a copy' }
+    return `the files of server ${id} are out of date: ${why[disk]}`
+  }
   if ((leaderContactMs ?? Infinity) <= Math.max(electionMs, 2 * electionTimeoutMs[1])) return null
   const voters = status.voters.join(', ')
   return `server ${id} has no leader: a majority of ${voters} must run and reach each other`

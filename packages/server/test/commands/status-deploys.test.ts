@@ -1,4 +1,5 @@
 /** What operators see of a deploy and of a restore. */
+import { whyUnhealthy } from 'kontiki/internal/library'
 import { expect, test } from 'vitest'
 import { noPaint } from '../../src/cli/output.ts'
 import { statusLines } from '../../src/commands/status.ts'
@@ -26,6 +27,14 @@ test('the status names the additions that have not been used', () => {
   expect(statusLines(viewOf([answering(leads('a', { features }))]), noPaint).at(-1)).toBe(
     'a rollback is possible until the first use of commands.reset',
   )
+})
+
+test('a follower with a database is unhealthy while its disk is full or hangs', () => {
+  const why = (disk: 'well' | 'full' | 'silent', onDisk = true) => {
+    return whyUnhealthy(status('b', { disk, machine: { onDisk }, leaderContactMs: 1 }))
+  }
+  expect([why('well'), why('full', false)]).toEqual([null, null])
+  expect(`${why('full')} ${why('silent')}`).toMatch(/disk is full .*disk hangs/)
 })
 
 test('the jump of the revision after a restore is not plotted as writes', () => {
