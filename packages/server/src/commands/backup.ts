@@ -113,8 +113,8 @@ interface RestoreGiven {
 export function restoreCommand(): Command {
   return new Command('restore')
     .description(
-      'Creates a data directory from a backup. With discovery, run it for one instance or ' +
-        'all, and empty the other directories. With a list of servers, run it for each ' +
+      'Creates a data directory from a backup. With discovery, run it for each instance, ' +
+        'or for one of three if the others start empty. With a list of servers, run it for each ' +
         'server, with its --id. Their number, names and addresses can differ from the old ones.',
     )
     .argument('<file>', "a file of `kontiki backup` or `etcdctl snapshot save`, or etcd's database")
@@ -154,7 +154,8 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
     ]
     const lines = [
       `${dataDir} is server ${id} with the data of ${found.origin}.`,
-      'With discover, restore or empty the other directories. Then start all, in any order.',
+      'With discover, restore the same file for the other instances, and start all in any order.',
+      'Fewer than `size` of them (3 by default) may start with an empty directory instead.',
       ...(given.id === undefined
         ? ['With a list of servers, restore with --id instead.']
         : withList),
