@@ -1,5 +1,5 @@
 /** Databases in a deploy: readiness, health, and the way back to the earlier program. */
-import { connectStore, type MemberStore, openStore } from 'kontiki'
+import { connectStore, defineMachine, type MemberStore, openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { Instances } from '../../../test/harness/instances.ts'
@@ -27,12 +27,32 @@ test('a failing migration stops a member and a client, until the rollback', asyn
   expect(old?.health()).toEqual({ ok: true, reason: null })
 })
 
-test('the first instance with a new database is ready before the others have it', async () => {
+test('the first instance with a new database tries its migrations by itself', async () => {
   const instances = new Instances()
   const [a] = await instances.ready('abc')
   await instances.close(a as MemberStore)
+  const bad = await instances.open('a', program(first, wrong))
+  await expect(bad.ready()).rejects.toThrow(/migration 2: UNIQUE/)
+  await instances.close(bad)
   const [again] = await instances.ready('a', program(first))
   expect(again?.server.status().features?.active?.names).not.toContain('machines.db@1')
+})
+
+test('a version with a failing migration of a state machine leaves the schema alone', async () => {
+  const dataDir = newFolder()
+  const open = (version: number, ...migrations: string[]) => {
+    const migrate = version === 1 ? {} : { 2: () => expect.fail('a mistake') }
+    const shop = defineMachine({ version, migrate, state: () => ({}), commands: {} })
+    const machines = { shop, ...program(...migrations).machines }
+    return openStore({ dataDir, machines, timeoutMs: 60_000 })
+  }
+  const start = async (opening: Promise<MemberStore>) => {
+    await using store = await opening
+    await store.ready()
+  }
+  await start(open(1, first))
+  await expect(start(open(2, first, 'CREATE TABLE one (x)'))).rejects.toThrow('a mistake')
+  await start(open(1, first, 'CREATE TABLE another (x)'))
 })
 
 const temporary = 'CREATE TEMP TABLE scratch (x)'

@@ -46,7 +46,7 @@ import {
   withMachines,
 } from './machines.ts'
 import { containerBytes, defaultQuotaBytes, memoryProblem, quarterOf } from './memory.ts'
-import { Store } from './store.ts'
+import { Store, trials } from './store.ts'
 import { StoreRouter } from './store-router.ts'
 import { reportStore } from './telemetry.ts'
 
@@ -168,6 +168,11 @@ export class MemberStore<Value = unknown> extends Store<Value> {
     super(member, values)
     this.server = member.server
     this.#member = member
+    const { server } = member
+    trials.set(this, (deadline) => {
+      if (server instanceof RemoteServer) return server.migrationsTried(deadline)
+      return migrationsTried(server, deadline)
+    })
     members.set(this, member)
   }
 
@@ -179,11 +184,6 @@ export class MemberStore<Value = unknown> extends Store<Value> {
   override async ready(settings: QuerySettings = {}): Promise<void> {
     const deadline = Deadline.startLeniently(settings ?? {}, this.#member.runtime, Infinity)
     await super.ready(settings)
-    const { server } = this
-    if (settings?.consistency !== 'stale') {
-      if (server instanceof RemoteServer) await server.migrationsTried(deadline)
-      else await migrationsTried(server, deadline)
-    }
     const { cluster } = this.server.status()
     // A holder of an earlier release reports only the size.
     if (!(cluster?.discovers ?? cluster?.size)) return

@@ -26,6 +26,9 @@ import { patiently } from './retry.ts'
 import { scheduleOf } from './schedule.ts'
 import type { Slot } from './task-runner.ts'
 
+/** For the store of each member: waits until the migrations of its state machines were tried. */
+export const trials: WeakMap<object, (deadline: Deadline) => Promise<void>> = new WeakMap()
+
 /** A replicated store, returned by `openStore` and `connectStore`. */
 export class Store<Value = unknown> extends Keyspace<Value> {
   readonly #connection: StoreConnection
@@ -47,13 +50,15 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    */
   ready(settings: QuerySettings = {}): Promise<void> {
     const known = knownOptions('ready', settings, queryOptions)
-    const isPlain = preparationsOf(this).length === 0 || known.consistency === 'stale'
+    const isPlain = !Object.hasOwn(this, 'machines') || known.consistency === 'stale'
     return isPlain ? this.#connection.ready(known) : this.#prepare(known)
   }
 
   async #prepare(settings: QuerySettings): Promise<void> {
     const deadline = Deadline.startLeniently(settings, this.#connection.runtime, Infinity)
     await this.#connection.ready(settings)
+    // A trial changes nothing, so it comes before the migrations of databases.
+    await trials.get(this)?.(deadline)
     for (const [, preparation] of preparationsOf(this)) await preparation.finish(deadline)
   }
 

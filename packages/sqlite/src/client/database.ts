@@ -1,4 +1,5 @@
 /** The database as programs use it: in a member, through the network, and in a simulation. */
+
 import { randomUUID } from 'node:crypto'
 import { createReadStream, statSync } from 'node:fs'
 import { resolve as absolute } from 'node:path'
@@ -20,6 +21,7 @@ import {
 } from '../engine/commands.ts'
 import { changedMigration } from '../engine/engine.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
+import { rehearse } from '../engine/rehearsal.ts'
 import { isRead, remembered, temporaryRefused } from '../engine/sql-text.ts'
 import {
   decodeResponse,
@@ -296,7 +298,7 @@ export class Database extends Statements {
     return run.length
   }
 
-  /** Runs the migrations, unless this program cannot use the database yet. */
+  /** Runs the migrations, or only tries them while other members lack the database. */
   async #prepare(deadline: Deadline): Promise<void> {
     while (!this.#isMigrated) {
       const timeoutMs = Math.min(activationMs, Math.ceil(deadline.settings.timeoutMs / 2))
@@ -305,7 +307,8 @@ export class Database extends Statements {
         await this.#migrated(deadline.settings)
       } catch (error) {
         const { code } = error as { readonly code?: unknown }
-        if (code === 'NOT_ACTIVE' || code === 'permissionDenied') return
+        if (code === 'NOT_ACTIVE') return rehearse(this.#migrations, this.#route.runtime)
+        if (code === 'permissionDenied') return
         if (code !== 'TIMEOUT' || error instanceof SqlError || deadline.isOver) throw error
       }
     }
