@@ -114,6 +114,10 @@ export class LastCopies implements Workload {
     world.tell(`the flaw shows on ${source.id} and ${copy.id}`)
     for (const server of [source, copy]) ledger.filesOf(server).flaw = 'showing'
     yield* addLines()
+    // A wrong repair must have the time to discard the whole ledger.
+    yield* world.waitUntil(
+      () => whole.running?.host.member.status().cluster?.repairs?.pending ?? null,
+    )
     yield* this.#loseLedgers(ledger, [source, copy])
   }
 

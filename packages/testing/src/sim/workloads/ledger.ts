@@ -203,7 +203,12 @@ export class Ledger implements Workload {
 
   /** Fails the run if the server is about to discard the only files without damage. */
   #requireOtherCopy(server: WorldServer): void {
-    const whole = this.#files.filter(({ flaw, lines }) => flaw === null && lines.length > 0)
+    // The files of a former member lack the later entries, and no repair can use them.
+    const voters = this.#world.checkers?.committedConfiguration().voters ?? []
+    const whole = this.#world.servers
+      .filter(({ id }) => voters.includes(id))
+      .map((voter) => this.filesOf(voter))
+      .filter(({ flaw, lines }) => flaw === null && lines.length > 0)
     const hasFlawed = this.#files.some(({ flaw }) => flaw !== null)
     if (!hasFlawed || whole.length !== 1 || whole[0] !== this.filesOf(server)) return
     this.#world.fail('last whole copy is kept', `${server.id} discards the last whole ledger`)
