@@ -68,6 +68,7 @@ class DiskStates implements MachineFiles {
   readonly #machine: Runner
   readonly #directory: Data['directory']
   #states: DiskState[] = []
+  #isAbandoned = false
   /** The end of the latest change of the files. It never rejects. */
   #changed: Promise<void> = Promise.resolve()
 
@@ -95,6 +96,10 @@ class DiskStates implements MachineFiles {
 
   check(): void {
     for (const state of this.#states) state.check?.()
+  }
+
+  abandon(): void {
+    this.#isAbandoned = true
   }
 
   suspend(done: (error: Error | null) => void): void {
@@ -128,6 +133,7 @@ class DiskStates implements MachineFiles {
 
   #reopen(done: (error: Error | null) => void, open: () => Promise<void>): void {
     this.#machine.reset()
+    this.#isAbandoned = false
     const reopen = async (): Promise<void> => {
       await this.#closeStates()
       await this.#remove(waitingFolder)
@@ -159,6 +165,10 @@ class DiskStates implements MachineFiles {
   #withRoom(port: DiskPort): DiskPort {
     return {
       ...port,
+      sync: (forgetThrough, done) => {
+        // After a crash, the snapshot shows that the files lack entries.
+        port.sync(forgetThrough, (ended) => done(this.#isAbandoned ? { value: undefined } : ended))
+      },
       apply: (batch, done) => {
         port.apply(batch, (ended) => {
           if ('error' in ended && lacksSpace(ended.error)) this.removeSetAside()

@@ -35,6 +35,8 @@ export interface MachineFiles {
   readonly damage: Error | null
   /** Throws if a state machine finds that its files are gone. */
   check(): void
+  /** Lets snapshots succeed without the damaged files, until `suspend`. They will be replaced. */
+  abandon?(): void
   /** Closes the files, and leaves them as they are. The state machines forget all entries. */
   suspend(done: (error: Error | null) => void): void
   /** Opens the files again, and sets `damage`. If this is omitted, a rebuild replaces them. */

@@ -503,8 +503,16 @@ export class Repairs {
         throw this.#machineDamage
       }
     } catch (error) {
-      replica?.fail(error as Error)
+      if (this.#awaitsLog(error as Error)) machineFiles?.abandon?.()
+      else replica?.fail(error as Error)
     }
+  }
+
+  /** The repair of a machine opens the log again, so the log is first written from memory. */
+  #awaitsLog(damage: Error): boolean {
+    if (this.#parts.data.machineFiles?.abandon === undefined) return false
+    const isRewriting = this.#rewriting !== null && this.#rewriting.checks <= eagerChecks
+    return isRewriting && this.#machineDamage === null && this.survives(damage)
   }
 
   /** Causes the save and the snapshot that a repair from memory needs. */

@@ -60,7 +60,7 @@ import {
   mixedOrigin,
   versionedDigestEveryMs,
 } from './state-digests.ts'
-import { answerStateRequest, StateFetch } from './state-fetch.ts'
+import { answerStateRequest, needsStateReadIdMin, StateFetch } from './state-fetch.ts'
 import {
   type ClusterStatus,
   digestText,
@@ -174,6 +174,9 @@ export class Replica {
 
   /** Handles a message that is already decoded. */
   receiveMessage(message: Message): void {
+    if (this.fetch !== null && message.kind === 'readIndexRequest') {
+      if (message.requestId >= needsStateReadIdMin) return
+    }
     if (isBelievable(message, this.#parts.clock.now())) {
       if (message.kind === 'appendEntriesRequest' && message.offer !== undefined) {
         this.#events.offered?.(message.offer, message.term)
@@ -472,8 +475,10 @@ export class Replica {
     if (this.isStopped) return
     const { transport } = this.#parts
     const parts = { driver: this.#server, transport, hasState: this.fetch === null }
-    if (message.kind === 'stateRequest') answerStateRequest(parts, message, from)
-    else this.fetch?.received(message, from)
+    if (message.kind === 'stateRequest') {
+      this.#disks?.noteWaitingMember()
+      answerStateRequest(parts, message, from)
+    } else this.fetch?.received(message, from)
   }
 
   #snapshotParts(): SnapshotParts | null {

@@ -386,7 +386,9 @@ function failure(when: string, cause: unknown): LocalFailure {
 
 /** Returns the error for files that do not fit the log. */
 export function lostFiles(problem: string): LocalFailure {
-  const remedy = 'let this server join again with an empty data directory'
+  const remedy =
+    'keep this directory; let the server join again with an empty data directory if other ' +
+    'members have the data, and restore a backup otherwise'
   const error = new LocalFailure(`the files of the machine on disk ${problem}; ${remedy}`)
   return Object.assign(error, { code: 'CORRUPT' })
 }

@@ -1,5 +1,6 @@
 /** Repairs of machines on disk, in simulated time. */
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { SectorFile } from '../../../testing/src/sim/disk/files.ts'
 import { Replica } from '../../src/replica/index.ts'
 import { termMargin } from '../../src/storage/index.ts'
 import { decodeFromReplica } from '../../src/wire/index.ts'
@@ -41,6 +42,49 @@ test('a copy is a witness once all of it was compared', async () => {
   expect(ledgers.replaced).toEqual(['c'])
 })
 
+test('diverged files are replaced after a crash that follows the fetch of the state', async () => {
+  const ledgers = await Ledgers.start()
+  const { cluster } = ledgers
+  const snapshots = () =>
+    [...cluster.diskOf('c').files.keys()].filter((name) => name.endsWith('.snap')).join()
+  const before = snapshots()
+  ledgers.filesOf('c').lines.shift()
+  await cluster.sleep(1100)
+  await ledgers.add(1)
+  await cluster.waitFor('the fetched snapshot', () => snapshots() !== before)
+  cluster.kill('c')
+  expect(ledgers.replaced).toEqual([])
+  await ledgers.open('c')
+  await ledgers.reach(4)
+  expect(ledgers.replaced).toEqual(['c'])
+})
+
+/** Servers a and b have whole logs, and no files. */
+async function withOnlyFilesOnC(damageC: (files: Map<string, SectorFile>) => void) {
+  const ledgers = await Ledgers.start()
+  for (const id of ['a', 'b', 'c']) ledgers.cluster.kill(id)
+  for (const id of ['a', 'b']) ledgers.loseFiles(id)
+  damageC(ledgers.cluster.diskOf('c').files)
+  await ledgers.open('a', 'b', 'c')
+  return ledgers
+}
+
+test('an older copy keeps its files while the leader has none', async () => {
+  const mark = new SectorFile(new Uint8Array())
+  const ledgers = await withOnlyFilesOnC((files) => files.set('older-copy', mark))
+  await ledgers.cluster.leader()
+  await ledgers.cluster.sleep(10_000)
+  expect([ledgers.replaced, ledgers.filesOf('c').lines.length]).toEqual([[], 3])
+})
+
+test('a leader without files rebuilds the log of the server that has the only ones', async () => {
+  const ledgers = await withOnlyFilesOnC((files) => {
+    for (const name of files.keys()) if (name.endsWith('.log')) files.delete(name)
+  })
+  await ledgers.reach(3)
+  expect(ledgers.replaced.sort()).toEqual(['a', 'b'])
+})
+
 async function hasRebuiltLog({ cluster }: Ledgers): Promise<boolean> {
   return (await cluster.leader()).status().term >= termMargin
 }
@@ -55,6 +99,16 @@ test('two running servers that lose their files keep their logs', async () => {
     expect.stringMatching(/REBUILD.*keeps its log.*were deleted/),
     expect.stringMatching(/REPAIRED.*were deleted/),
   ])
+})
+
+test('two running servers that lose their directories first write their logs again', async () => {
+  const ledgers = await Ledgers.start()
+  for (const id of ['a', 'b']) {
+    ledgers.loseFiles(id)
+    ledgers.cluster.diskOf(id).files.clear()
+  }
+  await ledgers.reach(3)
+  expect(await hasRebuiltLog(ledgers)).toBe(false)
 })
 
 test('the only whole files spread, although their server has the shortest log', async () => {

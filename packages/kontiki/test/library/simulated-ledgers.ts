@@ -38,6 +38,7 @@ export class Ledgers {
         check: () => {
           if (opened !== this.filesOf(id)) throw lostFiles('were deleted')
         },
+        abandon: () => {},
         suspend: (done) => open(new LedgerFiles(cluster.diskOf(id)), done),
         resume: (done) => open(this.filesOf(id), done),
         replace: (done) => {
