@@ -20,6 +20,7 @@ import { databaseFeatures } from '../engine/features.ts'
 import { type Runtime, realRuntime } from '../engine/runtime.ts'
 import { compareMembers, keepComparing } from './comparison.ts'
 import { DatabaseFile } from './database-file.ts'
+import { RepairableReads } from './repairable-reads.ts'
 
 export type MemberSettings = Omit<DiskServerSettings, 'machine'> & DatabaseDefinition
 
@@ -27,9 +28,6 @@ type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array>
 
 /** The definition of each database, by that of its state machine. Simulations need it. */
 export const definitions: WeakMap<object, DatabaseDefinition> = new WeakMap()
-
-/** The size of a result that a member reads from its own copy. */
-const ownResultBytesMax = 32 * 1024 * 1024
 
 /** Opens the server of a database with `open`, which can also attach to another process. */
 export async function openMember<Server extends ByteServer>(
@@ -114,16 +112,20 @@ export function routeOf(
 /** Of several processes with the same settings, one has the file. Another can take over. */
 function withOwnCopy(route: Route, member: DiskMember): Route {
   const { server } = member
+  let reads: RepairableReads | undefined
   member.whenOpen((state) => {
     const file = state as DatabaseFile
+    reads ??= new RepairableReads(file)
+    reads.use(file)
+    server.on('closed', reads.close)
     file.requests.isLeader = () => server.status().role === 'leader'
     server.on('role', () => {
       if (!file.isClosed && server.status().voters.length > 1) file.requests.changeRole()
     })
     const announced = keepComparing(route, member, file)
     route.copy = {
-      read: (query, signal) => file.read(query, ownResultBytesMax, signal),
-      reaching: (index) => file.reaching(index),
+      read: reads.read,
+      reaching: reads.reaching,
       backup: (path, signal) => file.backup(path, signal),
       announced: () => announced,
       migrated: file.migrations(),
