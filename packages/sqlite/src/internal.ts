@@ -1,4 +1,4 @@
-/** What the shell and the simulator need. It is not for users. */
+/** What the commands and the simulator need. It is not for users. */
 
 export { ShellSession } from './adapters/shell-session.ts'
 export { loadLeadingDump, type ScriptStatement } from './client/dump.ts'
@@ -8,3 +8,4 @@ export type { Runtime } from './engine/runtime.ts'
 export { isRead, splitScript, tokensOf } from './engine/sql-text.ts'
 export { malformed } from './engine/values.ts'
 export { isDatabase, openSimulated, simulatedClient, withRuntime } from './member/simulated.ts'
+export { checkStoppedFile, type DatabaseCheck } from './member/stopped-file.ts'

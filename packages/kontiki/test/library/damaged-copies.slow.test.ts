@@ -13,7 +13,13 @@ const segment = 'segment-0000000001.log'
 
 function directoryOf(cluster: Cluster, path: string): Directory {
   const disk = new DiskSession(cluster.diskOf(path), () => {})
-  return { path, disk, inspection: inspectDirectory(disk, crc32), hasFiles: false }
+  return {
+    path,
+    disk,
+    inspection: inspectDirectory(disk, crc32),
+    machines: new Map(),
+    needed: new Map(),
+  }
 }
 
 /** Flips a bit of an entry, or fills its sector with zeros or other bytes. */

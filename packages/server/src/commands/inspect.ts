@@ -25,6 +25,7 @@ import { wholeNumber } from '../cli/arguments.ts'
 import { complain, systemReason } from '../cli/errors.ts'
 import { printLines } from '../cli/output.ts'
 import { unwritable } from '../cli/signals.ts'
+import { checkFiles, doubtsAbout, weights } from './recovery-files.ts'
 
 interface InspectFlags {
   readonly entries?: true
@@ -42,7 +43,8 @@ export function inspectCommand(): Command {
   return new Command('inspect')
     .description(
       'Shows the server, term, vote, log and snapshot in a data directory, and verifies every ' +
-        'checksum. Changes nothing. Exit status: 0 if all is correct, 1 if something is damaged ' +
+        'checksum. Without --live and --entries, it also checks a temporary copy of each SQLite ' +
+        'database. Changes nothing. Exit status: 0 if all is correct, 1 if something is damaged ' +
         '(the message names the file and offset) or cannot be read.',
     )
     .argument('<dir>', 'the data directory of a server')
@@ -66,7 +68,13 @@ export function inspectCommand(): Command {
       else printLines(summaryLines(dir, inspection))
       const problems = problemsOf(inspection)
       for (const problem of problems) complain('kontiki inspect', problem)
-      process.exitCode = problems.length === 0 ? 0 : 1
+      const doubts =
+        given.live || given.entries
+          ? []
+          : doubtsAbout(checkFiles(new ReadOnlyDisk(dir), inspection.snapshot.value), [])
+      for (const { line } of doubts) complain('kontiki inspect', line)
+      const isDamaged = doubts.some(({ weight }) => weight >= weights.damaged)
+      process.exitCode = problems.length > 0 || isDamaged ? 1 : 0
     })
 }
 

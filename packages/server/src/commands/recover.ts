@@ -37,6 +37,7 @@ import { bumpRevisionOption } from './bump-revision.ts'
 import { inspect } from './inspect.ts'
 import { describeRange, type MergedLog } from './merged-log.ts'
 import { createDirectory, save, saveSnapshot } from './new-directory.ts'
+import { checkFiles } from './recovery-files.ts'
 import {
   type Directory,
   planFromDirectories,
@@ -86,16 +87,8 @@ export function recoverCommand(): Command {
 
 async function readDirectory(path: string): Promise<Directory> {
   const inspection = await inspect(path, 'refuse')
-  const folder = join(path, machinesFolder)
-  const names = existsSync(folder)
-    ? await readdir(folder, { recursive: true, withFileTypes: true })
-    : []
-  return {
-    path,
-    inspection,
-    disk: new ReadOnlyDisk(path),
-    hasFiles: names.some((name) => name.isFile()),
-  }
+  const disk = new ReadOnlyDisk(path)
+  return { ...checkFiles(disk, inspection.snapshot.value), inspection, disk }
 }
 
 function planLines(plan: RecoveryPlan): string[] {
@@ -119,15 +112,20 @@ function planLines(plan: RecoveryPlan): string[] {
     ),
     '',
     `the voters were ${votersIn(configuration)}${gone}`,
+    ...(plan.doubts ?? []),
+    ...(plan.replaysFiles === true ? ['the new server will build its files from the log'] : []),
     ...(merged === undefined ? [] : sourceLines(plan, merged)),
     lossLine(plan, end),
     `kept: all entries up to ${end}, committed or not`,
   ]
 }
 
-function sourceLines({ best }: RecoveryPlan, { sources, assumed }: MergedLog): string[] {
+function sourceLines(
+  { best, replaysFiles }: RecoveryPlan,
+  { sources, assumed }: MergedLog,
+): string[] {
   const snapshot = best.inspection.snapshot.value
-  const hasFiles = existsSync(join(best.path, machinesFolder))
+  const hasFiles = !replaysFiles && existsSync(join(best.path, machinesFolder))
   return [
     ...(snapshot === null ? [] : [`from ${best.path}: the snapshot to ${snapshot.lastIndex}`]),
     ...(hasFiles ? [`from ${best.path}: the files of the state machines on disk`] : []),
@@ -156,14 +154,16 @@ function votersIn(configuration: Configuration | null): string {
 }
 
 function howLines({ confirmation, best }: RecoveryPlan, id: string, given: RecoverFlags): string[] {
+  const hasFiles = existsSync(join(best.path, machinesFolder))
+  const bump = hasFiles && given.bumpRevision !== 0 ? ' --bump-revision 0' : ''
   return [
     `the new cluster will have a new id and one voter, ${id}; ${best.path} will not be changed`,
-    given.bumpRevision === 0
+    hasFiles || given.bumpRevision === 0
       ? 'it will use revisions and log indexes again, and so it may repeat fencing tokens'
       : 'it will skip revisions and log indexes: fencing tokens rise, and old watches fail',
     '',
     'nothing was changed. Make sure that no server of the old cluster ever runs again, then add:',
-    `  --into <new directory> --address <host:port of ${id}> --confirm ${confirmation}`,
+    `  --into <new directory> --address <host:port of ${id}>${bump} --confirm ${confirmation}`,
   ]
 }
 
@@ -185,6 +185,7 @@ async function carryOut(plan: RecoveryPlan, id: string, given: RecoverFlags): Pr
     `${into} is server ${id} of the new cluster ${clusterId}. Start it, and add the others:`,
     `  kontiki serve --id ${id} --servers ${id}=${address} --data-dir ${into}`,
     '  kontiki serve --id <name> --join ... (on an empty directory), kontiki member add ...',
+    'or start your program with that directory first, then its other instances with empty ones',
   ]
 }
 
@@ -220,7 +221,7 @@ const saveBytesMax = 4 * 1024 * 1024
 /** Writes the directory and returns the id of the new cluster. `into` must be missing or empty. */
 export async function writeDirectory(
   into: string,
-  { best, term }: RecoveryPlan,
+  { best, term, replaysFiles }: RecoveryPlan,
   cluster: NewCluster,
 ): Promise<string> {
   const files = join(best.path, machinesFolder)
@@ -240,7 +241,7 @@ export async function writeDirectory(
   const old = { snapshot, entries, isStore, isMigrated, term }
   await createDirectory({ flag: '--into', path: into, serverId: cluster.serverId }, async (log) => {
     await writeRecoveredState(log, old, cluster, Date.now())
-    if (hasFiles) await copyDurably(files, join(into, machinesFolder))
+    if (hasFiles && !replaysFiles) await copyDurably(files, join(into, machinesFolder))
     return { clusterId, founders: null }
   })
   return clusterId

@@ -22,6 +22,7 @@ import {
 } from 'kontiki/internal/storage'
 import { isBeingRebuilt, problemsOf } from './inspect.ts'
 import { describeRange, type MergedLog, mergeLogs } from './merged-log.ts'
+import { doubtsAbout, type StoredFiles, weightOfDoubts, weights } from './recovery-files.ts'
 
 /** A remaining data directory. */
 export interface Survivor {
@@ -39,12 +40,9 @@ export interface Survivor {
   readonly lacksEnd?: boolean
 }
 
-export interface Directory {
-  readonly path: string
+export interface Directory extends StoredFiles {
   readonly disk: ReadableDisk
   readonly inspection: Inspection
-  /** Whether it has files of a state machine on disk. */
-  readonly hasFiles: boolean
 }
 
 export interface RecoveryPlan {
@@ -52,6 +50,10 @@ export interface RecoveryPlan {
   readonly best: Survivor
   /** How the log of `best` was put together, if directories are damaged. */
   readonly merged?: MergedLog
+  /** What speaks against the files of state machines on disk, in any directory. */
+  readonly doubts?: readonly string[]
+  /** Whether the files of `best` are left out, because they are in doubt and not needed. */
+  readonly replaysFiles?: boolean
   readonly survivors: readonly Survivor[]
   /** Voters without a directory. */
   readonly missing: readonly string[]
@@ -74,9 +76,28 @@ export class RecoveryError extends Error {
 
 /** Plans the recovery from directories that may be damaged. Throws as {@link planRecovery} does. */
 export function planFromDirectories(directories: readonly Directory[]): RecoveryPlan {
-  if (!directories.some(hasDamagedLog)) {
-    return planRecovery(directories.map(({ path, inspection }) => survivorOf(path, inspection)))
+  const byPath = new Map(directories.map((one) => [one.path, weightOfDoubts(one, directories)]))
+  const weightOf: WeightOf = ({ path }) => byPath.get(path) ?? 0
+  let plan = directories.some(hasDamagedLog)
+    ? null
+    : planRecovery(directories.map(({ path, inspection }) => survivorOf(path, inspection)))
+  if (plan === null || weightOf(plan.best) > Math.min(...byPath.values())) {
+    plan = planFromParts(directories, weightOf)
   }
+  const lines = directories.flatMap((one) => doubtsAbout(one, directories).map(({ line }) => line))
+  const { best } = plan
+  const needsFiles = directories.some(({ path, needed }) => path === best.path && needed.size > 0)
+  if (needsFiles && weightOf(best) >= weights.unusable) {
+    throw new RecoveryError(`${lines.join('; ')}; name another directory too, or restore a backup`)
+  }
+  const replaysFiles = !needsFiles && weightOf(best) >= weights.different
+  return { ...plan, doubts: [...new Set(lines)], replaysFiles }
+}
+
+type WeightOf = (directory: { readonly path: string }) => number
+
+/** Takes the state from one directory, and each later entry from any directory. */
+function planFromParts(directories: readonly Directory[], weightOf: WeightOf): RecoveryPlan {
   const read = directories.map((one) => {
     const salvaged = salvageLog(one.disk, one.inspection.identity.value?.logId ?? '', crc32)
     const covered = one.inspection.snapshot.value?.lastIndex ?? 0
@@ -93,15 +114,17 @@ export function planFromDirectories(directories: readonly Directory[]): Recovery
   })
   requireOneCluster(survivors)
   // A snapshot omits the files of a state machine on disk, so both must come from one directory.
-  read.sort(
-    (one, other) => Number(other.hasFiles) - Number(one.hasFiles) || other.covered - one.covered,
-  )
-  const base = read[0] as (typeof read)[number]
+  read.sort((one, other) => weightOf(one) - weightOf(other) || other.covered - one.covered)
   const logs = new Map(read.map(({ path, salvaged }) => [path, salvaged]))
-  const merged = mergeLogs(logs, base.inspection.snapshot.value ?? { lastIndex: 0, lastTerm: 0 })
+  const mergeAfter = ({ inspection }: Directory): MergedLog =>
+    mergeLogs(logs, inspection.snapshot.value ?? { lastIndex: 0, lastTerm: 0 })
+  // The logs may no longer have the entries after the best files.
+  const base =
+    read.find((one) => mergeAfter(one).lost.length === 0) ?? (read[0] as (typeof read)[number])
+  const merged = mergeAfter(base)
   const best = salvagedSurvivor(base, base.salvaged, merged.entries)
   // The files may contain the lost entries, and would not fit a log that ends before them.
-  if (best.log.lastIndex === 0 || (merged.lost.length > 0 && base.hasFiles)) {
+  if (best.log.lastIndex === 0 || (merged.lost.length > 0 && base.machines.size > 0)) {
     const lost = merged.lost.map(describeRange).join(', ') || 'any entry'
     throw new RecoveryError(`no directory has a whole copy of ${lost}; restore a backup`)
   }

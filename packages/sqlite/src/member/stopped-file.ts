@@ -1,0 +1,49 @@
+/** Checks the database of a stopped member, for `kontiki inspect` and `recover`. */
+import { constants, copyFileSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { isDamage } from 'kontiki/internal/state-machine'
+import { checksumOf } from '../engine/checksum.ts'
+import { Engine, ownTables } from '../engine/engine.ts'
+import { codeOf } from '../engine/errors.ts'
+import { Jobs } from './jobs.ts'
+
+export type DatabaseCheck =
+  /** `index` is the last entry that the file contains, and `sum` the checksum of its rows. */
+  | { readonly kind: 'whole'; readonly index: number; readonly sum: string }
+  /** A server can open a damaged file, but not an unusable one. */
+  | { readonly kind: 'unusable' | 'damaged' | 'unchecked'; readonly problem: string }
+
+/** Returns null if the folder has no database. Reads a copy, because SQLite changes its files. */
+export function checkStoppedFile(folder: string): DatabaseCheck | null {
+  const names = readdirSync(folder)
+  const number = Math.max(...names.map((name) => Number(/^(\d+)\.sqlite/.exec(name)?.[1] ?? 0)))
+  if (number < 1) return null
+  const name = `${number}.sqlite`
+  const database = `the database ${join(folder, name)}`
+  let temporary: string | undefined
+  let engine: Engine | undefined
+  let damage: 'unusable' | 'damaged' = 'unusable'
+  try {
+    temporary = mkdtempSync(join(tmpdir(), 'kontiki-'))
+    for (const one of names.filter((one) => one === name || one === `${name}-wal`)) {
+      copyFileSync(join(folder, one), join(temporary, one), constants.COPYFILE_FICLONE)
+    }
+    engine = new Engine(join(temporary, name), { role: 'helper' })
+    engine.connection.driver.exec(ownTables)
+    engine.connection.refresh()
+    const { index } = engine.stored()
+    damage = 'damaged'
+    const problem = new Jobs(engine).checkPages()
+    if (problem !== null) return { kind: 'damaged', problem: problem.split(temporary).join(folder) }
+    engine.connection.revise(true)
+    return { kind: 'whole', index, sum: checksumOf(engine.connection).toString('hex') }
+  } catch (error) {
+    const { message, code } = error as NodeJS.ErrnoException
+    const kind = code === 'EIO' || isDamage({ code: codeOf(error) }) ? damage : 'unchecked'
+    return { kind, problem: `${database} cannot be read: ${message}` }
+  } finally {
+    engine?.connection.close()
+    if (temporary !== undefined) rmSync(temporary, { recursive: true, force: true })
+  }
+}
