@@ -15,6 +15,9 @@ export type Position = readonly [table: string, ...key: SqlValue[]]
 /** The checksum of one part, and the position of the next; null after the last. */
 export type Checksum = [sum: string, next: Position | null]
 
+/** Comes after the name of every table. */
+export const noTable = '\u{10ffff}'
+
 const partRowsMax = 2000
 const partBytesMax = 4 * 1024 * 1024
 

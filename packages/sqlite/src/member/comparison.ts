@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto'
 import { type DiskCalls, type DiskMember, KontikiError, type OperationSettings } from 'kontiki'
 import { type CallClock, sleep } from 'kontiki/internal/library'
 import { comparePart, propose, runChecksums } from '../client/database.ts'
-import type { Checksum, Position } from '../engine/checksum.ts'
+import { type Checksum, noTable, type Position } from '../engine/checksum.ts'
 import { SqlError } from '../engine/errors.ts'
 import { revision2 } from '../engine/features.ts'
 import { buildRun } from '../engine/notes.ts'
@@ -16,12 +16,10 @@ import { remembered } from '../engine/sql-text.ts'
 import { decode, decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { type DatabaseFile, queryTimeoutMsMax } from './database-file.ts'
 import { findWholeCopies } from './whole-copies.ts'
+import { Witnesses } from './witnesses.ts'
 
 /** Interval at which the leader lets the servers compare the next part of the content. */
 const compareEveryMs = 10_000
-
-/** Comes after the name of every table. */
-const noTable = '\u{10ffff}'
 
 type Limits = OperationSettings & { readonly timeoutMs: number }
 
@@ -46,13 +44,14 @@ export function keepComparing(
 ): Promise<void> {
   propose(calls, ['version', file.version], endless).catch(() => {})
   findWholeCopies(calls, server, file)
+  file.witnessed = (chunks) => new Witnesses(calls, server, file).approve(chunks)
   file.confirmFailure = async (index, code) => {
     const run = `entry ${index}`
     propose(calls, ['report', run, server.id, code, '[]'], endless).catch(() => {})
     for (let waitedMs = 0; waitedMs < doubtMsMax; waitedMs += lookEveryMs) {
       const { voters } = server.status()
-      const agreeing = [server.id, ...file.reporters(run, code)]
-      if (2 * voters.filter((id) => agreeing.includes(id)).length > voters.length) return
+      const codes = file.reports(run).set(server.id, code)
+      if (2 * voters.filter((id) => codes.get(id) === code).length > voters.length) return
       await sleep(file.runtime, lookEveryMs)
     }
   }

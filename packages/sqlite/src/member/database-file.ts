@@ -76,6 +76,8 @@ export class DatabaseFile implements DiskState {
   onApplied: (entry: DiskBatch['commands'][number], health: FileHealth) => void = () => {}
   /** Whether another voter has a whole file. If not, the whole pages of this one are served. */
   isReplaceable: () => boolean = () => false
+  /** Passes on a copy for another member. Throws if a third member has other rows. */
+  witnessed = (chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> => chunks
   /** Answers the requests for turns and trials. */
   readonly requests: RequestServer
   readonly runtime: Runtime
@@ -146,11 +148,11 @@ export class DatabaseFile implements DiskState {
     return readBuilds(this.#current.engine.connection)
   }
 
-  /** The members whose report of a run has this sum, as far as this copy knows. */
-  reporters(run: string, sum: string): unknown[] {
+  /** The sum that each member has reported for a run, as far as this copy knows. */
+  reports(run: string): Map<string, string> {
     this.#checkOpen()
-    const sql = 'SELECT member FROM _kontiki_reports WHERE run = ? AND sum = ?'
-    return this.#current.engine.connection.own(sql).all(run, sum).flat()
+    const sql = 'SELECT member, sum FROM _kontiki_reports WHERE run = ?'
+    return new Map(this.#current.engine.connection.own(sql).all(run) as [string, string][])
   }
 
   /** The hashes of the migrations that this copy has run. */
@@ -267,7 +269,9 @@ export class DatabaseFile implements DiskState {
     })
   }
 
-  async snapshot(): Promise<{ chunks: AsyncIterable<Uint8Array>; bytes: number }> {
+  async snapshot(
+    isForMember = false,
+  ): Promise<{ chunks: AsyncIterable<Uint8Array>; bytes: number }> {
     await this.#syncs.end
     const current = this.#current
     const checkpoint = async (): Promise<void> => {
@@ -282,7 +286,8 @@ export class DatabaseFile implements DiskState {
     const handle = await current.handle
     const bytes = sizeOf(current.path)
     this.#isPinned = true
-    return { chunks: current.health.checkedCopy(this.#chunks(current, handle, bytes)), bytes }
+    const chunks = current.health.checkedCopy(this.#chunks(current, handle, bytes))
+    return { chunks: isForMember ? this.witnessed(chunks) : chunks, bytes }
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -418,7 +423,7 @@ export class DatabaseFile implements DiskState {
     const { helpers } = this.#current
     const [first] = commands as [DiskBatch['commands'][number]]
     const cancelTimer = this.runtime.after(longWriteMs, () => {
-      const advice = 'if it is endless, see skipEntry in docs/guide/sqlite.md'
+      const advice = 'if it is endless, see skipEntry in docs/reference/sqlite.md'
       const text = `the write at entry ${first.index} has run for ${longWriteMs} ms; ${advice}`
       warnOnce('KONTIKI_LONG_WRITE', text)
     })

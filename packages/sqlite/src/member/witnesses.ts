@@ -1,0 +1,133 @@
+/**
+ * Compares a leader's rows with those of the other members before its file is copied to a member.
+ * SQLite has no checksums, so only such a witness shows a changed value. Without a witness the copy
+ * goes ahead, because the cluster may need the waiting member for its majority.
+ */
+import { type DiskCalls, type DiskMember, KontikiError } from 'kontiki'
+import { sleep } from 'kontiki/internal/library'
+import { comparePart } from '../client/database.ts'
+import { noTable, type Position } from '../engine/checksum.ts'
+import { SqlError } from '../engine/errors.ts'
+import type { DatabaseFile } from './database-file.ts'
+
+/** A member that does not answer within this time is no witness. */
+const answerMs = 5000
+
+/** The longest wait for one part, and for the reports after the last part. */
+const stepMsMax = 60_000
+
+const lookEveryMs = 20
+
+/** Yields whenever some time has passed. */
+type Steps<Result> = AsyncGenerator<void, Result>
+
+export class Witnesses {
+  readonly #calls: DiskCalls
+  readonly #server: DiskMember['server']
+  readonly #file: DatabaseFile
+
+  constructor(calls: DiskCalls, server: DiskMember['server'], file: DatabaseFile) {
+    this.#calls = calls
+    this.#server = server
+    this.#file = file
+  }
+
+  /** Passes on the chunks of a copy. Throws before their end if a witness has other rows. */
+  async *approve(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    const steps = this.#compare()
+    for await (const chunk of chunks) {
+      // A byte passes with each step, because a change of members gives up on a copy that stalls.
+      let at = 0
+      while (at < chunk.length - 1 && !(await steps.next()).done) yield chunk.subarray(at, ++at)
+      yield chunk.subarray(at)
+    }
+    while (!(await steps.next()).done);
+  }
+
+  async *#compare(): Steps<void> {
+    const { id } = this.#server
+    // An empty run shows which members execute commands.
+    const rollCall = this.#file.runtime.newId()
+    if (!(yield* this.#run(rollCall, [noTable]))) return
+    const witnesses = (): string[] => {
+      const answers = this.#file.reports(rollCall)
+      return this.#reachable().filter((peer) => answers.has(peer))
+    }
+    if (!(yield* this.#wait(answerMs, () => witnesses().length > 0))) return
+    const run = this.#file.runtime.newId()
+    if (!(yield* this.#run(run, ['']))) return
+    const hasReported = (member: string): boolean => this.#file.reports(run).has(member)
+    yield* this.#wait(stepMsMax, () => [id, ...witnesses()].every(hasReported))
+    const groups = new Map<string, string[]>()
+    for (const [member, sum] of this.#file.reports(run)) {
+      groups.set(sum, [...(groups.get(sum) ?? []), member].sort())
+    }
+    if (groups.size > 1) throw disagreement(id, [...groups.values()])
+  }
+
+  /** Proposes the checksums from a position on. Returns false if they are not committed. */
+  async *#run(run: string, from: Position): Steps<boolean> {
+    for (let at: Position | null = from; at !== null; yield) {
+      // The entry would make a migration begin its trial again.
+      yield* this.#wait(Number.POSITIVE_INFINITY, () => !this.#file.requests.hasExclusiveTurn)
+      if (!this.#mayHaveWitness()) return false
+      const part: Promise<Position | null | false> = this.#propose(at, run)
+      if (!(yield* this.#waitFor(part))) return false
+      const next: Position | null | false = await part
+      if (next === false) return false
+      at = next
+    }
+    return true
+  }
+
+  /** An error of SQLite is part of the sum, and ends the run. Returns false for other errors. */
+  #propose(at: Position, run: string): Promise<Position | null | false> {
+    return comparePart(this.#calls, at, run, { timeoutMs: stepMsMax }).catch(
+      (error) => error instanceof SqlError && at[0] !== noTable && ([noTable] as const),
+    )
+  }
+
+  async *#waitFor(promise: Promise<unknown>): Steps<boolean> {
+    const ended = promise.then(() => true)
+    while (!(await Promise.race([ended, sleep(this.#file.runtime, lookEveryMs)]))) {
+      if (!this.#mayHaveWitness()) return false
+      yield
+    }
+    return true
+  }
+
+  /** Returns false if the time is over first, or if no witness is left. */
+  async *#wait(ms: number, isDone: () => boolean): Steps<boolean> {
+    const { runtime } = this.#file
+    for (const deadline = runtime.now() + ms; !isDone(); yield await sleep(runtime, lookEveryMs)) {
+      if (runtime.now() >= deadline || !this.#mayHaveWitness()) return false
+    }
+    return true
+  }
+
+  #mayHaveWitness(): boolean {
+    return !this.#file.isClosed && this.#reachable().length > 0
+  }
+
+  /** The peers that answer, and receive the log. */
+  #reachable(): string[] {
+    const { peers, firstLogIndex } = this.#server.status()
+    // A single peer is the member that waits.
+    if (peers === null || peers.length < 2) return []
+    return peers
+      .filter(({ contactMs }) => contactMs !== null && contactMs < answerMs)
+      .filter(({ matchIndex }) => matchIndex >= firstLogIndex - 1)
+      .map(({ id }) => id)
+  }
+}
+
+function disagreement(id: string, groups: readonly string[][]): Error {
+  const sides = groups.map((members) => members.join(', ')).sort()
+  return new KontikiError(
+    'DIVERGED',
+    'notApplied',
+    `server ${id} does not copy its database to a member that waits for it, because the rows ` +
+      `differ: ${sides.join(' against ')}; if no repair follows, compare their data, stop the ` +
+      'member with the wrong data, move its folder machines away, and start it again',
+  )
+}
