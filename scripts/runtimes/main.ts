@@ -1,10 +1,9 @@
 /** `npm run runtimes`: the same short checks of the packed files, on each runtime. */
 import * as fs from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type Ended, freePorts, Program } from '@kontiki/testing/internal/process'
 import type { CheckName } from './checks.ts'
-import { addDriver, npm, type Runtime, root, runtimes } from './runtimes.ts'
+import { addDriver, npm, type Runtime, root, runtimes, temporaryFolder } from './runtimes.ts'
 
 const allChecks: CheckName[] = [
   'readme',
@@ -32,7 +31,7 @@ function chosen(all: readonly string[]): string[] {
 }
 
 const checks = chosen(allChecks)
-const folder = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'kontiki-runtimes-')))
+const folder = temporaryFolder()
 const counts = { ok: 0, FAILED: 0, skipped: 0 }
 type Result = keyof typeof counts
 
@@ -86,8 +85,6 @@ async function rowOf(name: string, packed: string): Promise<[string, Result[]]> 
   } catch (error) {
     console.error(`${name}: ${(error as Error).message}`)
     return ['-', checks.map(() => (runtime === undefined ? 'skipped' : 'FAILED'))]
-  } finally {
-    runtime?.cleanUp?.()
   }
 }
 
@@ -99,10 +96,6 @@ function print(...cells: string[]): void {
       .trimEnd(),
   )
 }
-
-// The exit ends the programs, which have process groups of their own.
-for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1))
-process.on('exit', () => fs.rmSync(folder, { recursive: true, force: true, maxRetries: 10 }))
 
 const packed = npm(root, `pack --pack-destination "${folder}"`).split('\n').at(-1) ?? ''
 print('runtime', 'version', ...checks)

@@ -1,6 +1,15 @@
 /** Installs the runtimes: Node from conda-forge, and Bun, Deno and Yarn from their makers. */
 import { execFileSync, execSync, spawnSync } from 'node:child_process'
-import { existsSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  realpathSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { provideDriver } from '../sqlite/driver.ts'
 
@@ -14,8 +23,6 @@ export interface Runtime {
   readonly env?: NodeJS.ProcessEnv
   /** Installs kontiki.tgz in the project, instead of npm. */
   install?(): void
-  /** Ends what the checks have left running. */
-  cleanUp?(): void
 }
 
 /** Each function gets an empty project, and throws if this machine cannot have the runtime. */
@@ -32,6 +39,15 @@ export const runtimes: Readonly<Record<string, (project: string) => Runtime>> = 
     env: { DENO_NO_UPDATE_CHECK: '1' },
   }),
   wine,
+}
+
+/** Makes a folder that is removed when this process ends. */
+export function temporaryFolder(): string {
+  const folder = realpathSync(mkdtempSync(join(tmpdir(), 'kontiki-runtimes-')))
+  // The exit also ends the programs, which have process groups of their own.
+  for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1))
+  process.on('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 10 }))
+  return folder
 }
 
 /** Uses a shell, because npm is a batch file on Windows. */
@@ -53,9 +69,10 @@ export async function addDriver(project: string, major: number): Promise<boolean
 
 let hasTools = false
 
-function tool(path: string): string {
-  // Unlike `npm ci`, this keeps the packages that already match the lock file.
-  if (!hasTools) npm(tools, 'install --no-save --include=dev --prefix .')
+export function tool(path: string): string {
+  // Unlike `npm ci`, this keeps the packages that already match the lock file. Without --force,
+  // npm refuses a package for WebAssembly.
+  if (!hasTools) npm(tools, 'install --force --no-save --include=dev --prefix .')
   hasTools = true
   return join(tools, 'node_modules', path)
 }
@@ -94,29 +111,30 @@ function yarn(project: string): Runtime {
   return { command: [program, script, 'node'], env, install }
 }
 
-function wine(project: string): Runtime {
+export function wine(project: string): Runtime {
   if (spawnSync('wine', ['--version']).error !== undefined) {
     if (process.getuid?.() !== 0) throw new Error('install the packages wine and wine64')
     execSync('apt-get update -qq && apt-get install -y -qq --no-install-recommends wine wine64')
   }
   const program = fromConda('windows', 'node.exe', '--platform', 'win-64', 'nodejs=22')
   // Under Wine 8, a socket cannot connect after this call, also without Kontiki.
-  const preload = join(project, '../no-keep-alive.cjs')
+  const preload = join(project, 'no-keep-alive.cjs')
   writeFileSync(
     preload,
     "require('net').Socket.prototype.setKeepAlive = function () { return this }",
   )
   const env = {
-    WINEPREFIX: join(project, '../wine-prefix'),
+    WINEPREFIX: join(project, 'wine-prefix'),
     WINEDEBUG: '-all',
     WINEDLLOVERRIDES: 'mscoree,mshtml,winemenubuilder.exe=',
     NODE_OPTIONS: `--require "Z:${preload}"`,
+    NODE_EXTRA_CA_CERTS: undefined,
   }
   const options = { env: { ...process.env, ...env }, stdio: 'ignore' } as const
+  // This ends only the programs of this prefix, before its folder is removed.
+  process.prependListener('exit', () => spawnSync('wineserver', ['-k'], options))
   execFileSync('wine', ['winecfg', '-v', 'win10'], options)
   // Under Wine, Node cannot write to a pipe of Linux.
-  const script = 'wine "$0" "$@" </dev/null >output 2>&1; status=$?; cat output; exit $status'
-  // This ends only the programs of this prefix.
-  const cleanUp = (): void => void spawnSync('wineserver', ['-k'], options)
-  return { command: ['sh', '-c', script, program], env, cleanUp }
+  const script = ': >output; wine "$0" "$@" >output 2>&1 & tail -n +1 -f --pid $! output; wait $!'
+  return { command: ['sh', '-c', script, program], env }
 }

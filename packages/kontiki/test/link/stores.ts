@@ -19,6 +19,8 @@ export function directory(): string {
 
 /** Returns another path of a directory. A call with that path reaches the member by its socket. */
 export function alias(dataDir: string): string {
+  // On Windows, a symbolic link needs a privilege.
+  if (process.platform === 'win32') return dataDir.toUpperCase()
   const path = join(directory(), 'alias')
   symlinkSync(dataDir, path)
   return path

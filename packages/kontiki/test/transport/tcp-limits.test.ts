@@ -456,6 +456,10 @@ describe('with the maximum number of clients', () => {
     const served = await serve({ clientsMax: 20, undecidedMax: 20, evictAfterMs: 60_000 })
     for (let i = 0; i < 10; i++) {
       const raws = await Promise.all(Array.from({ length: 50 }, () => rawClient(served.port)))
+      // Only Linux delivers a connection that was reset before it was accepted.
+      if (process.platform !== 'linux') {
+        await until('these to have come', () => served.listener.counters.accepted === 50 * (i + 1))
+      }
       for (const { socket } of raws) if (!socket.destroyed) socket.write(framed('x'))
       for (const { socket } of raws) socket.resetAndDestroy()
     }
