@@ -94,10 +94,23 @@ export function checkVersion(version: string): void {
   throw noDriver(`the driver has SQLite ${version}, and ${leastVersion} is needed: ${advice}`)
 }
 
+/** SQLite's limit for a path, without the eight bytes that the name of a journal adds. */
+const pathBytesMax = 504
+
+function openFile(Database: Binding, path: string): NativeDatabase {
+  try {
+    return new Database(path, { defensive: true, timeout: lockTimeoutMs })
+  } catch (cause) {
+    if (Buffer.byteLength(path) <= pathBytesMax) throw cause
+    const problem = `SQLite cannot open a path of more than ${pathBytesMax} bytes: ${path}`
+    throw new KontikiError('UNUSABLE', 'notApplied', `${problem}; use a shorter dataDir`, cause)
+  }
+}
+
 /** Without a name, the driver is node:sqlite if this version of Node has it. */
 export function openDriver(path: string, name?: DriverName): Driver {
   const own = name === 'better-sqlite3' ? null : builtIn()
-  const db = new (own ?? installed(name))(path, { defensive: true, timeout: lockTimeoutMs })
+  const db = openFile(own ?? installed(name), path)
   return {
     prepare(sql) {
       const statement = db.prepare(sql)

@@ -1,5 +1,6 @@
 /** One helper process, as its server sees it. helper-main.ts is the other side. */
-import { type ChildProcess, fork } from 'node:child_process'
+import { type ChildProcess, type ForkOptions, fork } from 'node:child_process'
+import { parse } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { hasCode } from 'kontiki/internal/disk'
@@ -83,11 +84,15 @@ export class HelperProcess {
   #spawn(program: string, args: readonly string[]): Promise<Error> {
     return new Promise((ended) => {
       const child = fork(program, args, {
+        // A deploy may delete the program's working directory, in which Node could not start.
+        cwd: parse(program).root,
         execArgv: ['--no-warnings', '--max-semi-space-size=2'],
         env: helperEnvironment(process.env),
         serialization: 'advanced',
         stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
-      })
+        // Under a process manager, Windows would open a console window for each helper.
+        windowsHide: true,
+      } as ForkOptions)
       if (child.pid === undefined) return void child.on('error', ended)
       this.#child = child
       const kill = (): void => void child.kill('SIGKILL')
