@@ -66,6 +66,7 @@ const reasons: Readonly<Record<string, (path: string) => string>> = {
   ENOTDIR: (path) => `a part of ${path} exists, and is not a directory`,
   EROFS: (path) => `${path} is on a file system that is read-only`,
   ENOSPC: (path) => `no space is left for ${path}`,
+  EMFILE: () => 'the process has too many open files; raise its limit (ulimit -n)',
   ENAMETOOLONG: (path) => `the name ${path} is too long`,
 }
 

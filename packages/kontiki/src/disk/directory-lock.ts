@@ -35,6 +35,9 @@ interface DirectoryLockOptions {
 const attemptsMax = 4
 const retryAfterMsMax = 60
 
+/** A lock from Windows or from an archive is a plain file, for which macOS reports ENOTSOCK. */
+const noListener: readonly string[] = ['ECONNREFUSED', 'ENOENT', 'ENOTSOCK']
+
 /** What a process has published in the directory. */
 interface OwnLock {
   /** The path of the socket. An abstract socket has no file there. */
@@ -245,7 +248,7 @@ async function examine(directory: string, path: string): Promise<OtherLock> {
   const lock = { path, pid, host: theirs?.host ?? 'another host' }
   if (code === 'EACCES' || code === 'EPERM') return { ...lock, state: 'denied' }
   // Any other error counts as a living holder: refusing the directory is safer than sharing it.
-  if (code !== 'ECONNREFUSED' && code !== 'ENOENT') return { ...lock, state: 'running' }
+  if (!noListener.includes(code)) return { ...lock, state: 'running' }
   if (!sharesSockets(mountOf(directory), theirs)) return { ...lock, state: 'unreachable' }
   return { ...lock, state: (await mayHaveFullBacklog(pid, path)) ? 'running' : 'dead' }
 }

@@ -1,6 +1,6 @@
 /**
- * Renames files and syncs directories, on every system. The code uses descriptors and no
- * `FileHandle`, because Yarn's Plug'n'Play replaces that class with one that cannot sync.
+ * Renames and removes files and syncs directories, on every system. The code uses descriptors and
+ * no `FileHandle`, because Yarn's Plug'n'Play replaces that class with one that cannot sync.
  */
 import * as fs from 'node:fs'
 import { dirname } from 'node:path'
@@ -53,6 +53,15 @@ export function renameDurably(from: string, to: string): Promise<void> {
   return syncPath(dirname(to), () => fs.promises.rename(from, to))
 }
 
+/** Removes a file or a folder, if it exists. */
+export function removePath(path: string): Promise<void> {
+  return whenNotBusy(() => fs.promises.rm(path, { recursive: true, force: true }))
+}
+
+export function removeFileSync(path: string): void {
+  changeName(() => fs.rmSync(path, { force: true }))
+}
+
 /** Windows syncs only what is open for writing, and other systems open directories only to read. */
 function openToSync(system: FileSystem, path: string): number | null {
   try {
@@ -68,7 +77,10 @@ function ignoreUnsupported(error: unknown): void {
   if (!isWindows() || !hasCode(error, 'EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP')) throw error
 }
 
-/** Windows refuses to replace a file that is open, for example in a virus scanner. */
+/**
+ * Windows refuses to replace a file that is open, for example in a virus scanner. It can also
+ * refuse to remove such a file, or one that another process is removing.
+ */
 const busyPausesMs = [5, 20, 50, 100, 250, 500, 1000, 2000]
 
 /** Returns the pause before the next attempt. Throws the error if no attempt should follow. */

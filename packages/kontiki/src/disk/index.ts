@@ -1,11 +1,18 @@
 /** The machine's disk and the lock on a data directory, for the programs that run servers. */
 export { DirectoryError, directoryProblem, exposureOf, lockedBy } from './directory-errors.ts'
 export { DirectoryLock, directoryHolder, lockDirectory } from './directory-lock.ts'
-export { renameDurably, syncFile, syncPath } from './durable-names.ts'
+export {
+  changeName,
+  removeFileSync,
+  removePath,
+  renameDurably,
+  syncFile,
+  syncPath,
+} from './durable-names.ts'
 export { connectToLock, lockSockets } from './lock-socket.ts'
 export type { NodeDiskOptions } from './node-disk.ts'
 export { later, NodeDisk, ReadOnlyDisk } from './node-disk.ts'
 export type { Durability } from './node-file.ts'
 export { withDescriptors } from './spare-descriptors.ts'
-export { cgroupBytes, hasCode } from './system.ts'
+export { cgroupBytes, hasCode, isWindows } from './system.ts'
 export { decodeText, readTextFile, userPath } from './user-files.ts'

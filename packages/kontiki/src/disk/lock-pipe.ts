@@ -29,6 +29,8 @@ export function admitClient(socket: Socket, secrets: Buffer, admitted: () => voi
 
 /** The client's side. Calls `verified` if the holder has the secrets, and closes otherwise. */
 export function verifyHolder(socket: Socket, secrets: Buffer, verified: () => void): void {
+  // The holder may still be writing the file. It would wait for the rest of the secret.
+  if (secrets.length !== 2 * secretBytes) return void socket.destroy()
   socket.write(secrets.subarray(0, secretBytes))
   expectSecret(socket, secrets.subarray(secretBytes), verified)
 }

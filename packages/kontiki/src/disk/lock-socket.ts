@@ -26,6 +26,12 @@ const lockName = /^lock\.(\d+)\.[0-9a-f]{8}$/
 /** The rights of the group and of all users, without which they cannot connect to a socket. */
 const [othersWrite, othersEnter] = [0o022, 0o011]
 
+/**
+ * The mode of the socket on macOS, where `fs.watch` throws for a socket. The file watcher chokidar
+ * skips a file that cannot be read, and a connection needs only the right to write.
+ */
+const ownerWrites = 0o200
+
 /** On Windows, a connection to a paused holder waits. */
 const probeMs = 1000
 
@@ -57,7 +63,7 @@ export async function listenIn(
   }
   const aside = join(path, `${name}.new`)
   try {
-    fs.chmodSync(aside, fileMode)
+    fs.chmodSync(aside, process.platform === 'darwin' ? ownerWrites : fileMode)
   } catch {
     // The shared folders of a Mac can hold a socket, but cannot change its mode.
   }

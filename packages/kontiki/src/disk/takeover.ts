@@ -6,7 +6,7 @@ import * as fs from 'node:fs'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { syncPath } from './durable-names.ts'
+import { changeName, removeFileSync, syncPath } from './durable-names.ts'
 import { askHolder, endings, type LockTimes, mountOfHolder } from './lock-record.ts'
 import { fileMode } from './node-file.ts'
 import { hasCode } from './system.ts'
@@ -67,7 +67,7 @@ export function revoke(lock: string): void {
 
 /** Removes the files by which a process holds a directory. */
 export function removeLock(lock: string): void {
-  for (const ending of [endings.copy, endings.record, '']) fs.rmSync(lock + ending, { force: true })
+  for (const ending of [endings.copy, endings.record, '']) removeFileSync(lock + ending)
 }
 
 /**
@@ -94,10 +94,10 @@ export async function fenceRevoked(
   }
   for (const path of locks.filter((one) => one.endsWith(endings.fenced))) {
     const since = fs.statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0
-    if (Date.now() - since > fencedKeptMs) fs.rmSync(path, { force: true })
+    if (Date.now() - since > fencedKeptMs) removeFileSync(path)
   }
   for (const path of revoked) {
-    fs.renameSync(path, path.slice(0, -endings.revoked.length) + endings.fenced)
+    changeName(() => fs.renameSync(path, path.slice(0, -endings.revoked.length) + endings.fenced))
   }
 }
 
@@ -114,7 +114,7 @@ async function replaceByCopy(path: string, copy: string, confirm: () => void): P
     await syncPath(dirname(path), async () => fs.renameSync(copy, path))
     return true
   } catch (error) {
-    fs.rmSync(copy, { force: true })
+    removeFileSync(copy)
     // A server must start on a full disk. Then only the lease protects this file.
     if (!hasCode(error, 'ENOENT', 'ENOSPC', 'EDQUOT', 'EXDEV')) throw error
     return false

@@ -6,6 +6,7 @@
 
 import { createHash } from 'node:crypto'
 import { inspect } from 'node:util'
+import { directoryProblem, hasCode } from '../disk/index.ts'
 import { Host, type ServerGuard } from '../host/index.ts'
 import { type ClusterMember, withStorage } from '../member/index.ts'
 import type { Storage } from '../ports/index.ts'
@@ -255,7 +256,7 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
     if (server !== null) await server.close()
     else if (data === null) place.release()
     else await data.close()
-    throw error
+    throw plan.dataDir && hasCode(error, 'EMFILE') ? directoryProblem(plan.dataDir, error) : error
   }
   const running = server
   const forget = onAbort(settings.signal, () => void running.close())

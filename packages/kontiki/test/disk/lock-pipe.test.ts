@@ -26,6 +26,12 @@ test.each([0, 3, 16, 40])('a client that sends %i other bytes receives nothing',
   expect([admitted.mock.calls, client.bytesRead]).toEqual([[], 0])
 })
 
+test('a client gives up at once if the file of the secrets is still empty', async () => {
+  const client = await connectTo((socket) => socket.destroy())
+  verifyHolder(client, Buffer.alloc(0), () => {})
+  expect(client.destroyed).toBe(true)
+})
+
 test('a client does not trust a pipe that only returns its own secret', async () => {
   const verified = vi.fn()
   const client = await connectTo((socket) => socket.pipe(socket))

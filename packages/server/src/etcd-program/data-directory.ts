@@ -1,7 +1,7 @@
 /** The `--data-dir` of `kontiki-etcd`: what it contains, and which member it belongs to. */
 import { existsSync, mkdirSync, readdirSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { readTextFile } from 'kontiki/internal/disk'
+import { changeName, readTextFile } from 'kontiki/internal/disk'
 import { clusterRecordName, copyNames } from 'kontiki/internal/storage'
 import { systemReason } from '../cli/errors.ts'
 
@@ -94,7 +94,7 @@ export function writePlace(dataDir: string, place: OwnPlace): void {
   try {
     mkdirSync(dataDir, { recursive: true, mode: 0o700 })
     writeFileSync(`${path}.new`, `${JSON.stringify(place)}\n`, { mode: 0o600, flush: true })
-    renameSync(`${path}.new`, path)
+    changeName(() => renameSync(`${path}.new`, path))
   } catch (error) {
     throw new Error(`cannot write ${path}: ${systemReason(error)}`)
   }

@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { openClient, type ServerStatus } from 'kontiki'
 import { hostAndPort } from 'kontiki/internal/base/server-address.js'
-import { lockDirectory, syncPath } from 'kontiki/internal/disk'
+import { changeName, lockDirectory, syncPath } from 'kontiki/internal/disk'
 import { encodeConfiguration, makeConfiguration } from 'kontiki/internal/raft'
 import { incarnationOfLog } from 'kontiki/internal/storage'
 import { markStore, openStoreMember } from 'kontiki/internal/store-api'
@@ -295,7 +295,7 @@ async function found(
   })
   if (fingerprintOf(dataDir) !== source) throw new Error(`etcd still runs in ${dataDir}; stop it`)
   discard(into)
-  renameSync(path, into)
+  changeName(() => renameSync(path, into))
   await syncPath(dataDir)
 }
 

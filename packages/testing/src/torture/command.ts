@@ -4,6 +4,7 @@ import { numberOption, seedOption } from '@kontiki/server/internal/cli/arguments
 import { type Column, type Paint, tableLines } from '@kontiki/server/internal/cli/output.js'
 import { Command, InvalidArgumentError } from 'commander'
 import { counted } from 'kontiki/internal/base/counted.js'
+import { isWindows } from 'kontiki/internal/disk'
 import { serversMax } from './cluster.ts'
 import { faultKinds, type TortureFaultKind } from './faults.ts'
 import { type FolderRun, runInFolder } from './folder-test.ts'
@@ -78,6 +79,10 @@ function faultList(text: string): readonly TortureFaultKind[] {
 }
 
 async function runTorture(options: TortureOptions): Promise<void> {
+  if (isWindows() && (options.locks || options.faults.includes('pause'))) {
+    const others = options.faults.filter((kind) => kind !== 'pause').join() || 'kill'
+    throw new Error(`Windows cannot pause a process; use --no-locks --faults ${others}`)
+  }
   const { seconds, servers, clients, churn } = options
   const size = `${seconds} s, ${counted(servers, 'server')}, ${counted(clients, 'client')}`
   const heading = churn ? `${size}, with churn` : size

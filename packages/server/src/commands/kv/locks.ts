@@ -8,6 +8,7 @@ import { constants } from 'node:os'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { type HeldLock, LockLostError, StoreError } from 'kontiki'
 import { printable } from 'kontiki/internal/base/printable.js'
+import { isWindows } from 'kontiki/internal/disk'
 import { withFirstOf } from 'kontiki/internal/library'
 import { randomLeaseId, unexpected } from 'kontiki/internal/store-api'
 import { duration } from '../../cli/arguments.ts'
@@ -252,6 +253,8 @@ async function runProgram(
   const stop = (): void => {
     const { reason } = ended
     const name = reason instanceof Interrupted ? reason.signal : 'SIGTERM'
+    // Windows cannot send this signal, but ends all programs of a console that is closed.
+    if (name === 'SIGHUP' && isWindows()) return
     // A terminal sends Ctrl-C to both programs.
     if (name !== 'SIGINT' || !process.stdin.isTTY) child.kill(name)
   }
@@ -261,7 +264,8 @@ async function runProgram(
     const [status, signal] = await once(child, 'exit')
     return status ?? 128 + constants.signals[signal as NodeJS.Signals]
   } catch (error) {
-    throw new Error(`cannot run ${file}: ${(error as NodeJS.ErrnoException).code}`)
+    const remedy = isWindows() ? '; a batch file such as npm needs cmd /c before its name' : ''
+    throw new Error(`cannot run ${file}: ${(error as NodeJS.ErrnoException).code}${remedy}`)
   } finally {
     ended.removeEventListener('abort', stop)
   }
