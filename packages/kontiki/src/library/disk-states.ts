@@ -1,12 +1,12 @@
 /** Opens the machines on disk of a server, and connects their promises to its callbacks. */
 
 import { existsSync } from 'node:fs'
-import { mkdir, mkdtemp, rename, rm, statfs } from 'node:fs/promises'
+import { mkdir, mkdtemp, statfs } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { assert } from '../base/assert.ts'
-import { syncPath } from '../disk/index.ts'
+import { removePath, renameDurably, syncPath } from '../disk/index.ts'
 import { realStamp } from '../machines/stamps.ts'
 import type { MachineFiles } from '../member/index.ts'
 import {
@@ -51,7 +51,7 @@ export async function withDiskStates(data: Data, plan: ServerPlan): Promise<Data
   const machineFiles = new DiskStates(root, runnerOf(machine), data.directory)
   const closeStates = async (): Promise<void> => {
     await machineFiles.close()
-    if (dataDir === null) await rm(root, { recursive: true, force: true })
+    if (dataDir === null) await removePath(root)
   }
   try {
     await machineFiles.open(data.damage !== null, plan.rebuild)
@@ -119,7 +119,7 @@ class DiskStates implements MachineFiles {
       const folder = join(this.#root, machinesFolder)
       if (existsSync(folder)) {
         await this.#remove(damagedFolder)
-        await rename(folder, join(this.#root, damagedFolder))
+        await renameDurably(folder, join(this.#root, damagedFolder))
       }
       await this.#openIn(machinesFolder)
     })
@@ -200,7 +200,7 @@ class DiskStates implements MachineFiles {
   }
 
   #remove(folderName: string): Promise<void> {
-    return rm(join(this.#root, folderName), { recursive: true, force: true })
+    return removePath(join(this.#root, folderName))
   }
 }
 

@@ -7,12 +7,18 @@
  */
 
 import { once } from 'node:events'
-import { readdirSync, rmSync, statSync } from 'node:fs'
-import { type FileHandle, open, rm } from 'node:fs/promises'
+import { readdirSync, statSync } from 'node:fs'
+import { type FileHandle, open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type DiskBatch, type DiskState, KontikiError } from 'kontiki'
 import { assert } from 'kontiki/internal/base/assert.js'
-import { renameDurably, syncFile, withDescriptors } from 'kontiki/internal/disk'
+import {
+  removeFileSync,
+  removePath,
+  renameDurably,
+  syncFile,
+  withDescriptors,
+} from 'kontiki/internal/disk'
 import { onAbort, warnOnce } from 'kontiki/internal/library'
 import { describeBuild } from '../engine/builds.ts'
 import type { Position } from '../engine/checksum.ts'
@@ -118,7 +124,7 @@ export class DatabaseFile implements DiskState {
     )
     const isOld = (name: string): boolean => /^(\d+|next)\.sqlite/.test(name)
     for (const name of names.filter((one) => isOld(one) && !one.startsWith(`${number}.`))) {
-      rmSync(join(directory, name))
+      removeFileSync(join(directory, name))
     }
     this.#current = this.#open(number)
     this.requests = new RequestServer({
@@ -304,7 +310,7 @@ export class DatabaseFile implements DiskState {
       }
       await syncFile(file)
     } catch (error) {
-      await rm(this.#nextPath)
+      await removePath(this.#nextPath)
       throw error
     } finally {
       await file.close()
@@ -319,7 +325,7 @@ export class DatabaseFile implements DiskState {
       await this.#current.helpers.run(['backup', partial], signal)
       await renameDurably(partial, path)
     } finally {
-      for (const ending of ['', '-journal']) await rm(partial + ending, { force: true })
+      for (const ending of ['', '-journal']) await removePath(partial + ending)
     }
   }
 
@@ -405,7 +411,7 @@ export class DatabaseFile implements DiskState {
     await this.requests.reset()
     // This fails a snapshot that is being read, and the server takes another.
     await closeGeneration(old)
-    for (const ending of ['', '-wal', '-shm']) await rm(old.path + ending, { force: true })
+    for (const ending of ['', '-wal', '-shm']) await removePath(old.path + ending)
   }
 
   /** Returns no result if the first command needs a helper. */

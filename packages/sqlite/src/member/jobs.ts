@@ -1,14 +1,15 @@
 /** The work that a server leaves to a helper process, because it could block the event loop. */
+
 import {
   appendFileSync,
   closeSync,
   existsSync,
   fsyncSync,
   openSync,
-  rmSync,
   statSync,
   writeFileSync,
 } from 'node:fs'
+import { removeFileSync } from 'kontiki/internal/disk'
 import { decodeCommand, type Query } from '../engine/commands.ts'
 import { Connection } from '../engine/connection.ts'
 import { type Driver, lockTimeoutMs, openDriver } from '../engine/driver.ts'
@@ -218,5 +219,5 @@ export class Jobs {
 }
 
 function removeFile(path: string): void {
-  for (const ending of ['', '-journal', '-wal', '-shm']) rmSync(path + ending, { force: true })
+  for (const ending of ['', '-journal', '-wal', '-shm']) removeFileSync(path + ending)
 }

@@ -7,9 +7,9 @@
  *   trial in a copy of the file, where the statement delays nothing.
  */
 
-import { readdirSync, rmSync, statSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
+import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import { removeFileSync, removePath } from 'kontiki/internal/disk'
 import { sleep } from 'kontiki/internal/library'
 import type { DriverName } from '../engine/driver.ts'
 import { Engine } from '../engine/engine.ts'
@@ -89,7 +89,7 @@ export class Trials {
   constructor(host: TrialHost) {
     this.#host = host
     for (const name of readdirSync(host.directory)) {
-      if (name.startsWith(copyPrefix)) rmSync(join(host.directory, name))
+      if (name.startsWith(copyPrefix)) removeFileSync(join(host.directory, name))
     }
   }
 
@@ -220,7 +220,7 @@ export class Trials {
     this.#copies += 1
     session.cleanUps.push(async () => {
       this.#copies -= 1
-      for (const ending of ['', '-journal']) await rm(path + ending, { force: true })
+      for (const ending of ['', '-journal']) await removePath(path + ending)
     })
     await this.#lendHelper(session).run(['moveToCopy', path])
   }
