@@ -16,6 +16,11 @@ for (const name of ['SIGTERM', 'SIGINT']) process.once(name, () => stopping.abor
 
 // The load balancer is in a private network, and reports the client's address and protocol.
 const app = Fastify({ logger: true, trustProxy: ['loopback', 'uniquelocal'] })
+// A connection that stays open after its last response would delay `app.close()`.
+app.addHook('onSend', async (_request, reply) => {
+  if (stopping.signal.aborted) reply.header('connection', 'close')
+})
+
 const store = await openStore({ ...config.cluster, machines })
 store.server.on('warning', ({ code, text }) => app.log.warn({ code }, text))
 

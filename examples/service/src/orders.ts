@@ -1,4 +1,6 @@
 /** The life of an order: a user places it, and then a job collects the payment, or it expires. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { KontikiError } from 'kontiki'
 import { kyselyDialect } from 'kontiki/sqlite'
 import * as kysely from 'kysely'
 import type { ShopStore } from './machines.ts'
@@ -10,7 +12,10 @@ import type { Order, Status, Tables } from './schema.ts'
 const secondsToPay = 24 * 3600
 
 export class Orders {
-  /** Each user has a channel, which reports placed and paid orders. An event can be repeated. */
+  /**
+   * Each user has a channel, which reports placed and paid orders. A repeated request or job
+   * repeats its event, even after a later one, so a page should read the order after each event.
+   */
   readonly events: Events<{ id: string; status: Status }>
   readonly #store: ShopStore
   readonly #db: kysely.Kysely<Tables>
@@ -54,9 +59,18 @@ export class Orders {
   }
 
   /** Runs payment jobs until the store closes. A failed job waits 1 s, then 2 s, 4 s and so on. */
-  collectPayments(charge: Charge, onError: (error: unknown) => void): Promise<void> {
+  async collectPayments(charge: Charge, onError: (error: unknown) => void): Promise<void> {
     const settings = { attempts: 8, delayMs: 1000, onError }
-    return this.#payments.work((order, attempt) => this.#pay(order, charge, attempt), settings)
+    for (;;) {
+      try {
+        await this.#payments.work((order, attempt) => this.#pay(order, charge, attempt), settings)
+      } catch (error) {
+        if (error instanceof KontikiError && error.code === 'CLOSED') throw error
+        // An error such as a full store reaches all instances, so it must not end the process.
+        onError(error)
+        await sleep(5000, null, { ref: false })
+      }
+    }
   }
 
   /** An instance can crash after any step, and another instance then repeats all steps. */

@@ -27,8 +27,9 @@ after(async () => {
 async function logIn(user: string) {
   const login = await app.inject({ method: 'POST', url: '/login', body: { user } })
   const cookies = Object.fromEntries(login.cookies.map(({ name, value }) => [name, value]))
-  return (method: 'GET' | 'PUT' | 'POST', url: string, body?: object) =>
+  const send = (method: 'GET' | 'PUT' | 'POST', url: string, body?: object) =>
     app.inject({ method, url, body, cookies })
+  return Object.assign(send, { cookies })
 }
 
 const tea = { item: 'tea', quantity: 2 }
@@ -48,6 +49,21 @@ test('an order can be repeated, but not changed', async () => {
   assert.equal((await eve('PUT', '/orders/1', tea)).statusCode, 202)
   assert.equal((await eve('PUT', '/orders/1', tea)).statusCode, 202)
   assert.equal((await eve('PUT', '/orders/1', { ...tea, quantity: 3 })).statusCode, 409)
+})
+
+test('an event between two connections is not lost', { timeout: 60_000 }, async () => {
+  const joe = await logIn('joe')
+  const readUntil = async (pattern: RegExp, headers = {}) => {
+    const request = { url: '/events', cookies: joe.cookies, headers, payloadAsStream: true }
+    for await (const chunk of (await app.inject(request)).stream()) {
+      const match = pattern.exec(String(chunk))
+      if (match !== null) return match[1]
+    }
+  }
+  const lastId = await readUntil(/id: (\d+)/)
+  await joe('PUT', '/orders/1', tea)
+  const data = await readUntil(/data: (.*)/, { 'last-event-id': lastId })
+  assert.equal(data, '{"id":"1","status":"placed"}')
 })
 
 test('the sixth login in a minute is refused, with the time to wait', async () => {

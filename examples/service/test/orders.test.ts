@@ -36,6 +36,23 @@ for (const seed of [1, 2, 3]) {
   })
 }
 
+test('a full store is reported, and does not end the worker', async (t) => {
+  const cluster = openCluster(1, { store: true, machines, quotaBytes: 10_000 })
+  t.after(() => cluster.close())
+  const store = cluster.connect('shop')
+  const orders = new Orders(store)
+  await orders.place(order)
+  await cluster.run(5000)
+  const fill = async () => {
+    for (let key = 0; key < 1000; key++) await store.put(String(key), 'filler')
+  }
+  await assert.rejects(fill, { code: 'noSpace' })
+
+  const reported = Promise.withResolvers()
+  const worker = orders.collectPayments(async () => {}, reported.resolve)
+  assert.match(String(await Promise.race([worker, reported.promise])), /quota|space|full/)
+})
+
 test('a payment is given up after eight attempts, and its order expires', async (t) => {
   const cluster = openCluster(1, { store: true, machines })
   t.after(() => cluster.close())

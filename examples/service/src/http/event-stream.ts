@@ -10,6 +10,9 @@ import { requireUser } from './sessions.ts'
 
 type Resumed = { Headers: { 'last-event-id'?: number } }
 
+/** The browser connects again after this time, so a stream does not long outlast its session. */
+const streamMs = 50_000
+
 const headers = {
   type: 'object',
   properties: { 'last-event-id': { type: 'integer', minimum: 0, maximum: 2 ** 52 } },
@@ -19,36 +22,38 @@ export async function eventStream(
   app: FastifyInstance,
   { events }: Pick<Orders, 'events'>,
 ): Promise<void> {
-  // A stream never ends by itself, so `app.close()` would wait forever.
+  // Without this hook, `app.close()` would wait for the open streams.
   const closing = new AbortController()
   app.addHook('preClose', async () => closing.abort())
 
-  app.get<Resumed>('/events', { schema: { headers }, exposeHeadRoute: false }, (request, reply) => {
-    const disconnected = new AbortController()
-    finished(reply.raw, () => disconnected.abort())
-    const signal = AbortSignal.any([closing.signal, disconnected.signal])
-    const after = request.headers['last-event-id']
-    const subscription = events.subscribe(requireUser(request), { after, signal })
+  const options = { schema: { headers }, exposeHeadRoute: false }
+  app.get<Resumed>('/events', options, async (request, reply) => {
+    const user = requireUser(request)
+    const presentId = await events.presentId(user)
+    const after = request.headers['last-event-id'] ?? presentId
+    const ended = new AbortController()
+    finished(reply.raw, () => ended.abort())
+    setTimeout(() => ended.abort(), streamMs).unref()
+    const signal = AbortSignal.any([closing.signal, ended.signal])
+
+    async function* messages(): AsyncGenerator<string> {
+      // The browser needs an id even if the stream ends before the first event.
+      yield `retry: 1000\nid: ${after}\n\n`
+      try {
+        for await (const { id, event } of events.subscribe(user, { after, signal })) {
+          yield `id: ${id}\ndata: ${JSON.stringify(event)}\n\n`
+        }
+      } catch (error) {
+        if (signal.aborted) return
+        if (!(error instanceof StoreError && error.code === 'compacted')) throw error
+        // Events may be missing, so the page must read its orders again.
+        yield `event: reset\nid: ${presentId}\ndata:\n\n`
+      }
+    }
+
     return reply
       .type('text/event-stream')
       .headers({ 'cache-control': 'no-store', connection: 'close' })
-      .send(Readable.from(format(subscription, signal)))
+      .send(Readable.from(messages()))
   })
-}
-
-async function* format(
-  subscription: AsyncIterable<{ id: number; event: unknown }>,
-  signal: AbortSignal,
-): AsyncGenerator<string> {
-  yield 'retry: 1000\n\n'
-  try {
-    for await (const { id, event } of subscription) {
-      yield `id: ${id}\ndata: ${JSON.stringify(event)}\n\n`
-    }
-  } catch (error) {
-    if (signal.aborted) return
-    if (!(error instanceof StoreError && error.code === 'compacted')) throw error
-    // Events may be missing, so the page must reload its orders. The empty id clears the old id.
-    yield 'event: reset\nid:\ndata:\n\n'
-  }
 }

@@ -3,9 +3,10 @@ import type { onRequestAsyncHookHandler } from 'fastify'
 import type { Store } from 'kontiki'
 
 export function rateLimit(store: Store, requestsPerMinute: number): onRequestAsyncHookHandler {
-  return async ({ method, session, ip }, reply) => {
+  return async ({ method, url, session, ip }, reply) => {
     // Counting is a write to the cluster, which would cost more than the read that it limits.
     if (method === 'GET' || method === 'HEAD') return
+    if (url === '/logout' && session.user !== undefined) return
     // The first request creates the counter, which expires a minute later.
     const key = `requests/${session.user ?? ip}`
     if ((await store.increment(key, 1, { ttl: '1m' })) <= requestsPerMinute) return

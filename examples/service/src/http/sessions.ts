@@ -34,7 +34,10 @@ export async function addSessions(
 
   app.post<{ Body: { user: string } }>('/login', { schema: { body } }, async (request, reply) => {
     // This example accepts any name. Check the user's credentials here.
-    await request.session.regenerate()
+    await request.session.regenerate().catch((error) => {
+      // With this code, a concurrent login or logout has ended the session first.
+      throw error.code === 'ENOENT' ? Object.assign(error, { statusCode: 409 }) : error
+    })
     request.session.user = request.body.user
     return reply.code(204).send()
   })

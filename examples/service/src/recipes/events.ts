@@ -26,6 +26,11 @@ export class Events<Event> {
     }
   }
 
+  /** Returns an id that separates the past events of the channel from its future events. */
+  async presentId(channel: string): Promise<number> {
+    return (await this.#channels.transaction({ do: [{ get: channel }] })).revision
+  }
+
   /**
    * Reports the events from now on, or those after the id `after`. Throws the code `compacted` if
    * that id is older than the store's history, which covers five minutes by default.
