@@ -208,7 +208,8 @@ export class ClusterDate {
     const reported = answers.find(({ correctionMs }) => correctionMs !== null)?.correctionMs
     const earlierMs = this.#hadQuorum ? this.#correctionMs : (reported ?? null)
     const chosen = agreed ?? clockWithoutQuorum(clocks, earlierMs, loggedMs) ?? own
-    const isComplete = answers.length === others.length
+    // A member that is being repaired does not know the voters yet.
+    const isComplete = (configuration?.voters.length ?? 0) > 0 && answers.length === others.length
     if (agreed || isComplete || clocks.length > 1 || !this.#hadQuorum) {
       // A slow answer does not move a correction that lies within its bounds.
       const isWithin = chosen.leastMs <= this.#correctionMs && this.#correctionMs <= chosen.mostMs
