@@ -139,7 +139,7 @@ export class StoreGuard implements ServerGuard {
     return log.has(index)
   }
 
-  /** Whether a follower may have answered a change of the users that this leader has not applied. */
+  /** Whether this leader has offered a change of the users that it has not applied yet. */
   get hasOfferedUsers(): boolean {
     const { replica } = this.#server.member
     if (replica?.state.role.kind !== 'leader') return false
