@@ -127,7 +127,7 @@ test('writes overtake a trial that may never end, in their own order', async () 
   expect(await copy.rows('SELECT x FROM t')).toEqual([[1], [2], [4]])
 })
 
-test('a procedure with too much work fails before the log, and a brief one is trusted', async () => {
+test('a slow procedure fails before the log, and a brief one is trusted', async () => {
   const all = (tx: Transaction, ...statements: string[]) => statements.map((sql) => tx.all(sql))
   const scans = (tx: Transaction) => all(tx, ...new Array(9000).fill('SELECT sum(x) FROM t'))
   const procedures = { all: { 1: all }, scans: { 1: scans }, empty: { 1: () => null } }
@@ -149,7 +149,7 @@ test('a procedure with too much work fails before the log, and a brief one is tr
   expect(trials.mock.calls.length).toBeLessThan(10)
 })
 
-test('a client without a copy keeps its first writes out of the log while they are held', async () => {
+test('a remote client keeps its first writes out of the log while they are held', async () => {
   const copy = new Copy()
   await copy.write('CREATE TABLE t (x)')
   const tx = await copy.db.begin({ exclusive: true })

@@ -1,8 +1,8 @@
 /**
  * Kysely's builders copy the counters of each write into a result of their own. In a transaction,
  * that would make the counters conditions of the commit. But for a query with an OUTPUT clause,
- * which SQLite lacks, a builder returns the driver's rows as they are. So the dialect reports such a
- * clause when the builder asks, and supplies the builder's usual result as the only row.
+ * which SQLite lacks, a builder returns the driver's rows as they are. So the dialect reports such
+ * a clause when the builder asks, and supplies the builder's usual result as the only row.
  */
 import { withGetters } from '../client/recorded-statement.ts'
 import type { Table } from '../engine/values.ts'

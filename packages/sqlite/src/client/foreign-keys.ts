@@ -1,6 +1,6 @@
 /**
- * SQLite ignores `PRAGMA foreign_keys` inside a transaction, so a transaction that turns the keys off
- * runs all of its statements without them. It fails if that would lose the effect of a cascade.
+ * SQLite ignores `PRAGMA foreign_keys` inside a transaction, so a transaction that turns the keys
+ * off runs all of its statements without them. It fails if that would lose a cascade.
  */
 import { quotedName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'

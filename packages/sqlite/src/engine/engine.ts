@@ -39,7 +39,7 @@ export interface Work {
 
 type EngineRuntime = Pick<Runtime, 'now' | 'date' | 'newId' | 'isSimulated'>
 
-/** With `realRuntime`, a helper would load the whole library, while an entry waits for its start. */
+/** With `realRuntime`, a helper would load the whole library while an entry waits for it. */
 const helperRuntime: EngineRuntime = {
   now: () => performance.now(),
   date: () => Date.now(),
