@@ -77,7 +77,7 @@ export function isUnknownToServer(error: unknown): boolean {
   return error instanceof SqlError && error.message === malformedMessage
 }
 
-/** Sends a command that only needs the feature `revision3`. Resolves with whether that is active. */
+/** Sends a command that only needs `revision3`. Resolves with true if it is active. */
 export async function activateRevision3(route: Route, limits: OperationSettings): Promise<boolean> {
   const sent = route.propose(encode(['join', '', 0]), limits)
   return !(await sent.then(decodeResponse).catch(isUnknownToServer))
