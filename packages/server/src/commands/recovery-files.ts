@@ -38,7 +38,7 @@ function checkMachines(path: string): StoredFiles['machines'] {
   )
 }
 
-/** The section of a machine on disk has its features and a mark, after its name if it is a guest. */
+/** The section of a machine on disk has the name of a guest, the features, and a mark. */
 function neededFiles(disk: ReadableDisk, snapshot: Snapshot | null): StoredFiles['needed'] {
   const needed = new Map<string, LogIndex>()
   const reader = new SectionReader(snapshot === null ? [] : snapshotContent(disk, snapshot, crc32))
