@@ -6,7 +6,7 @@ import { type ClientRequestMessage, requestOf, responseTo } from '../wire/index.
 import type { HostParts } from './parts.ts'
 
 /** A member that does not answer delays the closing by at most this time. */
-const answerMs = 200
+const answerMs = 1000
 
 /** Earlier releases refuse this question. */
 const questionOf = (id: string): string => JSON.stringify({ kind: 'departure', id })
