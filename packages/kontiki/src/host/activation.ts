@@ -103,7 +103,10 @@ export class Activator {
     }
     const pause = this.#pause
     const writes = request.kind === 'clientRequest' || request.kind === 'registerClientRequest'
-    if (pause === null || !(writes || isFirstUse)) return false
+    if (pause === null) return false
+    // A lone server migrates at its start, so that even its first query sees the new version.
+    const isAlone = pause.replica.state.configuration.addresses.size === 1
+    if (!(writes || isFirstUse) && !(isAlone && request.kind === 'clientQueryRequest')) return false
     pause.bytes += 'command' in request ? request.command.length : 0
     if (pause.held.length < heldMax && pause.bytes < heldBytesMax) pause.held.push([request, reply])
     else reply(responseTo(request, failure('overloaded', 'the leader activates a new program')))

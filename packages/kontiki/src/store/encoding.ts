@@ -224,8 +224,7 @@ function writeRequest(writer: ByteWriter, request: Request): void {
       writeLeaseId(writer, request.leaseId).number(request.ttlSeconds)
       break
     case 'revokeLease':
-      writeLeaseId(writer, request.leaseId)
-      writeNullable(writer, request.term)
+      writeNullable(writeLeaseId(writer, request.leaseId), request.term)
       break
     case 'checkpoint':
       writeCheckpoints(writer, request)
