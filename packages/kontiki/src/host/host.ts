@@ -133,7 +133,9 @@ export class Host {
     assert(this.#state === 'new', 'a host is started once, before it is closed')
     this.member.start()
     if (this.#failure !== null) return
+    // With discovery, the member restores its snapshot only now, which can fail too.
     this.discovery?.start()
+    if (this.#failure !== null) return
     this.#trials.start()
     this.#activator.start()
     this.#state = 'running'

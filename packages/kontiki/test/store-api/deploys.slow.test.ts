@@ -1,7 +1,7 @@
 /** Deploys on real instances: what `ready`, `health` and the warnings report. */
 import { expect, test } from 'vitest'
 import { Instances } from '../../../../test/harness/instances.ts'
-import { waitFor } from '../../../../test/harness/waiting.ts'
+import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { defineMachine, type MemberStore, openAdmin, type WithMachines } from '../../src/index.ts'
 
 type Three = [MemberStore, MemberStore, MemberStore]
@@ -60,6 +60,18 @@ test('a state machine forbids the rollback only after its first use', async () =
   const { queries } = (follower as MemberStore & WithMachines<typeof machines>).machines.seven
   expect(await queries.get(undefined, { consistency: 'stale' })).toBe(7)
   expect(follower?.server.status().features?.unused).toEqual([])
+})
+
+test('a rollback that is too late for the snapshot fails with its reason', async () => {
+  const instances = new Instances()
+  const listen = `127.0.0.1:${(await freePorts(1))[0]}`
+  const [a] = (await instances.ready('a', { size: 1, listen, ...program() })) as Three
+  await waitFor('version 1', () => a.server.status().features?.active?.names.join().includes('@1'))
+  await instances.ready('b', { size: 2, ...program() })
+  const admin = openAdmin({ servers: [listen] })
+  await admin.takeSnapshot(listen).finally(() => admin.close())
+  await instances.close(...instances.running)
+  await expect(instances.open('a', { listen })).rejects.toMatchObject({ code: 'PROGRAM_OUTDATED' })
 })
 
 test('instances are healthy while they have a majority, and clean stops are quiet', async () => {
