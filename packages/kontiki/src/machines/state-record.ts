@@ -84,6 +84,16 @@ export function* copiesOf(
   }
 }
 
+/** Throws if no snapshot can contain the state. */
+export function* checkEncodable(state: unknown, { snapshot }: SnapshotFunctions): Steps<void> {
+  if (snapshot === undefined) {
+    if ((yield* encodeTree(state)) === null) yield* encodeGraph(state)
+    return
+  }
+  const pace = new Pace()
+  for (const { length } of snapshot(state as never)) if (pace.spend(1 + workOfBytes(length))) yield
+}
+
 /** Whether two small states are known to differ. A program's own snapshots may always differ. */
 export function areDifferent(one: unknown, other: unknown, functions: SnapshotFunctions): boolean {
   if (functions.snapshot !== undefined) return false

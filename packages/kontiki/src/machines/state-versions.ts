@@ -17,8 +17,10 @@ import {
   withUnused,
 } from '../state-machine/index.ts'
 import type { AnyDefinition } from './machine-definition.ts'
+import { atOtherDate } from './other-date.ts'
 import {
   areDifferent,
+  checkEncodable,
   recordedState,
   recordState,
   type StateCopies,
@@ -45,6 +47,8 @@ export class StateVersions {
   readonly #definition: AnyDefinition<unknown>
   readonly #features: ActiveFeatures
   #ownRecord: string | null = null
+  /** The versions whose migrations have given two results. Later trials may agree by chance. */
+  readonly #unstable = new Set<number>()
 
   constructor(definition: AnyDefinition<unknown>, features: ActiveFeatures) {
     this.#definition = definition
@@ -84,9 +88,13 @@ export class StateVersions {
       const source = yield* copies
       if (source === null) return null
       const first = upgradeState(yield* source.copy(), upgrade)
-      if (!source.isSmall) return null
-      const second = upgradeState(yield* source.copy(), upgrade)
-      if (!areDifferent(first, second, this.#definition)) return null
+      yield* checkEncodable(first, this.#definition)
+      if (source.isSmall) {
+        const copy = yield* source.copy()
+        const second = atOtherDate(() => upgradeState(copy, upgrade))
+        if (areDifferent(first, second, this.#definition)) this.#unstable.add(activation.version)
+      }
+      if (!this.#unstable.has(activation.version)) return null
       throw new Error('its migration gave two results for one state, so it is not deterministic')
     } catch (error) {
       const advice = 'correct the migration and deploy again, or go back to the previous program'

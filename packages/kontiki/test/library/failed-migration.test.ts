@@ -1,9 +1,11 @@
 /** A migration that throws on real servers. */
+
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
+import { finish } from '../../src/base/steps.ts'
 import { defineMachine, openServer, openStore } from '../../src/index.ts'
 
 type State = { texts: string[]; migrations: number }
@@ -74,6 +76,26 @@ test('of a large state fails the start, and the old program can return', async (
   server = await openServer({ ...place, machine: program(2) })
   await server.ready()
   expect(await server.queries.all()).toEqual([2, 2, 1])
+})
+
+test.each<[string, () => unknown, string]>([
+  ['a fixed date', () => [new Date(5), new Date(5).constructor === Date], 'null'],
+  ['the second', () => Math.floor(Date.now() / 1000), 'two results'],
+  ['the year', () => new Date().getFullYear(), 'two results'],
+  ['values that differ only once', Array.prototype.pop.bind([1]), 'two results'],
+  ['an instance of a class', () => new URL('a:b'), 'instance of URL'],
+])('each trial judges a migration that stores %s', (_, value, verdict) => {
+  const migrate = { 2: () => ({ value: value() }) }
+  const { features } = defineMachine({
+    version: 2,
+    state: () => ({}),
+    migrate,
+    commands: {},
+  }).create()
+  features?.activate({ version: 1, names: [] })
+  const [trial] = features?.hooks?.trials(features.known) ?? []
+  const problems = [1, 2].map(() => String(trial && finish(trial.run())))
+  expect(problems).toEqual(Array(2).fill(expect.stringContaining(verdict)))
 })
 
 test('migrations need versions that can be reached', () => {
