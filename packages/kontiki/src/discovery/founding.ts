@@ -72,9 +72,12 @@ export function nextFoundingStep(input: FoundingInput): FoundingStep {
   const ids = infos.flatMap(({ clusterId }) => clusterId || [])
   const isForeign = (id: string): boolean => !input.idPrefix || !id.startsWith(input.idPrefix)
   if (own.backup !== undefined && (ids.length === 0 ? own.hasMetCluster : ids.some(isForeign))) {
+    const member = infos.find(({ clusterId }) => clusterId !== '' && isForeign(clusterId))
+    const where = member === undefined ? '' : ` (${member.id} at ${member.address} belongs to it)`
     return wait(
-      'its directory was restored from a backup, but a cluster exists; to join it, empty this ' +
-        'directory; to replace it, stop all instances, empty their directories, and restore again',
+      `its directory was restored from a backup, but a cluster exists${where}; to replace it, ` +
+        'stop all instances, empty their directories, and restore again; to join it, empty ' +
+        'only this directory',
     )
   }
   // A follower that joined later cannot tell this instance that it is one of the founders.

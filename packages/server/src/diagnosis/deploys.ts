@@ -23,5 +23,8 @@ export function deployLines({ servers, leader }: ClusterView): string[] {
   const names = [...new Set(added)].filter((name) => ofProgram.test(name))
   if (names.length === 0) return failures
   const end = names.some(isRaised) ? 'the cluster activates' : 'the first use of'
-  return [...failures, `a rollback is possible until ${end} ${names.join(', ')}`]
+  const shown = names.map((name) => name.replace(/\bdisk\.(?=.+@\d+$)/, 'procedures.'))
+  const kept = used.names.filter((name) => /^machines\.[\w-]+@/.test(name))
+  const limit = kept.length === 0 ? '' : `, to a program that has ${kept.join(', ')}`
+  return [...failures, `a rollback is possible until ${end} ${shown.join(', ')}${limit}`]
 }
