@@ -59,6 +59,7 @@ export function objectOf(names: readonly string[], values: readonly unknown[]): 
 /** The size of a result that passes through the log or the network. */
 export const resultBytesMax: number = 1024 * 1024
 
+/** Members of all releases compare this text as a result, so `decodeResponse` adds the advice. */
 export function tooLarge(bytesMax: number): SqlError {
   return new SqlError('TOO_LARGE', `the result has more than ${bytesMax} bytes: use LIMIT`)
 }
@@ -184,5 +185,9 @@ export function decodeResponse(bytes: Uint8Array): unknown {
   const response = decode(bytes) as [unknown] | [string, string, number | null]
   if (!Array.isArray(response)) throw malformed()
   if (response.length === 1) return response[0]
-  throw new SqlError(...response)
+  const [code, message, statement] = response
+  const advice =
+    'return fewer columns or rows (LIMIT), or read a large value in parts with substr()'
+  const text = code === 'TOO_LARGE' ? message.replace(/use LIMIT$/, advice) : message
+  throw new SqlError(code, text, statement)
 }
