@@ -59,6 +59,15 @@ const references = {
   },
 }
 
+function openBoth(name: keyof typeof references, settings: object) {
+  const file = new libraries.BetterSqlite(join(newFolder(), 'usual.sqlite'), { nativeBinding })
+  onTestFinished(() => void file.close())
+  file.exec(`PRAGMA journal_mode = WAL; ${prismaSchema}`)
+  const { db } = new Copy({ migrations: [prismaSchema] })
+  const [own, usual] = [subjects[name](libraries, db, settings), references[name](file, settings)]
+  return { file, db, own, usual }
+}
+
 /** Runs one call or a whole transaction. Returns the outcome of each call in it. */
 async function play(on: Subject, all: calls.Call[], random: Random, depth = 0): Promise<object[]> {
   const outcomes: object[] = []
@@ -88,24 +97,20 @@ const native = { nativeValues: true }
 const allPrismaCalls = [...calls.prismaCalls, ...calls.nativePrismaCalls]
 
 // better-sqlite3 is compiled only for a Node without node:sqlite.
-test
-  .skipIf(Number.parseInt(process.versions.node, 10) >= 24)
-  .each<[keyof typeof references, object, calls.Call[]]>([
-    ['Drizzle', {}, calls.drizzleCalls],
-    ['Drizzle', native, [...calls.drizzleCalls, ...calls.nativeDrizzleCalls]],
-    ['Kysely', {}, calls.kyselyCalls],
-    ['Kysely', native, [...calls.kyselyCalls, ...calls.nativeKyselyCalls]],
-    ['Knex', {}, calls.knexCalls],
-    ['Knex', native, [...calls.knexCalls, ...calls.nativeKnexCalls]],
-    ['Prisma', {}, calls.prismaCalls],
-    ['Prisma', native, allPrismaCalls],
-    ['Prisma', { ...native, timestampFormat: 'unixepoch-ms' }, allPrismaCalls],
-  ])('%s with %j behaves as on its usual driver', async (name, settings, all) => {
-  const file = new libraries.BetterSqlite(join(newFolder(), 'usual.sqlite'), { nativeBinding })
-  onTestFinished(() => void file.close())
-  file.exec(`PRAGMA journal_mode = WAL; ${prismaSchema}`)
-  const { db } = new Copy({ migrations: [prismaSchema] })
-  const [own, usual] = [subjects[name](libraries, db, settings), references[name](file, settings)]
+const lacksDriver = Number.parseInt(process.versions.node, 10) >= 24
+
+test.skipIf(lacksDriver).each<[keyof typeof references, object, calls.Call[]]>([
+  ['Drizzle', {}, calls.drizzleCalls],
+  ['Drizzle', native, [...calls.drizzleCalls, ...calls.nativeDrizzleCalls]],
+  ['Kysely', {}, calls.kyselyCalls],
+  ['Kysely', native, [...calls.kyselyCalls, ...calls.nativeKyselyCalls]],
+  ['Knex', {}, calls.knexCalls],
+  ['Knex', native, [...calls.knexCalls, ...calls.nativeKnexCalls]],
+  ['Prisma', {}, calls.prismaCalls],
+  ['Prisma', native, allPrismaCalls],
+  ['Prisma', { ...native, timestampFormat: 'unixepoch-ms' }, allPrismaCalls],
+])('%s with %j behaves as on its usual driver', async (name, settings, all) => {
+  const { file, db, own, usual } = openBoth(name, settings)
   const outcomes: Untyped[] = []
   for (let i = 0; i < Number(CALLS); i++) {
     const seed = `${SEED}/${i}`
@@ -118,4 +123,22 @@ test
   expect(succeeded).toEqual(expect.arrayContaining(all.map(String)))
   const failures = ['UNDO', expect.stringMatching(/CONSTRAINT|P2002/)]
   expect(outcomes.map(({ code }) => code)).toEqual(expect.arrayContaining(failures))
+})
+
+test.skipIf(lacksDriver)("Prisma's oddities are those of its usual driver", async () => {
+  const { own, usual } = openBoth('Prisma', native)
+  for (const { orm, all, transaction } of [usual, own]) {
+    await transaction(async (tx) => {
+      const undone: Untyped = await tx
+        .transaction((nested) => Promise.reject(nested))
+        .catch((nested) => nested)
+      await undone.orm.user.create({ data: { name: 'late', visits: 5, large: 2n ** 53n + 3n } })
+    })
+    const data = { visits: { divide: 2 }, large: { decrement: 2 } }
+    const { visits, large } = await orm.user.update({ where: { name: 'late' }, data })
+    expect([visits, large]).toEqual([2, 2n ** 53n + 2n])
+    expect(await all('SELECT +visits AS stored FROM User')).toEqual([{ stored: 2.5 }])
+    const [, mixed] = await all('VALUES (1.5), (9007199254740993)')
+    expect(mixed).toEqual({ column1: '9007199254740993' })
+  }
 })

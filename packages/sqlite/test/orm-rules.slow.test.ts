@@ -1,7 +1,7 @@
 /** The rules of transactions. Each holds for `db.transaction` and for every adapter. */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { migrate } from '../src/drizzle.ts'
 import type { AdapterSettings, Database } from '../src/index.ts'
 import { newFolder } from './copy.ts'
@@ -98,6 +98,99 @@ describe.each(names)('the end of a transaction of %s', (name) => {
     await expect(caught).rejects.toThrow()
     expect(await added()).toEqual([])
   })
+})
+
+/** The other subjects refuse a raw COMMIT or ROLLBACK, and their transaction continues. */
+const withRawEnds: Name[] = ['Drizzle', 'Knex', 'Knex with commit()']
+
+test.each(names)('no statement of %s escapes through a raw end', async (name) => {
+  for (const ends of [['ROLLBACK'], ['ROLLBACK', 'COMMIT'], ['COMMIT'], ['END', 'ROLLBACK']]) {
+    const failed = open(name).transaction(async (tx) => {
+      await add(tx, ends.join())
+      for (const end of ends) await tx.all(end).catch(ignore)
+      await addAndFail(tx)
+    })
+    await expect(failed).rejects.toThrow()
+  }
+  expect(await added()).toEqual(withRawEnds.includes(name) ? ['COMMIT', 'END,ROLLBACK'] : [])
+})
+
+describe.each(withRawEnds)('a raw end in %s', (name) => {
+  test('can be followed by a pragma and BEGIN, or be the last statement', async () => {
+    await open(name).transaction(async (tx) => {
+      await add(tx, 'a')
+      for (const sql of ['COMMIT', 'PRAGMA foreign_keys = OFF', 'BEGIN']) await tx.all(sql)
+      await tx.all("REPLACE INTO User (id, name) VALUES (1, 'first')")
+      await add(tx, 'b')
+      await tx.all('COMMIT')
+    })
+    expect([await added(), await posts()]).toEqual([['a', 'b'], 1])
+  })
+
+  test('fails the transaction, even if the program has caught its error', async () => {
+    const caught = open(name).transaction(async (tx) => {
+      await tx.all('PRAGMA defer_foreign_keys = ON')
+      await tx.all('INSERT INTO Post VALUES (2, 0)')
+      await tx.all('COMMIT').catch(ignore)
+      await add(tx, 'late').catch(ignore)
+    })
+    await expect(caught).rejects.toThrow(/commit/i)
+    expect(await added()).toEqual([])
+  })
+})
+
+test('a migration of Knex continues after a raw end, and releases its lock', async () => {
+  const up = (tx: Untyped) => tx.raw('COMMIT').then(() => tx('User').insert({ name: 'a' }))
+  const migrationSource = {
+    getMigrations: async () => ['first'],
+    getMigrationName: String,
+    getMigration: async () => ({ up, down: ignore }),
+  }
+  await open('Knex').orm.migrate.latest({ migrationSource })
+  expect(await added()).toEqual(['a'])
+  expect(await db.all('SELECT is_locked FROM knex_migrations_lock')).toEqual([{ is_locked: 0 }])
+})
+
+test('a transaction of Kysely that is read only refuses writes', async () => {
+  const work = async (tx: Subject) => {
+    for (const sql of ['SAVEPOINT s', 'PRAGMA table_info(User)', 'SELECT 1']) await tx.all(sql)
+    for (const sql of ['DROP TABLE Post', 'WITH n AS (SELECT 1) DELETE FROM Post']) {
+      await expect(tx.all(sql)).rejects.toThrow('read only')
+    }
+  }
+  const { orm } = open('Kysely')
+  await orm.connection().execute(async (own: Untyped) => {
+    const readOnly = own.transaction().setAccessMode('read only')
+    await readOnly.execute((tx: Untyped) => work(wrapKysely(tx)))
+    await add(wrapKysely(own), 'a')
+  })
+  expect([await added(), await posts()]).toEqual([['a'], 1])
+})
+
+test('a text among blobs stays a text in a raw query of Prisma', async () => {
+  const rows = await open('Prisma').all("VALUES (x'41'), ('abc'), (1)")
+  const [blob, ...others] = rows.map((row) => row.column1)
+  expect([[...blob], ...others]).toEqual([[0x41], 'abc', 1])
+})
+
+test('a write of Prisma with too large a result has its outcome and fitting advice', async () => {
+  const data = { name: 'a'.repeat(1_100_000) }
+  const error = await open('Prisma')
+    .orm.user.create({ data })
+    .catch((thrown: unknown) => thrown)
+  expect(error.meta.driverAdapterError.outcome).toBe('notApplied')
+  expect(error.message).toContain('return fewer columns')
+  expect(await added()).toEqual([])
+})
+
+test("a failed commit of Prisma's nested write has its outcome", async () => {
+  await db.run('CREATE TABLE pinned (post REFERENCES Post DEFERRABLE INITIALLY DEFERRED)')
+  onTestFinished(async () => void (await db.run('DROP TABLE pinned')))
+  await db.run('INSERT INTO pinned VALUES (1)')
+  const data = { visits: 1, posts: { deleteMany: {} } }
+  const failed = open('Prisma').orm.user.update({ where: { id: 1 }, data })
+  const { code, meta } = await failed.catch((thrown: unknown) => thrown)
+  expect([code, meta.outcome ?? meta.driverAdapterError?.outcome]).toEqual(['P2003', 'notApplied'])
 })
 
 describe.each(names)('a failure in a transaction of %s', (name) => {

@@ -3,6 +3,7 @@
  * can refuse statements after its end. They would otherwise become part of the outer transaction.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { parseForeignKeys } from '../client/foreign-keys.ts'
 import type { OpenTransaction } from '../client/transaction.ts'
 import { refusal } from '../engine/errors.ts'
 import type { Params, Table } from '../engine/values.ts'
@@ -20,6 +21,10 @@ export class DrizzleTransaction {
   /** Resolves when the nested transactions have ended. Savepoints cannot overlap. */
   #nested: Promise<unknown> = Promise.resolve()
   #savepoints = 0
+  /** After a raw COMMIT, Drizzle's own commit has the same outcome. */
+  #commit: Promise<void> | null = null
+  /** A `PRAGMA foreign_keys` between a raw COMMIT and the next BEGIN. */
+  #pragma: string | null = null
 
   constructor(begin: () => Promise<Held>, outermost?: DrizzleTransaction) {
     this.#begin = begin
@@ -32,7 +37,7 @@ export class DrizzleTransaction {
     if (control === 'begin') {
       if (this.#held !== null) throw alreadyOpen()
       this.#held = await this.#begin()
-      return noResult
+      return this.#pragma === null ? noResult : this.#held.table(this.#pragma)
     }
     // The commit must not store half of a nested transaction.
     for (let awaited: unknown; control === 'commit' && awaited !== this.#nested; ) {
@@ -40,13 +45,22 @@ export class DrizzleTransaction {
       await awaited
     }
     const held = this.#held
-    // Drizzle also rolls back after a failed commit.
-    if (held === null && control === 'rollback') return noResult
-    if (held === null) throw refusal('this call', 'its transaction has ended')
+    if (held === null) return this.#afterEnd(sql).then(() => noResult)
     if (control === null) return held.table(sql, params)
     this.#held = null
-    await held[control]()
+    const end = held[control]()
+    this.#commit = control === 'commit' && this === this.#outermost ? end : null
+    await end
     return noResult
+  }
+
+  async #afterEnd(sql: string): Promise<void> {
+    const control = transactionControl(sql)
+    // Drizzle also rolls back after a failed commit.
+    if (control === 'rollback') return
+    if (control === 'commit' && this.#commit !== null) return this.#commit
+    if (parseForeignKeys(sql) === null) throw refusal('this call', 'its transaction has ended')
+    this.#pragma = sql
   }
 
   /** Passes a nested transaction to `run`, when the earlier nested transactions have ended. */

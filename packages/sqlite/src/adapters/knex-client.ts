@@ -189,11 +189,11 @@ const racingStatements: readonly (readonly [RegExp, string])[] = [
 class Connection extends HookConnection {
   /** Knex sets this property while one of its transactions has the connection. */
   declare readonly __knexTxId?: string
-  /**
-   * `announced`: BEGIN waits for the first statement, which shows whether a migration begins.
-   * `undone`: a raw ROLLBACK has ended the transaction, and Knex has not noticed that.
-   */
-  #state: 'idle' | 'announced' | 'undone' | Promise<OpenTransaction> = 'idle'
+  /** `announced`: BEGIN waits for the first statement, which shows whether a migration begins. */
+  #state: 'idle' | 'announced' | Promise<OpenTransaction> = 'idle'
+  /** Knex does not notice a raw COMMIT or ROLLBACK. This promise tells whether it has committed. */
+  #rawEnd: Promise<boolean> | null = null
+  #isMigration = false
 
   async execute(given: string, params: Params, method?: string): Promise<Table> {
     // A raw BEGIN is refused, because its connection would return to the pool.
@@ -201,10 +201,16 @@ class Connection extends HookConnection {
     const control = isKnexs ? transactionControl(given) : null
     if (control !== null) return this.control(control, method === 'raw')
     const sql = racingStatements.reduce((text, [old, safe]) => text.replace(old, safe), given)
-    if (this.#state === 'undone') throw rolledBack()
+    // Programs set foreign keys between COMMIT and BEGIN, and Knex checks them before its commit.
+    if (this.#rawEnd !== null && !/^\s*pragma\s+foreign_key/i.test(sql)) {
+      // The migrator must still record a migration that has committed, and release its lock.
+      const mayContinue = this.#isMigration && (await this.#rawEnd)
+      if (!mayContinue) throw refusal('this call', 'its transaction has ended')
+    }
     if (this.#state === 'idle') return this.ready().then((session) => session.table(sql, params))
     if (this.#state === 'announced') {
-      const settings = takesMigrationLock.test(sql) ? migrationSettings : {}
+      this.#isMigration ||= takesMigrationLock.test(sql)
+      const settings = this.#isMigration ? migrationSettings : {}
       this.#state = this.ready().then((session) => session.begin(settings))
     }
     const transaction = await this.#state
@@ -217,19 +223,30 @@ class Connection extends HookConnection {
   }
 
   async control(control: 'begin' | 'commit' | 'rollback', isRaw = false): Promise<Table> {
-    const state = this.#state
+    if (!isRaw) this.#isMigration = false
     if (control === 'begin') {
-      const isOpen = state !== 'idle' && state !== 'undone'
-      if (isOpen) throw refusal('BEGIN in a transaction', 'nest one with transaction()')
+      if (this.#state !== 'idle')
+        throw refusal('BEGIN in a transaction', 'nest one with transaction()')
       this.#state = 'announced'
+      this.#rawEnd = null
       return noResult
     }
-    this.#state = isRaw && control === 'rollback' ? 'undone' : 'idle'
-    if (state === 'undone' && control === 'commit') throw rolledBack()
-    if (typeof state === 'string') return noResult
-    // The first statement has already reported a failure to begin.
-    const transaction = await (control === 'commit' ? state : state.catch(() => null))
-    await transaction?.[control]()
+    const earlier = this.#rawEnd
+    const hasCommitted = earlier ?? this.#end(control)
+    this.#rawEnd = isRaw ? hasCommitted : null
+    if (control === 'commit' && !(await hasCommitted)) throw rolledBack()
+    if (earlier === null) await hasCommitted
     return noResult
+  }
+
+  async #end(how: 'commit' | 'rollback'): Promise<boolean> {
+    const state = this.#state
+    this.#state = 'idle'
+    if (typeof state !== 'string') {
+      // The first statement has already reported a failure to begin.
+      const transaction = await (how === 'commit' ? state : state.catch(() => null))
+      await transaction?.[how]()
+    }
+    return how === 'commit'
   }
 }

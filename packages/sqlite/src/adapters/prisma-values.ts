@@ -32,7 +32,7 @@ const types = {
   dateTime: 10,
   json: 11,
   bytes: 13,
-  number: 128,
+  unknown: 128,
 } as const
 
 type ColumnType = (typeof types)[keyof typeof types]
@@ -102,8 +102,12 @@ export function rowsForPrisma(table: Table): PrismaRows {
 
 function inferType(values: readonly SqlValue[]): ColumnType {
   const first = values.find((value) => value !== null)
-  if (first instanceof Uint8Array) return types.bytes
+  if (first instanceof Uint8Array) {
+    // In a column of bytes, Prisma would decode a text as base64.
+    const areBytes = values.every((value) => value === null || value instanceof Uint8Array)
+    return areBytes ? types.bytes : types.unknown
+  }
   if (typeof first === 'string') return types.text
   const hasFraction = values.some((value) => typeof value === 'number' && !Number.isInteger(value))
-  return !hasFraction && values.some((one) => typeof one === 'bigint') ? types.int64 : types.number
+  return !hasFraction && values.some((one) => typeof one === 'bigint') ? types.int64 : types.unknown
 }
