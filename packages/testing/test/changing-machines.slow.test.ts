@@ -176,7 +176,8 @@ describe.each(['alone', 'beside the store'])('a state machine %s', (place) => {
       first,
       json((state) => ({ ...state, seats: [] })),
     )
-    await expect(deploy(forgetful)).rejects.toMatchObject({ code: 'CLUSTER_FAILED' })
+    // s3 keeps its state. Snapshots from the leader could otherwise give all servers the wrong one.
+    await expect(deploy(forgetful, ['s1', 's2'])).rejects.toMatchObject({ code: 'CLUSTER_FAILED' })
   })
 
   test('of an earlier release gets new fields, in the same order on all servers', async () => {
