@@ -151,22 +151,6 @@ test('a migration of Knex continues after a raw end, and releases its lock', asy
   expect(await db.all('SELECT is_locked FROM knex_migrations_lock')).toEqual([{ is_locked: 0 }])
 })
 
-test('a transaction of Kysely that is read only refuses writes', async () => {
-  const work = async (tx: Subject) => {
-    for (const sql of ['SAVEPOINT s', 'PRAGMA table_info(User)', 'SELECT 1']) await tx.all(sql)
-    for (const sql of ['DROP TABLE Post', 'WITH n AS (SELECT 1) DELETE FROM Post']) {
-      await expect(tx.all(sql)).rejects.toThrow('read only')
-    }
-  }
-  const { orm } = open('Kysely')
-  await orm.connection().execute(async (own: Untyped) => {
-    const readOnly = own.transaction().setAccessMode('read only')
-    await readOnly.execute((tx: Untyped) => work(wrapKysely(tx)))
-    await add(wrapKysely(own), 'a')
-  })
-  expect([await added(), await posts()]).toEqual([['a'], 1])
-})
-
 test('a text among blobs stays a text in a raw query of Prisma', async () => {
   const rows = await open('Prisma').all("VALUES (x'41'), ('abc'), (1)")
   const [blob, ...others] = rows.map((row) => row.column1)

@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Database } from '../client/database.ts'
 import type { OpenTransaction, TransactionSettings } from '../client/transaction.ts'
 import { quotedName } from '../engine/driver.ts'
-import { refusal, SqlError } from '../engine/errors.ts'
+import { SqlError } from '../engine/errors.ts'
 import { isRead } from '../engine/sql-text.ts'
 import type { Params, Table } from '../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind } from './binding.ts'
@@ -99,8 +99,7 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
       ...{ init: nothing, destroy: nothing },
       acquireConnection: async () => new Connection(kysely, session, nativeValues),
       releaseConnection: async (connection?: object) => (connection as Connection)?.release(),
-      beginTransaction: (connection, { accessMode }: { accessMode?: string } = {}) =>
-        (connection as Connection).begin({}, accessMode === 'read only'),
+      beginTransaction: (connection) => (connection as Connection).begin(),
       commitTransaction: (connection) => (connection as Connection).commit(),
       rollbackTransaction: (connection) => (connection as Connection).rollback(),
       savepoint: onSavepoint('SAVEPOINT'),
@@ -109,8 +108,6 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
     }),
   }
 }
-
-const changesNoData = /^\s*(savepoint|release|rollback|pragma\s+(defer_)?foreign_keys)\b/i
 
 /** The Migrator's first query under its lock. It shows the name of the table of migrations. */
 const recordQuery = /^select "name", "timestamp" from ("(?:[^"]|"")+")/
@@ -128,7 +125,6 @@ class Connection implements KyselyConnection {
   /** The last transaction that has ended. */
   #ended: OpenTransaction | null = null
   #isLocked = false
-  #isReadOnly = false
   #recordTable: string | undefined
   /** The error of a lock that the cluster does not offer yet; null otherwise. */
   #notActive: SqlError | null = null
@@ -143,9 +139,6 @@ class Connection implements KyselyConnection {
   async executeQuery<Shape>(query: KyselyQuery) {
     const [sql, params] = bind(query.sql, query.parameters, this.#nativeValues)
     if (this.#notActive !== null && !isRead(sql)) throw this.#notActive
-    if (this.#isReadOnly && !changesNoData.test(sql) && !isRead(sql)) {
-      throw refusal('a write', 'its transaction is read only')
-    }
     const table = await (this.#isLocked ? this.#migrate(sql, params) : this.#table(sql, params))
     if (this.#transaction === null) return plainResult(table) as KyselyResult<Shape>
     return deferredResult(table, this.#kysely, query.query) as KyselyResult<Shape>
@@ -160,20 +153,17 @@ class Connection implements KyselyConnection {
     await (this.#transaction?.exec(sql) ?? this.#table(sql))
   }
 
-  async begin(settings?: TransactionSettings, isReadOnly = false): Promise<void> {
-    if (this.#isLocked) await this.exec('SAVEPOINT kontiki_inner')
-    else if (this.#transaction !== null) throw alreadyOpen()
-    else this.#transaction = await this.#session.begin(settings)
-    this.#isReadOnly = isReadOnly
+  async begin(settings?: TransactionSettings): Promise<void> {
+    if (this.#isLocked) return this.exec('SAVEPOINT kontiki_inner')
+    if (this.#transaction !== null) throw alreadyOpen()
+    this.#transaction = await this.#session.begin(settings)
   }
 
   commit(): Promise<void> {
-    this.#isReadOnly = false
     return this.#isLocked ? this.exec('RELEASE kontiki_inner') : this.#end('commit')
   }
 
   async rollback(): Promise<void> {
-    this.#isReadOnly = false
     if (!this.#isLocked) return this.#end('rollback')
     await this.exec('ROLLBACK TO kontiki_inner')
     await this.exec('RELEASE kontiki_inner')
