@@ -16,6 +16,7 @@ export class JobQueue {
 
   /** Adds a job, unless this id was added before. So it is safe to repeat after a timeout. */
   async add(id, input) {
+    if (id === undefined) throw new TypeError('a job needs an id')
     const { job, outcome } = this.#keysOf(id)
     const { succeeded } = await this.#store.transaction({
       if: [job, outcome].map((key) => ({ key, version: 0 })),
@@ -32,7 +33,7 @@ export class JobQueue {
 
   /**
    * Runs one job after another, oldest first. `handle` returns the changes of a job, as operations
-   * of a transaction. Rejects when the signal aborts.
+   * of a transaction. Invalid changes count as its error. Rejects when the signal aborts.
    *
    * A job begins at most `attempts` times, so one that crashes its workers is given up. If `handle`
    * throws, the job has failed for good, unless `delayMs` is set: the job then begins again after
@@ -83,26 +84,27 @@ export class JobQueue {
       ],
     })
     if (!claimed.succeeded) return
-    let changes = []
-    let error = null
+    const stillClaimed = [{ key: claim, modRevision: claimed.revision }]
+    const commit = (changes) => {
+      const send = () => this.#store.transaction({ if: stillClaimed, do: changes })
+      return this.#store.retry(send, { signal })
+    }
+    const finish = (error, changes = []) => {
+      const record = { put: outcome, value: { error }, ttl: outcomeTtl }
+      return commit([...changes, record, { delete: job }, { delete: claim }])
+    }
     try {
       if (begun >= attempts) throw new Error(`given up after ${attempts} attempts`)
-      changes = (await handle(input, { id, signal })) ?? []
+      await finish(null, (await handle(input, { id, signal })) ?? [])
     } catch (cause) {
       signal.throwIfAborted() // an interrupted job remains for another worker
+      if (Object(cause).code === 'noSpace') throw cause // a full store is no fault of the job
       onError?.(cause)
-      error = String(cause)
+      // A claim that belongs to no worker holds the job back until that claim expires.
+      const ttl = `${Math.min(delayMs * 2 ** begun, 3_600_000)}ms`
+      if (delayMs > 0 && begun + 1 < attempts) await commit([{ put: claim, value: { id }, ttl }])
+      else await finish(String(cause).slice(0, 1000))
     }
-    const finish = { put: outcome, value: { error }, ttl: outcomeTtl }
-    const isRepeated = error !== null && delayMs > 0 && begun + 1 < attempts
-    // A claim that belongs to no worker holds the job back until that claim expires.
-    const ttl = `${Math.min(delayMs * 2 ** begun, 3_600_000)}ms`
-    await this.#store.transaction({
-      if: [{ key: claim, modRevision: claimed.revision }],
-      do: isRepeated
-        ? [{ put: claim, value: { id }, ttl }]
-        : [...changes, finish, { delete: job }, { delete: claim }],
-    })
   }
 
   #keysOf(id) {

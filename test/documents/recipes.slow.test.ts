@@ -116,6 +116,19 @@ test('a job that throws is repeated after growing delays', async () => {
   expect(await queue.outcome('1')).toEqual({ error: 'Error: attempt 3' })
 })
 
+test.each([
+  ['returns no list', () => ({ accepted: true })],
+  ['returns an invalid change', () => [{ put: 'sent', value: () => {} }]],
+  ['throws a long error', () => Promise.reject(new Error('x'.repeat(3_000_000)))],
+])('a job that %s fails, and its worker continues', async (_, bad) => {
+  const { cluster, queue } = openCalm()
+  for (const id of ['bad', 'good']) await queue.add(id, id)
+  inBackground(queue.work((input: string) => (input === 'bad' ? bad() : [])))
+  await cluster.run(2000)
+  expect(await queue.outcome('bad')).toEqual({ error: expect.any(String) })
+  expect(await queue.outcome('good')).toEqual({ error: null })
+})
+
 test('the rate limiter reports the rest of the window', async () => {
   const { store } = openCalm()
   const count = () => countRequest(store, 'ada', { limit: 1, windowMs: 60_000 })

@@ -1,7 +1,7 @@
 /** Runs of periodic tasks that fail, hang or are interrupted, in simulated time. */
 import { once } from 'node:events'
 import type { EverySettings, Slot } from 'kontiki'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { openCluster, type SimulatedStore } from '../src/index.ts'
 import { ProcessRuntime } from '../src/simulated-program.ts'
 
@@ -123,3 +123,15 @@ test.each([{ attempts: 0 }, { attempts: '3' }, { timeLimit: 'soon' }, { timeLimi
     expect(() => start('1m', settings as EverySettings, hang)).toThrow(Object.keys(settings)[0])
   },
 )
+
+test('an onError that rejects causes a warning, and no unhandled rejection', async () => {
+  const cluster = openCluster(1, { store: true })
+  onTestFinished(() => cluster.close())
+  const warned = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
+  onTestFinished(() => warned.mockRestore())
+  const outage = new Error('the reporter is down')
+  const task = () => Promise.reject(new Error('the task fails'))
+  void cluster.connect('ada').every('bill', '1s', task, { onError: () => Promise.reject(outage) })
+  await cluster.run(3000)
+  expect(warned).toHaveBeenCalledWith(outage)
+})

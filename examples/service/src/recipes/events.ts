@@ -37,9 +37,9 @@ export class Events<Event> {
    */
   subscribe(
     channel: string,
-    { after, signal }: { after?: number | undefined; signal?: AbortSignal } = {},
+    { after, signal }: { after?: number | string | undefined; signal?: AbortSignal } = {},
   ): AsyncGenerator<{ id: number; event: Event }> {
-    const fromRevision = after === undefined ? undefined : after + 1
+    const fromRevision = after === undefined ? undefined : Number(after) + 1
     // Inside the generator, the watch would begin only when the caller asks for the first event.
     const changes = this.#channels.watch(channel, { fromRevision, signal })
     async function* events() {

@@ -117,9 +117,11 @@ export class PeriodicTask {
     name: string,
     schedule: Schedule,
     task: (slot: Slot) => unknown,
-    { onError = warn, attempts = 1, timeLimit }: EverySettings,
+    { onError: report = warn, attempts = 1, timeLimit }: EverySettings,
   ) {
     checkCount('attempts', attempts)
+    // A reporter that rejects, for example in an outage of its own, must not end the process.
+    const onError = (error: unknown): void => void Promise.resolve(report(error)).catch(warn)
     const timeLimitMs = timeLimit === undefined ? null : secondsOf('timeLimit', timeLimit) * 1000
     this.#connection = connection
     this.#name = name
