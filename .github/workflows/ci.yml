@@ -53,7 +53,7 @@ jobs:
         include:
           - { node: 20, stages: driver more-slow }
           - { node: 20, stages: etcd }
-          - { node: 20, stages: driver runtimes }
+          - { node: 20, stages: driver runtimes wine }
           - { node: 24, stages: more-seeds more-node24 }
     steps:
       - uses: actions/checkout@v4

@@ -37,12 +37,22 @@ const readsOfCore = [
     overrides: threeVoters,
   },
   {
-    name: 'offer-used-in-a-later-term',
+    name: 'offer-outlasts-its-term',
     file: 'packages/kontiki/src/raft/role.ts',
     replace: 'new RelayedReads(), offeredIndex: 0 }',
     by: "new RelayedReads(), offeredIndex: role.kind === 'follower' ? role.offeredIndex : 0 }",
     bug: 'a follower keeps an offer when its term ends, and counts disks for an old entry (§3.6.2)',
-    overrides: threeVoters,
+    tests: ['packages/kontiki/test/raft/offers.test.ts'],
+  },
+  {
+    name: 'offer-used-in-a-later-term',
+    file: 'packages/kontiki/src/raft/append-entries.ts',
+    replace: '  if (request.term < raft.currentTerm) {\n',
+    by:
+      '  if (request.term < raft.currentTerm) {\n' +
+      '    if (request.offer !== undefined) takeOffer(raft, request.prevLogIndex)\n',
+    bug: 'a follower takes the offer of a deposed leader, and commits the entries of another one',
+    overrides: { ...threeVoters, workload: 'commands' },
   },
   {
     name: 'origin-of-another-term-proves-a-read',

@@ -29,7 +29,7 @@ async function start(others: Sqlite = current) {
   const members = new Map<string, current.DatabaseMember>()
   const member = (id: string) => members.get(id) as current.DatabaseMember
   const warnings: string[] = []
-  const admin = openAdmin({ servers: places[0].servers })
+  const admin = openAdmin({ servers: placeOf('a').servers })
   const closeAll = async () =>
     void (await Promise.all([...members.values()].map((db) => db.close())))
   onTestFinished(() => closeAll().then(() => admin.close()))
@@ -130,7 +130,7 @@ test.each(['page', 'value'] as const)('recover avoids a damaged %s', patient, as
   damage(databaseOf(cluster.placeOf(chosen)), how)
   const plan = await recover(...paths)
   expect(plan).toContain(how === 'page' ? 'DAMAGED' : 'DIFFERENT')
-  const [place] = await newPlaces('new')
+  const [place] = (await newPlaces('new')) as [Place]
   const flags = String(/> (--[^>]*)\n$/.exec(plan)?.[1]).split(' ')
   const target = ['--id', 'new', '--into', place.dataDir, '--address', String(place.servers.new)]
   await recover(...paths, ...target, ...flags)

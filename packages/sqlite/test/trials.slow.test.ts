@@ -29,15 +29,14 @@ const days = `SELECT count(*) FROM a p JOIN a q ON q.same = p.same JOIN a r ON r
   JOIN a s ON s.same = r.same`
 const tooMuchWork = { code: 'TOO_MUCH_WORK', outcome: 'notApplied' }
 
-test('a write that would run for days fails, while its member applies other writes', async () => {
+function copiesIn({ folder }: Members): string[] {
+  return readdirSync(join(folder, 'a/machines/main')).filter((name) => name.startsWith('trial-'))
+}
+
+test('a write that would run for days does not hold up other writes of its member', async () => {
   const members = new Members()
   onTestFinished(() => members.close())
-  const [db, other] = await members.openAll({ migrations: [schema], trialTimeoutMs: 5000 })
-  const copies = () => {
-    return readdirSync(join(members.folder, 'a/machines/main')).filter((name) => {
-      return name.startsWith('trial-')
-    })
-  }
+  const [db, other] = await members.openAll({ migrations: [schema], trialTimeoutMs: 170_000 })
   const abort = new AbortController()
   let hasEnded = false
   const endless = db.run(`INSERT INTO log ${days}`, [], { signal: abort.signal }).finally(() => {
@@ -50,12 +49,18 @@ test('a write that would run for days fails, while its member applies other writ
     await other.run('INSERT INTO log VALUES (?)', [++written])
     expect(await db.get('SELECT max(n) AS n FROM log')).toEqual({ n: written })
   }
-  while (copies().length === 0) await writeAndRead()
+  while (copiesIn(members).length === 0) await writeAndRead()
   await writeAndRead()
   expect(hasEnded).toBe(false)
   abort.abort()
   await aborted
+  await waitFor('the copies are removed', () => copiesIn(members).length === 0)
+})
 
+test('a write that would run for days fails before the log', async () => {
+  const members = new Members()
+  onTestFinished(() => members.close())
+  const [db, other] = await members.openAll({ migrations: [schema], trialTimeoutMs: 5000 })
   const client = members.connect()
   await Promise.all([
     expect(db.run(`INSERT INTO log ${days}`)).rejects.toMatchObject(tooMuchWork),
@@ -63,8 +68,9 @@ test('a write that would run for days fails, while its member applies other writ
   ])
   await other.run(`CREATE TRIGGER slow AFTER INSERT ON b BEGIN INSERT INTO log ${days}; END`)
   await expect(client.run('INSERT INTO b (x) VALUES (1)')).rejects.toMatchObject(tooMuchWork)
-  await writeAndRead()
-  await waitFor('the copies are removed', () => copies().length === 0)
+  await other.run('INSERT INTO log VALUES (1)')
+  expect(await db.all('SELECT n FROM log')).toEqual([{ n: 1 }])
+  await waitFor('the copies are removed', () => copiesIn(members).length === 0)
   await db.compare()
 })
 

@@ -12,6 +12,8 @@ const kontikiError: Advice = {
     a write.`,
   ABORTED: 'A write that was already sent can still be applied, so look at `outcome`.',
   CLOSED: `This is normal during a shutdown: catch it around watches, locks and \`ready\`.`,
+  UNUSABLE: 'SQLite cannot open its file. Use a shorter `dataDir`.',
+  DIVERGED: 'Two copies of a database differ, so neither is passed on. Run `kontiki explain`.',
   OVERLOADED: 'Start fewer operations at a time, and repeat this one later.',
   TOO_LARGE: 'Split the value, or read fewer keys at a time. See the [limits](limits.md).',
   SESSION_EXPIRED: 'The command is not executed again. Read the state to find out if it ran.',
