@@ -113,7 +113,15 @@ test('a procedure beside the store that is not deterministic is found', async ()
   const machines = { db: defineDatabase({ migrations, procedures: { add: { 1: add } } }) }
   await using cluster = openCluster(3, { store: true, machines })
   await cluster.connect('ada').machines.db.call('add')
-  await expect(cluster.settle()).rejects.toMatchObject({ name: 'ClusterError' })
+  const message = expect.stringMatching(/not deterministic: .*".[0-9a-f]{64}/)
+  await expect(cluster.settle()).rejects.toMatchObject({ name: 'ClusterError', message })
+})
+
+test('a database with a store, and a backup, are refused with fitting advice', async () => {
+  const database = { migrations }
+  expect(() => openCluster(1, { store: true, database } as never)).toThrow('put it into machines')
+  await using cluster = openCluster(1, { database })
+  await expect(cluster.db.backup('unwritten')).rejects.toThrow('needs a member with a data')
 })
 
 test('endless statements fail, and queries have the simulated time', async () => {

@@ -4,6 +4,7 @@
  * simulated, and all randomness comes from a seed.
  */
 
+import { OptionError } from 'kontiki/internal/base/options.js'
 import { hasMachine, machineOf } from 'kontiki/internal/library'
 import type { ServerId } from 'kontiki/internal/raft'
 import type { WithMachines } from 'kontiki/internal/store-api'
@@ -93,6 +94,10 @@ export function openCluster(
     | StoreClusterSettings
     | DatabaseClusterSettings,
 ): unknown {
+  if (hasDatabase(settings) && hasStore(settings)) {
+    const advice = 'put it into machines, as in machines: { db: defineDatabase(…) }'
+    throw new OptionError('database', `cannot be combined with store: ${advice}`)
+  }
   if (hasDatabase(settings)) return openDatabaseCluster(servers, settings)
   if (hasStore(settings)) return openStoreCluster(servers, settings)
   if (!hasMachine(settings)) return new Cluster(servers, settings)

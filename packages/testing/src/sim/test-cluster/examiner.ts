@@ -230,6 +230,9 @@ function isPlain(text: string): boolean {
   return !/\p{Cc}/u.test(text)
 }
 
+/** A long text among the bytes, such as a checksum or a message, stays readable. */
 function hex(bytes: Uint8Array): string {
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('')
+  return latin1Decode(bytes).replace(/[ -~]{8,1000}|./gs, (part) =>
+    part.length > 1 ? `"${part}"` : part.charCodeAt(0).toString(16).padStart(2, '0'),
+  )
 }
