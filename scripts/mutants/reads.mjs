@@ -52,7 +52,7 @@ const readsOfCore = [
       '  if (request.term < raft.currentTerm) {\n' +
       '    if (request.offer !== undefined) takeOffer(raft, request.prevLogIndex)\n',
     bug: 'a follower takes the offer of a deposed leader, and commits the entries of another one',
-    overrides: { ...threeVoters, workload: 'commands' },
+    tests: ['packages/kontiki/test/raft/offers.test.ts'],
   },
   {
     name: 'origin-of-another-term-proves-a-read',

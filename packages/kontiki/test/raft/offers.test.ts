@@ -1,5 +1,6 @@
 /** A follower learns the commit of its own proposals from the leader's disk and its own. */
 import { describe, expect, it } from 'vitest'
+import { appendEntriesRequest, entry } from '../../src/raft/index.ts'
 import { ledCluster, type TimedCluster, type TimedServer } from './timed-cluster.ts'
 
 const latencyMs = 20
@@ -42,6 +43,17 @@ describe('an offer', () => {
     const [from, to, term] = [other.id, follower.id, follower.state.currentTerm + 1]
     follower.receive({ kind: 'readIndexRequest', from, to, term, requestId: 1 })
     follower.save(follower.saves.length)
+    expect(follower.state).toMatchObject({ durableIndex: 2, commitIndex: 1 })
+  })
+
+  it('is not taken in a later term', () => {
+    const { cluster, follower, other, offers } = forwarded()
+    cluster.run(5)
+    const [from, to, term] = [other.id, follower.id, follower.state.currentTerm + 1]
+    const entries = [entry(2, term, 'noop', new Uint8Array(0))]
+    follower.receive(appendEntriesRequest(from, to, term, 1, term - 1, entries, 1, 1))
+    follower.save(follower.saves.length)
+    follower.receive(...offers())
     expect(follower.state).toMatchObject({ durableIndex: 2, commitIndex: 1 })
   })
 
