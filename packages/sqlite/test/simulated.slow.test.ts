@@ -33,6 +33,14 @@ test('each write is applied once under faults, and a seed repeats its run', asyn
   expect(await run(2)).not.toEqual(rows)
 })
 
+test('the first large write of a new cluster works while a member is down', async () => {
+  await using cluster = openCluster(3, { database: { migrations } })
+  await cluster.settle()
+  cluster.crash(cluster.leader as string)
+  await cluster.db.run('INSERT INTO t (n) VALUES (length(?))', ['x'.repeat(3e6)])
+  expect(await cluster.db.all('SELECT n FROM t')).toEqual([{ n: 3e6 }])
+})
+
 test('a procedure that is not deterministic is found', async () => {
   await expect(run(1, Math.random)).rejects.toMatchObject({ name: 'ClusterError' })
 })

@@ -80,6 +80,10 @@ export class Activator {
     if (this.#pause !== null && this.#lasts(this.#pause)) return
     const { features } = this.#parts.plan.machine
     if (features === undefined || this.#leader === null || this.#host.leadsWithOldState) return
+    // A new cluster has no release to go back to. At a first use, one of its members may be down.
+    if (this.#leader.state.configuration.addresses.size > 1 && this.#hasFounded) {
+      for (const name of features.use?.onDemand ?? []) features.want(name)
+    }
     const hasNew = featuresToActivate(features.offered, []) !== null
     const now = this.#parts.clock.now()
     if (now < this.#nextQuestionAt || (!hasNew && features.unused.length === 0)) return

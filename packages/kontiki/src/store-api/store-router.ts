@@ -72,15 +72,20 @@ export class StoreRouter extends Runner {
     this.describeCommand = store.describeCommand
     this.#store = runnerOf(store)
     this.#guests = new Map([...guests].map(([name, guest]) => [name, runnerOf(guest)]))
-    const additions: string[] = []
+    const [additions, onDemand]: [string[], string[]] = [[], []]
     for (const [name, { features }] of guests) {
       if (features === undefined) continue
       this.features.add(guestFeatures(name, features.known), within(name, features.use?.onDemand))
       additions.push(...within(name, features.use?.additions))
+      onDemand.push(...within(name, features.use?.onDemand))
       features.onSnapshotWanted = () => this.features.onSnapshotWanted()
     }
     this.features.hooks = hooksForGuests(this.features, this.#guests)
-    this.features.use = { additions, usedBy: (request, kind) => this.#usedBy(request, kind) }
+    this.features.use = {
+      additions,
+      onDemand,
+      usedBy: (request, kind) => this.#usedBy(request, kind),
+    }
   }
 
   applyInSteps(bytes: Uint8Array, context: ApplyContext): Steps<Uint8Array> {

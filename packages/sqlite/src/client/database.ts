@@ -201,7 +201,8 @@ export class Database extends Statements {
     const settings = knownOptions('backup', given, operationOptions)
     if (typeof path !== 'string') throw new SqlError('BAD_INPUT', 'backup takes a path')
     const { copy } = this.#route
-    if (copy === null) throw refusal('a backup', 'it needs a member with a data directory')
+    if (copy === null)
+      throw refusal('a backup', 'another process has the data directory, or there is none')
     await catchUp(this.#route, settings)
     await copy.backup(absolute(path), settings.signal)
   }
