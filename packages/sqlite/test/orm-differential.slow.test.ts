@@ -5,7 +5,7 @@
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { Random } from 'kontiki/internal/base/random.js'
-import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { Copy, newFolder } from './copy.ts'
 import * as calls from './orm-calls.ts'
@@ -98,8 +98,9 @@ const allPrismaCalls = [...calls.prismaCalls, ...calls.nativePrismaCalls]
 
 // better-sqlite3 is compiled only for a Node without node:sqlite.
 const lacksDriver = Number.parseInt(process.versions.node, 10) >= 24
+beforeEach(({ skip }) => skip(lacksDriver, 'the usual driver is compiled for Node 20'))
 
-test.skipIf(lacksDriver).each<[keyof typeof references, object, calls.Call[]]>([
+test.each<[keyof typeof references, object, calls.Call[]]>([
   ['Drizzle', {}, calls.drizzleCalls],
   ['Drizzle', native, [...calls.drizzleCalls, ...calls.nativeDrizzleCalls]],
   ['Kysely', {}, calls.kyselyCalls],
@@ -125,7 +126,7 @@ test.skipIf(lacksDriver).each<[keyof typeof references, object, calls.Call[]]>([
   expect(outcomes.map(({ code }) => code)).toEqual(expect.arrayContaining(failures))
 })
 
-test.skipIf(lacksDriver)("Prisma's oddities are those of its usual driver", async () => {
+test("Prisma's oddities are those of its usual driver", async () => {
   const { own, usual } = openBoth('Prisma', native)
   for (const { orm, all, transaction } of [usual, own]) {
     await transaction(async (tx) => {
