@@ -231,6 +231,11 @@ export class SimDisk {
   /** Replaces all files, durably, by those of a copy. */
   putBack(copy: ReadonlyMap<string, Uint8Array>): void {
     this.files.clear()
-    for (const [name, bytes] of copy) this.files.set(name, new SectorFile(bytes.slice()))
+    for (const [name, bytes] of copy) {
+      const file = new SectorFile(bytes.slice())
+      // The original may have been cut short, and a write then extends it.
+      file.cut(bytes.length)
+      this.files.set(name, file)
+    }
   }
 }

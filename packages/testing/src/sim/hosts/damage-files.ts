@@ -24,6 +24,7 @@ export function damageFile(
   const found = [...disk.files].filter(([name, { size }]) => names.test(name) && size > 0)
   if (found.length === 0) return null
   const [name, file] = random.pick(found)
+  if ((how === 'lost' || how === 'cut') && isUnproven(disk, name, file)) return null
   if (how === 'lost') disk.files.delete(name)
   else if (how === 'cut') file.cut(random.pick([0, random.integer(0, file.size - 1)]))
   else {
@@ -58,9 +59,25 @@ export function damageBlock(
 function provenBytes(segment: SectorFile): number {
   const starts = [sectorBytes, sectorBytes]
   for (let at = sectorBytes; at < segment.size; at += sectorBytes) {
-    if (String.fromCharCode(...segment.read(at, at + 5)) === 'KTKM\x01') starts.push(at)
+    if (markAt(segment, at) === 'frame') starts.push(at)
   }
   return starts.at(-2) as number
+}
+
+/** Whether a segment has just begun, and the segment before it does not refer to it yet. */
+function isUnproven(disk: SimDisk, name: string, segment: SectorFile): boolean {
+  if (!name.endsWith('.log') || provenBytes(segment) > sectorBytes) return false
+  const before = disk.files.get(
+    name.replace(/\d+/, (n) => `${Number(n) - 1}`.padStart(n.length, '0')),
+  )
+  if (before === undefined || markAt(segment, sectorBytes) !== 'frame') return false
+  return markAt(before, before.size - sectorBytes) !== 'continued'
+}
+
+function markAt(segment: SectorFile, at: number): 'frame' | 'continued' | null {
+  const head = String.fromCharCode(...segment.read(at, at + 5))
+  if (head === 'KTKM\x01') return 'frame'
+  return head === 'KTKM\x03' ? 'continued' : null
 }
 
 /** Reads a directory without changing it. */
