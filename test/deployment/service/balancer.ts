@@ -45,6 +45,7 @@ export class Balancer {
     if (port === undefined) return void outgoing.writeHead(503).end('no instance is ready')
     const { method, url: path, headers } = incoming
     const upstream = request({ host: '127.0.0.1', port, method, path, headers }, (response) => {
+      if (outgoing.destroyed) return void response.destroy()
       outgoing.writeHead(response.statusCode ?? 502, response.headers)
       pipeline(response, outgoing, () => {})
     })
