@@ -35,7 +35,9 @@ export class Upgrade implements Workload {
 
   /** A server that joins with the old program after the activation must stop. */
   excuses(_: WorldServer, error: Error): boolean {
-    return this.#isActive && error instanceof ProgramOutdated
+    // The error of a log entry has that of the program as its cause.
+    const isOutdated = [error, error.cause].some((one) => one instanceof ProgramOutdated)
+    return this.#isActive && isOutdated
   }
 
   afterTurn(server: WorldServer): void {
