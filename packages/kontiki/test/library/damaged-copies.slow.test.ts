@@ -2,9 +2,15 @@
 import { crc32 } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { value } from '../../../../test/harness/machines.ts'
-import { type Directory, planFromDirectories } from '../../../server/src/commands/recovery-plan.ts'
+import { writeRecoveredState } from '../../../server/src/commands/recover.ts'
+import {
+  type Directory,
+  planFromDirectories,
+  type RecoveryPlan,
+} from '../../../server/src/commands/recovery-plan.ts'
 import { DiskSession } from '../../../testing/src/sim/disk/session.ts'
-import { inspectDirectory } from '../../src/storage/index.ts'
+import { Random } from '../../src/base/random.ts'
+import { inspectDirectory, openSegmentedLog, writeClusterRecord } from '../../src/storage/index.ts'
 import { Cluster } from './simulated.ts'
 
 const ids = ['a', 'b', 'c']
@@ -27,6 +33,29 @@ function damage(bytes: Buffer, amount: number, kind: number): void {
   const at = bytes.indexOf(String(amount))
   if (kind === 0) bytes.writeUint8(bytes.readUint8(at) ^ 1, at)
   else bytes.fill(kind === 1 ? 0 : 0x5a, at - (at % 512), at - (at % 512) + 512)
+}
+
+/** Writes the directory of the plan as `recover` does, starts its server, and reads the counter. */
+async function recoveredValue(cluster: Cluster, { best, term }: RecoveryPlan): Promise<number> {
+  cluster.diskOf('new').wipe()
+  const disk = new DiskSession(cluster.diskOf('new'), (ms, action) => cluster.later(ms, action))
+  const log = openSegmentedLog(disk, {
+    identity: { serverId: 'new', servers: [] },
+    checksum: crc32,
+    random: new Random(1),
+    soon: (action) => cluster.later(0, action),
+    segmentBytes: 8192,
+  })
+  log.recover()
+  const address = '127.0.0.1:5000'
+  const old = { snapshot: null, entries: best.log.entries, isStore: false, term }
+  await writeRecoveredState(log, old, { serverId: 'new', address, bumpRevision: null }, cluster.now)
+  await new Promise((resolve) => log.close(resolve))
+  writeClusterRecord(disk, log.logId, { clusterId: 'recovered', founders: null }, crc32)
+  const settings = { servers: { new: address }, bootstrap: false, segmentBytes: 8192 }
+  const found = await (await cluster.open('new', settings)).query(value)
+  cluster.kill('new')
+  return found
 }
 
 test('each choice recovers, or names the entries without a copy', async () => {
@@ -65,13 +94,17 @@ test('each choice recovers, or names the entries without a copy', async () => {
     }
     for (const id of ids) cluster.kill(id)
     if (hasMajority) continue
-    const { best, merged } = planFromDirectories(ids.map((id) => directoryOf(cluster, id)))
+    const plan = planFromDirectories(ids.map((id) => directoryOf(cluster, id)))
     const lost = log
       .slice(-4)
       .filter((_, entry) => ids.every((_, member) => isDamaged(member, entry)))
-    const reported = merged?.lost.flatMap(([from, through]) => log.slice(from - 1, through))
+    const reported = plan.merged?.lost.flatMap(([from, through]) => log.slice(from - 1, through))
     expect(textOf(reported ?? [])).toBe(textOf(lost))
-    expect(textOf(best.log.entries)).toBe(textOf(log.slice(0, (lost[0]?.index ?? Infinity) - 1)))
+    expect(textOf(plan.best.log.entries)).toBe(
+      textOf(log.slice(0, (lost[0]?.index ?? Infinity) - 1)),
+    )
+    const kept = amounts.slice(0, lost[0] === undefined ? 4 : log.slice(-4).indexOf(lost[0]))
+    expect(await recoveredValue(cluster, plan)).toBe(kept.reduce((sum, add) => sum + add, 0))
     counts[lost.length === 0 ? 'throughRecover' : 'lost'] += 1
   }
   // Of the 8 choices for each entry, 7 leave a copy: 7 ** 4 is 46 + 2355.
