@@ -143,6 +143,9 @@ export function defineDiskMachine<Calls = DiskCalls>(
   return new DiskMachine(definition)
 }
 
+/** For some states: returns what enters the log for a client's command. Must not throw. */
+export const admissions: WeakMap<DiskState, (command: Uint8Array) => Uint8Array> = new WeakMap()
+
 /** The machine of one server, whose files are not open yet. */
 export class DefinedRunner extends DiskRunner {
   readonly definition: DiskMachineDefinition<unknown>
@@ -153,6 +156,10 @@ export class DefinedRunner extends DiskRunner {
   constructor(definition: DiskMachineDefinition<unknown>) {
     super(definition.version, definition.features ?? [], definition.use)
     this.definition = definition
+  }
+
+  override stamped(command: Uint8Array): Uint8Array {
+    return super.stamped(admissions.get(this.state)?.(command) ?? command)
   }
 
   /** Must be called with each result of the definition's `open`. */

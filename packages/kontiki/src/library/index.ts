@@ -55,7 +55,13 @@ export type {
   DiskState,
   MaybePromise,
 } from './disk-machine.ts'
-export { DefinedRunner, DiskMachine, defineDiskMachine, diskCodecs } from './disk-machine.ts'
+export {
+  admissions,
+  DefinedRunner,
+  DiskMachine,
+  defineDiskMachine,
+  diskCodecs,
+} from './disk-machine.ts'
 export { machinesFolder, portOf } from './disk-states.ts'
 export type { DiscoverSetting } from './look-up.ts'
 export { addressSource } from './look-up.ts'

@@ -41,7 +41,15 @@ export interface OwnCopy {
   /** The hashes of the migrations that the copy had run when it was opened. */
   migrated: readonly unknown[]
   /** Null if the copy is in another thread. Requests then go through `query`. */
-  readonly requests: { answer(request: Request): Promise<unknown>; isHeld(): boolean } | null
+  readonly requests: OwnRequests | null
+}
+
+export interface OwnRequests {
+  answer(request: Request): Promise<unknown>
+  isHeld(): boolean
+  /** The last command that the copy has. */
+  index(): number
+  status(): { readonly term: number }
 }
 
 const noBytes = new Uint8Array(0)
@@ -94,8 +102,13 @@ export function needsEarlierForm(error: KontikiError): boolean {
 /** Waits until the cluster answers, and a member's own copy has all writes that were completed. */
 export async function catchUp(route: Route, settings: QuerySettings = {}): Promise<void> {
   const deadline = startDeadline(route, settings)
-  const index = await route.query(noBytes, settings)
-  if (route.copy !== null) await reach(route, decode(index) as number, deadline)
+  const index = await latestIndex(route, settings)
+  if (route.copy !== null) await reach(route, index, deadline)
+}
+
+/** Asks for the index of a command at which a copy has all writes that were completed. */
+export async function latestIndex(route: Route, settings: QuerySettings): Promise<number> {
+  return decode(await route.query(noBytes, settings)) as number
 }
 
 /** Waits until a member's own copy has a command. */

@@ -5,7 +5,7 @@
 import { Deadline } from 'kontiki/internal/library'
 import { SqlError } from '../engine/errors.ts'
 import type { Grant, TakeRequest, Ticket, TurnAnswer } from '../engine/requests.ts'
-import { ask, isUnknownToServer, type Route, reach } from './route.ts'
+import { ask, isUnknownToServer, type OwnRequests, type Route, reach } from './route.ts'
 import { holdWrites, leaveTurn, Turn, type TurnSettings } from './turn.ts'
 
 /** The activation follows the last upgrade in seconds. A longer wait could block a deploy. */
@@ -26,6 +26,7 @@ export class TurnTaker {
   readonly #route: Route
   readonly #name: string
   #tickets = 0
+  #holding: Promise<EarlyHold | null> | null = null
   #writes: WaitingWrites | null = null
 
   constructor(route: Route) {
@@ -83,14 +84,23 @@ export class TurnTaker {
     const ticket = this.newTicket()
     const request = { kind: 'take', ticket, isWrite: false, claim: settings.claim } as const
     let behind: string | null = null
-    const [index, dateMs] = await queue(route, request, deadline, (name) => {
+    const onWait = (name: string): void => {
       behind = name || 'other transactions'
-    }).catch((error) => {
-      leaveTurn(route, ticket)
-      if (behind === null || error.code !== 'TIMEOUT') throw error
-      const problem = `the transaction did not get its turn in time, and has waited for ${behind}`
-      throw deadline.error(`${problem}: keep transactions short, or raise timeoutMs`)
-    })
+    }
+    const own = route.copy?.requests
+    if (own && this.areWritesHeld === false) {
+      this.#holding ??= holdEarly(route, own, deadline).finally(() => {
+        this.#holding = null
+      })
+    }
+    const [index, dateMs] = await queue(route, request, deadline, onWait, this.#holding).catch(
+      (error) => {
+        leaveTurn(route, ticket)
+        if (behind === null || error.code !== 'TIMEOUT') throw error
+        const problem = `the transaction did not get its turn in time, and has waited for ${behind}`
+        throw deadline.error(`${problem}: keep transactions short, or raise timeoutMs`)
+      },
+    )
     const turn = new Turn(route, ticket, dateMs, settings)
     try {
       await reach(route, index, deadline)
@@ -194,12 +204,33 @@ class WaitingWrites {
   }
 }
 
+/** Returns whether a turn that was given out at this index is covered by the flag. */
+type EarlyHold = (grantIndex: number) => boolean
+
+/** Sets the flag while the request for the turn is on its way, which saves two round trips. */
+async function holdEarly(
+  route: Route,
+  own: OwnRequests,
+  deadline: Deadline,
+): Promise<EarlyHold | null> {
+  try {
+    const { term } = own.status()
+    const index = await holdWrites(route, deadline.settings)
+    await reach(route, index, deadline)
+    return (grantIndex) => grantIndex < index && own.status().term === term
+  } catch {
+    // The client sets the flag again when it has the turn, and reports a failure then.
+    return null
+  }
+}
+
 /** Asks until the ticket has the turn. `onWait` receives the claim of the turn that is ahead. */
 async function queue(
   route: Route,
   request: TakeRequest,
   deadline: Deadline,
   onWait: (claim: string) => void,
+  holding: Promise<EarlyHold | null> | null = null,
 ): Promise<Grant> {
   do {
     const answer = (await ask(route, request, deadline.settings)) as TurnAnswer
@@ -207,8 +238,10 @@ async function queue(
     else if (answer === 'notLeader') await holdWrites(route, deadline.settings)
     else if ('behind' in answer) onWait(answer.behind)
     else {
-      const [, , isHeld] = answer
+      const [index, , isHeld] = answer
       if (isHeld || request.isWrite) return answer
+      const covers = holding && (await deadline.within(holding, 'the transaction could not begin'))
+      if (covers?.(index)) return answer
       // The client asks again afterwards, because a new leader honours only turns with the flag.
       await holdWrites(route, deadline.settings)
     }

@@ -63,10 +63,10 @@ export class Turn {
   }
 }
 
-/** Sets the flag that makes plain writes wait. As a command, it also finds the leader. */
-export async function holdWrites(route: Route, limits: OperationSettings): Promise<void> {
+/** Sets the flag that makes plain writes wait, and finds the leader. Resolves with the index. */
+export async function holdWrites(route: Route, limits: OperationSettings): Promise<number> {
   try {
-    decodeResponse(await route.propose(encode(['hold']), limits))
+    return decodeResponse(await route.propose(encode(['hold']), limits)) as number
   } catch (error) {
     // The outcome that matters to the caller is that of its SQL, which has not been sent.
     if (!(error instanceof KontikiError) || error.outcome === 'notApplied') throw error

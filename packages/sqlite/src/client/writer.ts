@@ -5,17 +5,15 @@
  */
 import type { OperationSettings } from 'kontiki'
 import type { Deadline } from 'kontiki/internal/library'
+import { encodeEarly } from '../engine/early-write.ts'
 import { uncertainMs } from '../engine/needs-trial.ts'
 import { checkWriteSize, pieceBytes } from '../engine/pieces.ts'
-import type { Place, Ticket, TrialRequest } from '../engine/requests.ts'
-import { repeat } from '../engine/runtime.ts'
-import { renewEveryMs } from '../engine/turns.ts'
 import { decodeResponse, encodeCommand } from '../engine/values.ts'
 import { type Estimate, Estimator, memoryMs, type WriteCommand } from './estimator.ts'
-import { ask, catchUp, isUnknownToServer, type Route, runTrial, startDeadline } from './route.ts'
-import { leaveTurn } from './turn.ts'
+import { isUnknownToServer, type Route, startDeadline } from './route.ts'
 import type { TurnTaker, WaitingWrite } from './turn-taker.ts'
 import { WriteOrder } from './write-order.ts'
+import { type Applied, WriteTrial } from './write-trial.ts'
 
 /** A write with this estimate needs no trial, however short its timeout is. */
 const smallMs = 5000
@@ -28,9 +26,6 @@ interface Write extends WaitingWrite {
   isTried?: boolean
 }
 
-/** The result of a write; null if the log has held the write back. */
-type Applied = [unknown] | null
-
 export class Writer {
   readonly #route: Route
   readonly #turns: TurnTaker
@@ -39,6 +34,8 @@ export class Writer {
   #count = 0
   /** Until all members have trials and turns, writes are sent as earlier releases sent them. */
   #inactiveUntil = -Infinity
+  /** Beside other writes, the member's copy is usually old, so no write is sent early. */
+  #oldUntil = -Infinity
   #lastSent: Promise<unknown> | null = null
 
   constructor(route: Route, turns: TurnTaker) {
@@ -87,7 +84,9 @@ export class Writer {
       write.patienceMs = deadline.leftMs / 2
       if (ms === Infinity) place.mark('mayBeOvertaken')
       const isLong = ms >= Math.min(Math.max(deadline.timeoutMs, smallMs), uncertainMs)
-      if (isLong && !this.#estimator.isBrief(command)) await this.#try(write, settings)
+      const needsTrial = isLong && !this.#estimator.isBrief(command)
+      const early = needsTrial ? await this.#try(write, settings) : null
+      if (early !== null) return early
       const isExclusive = command[0] === 'migrate' && ms > briefMs
       const sent = isExclusive ? this.#migrate(write) : this.#send(write, isHeld)
       // A later write could enter the log between the pieces of this one.
@@ -97,38 +96,39 @@ export class Writer {
     }
   }
 
-  /** The trial has a timeout of its own, and so has the write after it. */
-  async #try(write: Write, settings: OperationSettings): Promise<void> {
+  /**
+   * Runs the trial, and resolves with the result if the write has been applied early. The trial has
+   * a timeout of its own, and so has the write after it.
+   */
+  async #try(write: Write, settings: OperationSettings): Promise<Applied> {
     const route = this.#route
-    // The trial of a procedure may leave statements out, so the limits on their work remain.
-    write.isTried = write.command[0] !== 'call'
     if (this.#turns.areWritesHeld !== false) {
       // This trial would end that of an open transaction, and could miss the tables of a migration.
       const startedAt = route.runtime.now()
       await this.#turns.inTurn(write, async () => {})
       write.patienceMs = Math.max(0, write.patienceMs - (route.runtime.now() - startedAt))
     }
+    const { command, bytes } = write
     const deadline = startDeadline(route, settings)
-    const ticket = this.#turns.newTicket()
+    const trial = new WriteTrial(route, this.#turns, command, bytes, deadline)
+    // The trial of a procedure may leave statements out, so the limits on their work remain.
+    write.isTried = command[0] !== 'call'
     // The write may need a table that the previous one creates.
     await after(this.#lastSent, deadline)
-    if (route.copy?.requests) await catchUp(route, deadline.settings)
-    // A client that hears nothing from a server would send the trial to the next server too.
-    const stopAsking = repeat(route.runtime, renewEveryMs, () => {
-      if (!route.copy?.requests) ask(route, { kind: 'keep', ticket }).catch(() => {})
-    })
-    try {
-      const [, isBrief] = await runTrial(route, deadline, trialOf(write, ticket))
-      if (isBrief === true) this.#estimator.noteBrief(write.command)
-    } catch (error) {
-      if (settings.signal?.aborted) leaveTurn(route, ticket)
-      // Servers of earlier releases try no procedures.
-      if (write.command[0] !== 'call' || !isUnknownToServer(error)) throw error
-      this.#estimator.noteBrief(write.command)
-    } finally {
-      stopAsking()
+    const mayBeEarly =
+      command[0] !== 'migrate' &&
+      bytes.length <= pieceBytes &&
+      this.#turns.areWritesHeld === false &&
+      route.runtime.now() >= this.#oldUntil
+    const sendEarly = (triedAt: number): Promise<Applied> => {
+      write.deadline = startDeadline(route, settings)
+      return this.#propose(write, false, triedAt)
     }
+    const applied = await trial.run(mayBeEarly ? sendEarly : null)
+    if (trial.isBrief) this.#estimator.noteBrief(command)
+    if (trial.wasOld) this.#oldUntil = route.runtime.now() + memoryMs
     write.deadline = startDeadline(route, settings)
+    return applied
   }
 
   async #send(write: Write, isHeld = false): Promise<Applied> {
@@ -148,11 +148,14 @@ export class Writer {
   async #propose(
     { bytes, isTried = false, deadline }: Write,
     hasWaited: boolean,
+    triedAt?: number,
   ): Promise<Applied> {
     const { timeoutMs, signal } = deadline.settings
     // With the last milliseconds of its timeout, a write would end with an unknown outcome.
     const limits = { timeoutMs: Math.max(timeoutMs, deadline.timeoutMs / 2), signal }
-    const sent = this.#route.propose(encodeCommand(['write', bytes, isTried, hasWaited]), limits)
+    const plain = encodeCommand(['write', bytes, isTried, hasWaited])
+    const entry = triedAt === undefined ? plain : encodeEarly(triedAt, plain)
+    const sent = this.#route.propose(entry, limits)
     this.#lastSent = sent
     return decodeResponse(await sent) as Applied
   }
@@ -162,12 +165,4 @@ export class Writer {
 function after(earlier: Promise<unknown> | null, deadline: Deadline): Promise<unknown> | undefined {
   const ended = earlier?.catch(() => {})
   return ended && deadline.within(ended, 'the write has waited for an earlier write')
-}
-
-/** Returns the function that makes the requests of a write's trial. */
-function trialOf({ command: [kind], bytes }: Write, ticket: Ticket) {
-  return (place: Place | null, timeoutMs: number): TrialRequest => {
-    const trial = { ticket, place: place ?? 'helper', timeoutMs, command: bytes }
-    return kind === 'call' ? { kind, ...trial, passed: [] } : { kind: 'write', ...trial }
-  }
 }

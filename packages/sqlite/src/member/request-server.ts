@@ -1,4 +1,6 @@
 /** Answers the requests for turns and trials on one server. */
+import type { ServerStatus } from 'kontiki'
+import { decodeEarly } from '../engine/early-write.ts'
 import { SqlError } from '../engine/errors.ts'
 import { estimate } from '../engine/needs-trial.ts'
 import {
@@ -22,10 +24,12 @@ export interface RequestHost extends TrialHost {
   index(): number
 }
 
+type Status = Pick<ServerStatus, 'role' | 'term' | 'lastApplied' | 'lastLogIndex'>
+
 export class RequestServer {
   readonly trials: Trials
-  /** Followers answer queries too, but only the leader may give out turns. */
   isLeader: () => boolean = () => true
+  status: () => Status = () => ({ role: 'leader', term: 0, lastApplied: 0, lastLogIndex: 0 })
   readonly #host: RequestHost
   readonly #calls: CallTrials
   readonly #pieces = new RequestPieces()
@@ -83,6 +87,20 @@ export class RequestServer {
     }
   }
 
+  /** Unwraps an early write if this server leads, and its log has no command after the trial. */
+  admit(command: Uint8Array): Uint8Array {
+    const early = decodeEarly(command)
+    if (early === null) return command
+    const { role, lastApplied, lastLogIndex } = this.status()
+    // An entry that is not applied yet may be a write that a follower has already answered.
+    const latest = lastApplied === lastLogIndex ? this.index() : lastLogIndex
+    return role === 'leader' && early.triedAt >= latest ? early.write : command
+  }
+
+  index(): number {
+    return this.#host.index()
+  }
+
   /** Whether this copy has the flag that holds plain writes back. */
   isHeld(): boolean {
     const index = this.#host.index()
@@ -108,12 +126,17 @@ export class RequestServer {
     return this.trials.reset()
   }
 
+  /** Followers answer queries too, but only the leader may give out turns. */
+  #isLeader(): boolean {
+    return this.status().role === 'leader'
+  }
+
   #now(): number {
     return this.#host.runtime.now()
   }
 
   async #take({ ticket, isWrite, claim }: TakeRequest): Promise<TurnAnswer> {
-    if (!this.isLeader()) return 'notLeader'
+    if (!this.#isLeader()) return 'notLeader'
     const turns = this.#turns
     // No transaction begins without the flag, so an earlier leader has left none open.
     if (!this.isHeld()) turns.endReservation(this.#now())
@@ -130,7 +153,7 @@ export class RequestServer {
   }
 
   #keep(ticket: Ticket, claim: string | undefined): KeepAnswer {
-    if (!this.isLeader()) return 'notLeader'
+    if (!this.#isLeader()) return 'notLeader'
     if (claim !== undefined) this.#turns.reclaim(ticket, claim, this.#now())
     this.#turns.keep(ticket, this.#now())
     return this.#turns.holder === ticket && !this.isHeld() ? 'notHeld' : null

@@ -1,0 +1,127 @@
+/**
+ * The trial of one plain write, on the client's side. A member begins on its own copy while it asks
+ * the leader for the latest index. A trial that passes before the answer is sent as an early write,
+ * which the leader checks. Only a copy with all completed writes can fail a write.
+ */
+import type { Deadline } from 'kontiki/internal/library'
+import type { Place, Ticket, TrialAnswer, TrialRequest } from '../engine/requests.ts'
+import { repeat } from '../engine/runtime.ts'
+import { renewEveryMs } from '../engine/turns.ts'
+import type { WriteCommand } from './estimator.ts'
+import {
+  ask,
+  catchUp,
+  isUnknownToServer,
+  latestIndex,
+  type OwnRequests,
+  type Route,
+  reach,
+  runTrial,
+} from './route.ts'
+import { leaveTurn } from './turn.ts'
+import type { TurnTaker } from './turn-taker.ts'
+
+/** The result of a write; null if it is not applied yet, as when the log has held it back. */
+export type Applied = [unknown] | null
+
+type SendEarly = (triedAt: number) => Promise<Applied>
+
+export class WriteTrial {
+  /** Whether the next calls of this procedure need no trial. */
+  isBrief = false
+  /** Whether the trial has begun on a copy that lacked a write. */
+  wasOld = false
+  readonly #route: Route
+  readonly #turns: TurnTaker
+  readonly #isCall: boolean
+  readonly #bytes: Uint8Array
+  readonly #deadline: Deadline
+  #ticket: Ticket
+
+  constructor(
+    route: Route,
+    turns: TurnTaker,
+    [kind]: WriteCommand,
+    bytes: Uint8Array,
+    deadline: Deadline,
+  ) {
+    this.#route = route
+    this.#turns = turns
+    this.#isCall = kind === 'call'
+    this.#bytes = bytes
+    this.#deadline = deadline
+    this.#ticket = turns.newTicket()
+  }
+
+  /** Resolves when the trial has passed. */
+  async run(sendEarly: SendEarly | null): Promise<Applied> {
+    const own = this.#route.copy?.requests
+    try {
+      if (own && sendEarly) return await this.#runEarly(own, sendEarly)
+      if (own) await catchUp(this.#route, this.#deadline.settings)
+      return await this.#runOnLatest()
+    } catch (error) {
+      if (this.#deadline.signal?.aborted) leaveTurn(this.#route, this.#ticket)
+      throw error
+    }
+  }
+
+  async #runEarly(own: OwnRequests, sendEarly: SendEarly): Promise<Applied> {
+    const { settings } = this.#deadline
+    const triedAt = own.index()
+    const latest = latestIndex(this.#route, settings)
+    const trying = own.answer(this.#request(null, Math.min(settings.timeoutMs, 2 ** 31)))
+    let failure: unknown
+    const failed = (error: unknown): null => {
+      failure = error
+      return null
+    }
+    const first = await Promise.race([trying.catch(failed), latest.then(() => null)])
+    const [end, isBrief] = (first as TrialAnswer | null) ?? []
+    this.isBrief = isBrief === true
+    try {
+      if (end === 'passed') return await sendEarly(triedAt)
+    } catch (error) {
+      if (!isUnknownToServer(error)) throw error
+      this.wasOld = true
+    }
+    const index = await latest
+    if (index <= triedAt && failure !== undefined) throw failure
+    if (index > triedAt) {
+      this.wasOld = true
+      // With the same ticket, the next request would get the answer of the running trial.
+      this.#ticket = this.#turns.newTicket()
+    }
+    await reach(this.#route, index, this.#deadline)
+    return this.#runOnLatest()
+  }
+
+  async #runOnLatest(): Promise<null> {
+    const route = this.#route
+    // A client that hears nothing from a server would send the trial to the next server too.
+    const stopAsking = repeat(route.runtime, renewEveryMs, () => {
+      if (!route.copy?.requests) ask(route, { kind: 'keep', ticket: this.#ticket }).catch(() => {})
+    })
+    try {
+      const [, isBrief] = await runTrial(route, this.#deadline, this.#request.bind(this))
+      this.isBrief = isBrief === true
+    } catch (error) {
+      // Servers of earlier releases try no procedures.
+      if (!this.#isCall || !isUnknownToServer(error)) throw error
+      this.isBrief = true
+    } finally {
+      stopAsking()
+    }
+    return null
+  }
+
+  #request(place: Place | null, timeoutMs: number): TrialRequest {
+    const trial = {
+      ticket: this.#ticket,
+      place: place ?? 'helper',
+      timeoutMs,
+      command: this.#bytes,
+    }
+    return this.#isCall ? { kind: 'call', ...trial, passed: [] } : { kind: 'write', ...trial }
+  }
+}

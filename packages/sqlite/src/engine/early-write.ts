@@ -1,0 +1,24 @@
+/**
+ * An early write has had its trial on a member's copy that may be old. It names the last command of
+ * that copy. If the leader's log has no later command, the leader appends the write inside.
+ * Otherwise the entry is malformed, in every release, and the member repeats the trial.
+ */
+import { fits, isBytes, isCount, isText } from './commands.ts'
+import { decode, encode, encodeCommand } from './values.ts'
+
+const prefix = encode(['early', null, null]).subarray(0, -2)
+
+export function encodeEarly(triedAt: number, write: Uint8Array): Uint8Array {
+  return encodeCommand(['early', triedAt, write])
+}
+
+/** Returns null for any other bytes. */
+export function decodeEarly(bytes: Uint8Array): { triedAt: number; write: Uint8Array } | null {
+  if (!prefix.every((byte, i) => bytes[i] === byte)) return null
+  try {
+    const early = decode(bytes) as ['early', number, Uint8Array]
+    return fits(early, [isText, isCount, isBytes]) ? { triedAt: early[1], write: early[2] } : null
+  } catch {
+    return null
+  }
+}
