@@ -10,7 +10,7 @@ import {
   type KontikiServer,
 } from 'kontiki'
 import { defaultClientOptions } from 'kontiki/internal/client'
-import { parseValues, sleep } from 'kontiki/internal/library'
+import { admissions, parseValues, sleep } from 'kontiki/internal/library'
 import { activationPauseMs, Database } from '../client/database.ts'
 import { withPieces } from '../client/pieces.ts'
 import type { Route } from '../client/route.ts'
@@ -118,7 +118,8 @@ function withOwnCopy(route: Route, member: DiskMember): Route {
     reads ??= new RepairableReads(file)
     reads.use(file)
     server.on('closed', reads.close)
-    file.requests.isLeader = () => server.status().role === 'leader'
+    file.requests.status = () => server.status()
+    admissions.set(file, (command) => file.requests.admit(command))
     server.on('role', () => {
       if (!file.isClosed && server.status().voters.length > 1) file.requests.changeRole()
     })

@@ -28,7 +28,6 @@ type Status = Pick<ServerStatus, 'role' | 'term' | 'lastApplied' | 'lastLogIndex
 
 export class RequestServer {
   readonly trials: Trials
-  isLeader: () => boolean = () => true
   status: () => Status = () => ({ role: 'leader', term: 0, lastApplied: 0, lastLogIndex: 0 })
   readonly #host: RequestHost
   readonly #calls: CallTrials
