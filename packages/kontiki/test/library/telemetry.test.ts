@@ -20,19 +20,25 @@ function startSdk() {
   context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable())
   onTestFinished(() => context.disable())
   const [exporter, reader] = [new InMemorySpanExporter(), new ManualReader()]
-  const spanProcessors = [new SimpleSpanProcessor(exporter)]
+  const processor = new SimpleSpanProcessor(exporter)
+  const [spanProcessors, starts] = [[processor], vi.spyOn(processor, 'onStart').mock.calls]
   const tracer = new BasicTracerProvider({ spanProcessors }).getTracer('test')
   const meter = new MeterProvider({ readers: [reader] }).getMeter('test')
   const metrics = async () => {
     const all = (await reader.collect()).resourceMetrics.scopeMetrics[0]?.metrics ?? []
     return Object.fromEntries(all.map((one) => [one.descriptor.name, one.dataPoints]))
   }
-  /** Runs the action in a span, and returns the spans below that. */
+  /** Runs the action in a span, and returns the spans below that when they have ended. */
   const spansOf = (action: () => Promise<unknown>) => {
     return tracer.startActiveSpan('request', async (parent) => {
       await action()
       const { spanId } = parent.spanContext()
-      return exporter.getFinishedSpans().filter((one) => one.parentSpanContext?.spanId === spanId)
+      const spans = starts
+        .map(([one]) => one)
+        .filter((one) => one.parentSpanContext?.spanId === spanId)
+      // An update can resolve before its read has ended.
+      await vi.waitUntil(() => spans.every((one) => one.ended), timeoutMs)
+      return spans
     })
   }
   return { telemetry: { tracer, meter }, metrics, spansOf }
