@@ -1,9 +1,9 @@
 // Builds dist/ in every package. It generates the protobuf code if the .proto file is newer,
 // compiles what has changed, copies the generated code next to the compiled code, removes compiled
 // files whose source no longer exists, and turns imports between the workspaces into relative
-// paths. It binds the compiled code to Node's real timers, and bundles the programs and the
-// CommonJS build for Jest. With --generate it stops after the first step. Other arguments go to
-// tsc.
+// paths. It binds the compiled code to Node's real timers, and bundles the library's folders, the
+// programs, and the CommonJS build for Jest. With --generate it stops after the first step. Other
+// arguments go to tsc.
 import { spawnSync } from 'node:child_process'
 import {
   cpSync,
@@ -15,7 +15,7 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs'
-import { basename, dirname, isAbsolute, join, posix } from 'node:path'
+import { basename, dirname, isAbsolute, join, posix, sep } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { helpIfAsked } from './help.mjs'
 
@@ -25,6 +25,8 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)))
 const { workspaces } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
 const library = join(root, 'packages/kontiki')
 const generated = join(library, 'src', 'wire', 'generated')
+/** The compiler's output for the library, of which `writeLibrary` makes the files in dist. */
+const libraryModules = join(library, 'compiled')
 const commonJsFolder = 'commonjs'
 const script = fileURLToPath(import.meta.url)
 
@@ -43,17 +45,17 @@ function newer(source, target) {
   return !existsSync(target) || statSync(source).mtimeMs > statSync(target).mtimeMs
 }
 
-function removeOrphans(folder, path = '') {
-  for (const item of readdirSync(join(folder, 'dist', path), { withFileTypes: true })) {
+function removeOrphans(output, path = '') {
+  for (const item of readdirSync(join(output, path), { withFileTypes: true })) {
     const compiled = join(path, item.name)
     const source = item.isDirectory()
       ? compiled
       : compiled.replace(/(\.d\.c?ts|\.js)(\.map)?$/, '.ts')
     if (compiled === join('wire', 'generated') || item.name.startsWith('.')) continue
     if (compiled === commonJsFolder) continue
-    if (!existsSync(join(folder, 'src', source))) {
-      rmSync(join(folder, 'dist', compiled), { recursive: true })
-    } else if (item.isDirectory()) removeOrphans(folder, compiled)
+    if (!existsSync(join(output, '../src', source))) {
+      rmSync(join(output, compiled), { recursive: true })
+    } else if (item.isDirectory()) removeOrphans(output, compiled)
   }
 }
 
@@ -136,14 +138,44 @@ function bindRealTimers(dist) {
 /** Bundles compiled modules into `output.dir`, without the packages that they depend on. */
 async function writeBundle(input, plugin, output) {
   const { build } = await import('rolldown')
-  rmSync(output.dir, { recursive: true, force: true })
   await build({
     cwd: root,
     input,
     platform: 'node',
+    preserveEntrySignatures: output.codeSplitting ? 'allow-extension' : 'exports-only',
     external: (id) => /^[\w@]/.test(id) && !isAbsolute(id),
     plugins: [plugin],
-    output: { keepNames: true, comments: false, ...output },
+    output: { keepNames: true, comments: false, cleanDir: true, ...output },
+  })
+}
+
+/** These modules belong to single entries, and must run only when those are imported. */
+const separateModule = /^(adapters|deprecated)\/|-main$/
+
+/**
+ * Bundles each folder of the library, because Node needs a millisecond for each module. The file of
+ * a module exports its names from that bundle, so all imports share one copy of the code.
+ */
+function writeLibrary() {
+  const files = readdirSync(libraryModules, { recursive: true }).filter((one) => /\.js$/.test(one))
+  const names = new Map(
+    files.map((file) => [join(libraryModules, file), file.slice(0, -3).replaceAll(sep, '/')]),
+  )
+  const bundleOf = (id) => {
+    const name = names.get(id) ?? ''
+    return name.includes('/') && !separateModule.test(name) ? `${name.split('/')[0]}/bundle` : null
+  }
+  return writeBundle(Object.fromEntries([...names].map(([id, name]) => [name, id])), null, {
+    dir: join(library, 'dist'),
+    cleanDir: false,
+    chunkFileNames: '[name].js',
+    minifyInternalExports: false,
+    // The bundlers of users read comments such as `webpackIgnore`.
+    comments: { jsdoc: false },
+    codeSplitting: {
+      includeDependenciesRecursively: false,
+      groups: [{ name: bundleOf, debugName: 'folders' }],
+    },
   })
 }
 
@@ -194,7 +226,7 @@ function writeCommonJs() {
           'import.meta.url',
           `new URL(${pathLiteral(dir, id)}, require('node:url').pathToFileURL(__filename)).href`,
         )
-        .replace(/^import (\{.*\}) from 'node:process'/m, 'const $1 = realProcess')
+        .replace(/^import (\{.*\}) from ['"]node:process['"]/m, 'const $1 = realProcess')
         .replaceAll('process.nextTick(', 'realProcess.nextTick(')
     },
   }
@@ -210,14 +242,19 @@ function writeCommonJs() {
 }
 
 run('typescript-native/bin/tsc', ['-b', ...process.argv.slice(2)])
-cpSync(generated, join(library, 'dist/wire/generated'), { recursive: true })
+for (const output of [libraryModules, join(library, 'dist')]) {
+  cpSync(generated, join(output, 'wire/generated'), { recursive: true })
+}
+removeOrphans(libraryModules)
+bindRealTimers(libraryModules)
 for (const workspace of workspaces) {
   // Vite builds the page when it is needed: see CONTRIBUTING.md.
   if (workspace === 'packages/page') continue
-  removeOrphans(join(root, workspace))
-  if (workspace !== 'packages/kontiki') makeImportsRelative(join(root, workspace, 'dist'))
+  removeOrphans(join(root, workspace, 'dist'))
+  if (workspace === 'packages/kontiki') await writeLibrary()
+  else makeImportsRelative(join(root, workspace, 'dist'))
 }
-for (const name of ['kontiki', 'sqlite', 'server', 'testing']) {
+for (const name of ['sqlite', 'server', 'testing']) {
   bindRealTimers(join(root, 'packages', name, 'dist'))
 }
 await Promise.all([writePrograms(), writeCommonJs()])

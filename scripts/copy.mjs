@@ -15,6 +15,9 @@ export function copyRepository(folder, parts, filter = () => true) {
   }
   for (const part of parts)
     cpSync(join(root, part), join(folder, part), { recursive: true, filter: isCopied })
+  // A change replaces one module, so the copy runs the library's modules and not their bundles.
+  const library = join(folder, 'packages/kontiki')
+  cpSync(join(library, 'compiled'), join(library, 'dist'), { recursive: true })
   linkPackages('.', folder)
   linkPackages('@kontiki', folder)
 }

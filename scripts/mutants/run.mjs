@@ -108,7 +108,9 @@ function plant(mutant, folder) {
 
 function uproot(mutant, folder) {
   for (const { file } of editsOf(mutant)) {
-    for (const path of [file, compiled(file)]) cpSync(join(root, path), join(folder, path))
+    const original = compiled(file).replace('kontiki/dist', 'kontiki/compiled')
+    cpSync(join(root, file), join(folder, file))
+    cpSync(join(root, original), join(folder, compiled(file)))
   }
 }
 

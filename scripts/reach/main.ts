@@ -7,7 +7,7 @@
  * called. `--root` names another checkout that has been built. `--missed FOLDER` lists the
  * functions of a folder that no seed has called.
  */
-import { readdirSync } from 'node:fs'
+import { existsSync, readdirSync } from 'node:fs'
 import { Session } from 'node:inspector/promises'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -36,6 +36,8 @@ function listModules(): Map<string, string> {
       const folder = name === 'sqlite' ? name : /^[\w-]+(?=[/\\])/.exec(file)?.[0]
       if (folder === undefined || adapters.test(file)) continue
       modules.set(urlOf(name, 'dist', file.replace(/ts$/, 'js')), folder)
+      const bundle = urlOf(name, 'dist', folder, 'bundle.js')
+      if (existsSync(new URL(bundle))) modules.set(bundle, folder)
     }
   }
   return modules

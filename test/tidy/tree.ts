@@ -12,7 +12,7 @@ export const root: string = dirname(dirname(dirname(fileURLToPath(import.meta.ur
 /** A violation of a rule: `file:line rule`, so that an editor can open the place. */
 export type Violation = string
 
-const foreign = new Set(['node_modules', 'dist', 'generated', '.git', 'coverage'])
+const foreign = new Set(['node_modules', 'dist', 'compiled', 'generated', '.git', 'coverage'])
 
 /** Every file below `folder`, as sorted paths from the root. */
 export function filesBelow(folder: string): string[] {

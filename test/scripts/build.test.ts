@@ -1,0 +1,41 @@
+/** The built library, which has one bundle for each folder. */
+import { readFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { dirname, join } from 'node:path'
+import { expect, test } from 'vitest'
+
+const dist = join(import.meta.dirname, '../../packages/kontiki/dist')
+const load = (path: string) => createRequire(import.meta.url)(join(dist, path))
+
+/** Returns the files and the packages that Node loads for an entry. */
+function importsOf(entry: string): string[] {
+  const found = new Set([join(dist, entry)])
+  for (const file of found) {
+    if (!file.startsWith(dist)) continue
+    const lines = readFileSync(file, 'utf8').matchAll(
+      /^(?:import|export .*from).* ["'](.+)["'];$/gm,
+    )
+    for (const [, name = ''] of lines) found.add(name[0] === '.' ? join(dirname(file), name) : name)
+  }
+  return [...found]
+}
+
+test('the library loads a few files, and not one for each module', () => {
+  const files = importsOf('index.js').filter((one) => one.startsWith(dist))
+  expect(files).toContain(join(dist, 'raft/bundle.js'))
+  expect(files.length).toBeLessThan(40)
+})
+
+test('the core loads nothing of Node, and no other package', () => {
+  expect(importsOf('raft.js').filter((one) => !one.startsWith(dist))).toEqual([])
+})
+
+test.each(['index', 'client', 'raft'])('%s exports the names of its source', (name) => {
+  expect(Object.keys(load(`${name}.js`))).toEqual(Object.keys(load(`../compiled/${name}.js`)))
+})
+
+test('the entries and the modules share their classes', () => {
+  const paths = ['index.js', 'client.js', 'client/index.js']
+  const classes = new Set(paths.map((path) => load(path).KontikiError))
+  expect([...classes]).toEqual([expect.any(Function)])
+})
