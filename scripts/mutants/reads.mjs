@@ -7,6 +7,12 @@ const offers = 'packages/kontiki/src/raft/offers.ts'
 /** Only in such a cluster are the leader and one follower a majority. */
 const threeVoters = { servers: 3, foreign: 0 }
 
+/** Faults with which a term ends while an offer is on its way, or waits for the follower's disk. */
+const lateOffers = {
+  ...threeVoters,
+  faults: ['detours', 'clogs', 'slowDisks', 'hungDisks', 'transfers', 'ambushes'],
+}
+
 /** Faults that often lead to two leaders at a time, and no others that take time. */
 const rivals = { servers: 5, faults: ['partitions', 'ambushes', 'oneWayCuts', 'pauses'] }
 
@@ -52,7 +58,7 @@ const readsOfCore = [
       '  if (request.term < raft.currentTerm) {\n' +
       '    if (request.offer !== undefined) takeOffer(raft, request.prevLogIndex)\n',
     bug: 'a follower takes the offer of a deposed leader, and commits the entries of another one',
-    tests: ['packages/kontiki/test/raft/offers.test.ts'],
+    overrides: lateOffers,
   },
   {
     name: 'origin-of-another-term-proves-a-read',

@@ -20,6 +20,7 @@ import {
 import {
   checkDurableBeforeSent,
   checkMatchIndex,
+  checkOffer,
   checkOwnDurableIndex,
   DiskBooks,
 } from './durability.ts'
@@ -198,6 +199,7 @@ export class Checkers {
     for (const entry of added) this.#newConfiguration(id, entry, state, leader)
     checkOwnDurableIndex(seen, state, log, books)
     if (leader !== null) checkMatchIndex(seen, state, leader, log, this.#booksOf)
+    checkOffer(state, log)
     books.settle()
   }
 

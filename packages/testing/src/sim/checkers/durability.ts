@@ -337,6 +337,17 @@ export function checkOwnDurableIndex(
   )
 }
 
+/** A follower counts the leader's disk for an offered entry, only in the entry's term (§3.6.2). */
+export function checkOffer({ id, role, currentTerm, commitIndex }: RaftState, log: LogView): void {
+  if (role.kind !== 'follower' || role.offeredIndex <= commitIndex) return
+  const index = role.offeredIndex
+  if (index <= log.lastIndex && log.termAt(index) === currentTerm) return
+  throw new InvariantError(
+    'true durable match',
+    `${id} holds an offer of entry ${index} in term ${currentTerm}, which is not the entry's term`,
+  )
+}
+
 /** Checks a leader's matchIndex for each peer, and updates `seen.matchIndex`. */
 export function checkMatchIndex(
   seen: Seen,
