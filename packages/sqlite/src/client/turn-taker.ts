@@ -5,6 +5,7 @@
 import { Deadline } from 'kontiki/internal/library'
 import { SqlError } from '../engine/errors.ts'
 import type { Grant, TakeRequest, Ticket, TurnAnswer } from '../engine/requests.ts'
+import { leaseMs } from '../engine/turns.ts'
 import { ask, isUnknownToServer, type OwnRequests, type Route, reach } from './route.ts'
 import { holdWrites, leaveTurn, Turn, type TurnSettings } from './turn.ts'
 
@@ -215,9 +216,14 @@ async function holdEarly(
 ): Promise<EarlyHold | null> {
   try {
     const { term } = own.status()
+    // Nothing renews the lease of a turn during this wait.
+    const lateAt = route.runtime.now() + leaseMs / 2
+    // The flag must not overtake a small write that the program has just called.
+    await new Promise<void>((resolve) => route.runtime.soon(resolve))
     const index = await holdWrites(route, deadline.settings)
     await reach(route, index, deadline)
-    return (grantIndex) => grantIndex < index && own.status().term === term
+    return (grantIndex) =>
+      grantIndex < index && own.status().term === term && route.runtime.now() < lateAt
   } catch {
     // The client sets the flag again when it has the turn, and reports a failure then.
     return null

@@ -3,7 +3,9 @@
  * the leader for the latest index. A trial that passes before the answer is sent as an early write,
  * which the leader checks. Only a copy with all completed writes can fail a write.
  */
+import type { KontikiError } from 'kontiki'
 import type { Deadline } from 'kontiki/internal/library'
+import { SqlError } from '../engine/errors.ts'
 import type { Place, Ticket, TrialAnswer, TrialRequest } from '../engine/requests.ts'
 import { repeat } from '../engine/runtime.ts'
 import { renewEveryMs } from '../engine/turns.ts'
@@ -13,6 +15,7 @@ import {
   catchUp,
   isUnknownToServer,
   latestIndex,
+  needsEarlierForm,
   type OwnRequests,
   type Route,
   reach,
@@ -55,8 +58,10 @@ export class WriteTrial {
 
   /** Resolves when the trial has passed. */
   async run(sendEarly: SendEarly | null): Promise<Applied> {
-    const own = this.#route.copy?.requests
     try {
+      // The index does not show that a copy is being repaired, or has had a doubtful failure.
+      if (sendEarly) await reach(this.#route, 0, this.#deadline)
+      const own = this.#route.copy?.requests
       if (own && sendEarly) return await this.#runEarly(own, sendEarly)
       if (own) await catchUp(this.#route, this.#deadline.settings)
       return await this.#runOnLatest()
@@ -82,11 +87,19 @@ export class WriteTrial {
     try {
       if (end === 'passed') return await sendEarly(triedAt)
     } catch (error) {
-      if (!isUnknownToServer(error)) throw error
+      const isRefused = needsEarlierForm(error as KontikiError)
+      // Only an error of the write itself shows that the leader has accepted the trial.
+      if (isRefused || !(error instanceof SqlError)) this.isBrief = false
+      if (!isRefused) throw error
       this.wasOld = true
     }
     const index = await latest
     if (index <= triedAt && failure !== undefined) throw failure
+    // The leader also refuses if it is of an earlier release, or is busy with other state machines.
+    if (index <= triedAt && end === 'passed') {
+      this.isBrief = isBrief === true
+      return null
+    }
     if (index > triedAt) {
       this.wasOld = true
       // With the same ticket, the next request would get the answer of the running trial.

@@ -124,9 +124,10 @@ export class Writer {
       write.deadline = startDeadline(route, settings)
       return this.#propose(write, false, triedAt)
     }
-    const applied = await trial.run(mayBeEarly ? sendEarly : null)
-    if (trial.isBrief) this.#estimator.noteBrief(command)
-    if (trial.wasOld) this.#oldUntil = route.runtime.now() + memoryMs
+    const applied = await trial.run(mayBeEarly ? sendEarly : null).finally(() => {
+      if (trial.isBrief) this.#estimator.noteBrief(command)
+      if (trial.wasOld) this.#oldUntil = route.runtime.now() + memoryMs
+    })
     write.deadline = startDeadline(route, settings)
     return applied
   }

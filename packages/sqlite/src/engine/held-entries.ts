@@ -1,12 +1,13 @@
 /**
  * Answers entries that change nothing while a trial has SQLite's lock: a write whose client did not
- * know that writes are held, and a repeated `hold`. Storing their results at once would end the
- * trial. After a crash, these entries are applied again and have the same results.
+ * know that writes are held, a refused early write, and a repeated `hold`. Storing their results at
+ * once would end the trial. After a crash, they are applied again and have the same results.
  */
 import { decodeCommand } from './commands.ts'
 import type { Connection } from './connection.ts'
+import { decodeEarly } from './early-write.ts'
 import { decodeWrapped, isHeld } from './transaction-commands.ts'
-import { encode } from './values.ts'
+import { encode, encodeError, malformed } from './values.ts'
 
 interface Entry {
   readonly index: number
@@ -29,6 +30,7 @@ export function answerHeld(
 }
 
 function resultWhileHeld(entry: Entry): Uint8Array | null {
+  if (decodeEarly(entry.command) !== null) return encodeError(malformed())
   try {
     const command = decodeCommand(entry.command)
     if (command[0] !== 'write') return command[0] === 'hold' ? encode([entry.index]) : null
