@@ -154,7 +154,7 @@ export function testClusterOptions<Command, Query, Result, Answer>(
       made(id, machine)
       return checked
     },
-    anotherMachine: () => checkMachine(stateMachine('s1'), codecs) as ByteMachine,
+    anotherMachine: (id = 's1') => checkMachine(stateMachine(id), codecs) as ByteMachine,
     trace: settings.trace ?? null,
   }
 }

@@ -157,18 +157,19 @@ describe.each(['alone', 'beside the store'])('a state machine %s', (place) => {
     await expect(deploy(program(2, first, { migrate: { 2: wrong } }))).rejects.toThrow(problem)
   })
 
-  test('fails the test of a deploy if a new program cannot read an old snapshot', async () => {
+  test.each([1, 2, 3, 4])('fails a deploy that misreads old snapshots, seed %i', async (seed) => {
     const json = (wrap: (state: Any) => Any) => ({
       snapshot: (state: Any) => [Buffer.from(JSON.stringify(state))],
       restore: (chunks: Iterable<Uint8Array>) => wrap(JSON.parse(`${Buffer.concat([...chunks])}`)),
     })
-    const { calls, deploy } = start(
+    const { cluster, calls, deploy } = start(
       place,
       program(
         1,
         first,
         json((state) => state),
       ),
+      { seed },
     )
     await calls.commands.take('1A')
     const forgetful = program(
@@ -176,8 +177,8 @@ describe.each(['alone', 'beside the store'])('a state machine %s', (place) => {
       first,
       json((state) => ({ ...state, seats: [] })),
     )
-    // s3 keeps its state. Snapshots from the leader could otherwise give all servers the wrong one.
-    await expect(deploy(forgetful, ['s1', 's2'])).rejects.toMatchObject({ code: 'CLUSTER_FAILED' })
+    await expect(deploy(forgetful)).rejects.toThrow(/not deterministic|differs after/)
+    await expect(cluster.settle()).rejects.toMatchObject({ code: 'CLUSTER_FAILED' })
   })
 
   test('of an earlier release gets new fields, in the same order on all servers', async () => {

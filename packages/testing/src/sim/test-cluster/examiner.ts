@@ -14,7 +14,13 @@ import {
 } from 'kontiki/internal/base/bytes.js'
 import { finish } from 'kontiki/internal/base/steps.js'
 import type { Entry, LogIndex, ServerId } from 'kontiki/internal/raft'
-import { DiskRunner, type Outcome, type Runner } from 'kontiki/internal/state-machine'
+import {
+  Applier,
+  DiskRunner,
+  type Outcome,
+  type Runner,
+  SessionMachine,
+} from 'kontiki/internal/state-machine'
 
 interface ExaminerParts {
   readonly id: ServerId
@@ -24,6 +30,8 @@ interface ExaminerParts {
   readonly agreement: Agreement
   /** Creates a new machine of the same kind. */
   readonly another: () => Runner
+  /** For a server that should replay its whole log: an unused machine of the same program. */
+  readonly spare: Runner | null
   /** Number of entries between two checks of the snapshot; Infinity disables them. */
   readonly snapshotEveryEntries: number
   readonly problem: (problem: string) => void
@@ -42,27 +50,59 @@ export class Examiner {
   readonly #guests: readonly Examiner[]
   #unread: Unread | null = null
   #looks = 0
+  #replay: Applier | null = null
 
   constructor(parts: ExaminerParts) {
     this.#parts = parts
     this.#guests = [...parts.machine.guests()].map(([guest, machine]) => {
       // The program of the other server may lack this guest, until it is active.
       const another = () => parts.another().guests().get(guest) as Runner
-      return new Examiner({ ...parts, machine, guest, another })
+      return new Examiner({ ...parts, machine, guest, another, spare: null })
     })
+    const { spare } = parts
+    if (spare?.features === undefined || spare.diskRunners().size > 0) return
+    this.#replay = new Applier(new SessionMachine(spare))
+    spare.features.onSnapshotWanted = () => {
+      this.#replay = null
+    }
   }
 
   /** Checks the result of an entry. Called after each entry, before the next one is applied. */
-  applied({ index }: Entry, outcome: Outcome): void {
+  applied(entry: Entry, outcome: Outcome): void {
+    const { index } = entry
     const { id, agreement, snapshotEveryEntries } = this.#parts
+    agreement.entries.set(index, entry)
     agreement.result(id, index, outcome)
     if (index % snapshotEveryEntries === 0) this.look(index)
   }
 
   /** Handles a restored snapshot: the machine's earlier snapshot is not read any more. */
-  restored(): void {
+  restored(index: LogIndex): void {
     this.#unread = null
-    for (const guest of this.#guests) guest.restored()
+    for (const guest of this.#guests) guest.restored(index)
+    this.#compareWithReplay(index)
+  }
+
+  /** Once all servers have restored a snapshot, a wrong `restore` makes none of them differ. */
+  #compareWithReplay(index: LogIndex): void {
+    const { id, machine, spare, agreement, problem } = this.#parts
+    while (this.#replay !== null && this.#replay.lastApplied < index) {
+      const entry = agreement.entries.get(this.#replay.lastApplied + 1)
+      if (entry === undefined) return
+      this.#replay.apply(entry)
+    }
+    if (spare === null || this.#replay?.lastApplied !== index) return
+    const both = new Agreement(problem)
+    const report = (by: string, runner: Runner): void => {
+      const guests = runner.guests()
+      for (const [guest, one] of guests.size > 0 ? guests : [[undefined, runner] as const]) {
+        if (one.features?.active == null) continue
+        const whole = comparable(Array.from(one.snapshot(), (chunk) => chunk.slice()))
+        both.snapshot(by, index, whole, one.compared?.digestState?.(true)?.digest, guest)
+      }
+    }
+    report('a replay of the log', spare)
+    report(`${id} after its restore`, machine)
   }
 
   /**
@@ -154,6 +194,7 @@ interface Said {
 }
 
 export class Agreement {
+  readonly entries: Map<LogIndex, Entry> = new Map()
   readonly #results = new Map<LogIndex, Said>()
   readonly #snapshots = new Map<string, Said>()
   readonly #disagree: (problem: string) => void

@@ -44,7 +44,7 @@ export interface TestClusterOptions {
   /** Creates the state machine of a server that starts. */
   readonly makeMachine: (id: ServerId) => ByteMachine
   /** Creates a machine that is used only for comparison. */
-  readonly anotherMachine: () => ByteMachine
+  readonly anotherMachine: (id?: ServerId) => ByteMachine
   /** Opens the files of a state machine on disk. The result is called when the process ends. */
   readonly openFiles?: (
     world: TestCluster,
@@ -165,11 +165,13 @@ export class TestCluster extends Simulation implements HostSimulation {
 
   /** Creates the checks of a server that starts. */
   examine(id: ServerId, machine: ByteMachine): Examiner {
+    const replays = this.options.snapshotsOn?.(id).logEntriesMax === Number.MAX_SAFE_INTEGER
     return new Examiner({
       id,
       machine: runnerOf(machine),
       agreement: this.#agreement,
       another: () => runnerOf(this.options.anotherMachine()),
+      spare: replays ? runnerOf(this.options.anotherMachine(id)) : null,
       snapshotEveryEntries: this.options.snapshotEveryEntries,
       problem: (problem) => this.problem(problem),
     })

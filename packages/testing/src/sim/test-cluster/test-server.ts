@@ -130,7 +130,7 @@ export class TestServer extends SimHost {
         },
         restored: ({ lastIndex }) => {
           world.tell(`${id} restores a snapshot through index ${lastIndex}`)
-          examiner.restored()
+          examiner.restored(lastIndex)
         },
         roleChanged: (role, term) => world.tell(`${id} is ${role} in term ${term}`),
       },
