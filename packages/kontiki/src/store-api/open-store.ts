@@ -162,6 +162,8 @@ export class MemberStore<Value = unknown> extends Store<Value> {
   /** The server of this member, with its status and its events. */
   readonly server: ByteServer
   readonly #member: Member
+  /** Set only by `ready`. A trial that fails later must not remove instances that serve well. */
+  #failedMigration: string | null = null
 
   /** Use {@link openStore}. */
   constructor(member: Member, values: Codec<Value>) {
@@ -169,9 +171,14 @@ export class MemberStore<Value = unknown> extends Store<Value> {
     this.server = member.server
     this.#member = member
     const { server } = member
-    trials.set(this, (deadline) => {
-      if (server instanceof RemoteServer) return server.migrationsTried(deadline)
-      return migrationsTried(server, deadline)
+    trials.set(this, async (deadline) => {
+      const isRemote = server instanceof RemoteServer
+      const tried = isRemote ? server.migrationsTried(deadline) : migrationsTried(server, deadline)
+      await tried.catch((error) => {
+        if (error.code === 'MIGRATION_FAILED') this.#failedMigration = error.message
+        throw error
+      })
+      this.#failedMigration = null
     })
     members.set(this, member)
   }
@@ -200,7 +207,7 @@ export class MemberStore<Value = unknown> extends Store<Value> {
       const problem = preparation.problem()
       if (problem !== null) return { ok: false, reason: `machines.${name}: ${problem}` }
     }
-    const reason = whyUnhealthy(this.server.status())
+    const reason = this.#failedMigration ?? whyUnhealthy(this.server.status())
     return { ok: reason === null, reason }
   }
 }

@@ -130,6 +130,7 @@ test('a worker tries its migrations on the state of the holder', async () => {
     code: 'MIGRATION_FAILED',
     message: expect.stringMatching(/^machines.list: .*300000 letters/),
   })
+  expect(wrong.health().reason).toContain('300000 letters')
   await (await program({ 2: (state) => void expect(state).toHaveLength(1) })).ready()
 })
 

@@ -25,6 +25,7 @@ test('a wrong migration fails the first instance, and a right one waits for no o
     code: 'MIGRATION_FAILED',
     message: expect.stringMatching(/^machines.shop: .*migrate\[2\] threw: a mistake/),
   })
+  expect(wrong.health()).toEqual({ ok: false, reason: expect.stringContaining('a mistake') })
   await instances.hears(/^MIGRATION_FAILED/)
   await instances.close(wrong)
   await instances.ready(
