@@ -1,4 +1,5 @@
 /** The time and the signal of one public call, which all its requests and pauses share. */
+import { copyError } from '../base/errors.ts'
 import { checkTime, KontikiError, type Outcome } from '../client/index.ts'
 import { type CallClock, sleep } from './clock.ts'
 import { checkSignal, type OperationSettings } from './operations.ts'
@@ -55,6 +56,12 @@ export class Deadline {
   error(problem: string, outcome: Outcome = 'notApplied'): KontikiError {
     const code = this.signal?.aborted ? 'ABORTED' : 'TIMEOUT'
     return new KontikiError(code, outcome, problem, this.signal?.reason)
+  }
+
+  /** Throws the error of a request. Its timeout then names the time of the call, not the rest. */
+  rethrow(error: unknown): never {
+    if (!(error instanceof KontikiError) || error.code !== 'TIMEOUT') throw error
+    throw copyError(error, error.message.replace(/(?<=answered within )\d+/, `${this.timeoutMs}`))
   }
 
   /** Waits between two attempts. Resolves early when the call is over. */

@@ -44,7 +44,8 @@ const messages: { readonly [Code in StoreErrorCode]: string } = {
   permissionNotGranted: 'the role has no permission for exactly this range',
   rootUserMissing: 'access control needs the user root: add it first',
   rootRoleMissing: 'the user root needs the role root: grant it first',
-  invalidAccessChange: 'the range is empty, or the user root would lose its role',
+  invalidAccessChange:
+    'access control needs the user root with its role, and a permission needs at least one key',
   notInteger: 'the value is not a safe integer in decimal digits: put one, or delete the key',
   unsafeSum: 'the sum would not be a safe integer, so the value is unchanged',
   accessLimit: 'too many users, roles or permissions, or a name or password is too long',

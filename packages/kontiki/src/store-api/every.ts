@@ -3,6 +3,7 @@
  * has the time of the last slot. A client runs a slot only after it has written that record. An
  * operator can request an extra run, which takes the same lock and leaves the record as it is.
  */
+import { withSubject } from '../base/errors.ts'
 import { checkCount } from '../base/options.ts'
 import { KontikiError } from '../client/index.ts'
 import { onAbort, quoted, withFirstOf } from '../library/index.ts'
@@ -11,6 +12,7 @@ import type { Condition, KeyValue, StoreCommand, StoreResult } from '../store/in
 import { bytesOf, putOf, type StoreConnection, unexpected } from './connection.ts'
 import { secondsOf } from './durations.ts'
 import { StoreError } from './errors.ts'
+import { tasksPrefix } from './internal-keys.ts'
 import { exists } from './lock-queue.ts'
 import { type HeldLock, type Holding, holdLock } from './locks.ts'
 import { patiently } from './retry.ts'
@@ -160,8 +162,10 @@ export class PeriodicTask {
       } catch (error) {
         // A member refuses requests before it has finished closing.
         if (error instanceof KontikiError && error.code === 'CLOSED') return
+        const isDenied = error instanceof StoreError && error.code === 'permissionDenied'
+        const need = `the task ${quoted(this.#name)} reads and writes the prefix ${tasksPrefix}`
         // A full store can have space again in the next slot.
-        if (!ended.aborted) this.#onError(error)
+        if (!ended.aborted) this.#onError(isDenied ? withSubject(error, need) : error)
         this.#attempts.postpone()
       }
       // If another slot has begun in the meantime, it is not left out.

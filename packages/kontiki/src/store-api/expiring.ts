@@ -99,12 +99,14 @@ export class ExpiringWrites {
       try {
         return await attempt(left)
       } catch (error) {
-        if (!(error instanceof StoreError && error.code === 'malformed')) throw error
+        if (!(error instanceof StoreError && error.code === 'malformed')) deadline.rethrow(error)
       }
       left = () => ({ ...settings, ...deadline.settings })
       this.#refusedAtMs[feature] ??= runtime.now()
       const waitedMs = runtime.now() + pauseMs - this.#refusedAtMs[feature]
-      if (waitedMs > Math.min(activationMs, deadline.timeoutMs / 2)) return await fallback(left)
+      if (waitedMs > Math.min(activationMs, deadline.timeoutMs / 2)) {
+        return await fallback(left).catch((error) => deadline.rethrow(error))
+      }
       await deadline.pause(pauseMs)
     }
   }

@@ -151,6 +151,11 @@ test('users need the permissions of the key machines/NAME', async () => {
   const taken = ada.machines.seats.commands.take({ seat: '12A', name: 'Ada' })
   await expect(taken).rejects.toMatchObject({ code: 'permissionDenied' })
   expect(await ada.machines.seats.queries.owner('12A')).toBeNull()
+  const denied = await new Promise((onError) => ada.every('report', 1, () => {}, { onError }))
+  expect(denied).toMatchObject({
+    code: 'permissionDenied',
+    message: expect.stringMatching(/task 'report'.* every\//),
+  })
   const { notes: own, secrets } = ada.machines
   const calls = [own, secrets, own].map((one) => one.propose(bytesOf('text')))
   const ends = await Promise.allSettled([...calls, secrets.query(bytesOf(''))])

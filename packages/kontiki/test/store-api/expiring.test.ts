@@ -1,0 +1,20 @@
+/** Puts with a time to live, before the cluster has activated them. */
+import { expect, test } from 'vitest'
+import { KontikiError, StoreError } from '../../src/index.ts'
+import { ExpiringWrites } from '../../src/store-api/expiring.ts'
+
+test('a put that was repeated for an activation names its whole timeout', async () => {
+  let nowMs = 0
+  const after = (_: number, action: () => void) => clearImmediate.bind(null, setImmediate(action))
+  const put = async (_: unknown, { timeoutMs }: { timeoutMs: number }) => {
+    if (nowMs > 0) throw new KontikiError('TIMEOUT', 'unknown', `not answered within ${timeoutMs}`)
+    nowMs = 4000
+    throw new StoreError('malformed')
+  }
+  const connection = { timeoutMs: 5000, runtime: { now: () => nowMs, after }, put }
+  const writes = new ExpiringWrites(connection as never, null as never)
+  await expect(writes.put({} as never, {})).rejects.toMatchObject({
+    outcome: 'unknown',
+    message: 'not answered within 5000',
+  })
+})
