@@ -129,7 +129,7 @@ test('a database with a store, and a backup, are refused with fitting advice', a
   const database = { migrations }
   expect(() => openCluster(1, { store: true, database } as never)).toThrow('put it into machines')
   await using cluster = openCluster(1, { database })
-  await expect(cluster.db.backup('unwritten')).rejects.toThrow('needs a member with a data')
+  await expect(cluster.db.backup('unwritten')).rejects.toThrow('or there is none')
 })
 
 test('endless statements fail, and queries have the simulated time', async () => {
