@@ -31,7 +31,8 @@ export class Notebook implements DiskState {
     const lines = existsSync(this.path) ? readFileSync(this.path, 'utf8').split('\n') : []
     this.notes = lines.flatMap((line) => JSON.parse(line || '[]'))
     const results = this.notes.map(({ index }, at) => [index, bytesOf(at + 1)] as const)
-    return { index: this.notes.at(-1)?.index ?? 0, results }
+    const { index = 0, seed = '' } = this.notes.at(-1) ?? {}
+    return { index, results, lastSeed: Buffer.from(seed, 'hex') }
   }
 
   /** The result of a command is the number of notes. */

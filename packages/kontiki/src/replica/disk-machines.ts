@@ -6,7 +6,7 @@
  * demand. It is soon replaced by a small one, because a server reads its snapshot at each start.
  */
 import type { SaveBatch, SnapshotStore, Storage } from '../ports/index.ts'
-import type { LogIndex, Milliseconds, RaftState, ServerId, Snapshot } from '../raft/index.ts'
+import type { Entry, LogIndex, Milliseconds, RaftState, ServerId, Snapshot } from '../raft/index.ts'
 import {
   type DiskHost,
   type DiskRunner,
@@ -32,13 +32,30 @@ interface DiskParts {
 
 const lostHistory = 'have entries that the leader lacks'
 
-const batchCommandsMax = 256
+export const batchCommandsMax = 256
 
 /** A batch ends with the command that exceeds this size. */
 const batchBytesMax = 1024 * 1024
 
 /** A start reads the results since the last snapshots, so this size of them causes the next. */
 const resultBytesMax = 16 * 1024 * 1024
+
+/** Returns the first commands of `entries`, as far as `runner` may execute them together. */
+export function batchOf(
+  entries: readonly Entry[],
+  runner: object,
+  { machine, sessions }: Pick<DiskParts, 'machine' | 'sessions'>,
+): (readonly [LogIndex, Uint8Array])[] {
+  const batch: (readonly [LogIndex, Uint8Array])[] = []
+  let bytes = 0
+  for (const [at, command] of sessions.certainCommands(entries)) {
+    const call = machine.diskCallOf(command)
+    if (call?.runner !== runner || bytes > batchBytesMax) break
+    batch.push([at, call.command])
+    bytes += command.length
+  }
+  return batch
+}
 
 export class DiskMachines implements DiskHost {
   readonly wake: () => void
@@ -91,20 +108,17 @@ export class DiskMachines implements DiskHost {
   }
 
   batchFrom(index: LogIndex, runner: object): (readonly [LogIndex, Uint8Array])[] {
-    const { machine, sessions, state } = this.#parts
-    const { log, commitIndex, durableIndex } = state()
+    const { log, commitIndex, durableIndex } = this.#parts.state()
     // The files are never ahead of this server's own log, so they fit it after any crash.
     const last = Math.min(commitIndex, durableIndex, index + batchCommandsMax - 1)
-    const batch: (readonly [LogIndex, Uint8Array])[] = []
-    if (last < index) return batch
-    let bytes = 0
-    for (const [at, command] of sessions.certainCommands(log.loaded(index, last + 1))) {
-      const call = machine.diskCallOf(command)
-      if (call?.runner !== runner || bytes > batchBytesMax) break
-      batch.push([at, call.command])
-      bytes += command.length
-    }
-    return batch
+    return last < index ? [] : batchOf(log.loaded(index, last + 1), runner, this.#parts)
+  }
+
+  /** Must be called when the log is applied or restored through `index`. Throws for wrong files. */
+  checkApplied(index: LogIndex): void {
+    // A conflict with entries that are not saved yet is for `guarded` to report.
+    const saved = Math.min(index, this.#parts.state().durableIndex)
+    for (const runner of this.#runners) runner.checkApplied(saved)
   }
 
   /** Whether a batch has ended with this entry. A snapshot may have waited for that. */

@@ -15,6 +15,7 @@ export {
   defaultServiceOptions,
   serviceOptions,
 } from './client-service.ts'
+export { batchCommandsMax, batchOf } from './disk-machines.ts'
 export type { RaftDriverParts } from './driver.ts'
 export { RaftDriver, Saver } from './driver.ts'
 export type { Observation, ObservedEntry, ObservedMessage, ObservedState } from './observer.ts'

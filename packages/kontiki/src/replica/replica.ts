@@ -509,6 +509,7 @@ export class Replica {
     this.#isRestoring = true
     this.#disks?.restoring(snapshot)
     const origin = (yield* this.#machine.restoreInSteps(chunks, read)) ?? sender
+    this.#disks?.checkApplied(snapshot.lastIndex)
     this.#isRestoring = false
     this.#disks?.restoring(null)
     const isMixed = origin !== this.id && this.#disks?.haveKeptFiles === true
@@ -526,6 +527,7 @@ export class Replica {
     this.#comparison?.changing()
     const outcome = this.#applier.applyStep(entry)
     if (outcome === null) return disks?.takeWaiting() === true ? 'waiting' : 'unfinished'
+    disks?.checkApplied(entry.index)
     const progress = wasApplying || disks?.endsBatch(entry.index) ? 'finished' : undefined
     this.#digests?.applied(entry.index, this.#machine.digest, this.#machine.timeMs)
     if (!this.isStopped) this.#comparison?.applied(entry.index)

@@ -28,6 +28,11 @@ export interface StoredCommands {
   readonly index: LogIndex
   /** The stored results with the indexes of their commands, in any order. */
   readonly results: Iterable<readonly [index: LogIndex, result: Uint8Array]>
+  /**
+   * The `seed` of the last command, or its first bytes; empty if it is unknown. The server compares
+   * it with the log, and so recognizes the files of another cluster.
+   */
+  readonly lastSeed?: Uint8Array
 }
 
 export type Ended<Value> = { readonly value: Value } | { readonly error: unknown }

@@ -38,8 +38,13 @@ import {
 /** The feature of every machine on disk. Its own features follow this name and a dot. */
 export const diskFeature = 'disk'
 
+const seedBytes = 16
+
 /** A leader appends the time of day, a double, and the seed to each command. */
-const stampBytes = 8 + 16
+const stampBytes = 8 + seedBytes
+
+/** So many bytes of a seed tell the commands of two clusters apart. */
+export const comparedSeedBytes = 6
 
 /** Memory of its own would cost more than the rest of a short command's stamping. */
 const stampedCommands = new Slab()
@@ -58,6 +63,8 @@ interface Mark {
   /** The last command that the files must contain. */
   readonly index: LogIndex
   readonly hasFiles: boolean
+  /** The first bytes of that command's seed, if the files store seeds. */
+  readonly seed?: readonly number[]
 }
 
 /** A snapshot that is being taken. */
@@ -82,6 +89,8 @@ export class DiskRunner extends Runner {
   #port!: DiskPort
   /** The last command that the files contain. */
   #storedIndex: LogIndex = 0
+  /** The first bytes of its seed; null if the files store no seeds. */
+  #storedSeed: readonly number[] | null = null
   /** The last command that was applied or restored. */
   #appliedIndex: LogIndex = 0
   /** The results of the commands between these two. */
@@ -172,10 +181,16 @@ export class DiskRunner extends Runner {
     }
     const result = this.#results.get(index)
     if (result === undefined) throw lostFiles(`lack the result of entry ${index}`)
+    if (index === this.#storedIndex) this.#checkSeed(command.subarray(-seedBytes))
     this.#results.delete(index)
     this.#appliedIndex = index
     this.resultBytes += result.length
     return concatBytes([resultMark, result])
+  }
+
+  /** Throws if the entries through `index` should have had the last command of the files. */
+  checkApplied(index: LogIndex): void {
+    if (this.#appliedIndex < this.#storedIndex && this.#storedIndex <= index) throw this.#mismatch()
   }
 
   answering(query: Uint8Array): Answering {
@@ -193,7 +208,12 @@ export class DiskRunner extends Runner {
 
   snapshot(): Iterable<Uint8Array> {
     assert(this.isSettled, 'a snapshot is taken between two batches')
-    const mark: Mark = { format: 1, index: this.#appliedIndex, hasFiles: this.host.wantsFiles }
+    const mark: Mark = {
+      format: 1,
+      index: this.#appliedIndex,
+      hasFiles: this.host.wantsFiles,
+      ...(this.#storedSeed && { seed: this.#storedSeed }),
+    }
     const taking: Taking = { stream: null, next: null }
     this.#taking = taking
     this.resultBytes = 0
@@ -229,6 +249,7 @@ export class DiskRunner extends Runner {
         `end at entry ${this.#storedIndex}, but they were durable through ${mark.index}`,
       )
     }
+    if (mark.index === this.#storedIndex) this.#checkSeed(mark.seed ?? [])
     while (rest.next().done !== true) yield
     for (const index of this.#results.keys()) if (index <= mark.index) this.#results.delete(index)
     this.#appliedIndex = mark.index
@@ -244,9 +265,19 @@ export class DiskRunner extends Runner {
     return this.#port.describe()
   }
 
-  #found({ index, results }: StoredCommands): void {
+  #found({ index, results, lastSeed }: StoredCommands): void {
     this.#storedIndex = index
+    this.#storedSeed = ArrayBuffer.isView(lastSeed) ? comparedPart(lastSeed) : null
     this.#results = new Map(results)
+  }
+
+  /** Compares the bytes that both the files and the log know of the last command's seed. */
+  #checkSeed(logged: ArrayLike<number>): void {
+    if (this.#storedSeed?.some((byte, at) => byte !== (logged[at] ?? byte))) throw this.#mismatch()
+  }
+
+  #mismatch(): LocalFailure {
+    return lostFiles(`are those of another cluster: entry ${this.#storedIndex} differs in the log`)
   }
 
   /** Begins the batch with the command at `index`, if that is necessary and possible. */
@@ -264,6 +295,7 @@ export class DiskRunner extends Runner {
           this.#storedIndex = (commands[at] as DiskCommand).index
           this.#results.set(this.#storedIndex, result)
         }
+        this.#storedSeed &&= comparedPart((commands[ended.value.length - 1] as DiskCommand).seed)
       } else if (lacksSpace(ended.error)) {
         this.#repeatAt = this.host.now() + fullPauseMs
         this.host.lacksSpace()
@@ -373,6 +405,10 @@ function unstamped([index, bytes]: readonly [LogIndex, Uint8Array]): DiskCommand
   const end = bytes.length - stampBytes
   const dateMs = new DataView(bytes.buffer, bytes.byteOffset).getFloat64(end)
   return { command: bytes.subarray(0, end), index, dateMs, seed: bytes.subarray(end + 8) }
+}
+
+function comparedPart(seed: Uint8Array): number[] {
+  return Array.from(seed.subarray(0, comparedSeedBytes))
 }
 
 export function lacksSpace(error: unknown): boolean {

@@ -27,6 +27,7 @@ export type {
   StoredCommands,
 } from './disk-port.ts'
 export {
+  comparedSeedBytes,
   DiskRunner,
   diskFeature,
   foreignFiles,

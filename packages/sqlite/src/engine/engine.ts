@@ -4,7 +4,7 @@
  * because each server groups them differently.
  */
 import { randomUUID } from 'node:crypto'
-import { LocalFailure } from 'kontiki/internal/state-machine'
+import { comparedSeedBytes, LocalFailure } from 'kontiki/internal/state-machine'
 import { withPortableText } from './builds.ts'
 import { checksumPart } from './checksum.ts'
 import { type Command, decodeCommand, hashOfMigration, type Step } from './commands.ts'
@@ -77,6 +77,20 @@ const quickLengthMax = 4096
 /** Thrown by a command that cannot run in this transaction, or not in this role. */
 const notHere = Symbol('not here')
 
+type StoredResult = readonly [index: number, result: Uint8Array, seed?: Uint8Array]
+
+/** Pairs the first entries with their results. The last one has the start of its seed too. */
+export function storedResults(
+  entries: readonly Entry[],
+  results: readonly Uint8Array[],
+): StoredResult[] {
+  return results.map((result, at) => {
+    const { index, seed } = entries[at] as Entry
+    if (at < results.length - 1) return [index, result]
+    return [index, result, seed.subarray(0, comparedSeedBytes)]
+  })
+}
+
 export class Engine {
   readonly connection: Connection
   readonly runtime: EngineRuntime
@@ -94,7 +108,7 @@ export class Engine {
   /** The notes need not be read again while this entry is the last one; null if they must. */
   #notesValidAt: number | null = null
   /** The results of `applyHeld` that the file lacks. */
-  #unstored: [index: number, result: Uint8Array][] = []
+  #unstored: StoredResult[] = []
 
   constructor(path: string, settings: EngineSettings) {
     this.connection = new Connection(path, settings.driver)
@@ -103,30 +117,28 @@ export class Engine {
   }
 
   /** Returns the last stored index, and the results of the transactions that reach `from`. */
-  stored(from = 0): { index: number; results: [number, Uint8Array][] } {
+  stored(from = 0): { index: number; results: [number, Uint8Array][]; lastSeed: Uint8Array } {
     const sql = 'SELECT results FROM _kontiki_results WHERE entry >= ? ORDER BY entry'
     const rows = this.connection.own(sql).all(from)
-    const results = rows
-      .flatMap(([bytes]) => decode(bytes as Uint8Array) as [number, Uint8Array][])
+    const all = rows
+      .flatMap(([bytes]) => decode(bytes as Uint8Array) as StoredResult[])
       .concat(this.#unstored)
-    return { index: results.at(-1)?.[0] ?? 0, results }
+    const [index = 0, , lastSeed = new Uint8Array()] = all.at(-1) ?? []
+    return { index, results: all.map(([at, result]) => [at, result]), lastSeed }
   }
 
   /** Like `apply`, without SQLite's lock: only for the first commands that change nothing. */
   applyHeld({ commands }: Work): Uint8Array[] {
     const answered = answerHeld(this.connection, commands, this.#settings.skipEntry)
-    for (const one of answered) this.#unstored.push(one)
-    return answered.map(([, result]) => result)
+    const results = answered.map(([, result]) => result)
+    this.#unstored.push(...storedResults(commands, results))
+    return results
   }
 
   /** Stores the results of `applyHeld`. Must precede each other entry, sync and snapshot. */
   storeHeld(): void {
     if (this.#unstored.length === 0) return
-    const entries = this.#unstored.map(([index]) => ({ index }))
-    this.commit(
-      entries,
-      this.#unstored.map(([, result]) => result),
-    )
+    this.#store(this.#unstored)
     this.#unstored = []
   }
 
@@ -197,12 +209,15 @@ export class Engine {
   }
 
   /** Stores the results of the first entries, and commits the transaction if there is one. */
-  commit(entries: readonly { index: number }[], results: Uint8Array[]): Uint8Array[] {
-    const stored = results.map((result, i) => [entries[i]?.index, result] as const)
+  commit(entries: readonly Entry[], results: Uint8Array[]): Uint8Array[] {
+    this.#store(storedResults(entries, results))
+    return results
+  }
+
+  #store(stored: readonly StoredResult[]): void {
     const insert = this.connection.own('INSERT INTO _kontiki_results VALUES (?, ?)')
     insert.run(BigInt(stored.at(-1)?.[0] ?? 0), encode(stored))
     if (this.connection.driver.inTransaction()) this.connection.own('COMMIT').run()
-    return results
   }
 
   /** Runs a query. Returns null if it is not for this role. */

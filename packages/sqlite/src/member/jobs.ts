@@ -13,7 +13,7 @@ import { removeFileSync } from 'kontiki/internal/disk'
 import { decodeCommand, type Query } from '../engine/commands.ts'
 import { Connection } from '../engine/connection.ts'
 import { type Driver, lockTimeoutMs, openDriver } from '../engine/driver.ts'
-import { checkEmpty, type Engine, ownTables, type Work } from '../engine/engine.ts'
+import { checkEmpty, type Engine, ownTables, storedResults, type Work } from '../engine/engine.ts'
 import { codeOf, doubtfulError, SqlError, sharedError } from '../engine/errors.ts'
 import { revision2 } from '../engine/features.ts'
 import { checkFile, keepMigrations, prepareFile } from '../engine/imported-file.ts'
@@ -168,7 +168,10 @@ export class Jobs {
         if (connection.isRevised) prepareFile(next)
         copyBuilds(connection, { own: (sql) => next.prepare(sql) })
         keepMigrations(connection.driver, next)
-        const results = encode([...this.#engine.stored().results, [entry.index, result]])
+        const results = encode([
+          ...this.#engine.stored().results,
+          ...storedResults([entry], [result]),
+        ])
         next.prepare('INSERT INTO _kontiki_results VALUES (?, ?)').run(entry.index, results)
       })
       return [result, true]
