@@ -256,7 +256,10 @@ export class ClusterMember {
   }
 
   get #shown(): Replica {
-    if (this.replica !== null) return this.replica
+    return this.replica ?? this.#placeholder()
+  }
+
+  #placeholder(): Replica {
     this.#before ??= this.#makeReplica(emptyConfiguration, null)
     return this.#before
   }
@@ -403,6 +406,8 @@ export class ClusterMember {
   #settle(record: ClusterRecord, isMigrated = false): void {
     if (this.#phase.isClosed) return
     if (this.#skip.isDue) {
+      // Each new replica takes over the machines on disk, so none may be made during the skip.
+      if (this.#parts.data.machineFiles !== undefined) this.#placeholder()
       this.#skip.run(record, (error) => (error ? this.#parts.failed(error) : this.#settle(record)))
       return
     }

@@ -16,10 +16,11 @@ import {
   serversOf,
   snapshot,
 } from '../raft/index.ts'
-import { type Runnable, runnerOf } from '../state-machine/index.ts'
+import { type Ended, type Runnable, runnerOf } from '../state-machine/index.ts'
 import type { ClusterRecord } from '../storage/index.ts'
-import { continuationOf, snapshotAfter, withRevision } from './continuation.ts'
+import { continuationOf, withRevision } from './continuation.ts'
 import type { MemberData } from './data.ts'
+import { LogReplay } from './log-replay.ts'
 
 /**
  * Returns the `backup` for the record of a restored directory. `bump` is the number of skipped
@@ -117,21 +118,22 @@ export class Skip {
   }
 
   #applyLog(done: Done): void {
-    const { data, machine, clock, checksum } = this.#parts
+    const { snapshots, machineFiles } = this.#parts.data
+    if (machineFiles?.damage) throw machineFiles.damage
+    const machine = runnerOf(this.#parts.machine)
     const { entries } = this.#recovered as Recovered
     const { index, term, command } = entries.at(-1) as Entry
-    const reader = data.snapshots.latest === null ? null : data.snapshots.open()
-    try {
-      const content = snapshotAfter(machine, reader?.readAll() ?? null, entries, checksum)
+    const save = (ended: Ended<Iterable<Uint8Array>>): void => {
+      if ('error' in ended) throw ended.error
       // A store comes here if it has machines beside it.
-      const isStore = runnerOf(machine).guests().size > 0
-      const revision = isStore ? Number(machine.describe?.().revision) : 0
-      const lastIndex = continuationOf(Math.max(index, revision), clock.now())
-      const raised = isStore ? withRevision(content, lastIndex) : content
+      const isStore = machine.guests().size > 0
+      const revision = isStore ? Number(machine.describe().revision) : 0
+      const lastIndex = continuationOf(Math.max(index, revision), this.#parts.clock.now())
+      const raised = isStore ? withRevision(ended.value, lastIndex) : ended.value
       this.#save({ lastIndex, lastTerm: term, configuration: command }, raised, done)
-    } finally {
-      reader?.close()
     }
+    const parts = { ...this.#parts, machine, snapshots, entries }
+    new LogReplay({ ...parts, done: (ended) => this.#attempt(done, () => save(ended)) }).run()
   }
 
   /** Replaces the log by a snapshot, as if a leader had sent it. */

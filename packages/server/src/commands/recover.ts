@@ -154,16 +154,14 @@ function votersIn(configuration: Configuration | null): string {
 }
 
 function howLines({ confirmation, best }: RecoveryPlan, id: string, given: RecoverFlags): string[] {
-  const hasFiles = existsSync(join(best.path, machinesFolder))
-  const bump = hasFiles && given.bumpRevision !== 0 ? ' --bump-revision 0' : ''
   return [
     `the new cluster will have a new id and one voter, ${id}; ${best.path} will not be changed`,
-    hasFiles || given.bumpRevision === 0
+    given.bumpRevision === 0
       ? 'it will use revisions and log indexes again, and so it may repeat fencing tokens'
       : 'it will skip revisions and log indexes: fencing tokens rise, and old watches fail',
     '',
     'nothing was changed. Make sure that no server of the old cluster ever runs again, then add:',
-    `  --into <new directory> --address <host:port of ${id}>${bump} --confirm ${confirmation}`,
+    `  --into <new directory> --address <host:port of ${id}> --confirm ${confirmation}`,
   ]
 }
 
@@ -226,9 +224,6 @@ export async function writeDirectory(
 ): Promise<string> {
   const files = join(best.path, machinesFolder)
   const hasFiles = existsSync(files)
-  if (hasFiles && cluster.bumpRevision !== 0) {
-    throw new RecoveryError('a machine on disk cannot skip log indexes: add --bump-revision 0')
-  }
   const clusterId = randomBytes(8).toString('hex')
   const disk = new ReadOnlyDisk(best.path)
   const point = best.inspection.snapshot.value

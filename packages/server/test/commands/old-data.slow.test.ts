@@ -164,7 +164,7 @@ test('a machine on disk is restored, and recovered with its files', async () => 
   const restored = await cluster(onDisk, servers, 'new')
   expect(await restored.first.take()).toEqual([0, 2])
   await restored.close()
-  await recover('recovered', servers.a, '--bump-revision', '0')
+  await recover('recovered', servers.a)
   const recovered = await cluster(onDisk, { a: servers.a }, 'recovered')
   expect(await recovered.first.take()).toEqual([0, 3])
 })
