@@ -29,9 +29,13 @@ interface Batch {
   readonly callers: PutCaller[]
 }
 
+/** So many batches are sent at once, so that the leader can begin while more puts are encoded. */
+const waitingMax = 8
+
 export class PutBatches {
   readonly #sender: BatchSender
-  #open: Batch | null = null
+  /** Full batches wait for the last one, so that all share their messages and their sync. */
+  readonly #waiting: Batch[] = []
   #isScheduled = false
 
   constructor(sender: BatchSender) {
@@ -40,13 +44,16 @@ export class PutBatches {
 
   /** Adds a valid put. Its bytes and settings are copied. */
   add(put: PutRequest, settings: ProposeSettings, caller: PutCaller): void {
-    if (this.#open !== null && !accepts(this.#open, put, settings)) this.send()
-    if (this.#open !== null) this.#open.writer.add(put)
-    else {
-      const writer = new BatchWriter(put)
-      this.#open = { writer, settings: pick(settings, proposeOptions), callers: [] }
+    const last = this.#waiting.at(-1)
+    const isAlike = last !== undefined && haveSameSettings(last.settings, settings)
+    if (isAlike && last.writer.hasRoomFor(put)) {
+      last.writer.add(put)
+      last.callers.push(caller)
+      return
     }
-    this.#open.callers.push(caller)
+    if (!isAlike || this.#waiting.length === waitingMax) this.send()
+    const writer = new BatchWriter(put)
+    this.#waiting.push({ writer, settings: pick(settings, proposeOptions), callers: [caller] })
     if (this.#isScheduled) return
     this.#isScheduled = true
     this.#sender.soon(() => {
@@ -57,9 +64,10 @@ export class PutBatches {
 
   /** Sends the waiting puts. Call it before any other command, so that they keep their order. */
   send(): void {
-    if (this.#open === null) return
-    const { writer, settings, callers } = this.#open
-    this.#open = null
+    while (this.#waiting.length > 0) this.#propose(this.#waiting.shift() as Batch)
+  }
+
+  #propose({ writer, settings, callers }: Batch): void {
     this.#sender.propose(writer.finish(), settings).then(
       (outcomes) => {
         let at = 0
@@ -70,10 +78,6 @@ export class PutBatches {
       },
     )
   }
-}
-
-function accepts({ writer, settings }: Batch, put: PutRequest, wanted: ProposeSettings): boolean {
-  return writer.hasRoomFor(put) && haveSameSettings(settings, wanted)
 }
 
 /** Whether two calls can share a command. */

@@ -1,0 +1,23 @@
+/** When the batches of puts are sent. */
+import { expect, test } from 'vitest'
+import { putOf } from '../../src/store-api/connection.ts'
+import { PutBatches } from '../../src/store-api/put-batches.ts'
+
+test('full batches wait for the end of the turn, up to a limit, and keep their order', () => {
+  const sent: number[] = []
+  const scheduled: (() => void)[] = []
+  const batches = new PutBatches({
+    soon: (send) => scheduled.push(send),
+    propose: async (command) => [sent.push(command[1000] as number)],
+    answer: () => {},
+  })
+  const numbers = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]
+  const counts = numbers.map((number) => {
+    const put = putOf(Uint8Array.of(1), new Uint8Array(3000).fill(number), 0n)
+    batches.add(put, {}, { resolve: () => {}, reject: () => {} })
+    return sent.length
+  })
+  expect(counts).toEqual([0, 0, 0, 0, 0, 0, 0, 0, 8, 8])
+  for (const send of scheduled) send()
+  expect(sent).toEqual(numbers)
+})
