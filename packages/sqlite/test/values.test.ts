@@ -16,6 +16,16 @@ test('values come back as they were', () => {
   )
 })
 
+test('texts of any length have the UTF-8 of Node, also if they are not well-formed', () => {
+  for (let length = 0; length < 20; length++) {
+    const text = `\ufeff${'a'.repeat(length)}\ud800`
+    expect([...encode(text).subarray(2)]).toEqual([...Buffer.from(text)])
+    for (const bytes of [encode(text), encode(text).with(-1, 0xff)]) {
+      expect(decode(bytes)).toBe(Buffer.from(bytes).toString('utf8', 2))
+    }
+  }
+})
+
 test('the format in the log does not change', () => {
   const bytes = encode(['batch', ['?', { a: null, b: [300, -0.5, 7n, true, Buffer.of(9)] }]])
   expect(Buffer.from(bytes).toString('hex')).toBe(

@@ -341,8 +341,8 @@ export class Engine {
       throw new SqlError('TOO_MUCH_WORK', 'the setting skipEntry has ended this write')
     }
     connection.functions.begin(entry)
-    // This resets last_insert_rowid() and changes().
-    connection.own('REPLACE INTO _kontiki_start VALUES (0, 0)').run()
+    // This resets last_insert_rowid() and changes(). The command inside a `write` comes here too.
+    if (command[0] !== 'write') connection.own('REPLACE INTO _kontiki_start VALUES (0, 0)').run()
     switch (command[0]) {
       case 'batch': {
         const tables = this.#batch(command.slice(1) as Step[])

@@ -5,6 +5,7 @@
 
 import { ByteReader } from 'kontiki/internal/base/byte-reader.js'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
+import { utf8Decode } from 'kontiki/internal/base/bytes.js'
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import { Slab } from 'kontiki/internal/base/slab.js'
 import { SqlError } from './errors.ts'
@@ -68,6 +69,8 @@ const tags = { null: 0, false: 1, true: 2, count: 3, float: 4, bigint: 5, text: 
 const arrayTag = 8
 const objectTag = 9
 const depthMax = 100
+/** Up to this length, a loop converts a text faster than a call to Node. */
+const shortText = 12
 const float = new DataView(new ArrayBuffer(8))
 const floatBytes = new Uint8Array(float.buffer)
 
@@ -90,7 +93,7 @@ export function encodeCommand(command: unknown): Uint8Array {
 function write(writer: ByteWriter, value: unknown, depth: number): void {
   if (depth > depthMax) throw new SqlError('BAD_INPUT', 'a value is nested too deeply')
   if (value === null) writer.byte(tags.null)
-  else if (typeof value === 'string') writer.byte(tags.text).bytes(Buffer.from(value))
+  else if (typeof value === 'string') writeText(writer.byte(tags.text), value)
   else if (typeof value === 'boolean') writer.byte(value ? tags.true : tags.false)
   else if (typeof value === 'bigint') writer.byte(tags.bigint).text(String(value))
   else if (isBytes(value)) writer.byte(tags.bytes).bytes(value)
@@ -106,6 +109,11 @@ function write(writer: ByteWriter, value: unknown, depth: number): void {
     writer.byte(objectTag).number(entries.length)
     for (const [name, item] of entries) write(writer.text(name), item, depth + 1)
   } else throw badValue(value)
+}
+
+function writeText(writer: ByteWriter, text: string): void {
+  if (text.length <= shortText) writer.text(text)
+  else writer.bytes(Buffer.from(text))
 }
 
 export function isPlain(value: unknown): value is Record<string, unknown> {
@@ -139,11 +147,8 @@ function read(reader: ByteReader, depth: number): unknown {
   if (tag === tags.null) return null
   if (tag === tags.count) return reader.number()
   if (tag === tags.false || tag === tags.true) return tag === tags.true
-  if (tag === tags.text || tag === tags.bytes) {
-    const { buffer, byteOffset, length } = reader.bytes()
-    const view = Buffer.from(buffer, byteOffset, length)
-    return tag === tags.text ? view.toString() : Buffer.from(view)
-  }
+  if (tag === tags.text) return textOf(reader.bytes())
+  if (tag === tags.bytes) return Buffer.from(reader.bytes())
   if (tag === tags.float) {
     floatBytes.set(reader.bytes(8))
     return float.getFloat64(0)
@@ -160,6 +165,12 @@ function read(reader: ByteReader, depth: number): unknown {
     items.push(read(reader, depth + 1))
   }
   return tag === arrayTag ? items : objectOf(names, items)
+}
+
+/** Decodes UTF-8, with U+FFFD for invalid bytes. */
+function textOf(bytes: Uint8Array): string {
+  const text = bytes.length <= shortText ? utf8Decode(bytes) : null
+  return text ?? Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString()
 }
 
 /** Encodes the answer to a query. */
