@@ -58,7 +58,9 @@ export class AnswerQueue {
   }
 
   add(answer: Answer): void {
-    this.#answers.push(answer)
+    // A short Buffer can be a part of Node's pool, and would keep the whole pool in memory.
+    const mayBePooled = Buffer.isBuffer(answer) && answer.length < Buffer.poolSize / 2
+    this.#answers.push(mayBePooled ? new Uint8Array(answer) : answer)
     this.#count(answer, 1)
   }
 

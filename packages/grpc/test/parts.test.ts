@@ -32,6 +32,18 @@ async function statusOf(client: RawClient, id: number): Promise<string> {
   return payload.toString('latin1').replace(/.*grpc-status.(\d+).*grpc-message./s, '$1 ')
 }
 
+test("a short answer that waits does not refer to Node's pool", () => {
+  const [queue, answer] = [new AnswerQueue(), Buffer.from('abc')]
+  queue.add(answer)
+  answer.fill(0)
+  const sent: Buffer[] = []
+  const write = (bytes: Uint8Array): boolean => sent.push(Buffer.from(bytes)) > 0
+  const writer = new FrameWriter({ writableLength: 0, write })
+  queue.writeFrame(writer, 1, 100)
+  writer.flush()
+  expect(sent).toEqual([frame(FrameType.data, 0, 1, message('abc'))])
+})
+
 test('frames of any size contain the messages, however these are divided', () => {
   const messages = fc.array(fc.array(fc.string({ maxLength: 8 })), { minLength: 1 })
   const sizes = fc.infiniteStream(fc.integer({ min: 1, max: 12 }))

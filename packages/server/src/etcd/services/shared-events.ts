@@ -2,7 +2,7 @@
  * Reads and encodes events once for all watches that report the same ones. Many clients watch the
  * same keys, and their watches then differ only in their ids.
  */
-import { concatBytes, latin1Decode } from 'kontiki/internal/base/bytes.js'
+import { latin1Decode } from 'kontiki/internal/base/bytes.js'
 import type { Change, List, Watch, WatchMessage } from 'kontiki/internal/store'
 import { encode, type Given, type Message } from '../protocol/messages.ts'
 import { listed, smallResponseOf } from '../protocol/responses.ts'
@@ -67,7 +67,7 @@ export class SharedEvents {
   /** Returns the response for the message that a watch has just taken; null if it is large. */
   responseOf({ subject, idField }: Subscriber, message: Taken): Uint8Array | null {
     const last = this.#last.get(subject)
-    return last?.message === message ? concatBytes([last.start, idField, last.events]) : null
+    return last?.message === message ? Buffer.concat([last.start, idField, last.events]) : null
   }
 
   /** Frees the messages. Call it after each turn of the event loop in which one was taken. */
