@@ -66,14 +66,19 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     this.machine = machine
     const { role, term } = server.status()
     if (role === 'leader') machine.lead(term)
-    server.on('role', (event) => machine.lead(event.role === 'leader' ? event.term : null))
+    let lastRole = role
+    server.on('role', (event) => {
+      lastRole = event.role
+      machine.lead(event.role === 'leader' ? event.term : null)
+    })
     const upkeep = new StoreUpkeep(machine, historyMs, quotaBytes, historyRevisions, keptQuotaBytes)
     const stopUpkeep = upkeep.start({
       now: () => this.runtime.now(),
       date: () => this.#host?.date.now() ?? this.runtime.date(),
       warn: (code, text) => this.#host?.warn(code, text),
       after: (ms, action) => this.runtime.after(ms, action),
-      isLeader: () => server.status().role === 'leader',
+      // An idle follower should not build a whole status at each tick.
+      isLeader: () => lastRole === 'leader' && server.status().role === 'leader',
       propose: (command, done) => void this.propose(command).then(done, done),
     })
     server.on('closed', () => {
