@@ -6,6 +6,7 @@
  */
 import { broken } from './assert.ts'
 
+/** Sizes are powers of two, so a mask finds the place. `%` is slow for keys above 2^31. */
 const sizeFirst = 8
 
 /** The largest ring. Callers that respect their limits use keys less than a few thousand apart. */
@@ -28,7 +29,7 @@ export class NumberRing<Value> {
   }
 
   get(number: number): Value | null {
-    const place = number % this.#numbers.length
+    const place = number & (this.#numbers.length - 1)
     if (this.#numbers[place] === number) return this.#values[place] as Value | null
     return this.#aside?.get(number) ?? null
   }
@@ -38,7 +39,7 @@ export class NumberRing<Value> {
     if (this.get(number) !== null) broken(`${number} has no value yet`)
     this.#count += 1
     for (;;) {
-      const place = number % this.#numbers.length
+      const place = number & (this.#numbers.length - 1)
       if (this.#values[place] === null) {
         this.#numbers[place] = number
         this.#values[place] = value
@@ -55,7 +56,7 @@ export class NumberRing<Value> {
 
   /** Removes an entry. Returns false if it does not exist. */
   delete(number: number): boolean {
-    const place = number % this.#numbers.length
+    const place = number & (this.#numbers.length - 1)
     if (this.#numbers[place] === number) {
       this.#numbers[place] = -1
       this.#values[place] = null
@@ -83,7 +84,7 @@ export class NumberRing<Value> {
       const value = this.#values[at] as Value | null
       if (value === null) continue
       const number = this.#numbers[at] as number
-      const place = number % size
+      const place = number & (size - 1)
       if (values[place] !== null) return
       numbers[place] = number
       values[place] = value

@@ -28,11 +28,21 @@ const bareNumber = new RegExp(`^(?:${decimal})$`)
 const timePart = new RegExp(String.raw`(${decimal})\s*(\p{L}+)\s*`, 'guy')
 const size = new RegExp(String.raw`^(${decimal})\s*(?:([kmgt])(i?)b?)$`, 'i')
 
+/** A program usually passes the same `ttl` to many calls. */
+let lastDuration: { text: string; bareUnitMs: number; ms: number | null } | null = null
+
 /**
  * Returns the milliseconds of `250ms`, `1.5s`, `5 min`, `1h30m` or `1d`, which includes Go's
  * durations that are not negative. A number without a unit counts `bareUnitMs`.
  */
 export function parseDuration(text: string, bareUnitMs: number): number | null {
+  if (lastDuration?.bareUnitMs !== bareUnitMs || lastDuration.text !== text) {
+    lastDuration = { text, bareUnitMs, ms: readDuration(text, bareUnitMs) }
+  }
+  return lastDuration.ms
+}
+
+function readDuration(text: string, bareUnitMs: number): number | null {
   const given = unquoted(text).replace(/^\+/, '')
   if (bareNumber.test(given)) return rounded(Number(given) * bareUnitMs)
   let ms = 0

@@ -143,6 +143,7 @@ export interface TransactionOutcome<Value> {
 
 const defaultPageSize = 100
 
+const incrementOptions = ['ttl', 'create', ...proposeOptions] as const
 const putOptions = ['lease', 'ttl', ...proposeOptions] as const
 
 const observeOptions = ['signal', 'onError', 'internal'] as const
@@ -391,7 +392,7 @@ export class Keyspace<Value = unknown> {
    * ```
    */
   async increment(key: string, by: number = 1, settings: IncrementSettings = {}): Promise<number> {
-    const known = knownOptions('increment', settings, ['ttl', 'create', ...proposeOptions])
+    const known = knownOptions('increment', settings, incrementOptions)
     try {
       checkSwitch('create', known.create)
       if (!Number.isSafeInteger(by)) {
@@ -666,7 +667,7 @@ export class Keyspace<Value = unknown> {
   ): PutRequest {
     const put = putOf(this.#bytesOf(key), encodeStored(this.#values, value), leaseIdOf(lease))
     if (ttl === undefined) return put
-    if (put.leaseId === 0n) return { ...put, ttlMs: parseTtl(ttl) }
+    if (put.leaseId === 0n) return Object.assign(put, { ttlMs: parseTtl(ttl) })
     warnOfIgnored('put ignores ttl if it has a lease')
     return put
   }

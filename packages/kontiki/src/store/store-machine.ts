@@ -278,7 +278,7 @@ export class StoreMachine implements ByteMachine {
 
   /** Answers a query at once, and without encoding. */
   answer(query: StoreQuery, by: Principal = anonymous): StoreResult {
-    return finish(withArrays(finish(this.answerInSteps(query, by))))
+    return this.#getAtOnce(query, by) ?? finish(withArrays(finish(this.answerInSteps(query, by))))
   }
 
   /** Answers a query as of its first step. Call `return` if the steps are not run to their end. */

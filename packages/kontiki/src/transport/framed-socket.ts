@@ -354,10 +354,10 @@ export class FramedSocket implements ServerConnection, Swept {
     const pieces = this.#queue.takeBatch()
     this.#writingBytes = before - this.#queue.bytes
     this.#isPongDue = false
-    this.#socket.cork()
+    if (pieces.length > 1) this.#socket.cork()
     for (let i = 0; i < pieces.length - 1; i++) this.#socket.write(pieces[i] as Uint8Array)
     this.#socket.write(pieces[pieces.length - 1] as Uint8Array, this.#onWritten)
-    this.#socket.uncork()
+    if (pieces.length > 1) this.#socket.uncork()
   }
 
   /** Called when the operating system has accepted the batch, or the connection has ended. */
