@@ -5,12 +5,18 @@ import { bytesCodec } from 'kontiki'
 /**
  * Resolves with an object whose `current` is the latest valid configuration. `parse` checks a
  * document, adds the defaults, and returns it. Rejects if the first one is invalid.
+ * @template Config
+ * @param {import('kontiki').Store} store
+ * @param {string} key
+ * @param {(document: unknown) => Config} parse
+ * @param {{ signal?: AbortSignal, onError?: (error: unknown) => void }} [settings]
  */
 export async function followConfig(store, key, parse, { signal, onError = console.error } = {}) {
   // Bytes, because `observe` leaves out an invalid value, which would look like a deletion.
   const states = store.typed('', bytesCodec).observe(key, { signal })
+  /** @param {readonly { value: Uint8Array }[]} entries */
   const read = ([entry]) => parse(entry ? JSON.parse(new TextDecoder().decode(entry.value)) : {})
-  const config = { current: read((await states.next()).value) }
+  const config = { current: read((await states.next()).value ?? []) }
 
   async function follow() {
     for await (const entries of states) {

@@ -2,13 +2,19 @@
 // window. The user's first request creates that key, and the key expires at the end of the window.
 
 export class RateLimited extends Error {
+  /** @param {number} retryAfterMs */
   constructor(retryAfterMs) {
     super('too many requests')
     this.retryAfterMs = retryAfterMs
   }
 }
 
-/** Counts a request, or throws `RateLimited`. The window ends after `retryAfterMs`. */
+/**
+ * Counts a request, or throws `RateLimited`. The window ends after `retryAfterMs`.
+ * @param {import('kontiki').Store} store
+ * @param {string} user
+ * @param {{ limit: number, windowMs: number }} rule
+ */
 export async function countRequest(store, user, { limit, windowMs }) {
   const key = `requests/${user}`
   if ((await store.increment(key, 1, { ttl: `${windowMs}ms` })) <= limit) return

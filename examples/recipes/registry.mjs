@@ -2,9 +2,18 @@
 // is deleted if the instance fails.
 import { once } from 'node:events'
 
+/** @import { Keyspace, Store } from 'kontiki' */
+
+/** @type {(store: Store, service: string) => Keyspace<string>} */
 const instancesOf = (store, service) => store.typed(`services/${encodeURIComponent(service)}/`)
 
-/** Keeps an address registered until the signal aborts. Then it removes it, and rejects. */
+/**
+ * Keeps an address registered until the signal aborts. Then it removes it, and rejects.
+ * @param {Store} store
+ * @param {string} service
+ * @param {string} address
+ * @param {{ signal?: AbortSignal, ttl?: number | string }} [settings]
+ */
 export function register(store, service, address, { signal, ttl = '10s' } = {}) {
   async function registerOnce() {
     const lease = await store.lease(ttl, { signal })
@@ -22,7 +31,12 @@ export function register(store, service, address, { signal, ttl = '10s' } = {}) 
   return store.retry(registerOnce, { signal })
 }
 
-/** Reports the addresses of all instances, and again after each change. */
+/**
+ * Reports the addresses of all instances, and again after each change.
+ * @param {Store} store
+ * @param {string} service
+ * @param {{ signal?: AbortSignal }} [settings]
+ */
 export async function* discover(store, service, { signal } = {}) {
   for await (const entries of instancesOf(store, service).observe({ prefix: '' }, { signal })) {
     // An instance that has restarted has two keys until its old lease ends.

@@ -80,6 +80,11 @@ const examples = new Map(
   }),
 )
 
+/** The recipes have their types in comments. The job queue has a copy in TypeScript instead. */
+const recipes = filesBelow('examples/recipes')
+  .filter((path) => !path.endsWith('job-queue.mjs'))
+  .map((path) => [join(root, path), readText(path)] as const)
+
 /** The compiler's codes for an unknown module, export, property or setting, and a wrong call. */
 const wrongUses = [2305, 2307, 2339, 2353, 2551, 2554, 2561, 2724, 2769]
 
@@ -93,11 +98,13 @@ function isFault({ file, code, messageText }: ts.Diagnostic): boolean {
 
 test('the examples have no errors', () => {
   expect(examples.size).toBeGreaterThan(25)
-  const files = new Map([...examples, [join(root, 'surroundings.ts'), surroundings]])
+  expect(recipes).not.toEqual([])
+  const files = new Map([...examples, ...recipes, [join(root, 'surroundings.ts'), surroundings]])
   const options: ts.CompilerOptions = {
     module: ts.ModuleKind.NodeNext,
     target: ts.ScriptTarget.ES2023,
     strict: true,
+    checkJs: true,
     types: ['node'],
   }
   const host = ts.createCompilerHost(options)
