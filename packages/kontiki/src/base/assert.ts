@@ -25,5 +25,6 @@ export function broken(message: string): never {
 
 /** Ends a `switch` over a union. A new member of the union then causes a compile error here. */
 export function unreachable(value: never): never {
-  throw new AssertionError(`assertion failed: unreachable value ${String(value)}`)
+  const shown = (value as { readonly kind?: unknown } | null)?.kind ?? value
+  throw new AssertionError(`assertion failed: unreachable value ${String(shown)}`)
 }

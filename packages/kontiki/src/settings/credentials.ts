@@ -68,7 +68,9 @@ export type LoginSetting = Login | ((address: string) => string)
 export function channelsOf(tls?: TlsSetting, login?: LoginSetting): OpenChannel {
   const credentials = credentialsOf(tls)
   const hint =
-    credentials === null ? 'it may require TLS' : "it may not trust the client's certificate"
+    credentials === null
+      ? 'it may require TLS or a secret'
+      : "it may not trust the client's certificate"
   const open = channelsOver(new TcpDialer({ tls: credentials }), hint)
   if (login === undefined) return open
   if (typeof login === 'function') return withMemberProof(open, login)

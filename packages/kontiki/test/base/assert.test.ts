@@ -22,4 +22,5 @@ test('a condition that does not hold throws with its description', () => {
 
 test('a value without a case throws, too', () => {
   expect(() => unreachable('new kind' as never)).toThrow('unreachable value new kind')
+  expect(() => unreachable({ kind: 'tock' } as never)).toThrow('unreachable value tock')
 })

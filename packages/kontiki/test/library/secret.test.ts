@@ -41,7 +41,7 @@ test('the secret changes in three rolling restarts; then the old one gets nothin
   }
   expect(await errorOf(old)).toContain('it has another secret')
   expect(await errorOf([old, next])).toContain('it has another secret')
-  expect(await errorOf()).toContain('it may require TLS')
+  expect(await errorOf()).toContain('it may require TLS or a secret')
 })
 
 test('a server with another secret is refused, and both sides report it', async () => {

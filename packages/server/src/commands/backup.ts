@@ -1,6 +1,6 @@
 /** `kontiki backup` copies a running cluster, and `kontiki restore` creates a new one from it. */
 import { closeSync, fstatSync, openSync, readSync, statSync, writeFileSync } from 'node:fs'
-import { open, rm } from 'node:fs/promises'
+import { lstat, open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Command, Option } from 'commander'
 import { type Admin, openAdmin } from 'kontiki'
@@ -69,6 +69,8 @@ const progressMs = 2000
 
 /** Returns the size of the file. It gets its name when everything is on the disk. */
 async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Promise<number> {
+  const existing = await lstat(file).catch(() => null)
+  if (existing?.isDirectory()) throw new Error(`${file} is a directory; name a file in it`)
   const partial = `${file}.part`
   let shownAt = performance.now()
   const onProgress = (bytes: number, total: number): void => {

@@ -185,6 +185,14 @@ test('files that are not a whole backup, and used directories, are refused', asy
   expect(used).toMatchObject({ status: 1, stderr: expect.stringContaining('is not empty') })
 })
 
+test('a directory is refused as the file of a backup, before any data is read', async () => {
+  const list = Object.values(await addressesOf('a')).join(',')
+  expect(await workplace.run(['backup', '.', '--servers', list])).toMatchObject({
+    status: 1,
+    stderr: 'kontiki backup: . is a directory; name a file in it\n',
+  })
+})
+
 test('a restored server creates no cluster with one that has other data', async () => {
   const old = await addressesOf('a')
   await openAll(old, { bootstrap: true })
