@@ -1,10 +1,12 @@
 /** A member tries a write on its own copy before it knows whether that copy is current. */
+
 import { KontikiError } from 'kontiki'
 import { beforeAll, expect, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { Database } from '../src/client/database.ts'
 import type { OwnCopy, Route } from '../src/client/route.ts'
 import { decodeEarly, encodeEarly } from '../src/engine/early-write.ts'
+import { SqlError } from '../src/engine/errors.ts'
 import type { Procedures } from '../src/engine/procedures.ts'
 import { realRuntime } from '../src/engine/runtime.ts'
 import { leaseMs } from '../src/engine/turns.ts'
@@ -151,3 +153,14 @@ test('a transaction does not hold back a small write that was called before it',
   ])
   expect(rows).toEqual([{ x: 1 }])
 })
+
+test.each(['SQLITE_CORRUPT', 'SQLITE_NOTADB', 'SQLITE_NOMEM'])(
+  'the migrations are tried again after %s of one member',
+  async (code) => {
+    const { route } = new Copy()
+    const query = vi.fn(route.query).mockRejectedValueOnce(new SqlError(code, 'of one member'))
+    const db = new Database({ ...route, query, copy: null }, ['CREATE TABLE t (x)'])
+    await expect(db.all('SELECT x FROM t')).rejects.toMatchObject({ code })
+    expect(await db.all('SELECT x FROM t')).toEqual([])
+  },
+)

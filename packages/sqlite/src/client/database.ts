@@ -57,8 +57,9 @@ const importPartBytes = 512 * 1024
 /** How often the callback of a transaction runs before a conflict is reported. */
 const attemptsMax = 10
 
-/** The failures of a trial that lie with its server, and not with its SQL. */
-const passingCodes = /^(TRIAL_FAILED|TIMEOUT|CLOSED|SQLITE_(BUSY|FULL|IOERR|CANTOPEN))$/
+/** The failures that can lie with one server, and not with the SQL of a migration. */
+const passingCodes =
+  /^(TRIAL_FAILED|TIMEOUT|CLOSED|SQLITE_(BUSY|FULL|IOERR|CANTOPEN|CORRUPT|NOTADB|NOMEM))$/
 
 /** A new database that is not active after this time waits for the rest of a deploy. */
 const activationMs = 3000
