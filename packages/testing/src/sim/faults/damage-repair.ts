@@ -130,7 +130,7 @@ export class SelfRepair implements Workload {
     const choice = this.#random.integer(hasClients ? 0 : 3, 4)
     if (choice < 3) yield* this.#startOlderCopy(server)
     else if (choice === 3) yield* this.#damageMajority()
-    else {
+    else if (server.isActive) {
       this.#world.tell(`the directory of ${server.id} is deleted while it runs`)
       server.isDamaged = true
       server.disk.wipe()

@@ -53,10 +53,11 @@ export class LastCopies implements Workload {
     yield* world.wait(1000)
     world.leader?.running?.host.member.replica?.appendEntry()
     yield* world.wait(100)
-    for (const server of [damaged, ...others]) if (server.isActive) server.close()
-    yield* world.waitUntil(() =>
-      voters.some(({ isUp }) => isUp) ? 'a voter does not close' : null,
-    )
+    // The restart after an earlier fault can come at any time, and that process closes too.
+    yield* world.waitUntil(() => {
+      for (const server of voters) if (server.isActive) server.close()
+      return voters.some(({ isUp }) => isUp) ? 'a voter does not close' : null
+    })
     const segments = [...damaged.disk.files].filter(([name]) => /^segment.*log$/.test(name))
     for (const [name, file] of segments.sort(([one], [other]) => other.localeCompare(one))) {
       const end = file.read().findLastIndex((byte) => byte !== 0)
