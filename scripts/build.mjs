@@ -142,6 +142,8 @@ async function writeBundle(input, plugin, output) {
     cwd: root,
     input,
     platform: 'node',
+    // The tests of upgrades change a version in one place.
+    optimization: { inlineConst: false },
     preserveEntrySignatures: output.codeSplitting ? 'allow-extension' : 'exports-only',
     external: (id) => /^[\w@]/.test(id) && !isAbsolute(id),
     plugins: [plugin],
