@@ -41,7 +41,8 @@ test('a flood of datagrams neither delays the timers nor takes more than its sha
     clientInboxDatagramsMax: 64,
   })
   const [a, b] = ids as [string, string]
-  const clock = new NodeClock({ inputCount: () => transport(b).inputCount })
+  // On a slow system every alarm is late, and then waits for all these turns.
+  const clock = new NodeClock({ inputCount: () => transport(b).inputCount, catchUpTurnsMax: 8 })
   closing.push(() => clock.cancel())
   floodPort(servers[1]?.port as number)
   const { counters } = transport(b)

@@ -3,6 +3,7 @@
 import { AssertionError } from 'kontiki/internal/base/assert.js'
 import { TransportError } from 'kontiki/internal/transport'
 import { afterEach, describe, expect, test } from 'vitest'
+import { requireLinux } from '../../../test/harness/systems.ts'
 import { freePorts, until } from '../../../test/harness/waiting.ts'
 import { UdpTransport } from '../../src/udp/udp-transport.ts'
 import { server, strangerSocket, type UdpCluster, udpCluster } from './udp-cluster.ts'
@@ -46,7 +47,8 @@ describe('the UDP transport', () => {
     )
   })
 
-  test('reports an address that this machine does not have', async () => {
+  test('reports an address that this machine does not have', async (t) => {
+    requireLinux(t, 'the refusal of a foreign address, which Wine binds')
     const [port] = (await freePorts(1)) as [number]
     const own = server('203.0.113.1', port)
     const { code, message } = await failure(new UdpTransport(own.id, [own]))

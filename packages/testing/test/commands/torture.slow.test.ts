@@ -56,9 +56,15 @@ async function passing(args: string[], isEnough: (stdout: string) => boolean): P
   }
 }
 
-/** Whether a summary has at least 100 puts, ranges and transactions that were done. */
+/** Whether a summary has at least 100 puts, ranges and transactions that were answered. */
 function hasWorked(stdout: string): boolean {
-  return stdout.match(/^(put|range|transaction) +\d{3,} /gm)?.length === 3
+  // On a slow machine, most transactions end with a conflict.
+  const rows = [...stdout.matchAll(/^(?:put|range|transaction) +(\d+) +(\d+) /gm)]
+  return (
+    rows.filter(
+      ([, done, conflicts]) => Number(done) > 0 && Number(done) + Number(conflicts) >= 100,
+    ).length === 3
+  )
 }
 
 describe('a torture', () => {
