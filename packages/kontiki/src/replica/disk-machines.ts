@@ -32,6 +32,9 @@ interface DiskParts {
 
 const lostHistory = 'have entries that the leader lacks'
 
+/** The longest pause after a failed full snapshot, however far the election timeout has grown. */
+const failurePauseMsMax = 20_000
+
 export const batchCommandsMax = 256
 
 /** A batch ends with the command that exceeds this size. */
@@ -269,7 +272,8 @@ export class DiskMachines implements DiskHost {
     if (this.#isTaking && this.wantsFiles) {
       this.#wantedUntil = 0
       this.#keptUntil = this.now() + this.#patienceMs
-      if (!this.#isFull) this.#fullFrom = this.now() + 4 * this.#patienceMs
+      const pauseMs = Math.min(4 * this.#patienceMs, failurePauseMsMax)
+      if (!this.#isFull) this.#fullFrom = this.now() + pauseMs
     }
     this.#isTaking = false
   }
