@@ -339,8 +339,9 @@ export function checkOwnDurableIndex(
 
 /** A follower counts the leader's disk for an offered entry, only in the entry's term (§3.6.2). */
 export function checkOffer({ id, role, currentTerm, commitIndex }: RaftState, log: LogView): void {
-  if (role.kind !== 'follower' || role.offeredIndex <= commitIndex) return
-  const index = role.offeredIndex
+  // A state that a user's test has built by hand may have no offer.
+  const index = role.kind === 'follower' ? (role.offeredIndex ?? 0) : 0
+  if (index <= commitIndex) return
   if (index <= log.lastIndex && log.termAt(index) === currentTerm) return
   throw new InvariantError(
     'true durable match',

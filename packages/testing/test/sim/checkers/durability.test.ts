@@ -207,6 +207,16 @@ describe('after a restart', () => {
 })
 
 describe('true durable match', () => {
+  test.each([
+    [1, null],
+    [2, 'true durable match'],
+  ])('checks an offer of term 1 that is held in term %i', (currentTerm, violation) => {
+    const cluster = new FakeCluster()
+    const role = { kind: 'follower', offeredIndex: 1 }
+    Object.assign(cluster.server(1).append(1).up, { currentTerm, role })
+    expect(violationIn(() => cluster.look(1))).toBe(violation)
+  })
+
   test('detects a peer whose disk has fewer entries', () => {
     const cluster = new FakeCluster()
     cluster.lead(1, 1)
