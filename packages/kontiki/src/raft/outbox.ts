@@ -78,8 +78,8 @@ export function takeOutbox(raft: RaftState, apply: Effects['apply']): Effects {
   const { outbox } = raft
   const save = nextSave(raft)
   // If there is nothing to save and no save is pending, messages need not wait.
-  const send = save === null ? outbox.send.concat(outbox.thenSend) : outbox.send
-  const { answers, notices, chunks, reads, restore, discardPrefix } = outbox
+  if (save === null) for (const message of outbox.thenSend) outbox.send.push(message)
+  const { send, answers, notices, chunks, reads, restore, discardPrefix } = outbox
   const effects = { send, save, restore, apply, answers, chunks, reads, discardPrefix, notices }
   outbox.send = []
   outbox.thenSend = []

@@ -71,7 +71,9 @@ export function reachedByQuorum(
 const values: number[] = []
 
 function reachedByGroup(group: readonly ServerId[], valueAt: (id: ServerId) => number): number {
-  values.length = 0
-  for (const id of group) values.push(valueAt(id))
+  // Setting the length is slow, and a length of 0 would free the array's memory.
+  if (values.length > group.length) values.length = group.length
+  let at = 0
+  for (const id of group) values[at++] = valueAt(id)
   return reachedByMajority(values)
 }
