@@ -69,9 +69,9 @@ export class KeyIndex {
 
   /** Returns the address of a key's latest record; 0 if there is none. */
   find(key: Uint8Array): Address {
-    this.#search(key)
-    if (!this.#isFound) return 0
-    return (this.#leaves[this.#leafAt] as Leaf).addresses[this.#position] as number
+    if (this.#wasFound(key)) this.#searched = key
+    else this.#search(key)
+    return this.#isFound ? this.#foundAddress : 0
   }
 
   /** Adds a key, or replaces the address of its latest record. */
@@ -127,6 +127,16 @@ export class KeyIndex {
       if (start < stop) yield { leaf, start, end: stop }
       start = 0
     }
+  }
+
+  get #foundAddress(): Address {
+    return (this.#leaves[this.#leafAt] as Leaf).addresses[this.#position] as number
+  }
+
+  /** Whether the last search has found an equal key. Transactions name one key several times. */
+  #wasFound(key: Uint8Array): boolean {
+    if (!this.#isFound || this.#searched === null || this.#common !== key.length) return false
+    return this.#records.commonKeyLength(this.#foundAddress, key) === key.length
   }
 
   /**
