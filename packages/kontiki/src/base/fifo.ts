@@ -28,7 +28,7 @@ export class Fifo<Item> {
     this.#items[this.#head] = undefined
     this.#head += 1
     if (this.#head === this.#items.length) {
-      this.#items.length = 0
+      this.#items = []
       this.#head = 0
     } else if (this.#head >= freeMax && this.#head * 2 >= this.#items.length) {
       this.#items.splice(0, this.#head)

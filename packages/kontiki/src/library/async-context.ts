@@ -4,6 +4,7 @@
  * another request.
  */
 import { AsyncResource } from 'node:async_hooks'
+import type { Codec } from '../state-machine/index.ts'
 
 /** Binds a function to the present async context. It is much cheaper than `AsyncResource.bind`. */
 export function inThisContext<Given extends unknown[], Result>(
@@ -11,4 +12,18 @@ export function inThisContext<Given extends unknown[], Result>(
 ): (...given: Given) => Result {
   const context = new AsyncResource('kontiki')
   return (...given) => context.runInAsyncScope(action, undefined, ...given)
+}
+
+/** Decodes in the async context of its creation. Each call has one, so it avoids closures. */
+export class BoundDecoder<Value> {
+  readonly #context = new AsyncResource('kontiki')
+  readonly #codec: Codec<Value>
+
+  constructor(codec: Codec<Value>) {
+    this.#codec = codec
+  }
+
+  decode(bytes: Uint8Array): Value {
+    return this.#context.runInAsyncScope(this.#codec.decode, this.#codec, bytes)
+  }
 }

@@ -15,6 +15,9 @@ export interface CallClock {
 /** Node.js fires a longer timer at once. */
 export const timerMsMax: number = 2 ** 31 - 1
 
+/** Timers up to this length are set and cancelled for single calls. */
+const shortTimerMs = 1000
+
 /** The clock of this process. Its timers can have any length. */
 export const realClock: CallClock = { now: () => performance.now(), after }
 
@@ -28,7 +31,11 @@ function after(ms: number, action: () => void, isBackground = false): () => void
   }
   const timer = setTimeout(action, ms)
   if (isBackground) timer.unref()
-  return () => clearTimeout(timer)
+  return () => {
+    // Node then keeps its list of the timers of this length, which the next call would build again.
+    if (ms <= shortTimerMs) timer.unref()
+    clearTimeout(timer)
+  }
 }
 
 /** Resolves after some time, or rejects with the reason of the signal. */

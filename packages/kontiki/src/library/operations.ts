@@ -19,7 +19,7 @@ import {
 import { knownOptions } from '../settings/index.ts'
 import { bytesCodec, type Codec, codecFor, type MachineCodecs } from '../state-machine/index.ts'
 import type { ClientMethod, Consistency, RequestFields, ResultFields } from '../wire/index.ts'
-import { inThisContext } from './async-context.ts'
+import { BoundDecoder } from './async-context.ts'
 import { onAbort } from './signals.ts'
 
 /** Settings of a single operation. */
@@ -116,7 +116,7 @@ const givenCodecs = new WeakSet<object>()
 
 /** Returns a decoder that runs in the async context of the present call. */
 function decoderOf<T>(codec: Codec<T>): Pick<Codec<T>, 'decode'> {
-  return givenCodecs.has(codec) ? { decode: inThisContext((bytes) => codec.decode(bytes)) } : codec
+  return givenCodecs.has(codec) ? new BoundDecoder(codec) : codec
 }
 
 /**

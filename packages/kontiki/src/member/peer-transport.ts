@@ -321,7 +321,7 @@ export class PeerTransport implements Transport {
 
   /** Whether this server has accepted a hello of the peer, and so counts the peer's answers. */
   hasAdmitted(id: string): boolean {
-    return this.#incoming.from(id).length > 0
+    return this.#incoming.has(id)
   }
 
   /** Returns the address at which a peer answers. It is an earlier one if the new one is wrong. */
@@ -550,6 +550,14 @@ class IncomingConnections {
   /** A copy of the list of all connections. */
   get all(): readonly Incoming[] {
     return [...this.#byPlace.values()]
+  }
+
+  /** Called for each forwarded request, so it makes no list. */
+  has(serverId: string): boolean {
+    for (const { hello } of this.#byPlace.values()) {
+      if (hello.from.serverId === serverId) return true
+    }
+    return false
   }
 
   /** Returns the connections of one server. */

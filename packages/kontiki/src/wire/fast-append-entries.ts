@@ -103,19 +103,20 @@ class Reader {
     // The commands are views, so the log keeps their memory. It must not be much larger than they.
     const { buffer, length: bytes } = this.#bytes
     const own = 8 * bytes >= 7 * buffer.byteLength ? this.#bytes : new Uint8Array(this.#bytes)
+    const { buffer: memory, byteOffset } = own
     while (this.#bytes[this.#at] === 0x32) {
       this.#at += 1
       const length = this.#varint()
       const end = this.#at + length
       if (this.#hasFailed || end > this.#bytes.length) return this.#fail()
-      const read = this.#entry(end, own)
+      const read = this.#entry(end, memory, byteOffset)
       if (read === null) return this.#fail()
       entries.push(read)
     }
     return entries
   }
 
-  #entry(end: number, own: Uint8Array): Entry | null {
+  #entry(end: number, memory: ArrayBufferLike, byteOffset: number): Entry | null {
     const bytes = this.#bytes
     const index = this.#number(0x08)
     const term = this.#number(0x10)
@@ -129,7 +130,7 @@ class Reader {
     else return null
     const length = this.#varint()
     if (this.#hasFailed || length === 0 || this.#at + length !== end) return null
-    const command = new Uint8Array(own.buffer, own.byteOffset + this.#at, length)
+    const command = new Uint8Array(memory, byteOffset + this.#at, length)
     if (isName && !isText(command)) return null
     this.#at = end
     return entry(index, term, kind, command)
