@@ -1,0 +1,23 @@
+/** When a server takes a snapshot that contains the files of its machines on disk. */
+import { expect, test } from 'vitest'
+import { DiskMachines } from '../../src/replica/disk-machines.ts'
+
+type Parts = ConstructorParameters<typeof DiskMachines>[0]
+
+test.each([
+  [150, 12_000],
+  [5000, 20_000],
+])('with an election timeout of %i ms, a failed copy is repeated after %i ms', (ms, pauseMs) => {
+  const state = { now: 0, options: { electionTimeoutMinMs: ms } }
+  // No snapshot ever reaches this store.
+  const parts = { runners: new Map(), store: { latest: null }, state: () => state }
+  const disks = new DiskMachines(parts as unknown as Parts)
+  const copiesFilesAt = (now: number): boolean => {
+    state.now = now
+    disks.offer(null)
+    disks.beginSnapshot(1)
+    disks.endSnapshot()
+    return disks.wantsFiles
+  }
+  expect([0, pauseMs - 1, pauseMs].map(copiesFilesAt)).toEqual([true, false, true])
+})
