@@ -158,9 +158,21 @@ test.each(['SQLITE_CORRUPT', 'SQLITE_NOTADB', 'SQLITE_NOMEM'])(
   'the migrations are tried again after %s of one member',
   async (code) => {
     const { route } = new Copy()
-    const query = vi.fn(route.query).mockRejectedValueOnce(new SqlError(code, 'of one member'))
-    const db = new Database({ ...route, query, copy: null }, ['CREATE TABLE t (x)'])
+    const propose = vi.fn(route.propose).mockRejectedValueOnce(new SqlError(code, 'of one member'))
+    const db = new Database({ ...route, propose, copy: null }, ['CREATE TABLE t (x)'])
     await expect(db.all('SELECT x FROM t')).rejects.toMatchObject({ code })
+    expect(await db.all('SELECT x FROM t')).toEqual([])
+  },
+)
+
+test.each(['SQLITE_CORRUPT', 'SQLITE_ERROR', 'SQLITE_INTERNAL', 'SQLITE_READONLY'])(
+  '%s during the read of the applied migrations is no failure of a migration',
+  async (code) => {
+    const { route } = new Copy()
+    const error = new SqlError(code, 'of one member')
+    const query = vi.fn(route.query).mockRejectedValueOnce(error)
+    const db = new Database({ ...route, query, copy: null }, ['CREATE TABLE t (x)'])
+    await expect(db.all('SELECT x FROM t')).rejects.toBe(error)
     expect(await db.all('SELECT x FROM t')).toEqual([])
   },
 )

@@ -327,9 +327,11 @@ export class Database extends Statements {
   async #migrate(): Promise<void> {
     const sql = 'SELECT hash FROM _kontiki_migrations ORDER BY number'
     let done = 0
+    let hasRead = false
     this.#failure = null
     try {
       const [, rows] = await this.#query(encode([sql, [], false, 2 ** 31]), endless)
+      hasRead = true
       for (done = this.#countRun(rows.flat()); done < this.#migrations.length; done++) {
         const command = ['migrate', done + 1, this.#migrations[done] ?? ''] as const
         await this.#writer.write(command, encode(command), endless)
@@ -339,8 +341,9 @@ export class Database extends Statements {
     } catch (error) {
       this.#failure = `a migration has failed: ${(error as Error).message}`
       // A migration that has failed would fail again. Other errors can pass.
-      if (!(error instanceof SqlError) || passingCodes.test(error.code)) this.#migrating = null
-      if (error instanceof SqlError && error.code !== 'MIGRATION_CHANGED') {
+      const isOfMigration = hasRead && error instanceof SqlError
+      if (!isOfMigration || passingCodes.test(error.code)) this.#migrating = null
+      if (isOfMigration && error.code !== 'MIGRATION_CHANGED') {
         throw new SqlError(error.code, `migration ${done + 1}: ${error.message}`, error.statement)
       }
       throw error
