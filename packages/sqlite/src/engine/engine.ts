@@ -129,8 +129,7 @@ export class Engine {
 
   /** Like `apply`, without SQLite's lock: only for the first commands that change nothing. */
   applyHeld({ commands }: Work): Uint8Array[] {
-    const answered = answerHeld(this.connection, commands, this.#settings.skipEntry)
-    const results = answered.map(([, result]) => result)
+    const results = answerHeld(this.connection, commands, this.#settings.skipEntry)
     this.#unstored.push(...storedResults(commands, results))
     return results
   }

@@ -19,12 +19,12 @@ export function answerHeld(
   connection: Connection,
   entries: readonly Entry[],
   skipEntry: number | undefined,
-): [index: number, result: Uint8Array][] {
-  const results: [number, Uint8Array][] = []
+): Uint8Array[] {
+  const results: Uint8Array[] = []
   for (const entry of isHeld(connection) ? entries : []) {
     const result = entry.index === skipEntry ? null : resultWhileHeld(entry)
     if (result === null) break
-    results.push([entry.index, result])
+    results.push(result)
   }
   return results
 }

@@ -253,7 +253,8 @@ export class DatabaseFile implements DiskState {
     const { engine } = this.#current
     if (this.#writes.end !== null) engine.connection.refresh()
     const isInDoubt = this.#doubts.end !== null
-    const table = isInDoubt ? null : engine.read(query[0], query[1], query[2], bytesMax)
+    const [sql, params, isFirstOnly] = query
+    const table = isInDoubt ? null : engine.read(sql, params, isFirstOnly, bytesMax)
     // The copy has only values that can be sent, and the caller cannot change them.
     return table ?? this.#readInHelper(decodeQuery(encode(query)), bytesMax, signal)
   }
@@ -468,7 +469,8 @@ export class DatabaseFile implements DiskState {
 
   async #readInHelper(query: Query, bytesMax: number, signal?: AbortSignal): Promise<PackedTable> {
     const current = this.#current
-    const timeoutMs = Math.min(query[3], queryTimeoutMsMax)
+    const [, , , wantedMs] = query
+    const timeoutMs = Math.min(wantedMs, queryTimeoutMsMax)
     const stop = new AbortController()
     const late = `the query was stopped after ${timeoutMs} ms`
     const cancelTimer = this.runtime.after(timeoutMs, () => {

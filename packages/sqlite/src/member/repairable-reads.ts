@@ -42,7 +42,8 @@ export class RepairableReads implements Pick<OwnCopy, 'read' | 'reaching'> {
   readonly read: OwnCopy['read'] = (query, signal) => {
     const file = this.#file
     const again = async () => {
-      const deadline = Deadline.start({ timeoutMs: query[3], signal }, file.runtime)
+      const [, , , timeoutMs] = query
+      const deadline = Deadline.start({ timeoutMs, signal }, file.runtime)
       const reached = Promise.resolve(this.reaching(Math.max(1, this.#index)))
       await deadline.within(reached, 'this server is repairing its database')
       return this.read(query, signal)
