@@ -112,6 +112,7 @@ export class Discovery {
   #firstAnswerAt: Milliseconds | null = null
   /** The instance has a copied directory. It only answers probes until it is closed. */
   #hasSteppedAside = false
+  #hasEntered = false
   #waiting = { line: '', since: 0, isLogged: true }
   /** The last report of the leader, and when it was requested. */
   #readiness: (Readiness & { readonly at: Milliseconds }) | null = null
@@ -382,16 +383,20 @@ export class Discovery {
       const { idPrefix = '' } = input
       const clusterId = idPrefix + clusterIdOf(founders, this.#parts.hash).slice(idPrefix.length)
       this.#member.enter({ clusterId, founders }, false)
-      this.#decided(`founds cluster ${clusterId} of ${founders.map(({ id }) => id).join(', ')}`)
+      this.#entered(`founds cluster ${clusterId} of ${founders.map(({ id }) => id).join(', ')}`)
       for (const { address, info } of input.probes) if (info) this.#contacts.ask(address, 0)
     } else {
       const { record, through } = step
       this.#member.enter(record, through.isMigrated)
-      const text = `joins cluster ${record.clusterId}: ${through.id} belongs to it`
-      // A restored instance needs several turns to rewrite its snapshot.
-      if (this.#decisions.at(-1)?.text !== text) this.#decided(text)
+      this.#entered(`joins cluster ${record.clusterId}: ${through.id} belongs to it`)
       this.#contacts.ask(through.address, 0)
     }
+  }
+
+  /** Reports only the first turn: a restored instance needs several to rewrite its snapshot. */
+  #entered(text: string): void {
+    if (!this.#hasEntered) this.#decided(text)
+    this.#hasEntered = true
   }
 
   #looking(why: string): string {

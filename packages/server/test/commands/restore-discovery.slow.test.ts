@@ -36,6 +36,10 @@ test.for(['c', 'ab', 'abc'])('three instances start with %s restored', async (re
   for (const name of 'abc') await instances.open(name, { secret: 's'.repeat(32) })
   instances.listed = null
   await expectOneCluster()
+  const decisions = [...instances.running].flatMap(({ server }) => {
+    return server.status().cluster?.decisions ?? []
+  })
+  expect(decisions.filter(({ text }) => text.startsWith('founds cluster'))).toHaveLength(1)
 })
 
 test('restored instances join one after the other, but not with another backup', async () => {
