@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { Program } from '../harness/running.ts'
+import { freePorts } from '../harness/waiting.ts'
 import { filesBelow, readText, root } from '../tidy/tree.ts'
 import { blocksOf, linkedProject } from './pages.ts'
 
@@ -31,3 +32,24 @@ test.each([...guides, 'docs/operations/monitoring.md'])('%s', async (path) => {
   const program = new Program([process.execPath, 'main.mjs'], { cwd, hasGroup: true })
   expect(await program.end(170_000)).toMatchObject({ status: 0, stderr: '' })
 })
+
+test.each(['docs/guide/deploying.md', 'docs/tutorial.md'])(
+  'the service of %s ends cleanly on SIGTERM while it waits for its cluster',
+  async (path) => {
+    const { code = '' } = blocksOf(readText(path)).find(({ code }) => /SIGTERM/.test(code)) ?? {}
+    const addresses = (await freePorts(3)).map((port) => `127.0.0.1:${port}`)
+    const settings = { dataDir: 'data', discover: addresses.join(), listen: addresses[0] }
+    const lines = [
+      "import { openStore } from 'kontiki'",
+      `const store = await openStore(${JSON.stringify(settings)})`,
+      "store.server.on('warning', ({ code }) => console.log(code))",
+      code.replace(/^.*openStore.*$/gm, ''),
+    ]
+    const cwd = linkedProject()
+    writeFileSync(join(cwd, 'main.mjs'), lines.join('\n'))
+    const program = new Program([process.execPath, 'main.mjs'], { cwd, env: { PORT: '0' } })
+    await program.shows(/WAITING/)
+    program.signal('SIGTERM')
+    expect(await program.end()).toMatchObject({ status: 0, stderr: '' })
+  },
+)
