@@ -223,18 +223,24 @@ export class Summary {
     const faults = struck.map(([kind, count]) => `${kind} ${number(count)}`)
     const clusterSeconds = this.clusterMs / 1000
     const { hitNames, missedNames } = this.marks
+    // Only the run of the core has these counts, and a flag such as `--on-disk` leaves it out.
+    const hasCore = this.messages + this.elections + this.proposals > 0
+    const events = `events     ${number(this.events)}`
+    const withCore = [
+      `${events}, ${number(this.messages)} messages, ` +
+        `${number(this.elections)} ${this.elections === 1 ? 'election' : 'elections'}`,
+      `commands   ${number(this.proposals)} proposed, ` +
+        `${number(this.committed)} ${this.committed === 1 ? 'entry' : 'entries'} committed`,
+    ]
     return [
       `seeds      ${number(this.seeds)}, in ${seconds.toFixed(1)} s`,
       `simulated  ${(clusterSeconds / 3600).toFixed(2)} cluster hours, ` +
         `${number(clusterSeconds / seconds)} s per second`,
-      `events     ${number(this.events)}, ${number(this.messages)} messages, ` +
-        `${number(this.elections)} ${this.elections === 1 ? 'election' : 'elections'}`,
-      `commands   ${number(this.proposals)} proposed, ` +
-        `${number(this.committed)} ${this.committed === 1 ? 'entry' : 'entries'} committed`,
+      ...(hasCore ? withCore : [events]),
       `faults     ${faults.join(', ') || 'none'}`,
       `coverage   ${hitNames.length} of ${markNames.length} situations` +
         (missedNames.length === 0 ? '' : `; not: ${missedNames.join(', ')}`),
-      `recovered  within ${(this.healedMsMax / 1000).toFixed(2)} s`,
+      ...(hasCore ? [`recovered  within ${(this.healedMsMax / 1000).toFixed(2)} s`] : []),
     ]
   }
 }

@@ -1,6 +1,6 @@
 /** A state machine on disk in the simulator. `kontiki sim` runs it for one seed in ten. */
 import { expect, test } from 'vitest'
-import { Marks, runSeed } from '../../src/sim/index.ts'
+import { Marks, runSeed, Summary } from '../../src/sim/index.ts'
 
 const overrides = { servers: null, foreign: null, safetyMs: 1, faults: null, onDisk: true }
 
@@ -19,4 +19,13 @@ test('each command is executed once, under all faults that the runs should meet'
       'batch on disk found no space',
     ]),
   )
+})
+
+test.for([true, false])('the summary has counts of the core only if it ran: %s', (hasCore) => {
+  const summary = new Summary()
+  summary.add(runSeed(1, { ...overrides, servers: 3, onDisk: !hasCore }))
+  const text = summary.lines(1).join('\n')
+  expect(text).toMatch(/^events +[1-9]/m)
+  const counts = text.match(/(?<=\d )(messages|election|proposed)|^recovered/gm) ?? []
+  expect(counts).toHaveLength(hasCore ? 4 : 0)
 })
