@@ -18,8 +18,8 @@ import {
 } from './sources.ts'
 
 const opening = `This page lists the functions of the package, and the methods of the objects that
-they return. Other pages have the [settings](settings.md) and the [errors](errors.md). Your editor
-shows the complete types and comments.
+they return. Other pages have the [settings](settings.md), the [errors](errors.md) and
+[the Raft core](core.md). Your editor shows the complete types and comments.
 
 \`kontiki/client\` has the same exports as \`kontiki\`, without those that run a server. An object
 with the method \`close\` can usually be declared with \`await using\`, which calls that method at
