@@ -59,11 +59,14 @@ class Reporter extends DefaultReporter {
     super.onTestRunEnd(modules, unhandledErrors, reason)
   }
 
-  /** Lists the files that took more than the five seconds of a fast file, the longest first. */
+  /** Lists the files that took more than five seconds in this run, the longest first. */
   #printLongFiles(modules) {
     const times = modules.map((one) => [one.diagnostic().duration / 1000, one.moduleId])
-    for (const [seconds, path] of times.sort(([one], [other]) => other - one)) {
-      if (seconds > 5) this.log(`${seconds.toFixed(0).padStart(5)} s  ${relative(root, path)}`)
+    const long = times.filter(([seconds]) => seconds > 5).sort(([one], [other]) => other - one)
+    if (long.length === 0) return
+    this.log('Files above 5 s in this run. The limit for a fast file assumes a core of its own:')
+    for (const [seconds, path] of long) {
+      this.log(`${seconds.toFixed(0).padStart(5)} s  ${relative(root, path)}`)
     }
   }
 
