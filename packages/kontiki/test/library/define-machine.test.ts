@@ -150,36 +150,48 @@ describe('defineMachine', () => {
   })
 })
 
-test('servers whose states all differ report that, although their results agree', async () => {
-  const ids = ['a', 'b', 'c']
-  const ports = await freePorts(ids.length)
-  const servers = Object.fromEntries(ids.map((id, i) => [id, `127.0.0.1:${ports[i]}`]))
-  const warned = new Set<string>()
-  const open = async (id: string) => {
-    const commands = { mark: (marks: string[]) => void marks.push(id) }
-    const machine = defineMachine({ version: 1, state: (): string[] => [], commands, queries: {} })
-    const server = await openServer({ id, servers, storage: 'memory', machine, timeoutMs: 60_000 })
-    closing.push(() => server.close())
-    server.on('warning', ({ code }) => code === 'DIVERGED' && warned.add(id))
-    return server
-  }
-  const [a] = await Promise.all([open('a'), open('b'), open('c')])
-  await a.commands.mark()
-  await Promise.all(Array.from({ length: 1024 }, () => a.commands.mark()))
-  await waitFor('a warning on each server', () => warned.size === 3)
-})
+// The tests mostly wait for elections and timers.
+describe.concurrent('servers with different programs', () => {
+  test('report states that all differ, although their results agree', async (t) => {
+    const ids = ['a', 'b', 'c']
+    const ports = await freePorts(ids.length)
+    const servers = Object.fromEntries(ids.map((id, i) => [id, `127.0.0.1:${ports[i]}`]))
+    const warned = new Set<string>()
+    const open = async (id: string) => {
+      const commands = { mark: (marks: string[]) => void marks.push(id) }
+      const machine = defineMachine({
+        version: 1,
+        state: (): string[] => [],
+        commands,
+        queries: {},
+      })
+      const server = await openServer({
+        id,
+        servers,
+        storage: 'memory',
+        machine,
+        timeoutMs: 60_000,
+      })
+      t.onTestFinished(() => server.close())
+      server.on('warning', ({ code }) => code === 'DIVERGED' && warned.add(id))
+      return server
+    }
+    const [a] = await Promise.all([open('a'), open('b'), open('c')])
+    await a.commands.mark()
+    await Promise.all(Array.from({ length: 1024 }, () => a.commands.mark()))
+    await waitFor('a warning on each server', () => warned.size === 3)
+  })
 
-describe('servers with different programs', () => {
-  test('agree at all times, and use new features when all members have them', async () => {
+  test('agree at all times, and use new features when all members have them', async (t) => {
     const ids = ['a', 'b', 'c']
     const ports = await freePorts(ids.length)
     const servers = Object.fromEntries(ids.map((id, i) => [id, `127.0.0.1:${ports[i]}`]))
     const directory = mkdtempSync(join(tmpdir(), 'kontiki-define-'))
-    closing.push(() => rmSync(directory, { recursive: true, force: true }))
+    t.onTestFinished(() => rmSync(directory, { recursive: true, force: true }))
     async function open<C, Q>(id: string, machine: Machine<C, Q>): Promise<MachineServer<C, Q>> {
       const data = { dataDir: join(directory, id), bootstrap: true, segmentBytes: 64 * 1024 }
       const server = await openServer({ id, servers, ...data, machine, timeoutMs: 60_000 })
-      closing.push(() => server.close())
+      t.onTestFinished(() => server.close())
       return server
     }
     const [a, b, c] = await Promise.all([

@@ -1,41 +1,45 @@
 /** One list of tests for every kind of link to a member. */
-import { describe, expect, onTestFinished, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import type { StoreSettings } from '../../src/index.ts'
-import { alias, directory, kontiki, open } from './stores.ts'
+import { type AtEnd, alias, directory, kontiki, open } from './stores.ts'
 
 type Settings = Partial<StoreSettings<string>>
 
 const place = { id: 'a', servers: { a: '127.0.0.1:0' }, bootstrap: true, values: kontiki.textCodec }
 
-async function beside(settings: Settings, pathOf: (dataDir: string) => string) {
-  const dataDir = directory()
-  const holder = await open({ ...place, ...settings, dataDir })
-  return { holder, store: await open({ ...place, ...settings, dataDir: pathOf(dataDir) }) }
+async function beside(settings: Settings, atEnd: AtEnd, pathOf: typeof alias) {
+  const dataDir = directory(atEnd)
+  const holder = await open({ ...place, ...settings, dataDir }, atEnd)
+  const store = await open({ ...place, ...settings, dataDir: pathOf(dataDir, atEnd) }, atEnd)
+  return { holder, store }
 }
 
 const kinds = {
-  'a thread': (settings: Settings) => {
-    return open({ ...place, ...settings, storage: 'memory', thread: true })
+  'a thread': (settings: Settings, atEnd: AtEnd) => {
+    return open({ ...place, ...settings, storage: 'memory', thread: true }, atEnd)
   },
-  'a socket': async (settings: Settings) => (await beside(settings, alias)).store,
-  'a second call': async (settings: Settings) => (await beside(settings, String)).store,
-  'the own member after a takeover': async (settings: Settings) => {
-    const { holder, store } = await beside(settings, alias)
+  'a socket': async (settings: Settings, atEnd: AtEnd) =>
+    (await beside(settings, atEnd, alias)).store,
+  'a second call': async (settings: Settings, atEnd: AtEnd) =>
+    (await beside(settings, atEnd, String)).store,
+  'the own member after a takeover': async (settings: Settings, atEnd: AtEnd) => {
+    const { holder, store } = await beside(settings, atEnd, alias)
     await holder.close()
     await waitFor('the takeover', () => Reflect.get(store.server, 'own') !== null)
     return store
   },
 }
 
-describe.each(Object.entries(kinds))('through %s', (_, openLinked) => {
-  test('keys, watches, locks and errors are as with the member itself', async () => {
-    const store = await openLinked({})
+// The tests mostly wait, because a single member listens for a while before it founds a cluster.
+describe.concurrent.each(Object.entries(kinds))('through %s', (_, openLinked) => {
+  test('keys, watches, locks and errors are as with the member itself', async (t) => {
+    const store = await openLinked({}, t.onTestFinished)
     await store.server.ready()
     const changes = store.watch({ prefix: 'k' })
     const { revision } = await store.put('k', '1')
     const client = kontiki.connectStore({ servers: store.server.address, timeoutMs: 60_000 })
-    onTestFinished(() => client.close())
+    t.onTestFinished(() => client.close())
     await client.delete('k')
     expect((await changes.next()).value).toMatchObject({ revision, entry: { value: '1' } })
     expect((await changes.next()).value).toEqual({
@@ -61,9 +65,12 @@ describe.each(Object.entries(kinds))('through %s', (_, openLinked) => {
     expect(await store.get('k')).toBeNull()
   })
 
-  test('without a majority, calls end by timeout, by signal, and all by close', async () => {
+  test('without a majority, calls end by timeout, by signal, and all by close', async (t) => {
     const [a, b] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
-    const store = await openLinked({ servers: { a, b } as Record<string, string> })
+    const store = await openLinked(
+      { servers: { a, b } as Record<string, string> },
+      t.onTestFinished,
+    )
     const { server } = store
     await expect(server.ready({ timeoutMs: 10 })).rejects.toMatchObject({ code: 'TIMEOUT' })
     const stop = new AbortController()

@@ -11,25 +11,31 @@ export const storeApi = (await import(
   new URL('../../dist/store-api/index.js', import.meta.url).href
 )) as typeof import('../../src/store-api/index.ts')
 
-export function directory(): string {
+/** A concurrent test passes the `onTestFinished` of its context to the functions of this file. */
+export type AtEnd = typeof onTestFinished
+
+export function directory(atEnd: AtEnd = onTestFinished): string {
   const path = mkdtempSync(join(tmpdir(), 'kontiki-link-'))
-  onTestFinished(() => rmSync(path, { recursive: true, force: true, maxRetries: 5 }))
+  atEnd(() => rmSync(path, { recursive: true, force: true, maxRetries: 5 }))
   return path
 }
 
 /** Returns another path of a directory. A call with that path reaches the member by its socket. */
-export function alias(dataDir: string): string {
+export function alias(dataDir: string, atEnd: AtEnd = onTestFinished): string {
   // On Windows, a symbolic link needs a privilege.
   if (process.platform === 'win32') return dataDir.toUpperCase()
-  const path = join(directory(), 'alias')
+  const path = join(directory(atEnd), 'alias')
   symlinkSync(dataDir, path)
   return path
 }
 
-export async function open<Value>(settings: Partial<StoreSettings<Value>>) {
+export async function open<Value>(
+  settings: Partial<StoreSettings<Value>>,
+  atEnd: AtEnd = onTestFinished,
+) {
   const raft = { electionTimeoutMinMs: 150, electionTimeoutMaxMs: 200, heartbeatIntervalMs: 30 }
   const common = { timeoutMs: 60_000, segmentBytes: 1 << 20, raft }
   const store = await kontiki.openStore({ ...common, ...settings } as StoreSettings<Value>)
-  onTestFinished(() => store.close())
+  atEnd(() => store.close())
   return store
 }

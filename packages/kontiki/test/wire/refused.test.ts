@@ -250,7 +250,11 @@ describe('from an address that is not a server’s', () => {
 describe('random bytes', () => {
   const valid = goldenNames.map(golden)
 
-  test('a hundred thousand random datagrams never throw', () => {
+  test('a hundred thousand random datagrams never throw', ({ onTestFinished }) => {
+    // The stacks of the errors that the decoder catches would take most of the time.
+    const { stackTraceLimit } = Error
+    onTestFinished(() => void Object.assign(Error, { stackTraceLimit }))
+    Error.stackTraceLimit = 0
     const random = new Random('wire/noise')
     const reasons = new Set<string>()
     let taken = 0

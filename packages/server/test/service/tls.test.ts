@@ -12,7 +12,7 @@ import { credentialsOf, tlsFilesIn } from 'kontiki/internal/library'
 import { type Hello, noBoot } from 'kontiki/internal/ports'
 import { openStoreMember } from 'kontiki/internal/store-api'
 import { Credentials, TcpDialer, TcpListener } from 'kontiki/internal/transport'
-import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, describe, expect, onTestFinished, type TestContext, test, vi } from 'vitest'
 import { writeCertificates } from '../../src/certificates/authority.ts'
 import { serveEtcd } from '../../src/etcd/index.ts'
 
@@ -35,21 +35,26 @@ const keysOf = (path: string) => credentialsOf(path)?.serverOptions ?? {}
 /** With this quota, an idle server adds nothing to its log. */
 const limits = { timeoutMs: 60_000, quotaBytes: 2 ** 31 }
 
-async function member(id: string, tls: string, servers = `${id}=${host}:0`): Promise<MemberStore> {
+async function member(
+  t: TestContext,
+  id: string,
+  tls: string,
+  servers = `${id}=${host}:0`,
+): Promise<MemberStore> {
   const store = await openStore({ id, servers, storage: 'memory', tls, ...limits })
-  onTestFinished(() => store.close())
+  t.onTestFinished(() => store.close())
   return store
 }
 
-function client(servers: string, tls: string) {
+function client(t: TestContext, servers: string, tls: string) {
   const store = connectStore({ servers, tls, timeoutMs: 60_000 })
-  onTestFinished(() => store.close())
+  t.onTestFinished(() => store.close())
   return store
 }
 
-async function listen(server: Server): Promise<string> {
+async function listen(server: Server, atEnd = onTestFinished): Promise<string> {
   await new Promise<void>((resolve) => server.listen(0, host, resolve))
-  onTestFinished(() => void server.close())
+  atEnd(() => void server.close())
   return `${host}:${(server.address() as AddressInfo).port}`
 }
 
@@ -64,101 +69,120 @@ function closed(socket: Socket): Promise<unknown> {
 
 const portOf = (address: string): number => Number(address.split(':')[1])
 
-test('members, clients and operators with certificates work together', async () => {
-  const ports = await freePorts(3)
-  const names = ['a', 'b', 'c']
-  const servers = names.map((id, at) => `${id}=${host}:${ports[at]}`).join()
-  const members = await Promise.all(names.map((id) => member(id, ours(id), servers)))
-  for (const one of members) await one.update('count', (count = 0) => Number(count) + 1)
-  expect(await client(servers, ours('app')).get('count')).toMatchObject({ value: 3 })
-  const admin = openAdmin({ servers, tls: ours('app') })
-  onTestFinished(() => admin.close())
-  expect((await admin.members({ timeoutMs: 60_000 })).members).toHaveLength(3)
-})
-
-test('a certificate for one cluster sets its id, and is refused by another', async () => {
-  const path = authority()
-  writeCertificates(path('.'), [{ name: 'a', host }, { name: 'app' }], 1, 'red')
-  writeCertificates(path('.'), [{ name: 'b', host }], 1, 'blue')
-  writeCertificates(path('.'), [{ name: 'a', host }], 2)
-  const { server } = await member('a', path('a'))
-  await client(server.address, path('app')).put('key', 1)
-  expect(server.status().cluster?.clusterId).toBe('red')
-  const warnings: string[] = []
-  server.on('warning', ({ text }) => warnings.push(text))
-  const port = portOf(server.address)
-  await closed(connectTls({ host, port, ...keysOf(path('b')) } as object))
-  expect(warnings.join()).toContain('is for the cluster "blue", not for "red"')
-  const socket = credentialsOf(path('b'))?.connect(host, port, 'a')
-  const error = await new Promise((resolve) => socket?.on('error', resolve))
-  expect(String(error)).toContain('is for the cluster "red", not for "blue"')
-  const other = { id: 'b', servers: `b=${host}:0`, tls: path('b'), clusterId: 'red' }
-  await expect(openStore({ ...other, storage: 'memory' })).rejects.toThrow('must be blue')
-})
-
-test('traffic cannot be read, changed or replayed', async () => {
-  const store = await member('a', ours('a'))
-  await store.ready()
-  const port = portOf(store.server.address)
-  const recordings: Buffer[][] = []
-  let flips = false
-  const tap = createServer((from) => {
-    const to = connect(port, host)
-    const recording: Buffer[] = []
-    recordings.push(recording)
-    from.on('data', (bytes: Buffer) => {
-      recording.push(Buffer.from(bytes))
-      if (flips) bytes[bytes.length - 20] = (bytes.at(-20) ?? 0) ^ 1
-      flips = false
-      to.write(bytes)
-    })
-    to.pipe(from)
-    void Promise.race([closed(from), closed(to)]).then(() => [from.destroy(), to.destroy()])
+// The tests mostly wait for elections, and for the next reading of the files.
+describe.concurrent('with TLS', () => {
+  test('members, clients and operators with certificates work together', async (t) => {
+    const ports = await freePorts(3)
+    const names = ['a', 'b', 'c']
+    const servers = names.map((id, at) => `${id}=${host}:${ports[at]}`).join()
+    const members = await Promise.all(names.map((id) => member(t, id, ours(id), servers)))
+    for (const one of members) await one.update('count', (count = 0) => Number(count) + 1)
+    expect(await client(t, servers, ours('app')).get('count')).toMatchObject({ value: 3 })
+    const admin = openAdmin({ servers, tls: ours('app') })
+    t.onTestFinished(() => admin.close())
+    expect((await admin.members({ timeoutMs: 60_000 })).members).toHaveLength(3)
   })
-  const tapped = client(await listen(tap), ours('app'))
-  await tapped.put('key', 'a secret')
-  flips = true
-  await tapped.put('key', 'another secret')
-  const recorded = Buffer.concat(recordings.flat())
-  await tapped.close()
-  await store.ready()
-  const { lastLogIndex } = store.server.status()
-  expect(recorded.includes('secret')).toBe(false)
-  await closed(connect(port, host).end(recorded))
-  expect(await store.get('key')).toMatchObject({ value: 'another secret', version: 2 })
-  expect(store.server.status().lastLogIndex).toBe(lastLogIndex)
-})
 
-test("etcd's API needs a certificate too, and follows changes of the files", async () => {
-  const own = authority()
-  const tls = own('a')
-  const store = await openStoreMember({ id: 'a', servers: `a=${host}:0`, storage: 'memory', tls })
-  onTestFinished(() => store.close())
-  const port = await serveEtcd(store, { clients: [{ host, port: 0 }], tls, onError: () => {} })
-  const answers = (keys: object) => {
-    const options = { host, port, ...keys, agent: false, rejectUnauthorized: false }
-    return new Promise<boolean>((resolve) => {
-      get(options, (response) => response.resume().on('end', () => resolve(true))).on('error', () =>
-        resolve(false),
-      )
+  test('a certificate for one cluster sets its id, and is refused by another', async (t) => {
+    const path = authority()
+    writeCertificates(path('.'), [{ name: 'a', host }, { name: 'app' }], 1, 'red')
+    writeCertificates(path('.'), [{ name: 'b', host }], 1, 'blue')
+    writeCertificates(path('.'), [{ name: 'a', host }], 2)
+    const { server } = await member(t, 'a', path('a'))
+    await client(t, server.address, path('app')).put('key', 1)
+    expect(server.status().cluster?.clusterId).toBe('red')
+    const warnings: string[] = []
+    server.on('warning', ({ text }) => warnings.push(text))
+    const port = portOf(server.address)
+    await closed(connectTls({ host, port, ...keysOf(path('b')) } as object))
+    expect(warnings.join()).toContain('is for the cluster "blue", not for "red"')
+    const socket = credentialsOf(path('b'))?.connect(host, port, 'a')
+    const error = await new Promise((resolve) => socket?.on('error', resolve))
+    expect(String(error)).toContain('is for the cluster "red", not for "blue"')
+    const other = { id: 'b', servers: `b=${host}:0`, tls: path('b'), clusterId: 'red' }
+    await expect(openStore({ ...other, storage: 'memory' })).rejects.toThrow('must be blue')
+  })
+
+  test('traffic cannot be read, changed or replayed', async (t) => {
+    const store = await member(t, 'a', ours('a'))
+    await store.ready()
+    const port = portOf(store.server.address)
+    const recordings: Buffer[][] = []
+    let flips = false
+    const tap = createServer((from) => {
+      const to = connect(port, host)
+      const recording: Buffer[] = []
+      recordings.push(recording)
+      from.on('data', (bytes: Buffer) => {
+        recording.push(Buffer.from(bytes))
+        if (flips) bytes[bytes.length - 20] = (bytes.at(-20) ?? 0) ^ 1
+        flips = false
+        to.write(bytes)
+      })
+      to.pipe(from)
+      void Promise.race([closed(from), closed(to)]).then(() => [from.destroy(), to.destroy()])
     })
-  }
-  expect(await answers(keysOf(own('app')))).toBe(true)
-  expect(await answers(keysOf(theirs('app')))).toBe(false)
-  cpSync(theirs('a'), tls, { recursive: true })
-  await waitFor('the new authority', () => answers(keysOf(theirs('app'))))
-  expect(await answers(keysOf(own('app')))).toBe(false)
-  expect(await answers({})).toBe(false)
-})
+    const tapped = client(t, await listen(tap, t.onTestFinished), ours('app'))
+    await tapped.put('key', 'a secret')
+    flips = true
+    await tapped.put('key', 'another secret')
+    const recorded = Buffer.concat(recordings.flat())
+    await tapped.close()
+    await store.ready()
+    const { lastLogIndex } = store.server.status()
+    expect(recorded.includes('secret')).toBe(false)
+    await closed(connect(port, host).end(recorded))
+    expect(await store.get('key')).toMatchObject({ value: 'another secret', version: 2 })
+    expect(store.server.status().lastLogIndex).toBe(lastLogIndex)
+  })
 
-test('a server reports why it has refused a connection, but not each time', async () => {
-  const { server } = await member('a', ours('a'))
-  const warnings: string[] = []
-  server.on('warning', ({ code, text }) => code === 'CERTIFICATE' && warnings.push(text))
-  const keys: object = { ...keysOf(theirs('app')), rejectUnauthorized: false }
-  for (const _ of [1, 2, 3]) await closed(connectTls(portOf(server.address), host, keys))
-  await waitFor('the warning', () => warnings.length > 0)
-  expect(warnings).toEqual([expect.stringMatching(/^refused a connection \(.*CERT/)])
+  test("etcd's API needs a certificate too, and follows changes of the files", async (t) => {
+    const own = authority()
+    const tls = own('a')
+    const store = await openStoreMember({ id: 'a', servers: `a=${host}:0`, storage: 'memory', tls })
+    t.onTestFinished(() => store.close())
+    const port = await serveEtcd(store, { clients: [{ host, port: 0 }], tls, onError: () => {} })
+    const answers = (keys: object) => {
+      const options = { host, port, ...keys, agent: false, rejectUnauthorized: false }
+      return new Promise<boolean>((resolve) => {
+        get(options, (response) => response.resume().on('end', () => resolve(true))).on(
+          'error',
+          () => resolve(false),
+        )
+      })
+    }
+    expect(await answers(keysOf(own('app')))).toBe(true)
+    expect(await answers(keysOf(theirs('app')))).toBe(false)
+    cpSync(theirs('a'), tls, { recursive: true })
+    await waitFor('the new authority', () => answers(keysOf(theirs('app'))))
+    expect(await answers(keysOf(own('app')))).toBe(false)
+    expect(await answers({})).toBe(false)
+  })
+
+  test('a server reports why it has refused a connection, but not each time', async (t) => {
+    const { server } = await member(t, 'a', ours('a'))
+    const warnings: string[] = []
+    server.on('warning', ({ code, text }) => code === 'CERTIFICATE' && warnings.push(text))
+    const keys: object = { ...keysOf(theirs('app')), rejectUnauthorized: false }
+    for (const _ of [1, 2, 3]) await closed(connectTls(portOf(server.address), host, keys))
+    await waitFor('the warning', () => warnings.length > 0)
+    expect(warnings).toEqual([expect.stringMatching(/^refused a connection \(.*CERT/)])
+  })
+
+  test('a running server reads its files again, unless they are damaged', async (t) => {
+    const own = authority()
+    const store = await member(t, 'a', own('a'))
+    const { address } = store.server
+    const warnings: string[] = []
+    store.server.on('warning', ({ text }) => warnings.push(text))
+    writeFileSync(own('a/tls.crt'), 'damaged')
+    await waitFor('the warning', async () => {
+      await client(t, address, own('app')).ready()
+      return warnings.some((text) => text.includes('must contain a certificate'))
+    })
+    cpSync(theirs('a'), own('a'), { recursive: true })
+    await client(t, address, theirs('app')).put('key', 1)
+  })
 })
 
 describe('a listener', () => {
@@ -243,26 +267,11 @@ describe('a listener', () => {
 })
 
 describe('the files of a server', () => {
-  test('are read again while it runs, unless they are damaged', async () => {
-    const own = authority()
-    const store = await member('a', own('a'))
-    const { address } = store.server
-    const warnings: string[] = []
-    store.server.on('warning', ({ text }) => warnings.push(text))
-    writeFileSync(own('a/tls.crt'), 'damaged')
-    await waitFor('the warning', async () => {
-      await client(address, own('app')).ready()
-      return warnings.some((text) => text.includes('must contain a certificate'))
-    })
-    cpSync(theirs('a'), own('a'), { recursive: true })
-    await client(address, theirs('app')).put('key', 1)
-  })
-
-  test('cause a warning before the certificate expires', async () => {
+  test('cause a warning before the certificate expires', async (t) => {
     const own = authority()
     writeCertificates(own('.'), [{ name: 'a', host }], 0.1)
     const warnings: string[] = []
-    const { server } = await member('a', own('a'))
+    const { server } = await member(t, 'a', own('a'))
     server.on('warning', ({ text }) => warnings.push(text))
     await waitFor('the warning', () =>
       warnings.some((text) => text.includes('is valid only until')),
@@ -287,18 +296,18 @@ describe('the files of a server', () => {
     expect(countAfter(2)).toBe(2)
   })
 
-  test('are checked at its start', async () => {
+  test('are checked at its start', async (t) => {
     const own = authority()
-    await expect(member('a', own('none'))).rejects.toThrow(/cannot read .*ca.crt \(ENOENT\)/)
-    await expect(member('a', own('b'))).rejects.toThrow('is for the server "b", not for "a"')
-    await expect(member('app', own('app'))).rejects.toThrow('is for a client')
-    await expect(member('a', '')).rejects.toMatchObject({ option: 'tls' })
+    await expect(member(t, 'a', own('none'))).rejects.toThrow(/cannot read .*ca.crt \(ENOENT\)/)
+    await expect(member(t, 'a', own('b'))).rejects.toThrow('is for the server "b", not for "a"')
+    await expect(member(t, 'app', own('app'))).rejects.toThrow('is for a client')
+    await expect(member(t, 'a', '')).rejects.toMatchObject({ option: 'tls' })
     cpSync(theirs('b/ca.crt'), own('b/ca.crt'))
-    await expect(member('b', own('b'))).rejects.toThrow('must be of an authority in')
+    await expect(member(t, 'b', own('b'))).rejects.toThrow('must be of an authority in')
     cpSync(own('b/tls.key'), own('a/tls.key'))
-    await expect(member('a', own('a'))).rejects.toThrow('must be the key of')
+    await expect(member(t, 'a', own('a'))).rejects.toThrow('must be the key of')
     writeCertificates(own('.'), [{ name: 'c', host }], -0.5)
-    await expect(member('c', own('c'))).rejects.toThrow('expired on')
+    await expect(member(t, 'c', own('c'))).rejects.toThrow('expired on')
   })
 })
 
