@@ -42,8 +42,12 @@ export default {
   oxc: false,
   plugins: [{ name: 'resolved and stripped by Node', enforce: 'pre', resolveId, transform }],
   test: {
-    include: ['{packages/kontiki/test/{disk,transport,link},course/test}/**/*.test.ts'],
-    exclude: ['**/*.slow.test.ts'],
+    include: [
+      // The name of a fast file has no further dot.
+      '{packages/kontiki/test/{disk,transport,link},course/test}/**/+([^.]).test.ts',
+      'course/test/programs/raftserver.slow.test.ts',
+      'course/test/programs/raftserver-foreign.slow.test.ts',
+    ],
     maxWorkers: 2,
     isolate: false,
     server: { deps: { external: [/\/dist\//] } },

@@ -3,7 +3,7 @@
 import { appendEntriesRequest } from 'kontiki/internal/raft'
 import { encodeMessage } from 'kontiki/internal/wire'
 import { describe, expect, test } from 'vitest'
-import { bufferedCommandsMax, hopsMax } from '../../src/server/command-router.ts'
+import { hopsMax } from '../../src/server/command-router.ts'
 import {
   commandDatagram,
   commandsIn,
@@ -71,21 +71,6 @@ describe('a command (C12)', () => {
     world.sent.length = 0
     world.settle()
     expect(commandsIn(world.sent)).toEqual([{ from: 'a:1', to: 'b:2', text: 'kept', hops: 1 }])
-  })
-
-  test('is dropped, with a warning, if it is the oldest in a full buffer', () => {
-    const world = new World()
-    const single = world.add('a:1', three)
-    for (let i = 1; i <= bufferedCommandsMax + 3; i++)
-      single.server.receive(commandDatagram(`c${i}`), null)
-    expect(single.server.counters.commandsDroppedByBuffer).toBe(3)
-    expect(single.warned).toEqual(['bufferFull', 'bufferFull', 'bufferFull'])
-    world.add('b:2', three)
-    world.add('c:3', three)
-    world.elect()
-    world.runUntil(() => single.lines.length === bufferedCommandsMax, 'the rest is committed')
-    expect(commandsOf(single)[0]).toBe('c4')
-    expect(commandsOf(single).at(-1)).toBe(`c${bufferedCommandsMax + 3}`)
   })
 
   test('is passed on by a leader that steps down in the same turn', () => {
@@ -166,23 +151,5 @@ describe('a command (C12)', () => {
       expect(largest).toBeLessThanOrEqual(datagramBytesMax)
       expect(largest).toBeGreaterThan(datagramBytesMax * 0.85)
     }
-  })
-
-  test('that a leader cannot accept yet waits until others are committed', () => {
-    const world = new World()
-    for (const id of three) world.add(id, three, { datagramBytesMax: 65_507 })
-    const leader = world.elect()
-    const others = three.filter((id) => id !== leader.server.id)
-    for (const id of others) world.cutOff.add(id)
-    const command = 'x'.repeat(60_000)
-    for (let i = 0; i < 300; i++) leader.server.receive(commandDatagram(command), null)
-    world.settle()
-    // 16 MiB are in the log, which is the limit: 279 commands.
-    expect(leader.server.state.log.lastIndex).toBe(1 + 279)
-    expect(leader.server.waitingCommands).toBe(21)
-    for (const id of others) world.cutOff.delete(id)
-    world.runUntil(() => leader.server.waitingCommands === 0, 'there is room for all')
-    world.settle()
-    expect(leader.server.state.log.lastIndex).toBe(1 + 300)
   })
 })

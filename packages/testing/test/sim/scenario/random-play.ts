@@ -4,6 +4,8 @@
  * commands alone describe everything that happened, and finds histories that no person thought of.
  */
 import { Random } from 'kontiki/internal/base/random.js'
+import { expect } from 'vitest'
+import { parseScenario, runScenario } from '../../../src/sim/scenario/index.ts'
 import { parseCommand } from '../../../src/sim/scenario/parse.ts'
 import { Performance } from '../../../src/sim/scenario/run.ts'
 import { Problem } from '../../../src/sim/scenario/scenario.ts'
@@ -195,4 +197,13 @@ class Writer {
     const servers = line.startsWith('servers') ? new Set<string>() : this.#servers
     this.#performance.perform(line.split(' and ').map((part) => parseCommand(part, servers)))
   }
+}
+
+/** Expects that a seed's scenario violates nothing, and that its text gives the same result. */
+export function expectRepeatablePlay(seed: number): void {
+  const { text, failure } = writePlay(seed, 400)
+  if (failure !== null) throw new Error(`${String(failure)}\n${text}`, { cause: failure })
+  const result = runScenario(parseScenario(text, `random play ${seed}`))
+  expect(result.failure).toBeNull()
+  expect(result.text).toBe(text)
 }
