@@ -205,6 +205,22 @@ test.each([
   expect(await db.all('SELECT x FROM t')).toEqual([])
 })
 
+test.each([
+  [['CREATE TABLE t (x, y)'], 1],
+  [['CREATE TABLE IF NOT EXISTS t (x)', 'ALTER TABLE t ADD y'], 1],
+  [['CREATE TABLE IF NOT EXISTS t (x, y)', 'UPDATE t SET x = 2'], 2],
+  [['ALTER TABLE t ADD z', 'UPDATE t SET x = 2'], 2],
+])('after an import before ready(), the migrations %j leave %i', async (migrations, x) => {
+  const path = join(newFolder(), 'app.sqlite')
+  const plain = openDriver(path)
+  plain.exec(`PRAGMA journal_mode = WAL; CREATE TABLE t (x, y UNIQUE); INSERT INTO t VALUES (1, 1);
+    CREATE VIRTUAL TABLE words USING fts5 (word)`)
+  plain.close()
+  const { db } = new Copy({ migrations })
+  await db.import(path)
+  expect(await db.all('SELECT x FROM t')).toEqual([{ x }])
+})
+
 test('a member reads its copy only when that is as new as the one that has answered', async () => {
   const [leader, follower] = [new Copy({ migrations }), new Copy()]
   await leader.db.run('INSERT INTO t VALUES (1)')

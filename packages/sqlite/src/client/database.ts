@@ -21,7 +21,7 @@ import {
 } from '../engine/commands.ts'
 import { changedMigration } from '../engine/engine.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
-import { rehearse } from '../engine/rehearsal.ts'
+import { collideWith, rehearse } from '../engine/rehearsal.ts'
 import { isRead, remembered, temporaryRefused } from '../engine/sql-text.ts'
 import {
   decodeResponse,
@@ -224,6 +224,10 @@ export class Database extends Statements {
     for (const log of [`${path}-wal`, `${path}-journal`]) {
       if (!statSync(log, { throwIfNoEntry: false })?.size) continue
       throw new SqlError('REFUSED', `${log} has changes: open and close the file with SQLite first`)
+    }
+    // The file takes over the record of the migrations that have run. Others run after the import.
+    if (!this.#isMigrated && collideWith(path, this.#migrations, this.#route.runtime)) {
+      await this.#migrated(settings)
     }
     const id = randomUUID()
     let offset = 0

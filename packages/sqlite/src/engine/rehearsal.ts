@@ -1,4 +1,6 @@
-/** Tries the migrations of a database that is not active yet, and therefore empty. */
+/** Tries migrations in memory: for a database that is not active yet, and before an import. */
+import { realpathSync, statSync } from 'node:fs'
+import { openDriver } from './driver.ts'
 import { Engine, ownTables } from './engine.ts'
 import { SqlError } from './errors.ts'
 import { databaseFeatures } from './features.ts'
@@ -30,5 +32,38 @@ export function rehearse(migrations: readonly string[], runtime: Runtime): void 
     throw new SqlError(error.code, `migration ${index}: ${error.message}`, error.statement)
   } finally {
     engine.connection.close()
+  }
+}
+
+/** Whether the migrations would fail on a plain file, because the file has what they create. */
+export function collideWith(
+  path: string,
+  migrations: readonly string[],
+  runtime: Runtime,
+): boolean {
+  try {
+    const schema = unrecordedSchemaOf(path)
+    if (schema !== '') rehearse([schema, ...migrations], runtime)
+    return false
+  } catch (error) {
+    // The import itself reports a file that cannot be read.
+    return /already exists|already another|duplicate column/.test((error as Error).message)
+  }
+}
+
+/** Returns the definitions of a file as a script; '' if the file records its migrations. */
+function unrecordedSchemaOf(path: string): string {
+  if (!statSync(path).isFile()) return ''
+  const file = openDriver(realpathSync(path))
+  const rowsOf = (sql: string): unknown[] => file.prepare(sql).all().flat()
+  try {
+    const hasRecord = rowsOf('SELECT name FROM sqlite_schema').includes('_kontiki_migrations')
+    if (hasRecord && rowsOf('SELECT 1 FROM _kontiki_migrations').length > 0) return ''
+    return rowsOf(`SELECT sql FROM sqlite_schema
+      WHERE sql NOT NULL AND tbl_name NOT GLOB 'sqlite_*' AND tbl_name NOT GLOB '_kontiki_*'
+        AND tbl_name NOT IN (SELECT name FROM pragma_table_list WHERE type = 'shadow')
+      ORDER BY type <> 'table', rowid`).join('\n;')
+  } finally {
+    file.close()
   }
 }
