@@ -112,7 +112,7 @@ export abstract class StoreConnection {
   readonly ownDeletions: OwnDeletions = new OwnDeletions()
   readonly #steps = new StepQueue((step) => this.soon(step))
   #seenRevision = 0
-  #noExpiriesUntilMs = -Infinity
+  #noExpiriesUntilMs: number | null = null
   #closing: Promise<void> | null = null
 
   constructor(
@@ -301,7 +301,8 @@ export abstract class StoreConnection {
   }
 
   async range(query: RangeRequest | PageRequest, settings?: QuerySettings): Promise<RangeResult> {
-    const isRefused = query.withExpiries && this.runtime.now() < this.#noExpiriesUntilMs
+    const untilMs = this.#noExpiriesUntilMs
+    const isRefused = query.withExpiries && untilMs !== null && this.runtime.now() < untilMs
     try {
       const result = await this.ask(isRefused ? { ...query, withExpiries: false } : query, settings)
       return result.kind === 'range' ? result : unexpected(result)

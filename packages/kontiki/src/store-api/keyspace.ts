@@ -281,7 +281,8 @@ export class Keyspace<Value = unknown> {
     } catch (error) {
       throw this.#named(error, 'get', key)
     }
-    return entry === undefined ? null : this.#entryOf(entry)
+    if (entry === undefined) return null
+    return typeof key === 'string' ? decodeEntry(this.#values, key, entry) : this.#entryOf(entry)
   }
 
   /**

@@ -35,6 +35,7 @@ import {
   type KeyValue,
   type Operation,
   type PutRequest,
+  plainRange,
   type RangeRequest,
   type StoreCommand,
   type StoreQuery,
@@ -444,7 +445,7 @@ function writeRange(writer: ByteWriter, range: RangeRequest): void {
 
 function readRange(reader: ByteReader): RangeRequest {
   const keys = readKeys(reader)
-  if (!readFlag(reader)) return { ...wholeRange, keys }
+  if (!readFlag(reader)) return plainRange(keys)
   const flags = reader.byte()
   if (flags > 31) reader.fail()
   return {

@@ -48,10 +48,11 @@ export class ExpiryClock {
   ): RangeResult<Entries | KeyValue[]> {
     const expiries = this.#expiries()
     if (expiries.isEmpty || this.date === null) return result
-    const entries = Array.from(result.entries, (entry) => {
+    const entries: KeyValue[] = []
+    for (const entry of result.entries) {
       const expiresAt = expiries.dateOf(entry.key)
-      return expiresAt === Infinity ? entry : Object.assign(entry, { expiresAt })
-    })
+      entries.push(expiresAt === Infinity ? entry : Object.assign(entry, { expiresAt }))
+    }
     if (entries.every(({ expiresAt }) => expiresAt === undefined)) return result
     return Object.assign(result, { entries, dateMs: Math.max(0, Math.floor(this.date())) })
   }

@@ -80,20 +80,27 @@ export const everyKey: KeyRange = { kind: 'range', first: noBytes, end: null }
 /**
  * Reads all keys in their order. Use it for the options of other ranges: `{ ...wholeRange, keys }`.
  */
-export const wholeRange: RangeRequest = {
-  kind: 'range',
-  // The engine is thirty times slower if a property is added to a copy instead of replaced.
-  keys: everyKey,
-  revision: 0,
-  limit: 0,
-  sortBy: 'key',
-  descending: false,
-  minModRevision: 0,
-  maxModRevision: 0,
-  minCreateRevision: 0,
-  maxCreateRevision: 0,
-  keysOnly: false,
-  countOnly: false,
+export const wholeRange: RangeRequest = plainRange(everyKey)
+
+/**
+ * Returns a range without options, to which a property may be added. The engine is thirty times
+ * slower if a property is added to a copy that `...` has made, instead of replaced.
+ */
+export function plainRange(keys: KeyRange): RangeRequest {
+  return {
+    kind: 'range',
+    keys,
+    revision: 0,
+    limit: 0,
+    sortBy: 'key',
+    descending: false,
+    minModRevision: 0,
+    maxModRevision: 0,
+    minCreateRevision: 0,
+    maxCreateRevision: 0,
+    keysOnly: false,
+    countOnly: false,
+  }
 }
 
 /** Like {@link wholeRange}, for a query that also reads the expiries. */
