@@ -25,6 +25,9 @@ const guest = 'ledger'
 /** The most bytes that the sessions and the features take in a snapshot. */
 const snapshotBaseBytes = 500
 
+/** The findings about files that are ahead of the log, or behind its snapshot. */
+const misfit = /which the log lacks|lack the result of entry|they were durable through/
+
 /** Returns the version of the ledger that a server uses; 0 if there is none. */
 export function activeVersion(
   { options: { hasStore } }: HostWorld,
@@ -139,7 +142,14 @@ export class Ledger implements Workload {
     this.#world.marks.hit('batches on disk lost')
   }
 
-  warned(_: WorldServer, code: string, text: string): void {
+  warned(server: WorldServer, code: string, text: string): void {
+    // A repair would hide the mistake by which a mere crash leaves files that do not fit the log.
+    if (this.#world.options.kind === 'onDisk' && !server.isDamaged && misfit.test(text)) {
+      this.#world.fail(
+        'durable data is kept',
+        `${server.id} needs a repair without damage: ${text}`,
+      )
+    }
     if (code !== 'DISK_FULL' || !text.includes('state machine')) return
     this.#world.marks.hit('batch on disk found no space')
   }
