@@ -14,7 +14,7 @@ export const mutantsOfRebuild = [
     replace: 'raft.currentTerm && !isRebuilding(raft)',
     by: 'raft.currentTerm && isRebuilding(raft) === isRebuilding(raft)',
     bug: 'a server that has lost its log votes for others that lack what it had acknowledged',
-    overrides,
+    tests: ['packages/kontiki/test/raft/rebuilding.test.ts'],
   },
   {
     name: 'stands-while-rebuilt',
