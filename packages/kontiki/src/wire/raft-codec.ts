@@ -355,7 +355,7 @@ function fromResponse(
   if (!echoes || !response.Condition) return message
   const { LastApplied, Impaired } = response.Condition
   const condition = { lastApplied: numberOf(LastApplied), isImpaired: Impaired ?? false }
-  return { ...message, condition }
+  return Object.assign(message, { condition })
 }
 
 function invalid(reason: InvalidReason): Decoded {

@@ -121,6 +121,7 @@ function withOwnCopy(route: Route, member: DiskMember): Route {
     file.requests.status = () => server.status()
     admissions.set(file, (command) => file.requests.admit(command))
     server.on('role', () => {
+      file.requests.isKnownToLead = false
       if (!file.isClosed && server.status().voters.length > 1) file.requests.changeRole()
     })
     const announced = keepComparing(route, member, file)

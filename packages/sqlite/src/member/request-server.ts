@@ -29,6 +29,8 @@ type Status = Pick<ServerStatus, 'role' | 'term' | 'lastApplied' | 'lastLogIndex
 export class RequestServer {
   readonly trials: Trials
   status: () => Status = () => ({ role: 'leader', term: 0, lastApplied: 0, lastLogIndex: 0 })
+  /** Spares each transaction a whole status. The member clears it when its role changes. */
+  isKnownToLead = false
   readonly #host: RequestHost
   readonly #calls: CallTrials
   readonly #pieces = new RequestPieces()
@@ -127,7 +129,8 @@ export class RequestServer {
 
   /** Followers answer queries too, but only the leader may give out turns. */
   #isLeader(): boolean {
-    return this.status().role === 'leader'
+    this.isKnownToLead ||= this.status().role === 'leader'
+    return this.isKnownToLead
   }
 
   #now(): number {
