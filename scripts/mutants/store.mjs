@@ -470,7 +470,7 @@ export const mutantsOfPrograms = [
     replace: 'const now = this.#connection.runtime.date()',
     by: 'const now = this.#triedMs',
     bug: 'after a long wait, a later record is taken for a wrong clock: an interval runs twice',
-    overrides: ofPrograms,
+    tests: ['packages/testing/test/task-attempts.test.ts'],
   },
   {
     name: 'close-keeps-leases',

@@ -100,6 +100,18 @@ test('an instance that starts after all others have crashed makes the next attem
   }
 })
 
+test('an instance that was cut off for minutes repeats no slot', async () => {
+  const task = start('20s', {}, () => {})
+  await task.cluster.run(5000)
+  task.cluster.partition(['ada'])
+  await task.cluster.run(120_000)
+  task.cluster.heal()
+  await task.cluster.run(30_000)
+  const times = task.times()
+  expect(times.length).toBeGreaterThan(6)
+  expect(times).toEqual(times.map((_, at) => (times[0] as number) + 20_000 * at))
+})
+
 test('a run that outlasts its slot is a warning, and keeps its lock', async () => {
   const task = start('10s', {}, hang)
   await task.cluster.run(35_000)
