@@ -99,10 +99,12 @@ export class Bank implements Workload {
   }
 
   /** Sends a transfer that exceeds one request. The leader may crash between its pieces. */
-  async #transferLarge(db: Database): Promise<void> {
+  async #transferLarge(db: Database, mayCrash = true): Promise<void> {
     const { world, random, marks, now } = this.#stage
     const { leader, options } = world
-    if (leader !== null && random.chance(0.5)) {
+    const active = leader?.running?.parts.plan.machine.features?.active?.names ?? []
+    const isFirstUse = !active.some((name) => name.endsWith('.revision-3'))
+    if (mayCrash && leader !== null && random.chance(0.5)) {
       world.later(random.between(0, 30 * (options.delayMeanMs + options.disk.syncMeanMs)), () => {
         leader.crash('kill')
         world.deployment.restart(leader)
@@ -116,7 +118,12 @@ export class Bank implements Workload {
         ? db.batch(statements)
         : db.transaction((tx) => tx.batch(statements)))
       marks.hit('SQL write sent in pieces')
-    }).catch((error) => this.#excuse(error, now))
+    }).catch(async (error) => {
+      if (!isFirstUse || error.code !== 'TOO_LARGE') return this.#excuse(error, now)
+      // Faults during the founding have left the activation to this write, which needs all members.
+      await this.#stage.sleep(500)
+      await this.#transferLarge(db, false)
+    })
   }
 
   #transfer(db: Database, work: (ms: number) => Promise<void>): Promise<void> {
