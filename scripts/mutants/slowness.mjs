@@ -35,7 +35,7 @@ export const mutantsOfSlowness = [
     replace: '!hasBacklog(raft, peer)',
     by: '(hasBacklog(raft, peer) || true)',
     bug: 'each heartbeat repeats a large entry that is still on its way',
-    overrides: members,
+    tests: ['packages/kontiki/test/raft/slow-link.test.ts'],
   },
   {
     name: 'client-repeats-large-request',

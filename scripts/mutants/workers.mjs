@@ -11,7 +11,7 @@ export const mutantsOfWorkers = [
     replace: 'if (handOverTimeoutMs === null) this.close()',
     by: 'if (handOverTimeoutMs !== 0) this.close()',
     bug: 'if all workers close together, the holder keeps its seat for a worker that closes too',
-    overrides,
+    tests: ['packages/kontiki/test/link/decisions.test.ts'],
   },
   {
     name: 'workers-do-not-limit-features',

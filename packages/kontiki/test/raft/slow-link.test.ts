@@ -83,6 +83,20 @@ it('an answer that may have waited behind data does not extend a lease', () => {
   expect(longestMs).toBeLessThan(leader.state.options.electionTimeoutMinMs - cluster.latencyMs)
 })
 
+it('heartbeats do not repeat a large probe that is on its way', () => {
+  const cluster = ledCluster()
+  const follower = cluster.followers[0] as TimedServer
+  follower.pausedUntil = cluster.now + 11
+  cluster.leader.propose(large)
+  cluster.run(10)
+  follower.inbox = []
+  cluster.sent.length = 0
+  cluster.latencyMs = 60
+  cluster.run(1000)
+  const loads = cluster.sent.filter((one) => one.kind === 'appendEntriesRequest' && one.entries[0])
+  expect(loads.map(({ to }) => to)).toEqual([follower.id])
+})
+
 describe('a leader whose links carry only pings', () => {
   it('is replaced once the slowest supported link would have delivered the entry', () => {
     const cluster = ledCluster()
