@@ -260,8 +260,8 @@ export abstract class StoreConnection {
 
   /** Like `ask`, for a query that the program has not made. Telemetry does not report it. */
   async askQuietly(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
-    const startedAt = this.#localReads === null ? 0 : this.runtime.now()
     const own = this.#readLocally(query, settings)
+    const startedAt = own === null ? 0 : this.runtime.now()
     let result: StoreResult | null = own === null ? null : await own
     if (result === null) {
       const left = own === null ? settings : this.#withTimeLeft(settings, startedAt)

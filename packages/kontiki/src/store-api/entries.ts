@@ -36,7 +36,10 @@ export function decodeValue<Value>(
 ): Value {
   try {
     const decodeText = textDecoderOf(values)
-    if (decodeText !== undefined && isUtf8(value)) return decodeText(textOf(value))
+    if (decodeText !== undefined) {
+      const text = textOf(value)
+      if (!text.includes('\ufffd') || isUtf8(value)) return decodeText(text)
+    }
     // The bytes are part of a larger block, which a decoded value must not keep in memory.
     return values.decode(new Uint8Array(value))
   } catch (error) {

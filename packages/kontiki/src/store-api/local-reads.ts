@@ -57,10 +57,10 @@ export class LocalReads {
     query: StoreQuery,
     { consistency = 'linearizable', signal }: QuerySettings,
   ): Promise<RangeResult | null> | null {
+    if (consistency !== 'linearizable') return null
     if (query.kind !== 'range' || query.keys.kind !== 'key' || problemOf(query) !== null)
       return null
     if (signal !== undefined && (!signal?.addEventListener || signal.aborted)) return null
-    if (consistency !== 'linearizable') return null
     if (this.#isSlow) {
       // This confirmation only shows whether the member has recovered.
       if (this.#pending === 0) void this.#confirm()

@@ -119,8 +119,8 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   #last: Promise<unknown> = Promise.resolve()
   #calls = 0
   #idleSince: number
-  /** What all further calls reject with; null while the transaction is open. */
-  #end: Error | null = null
+  /** The error that has ended the transaction, if any; null while the transaction is open. */
+  #end: Error | 'ended' | null = null
 
   /** @internal */
   constructor(route: Route, turn: Turn, outerWrites: OuterWrites, settings: OperationSettings) {
@@ -162,14 +162,14 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
         this.#finish(error as Error)
         throw error
       } finally {
-        this.#finish(ended())
+        this.#finish('ended')
       }
     })
   }
 
   /** Discards all statements. After the end of the transaction, it does nothing. */
   async rollback(): Promise<void> {
-    await this.#enqueue(async () => this.#finish(ended())).catch(() => {})
+    await this.#enqueue(async () => this.#finish('ended')).catch(() => {})
   }
 
   /** Calls `rollback`, for `await using`. */
@@ -283,7 +283,10 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   }
 
   #enqueue<Result>(work: () => Promise<Result>): Promise<Result> {
-    const run = (): Promise<Result> => (this.#end === null ? work() : Promise.reject(this.#end))
+    const run = (): Promise<Result> => {
+      if (this.#end === null) return work()
+      return Promise.reject(this.#end === 'ended' ? ended() : this.#end)
+    }
     const done = (): void => {
       this.#calls -= 1
       this.#idleSince = this.#route.runtime.now()
@@ -384,7 +387,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     return answer
   }
 
-  #finish(end: Error): void {
+  #finish(end: Error | 'ended'): void {
     if (this.#end !== null) return
     this.#end = end
     this.#stopListening()

@@ -2,7 +2,7 @@
  * The commands of interactive transactions, as every server applies them. A trial runs statements
  * with the same functions, so that a commit on unchanged data finds the results of its trial.
  */
-import { createHash } from 'node:crypto'
+import { hash } from 'node:crypto'
 import {
   type Call,
   type Command,
@@ -153,7 +153,7 @@ export function runStatement(
 /** The messages of errors are left out, because they differ between builds of SQLite. */
 export function digestOutcome(outcome: Outcome): Uint8Array {
   const seen = outcome instanceof SqlError ? outcome.code : outcome
-  return createHash('sha256').update(encode(seen)).digest().subarray(0, digestBytes)
+  return hash('sha256', encode(seen), 'buffer').subarray(0, digestBytes)
 }
 
 /**
