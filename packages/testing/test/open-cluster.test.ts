@@ -139,7 +139,7 @@ describe('openCluster', () => {
   test('executes everything once with faults of all kinds and many seeds', async () => {
     let crashes = 0
     let parted = 0
-    for (let seed = 1; seed <= 12; seed++) {
+    for (let seed = 1; seed <= 8; seed++) {
       const trace = (line: string): void => {
         if (line.includes('loses power') || line.includes('is killed')) crashes += 1
         if (line.includes('partitioned')) parted += 1

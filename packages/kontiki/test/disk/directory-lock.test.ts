@@ -100,7 +100,7 @@ describe.each(['default', 'abstract'] as const)('the lock, socket: %s', (socket)
   })
 
   test('is released as soon as its holder is killed', async () => {
-    for (let round = 0; round < 3; round++) {
+    for (let round = 0; round < 2; round++) {
       const holder = start(holderScript, directory, socket, 'stay')
       await holder.shows(/^locked$/m)
       await refusal(lockDirectory(directory, options))

@@ -1,18 +1,11 @@
 /** Snapshots of servers over TCP, with their logs on disk. */
 import { readdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterEach, describe, expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { Counter, value } from '../../../../test/harness/machines.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { openServer } from '../../src/index.ts'
 import { Cluster } from './servers.ts'
-
-let cluster: Cluster | null = null
-
-afterEach(async () => {
-  await cluster?.end()
-  cluster = null
-})
 
 const settings = {
   snapshots: { logBytesMin: 20_000 },
@@ -31,9 +24,10 @@ function snapshotsIn(of: Cluster, id: string): string[] {
   return readdirSync(join(of.directory, id)).filter((name) => name.endsWith('.snap'))
 }
 
-describe('a server with a directory', () => {
-  test('takes snapshots, and keeps no more of the log than it needs', async () => {
-    cluster = await Cluster.start(3, settings)
+describe.concurrent('a server with a directory', () => {
+  test('takes snapshots, and keeps no more of the log than it needs', async (t) => {
+    const cluster = await Cluster.start(3, settings)
+    t.onTestFinished(() => cluster.end())
     await add(cluster, 3000)
     for (const [id, server] of cluster.running) {
       await waitFor('the log to be trimmed', () => server.status().firstLogIndex > 1500)
@@ -46,30 +40,32 @@ describe('a server with a directory', () => {
     }
   })
 
-  test('restarts from its snapshot, and sends it to one that was away', async () => {
-    cluster = await Cluster.start(3, settings)
+  test('restarts from its snapshot, and sends it to one that was away', async (t) => {
+    const cluster = await Cluster.start(3, settings)
+    t.onTestFinished(() => cluster.end())
     await add(cluster, 100)
     await cluster.close('c')
     expect(snapshotsIn(cluster, 'c')).toEqual([])
     await add(cluster, 1500)
     const back = await cluster.open('c', settings)
     await waitFor('the one that was away to have all of it', () => {
-      return cluster?.machines.get('c')?.value === 1600
+      return cluster.machines.get('c')?.value === 1600
     })
     // The server may just have taken a newer one.
-    await waitFor('one snapshot', () => snapshotsIn(cluster as Cluster, 'c').length === 1)
+    await waitFor('one snapshot', () => snapshotsIn(cluster, 'c').length === 1)
     expect(await back.query(value)).toBe(1600)
     for (const id of ['a', 'b', 'c']) await cluster.close(id)
-    await Promise.all(['a', 'b', 'c'].map((id) => cluster?.open(id, settings)))
+    await Promise.all(['a', 'b', 'c'].map((id) => cluster.open(id, settings)))
     const again = await cluster.leader()
     expect(await again.query(value)).toBe(1600)
     expect(await again.propose({ add: 1 })).toBe(1601)
   })
 
-  test('does not open if the state machine cannot read its own snapshot', async () => {
-    cluster = await Cluster.start(1, settings)
+  test('does not open if the state machine cannot read its own snapshot', async (t) => {
+    const cluster = await Cluster.start(1, settings)
+    t.onTestFinished(() => cluster.end())
     await add(cluster, 1000)
-    await waitFor('a snapshot', () => snapshotsIn(cluster as Cluster, 'a').length > 0)
+    await waitFor('a snapshot', () => snapshotsIn(cluster, 'a').length > 0)
     await cluster.close('a')
     const picky = new Counter()
     picky.restore = () => {
@@ -82,10 +78,11 @@ describe('a server with a directory', () => {
     expect(await server.query(value)).toBe(1000)
   })
 
-  test('does not open with a damaged snapshot, and reports where the damage is', async () => {
-    cluster = await Cluster.start(1, settings)
+  test('does not open with a damaged snapshot, and reports where the damage is', async (t) => {
+    const cluster = await Cluster.start(1, settings)
+    t.onTestFinished(() => cluster.end())
     await add(cluster, 1000)
-    await waitFor('a snapshot', () => snapshotsIn(cluster as Cluster, 'a').length > 0)
+    await waitFor('a snapshot', () => snapshotsIn(cluster, 'a').length > 0)
     await cluster.close('a')
     const name = snapshotsIn(cluster, 'a')[0] as string
     const file = join(cluster.directory, 'a', name)
