@@ -70,6 +70,11 @@ class Session {
       this.interrupt = resolve
     })
   }
+
+  /** Whether the next statement runs synchronously, so that no timer could interrupt it. */
+  get runsAtOnce(): boolean {
+    return this.place === 'server' && this.run !== null
+  }
 }
 
 export class Trials {
@@ -136,9 +141,8 @@ export class Trials {
   async #answer(session: Session, request: TrialRequest): Promise<TrialEnd> {
     const timeoutMs = Math.min(request.timeoutMs, 2 ** 31 - 1)
     const { runtime } = this.#host
-    const cancelTimer = runtime.after(timeoutMs, () =>
-      this.#close(session, late(session, timeoutMs)),
-    )
+    const tooLate = (): void => this.#close(session, late(session, timeoutMs))
+    const cancelTimer = session.runsAtOnce ? null : runtime.after(timeoutMs, tooLate)
     session.cancelTimer()
     const work = this.#work(session, request).catch((error): TrialEnd => {
       // A helper that was killed from outside is replaced once.
@@ -150,7 +154,7 @@ export class Trials {
       return ['fatal', code, `the trial has failed on its server: ${error.message}`, null]
     })
     const end = await Promise.race([session.interrupted, work])
-    cancelTimer()
+    cancelTimer?.()
     session.cancelTimer()
     session.request = null
     const goesOn = (end[0] === 'result' || end[0] === 'failed') && !session.isInTheWay
@@ -167,14 +171,14 @@ export class Trials {
     const { trialTimeoutMs = defaultTrialTimeoutMs, runtime } = this.#host
     const leftMs = Math.min(trialTimeoutMs - session.spentMs, 2 ** 31 - 1)
     const tooLong = (): void => this.#close(session, tooMuchWork('trialTimeoutMs', trialTimeoutMs))
-    const cancelTimer = runtime.after(Math.max(1, leftMs), tooLong)
+    const cancelTimer = session.runsAtOnce ? null : runtime.after(Math.max(1, leftMs), tooLong)
     const startedAt = runtime.now()
     session.isRunning = true
     if (session.isInTheWay) this.#startGrace(session)
     try {
       return await session.run(request)
     } finally {
-      cancelTimer()
+      cancelTimer?.()
       session.isRunning = false
       session.spentMs += runtime.now() - startedAt
     }
