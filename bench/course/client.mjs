@@ -6,7 +6,12 @@
 import { createSocket } from 'node:dgram'
 import { closeSync, openSync, readSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
-import { decodeEnvelope, encodeClientMessage, encodeCommand } from 'kontiki/internal/wire'
+import {
+  clientRequest,
+  decodeEnvelope,
+  encodeClientMessage,
+  encodeCommand,
+} from 'kontiki/internal/wire'
 import { answerParent } from '../load/group.mjs'
 import { closedLoop } from '../load/loops.mjs'
 import { countLines } from './cluster.mjs'
@@ -141,14 +146,7 @@ function requests({ to, payloadBytes, ...settings }) {
 async function request(payloadBytes) {
   const command = nextCommand(payloadBytes)
   const requestId = lastId
-  const bytes = encodeClientMessage({
-    kind: 'clientRequest',
-    requestId,
-    clientId: 0,
-    sequenceNum: 0,
-    lowestUnanswered: 0,
-    command,
-  })
+  const bytes = encodeClientMessage(clientRequest(requestId, 0, 0, 0, command))
   const timer = setInterval(() => sockets[leader].send(bytes), repeatAfterMs)
   try {
     for (;;) {
