@@ -82,7 +82,8 @@ export class Slabs {
    */
   collect(): void {
     this.#ticks += 1
-    if (collectionTicks.includes(this.#ticks)) void new ArrayBuffer(collectionBytes)
+    // Bundlers remove a `new ArrayBuffer` whose result is unused.
+    if (collectionTicks.includes(this.#ticks)) Reflect.construct(ArrayBuffer, [collectionBytes])
   }
 }
 
