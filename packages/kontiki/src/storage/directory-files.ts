@@ -8,7 +8,7 @@ import { bytesEqual, utf8Decode, utf8Encode } from '../base/bytes.ts'
 import type { Checksum } from '../base/crc32.ts'
 import type { Disk, ReadableDisk } from '../ports/index.ts'
 import type { ServerId, Term } from '../raft/index.ts'
-import { corrupt, diskFailed, isUnreadable, StorageError } from './errors.ts'
+import { corrupt, diskFailed, isMissing, isUnreadable, StorageError } from './errors.ts'
 import { sectorBytes } from './format.ts'
 import { formatVersion, hex32, type LogId, requireFormat } from './segments.ts'
 
@@ -312,6 +312,7 @@ export function readStartRecord(
   return other.startId !== 0 && other.start > own.start ? other : own
 }
 
+/** A running server calls this function, so it avoids `list`, which waits for the disk. */
 function readStarts(
   disk: ReadableDisk,
   name: string,
@@ -319,10 +320,14 @@ function readStarts(
   checksum: Checksum,
 ): StartRecord | null {
   const example = { format: 0, logId: '', start: 0, startId: 0 }
-  const content = readFile<StartRecord & Stored>(disk, name, checksum, example)
-  if (content === null) return null
-  requireLog(disk, name, content, logId)
-  return { start: content.start, startId: content.startId }
+  try {
+    const content = decodeFile(disk.path, name, disk.read(name), checksum, example)
+    requireLog(disk, name, content, logId)
+    return { start: content.start, startId: content.startId }
+  } catch (error) {
+    if (isMissing(error)) return null
+    throw error
+  }
 }
 
 function requireLog({ path }: ReadableDisk, name: string, content: Stored, logId: LogId): void {

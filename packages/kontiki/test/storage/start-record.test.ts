@@ -1,6 +1,6 @@
 /** The count of starts is increased at each opening, durably, and refused if it is damaged. */
 import { crc32 } from 'node:zlib'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { Random } from '../../src/base/random.ts'
 import { countStart, isUnused, readStartRecord, StorageError } from '../../src/storage/index.ts'
 import { endsIn, FakeDisk, WorldEnd } from './fake-disk.ts'
@@ -17,6 +17,14 @@ describe('the starts of a directory', () => {
     expect(countStart(disk, logId, 0, crc32)).toEqual({ start: 3, startId: 1 })
     expect(readStartRecord(disk, logId, crc32)).toEqual({ start: 3, startId: 1 })
     expect(isUnused(disk)).toBe(false)
+  })
+
+  test('are read without listing the directory, whose sync would block a running server', () => {
+    const disk = new FakeDisk()
+    countStart(disk, logId, 7, crc32)
+    const list = vi.spyOn(disk, 'list')
+    expect(readStartRecord(disk, logId, crc32)).toEqual({ start: 1, startId: 7 })
+    expect(list).not.toHaveBeenCalled()
   })
 
   test('are counted durably or not at all, wherever power fails', () => {
