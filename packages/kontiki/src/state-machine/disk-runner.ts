@@ -408,7 +408,11 @@ function unstamped([index, bytes]: readonly [LogIndex, Uint8Array]): DiskCommand
 }
 
 function comparedPart(seed: Uint8Array): number[] {
-  return Array.from(seed.subarray(0, comparedSeedBytes))
+  // This runs for each batch, and a loop is several times faster than `Array.from`.
+  const part: number[] = []
+  const length = Math.min(seed.length, comparedSeedBytes)
+  for (let at = 0; at < length; at++) part.push(seed[at] as number)
+  return part
 }
 
 export function lacksSpace(error: unknown): boolean {

@@ -91,7 +91,7 @@ export class Connection {
   differences = ''
   /** Makes writes tell an exhausted AUTOINCREMENT from a full disk, which slows them down. */
   watchesRowids = false
-  /** False if the open SQLite transaction has found that plain writes need not wait. */
+  /** False if this connection has found that plain writes need not wait. */
   mayBeHeld = true
   /** Whether this connection has changed the schema since it has last read the schema anew. */
   hasChangedSchema = false

@@ -22,7 +22,7 @@ import { executePieceCommand } from './pieces.ts'
 import { activeProcedure, callProcedure, type Procedures } from './procedures.ts'
 import type { Runtime } from './runtime.ts'
 import { statementsOf, tokensOf } from './sql-text.ts'
-import { type Executor, executeTransactionCommand } from './transaction-commands.ts'
+import { type Executor, executeTransactionCommand, isHeld } from './transaction-commands.ts'
 import {
   decode,
   encode,
@@ -105,7 +105,7 @@ export class Engine {
   #hasWritten = false
   /** The note `onlySeeded`. */
   #isOnlySeeded = false
-  /** The notes need not be read again while this entry is the last one; null if they must. */
+  /** The notes and `mayBeHeld` are valid while this entry is the last one; null if they are not. */
   #notesValidAt: number | null = null
   /** The results of `applyHeld` that the file lacks. */
   #unstored: StoredResult[] = []
@@ -125,6 +125,12 @@ export class Engine {
       .concat(this.#unstored)
     const [index = 0, , lastSeed = new Uint8Array()] = all.at(-1) ?? []
     return { index, results: all.map(([at, result]) => [at, result]), lastSeed }
+  }
+
+  /** Whether plain writes must wait. `index` is the last command that any connection has applied. */
+  isHeldAt(index: number): boolean {
+    const isKnownFree = index === this.#notesValidAt && !this.connection.mayBeHeld
+    return !isKnownFree && isHeld(this.connection)
   }
 
   /** Like `apply`, without SQLite's lock: only for the first commands that change nothing. */
@@ -239,13 +245,13 @@ export class Engine {
   #begin(index: number, features: readonly string[]): void {
     const { connection } = this
     connection.own('BEGIN IMMEDIATE').run()
-    connection.mayBeHeld = true
     const last = connection.own('SELECT max(entry) FROM _kontiki_results').get()?.[0]
     // The helper of a killed server lives a moment longer than the server.
     if (Number(last) >= index) throw new LocalFailure('another process has written to the database')
     connection.isRevision3 = features.includes(revision3)
     const isRevised = features.includes(revision2)
     if (Number(last) === this.#notesValidAt && isRevised === connection.isRevised) return
+    connection.mayBeHeld = true
     connection.revise(isRevised)
     this.#isOnlySeeded = readNote(connection, 'onlySeeded') !== ''
     if (!isRevised) connection.hasChangedSchema = false

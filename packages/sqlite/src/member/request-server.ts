@@ -11,7 +11,6 @@ import {
   type Ticket,
   type TurnAnswer,
 } from '../engine/requests.ts'
-import { isHeld } from '../engine/transaction-commands.ts'
 import { answerOrThrow } from '../engine/trial.ts'
 import { askEveryMs, Turns } from '../engine/turns.ts'
 import { encode, encodeError } from '../engine/values.ts'
@@ -106,7 +105,7 @@ export class RequestServer {
   isHeld(): boolean {
     const index = this.#host.index()
     if (index !== this.#held.index) {
-      this.#held = { index, isHeld: isHeld(this.#host.current().engine.connection) }
+      this.#held = { index, isHeld: this.#host.current().engine.isHeldAt(index) }
     }
     return this.#held.isHeld
   }
