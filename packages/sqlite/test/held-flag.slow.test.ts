@@ -1,4 +1,4 @@
-/** An engine remembers that plain writes need not wait only while no entry can have changed that. */
+/** An engine remembers that plain writes need not wait, until an entry may have changed that. */
 import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'

@@ -1,4 +1,4 @@
-/** An idle store returns released slabs to the system, also after a bundler has shortened its code. */
+/** An idle store returns released slabs to the system, also when its code is bundled. */
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import { build } from 'rolldown'

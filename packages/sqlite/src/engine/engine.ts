@@ -127,7 +127,7 @@ export class Engine {
     return { index, results: all.map(([at, result]) => [at, result]), lastSeed }
   }
 
-  /** Whether plain writes must wait. `index` is the last command that any connection has applied. */
+  /** Whether plain writes must wait. `index` is the last command in the file. */
   isHeldAt(index: number): boolean {
     const isKnownFree = index === this.#notesValidAt && !this.connection.mayBeHeld
     return !isKnownFree && isHeld(this.connection)
