@@ -88,14 +88,6 @@ export function wrapped(text: string, width: number, indent = ''): string[] {
   return [...lines, rest]
 }
 
-/** Formats a size with a suitable unit, such as `1.5 MiB`. */
-export function sizeText(bytes: number): string {
-  const units = ['bytes', 'KiB', 'MiB', 'GiB', 'TiB']
-  const power = bytes < 1024 ? 0 : Math.min(Math.floor(Math.log2(bytes) / 10), units.length - 1)
-  const size = bytes / 1024 ** power
-  return `${power > 0 && size < 10 ? size.toFixed(1) : Math.round(size)} ${units[power]}`
-}
-
 /**
  * Shows the progress in one line that is overwritten, on a terminal only. Returns a function that
  * ends it.

@@ -4,6 +4,7 @@ import { lstat, open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Command, Option } from 'commander'
 import { type Admin, openAdmin } from 'kontiki'
+import { sizeText } from 'kontiki/internal/base/space.js'
 import { renameDurably, syncFile } from 'kontiki/internal/disk'
 import {
   type BackupHeader,
@@ -31,7 +32,6 @@ import {
   userOption,
 } from '../cli/arguments.ts'
 import { complain, systemReason } from '../cli/errors.ts'
-import { sizeText } from '../cli/output.ts'
 import { interruption } from '../cli/signals.ts'
 import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt, nameOf } from '../etcd/index.ts'
 import { bumpRevisionOption } from './bump-revision.ts'

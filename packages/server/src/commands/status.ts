@@ -7,6 +7,7 @@ import { Command, Option } from 'commander'
 import { bytesCodecs, type Client, openClient, type ServerReport, type ServerStatus } from 'kontiki'
 import { counted } from 'kontiki/internal/base/counted.js'
 import { printable } from 'kontiki/internal/base/printable.js'
+import { sizeText } from 'kontiki/internal/base/space.js'
 import { noAddress } from 'kontiki/internal/library'
 import {
   accessSettings,
@@ -18,7 +19,7 @@ import {
   tlsOption,
   userOption,
 } from '../cli/arguments.ts'
-import { type Column, type Paint, printLines, sizeText, tableLines } from '../cli/output.ts'
+import { type Column, type Paint, printLines, tableLines } from '../cli/output.ts'
 import { interruption, sleep } from '../cli/signals.ts'
 import {
   answeringText,

@@ -1,6 +1,7 @@
 /** What a cluster can run out of: the quota of its store, and the validity of its certificates. */
+
+import { sizeText } from 'kontiki/internal/base/space.js'
 import type { StoreStats } from 'kontiki/internal/store'
-import { sizeText } from '../cli/output.ts'
 import type { ClusterView } from './cluster-view.ts'
 
 /** From this share of the quota on, a store is nearly full. */

@@ -1,5 +1,5 @@
 /** Shows how far long work has come: in lines of the log, and as a bar on a terminal. */
-import { sizeText } from '../cli/output.ts'
+import { sizeText } from 'kontiki/internal/base/space.js'
 import type { ServerLog } from './log.ts'
 
 /** Work that ends within this time shows nothing. */
