@@ -10,12 +10,12 @@
 import { randomBytes } from 'node:crypto'
 import * as fs from 'node:fs'
 import type { Server, Socket } from 'node:net'
-import { basename, join, resolve } from 'node:path'
+import { basename, dirname, join, resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { lockedBy, lockedByOtherUser, lockedElsewhere, lockedHere } from './directory-errors.ts'
 import { endings, LockRecord, type LockTimes, lockTimes, mountOfHolder } from './lock-record.ts'
 import { type Accept, listenAbstractly, listenIn, probe } from './lock-socket.ts'
-import { mayHaveFullBacklog, mountOf, sharesSockets } from './system.ts'
+import { inOwnNetwork, type Mount, mayHaveFullBacklog, mountOf, sharesSockets } from './system.ts'
 import { fenceRevoked, observeHolder, removeLock, revoke, type Waiting } from './takeover.ts'
 
 interface DirectoryLockOptions {
@@ -43,6 +43,7 @@ interface OwnLock {
   /** The path of the socket. An abstract socket has no file there. */
   readonly path: string
   readonly hasFile: boolean
+  readonly mount: Mount
   readonly server: Server
   readonly record: LockRecord
   readonly timer: NodeJS.Timeout
@@ -145,7 +146,7 @@ export class DirectoryLock {
   async #acquire(): Promise<OwnLock> {
     for (let attempt = 1; ; ) {
       const own = await this.#publish()
-      const others = await otherLocks(this.#directory, own.path)
+      const others = await otherLocks(this.#directory, own.mount, own.path)
       for (const { path, state } of others) if (state === 'dead') removeLock(path)
       const other = others.find(({ state }) => state !== 'dead')
       if (other === undefined) return own
@@ -176,12 +177,14 @@ export class DirectoryLock {
       ? listenAbstractly(this.#directory)
       : listenIn(this.#directory, name, isShared ? accept : undefined))
     try {
-      const record = new LockRecord(path, mountOf(this.#directory), this.#waiting)
+      const isAbstract = String(server.address()).startsWith('\0')
+      const mount = isAbstract ? inOwnNetwork(mountOf(this.#directory)) : mountOf(this.#directory)
+      const record = new LockRecord(path, mount, this.#waiting)
       const timer = setInterval(() => {
         this.#problem ??= record.read()
         this.check()
       }, this.#waiting.pollMs).unref()
-      this.#own = { path, hasFile: fs.existsSync(path), server, record, timer }
+      this.#own = { path, hasFile: fs.existsSync(path), mount, server, record, timer }
       return this.#own
     } catch (error) {
       server.close()
@@ -218,12 +221,9 @@ export async function lockDirectory(
   }
 }
 
-/**
- * Names the process that holds the directory, or returns null. Changes no data. A lock by an
- * abstract socket of this host is not found.
- */
+/** Names the process that holds the directory, or returns null. Changes no data. */
 export async function directoryHolder(directory: string): Promise<string | null> {
-  for (const { path, pid, host, state } of await otherLocks(directory, null)) {
+  for (const { path, pid, host, state } of await otherLocks(directory, mountOf(directory))) {
     if (state === 'dead') continue
     if (state !== 'unreachable') return `process ${pid}`
     // A read-only copy of a directory has no holder that could be asked.
@@ -233,22 +233,22 @@ export async function directoryHolder(directory: string): Promise<string | null>
   return null
 }
 
-function otherLocks(directory: string, own: string | null): Promise<OtherLock[]> {
+function otherLocks(directory: string, mount: Mount, own?: string): Promise<OtherLock[]> {
   const names = fs.readdirSync(directory).flatMap((name) => {
     return /^lock\.\d+\.[0-9a-f]{8}(?=$|\.host$)/.exec(name) ?? []
   })
   const paths = [...new Set(names)].map((name) => join(directory, name))
-  return Promise.all(paths.filter((path) => path !== own).map((path) => examine(directory, path)))
+  return Promise.all(paths.filter((path) => path !== own).map((path) => examine(path, mount)))
 }
 
-async function examine(directory: string, path: string): Promise<OtherLock> {
+async function examine(path: string, mount: Mount): Promise<OtherLock> {
   const pid = Number(basename(path).split('.')[1])
-  const code = await probe(directory, basename(path))
+  const code = await probe(dirname(path), basename(path))
   const theirs = mountOfHolder(path)
   const lock = { path, pid, host: theirs?.host ?? 'another host' }
   if (code === 'EACCES' || code === 'EPERM') return { ...lock, state: 'denied' }
   // Any other error counts as a living holder: refusing the directory is safer than sharing it.
   if (!noListener.includes(code)) return { ...lock, state: 'running' }
-  if (!sharesSockets(mountOf(directory), theirs)) return { ...lock, state: 'unreachable' }
+  if (!sharesSockets(mount, theirs)) return { ...lock, state: 'unreachable' }
   return { ...lock, state: (await mayHaveFullBacklog(pid, path)) ? 'running' : 'dead' }
 }

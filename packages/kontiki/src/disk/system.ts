@@ -1,5 +1,6 @@
 /** Facts about the operating system. docs/internals/platforms.md lists how systems differ. */
 import { execFile } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
 import * as fs from 'node:fs'
 import { hostname } from 'node:os'
 import { isError } from '../base/realms.ts'
@@ -50,6 +51,15 @@ export function mountOf(directory: string): Mount {
     id: `${scope}:${fs.statSync(directory).dev}`,
     isLocal: Object.values(localFileSystems).includes(type),
   }
+}
+
+/**
+ * Returns the mount of a process whose lock is an abstract socket. Only processes in the same
+ * network namespace can reach that socket, even on a local file system.
+ */
+export function inOwnNetwork(mount: Mount): Mount {
+  const namespace = fs.statSync('/proc/self/ns/net', { throwIfNoEntry: false })?.ino ?? randomUUID()
+  return { host: mount.host, id: `${mount.id}:${namespace}`, isLocal: false }
 }
 
 /** Whether a living process with the mount `theirs`, which may be unknown, could be reached. */

@@ -1,5 +1,6 @@
 // One process per directory, tested with real processes: a process leaves nothing behind, however
 // it ends.
+import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
@@ -213,6 +214,20 @@ test('a holder whose answer never ends has no process id', async (t) => {
   const error = await refusal(lockDirectory(directory, { socket: 'abstract' }))
   expect(error.pid).toBe(null)
   endless.close()
+})
+
+test('an abstract socket in another network namespace keeps the directory', async (t) => {
+  const flags = ['--user', '--map-root-user', '--net']
+  t.skip(spawnSync('unshare', [...flags, 'true']).status !== 0, 'needs network namespaces')
+  const command = [process.execPath, holderScript, directory, 'abstract', 'stay']
+  const holder = new Program(['unshare', ...flags, ...command])
+  children.push(holder)
+  await holder.shows(/^locked$/m)
+  const error = await refusal(lockDirectory(directory, { socket: 'abstract' }))
+  expect(error.message).toContain(`in use by process ${holder.child.pid} on`)
+  await holder.kill()
+  const times = { pollMs: 25, leaseMs: 5, silenceMs: 100 }
+  ;(await lockDirectory(directory, { socket: 'abstract', times })).release()
 })
 
 test('two directories have two locks', async () => {

@@ -8,7 +8,7 @@ import { sharedSystem } from '../../src/disk/durable-names.ts'
 import { guardedSystem } from '../../src/disk/guarded-system.ts'
 import { directoryHolder, lockDirectory, NodeDisk } from '../../src/disk/index.ts'
 import { askHolder, LockRecord } from '../../src/disk/lock-record.ts'
-import { sharesSockets } from '../../src/disk/system.ts'
+import { mountOf, sharesSockets } from '../../src/disk/system.ts'
 import { observeHolder, revoke } from '../../src/disk/takeover.ts'
 import { openStore } from '../../src/index.ts'
 
@@ -47,6 +47,14 @@ test('a holder that answers keeps the directory, and the refusal names it', asyn
   })
   expect(await directoryHolder(directory)).toBe('process 7 on far')
   expect(record.read()).toBeNull()
+})
+
+test('without sockets, a holder whose record names no network namespace is asked', async (t) => {
+  requireLinux(t, 'abstract sockets')
+  const directory = newDirectory()
+  const record = new LockRecord(join(directory, 'lock.7.0000abcd'), mountOf(directory), times)
+  repeat(() => record.read())
+  await expect(lockDirectory(directory, { socket: 'abstract', times })).rejects.toThrow('process 7')
 })
 
 test('a silent holder is replaced, and learns that after its successor has ended', async () => {
