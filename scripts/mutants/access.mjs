@@ -1,9 +1,11 @@
 // Mutants of access control. list.mjs describes the fields. The simulator has no users.
 
 const access = 'packages/kontiki/src/store/access.ts'
+const guard = 'packages/kontiki/src/store-api/guard.ts'
 const logins = 'packages/kontiki/src/store-api/logins.ts'
 
 const ofAccess = ['packages/kontiki/test/store/access.test.ts']
+const ofGuard = ['packages/kontiki/test/store-api/outdated-users.test.ts']
 const ofLogins = ['packages/kontiki/test/store-api/logins.test.ts']
 
 /** @type {import('./list.mjs').Mutant[]} */
@@ -39,5 +41,21 @@ export const mutantsOfAccess = [
     by: '',
     bug: 'a token from a stolen key stays valid after the key was replaced',
     tests: ofLogins,
+  },
+  {
+    name: 'transfer-with-outdated-users',
+    file: guard,
+    replace: 'if (!harmlessRequests.has(request.kind) &&',
+    by: "if (!harmlessRequests.has(request.kind) && question?.kind !== 'transfer' &&",
+    bug: 'a user without the role root transfers the leadership of a restarted leader',
+    tests: ofGuard,
+  },
+  {
+    name: 'inherited-users-are-ignored',
+    file: guard,
+    replace: 'this.#server.leadsWithOldState ? log.lastIndex : role.offeredIndex',
+    by: 'role.offeredIndex',
+    bug: 'a new leader obeys a user whose role root its predecessor has revoked',
+    tests: ofGuard,
   },
 ]

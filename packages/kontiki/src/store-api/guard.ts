@@ -139,12 +139,21 @@ export class StoreGuard implements ServerGuard {
     return log.has(index)
   }
 
-  /** Whether this leader has offered a change of the users that it has not applied yet. */
-  get hasOfferedUsers(): boolean {
+  /**
+   * Whether a request has to wait, because this server could check it against outdated users. A
+   * request for root also waits for each change of the users that another server may have applied.
+   */
+  mustWait(needed: 'user' | 'root'): boolean {
+    return this.hasOldUsers || (needed === 'root' && this.#leadsWithOldUsers)
+  }
+
+  /** Whether this leader has inherited or offered a change of the users, and not applied it yet. */
+  get #leadsWithOldUsers(): boolean {
     const { replica } = this.#server.member
     if (replica?.state.role.kind !== 'leader') return false
     const { log, role } = replica.state
-    for (let index = replica.lastApplied + 1; index <= role.offeredIndex; index++) {
+    const lastIndex = this.#server.leadsWithOldState ? log.lastIndex : role.offeredIndex
+    for (let index = replica.lastApplied + 1; index <= lastIndex; index++) {
       if (index < log.tailIndex || changesAccess(log.entryAt(index))) return true
     }
     return false
@@ -252,11 +261,9 @@ class GuardedConnection implements ClientReplica {
   #refusalOf(request: ClientRequestMessage, question: AdminQuestion | null): Failure | null {
     const { access } = this.#guard
     const { principal } = this.#sender
-    // The entries that the leader has not applied yet may enable access control, or revoke root.
-    if (question?.kind === 'change' && this.#server.leadsWithOldState) return notCurrent
-    const isForRoot = !requestsOfUsers.has(request.kind)
-    if (isForRoot && this.#guard.hasOfferedUsers) return notCurrent
-    if (readsOwnData(request, question) && this.#guard.hasOldUsers) return notCurrent
+    const needed = requestsOfUsers.has(request.kind) ? 'user' : 'root'
+    // The entries that the server has not applied yet may enable access control, or revoke a role.
+    if (!harmlessRequests.has(request.kind) && this.#guard.mustWait(needed)) return notCurrent
     // The log would refuse the command for good, although the client's password may be right.
     const isEarly = 'command' in request && this.#isUnverified && this.#server.leadsWithOldState
     if (isEarly && this.#guard.hasOldUsers) return notCurrent
@@ -264,8 +271,7 @@ class GuardedConnection implements ClientReplica {
     if ('command' in request && hasPrincipal(request.command)) return notAMember
     if ('query' in request && hasPrincipal(request.query)) return notAMember
     if (!access.isEnabled || (question !== null && this.#guard.isPublic(question))) return null
-    const isForUsers = requestsOfUsers.has(request.kind) || question?.kind === 'members'
-    const code = access.refusalOf(principal, isForUsers ? 'user' : 'root')
+    const code = access.refusalOf(principal, question?.kind === 'members' ? 'user' : needed)
     if (code === null) return null
     const isOutdated = this.#hasSentPassword && this.#checkedAt !== access.revision
     if (isOutdated && code !== 'permissionDenied') return loginAgain
@@ -340,12 +346,15 @@ const requestsOfUsers: ReadonlySet<ClientRequestMessage['kind']> = new Set([
   'statusRequest',
 ])
 
-/** Whether a server may answer with its own keys or entries. Commands are checked in the log. */
-function readsOwnData(request: ClientRequestMessage, question: AdminQuestion | null): boolean {
-  return (
-    'query' in request || question?.kind === 'observe' || request.kind === 'readSnapshotRequest'
-  )
-}
+/**
+ * All other requests wait while the server's users may be outdated. Commands are checked in the
+ * log, a keep-alive only extends a session, and operators need the status of a lagging server.
+ */
+const harmlessRequests: ReadonlySet<ClientRequestMessage['kind']> = new Set([
+  'clientRequest',
+  'keepAliveRequest',
+  'statusRequest',
+])
 
 function questionOf({ json }: RequestOf<'admin'>): AdminQuestion | null {
   const question = parseAdminQuestion(json)

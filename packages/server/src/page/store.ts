@@ -62,7 +62,8 @@ export async function openStorePage(
     sortingMs,
     admit: async (request, path) => {
       // A server that waits to join has no proof of a member, and thus sees only what is public.
-      if (guard.hasOldUsers && server.status().part !== 'joining') return () => false
+      const mustWait = guard.mustWait(request.method === 'GET' ? 'user' : 'root')
+      if (mustWait && server.status().part !== 'joining') return () => false
       const user = await userOf(member, request)
       users.set(request, user)
       return () => isAdmitted(member, user, path)

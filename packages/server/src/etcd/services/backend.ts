@@ -46,6 +46,10 @@ const openMethods = /\/(Authenticate|LeaseTimeToLive|Watch)$/
 /** Beyond this number of users with requests, all of them are forgotten. */
 const requestersMax = 10_000
 
+function neededFor({ path }: Call): 'user' | 'root' {
+  return userMethods.test(path) || openMethods.test(path) ? 'user' : 'root'
+}
+
 function tokenOf(call: Call): string {
   return (call.header('token') ?? call.header('authorization'))?.replace(/^Bearer /, '') ?? ''
 }
@@ -274,7 +278,7 @@ export class EtcdBackend {
       unary: (bytes, call) => {
         if (bytes.length > bytesMax) throw etcdError(...tooLarge)
         this.#admit(call)
-        return this.machine.access.isEnabled || tokenOf(call) !== '' || this.guard.hasOldUsers
+        return this.machine.access.isEnabled || tokenOf(call) !== '' || this.#mustWait(call)
           ? this.#authorize(call).then((by) => handle(bytes, call, by), throwEtcdError)
           : handle(bytes, call, this.#anonymous)
       },
@@ -333,11 +337,11 @@ export class EtcdBackend {
 
   /** Rejects if the client may not call the method at all. */
   async #authorize(call: Call): Promise<Requester> {
-    if (this.guard.hasOldUsers && !call.path.endsWith('/Status')) await this.#waitForUsers(call)
+    if (this.#mustWait(call)) await this.#waitForUsers(call)
     if (this.guard.tokens.isAhead(tokenOf(call))) await this.confirm()
     if (openMethods.test(call.path)) return this.#anonymous
     const by = this.requesterOf(call)
-    const needed = userMethods.test(call.path) ? 'user' : 'root'
+    const needed = neededFor(call)
     const isDenied = this.machine.access.refusalOf(by.principal, needed) === 'permissionDenied'
     // This member may not have applied a new user or role yet.
     if (isDenied && this.#leaderId !== null) await this.confirm()
@@ -345,10 +349,15 @@ export class EtcdBackend {
     return by
   }
 
-  async #waitForUsers({ signal }: Call): Promise<void> {
+  /** Only the status is harmless while this member's users may be outdated. */
+  #mustWait(call: Call): boolean {
+    return this.guard.mustWait(neededFor(call)) && !call.path.endsWith('/Status')
+  }
+
+  async #waitForUsers(call: Call): Promise<void> {
     const deadline = performance.now() + this.timeoutMs
-    while (this.guard.hasOldUsers) {
-      if (signal.aborted || performance.now() > deadline) throw noLeader()
+    while (this.#mustWait(call)) {
+      if (call.signal.aborted || performance.now() > deadline) throw noLeader()
       await delay(20)
     }
   }
