@@ -1,7 +1,9 @@
 /** The decisions of one server, over ports. `openServer` and the simulator both run them. */
 export type { ServerEvents } from './events.ts'
 export { Host } from './host.ts'
+export { LocalChannel } from './local-channel.ts'
 export type { MachineKind } from './machine-kinds.ts'
 export { isOtherDefinition, kindOfDefinition, kindOfServer, machineKinds } from './machine-kinds.ts'
 export { lastingMs } from './migration-trials.ts'
+export { noticeWarning } from './notices.ts'
 export type { HostDiscovery, HostParts, HostPlan, HostWorkers, ServerGuard } from './parts.ts'

@@ -6,19 +6,19 @@
 import { randomBytes } from 'node:crypto'
 import { isIP } from 'node:net'
 import { isJoinToken, joinTokenBytes } from '../base/invitation.ts'
-import { checkCount, checkNames, OptionError, withoutUndefined } from '../base/options.ts'
+import { checkCount, checkNames, OptionError } from '../base/options.ts'
 import { Random } from '../base/random.ts'
 import type { HostAndPort } from '../base/server-address.ts'
-import { type ClientOptions, clientOptions } from '../client/index.ts'
-import type { MemberPlan, Start } from '../member/index.ts'
-import { defaultOptions, type RaftOptions, raftOptions } from '../raft/index.ts'
 import {
-  type GivenServiceOptions,
-  type GivenSnapshotOptions,
-  type SnapshotOptions,
-  serviceOptions,
-  snapshotOptions,
-} from '../replica/index.ts'
+  checkMethods,
+  ownClientOptions,
+  replicaOptions,
+  stateMachineMethods,
+} from '../calls/index.ts'
+import type { ClientOptions } from '../client/index.ts'
+import type { MemberPlan, Start } from '../member/index.ts'
+import { type RaftOptions, raftOptions } from '../raft/index.ts'
+import type { GivenServiceOptions, GivenSnapshotOptions } from '../replica/index.ts'
 import {
   checkName,
   credentialsOf,
@@ -36,7 +36,7 @@ import {
   type Credentials,
   defaultTcpListenerOptions,
 } from '../transport/index.ts'
-import { clientMessageBytesMax, clientPayloadBytesMax, forwardedBytesMax } from '../wire/index.ts'
+import { clientMessageBytesMax, clientPayloadBytesMax } from '../wire/index.ts'
 import { inThisContext } from './async-context.ts'
 import type { Machine } from './define-machine.ts'
 import {
@@ -50,6 +50,8 @@ import {
 import type { DiskMachine } from './disk-machine.ts'
 import { type CodecsForBytes, codecsOf, type GivenCodecs, type Synchronous } from './operations.ts'
 import { checkTelemetry, type Telemetry } from './telemetry.ts'
+
+export { ownClientOptions, raftDefaults, replicaOptions } from '../calls/index.ts'
 
 /**
  * The settings of `openServer`. `codecs` is required if the state machine uses `Uint8Array` for
@@ -216,30 +218,6 @@ export interface ServerPlan extends MemberPlan {
   readonly connections: Partial<ClientPlaces>
 }
 
-const electionTimeoutMaxMs = 400
-
-/**
- * Longer timeouts than the defaults of packages/kontiki/src/raft. The server shares its event loop
- * with an application, and work of a tenth of a second must not cause an election.
- */
-export const raftDefaults: Partial<RaftOptions> = {
-  electionTimeoutMinMs: 200,
-  electionTimeoutMaxMs,
-  adaptiveTimeoutMaxMs: 5000,
-  heartbeatIntervalMs: 50,
-  preVote: true,
-  announceCommits: true,
-  tolerateSlowDisks: true,
-  // An estimate is enough, because messages over TCP have room. The exact size takes more time.
-  sizeOfEntry: defaultOptions.sizeOfEntry,
-}
-
-/**
- * Limit for unanswered requests of the server's own object, and for the responses that a session
- * stores.
- */
-const windowMax = 16 * 1024
-
 /**
  * Checks the parsed settings of `openServer`, and fills in the defaults. Throws an
  * {@link OptionError} if a setting is invalid.
@@ -318,47 +296,6 @@ function listedPlace(
   }
 }
 
-interface ReplicaOptions {
-  readonly raft?: Partial<RaftOptions>
-  readonly service?: GivenServiceOptions
-  readonly snapshots?: GivenSnapshotOptions
-}
-
-/**
- * Checks the options that servers and simulated clusters have in common, and fills in the defaults
- * of the library. `defaults` come before those.
- */
-export function replicaOptions(
-  { raft, service, snapshots }: ReplicaOptions,
-  defaults: ReplicaOptions = {},
-): Required<ReplicaOptions> & { readonly snapshots: SnapshotOptions } {
-  checkParts({ raft, service, snapshots, sessions: service?.sessions })
-  const given = { ...defaults.raft, ...withoutUndefined(raft) }
-  const isFixed = (given.electionTimeoutMinMs ?? given.electionTimeoutMaxMs) !== undefined
-  const { electionTimeoutMinMs: minMs = 0 } = given
-  if (2 * minMs > electionTimeoutMaxMs) given.electionTimeoutMaxMs ??= 2 * minMs
-  const options = {
-    raft: { ...raftDefaults, ...(isFixed ? { adaptiveTimeoutMaxMs: null } : {}), ...given },
-    service: {
-      ...withoutUndefined(service),
-      sessions: { responsesMax: windowMax, ...withoutUndefined(service?.sessions) },
-    },
-    snapshots: snapshotOptions({ ...defaults.snapshots, ...withoutUndefined(snapshots) }),
-  }
-  // Only checked here. They are built from the same values where they are used.
-  raftOptions(options.raft)
-  serviceOptions(options.service)
-  return options
-}
-
-/** Returns the options of a client that belongs to a server, which answers it at once. */
-export function ownClientOptions(given: Partial<ClientOptions> = {}): ClientOptions {
-  return clientOptions(
-    { inFlightMax: windowMax, sequenceSpanMax: windowMax, ...given },
-    forwardedBytesMax,
-  )
-}
-
 /** Returns limits for connections of clients, over which servers pass their longest commands. */
 export function forwardingLimits({ client }: ServerPlan): Partial<ConnectionLimits> {
   const moreBytes = client.requestBytesMax - clientPayloadBytesMax
@@ -388,16 +325,6 @@ function checkMessages(raft: RaftOptions): void {
     if (raft[name] <= bytesMax) continue
     const problem = `must be ${bytesMax} at most, which fits into a message; it is ${raft[name]}`
     throw new OptionError(name, problem)
-  }
-}
-
-/**
- * Checks that each group of options is an object. This needs the original settings: after merging
- * them with the defaults, a wrong type no longer shows.
- */
-function checkParts(parts: Readonly<Record<string, unknown>>): void {
-  for (const [name, given] of Object.entries(parts)) {
-    if (given !== undefined) checkNames(name, given, Object.keys(Object(given)))
   }
 }
 
@@ -456,11 +383,7 @@ export function checkMachine<Command, Query, Result, Answer>(
   codecs: GivenCodecs<Command, Query, Result, Answer> | undefined,
 ): ByteMachine {
   if (machine instanceof Runner) return machine as unknown as ByteMachine
-  for (const method of ['apply', 'query', 'snapshot', 'restore'] as const) {
-    if (typeof machine?.[method] !== 'function') {
-      throw new OptionError('stateMachine', `must have a method ${method}`)
-    }
-  }
+  checkMethods('stateMachine', machine, stateMachineMethods)
   return withCodecs(machine, codecsOf(codecs), inThisContext)
 }
 

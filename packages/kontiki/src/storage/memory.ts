@@ -128,11 +128,15 @@ export class MemorySnapshots implements SnapshotStore {
     const held = this.#held
     assert(held !== null, 'there is a snapshot to read')
     const { content } = held
+    // The checksums up to the ends of earlier chunks. Otherwise a transfer takes quadratic time.
+    const checksums = new Map<number, number>()
     return {
       snapshot: held.snapshot,
       read: (offset, bytesMax, done) => {
         const end = Math.min(content.length, offset + bytesMax)
-        const checksum = crc32(content.subarray(0, end), 0)
+        const before = checksums.get(offset) ?? crc32(content.subarray(0, offset), 0)
+        const checksum = crc32(content.subarray(offset, end), before)
+        checksums.set(end, checksum)
         this.#soon(() => done(null, { data: content.slice(offset, end), checksum }))
       },
       readAll: () => [content],
@@ -152,11 +156,9 @@ export class MemorySnapshots implements SnapshotStore {
   putInForce(snapshot: Snapshot): void {
     const received = this.#received
     assert(received !== null, 'only a received snapshot is activated')
-    assert(
-      isSameSnapshot(received.held.snapshot, snapshot),
-      'the received snapshot is the requested one',
-    )
-    this.#publish(received.held)
+    const { held } = received
+    assert(isSameSnapshot(held.snapshot, snapshot), 'the received snapshot is the requested one')
+    this.#publish(held)
   }
 
   #publish(held: Held): void {
@@ -211,8 +213,9 @@ class MemoryWriter implements SnapshotWriter {
 
   publish(done: (error: Error | null, snapshot: Snapshot | null) => void): void {
     this.#later(() => {
-      this.#publish(this.held)
-      done(null, this.held.snapshot)
+      const { held } = this
+      this.#publish(held)
+      done(null, held.snapshot)
     })
   }
 

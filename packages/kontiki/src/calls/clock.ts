@@ -1,0 +1,27 @@
+/** The clock of all code that waits with promises. A simulation passes its own. */
+import { onAbort } from './signals.ts'
+
+/** A clock with any number of timers. The `Clock` of the ports has one alarm, for one driver. */
+export interface CallClock {
+  /** Milliseconds of a clock that is never set back. */
+  now(): number
+  /**
+   * Starts a timer, and returns the function that cancels it. A timer in the background does not
+   * keep the process alive.
+   */
+  after(ms: number, action: () => void, isBackground?: boolean): () => void
+}
+
+/** Resolves after some time, or rejects with the reason of the signal. */
+export function sleep(clock: CallClock, ms: number, signal?: AbortSignal): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const cancel = clock.after(ms, () => {
+      forget()
+      resolve()
+    })
+    const forget = onAbort(signal, () => {
+      cancel()
+      reject(signal?.reason)
+    })
+  })
+}

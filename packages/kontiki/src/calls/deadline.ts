@@ -1,0 +1,84 @@
+/** The time and the signal of one public call, which all its requests and pauses share. */
+import { copyError } from '../base/errors.ts'
+import { checkTime, KontikiError, type Outcome } from '../client/index.ts'
+import { type CallClock, sleep } from './clock.ts'
+import { checkSignal, type OperationSettings } from './operations.ts'
+import { onAbort } from './signals.ts'
+
+export class Deadline {
+  /** The whole time of the call. Infinity: no limit. */
+  readonly timeoutMs: number
+  readonly signal: AbortSignal | undefined
+  readonly clock: CallClock
+  readonly #endMs: number
+
+  /** Starts the time of a call. Throws an `OptionError` for an invalid timeout or signal. */
+  static start(
+    settings: OperationSettings | undefined,
+    clock: CallClock,
+    defaultTimeoutMs: number = Infinity,
+  ): Deadline {
+    const { timeoutMs = defaultTimeoutMs, signal } = settings ?? {}
+    checkTime('timeoutMs', timeoutMs)
+    checkSignal(signal)
+    return new Deadline(timeoutMs, signal, clock)
+  }
+
+  /** Like `start`, for the calls that accept null for their default, and 0 for one short try. */
+  static startLeniently(given: OperationSettings, clock: CallClock, defaultMs: number): Deadline {
+    const timeoutMs = given.timeoutMs === 0 ? 1 : (given.timeoutMs ?? defaultMs)
+    return Deadline.start({ timeoutMs, signal: given.signal }, clock)
+  }
+
+  private constructor(timeoutMs: number, signal: AbortSignal | undefined, clock: CallClock) {
+    this.timeoutMs = timeoutMs
+    this.signal = signal
+    this.clock = clock
+    this.#endMs = clock.now() + timeoutMs
+  }
+
+  /** The remaining time, rounded up. It is 0 after the deadline. */
+  get leftMs(): number {
+    return Math.max(0, Math.ceil(Math.min(this.timeoutMs, this.#endMs - this.clock.now())))
+  }
+
+  /** Whether the time is over, or the signal has aborted. */
+  get isOver(): boolean {
+    return this.leftMs === 0 || this.signal?.aborted === true
+  }
+
+  /** The settings for the next request of the call. */
+  get settings(): { readonly timeoutMs: number; readonly signal: AbortSignal | undefined } {
+    return { timeoutMs: Math.max(1, this.leftMs), signal: this.signal }
+  }
+
+  /** Returns the error of a call that is over: `ABORTED` after the signal, otherwise `TIMEOUT`. */
+  error(problem: string, outcome: Outcome = 'notApplied'): KontikiError {
+    const code = this.signal?.aborted ? 'ABORTED' : 'TIMEOUT'
+    return new KontikiError(code, outcome, problem, this.signal?.reason)
+  }
+
+  /** Throws the error of a request. Its timeout then names the time of the call, not the rest. */
+  rethrow(error: unknown): never {
+    if (!(error instanceof KontikiError) || error.code !== 'TIMEOUT') throw error
+    throw copyError(error, error.message.replace(/(?<=answered within )\d+/, `${this.timeoutMs}`))
+  }
+
+  /** Waits between two attempts. Resolves early when the call is over. */
+  pause(ms: number): Promise<void> {
+    return sleep(this.clock, Math.min(ms, this.leftMs), this.signal).catch(() => {})
+  }
+
+  /** Waits for a promise. Rejects with `error(problem)` if the call is over first. */
+  within<Result>(promise: Promise<Result>, problem: string, outcome?: Outcome): Promise<Result> {
+    const cancellations: (() => void)[] = []
+    return new Promise<Result>((resolve, reject) => {
+      const giveUp = (): void => reject(this.error(problem, outcome))
+      if (this.timeoutMs < Infinity) cancellations.push(this.clock.after(this.leftMs, giveUp))
+      cancellations.push(onAbort(this.signal, giveUp))
+      promise.then(resolve, reject)
+    }).finally(() => {
+      for (const cancel of cancellations) cancel()
+    })
+  }
+}

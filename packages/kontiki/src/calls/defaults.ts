@@ -1,0 +1,95 @@
+/** The defaults and checks that `openServer` and `openReplica` have in common. */
+import { checkNames, OptionError, withoutUndefined } from '../base/options.ts'
+import { type ClientOptions, clientOptions } from '../client/index.ts'
+import { defaultOptions, type RaftOptions, raftOptions } from '../raft/index.ts'
+import {
+  type GivenServiceOptions,
+  type GivenSnapshotOptions,
+  type SnapshotOptions,
+  serviceOptions,
+  snapshotOptions,
+} from '../replica/index.ts'
+import { forwardedBytesMax } from '../wire/index.ts'
+
+const electionTimeoutMaxMs = 400
+
+/**
+ * Longer timeouts than the defaults of packages/kontiki/src/raft. The server shares its event loop
+ * with an application, and work of a tenth of a second must not cause an election.
+ */
+export const raftDefaults: Partial<RaftOptions> = {
+  electionTimeoutMinMs: 200,
+  electionTimeoutMaxMs,
+  adaptiveTimeoutMaxMs: 5000,
+  heartbeatIntervalMs: 50,
+  preVote: true,
+  announceCommits: true,
+  tolerateSlowDisks: true,
+  // An estimate is enough, because messages over TCP have room. The exact size takes more time.
+  sizeOfEntry: defaultOptions.sizeOfEntry,
+}
+
+/**
+ * Limit for unanswered requests of the server's own object, and for the responses that a session
+ * stores.
+ */
+const windowMax = 16 * 1024
+
+interface ReplicaOptions {
+  readonly raft?: Partial<RaftOptions>
+  readonly service?: GivenServiceOptions
+  readonly snapshots?: GivenSnapshotOptions
+}
+
+/**
+ * Checks the options that servers and simulated clusters have in common, and fills in the defaults
+ * of the library. `defaults` come before those.
+ */
+export function replicaOptions(
+  { raft, service, snapshots }: ReplicaOptions,
+  defaults: ReplicaOptions = {},
+): Required<ReplicaOptions> & { readonly snapshots: SnapshotOptions } {
+  checkParts({ raft, service, snapshots, sessions: service?.sessions })
+  const given = { ...defaults.raft, ...withoutUndefined(raft) }
+  const isFixed = (given.electionTimeoutMinMs ?? given.electionTimeoutMaxMs) !== undefined
+  const { electionTimeoutMinMs: minMs = 0 } = given
+  if (2 * minMs > electionTimeoutMaxMs) given.electionTimeoutMaxMs ??= 2 * minMs
+  const options = {
+    raft: { ...raftDefaults, ...(isFixed ? { adaptiveTimeoutMaxMs: null } : {}), ...given },
+    service: {
+      ...withoutUndefined(service),
+      sessions: { responsesMax: windowMax, ...withoutUndefined(service?.sessions) },
+    },
+    snapshots: snapshotOptions({ ...defaults.snapshots, ...withoutUndefined(snapshots) }),
+  }
+  // Only checked here. They are built from the same values where they are used.
+  raftOptions(options.raft)
+  serviceOptions(options.service)
+  return options
+}
+
+/** Returns the options of a client that belongs to a server, which answers it at once. */
+export function ownClientOptions(given: Partial<ClientOptions> = {}): ClientOptions {
+  return clientOptions(
+    { inFlightMax: windowMax, sequenceSpanMax: windowMax, ...given },
+    forwardedBytesMax,
+  )
+}
+
+/**
+ * Checks that each group of options is an object. This needs the original settings: after merging
+ * them with the defaults, a wrong type no longer shows.
+ */
+function checkParts(parts: Readonly<Record<string, unknown>>): void {
+  for (const [name, given] of Object.entries(parts)) {
+    if (given !== undefined) checkNames(name, given, Object.keys(Object(given)))
+  }
+}
+
+export const stateMachineMethods: readonly string[] = ['apply', 'query', 'snapshot', 'restore']
+
+/** Throws an {@link OptionError} unless the value of a setting has all these methods. */
+export function checkMethods(option: string, given: unknown, methods: readonly string[]): void {
+  const missing = methods.find((method) => typeof Object(given)[method] !== 'function')
+  if (missing !== undefined) throw new OptionError(option, `must have a method ${missing}`)
+}

@@ -1,0 +1,81 @@
+/** The listeners for the events of a server. */
+
+import { OptionError, plainText } from '../base/options.ts'
+import { printable } from '../base/printable.ts'
+import type { ServerEvents } from '../host/index.ts'
+
+export type Listener<Name extends keyof ServerEvents> = (event: ServerEvents[Name]) => void
+
+/** These warnings describe a passing state, or give advice. */
+const minorWarnings: ReadonlySet<string> = new Set([
+  'CONNECTION_LOST',
+  'DATA_READABLE',
+  'DISK_SPACE',
+  'EVENT_LOOP',
+  'MACHINE_STALLED',
+  'MEMBER_BACK',
+  'MEMBER_LOST',
+  'OPEN_FILES',
+  'STOPPING',
+  'THREAD_POOL',
+  'WAITING',
+])
+
+export class PortableEmitter {
+  /** The codes that have become warnings of the process. */
+  readonly #warned = new Set<string>()
+  /** Each listener is mapped to a function that calls it. */
+  readonly #listeners = new Map<keyof ServerEvents, Map<unknown, (event: never) => void>>()
+
+  on<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
+    if (typeof listener !== 'function') {
+      throw new OptionError('listener', `must be a function; it is ${plainText(listener)}`)
+    }
+    const listeners = this.#listeners.get(name) ?? new Map()
+    listeners.set(listener, this.bound(listener))
+    this.#listeners.set(name, listeners)
+  }
+
+  off<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
+    this.#listeners.get(name)?.delete(listener)
+  }
+
+  /** Returns the function that calls a new listener. */
+  protected bound<Event>(listener: (event: Event) => void): (event: Event) => void {
+    return listener
+  }
+
+  protected has(name: keyof ServerEvents): boolean {
+    return (this.#listeners.get(name)?.size ?? 0) > 0
+  }
+
+  /**
+   * Calls the listeners. An exception in a listener becomes an uncaught exception of the process.
+   * So does an `error` event without a listener, as with Node's EventEmitter.
+   */
+  protected emit<Name extends keyof ServerEvents>(name: Name, event: ServerEvents[Name]): void {
+    if (name === 'error' && !this.has(name)) raise(event)
+    if (name === 'warning' && !this.has(name)) this.#warnProcess(event as ServerEvents['warning'])
+    for (const listener of [...(this.#listeners.get(name)?.values() ?? [])]) {
+      try {
+        ;(listener as Listener<Name>)(event)
+      } catch (error) {
+        raise(error)
+      }
+    }
+  }
+
+  #warnProcess({ code, text }: ServerEvents['warning']): void {
+    if (minorWarnings.has(code) || this.#warned.has(code)) return
+    this.#warned.add(code)
+    const details = { type: 'KontikiWarning', code: `KONTIKI_${code}` }
+    // A browser has no process.
+    globalThis.process?.emitWarning?.(printable(text), details)
+  }
+}
+
+function raise(error: unknown): void {
+  queueMicrotask(() => {
+    throw error
+  })
+}

@@ -1,0 +1,49 @@
+/**
+ * Combines abort signals without leaks. `AbortSignal.any` leaves memory behind in a long-lived
+ * signal on Node.js 20. A listener for each operation makes Node.js warn from the eleventh on, and
+ * takes quadratic time. So each signal has one listener here, and only while something waits.
+ */
+import { BusyMap } from '../base/busy-map.ts'
+
+type Signals = readonly (AbortSignal | undefined)[]
+
+const waiting = new WeakMap<AbortSignal, BusyMap<() => void, null>>()
+
+function notify(this: AbortSignal): void {
+  const actions = waiting.get(this) ?? new BusyMap()
+  waiting.delete(this)
+  // An action can cancel a later one.
+  for (const [action] of actions.entries()) if (actions.has(action)) action()
+}
+
+/**
+ * Calls `action` when the signal aborts, or at once if it has. Returns the function that cancels
+ * this. Each call needs a function of its own.
+ */
+export function onAbort(signal: AbortSignal | undefined, action: () => void): () => void {
+  if (signal?.aborted === true) action()
+  if (signal === undefined || signal.aborted) return () => {}
+  const actions = waiting.get(signal) ?? new BusyMap()
+  if (actions.size === 0) {
+    waiting.set(signal, actions)
+    signal.addEventListener('abort', notify, { once: true })
+  }
+  actions.set(action, null)
+  return () => {
+    if (actions.delete(action) && actions.size === 0) signal.removeEventListener('abort', notify)
+  }
+}
+
+/** Runs an action with a signal that aborts with the first of these, until the action has ended. */
+export async function withFirstOf<Result>(
+  signals: Signals,
+  action: (signal: AbortSignal) => Promise<Result> | Result,
+): Promise<Result> {
+  const first = new AbortController()
+  const cancellations = signals.map((signal) => onAbort(signal, () => first.abort(signal?.reason)))
+  try {
+    return await action(first.signal)
+  } finally {
+    for (const cancel of cancellations) cancel()
+  }
+}
