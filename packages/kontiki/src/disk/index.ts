@@ -9,6 +9,7 @@ export {
   syncFile,
   syncPath,
 } from './durable-names.ts'
+export { incompleteName, isIncomplete, requireComplete } from './incomplete-directory.ts'
 export { connectToLock, lockSockets } from './lock-socket.ts'
 export type { NodeDiskOptions } from './node-disk.ts'
 export { later, NodeDisk, ReadOnlyDisk } from './node-disk.ts'

@@ -12,6 +12,7 @@ import {
   later,
   lockDirectory,
   type NodeDisk,
+  requireComplete,
 } from '../disk/index.ts'
 import { type DataParts, type MemberData, openData } from '../member/index.ts'
 import type { Clock, Disk } from '../ports/index.ts'
@@ -62,6 +63,7 @@ export async function takePlace(
   const { disk, lock } = await takeDirectory(dataDir, isShared, signal)
   disk.guardWith(lock)
   const open: Place['open'] = (clock, failed) => {
+    requireComplete(dataDir)
     lock.onRevoked = failed
     const exposure = exposureOf(dataDir)
     const keepLock = keeperOf(disk, lock)

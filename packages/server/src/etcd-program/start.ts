@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import type { MembersAnswer } from 'kontiki'
 import { type MembershipStep, nextMembershipStep } from 'kontiki/internal/client'
-import { lockDirectory, NodeDisk, readTextFile } from 'kontiki/internal/disk'
+import { lockDirectory, NodeDisk, readTextFile, requireComplete } from 'kontiki/internal/disk'
 import { type NextStep, takeSteps } from 'kontiki/internal/library'
 import { inspectDirectory, writeIdentity } from 'kontiki/internal/storage'
 import type { RunningStore } from 'kontiki/internal/store-api'
@@ -50,6 +50,8 @@ const stopAfterRemovalMs = 2000
 
 /** Runs the server. */
 export async function startMember(given: ServeSettings, flags: Flags): Promise<void> {
+  // The steps below change the directory, and may change the members of a cluster.
+  requireComplete(given.dataDir)
   const log = new ServerLog(given.logFormat, given.id, given.logLevel)
   const isForced = isOn(flags, 'force-new-cluster')
   const probes = new EarlyProbes(given)
