@@ -1,10 +1,19 @@
 /** `kontiki backup` copies a running cluster, and `kontiki restore` creates a new one from it. */
-import { closeSync, fstatSync, openSync, readSync, statSync, writeFileSync } from 'node:fs'
-import { lstat, open, rm } from 'node:fs/promises'
-import { join } from 'node:path'
+import { randomBytes } from 'node:crypto'
+import {
+  closeSync,
+  fstatSync,
+  openSync,
+  readSync,
+  statfsSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
+import { lstat, open, readdir, rm } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
 import { Command, Option } from 'commander'
 import { type Admin, openAdmin } from 'kontiki'
-import { sizeText } from 'kontiki/internal/base/space.js'
+import { isOutOfSpace, noSpaceText, sizeText } from 'kontiki/internal/base/space.js'
 import { renameDurably, syncFile } from 'kontiki/internal/disk'
 import {
   type BackupHeader,
@@ -35,7 +44,8 @@ import { complain, systemReason } from '../cli/errors.ts'
 import { interruption } from '../cli/signals.ts'
 import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt, nameOf } from '../etcd/index.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
-import { createDirectory, saveSnapshot } from './new-directory.ts'
+import { createDirectory, emptyLogBytes, saveSnapshot } from './new-directory.ts'
+import { packedFileBytes } from './recovery-files.ts'
 
 export function backupCommand(): Command {
   return new Command('backup')
@@ -71,26 +81,35 @@ const progressMs = 2000
 async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Promise<number> {
   const existing = await lstat(file).catch(() => null)
   if (existing?.isDirectory()) throw new Error(`${file} is a directory; name a file in it`)
-  const partial = `${file}.part`
+  await removeAbandonedParts(file)
+  // Backups to one name may overlap, so each writes a file of its own.
+  const partial = `${file}.${process.pid}.${randomBytes(4).toString('hex')}.part`
   let shownAt = performance.now()
+  let totalBytes = 0
+  const writing = <Result>(action: () => Promise<Result>): Promise<Result> =>
+    action().catch((error) => {
+      if (isOutOfSpace(error)) throw new Error(noSpaceText(file, 'the backup', totalBytes))
+      throw new Error(`cannot write ${file}: ${systemReason(error)}`)
+    })
   const onProgress = (bytes: number, total: number): void => {
+    totalBytes = total
     if (performance.now() < shownAt + progressMs) return
     shownAt = performance.now()
     complain('kontiki backup', `${sizeText(bytes)} of ${sizeText(total)}`)
   }
-  const output = await writing(file, () => open(partial, 'w', 0o600))
+  const output = await writing(() => open(partial, 'w', 0o600))
   let size = 0
   try {
     try {
       for await (const part of admin.backup({ signal, onProgress })) {
-        await writing(file, () => output.writeFile(part))
+        await writing(() => output.writeFile(part))
         size += part.length
       }
-      await writing(file, () => syncFile(output))
+      await writing(() => syncFile(output))
     } finally {
       await output.close()
     }
-    await writing(file, () => renameDurably(partial, file))
+    await writing(() => renameDurably(partial, file))
   } catch (error) {
     await rm(partial, { force: true })
     throw error
@@ -98,11 +117,26 @@ async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Pro
   return size
 }
 
-async function writing<Result>(file: string, action: () => Promise<Result>): Promise<Result> {
+/**
+ * Removes the partial files of killed backups. A backup on another host looks killed too. It then
+ * fails at its rename, and damages nothing.
+ */
+async function removeAbandonedParts(file: string): Promise<void> {
+  const [folder, prefix] = [dirname(file), basename(file)]
+  for (const name of await readdir(folder).catch(() => [])) {
+    const ending = name.startsWith(prefix) ? name.slice(prefix.length) : ''
+    const pid = /^\.(\d+)\.[0-9a-f]{8}\.part$/.exec(ending)?.[1]
+    if (pid === undefined || isOtherProcess(Number(pid))) continue
+    await rm(join(folder, name)).catch(() => {})
+  }
+}
+
+function isOtherProcess(pid: number): boolean {
   try {
-    return await action()
+    // In a container, each run has the same id.
+    return pid !== process.pid && process.kill(pid, 0)
   } catch (error) {
-    throw new Error(`cannot write ${file}: ${systemReason(error)}`)
+    return (error as NodeJS.ErrnoException).code === 'EPERM'
   }
 }
 
@@ -143,12 +177,16 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
       nowMs,
       !isBolt(file),
     )
-    const directory = { flag: '--data-dir', path: dataDir, serverId: id, incarnation }
-    await createDirectory(directory, (log) => {
+    const fileBytes = isBolt(file) ? 0 : packedFileBytes(found.content())
+    const dataBytes = file.size + fileBytes
+    const directory = { flag: '--data-dir', path: dataDir, serverId: id, incarnation, dataBytes }
+    await createDirectory(directory, async (log) => {
       writeFormerMembers(dataDir, found.voters)
-      return write(log)
+      if (found.isStore) markStore(dataDir)
+      const record = await write(log)
+      if (fileBytes > 0) requireSpaceToStart(dataDir, fileBytes)
+      return record
     })
-    if (found.isStore) markStore(dataDir)
     const withList = [
       'With a list of servers, restore the same file for each server. Then start all of them:',
       `  kontiki serve --id ${id} --servers ${id}=<host:port>,... --data-dir ${dataDir}`,
@@ -166,6 +204,14 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
   } finally {
     file.close()
   }
+}
+
+/** The first start unpacks the files of on-disk state machines beside the snapshot. */
+function requireSpaceToStart(dataDir: string, fileBytes: number): void {
+  const { blocks, bavail, bsize } = statfsSync(dataDir)
+  // The segments exist already, but not the reserve. Some file systems report no size.
+  if (blocks === 0 || bavail * bsize >= fileBytes + emptyLogBytes / 2) return
+  throw Object.assign(new Error('the first start would find no space'), { code: 'ENOSPC' })
 }
 
 /** The file of a restored directory with a line `name=host:port` for each voter of its backup. */

@@ -5,7 +5,7 @@ import { crc32 } from 'node:zlib'
 import { Command, Option } from 'commander'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
 import { counted } from 'kontiki/internal/base/counted.js'
-import { directoryHolder, ReadOnlyDisk } from 'kontiki/internal/disk'
+import { directoryHolder, ReadOnlyDisk, requireComplete } from 'kontiki/internal/disk'
 import {
   type Configuration,
   decodeConfiguration,
@@ -71,7 +71,10 @@ export function inspectCommand(): Command {
       const doubts =
         given.live || given.entries
           ? []
-          : doubtsAbout(checkFiles(new ReadOnlyDisk(dir), inspection.snapshot.value), [])
+          : doubtsAbout(
+              checkFiles(new ReadOnlyDisk(dir), inspection, isBeingRebuilt(inspection)),
+              [],
+            )
       for (const { line } of doubts) complain('kontiki inspect', line)
       const isDamaged = doubts.some(({ weight }) => weight >= weights.damaged)
       process.exitCode = problems.length > 0 || isDamaged ? 1 : 0
@@ -277,6 +280,7 @@ export async function inspect(path: string, inUse: InUse): Promise<Inspection> {
     const hint = inUse === 'refuse' ? '' : ', or use --live to read it as it is now'
     throw new Error(`${path} is in use by ${holder}; stop it first${hint}`)
   }
+  requireComplete(path)
   return inspectDirectory(new ReadOnlyDisk(path), crc32)
 }
 

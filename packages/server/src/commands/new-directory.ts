@@ -1,14 +1,23 @@
 /** Writes data directories outside of a server: for `kontiki recover`, `restore` and imports. */
 import { randomBytes } from 'node:crypto'
-import { existsSync, readdirSync, rmSync } from 'node:fs'
+import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { Random } from 'kontiki/internal/base/random.js'
-import { lockDirectory, NodeDisk } from 'kontiki/internal/disk'
+import { isOutOfSpace, noSpaceText } from 'kontiki/internal/base/space.js'
+import {
+  incompleteName,
+  isIncomplete,
+  lockDirectory,
+  NodeDisk,
+  syncPath,
+} from 'kontiki/internal/disk'
 import type { SaveBatch } from 'kontiki/internal/ports'
 import { type SnapshotPoint, snapshot } from 'kontiki/internal/raft'
 import {
   type ClusterRecord,
+  clusterRecordName,
+  defaultSegmentBytes,
   openSegmentedLog,
   type SegmentedLog,
   writeClusterRecord,
@@ -23,31 +32,62 @@ interface NewDirectory {
   readonly serverId: string
   /** Identifies the directory. By default it is random. */
   readonly incarnation?: number | undefined
+  /** The approximate size of the data, for the error on a disk that is too small. */
+  readonly dataBytes?: number
 }
 
+/** The log that a server creates on its first start: two segments, and a reserve of two. */
+export const emptyLogBytes: number = 4 * defaultSegmentBytes
+
 /**
- * Creates a data directory, which must be missing or empty. `write` fills the log. The cluster's
- * record is written last, and servers reject a directory without it. If anything fails, the
- * directory is emptied again.
+ * Creates a data directory, which must be missing, empty, or left by an interrupted call. `write`
+ * fills the log, and writes all other files. Servers refuse the directory until it is complete. If
+ * anything fails, the new files are removed.
  */
 export async function createDirectory(
-  { path, flag, serverId, incarnation }: NewDirectory,
+  directory: NewDirectory,
   write: (log: SegmentedLog) => Promise<ClusterRecord>,
 ): Promise<void> {
-  requireEmpty(flag, path)
-  const existed = existsSync(path)
+  const { path, flag, dataBytes = 0 } = directory
+  requireUsable(flag, path)
+  const wasIncomplete = isIncomplete(path)
   const disk = new NodeDisk(path)
-  const lock = await lockDirectory(path)
-  let isComplete = false
   try {
-    const [logId, record] = await withLog(disk, { serverId, incarnation }, async (log) => {
-      return [log.logId, await write(log)] as const
-    })
-    writeClusterRecord(disk, logId, record, crc32)
-    isComplete = true
+    writeFileSync(join(path, incompleteName), '', { mode: 0o600 })
+    await syncPath(path)
+    await fill(disk, directory, write, wasIncomplete)
+  } catch (error) {
+    disk.unmake()
+    if (!isOutOfSpace(error)) throw error
+    throw new Error(noSpaceText(path, 'the new data directory', dataBytes + emptyLogBytes))
+  }
+}
+
+async function fill(
+  disk: NodeDisk,
+  directory: NewDirectory,
+  write: (log: SegmentedLog) => Promise<ClusterRecord>,
+  wasIncomplete: boolean,
+): Promise<void> {
+  const { path, flag } = directory
+  const lock = await lockDirectory(path)
+  try {
+    // Another command or a server may have had the lock since the first check.
+    requireUsable(flag, path)
+    try {
+      removeData(path)
+      const [logId, record] = await withLog(disk, directory, async (log) => {
+        return [log.logId, await write(log)] as const
+      })
+      writeClusterRecord(disk, logId, record, crc32)
+    } catch (error) {
+      removeData(path)
+      if (!wasIncomplete) disk.remove(incompleteName)
+      throw error
+    }
+    disk.remove(incompleteName)
   } finally {
     lock.release()
-    if (!isComplete) empty(path, existed)
   }
 }
 
@@ -73,24 +113,35 @@ export async function withLog<Result>(
   }
 }
 
-/** The root of a new volume has `lost+found`, which belongs to the file system. */
-function filesIn(path: string): string[] {
-  return readdirSync(path).filter((name) => name !== 'lost+found')
+/** Lists a directory without its locks and its marker. A new volume has `lost+found`. */
+function dataIn(path: string): string[] {
+  return readdirSync(path).filter((name) => {
+    return name !== 'lost+found' && name !== incompleteName && !/^lock\.\d+\./.test(name)
+  })
 }
 
-function requireEmpty(flag: string, path: string): void {
-  let isEmpty: boolean
+/** The names that `restore` and `recover` write. A repeated command deletes no other file. */
+const writtenNames: readonly RegExp[] = [
+  /^(segment-\d+\.log|snapshot-\d+\.snap|identity\.json|cluster\.json)(\.tmp)?$/,
+  /^(snapshot-received\.tmp|machines|former-members|store)$/,
+]
+
+function requireUsable(flag: string, path: string): void {
+  let names: string[]
   try {
-    isEmpty = !existsSync(path) || filesIn(path).length === 0
+    names = existsSync(path) ? dataIn(path) : []
   } catch (error) {
     throw new Error(`cannot use ${flag} ${path}: ${systemReason(error)}`)
   }
-  if (!isEmpty) throw new Error(`${flag} ${path} is not empty`)
+  const areWritten = names.every((name) => writtenNames.some((pattern) => pattern.test(name)))
+  if (names.length === 0 || (areWritten && isIncomplete(path))) return
+  const isComplete = areWritten && names.includes(clusterRecordName)
+  const why = isComplete ? ': an earlier restore or recovery has completed it' : ''
+  throw new Error(`${flag} ${path} is not empty${why}`)
 }
 
-function empty(path: string, existed: boolean): void {
-  const paths = existed ? filesIn(path).map((name) => join(path, name)) : [path]
-  for (const one of paths) rmSync(one, { recursive: true, force: true })
+function removeData(path: string): void {
+  for (const name of dataIn(path)) rmSync(join(path, name), { recursive: true, force: true })
 }
 
 type HardState = Pick<SaveBatch, 'currentTerm' | 'votedFor' | 'truncateFrom'>
@@ -118,4 +169,11 @@ function calling(call: (done: (error: Error | null) => void) => void): Promise<v
   return new Promise((resolve, reject) => {
     call((error) => (error === null ? resolve() : reject(error)))
   })
+}
+
+/** Returns the size of all files in a folder, at any depth; 0 if the folder is missing. */
+export function bytesBelow(folder: string): number {
+  const names = existsSync(folder) ? readdirSync(folder, { recursive: true, encoding: 'utf8' }) : []
+  const sizes = names.map((name) => statSync(join(folder, name), { throwIfNoEntry: false })?.size)
+  return sizes.reduce((sum: number, size = 0) => sum + size, 0)
 }

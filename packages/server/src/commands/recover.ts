@@ -34,9 +34,9 @@ import { incarnationOfLog, type SegmentedLog, snapshotContent } from 'kontiki/in
 import { addressText, serverName } from '../cli/arguments.ts'
 import { tableLines } from '../cli/output.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
-import { inspect } from './inspect.ts'
+import { inspect, isBeingRebuilt } from './inspect.ts'
 import { describeRange, type MergedLog } from './merged-log.ts'
-import { createDirectory, save, saveSnapshot } from './new-directory.ts'
+import { bytesBelow, createDirectory, save, saveSnapshot } from './new-directory.ts'
 import { checkFiles } from './recovery-files.ts'
 import {
   type Directory,
@@ -88,7 +88,7 @@ export function recoverCommand(): Command {
 async function readDirectory(path: string): Promise<Directory> {
   const inspection = await inspect(path, 'refuse')
   const disk = new ReadOnlyDisk(path)
-  return { ...checkFiles(disk, inspection.snapshot.value), inspection, disk }
+  return { ...checkFiles(disk, inspection, isBeingRebuilt(inspection)), inspection, disk }
 }
 
 function planLines(plan: RecoveryPlan): string[] {
@@ -174,9 +174,6 @@ async function carryOut(plan: RecoveryPlan, id: string, given: RecoverFlags): Pr
     throw new RecoveryError('--confirm also needs --into and --address')
   }
   const clusterId = await writeDirectory(into, plan, { serverId: id, address, bumpRevision })
-  // The new log of a migrated store keeps its old entries only if nothing is skipped.
-  const { path } = plan.best
-  if (hasStore(path) || (hasMigratedStore(path) && bumpRevision !== 0)) markStore(into)
   return [
     ...planLines(plan),
     '',
@@ -187,10 +184,7 @@ async function carryOut(plan: RecoveryPlan, id: string, given: RecoverFlags): Pr
   ]
 }
 
-/*
- * Writing the data directory of a new cluster with one voter. cluster.json is written last. Servers
- * reject a directory without it, so an interrupted recovery cannot be used by mistake.
- */
+/* Writing the data directory of a new cluster with one voter. */
 
 export interface NewCluster {
   /** The name of the only voter. */
@@ -234,7 +228,12 @@ export async function writeDirectory(
     (isMigrated || hasStore(best.path)) &&
     !hasGuests(point && snapshotContent(disk, point, crc32), entries)
   const old = { snapshot, entries, isStore, isMigrated, term }
-  await createDirectory({ flag: '--into', path: into, serverId: cluster.serverId }, async (log) => {
+  const logBytes = entries.reduce((sum, { command }) => sum + command.length, point?.size ?? 0)
+  const dataBytes = logBytes + (replaysFiles ? 0 : bytesBelow(files))
+  const directory = { flag: '--into', path: into, serverId: cluster.serverId, dataBytes }
+  await createDirectory(directory, async (log) => {
+    // The new log of a migrated store keeps its old entries only if nothing is skipped.
+    if (hasStore(best.path) || (isMigrated && cluster.bumpRevision !== 0)) markStore(into)
     await writeRecoveredState(log, old, cluster, Date.now())
     if (hasFiles && !replaysFiles) await copyDurably(files, join(into, machinesFolder))
     return { clusterId, founders: null }

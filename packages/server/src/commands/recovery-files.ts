@@ -6,26 +6,55 @@ import { checkStoppedFile, type DatabaseCheck } from '@kontiki/sqlite/internal'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
 import { machinesFolder } from 'kontiki/internal/library'
 import type { ReadableDisk } from 'kontiki/internal/ports'
-import type { LogIndex, Snapshot } from 'kontiki/internal/raft'
+import type { Entry, LogIndex, Snapshot } from 'kontiki/internal/raft'
 import {
+  comparedSeedBytes,
   diskFeature,
   jsonCodec,
   SectionReader,
   SnapshotError,
 } from 'kontiki/internal/state-machine'
-import { snapshotContent } from 'kontiki/internal/storage'
+import { type Inspection, snapshotContent } from 'kontiki/internal/storage'
 
 export interface StoredFiles {
   readonly path: string
   /** The machines that have files, by name. Null for one that is no database, and has no check. */
   readonly machines: ReadonlyMap<string, DatabaseCheck | null>
   /** For each machine whose files the snapshot omits: the entry that those files must contain. */
-  readonly needed: ReadonlyMap<string, LogIndex>
+  readonly needed: ReadonlyMap<string, Mark>
+  /** The log beside the files. Absent if it is damaged or being rebuilt, and may lack entries. */
+  readonly intactLog?: Log | undefined
 }
 
-export function checkFiles(disk: ReadableDisk, snapshot: Snapshot | null): StoredFiles {
+/** What a snapshot records about the files of a state machine. */
+interface Mark {
+  /** The last command that the files must contain. */
+  readonly index: LogIndex
+  readonly hasFiles: boolean
+  /** The first bytes of that command's seed. */
+  readonly seed?: readonly number[]
+}
+
+interface Log {
+  /** The entries after the snapshot. */
+  readonly entries: readonly Entry[]
+  readonly lastIndex: LogIndex
+}
+
+export function checkFiles(
+  disk: ReadableDisk,
+  { snapshot, log }: Inspection,
+  isBeingRebuilt: boolean,
+): StoredFiles {
   const { path } = disk
-  return { path, machines: checkMachines(path), needed: neededFiles(disk, snapshot) }
+  const intactLog =
+    isBeingRebuilt || snapshot.problem !== null ? undefined : (log.value ?? undefined)
+  return {
+    path,
+    machines: checkMachines(path),
+    needed: neededFiles(disk, snapshot.value),
+    intactLog,
+  }
 }
 
 function checkMachines(path: string): StoredFiles['machines'] {
@@ -38,35 +67,59 @@ function checkMachines(path: string): StoredFiles['machines'] {
   )
 }
 
-/** The section of a machine on disk has the name of a guest, the features, and a mark. */
 function neededFiles(disk: ReadableDisk, snapshot: Snapshot | null): StoredFiles['needed'] {
-  const needed = new Map<string, LogIndex>()
-  const reader = new SectionReader(snapshot === null ? [] : snapshotContent(disk, snapshot, crc32))
+  const sections = diskSections(snapshot === null ? [] : snapshotContent(disk, snapshot, crc32))
+  const omitting = sections.filter(({ mark }) => !mark.hasFiles && mark.index > 0)
+  return new Map(omitting.map(({ name, mark }) => [name, mark]))
+}
+
+/** Returns the size of the files of on-disk state machines that a snapshot contains. */
+export function packedFileBytes(content: Iterable<Uint8Array>): number {
+  return diskSections(content).reduce(
+    (sum, { mark, bytes }) => sum + (mark.hasFiles ? bytes : 0),
+    0,
+  )
+}
+
+interface DiskSection {
+  readonly name: string
+  readonly mark: Mark
+  readonly bytes: number
+}
+
+/** The section of an on-disk state machine begins with its name, its features, and a mark. */
+function diskSections(content: Iterable<Uint8Array>): DiskSection[] {
+  const sections: DiskSection[] = []
+  const reader = new SectionReader(content)
   try {
     for (let section = 0; !reader.isAtEnd; section++) {
       const head: Uint8Array[] = []
-      for (const chunk of reader.section()) if (head.length < 3) head.push(chunk.slice())
+      let bytes = 0
+      for (const chunk of reader.section()) {
+        if (head.length < 3) head.push(chunk.slice())
+        bytes += chunk.length
+      }
       const name = section > 1 ? utf8Decode(head.shift() ?? new Uint8Array()) : 'main'
-      const index = markedIndex(head)
-      if (name !== null && index > 0) needed.set(name, index)
+      const mark = markIn(head)
+      if (name !== null && mark !== null) sections.push({ name, mark, bytes })
     }
   } catch (error) {
     // A program that drives the core itself has snapshots without sections.
     if (!(error instanceof SnapshotError)) throw error
   }
-  return needed
+  return sections
 }
 
-/** Returns 0 for a snapshot that contains the files, and for any other kind of machine. */
-function markedIndex(head: readonly Uint8Array[]): LogIndex {
+/** Returns null for any other kind of state machine. */
+function markIn(head: readonly Uint8Array[]): Mark | null {
   try {
     const [features, mark] = head.slice(0, 2).map((chunk) => jsonCodec().decode(chunk)) as [
       { names: string[] },
-      { index: LogIndex; hasFiles: boolean },
+      Mark | undefined,
     ]
-    return features.names.includes(diskFeature) && !mark.hasFiles ? mark.index : 0
+    return features.names.includes(diskFeature) ? (mark ?? null) : null
   } catch {
-    return 0
+    return null
   }
 }
 
@@ -85,14 +138,21 @@ function doubt(kind: keyof typeof weights, problem: string): Doubt {
 /** Returns the reasons not to take the files of a directory. */
 export function doubtsAbout(files: StoredFiles, all: readonly StoredFiles[]): Doubt[] {
   const { path, machines, needed } = files
+  // A recovery can take the later entries from any directory.
+  const logs = [files, ...all].map(({ intactLog }) => intactLog)
   return [...new Set([...machines.keys(), ...needed.keys()])].flatMap((name) => {
     const own = machines.get(name)
     const folder = join(path, machinesFolder, name)
     if (own === null) return []
     if (own === undefined) return doubt('unusable', `the files in ${folder} are missing`)
     if (own.kind !== 'whole') return doubt(own.kind, own.problem)
-    if (own.index < (needed.get(name) ?? 0)) {
-      return doubt('unusable', `the database in ${folder} lacks entry ${needed.get(name)}`)
+    const mark = needed.get(name)
+    if (own.index < (mark?.index ?? 0)) {
+      return doubt('unusable', `the database in ${folder} lacks entry ${mark?.index}`)
+    }
+    const mismatches = logs.map((log) => (log === undefined ? null : mismatchOf(own, mark, log)))
+    if (!mismatches.includes(null)) {
+      return doubt('unusable', `the database in ${folder} ${mismatches[0]}`)
     }
     return all.flatMap((other) => {
       const check = other.machines.get(name)
@@ -101,6 +161,23 @@ export function doubtsAbout(files: StoredFiles, all: readonly StoredFiles[]): Do
       return doubt('different', `${pair} have different rows in the database ${name}`)
     })
   })
+}
+
+/** Returns why a server would refuse a database beside this log; null if the two match. */
+function mismatchOf(
+  { index, seed }: Extract<DatabaseCheck, { kind: 'whole' }>,
+  mark: Mark | undefined,
+  { entries, lastIndex }: Log,
+): string | null {
+  if (index > lastIndex) {
+    const cause = 'the directory may have been copied while its server ran'
+    return `has entry ${index}, but the log ends with entry ${lastIndex}: ${cause}`
+  }
+  const command = entries[index - (entries[0]?.index ?? 0)]?.command
+  const logged = index === mark?.index ? mark.seed : command
+  const compared = Buffer.from(seed.subarray(0, comparedSeedBytes))
+  if (logged === undefined || Buffer.from(logged).includes(compared)) return null
+  return `is that of another cluster: entry ${index} differs in the log`
 }
 
 export function weightOfDoubts(one: StoredFiles, all: readonly StoredFiles[]): number {

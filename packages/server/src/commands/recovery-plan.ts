@@ -74,24 +74,49 @@ export class RecoveryError extends Error {
   override readonly name = 'RecoveryError'
 }
 
+/** A majority of the voters have an intact log. */
+class NoRecoveryNeeded extends RecoveryError {}
+
 /** Plans the recovery from directories that may be damaged. Throws as {@link planRecovery} does. */
 export function planFromDirectories(directories: readonly Directory[]): RecoveryPlan {
   const byPath = new Map(directories.map((one) => [one.path, weightOfDoubts(one, directories)]))
   const weightOf: WeightOf = ({ path }) => byPath.get(path) ?? 0
-  let plan = directories.some(hasDamagedLog)
-    ? null
-    : planRecovery(directories.map(({ path, inspection }) => survivorOf(path, inspection)))
-  if (plan === null || weightOf(plan.best) > Math.min(...byPath.values())) {
-    plan = planFromParts(directories, weightOf)
+  const weightMin = Math.min(...byPath.values())
+  const doubts = directories.flatMap((one) => doubtsAbout(one, directories))
+  const refusalFor = (all: typeof doubts): RecoveryError =>
+    new RecoveryError(`${linesOf(all).join('; ')}; ${lastRemedy}`)
+  let plan: RecoveryPlan | null = null
+  try {
+    if (!directories.some(hasDamagedLog)) {
+      plan = planRecovery(directories.map((one) => survivorAmong(one, directories)))
+    }
+    if (plan === null || weightOf(plan.best) > weightMin)
+      plan = planFromParts(directories, weightOf)
+  } catch (error) {
+    // A majority of intact logs cannot repair a database that no member has.
+    throw error instanceof NoRecoveryNeeded && weightMin >= weights.damaged
+      ? refusalFor(doubts)
+      : error
   }
-  const lines = directories.flatMap((one) => doubtsAbout(one, directories).map(({ line }) => line))
   const { best } = plan
-  const needsFiles = directories.some(({ path, needed }) => path === best.path && needed.size > 0)
-  if (needsFiles && weightOf(best) >= weights.unusable) {
-    throw new RecoveryError(`${lines.join('; ')}; name another directory too, or restore a backup`)
-  }
-  const replaysFiles = !needsFiles && weightOf(best) >= weights.different
-  return { ...plan, doubts: [...new Set(lines)], replaysFiles }
+  const source = directories.find(({ path }) => path === best.path) as Directory
+  // The files must match the log that the new directory gets.
+  const ofResult = doubtsAbout({ ...source, intactLog: best.log }, [])
+  const weight = Math.max(weightOf(best), ...ofResult.map((doubt) => doubt.weight))
+  const needsFiles = source.needed.size > 0
+  if (needsFiles && weight >= weights.unusable) throw refusalFor([...doubts, ...ofResult])
+  const replaysFiles = !needsFiles && weight >= weights.different
+  return { ...plan, doubts: linesOf([...doubts, ...ofResult]), replaysFiles }
+}
+
+const lastRemedy = 'name another directory too, or restore a backup'
+
+function linesOf(doubts: readonly { readonly line: string }[]): string[] {
+  return [...new Set(doubts.map(({ line }) => line))]
+}
+
+function survivorAmong({ path, inspection }: Directory, all: readonly Directory[]): Survivor {
+  return survivorOf(path, inspection, all.length > 1 ? 'leave it out' : lastRemedy)
 }
 
 type WeightOf = (directory: { readonly path: string }) => number
@@ -105,7 +130,7 @@ function planFromParts(directories: readonly Directory[], weightOf: WeightOf): R
     return { ...one, covered, salvaged: { ...salvaged, commitIndex } }
   })
   const survivors = read.map((one) => {
-    if (!hasDamagedLog(one)) return survivorOf(one.path, one.inspection)
+    if (!hasDamagedLog(one)) return survivorAmong(one, directories)
     return salvagedSurvivor(
       one,
       one.salvaged,
@@ -167,12 +192,17 @@ function salvagedSurvivor(
   return { ...survivor, isDamaged: true, lacksEnd: !hasEnd }
 }
 
-export function survivorOf(path: string, inspection: Inspection): Survivor {
+/** Throws if a directory cannot be used. The message then contains the `remedy`. */
+export function survivorOf(
+  path: string,
+  inspection: Inspection,
+  remedy = 'use another directory, or restore a backup',
+): Survivor {
   const [problem] = problemsOf(inspection)
-  if (problem !== undefined) throw new RecoveryError(`${path} is damaged; leave it out: ${problem}`)
+  if (problem !== undefined) throw new RecoveryError(`${path} is damaged; ${remedy}: ${problem}`)
   if (isBeingRebuilt(inspection)) {
     throw new RecoveryError(
-      `${path} has discarded its damaged log, and not received it again; leave it out`,
+      `${path} has discarded its damaged log, and not received it again; ${remedy}`,
     )
   }
   const { identity, cluster, log } = inspection
@@ -228,7 +258,7 @@ export function planRecovery(
   if (groups.every((group) => among(whole, group).length >= majorityOf(group.length))) {
     const names = among(whole, groups[0] ?? []).join(', ')
     const remedy = `start these servers${removalOf(unusableMembers(best.configuration))}`
-    throw new RecoveryError(`no recovery is needed, because ${names} are a majority; ${remedy}`)
+    throw new NoRecoveryNeeded(`no recovery is needed, because ${names} are a majority; ${remedy}`)
   }
   const { lastIndex, lastTerm } = best.log
   return {
@@ -247,6 +277,14 @@ export function planRecovery(
 }
 
 function requireOneCluster(survivors: readonly Survivor[]): void {
+  // An instance that starts on a new volume creates a log, and waits for its cluster.
+  const empty = survivors.find(({ clusterId, log, isDamaged }) => {
+    return clusterId === null && log.lastIndex === 0 && isDamaged !== true
+  })
+  if (empty !== undefined) {
+    const remedy = survivors.length > 1 ? 'leave it out' : lastRemedy
+    throw new RecoveryError(`${empty.path} has never received the data of a cluster; ${remedy}`)
+  }
   const clusters = new Set(survivors.map(({ clusterId }) => clusterId))
   if (clusters.size > 1) {
     const list = survivors.map(({ path, clusterId }) => `${path}: ${clusterId ?? 'none'}`)

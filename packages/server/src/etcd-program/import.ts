@@ -14,7 +14,7 @@ import { encodeConfiguration, makeConfiguration } from 'kontiki/internal/raft'
 import { incarnationOfLog } from 'kontiki/internal/storage'
 import { markStore, openStoreMember } from 'kontiki/internal/store-api'
 import { reasonFor } from '../cli/errors.ts'
-import { createDirectory, saveSnapshot } from '../commands/new-directory.ts'
+import { bytesBelow, createDirectory, saveSnapshot } from '../commands/new-directory.ts'
 import { idOf, nameOf, readMembers, tagOf, wantsVote } from '../etcd/index.ts'
 import {
   catchUp,
@@ -272,7 +272,9 @@ async function found(
   const path = `${into}.new`
   const [own] = members as [Candidate]
   discard(path)
-  await createDirectory({ flag: '--data-dir', path, serverId: own.serverId }, async (log) => {
+  const dataBytes = bytesBelow(join(dataDir, 'member', 'snap'))
+  const directory = { flag: '--data-dir', path, serverId: own.serverId, dataBytes }
+  await createDirectory(directory, async (log) => {
     const incarnation = incarnationOfLog(log.logId)
     const configuration = makeConfiguration(
       members.filter(({ isLearner }) => !isLearner).map((one) => one.serverId),

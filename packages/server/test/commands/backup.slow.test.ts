@@ -1,5 +1,5 @@
 /** `kontiki backup` copies a running cluster, and `kontiki restore` creates another one from it. */
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, linkSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type MemberStore, openAdmin, openStore } from 'kontiki'
 import { afterEach, beforeEach, expect, test } from 'vitest'
@@ -204,6 +204,28 @@ test('a restored server creates no cluster with one that has other data', async 
   expect(x.server.status().cluster?.standing).toBe('founding')
 })
 
+test('overlapping backups to one name each leave an intact file', async () => {
+  const servers = await addressesOf('a')
+  const [a] = (await openAll(servers, { bootstrap: true })) as [MemberStore]
+  await a.put('color', 'green')
+  // The first backup waits for a server that does not exist yet, with its file open.
+  const later = await addressesOf('b')
+  const first = backup(later, 'nightly')
+  await waitFor('its file', () =>
+    readdirSync(workplace.folder).some((one) => one.endsWith('.part')),
+  )
+  expect((await backup(servers, 'nightly')).status).toBe(0)
+  const second = join(workplace.folder, 'second')
+  linkSync(join(workplace.folder, 'nightly'), second)
+  const bytes = readFileSync(second)
+  await openAll(later, { bootstrap: true })
+  const { status, stderr } = await first
+  expect(readFileSync(second).equals(bytes)).toBe(true)
+  // On a busy machine, the first backup may have given up before its server has started.
+  if (status !== 0) expect(stderr).not.toContain('cannot write')
+  expect((await restore('nightly', 'x')).status).toBe(0)
+})
+
 test('a full disk leaves neither a part of a backup nor of a directory', async () => {
   const servers = await addressesOf('a')
   const [a] = (await openAll(servers, { bootstrap: true })) as [MemberStore]
@@ -217,10 +239,18 @@ test('a full disk leaves neither a part of a backup nor of a directory', async (
     const list = Object.values(servers).join(',')
     const args = ['backup', file, '--servers', list]
     const written = await workplace.run(args, '', disk.environment)
-    expect(written).toMatchObject({ status: 1, stderr: expect.stringContaining('no space left') })
+    expect(written).toMatchObject({
+      status: 1,
+      stderr: expect.stringContaining('has no space for the backup'),
+    })
     const target = ['--id', 'x', '--data-dir', join('disk', 'data')]
     const restored = await workplace.run(['restore', 'good', ...target], '', disk.environment)
-    expect(restored).toMatchObject({ status: 1, stderr: expect.stringContaining('ENOSPC') })
+    expect(restored).toMatchObject({
+      status: 1,
+      stderr: expect.stringMatching(
+        /no space for the new data directory, which needs about 32 MiB/,
+      ),
+    })
     expect(existsSync(join(workplace.folder, file))).toBe(false)
   } finally {
     disk.remove()

@@ -37,7 +37,20 @@ async function workplace() {
     remove(to)
     cpSync(path(from), path(to), { recursive: true })
   }
-  return { servers: { a, b }, open, run, remove, copy, snapshot: () => admin.takeSnapshot(a) }
+  const fail = async (...line: string[]) => {
+    const { status, stderr } = await place.run(line)
+    expect(status, stderr).toBe(1)
+    return stderr
+  }
+  return {
+    servers: { a, b },
+    open,
+    run,
+    fail,
+    remove,
+    copy,
+    snapshot: (at = a) => admin.takeSnapshot(at),
+  }
 }
 
 test.for(['a snapshot', 'only a log', 'a backup'])(
@@ -117,4 +130,48 @@ test('a member with the database of another cluster gets that of its own', async
   const [{ store, notes }] = await openBoth('production')
   expect(await notes()).toEqual(['production'])
   await waitFor('the repair', () => store.server.status().cluster?.repairs?.pending === null)
+})
+
+test.for([
+  { files: 'later', problem: /has entry \d+, but the log ends with entry \d+: the directory may/ },
+  { files: 'foreign', problem: /is that of another cluster: entry \d+ differs in the log/ },
+])('inspect and recover refuse $files files beside a log', async ({ files, problem }) => {
+  const { servers, open, run, fail, copy, snapshot } = await workplace()
+  const addInBoth = async (name: string, hasSnapshot = false): Promise<void> => {
+    const both = await Promise.all(['a', 'b'].map((id) => open(`${name}-${id}`, id, servers)))
+    await both[0]?.add(name)
+    await both[0]?.notes()
+    if (hasSnapshot) await snapshot()
+    await Promise.all(both.map(({ store }) => store.close()))
+  }
+  await addInBoth('own', true)
+  copy('own-a', 'copy')
+  if (files === 'foreign') for (const id of ['a', 'b']) copy(`own-${id}`, `foreign-${id}`)
+  await addInBoth('own')
+  if (files === 'foreign') {
+    await addInBoth('foreign')
+    // The log of the copy must reach as far as the foreign files.
+    await addInBoth('own')
+    await addInBoth('own')
+    copy('own-a', 'copy')
+  }
+  await run('inspect', 'copy')
+  copy(files === 'later' ? 'own-a/machines' : 'foreign-a/machines', 'copy/machines')
+  expect(await fail('inspect', 'copy')).toMatch(problem)
+  const refusal = await fail('recover', 'copy')
+  expect(refusal).toMatch(problem)
+  expect(refusal).toContain('name another directory too, or restore a backup')
+})
+
+test('recover advises a backup if a majority has logs, but no database is left', async () => {
+  const { servers, open, fail, remove, snapshot } = await workplace()
+  const both = await Promise.all([open('a', 'a', servers), open('b', 'b', servers)])
+  await both[0].add('first')
+  await Promise.all(both.map(({ notes }) => notes()))
+  await Promise.all([snapshot(), snapshot(servers.b)])
+  await Promise.all(both.map(({ store }) => store.close()))
+  remove('a/machines')
+  expect(await fail('recover', 'a', 'b')).toContain('no recovery is needed')
+  remove('b/machines')
+  expect(await fail('recover', 'a', 'b')).toMatch(/UNUSABLE: .* are missing; .*restore a backup\n$/)
 })

@@ -96,6 +96,7 @@ describe('without a confirmation', () => {
     await make('a', '1:three', '1:x')
     await make('b', '1:three')
     await make('n', '1:noop')
+    await make('e')
     await make('d', '1:three')
     const segment = join(workplace.folder, 'd', 'segment-0000000001.log')
     const bytes = readFileSync(segment)
@@ -104,6 +105,7 @@ describe('without a confirmation', () => {
     const refusals: [readonly string[], string | RegExp][] = [
       [['a', 'b'], 'no recovery is needed, because a, b are a majority; start these servers'],
       [['a', 'a'], 'a and a both belong to server a'],
+      [['a', 'e'], 'e has never received the data of a cluster; leave it out'],
       [['n'], 'n has no list of voters'],
       [['.'], '. holds no log'],
       [['none'], 'cannot read none: ENOENT: no such file or directory'],
@@ -255,7 +257,7 @@ test('a directory that was given up, and is not rebuilt, does not count as a vot
     writeTermBound(disk, logId, { below: 99, rebuildTerm, isClearing }, crc32)
     const { stderr } = await recover('a')
     return stderr.includes(
-      'a has discarded its damaged log, and not received it again; leave it out',
+      'a has discarded its damaged log, and not received it again; name another directory too, or restore',
     )
   }
   expect(await isLeftOut(lastTerm + 1)).toBe(true)

@@ -1,7 +1,8 @@
 /** Checks the database of a stopped member, for `kontiki inspect` and `recover`. */
-import { constants, copyFileSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import { constants, copyFileSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { isOutOfSpace, noSpaceText } from 'kontiki/internal/base/space.js'
 import { isDamage } from 'kontiki/internal/state-machine'
 import { checksumOf } from '../engine/checksum.ts'
 import { Engine, ownTables } from '../engine/engine.ts'
@@ -9,8 +10,13 @@ import { codeOf } from '../engine/errors.ts'
 import { Jobs } from './jobs.ts'
 
 export type DatabaseCheck =
-  /** `index` is the last entry that the file contains, and `sum` the checksum of its rows. */
-  | { readonly kind: 'whole'; readonly index: number; readonly sum: string }
+  /** `index` and `seed` identify the file's last entry, and `sum` is the checksum of its rows. */
+  | {
+      readonly kind: 'whole'
+      readonly index: number
+      readonly seed: Uint8Array
+      readonly sum: string
+    }
   /** A server can open a damaged file, but not an unusable one. */
   | { readonly kind: 'unusable' | 'damaged' | 'unchecked'; readonly problem: string }
 
@@ -32,13 +38,18 @@ export function checkStoppedFile(folder: string): DatabaseCheck | null {
     engine = new Engine(join(temporary, name), { role: 'helper' })
     engine.connection.driver.exec(ownTables)
     engine.connection.refresh()
-    const { index } = engine.stored()
+    const { index, lastSeed: seed } = engine.stored()
     damage = 'damaged'
     const problem = new Jobs(engine).checkPages()
     if (problem !== null) return { kind: 'damaged', problem: problem.split(temporary).join(folder) }
     engine.connection.revise(true)
-    return { kind: 'whole', index, sum: checksumOf(engine.connection).toString('hex') }
+    return { kind: 'whole', index, seed, sum: checksumOf(engine.connection).toString('hex') }
   } catch (error) {
+    if (isOutOfSpace(error)) {
+      const { size } = statSync(join(folder, name))
+      const problem = noSpaceText(tmpdir(), `a temporary copy of ${database}`, size)
+      return { kind: 'unchecked', problem: `${problem}, or set TMPDIR` }
+    }
     const { message, code } = error as NodeJS.ErrnoException
     const kind = code === 'EIO' || isDamage({ code: codeOf(error) }) ? damage : 'unchecked'
     return { kind, problem: `${database} cannot be read: ${message}` }
