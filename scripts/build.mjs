@@ -77,14 +77,20 @@ if (process.argv.includes('--generate')) process.exit(0)
 
 /**
  * Writes types for programs that load the package with `require`. Node allows that, but
- * TypeScript's node16 reports an error, which is ignored here.
+ * TypeScript's node16 reports an error, which is ignored here. An entry that imports a peer gets a
+ * copy of its declarations, because the peer has other types for `require`.
  */
 function writeTypesForRequire(folder) {
-  const { exports } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'))
+  const manifest = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'))
+  const { exports, peerDependencies = {} } = manifest
   for (const { types } of Object.values(exports)) {
     if (types === undefined) continue
-    const target = `./${basename(types.default, '.d.ts')}.js`
-    writeFileSync(join(folder, types.require), `// @ts-ignore\nexport * from '${target}'\n`)
+    const declarations = readFileSync(join(folder, types.default), 'utf8')
+    const hasPeer = Object.keys(peerDependencies).some((one) => declarations.includes(`'${one}'`))
+    const text = hasPeer
+      ? declarations
+      : `export * from './${basename(types.default, '.d.ts')}.js'\n`
+    writeFileSync(join(folder, types.require), text.replace(/^.* from '\./gm, '// @ts-ignore\n$&'))
   }
 }
 

@@ -7,10 +7,15 @@ import { join } from 'node:path'
 import ts from 'typescript'
 import { exists, readText, root } from './tree.ts'
 
+interface Entry {
+  readonly 'kontiki-source'?: string
+  readonly require?: { readonly 'module-sync': string }
+}
+
 interface PackageFile {
   readonly name: string
   readonly bin?: Readonly<Record<string, string>>
-  readonly exports?: Readonly<Record<string, { readonly 'kontiki-source'?: string }>>
+  readonly exports?: Readonly<Record<string, Entry>>
   readonly dependencies?: Readonly<Record<string, string>>
   readonly peerDependencies?: Readonly<Record<string, string>>
   readonly devDependencies?: Readonly<Record<string, string>>

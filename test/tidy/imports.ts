@@ -179,7 +179,10 @@ export function entries(programs: readonly Code[]): string[] {
     const sources = readText(`${folder}/index.html`).matchAll(/src="\/(src\/[^"]+)"/g)
     return [...sources].map(([, path]) => `${folder}/${path}`)
   })
-  return [...publicEntries, ...loaded, ...scripts]
+  const required = Object.values(packageFile('.').exports ?? {})
+    .flatMap((entry) => entry.require?.['module-sync'] ?? [])
+    .map((path) => path.replace(/^\.\/(.*)\/dist\/(.*)\.js$/, '$1/src/$2.ts'))
+  return [...publicEntries, ...required, ...loaded, ...scripts]
 }
 
 /** Reports the imports of Node's modules that a browser would load with the page. */

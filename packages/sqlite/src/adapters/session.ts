@@ -12,9 +12,12 @@ import { SqlError } from '../engine/errors.ts'
 import { isRead, tokensOf } from '../engine/sql-text.ts'
 import type { Params, Table } from '../engine/values.ts'
 
+/** The statements before a migrator's transaction also wait for another instance's migration. */
+export const migratorTimeout: OperationSettings = { timeoutMs: 600_000 }
+
 /** A migration may pause between its statements, and other instances wait for its end. */
 export const migrationSettings: TransactionSettings = {
-  timeoutMs: 600_000,
+  ...migratorTimeout,
   holdMs: 600_000,
   exclusive: 'a migration',
 }

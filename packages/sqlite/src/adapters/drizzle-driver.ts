@@ -1,0 +1,78 @@
+/** The driver for Drizzle, on top of its driver `sqlite-proxy`. */
+import type { DrizzleConfig } from 'drizzle-orm'
+import type { BaseSQLiteDatabase } from 'drizzle-orm/sqlite-core'
+import type { drizzle as openProxy, SqliteRemoteDatabase } from 'drizzle-orm/sqlite-proxy'
+import type { Database } from '../client/database.ts'
+import type { SqlValue, Table } from '../engine/values.ts'
+import { type AdapterSettings, adapterSettings, bind, rowObjects } from './binding.ts'
+import { type DrizzleResult, drizzleResult, sharedConnection } from './drizzle-callbacks.ts'
+import { DrizzleTransaction } from './drizzle-transactions.ts'
+import { checkDatabase, Session, transactionControl } from './session.ts'
+
+/** Loads a module of Drizzle. The entries call it late, so that they load without Drizzle too. */
+export type Load = <Module>(name: string) => Module
+
+type Builder = Pick<BaseSQLiteDatabase<'async', unknown>, 'all' | 'get'>
+type Raw = Parameters<Builder['all']>[0]
+type Execute = (sql: string, params: unknown[]) => Promise<Table>
+
+export function openDrizzle<Schema extends Record<string, unknown>>(
+  load: Load,
+  db: Database,
+  config: DrizzleConfig<Schema> = {},
+  settings: AdapterSettings = {},
+): SqliteRemoteDatabase<Schema> & { readonly $client: Database } {
+  checkDatabase('drizzle', db)
+  const { nativeValues = false, ...ofTransactions } = adapterSettings('drizzle', settings)
+  const session = new Session(db, ofTransactions)
+  const proxy = load<{ drizzle: typeof openProxy }>('drizzle-orm/sqlite-proxy').drizzle
+  const open = (execute: Execute): SqliteRemoteDatabase<Schema> =>
+    proxy(
+      async (sql, params, method) => drizzleResult(await execute(sql, params), method),
+      async (batch) => {
+        const bound = batch.map(({ sql, params }) => bind(sql, params, nativeValues))
+        const tables = await session.tables(bound.map(([sql, params]) => ({ sql, params })))
+        return tables.map((table, i) => drizzleResult(table, batch[i]?.method))
+      },
+      config,
+    )
+  const alone: Execute = async (sql, params) => {
+    if (transactionControl(sql) !== null) throw sharedConnection(sql)
+    return session.table(...bind(sql, params, nativeValues))
+  }
+  const orm = withObjectRows(proxy, open(alone), alone, config)
+  // A proxy sends all statements to one callback, so each transaction needs a proxy of its own.
+  const runIn = (transaction: DrizzleTransaction): typeof orm.transaction => {
+    const execute: Execute = (sql, params) => transaction.table(...bind(sql, params, nativeValues))
+    return (work, options) =>
+      open(execute).transaction((tx) => {
+        tx.transaction = (inner) => transaction.nest((nested) => runIn(nested)(inner))
+        return work(withObjectRows(proxy, tx, execute, config))
+      }, options)
+  }
+  orm.transaction = (...all) => runIn(new DrizzleTransaction(() => session.begin()))(...all)
+  return Object.assign(orm, { $client: db })
+}
+
+/** For raw SQL, a proxy returns each row as an array. Drizzle's other drivers return objects. */
+function withObjectRows<Orm extends Builder>(
+  proxy: typeof openProxy,
+  orm: Orm,
+  execute: Execute,
+  { casing, logger }: Pick<DrizzleConfig, 'casing' | 'logger'>,
+): Orm {
+  const raw = (): Builder =>
+    proxy(
+      async (sql, params, method) => {
+        const table = await execute(sql, params)
+        return drizzleResult(table, method, rowObjects(table))
+      },
+      { casing, logger } as DrizzleConfig,
+    )
+  // In a batch, the query receives the result of the ORM's own proxy.
+  const mapFirst = ({ columns, rows: row }: DrizzleResult) =>
+    row && rowObjects({ columns, rows: [row as SqlValue[]] })[0]
+  orm.all = <Row>(query: Raw) => Object.assign(raw().all<Row>(query), { mapResult: rowObjects })
+  orm.get = <Row>(query: Raw) => Object.assign(raw().get<Row>(query), { mapResult: mapFirst })
+  return orm
+}

@@ -1,0 +1,61 @@
+/** The migrator for the folders that `drizzle-kit generate` writes. */
+import type { MigrationConfig, readMigrationFiles } from 'drizzle-orm/migrator'
+import type { Database } from '../client/database.ts'
+import { isLostCascade } from '../client/foreign-keys.ts'
+import { quotedName } from '../engine/driver.ts'
+import { statementsOf } from '../engine/sql-text.ts'
+import type { Load } from './drizzle-driver.ts'
+import {
+  checkDatabase,
+  foreignKeysOn,
+  migrationSettings,
+  migratorTimeout,
+  transactionControl,
+} from './session.ts'
+
+export async function migrateDrizzle(
+  load: Load,
+  orm: { readonly $client: Database },
+  config: MigrationConfig,
+): Promise<void> {
+  const db = orm.$client
+  checkDatabase('migrate', db)
+  const migrator = load<{ readMigrationFiles: typeof readMigrationFiles }>('drizzle-orm/migrator')
+  const migrations = migrator.readMigrationFiles(config)
+  const table = quotedName(config.migrationsTable ?? '__drizzle_migrations')
+  const pending = async (reader: Pick<Database, 'get'>): Promise<typeof migrations> => {
+    const query = `SELECT max(created_at) AS last FROM ${table}`
+    const { last = null } = (await reader.get(query, [], migratorTimeout)) ?? {}
+    return migrations.filter(({ folderMillis }) => last === null || folderMillis > Number(last))
+  }
+  const columns = 'id SERIAL PRIMARY KEY, hash text NOT NULL, created_at numeric'
+  await db.run(`CREATE TABLE IF NOT EXISTS ${table} (${columns})`, [], migratorTimeout)
+  if ((await pending(db)).length === 0) return
+  const runNext = (count: number): Promise<void> =>
+    db.transaction(async (tx) => {
+      for (const { sql, hash, folderMillis } of (await pending(tx)).slice(0, count)) {
+        for (const statement of [foreignKeysOn, ...sql.flatMap(statementsToRun)]) {
+          await tx.exec(statement)
+        }
+        await tx.exec(`INSERT INTO ${table} (hash, created_at) VALUES (?, ?)`, [hash, folderMillis])
+      }
+    }, migrationSettings)
+  try {
+    await runNext(Infinity)
+  } catch (error) {
+    if (!isLostCascade(error)) throw error
+    // One migration turns foreign keys off, and another needs them. The record keeps only the
+    // latest time, so single transactions would skip a migration that is out of order.
+    const times = (await pending(db)).map((one) => one.folderMillis)
+    if (times.some((time, i) => time <= (times[i - 1] ?? -1))) throw error
+    for (const _ of times) await runNext(1)
+  }
+}
+
+/** Migrations put COMMIT and BEGIN around `PRAGMA foreign_keys`, which works here without them. */
+function statementsToRun(script: string): string[] {
+  return statementsOf(script).filter((sql) => {
+    const control = transactionControl(sql)
+    return control !== 'begin' && control !== 'commit'
+  })
+}
