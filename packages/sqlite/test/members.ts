@@ -40,8 +40,8 @@ export class Members {
     return db
   }
 
-  connect(): DatabaseClient {
-    const db = connectDatabase({ servers: this.#servers, timeoutMs })
+  connect(settings: { timeoutMs?: number; migrations?: string[] } = {}): DatabaseClient {
+    const db = connectDatabase({ servers: this.#servers, timeoutMs, ...settings })
     this.#handles.push(db)
     return db
   }

@@ -1,5 +1,6 @@
 /** A client for Knex. It extends the client for SQLite of the version that a program has. */
 
+import type { OperationSettings } from 'kontiki'
 import type { Database } from '../client/database.ts'
 import { counters, withGetters } from '../client/recorded-statement.ts'
 import type { OpenTransaction } from '../client/transaction.ts'
@@ -12,6 +13,7 @@ import {
   foreignKeysOff,
   foreignKeysOn,
   migrationSettings,
+  migratorTimeout,
   noResult,
   Session,
   transactionControl,
@@ -41,6 +43,7 @@ interface KnexTransaction {
 }
 
 interface KnexClient {
+  readonly config: { readonly wrapIdentifier?: unknown; readonly postProcessResponse?: unknown }
   acquireConnection(): Promise<Connection>
   releaseConnection(connection: Connection): Promise<void>
   transaction(...all: unknown[]): KnexTransaction
@@ -66,6 +69,9 @@ export function knexConfig(
   const { nativeValues = false, ...ofTransactions } = adapterSettings('knexConfig', settings)
   const session = new Session(db, ofTransactions)
   class KontikiClient extends (client.constructor as new () => KnexClient) {
+    /** Knex copies a client without its private fields. */
+    readonly #isOriginal = true
+
     _driver(): object {
       return {}
     }
@@ -99,7 +105,11 @@ export function knexConfig(
     }
 
     _query(connection: Connection, query: KnexQuery): Promise<KnexQuery> {
-      return runQuery(connection, query, nativeValues)
+      // The migrator has a copy of the client, and removes these two hooks for its own statements.
+      const { wrapIdentifier, postProcessResponse } = this.config
+      const hasNoHooks = wrapIdentifier === null && postProcessResponse === null
+      const isOfMigrator = hasNoHooks && !(#isOriginal in this)
+      return runQuery(connection, query, nativeValues, isOfMigrator ? migratorTimeout : undefined)
     }
   }
   return {
@@ -115,12 +125,13 @@ async function runQuery(
   connection: Connection,
   query: KnexQuery,
   nativeValues: boolean,
+  settings?: OperationSettings,
 ): Promise<KnexQuery> {
   // Knex binds undefined for a column that one of several inserted rows lacks.
   const params = query.bindings?.map((one) => (one instanceof Date ? +one : (one ?? null)))
   // `execute` recognizes the statements on the migrator's lock by their text.
   const asReal = nativeValues && !/_lock` (set |\()`is_locked`/.test(query.sql)
-  const table = await connection.execute(...bind(query.sql, params, asReal), query.method)
+  const table = await connection.execute(...bind(query.sql, params, asReal), query.method, settings)
   const hasCounts = nativeValues && query.method === 'raw' && table.columns.length === 0
   return Object.assign(query, {
     response: hasCounts
@@ -195,7 +206,13 @@ class Connection extends HookConnection {
   #rawEnd: Promise<boolean> | null = null
   #isMigration = false
 
-  async execute(given: string, params: Params, method?: string): Promise<Table> {
+  /** `limits` apply to a statement outside of a transaction. */
+  async execute(
+    given: string,
+    params: Params,
+    method?: string,
+    limits?: OperationSettings,
+  ): Promise<Table> {
     // A raw BEGIN is refused, because its connection would return to the pool.
     const isKnexs = this.__knexTxId !== undefined || this.#state !== 'idle'
     const control = isKnexs ? transactionControl(given) : null
@@ -207,7 +224,7 @@ class Connection extends HookConnection {
       const mayContinue = this.#isMigration && (await this.#rawEnd)
       if (!mayContinue) throw refusal('this call', 'its transaction has ended')
     }
-    if (this.#state === 'idle') return this.ready().then((session) => session.table(sql, params))
+    if (this.#state === 'idle') return (await this.ready()).table(sql, params, limits)
     if (this.#state === 'announced') {
       this.#isMigration ||= takesMigrationLock.test(sql)
       const settings = this.#isMigration ? migrationSettings : {}

@@ -17,6 +17,8 @@ export interface KyselyResult<Shape = object> {
 /** The root of the syntax tree of a compiled query. */
 export interface KyselyNode {
   readonly kind: string
+  readonly into?: object
+  readonly from?: { readonly froms: readonly object[] }
 }
 
 /** The class of each builder's result, and its counters. */

@@ -1,7 +1,8 @@
 /** A dialect for Kysely. It does not import Kysely, so it fits the version that a program has. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import type { OperationSettings } from 'kontiki'
 import type { Database } from '../client/database.ts'
-import type { OpenTransaction, TransactionSettings } from '../client/transaction.ts'
+import type { OpenTransaction } from '../client/transaction.ts'
 import { quotedName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
 import { isRead } from '../engine/sql-text.ts'
@@ -14,10 +15,12 @@ import {
   plainResult,
   withOwnNodes,
 } from './kysely-counters.ts'
+import { MigrationRecord, precedesLock } from './kysely-migrator.ts'
 import {
   alreadyOpen,
   checkDatabase,
   migrationSettings,
+  migratorTimeout,
   noResult,
   Session,
   transactionControl,
@@ -109,9 +112,6 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
   }
 }
 
-/** The Migrator's first query under its lock. It shows the name of the table of migrations. */
-const recordQuery = /^select "name", "timestamp" from ("(?:[^"]|"")+")/
-
 /**
  * The Migrator's lock is a transaction, so a killed instance leaves neither a lock nor half of a
  * migration. A transaction that a migration opens itself becomes a savepoint.
@@ -124,8 +124,8 @@ class Connection implements KyselyConnection {
   #transaction: OpenTransaction | null = null
   /** The last transaction that has ended. */
   #ended: OpenTransaction | null = null
-  #isLocked = false
-  #recordTable: string | undefined
+  /** Null unless the Migrator holds its lock on this connection. */
+  #record: MigrationRecord | null = null
   /** The error of a lock that the cluster does not offer yet; null otherwise. */
   #notActive: SqlError | null = null
 
@@ -139,7 +139,9 @@ class Connection implements KyselyConnection {
   async executeQuery<Shape>(query: KyselyQuery) {
     const [sql, params] = bind(query.sql, query.parameters, this.#nativeValues)
     if (this.#notActive !== null && !isRead(sql)) throw this.#notActive
-    const table = await (this.#isLocked ? this.#migrate(sql, params) : this.#table(sql, params))
+    const table = await (this.#record === null
+      ? this.#table(sql, params, precedesLock(sql, query.parameters) ? migratorTimeout : undefined)
+      : this.#migrate(this.#record, sql, params, query.query))
     if (this.#transaction === null) return plainResult(table) as KyselyResult<Shape>
     return deferredResult(table, this.#kysely, query.query) as KyselyResult<Shape>
   }
@@ -153,18 +155,18 @@ class Connection implements KyselyConnection {
     await (this.#transaction?.exec(sql) ?? this.#table(sql))
   }
 
-  async begin(settings?: TransactionSettings): Promise<void> {
-    if (this.#isLocked) return this.exec('SAVEPOINT kontiki_inner')
+  async begin(): Promise<void> {
+    if (this.#record !== null) return this.exec('SAVEPOINT kontiki_inner')
     if (this.#transaction !== null) throw alreadyOpen()
-    this.#transaction = await this.#session.begin(settings)
+    this.#transaction = await this.#session.begin()
   }
 
   commit(): Promise<void> {
-    return this.#isLocked ? this.exec('RELEASE kontiki_inner') : this.#end('commit')
+    return this.#record === null ? this.#end('commit') : this.exec('RELEASE kontiki_inner')
   }
 
   async rollback(): Promise<void> {
-    if (!this.#isLocked) return this.#end('rollback')
+    if (this.#record === null) return this.#end('rollback')
     await this.exec('ROLLBACK TO kontiki_inner')
     await this.exec('RELEASE kontiki_inner')
   }
@@ -176,9 +178,10 @@ class Connection implements KyselyConnection {
   }
 
   async lock(): Promise<void> {
+    if (this.#transaction !== null) throw alreadyOpen()
     try {
-      await this.begin(migrationSettings)
-      this.#isLocked = true
+      this.#transaction = await this.#session.begin(migrationSettings)
+      this.#record = new MigrationRecord(this.#transaction)
     } catch (error) {
       if (!(error instanceof SqlError) || error.code !== 'NOT_ACTIVE') throw error
       // Members of an older release remain. An instance without new migrations must still start.
@@ -189,13 +192,12 @@ class Connection implements KyselyConnection {
   /** Commits the recorded migrations. Anything after the last record is a failed migration. */
   async unlock(): Promise<void> {
     this.#notActive = null
-    if (!this.#isLocked) return
+    if (this.#record === null) return
     try {
-      if (this.#recordTable !== undefined) await this.exec('ROLLBACK TO kontiki_recorded')
+      await this.#record.undoUnrecorded()
       await this.#end('commit')
     } finally {
-      this.#isLocked = false
-      this.#recordTable = undefined
+      this.#record = null
       await this.#end('rollback')
     }
   }
@@ -207,22 +209,19 @@ class Connection implements KyselyConnection {
     this.#transaction = null
   }
 
-  async #table(sql: string, params?: Params): Promise<Table> {
+  async #table(sql: string, params?: Params, limits?: OperationSettings): Promise<Table> {
     // Unless the program has reserved this connection, Kysely is about to release it.
     if (this.#transaction === null && this.#ended !== null) await nextTurn()
-    return (this.#transaction ?? this.#session).table(sql, params)
+    return this.#transaction?.table(sql, params) ?? this.#session.table(sql, params, limits)
   }
 
-  async #migrate(sql: string, params: Params): Promise<Table> {
+  #migrate(
+    record: MigrationRecord,
+    sql: string,
+    params: Params,
+    node?: KyselyNode,
+  ): Promise<Table> {
     const control = transactionControl(sql)
-    if (control !== null) return this[control]().then(() => noResult)
-    const table = await this.#table(sql, params)
-    const record = this.#recordTable
-    this.#recordTable ??= recordQuery.exec(sql)?.[1]
-    const isRecord = [`insert into ${record} `, `delete from ${record} `].some((start) =>
-      sql.startsWith(start),
-    )
-    if (isRecord || record !== this.#recordTable) await this.exec('SAVEPOINT kontiki_recorded')
-    return table
+    return control === null ? record.run(sql, params, node) : this[control]().then(() => noResult)
   }
 }
