@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { migrate } from '../src/drizzle.ts'
-import type { AdapterSettings, Database } from '../src/index.ts'
+import { type AdapterSettings, type Database, prismaAdapter } from '../src/index.ts'
 import { newFolder } from './copy.ts'
 import { openInstances } from './instances.ts'
 import { Members } from './members.ts'
@@ -292,6 +292,16 @@ test('the running branches of a failed nested transaction of Prisma store nothin
     })
   }
   expect([await added(), await posts()]).toEqual([['a', 'b'], 1])
+})
+
+test('a call of Prisma that meets a nested rollback names that cause', async () => {
+  const tx = await (await prismaAdapter(db).connect()).startTransaction()
+  onTestFinished(() => tx.rollback())
+  await tx.createSavepoint('nested')
+  const undoing = tx.rollbackToSavepoint('nested')
+  const beside = tx.queryRaw({ sql: 'SELECT 1', args: [], argTypes: [] })
+  await expect(beside).rejects.toThrow('a nested transaction has failed')
+  await undoing
 })
 
 test('a nested callback of Drizzle can use the outer object, and the commit waits', async () => {

@@ -94,7 +94,9 @@ function forPrisma(
   // Prisma's timeout does not stop a nested write. P2028 is its code for an expired transaction.
   const table: Session['table'] = async (sql, params) => {
     if (!hasEnded && !isUndoingNested) return transaction.table(sql, params)
-    const problem = "the transaction has ended: await each of its calls, or raise Prisma's timeout"
+    const problem = hasEnded
+      ? "the transaction has ended: await each of its calls, or raise Prisma's timeout"
+      : 'a nested transaction has failed, and its rollback refuses the calls that run beside it'
     throw new KontikiError('P2028', 'notApplied', problem)
   }
   const onSavepoint = (verb: string) => (name: string) =>
