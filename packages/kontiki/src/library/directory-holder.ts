@@ -95,15 +95,19 @@ export function channelsAt(dataDir: string): OpenChannel {
   })
 }
 
-/** Resolves with the status of the server that runs in a directory, for an operator's command. */
+/**
+ * Resolves with the status of the server that runs in a directory, for an operator's command. Its
+ * `addresses` include that server, even before it has joined a cluster.
+ */
 export async function statusIn(dataDir: string): Promise<ServerStatus> {
   for (const holder of holdersOf(dataDir)) {
     const { pid } = holder
     const status = await new Promise<ServerStatus | null>((answer, reject) => {
       const connection = attach(holder, { kind: 'attach', startedAt: 0 }, later, {
-        reported: (report) => {
+        reported: ({ status, address }) => {
           connection.close()
-          answer(report.status)
+          const own = status.addresses[status.id] ?? address
+          answer({ ...status, addresses: { ...status.addresses, [status.id]: own } })
         },
         ended: (isExclusive) => {
           if (!isExclusive) return answer(null)

@@ -61,6 +61,17 @@ test("a follower's directory leads to all members, despite a secret and users", 
   expect(await run(`backup copy --data-dir ${follower.server.id}`)).toMatchObject({ status: 0 })
 })
 
+test.each(['status', 'explain'])('%s shows what a new instance waits for', async (command) => {
+  const { run, open } = workplace()
+  const [listen = ''] = (await freePorts(1)).map((port) => `127.0.0.1:${port}`)
+  const { server } = await open('data', { listen, discover: [listen], secret: 's'.repeat(32) })
+  await waitFor('the reason', async () => {
+    const { stdout, stderr } = await run(`${command} --data-dir data --timeout 1m`)
+    expect(stderr).toBe('')
+    return stdout.includes(server.status().cluster?.waiting ?? 'a reason')
+  })
+})
+
 test('a directory without a running member gets a clear error', async () => {
   const { run, open } = workplace()
   await (await open('data')).close()
