@@ -8,26 +8,30 @@ import type { StoreResult } from '../store/index.ts'
 
 type Answer = StoreResult | { readonly revision: number }
 
+/** A link of a list: the latest beginning that the requests from here to `next` allow. */
+interface Limit {
+  revision: number | Promise<number>
+  next: Limit | null
+}
+
 export class WatchBeginnings {
-  /** For each watch whose query is on its way: beginnings that it must not exceed. */
-  readonly #waiting = new Set<(number | Promise<number>)[]>()
+  /** The number of watches whose query is on its way. */
+  #waiting = 0
+  /** The empty end of the list. Each waiting watch holds the link that was the end at its start. */
+  #end: Limit = { revision: Infinity, next: null }
 
   /** Whether a watch waits for the answer to its query. */
   get isWaiting(): boolean {
-    return this.#waiting.size > 0
+    return this.#waiting > 0
   }
 
   /** Resolves with the beginning of a watch, `least` or more. `ask` sends a linearizable query. */
   add(least: number, ask: () => Promise<StoreResult>): Promise<number> {
-    const bounds: (number | Promise<number>)[] = []
-    this.#waiting.add(bounds)
+    const first = this.#end
+    this.#waiting += 1
     const beginning = ask()
-      .finally(() => this.#waiting.delete(bounds))
-      .then(async (answer) => {
-        let lowest = boundOf(answer)
-        for (const bound of bounds) lowest = Math.min(lowest, await bound)
-        return Math.max(least, lowest)
-      })
+      .finally(() => this.#waiting--)
+      .then(async (answer) => Math.max(least, await lower(boundOf(answer), this.#lowest(first))))
     // The changes may never be read.
     beginning.catch(() => {})
     return beginning
@@ -35,7 +39,10 @@ export class WatchBeginnings {
 
   /** The watches that wait begin at this revision at the latest. */
   limit(revision: number | Promise<number>): void {
-    for (const bounds of this.#waiting) bounds.push(revision)
+    if (!this.isWaiting) return
+    const next = { revision: Infinity, next: null }
+    Object.assign(this.#end, { revision, next })
+    this.#end = next
   }
 
   /** Call it with each request that begins. Returns the request. */
@@ -43,6 +50,22 @@ export class WatchBeginnings {
     if (this.isWaiting) this.limit(request.then(boundOf, () => Infinity))
     return request
   }
+
+  /** Returns the lowest limit from a link on. Merges the links, so other watches share the work. */
+  #lowest(first: Limit): Limit['revision'] {
+    const links: Limit[] = []
+    for (let link = first; link.next !== null; link = link.next) links.push(link)
+    let lowest: Limit['revision'] = Infinity
+    for (const link of links.reverse()) {
+      lowest = lower(link.revision, lowest)
+      Object.assign(link, { revision: lowest, next: this.#end })
+    }
+    return lowest
+  }
+}
+
+async function lower(one: Limit['revision'], other: Limit['revision']): Promise<number> {
+  return Math.min(await one, await other)
 }
 
 /** Returns the revision of a request's change or, without one, the next revision. */

@@ -1,11 +1,13 @@
 /** The beginning of a client's watch, if answers overtake each other. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import fc from 'fast-check'
 import { expect, onTestFinished, test } from 'vitest'
 import { put, run } from '../../../../test/harness/store-requests.ts'
 import { jsonCodec, type Lease, Store } from '../../src/index.ts'
 import { decodeStoreQuery, StoreMachine } from '../../src/store/index.ts'
 import { RemoteConnection } from '../../src/store-api/connect-store.ts'
+import { WatchBeginnings } from '../../src/store-api/watch-beginnings.ts'
 
 class Connection extends RemoteConnection {
   readonly name = 'client'
@@ -58,4 +60,49 @@ test.each<[string, (store: Store, lease: Lease) => Promise<unknown>]>([
   await Promise.all([earlier, act(store, lease)])
   run(machine, put('key', '2'))
   expect((await changes.next()).value).toMatchObject({ entry: { value: 2 } })
+})
+
+/** Begins a watch. The result answers its query, and resolves with its beginning. */
+function begin(beginnings: WatchBeginnings): (revision: number) => Promise<number> {
+  let answer = (_: never): void => {}
+  const beginning = beginnings.add(0, () => new Promise((resolve) => (answer = resolve)))
+  return (revision) => {
+    answer({ revision } as never)
+    return beginning
+  }
+}
+
+test('a watch begins at the lowest limit between its query and the answer', async () => {
+  const steps = fc.array(fc.tuple(fc.constantFrom('watch', 'limit', 'answer'), fc.nat(50)), {
+    size: 'medium',
+  })
+  const check = fc.asyncProperty(steps, async (all) => {
+    const beginnings = new WatchBeginnings()
+    const waiting: { lowest: number; readonly answer: ReturnType<typeof begin> }[] = []
+    for (const [step, number] of all) {
+      if (step === 'watch') waiting.push({ lowest: 40, answer: begin(beginnings) })
+      else if (step === 'limit') {
+        beginnings.limit(Promise.resolve(number))
+        for (const one of waiting) one.lowest = Math.min(one.lowest, number)
+      } else {
+        const [one] = waiting.splice(number % waiting.length, 1)
+        expect(await one?.answer(40)).toBe(one?.lowest)
+      }
+    }
+  })
+  await fc.assert(check, { seed: 1 })
+})
+
+test('all waiting watches together read each limit once', async () => {
+  const beginnings = new WatchBeginnings()
+  let reads = 0
+  // biome-ignore lint/suspicious/noThenProperty: the object counts how often it is awaited.
+  const limit = { then: (resolve: (revision: number) => void) => resolve(++reads) }
+  const answers = Array.from({ length: 300 }, () => {
+    const answer = begin(beginnings)
+    beginnings.limit(limit as Promise<number>)
+    return answer
+  })
+  await Promise.all(answers.map((answer) => answer(1000)))
+  expect(reads).toBe(300)
 })
