@@ -31,6 +31,9 @@ export function* readRange(
   const { records } = space
   const wanted = request.limit || Infinity
   const asOf = request.revision === 0 ? revision : request.revision
+  if (isQueueSearch(request)) {
+    return { kind: 'range', revision, ...(yield* searchQueue(space, request, asOf, pace)) }
+  }
   const [needsAll, hasBounds] = [isSorted(request), isBounded(request)]
   let entries = new Selection(request.keysOnly)
   let more = false
@@ -44,6 +47,31 @@ export function* readRange(
   const count = yield* space.scan(request.keys, asOf, request.countOnly ? null : visit, true, pace)
   if (needsAll) entries = yield* entries.sortedBy(request.sortBy, request.descending, wanted, pace)
   return { kind: 'range', revision, entries, count, more }
+}
+
+/** Whether a range asks for its oldest or newest key, as each waiter of a lock does. */
+function isQueueSearch({ limit, sortBy, countOnly, sortsFirstKeys }: RangeRequest): boolean {
+  return limit === 1 && sortBy === 'createRevision' && !countOnly && sortsFirstKeys !== true
+}
+
+/** Finds that key in one pass, without collecting and sorting the others. */
+function* searchQueue(space: KeySpace, request: RangeRequest, asOf: number, pace: Pace) {
+  const { records } = space
+  const [sign, hasBounds] = [request.descending ? -1 : 1, isBounded(request)]
+  const entries = new Selection(request.keysOnly)
+  let [lowest, matches] = [Infinity, 0]
+  const visit = (address: Address): boolean => {
+    if (hasBounds && !isWithinBounds(request, records, address)) return true
+    const rank = sign * records.createRevision(address)
+    matches += 1
+    if (rank >= lowest) return true
+    lowest = rank
+    if (entries.length > 0) entries.removeLast()
+    entries.add(records, address)
+    return true
+  }
+  const count = yield* space.scan(request.keys, asOf, visit, true, pace)
+  return { entries, count, more: matches > 1 }
 }
 
 /** Reads the first keys of a range. Its time does not depend on the keys after them. */
