@@ -1,8 +1,12 @@
 /**
  * Programs whose whole data directory is recorded: state machines beside the store, databases,
- * keys that expire, repairs, discovery and etcd's import. Do not change what they read.
+ * keys that expire, tasks, locks of other hosts, repairs, discovery and etcd's import. Do not
+ * change what they read.
  */
-import { existsSync, writeFileSync } from 'node:fs'
+import { createHash } from 'node:crypto'
+import fs, { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { syncBuiltinESMExports } from 'node:module'
+import os from 'node:os'
 import { join } from 'node:path'
 import type * as Sqlite from '@kontiki/sqlite'
 import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process'
@@ -147,6 +151,59 @@ async function expiringKeys({ kontiki }: Release, dataDir: string, snapshots: Sn
   }
 }
 
+/** Expiries that were set, extended, shortened or removed after the key was written. */
+async function changedExpiries({ kontiki }: Release, dataDir: string, snapshots: Snapshots) {
+  const store = await kontiki.openStore<number>(settingsOf(dataDir, snapshots))
+  const lives = Object.entries({ day: '1d', century: '36500d', ever: null })
+  const read = async () => {
+    const rows: [string, ...unknown[]][] = []
+    for await (const one of store.entries({ prefix: '' })) {
+      rows.push([one.key, one.value, one.version, one.modRevision, one.expiresAt ?? null])
+    }
+    return rows
+  }
+  return {
+    async write(round: number) {
+      for (const [before, first] of lives) {
+        for (const [after, ttl] of lives) {
+          const key = `${after}/was ${before} ${round}`
+          await store.increment(key, 5, { ttl: first ?? undefined })
+          await store.setTtl(key, ttl)
+          await store.increment(key, -1, { create: false })
+          if (ttl === null) continue
+          await store.put(`${key} updated`, round, { ttl: first ?? undefined })
+          await store.update(`${key} updated`, () => 255, { ttl })
+        }
+      }
+      await store.increment('ever/missing', -1, { create: false })
+    },
+    read,
+    readLater: async () => (await read()).filter(([key]) => !key.startsWith('day/')),
+    close: () => store.close(),
+  }
+}
+
+/** Tasks whose first attempt has failed. Their slot lasts until 2069. */
+async function taskAttempts({ kontiki }: Release, dataDir: string, snapshots: Snapshots) {
+  const values = kontiki.bytesCodec
+  const store = await kontiki.openStore({ ...settingsOf(dataDir, snapshots), values })
+  return {
+    async write(round: number) {
+      const stop = new AbortController()
+      const settings = { attempts: 3, signal: stop.signal, onError: () => stop.abort() }
+      await store.every(`task ${round}`, '36500d', () => Promise.reject(new Error('no')), settings)
+    },
+    async read() {
+      const rows: string[][] = []
+      for await (const { key, value, leaseId } of store.entries({ prefix: 'every/' })) {
+        if (!leaseId) rows.push([key, Buffer.from(value).toString()])
+      }
+      return rows
+    },
+    close: () => store.close(),
+  }
+}
+
 /** Version 2 adds a field, and migrates the list of guests to a Map. */
 function party({ defineMachine }: Kontiki, version: 1 | 2) {
   type Guest = [name: string, ticket: [number, number, string]]
@@ -211,6 +268,61 @@ async function transactions({ sqlite }: Release, dataDir: string, snapshots: Sna
     await db.call('visit')
   }
   return { write, read: visits(db).read, close: () => db.close() }
+}
+
+/** Transactions that enter the log in pieces, and that use a temporary table. */
+async function largeTransactions({ sqlite }: Release, dataDir: string, snapshots: Snapshots) {
+  const db = await sqlite.openDatabase({ ...settingsOf(dataDir, snapshots), migrations })
+  const write = async (round: number): Promise<void> => {
+    await db.transaction(async (tx) => {
+      await tx.exec('CREATE TEMP TABLE names (name TEXT)')
+      for (const letter of round === 1 ? 'ab' : 'a') {
+        await tx.run('INSERT INTO names VALUES (?)', [letter.repeat(round % 2 ? 1_100_000 : 1)])
+      }
+      await tx.exec('INSERT INTO visits (name) SELECT name FROM names')
+      await tx.exec('DROP TABLE names')
+    })
+  }
+  const read = async () => {
+    const rows = JSON.stringify(await visits(db).read())
+    return [rows.length, createHash('sha256').update(rows).digest('hex')]
+  }
+  return { write, read, close: () => db.close() }
+}
+
+/** Opens a store as another host would on NFS. */
+async function onOtherHost<Store>(open: () => Promise<Store>): Promise<Store> {
+  const [{ statfsSync }, { hostname }] = [fs, os]
+  const onNfs = (path: string) => Object.assign(statfsSync(path), { type: 0x6969 })
+  Object.assign(fs, { statfsSync: onNfs })
+  os.hostname = () => 'other-host'
+  syncBuiltinESMExports()
+  return open().finally(() => {
+    Object.assign(fs, { statfsSync })
+    os.hostname = hostname
+    syncBuiltinESMExports()
+  })
+}
+
+/** The first holder runs on another host, and leaves the record of its lock, as in a crash. */
+async function lockOfOtherHost({ kontiki }: Release, dataDir: string, snapshots: Snapshots) {
+  const values = kontiki.bytesCodec
+  const open = () => kontiki.openStore({ ...settingsOf(dataDir, snapshots), values })
+  const isFirst = !existsSync(join(dataDir, 'identity.json'))
+  const store = await (isFirst ? onOtherHost(open) : open())
+  const lockFile = (ending: string) => readdirSync(dataDir).find((name) => name.endsWith(ending))
+  if (!isFirst && !lockFile('.fenced')) throw new Error('the other host has not been fenced')
+  return {
+    write: async (round: number) => void (await store.put(`key ${round}`, Uint8Array.of(round))),
+    read: () => keysOf(store),
+    async close() {
+      if (!isFirst) return store.close()
+      const path = join(dataDir, lockFile('.host') as string)
+      const record = readFileSync(path)
+      await store.close()
+      writeFileSync(path, record)
+    },
+  }
 }
 
 /** Three members. The log of b and the database of c were damaged, and have been rebuilt. */
@@ -305,8 +417,12 @@ export const directoryPrograms = {
   machinesBeside,
   database,
   expiringKeys,
+  changedExpiries,
+  taskAttempts,
   migratedMachine,
   transactions,
+  largeTransactions,
+  lockOfOtherHost,
   repairedCluster,
   discovery,
   etcdImport,

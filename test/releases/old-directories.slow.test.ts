@@ -25,7 +25,7 @@ const release = { kontiki, sqlite, etcd: join(root, 'bin/etcd.js') }
 
 beforeAll(provideDriver, 900_000)
 
-async function expectWhole(name: string, { program, files, contents }: DirectoryRecording) {
+async function unpack(files: DirectoryRecording['files']): Promise<string> {
   const [{ dataDir }] = (await newPlaces('a')) as [Place]
   for (const [file, [size, beginning]] of Object.entries(files)) {
     const path = join(dataDir, file)
@@ -33,8 +33,14 @@ async function expectWhole(name: string, { program, files, contents }: Directory
     writeFileSync(path, beginning, { encoding: 'base64', mode: 0o600 })
     truncateSync(path, size)
   }
+  return dataDir
+}
+
+async function expectWhole(name: string, { program, files, contents }: DirectoryRecording) {
+  const dataDir = await unpack(files)
   const hasSnapshot = Object.keys(files).some((file) => /snapshot/.test(file))
-  expect(hasSnapshot).toBe(!name.endsWith('log only'))
+  // A repair can take a snapshot of its own.
+  if (program !== 'repairedCluster') expect(hasSnapshot).toBe(!name.endsWith('log only'))
   const open = async () => {
     const running = await directoryPrograms[program](release, dataDir, { logEntriesMax: 1000 })
     onTestFinished(async () => void (await running.close()))
@@ -52,10 +58,21 @@ async function expectWhole(name: string, { program, files, contents }: Directory
 test.each(recordings)('%s', expectWhole)
 
 // A database that was closed has all entries. Without its file, the old entries are applied again.
-test.each(recordings.filter(([name]) => /(database|transactions), log only/.test(name)))(
+test.each(recordings.filter(([name]) => /(database|transactions), log only/i.test(name)))(
   '%s, replayed into an empty database',
   (name, recording) => {
     const files = Object.entries(recording.files).filter(([file]) => !file.endsWith('.sqlite'))
     return expectWhole(name, { ...recording, files: Object.fromEntries(files) })
+  },
+)
+
+test.each(recordings.filter(([name]) => name.includes('taskAttempts, snapshot')))(
+  '%s, and the failed attempt is repeated',
+  async (_, { files }) => {
+    await using store = await kontiki.openStore({ dataDir: await unpack(files), reserveBytes: 0 })
+    const time = await new Promise((ran) => {
+      void store.every('task 3', '36500d', (slot) => ran(slot.time), { attempts: 3 })
+    })
+    expect(time).toEqual(new Date(0))
   },
 )

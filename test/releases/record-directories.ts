@@ -40,14 +40,17 @@ function filesIn(folder: string): DirectoryRecording['files'] {
   )
 }
 
+const onlyKinds: Record<string, string[]> = {
+  etcdImport: ['imported'],
+  lockOfOtherHost: ['log only'],
+}
 const realNow = Date.now
 const tenYearsMs = 3650 * 24 * 60 * 60 * 1000
 const recordings: Record<string, DirectoryRecording> = {}
 for (const program of Object.keys(directoryPrograms) as DirectoryRecording['program'][]) {
   // The keys that live for a day have then expired whenever a test opens them.
-  Date.now = program === 'expiringKeys' ? () => realNow() - tenYearsMs : realNow
-  const kinds = program === 'etcdImport' ? ['imported'] : ['log only', 'snapshot and log']
-  for (const kind of kinds) {
+  Date.now = /expir/i.test(program) ? () => realNow() - tenYearsMs : realNow
+  for (const kind of onlyKinds[program] ?? ['log only', 'snapshot and log']) {
     const dataDir = mkdtempSync(join(tmpdir(), 'kontiki-record-'))
     const logEntriesMax = kind === 'log only' ? 1000 : 7
     const running: Running = await directoryPrograms[program](release, dataDir, { logEntriesMax })
