@@ -22,6 +22,8 @@ const pageBytes = 4096
 export class SimulatedFiles {
   /** Resolves when the files of all ended processes are closed and deleted. */
   closed: Promise<unknown> = Promise.resolve()
+  /** Whether a failed sync counts as a success, until the files are opened again. */
+  isAbandoned = false
   readonly #disk: SimHost['disk']
   /** Null while no process uses the files. They are then in `#written`. */
   #open: { directory: string; states: DiskState[]; ending: AbortController } | null = null
@@ -39,6 +41,7 @@ export class SimulatedFiles {
     const open = { directory: unpack(this.#written), states: [] as DiskState[], ending }
     const process = { runtime, ended: ending.signal, helperMs: () => this.#disk.syncMs() }
     this.#open = open
+    this.isAbandoned = false
     for (const [name, runner] of machine.diskRunners() as Map<string, DefinedRunner>) {
       const directory = join(open.directory, name || 'main')
       mkdirSync(directory, { recursive: true })
@@ -95,7 +98,10 @@ export class SimulatedFiles {
       ...port,
       apply: (batch, done) => fails(done) || port.apply(batch, inProcess(done)),
       query: (query, done) => port.query(query, inProcess(done)),
-      sync: (index, done) => fails(done) || port.sync(index, inProcess(done, true)),
+      sync: (index, done) => {
+        const end: typeof done = (ended) => done(this.isAbandoned ? { value: undefined } : ended)
+        if (!fails(end)) port.sync(index, inProcess(end, true))
+      },
       snapshot: (done) => port.snapshot(inProcess(done, true)),
       restore: (chunks, done) => port.restore(chunks, inProcess(done, true)),
       stamp: () => {

@@ -36,13 +36,13 @@ export interface MachineFiles {
   /** Throws if a state machine finds that its files are gone. */
   check(): void
   /** Lets snapshots succeed without the damaged files, until `suspend`. They will be replaced. */
-  abandon?(): void
+  abandon(): void
   /** Closes the files, and leaves them as they are. The state machines forget all entries. */
   suspend(done: (error: Error | null) => void): void
-  /** Opens the files again, and sets `damage`. If this is omitted, a rebuild replaces them. */
-  resume?(done: (error: Error | null) => void): void
+  /** Opens the files again, and sets `damage`. */
+  resume(done: (error: Error | null) => void): void
   /** Deletes the files that were set aside, in the background. */
-  removeSetAside?(): void
+  removeSetAside(): void
   /** Sets the files aside, and opens empty ones in their place. */
   replace(done: (error: Error | null) => void): void
 }

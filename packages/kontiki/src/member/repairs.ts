@@ -361,8 +361,7 @@ export class Repairs {
   get #keepsFiles(): boolean {
     const { directory, machineFiles } = this.#parts.data
     if (machineFiles === undefined) return true
-    const isWhole = this.#machineDamage === null && directory?.isOlderCopy === false
-    return isWhole && machineFiles.resume !== undefined
+    return this.#machineDamage === null && directory?.isOlderCopy === false
   }
 
   get #fetchingLine(): string {
@@ -433,7 +432,7 @@ export class Repairs {
       this.#machineDamage = machineFiles?.damage ?? null
       this.#restart(log)
     })
-    machineFiles?.resume?.(resumed)
+    machineFiles?.resume(resumed)
   }
 
   /** Does the same as `#then` for a step that takes the result of the one before. */
@@ -493,7 +492,7 @@ export class Repairs {
   #checkMachines(directory: DataDirectory): void {
     const { machineFiles } = this.#parts.data
     const replica = this.#member.replica()
-    if (directory.isFull || replica?.fetch?.lacksSpace === true) machineFiles?.removeSetAside?.()
+    if (directory.isFull || replica?.fetch?.lacksSpace === true) machineFiles?.removeSetAside()
     try {
       const progress = replica?.fetch?.tick()
       if (progress === undefined) machineFiles?.check()
@@ -503,14 +502,13 @@ export class Repairs {
         throw this.#machineDamage
       }
     } catch (error) {
-      if (this.#awaitsLog(error as Error)) machineFiles?.abandon?.()
+      if (this.#awaitsLog(error as Error)) machineFiles?.abandon()
       else replica?.fail(error as Error)
     }
   }
 
   /** The repair of a machine opens the log again, so the log is first written from memory. */
   #awaitsLog(damage: Error): boolean {
-    if (this.#parts.data.machineFiles?.abandon === undefined) return false
     const isRewriting = this.#rewriting !== null && this.#rewriting.checks <= eagerChecks
     return isRewriting && this.#machineDamage === null && this.survives(damage)
   }

@@ -39,6 +39,7 @@ export class Ledgers {
           if (opened !== this.filesOf(id)) throw lostFiles('were deleted')
         },
         abandon: () => {},
+        removeSetAside: () => {},
         suspend: (done) => open(new LedgerFiles(cluster.diskOf(id)), done),
         resume: (done) => open(this.filesOf(id), done),
         replace: (done) => {

@@ -66,6 +66,10 @@ export class Databases implements Workload {
         return damage
       },
       check: () => own.check(),
+      abandon: () => {
+        own.isAbandoned = true
+      },
+      removeSetAside: () => {},
       suspend: (done) => reopen(standIn, done),
       replace: (done) => reopen(own, done),
       resume: (done) => {

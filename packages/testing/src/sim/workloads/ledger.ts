@@ -74,21 +74,30 @@ export class Ledger implements Workload {
     const ledger = defineDiskMachine({ version: server.version, open })
     const machine = options.hasStore ? storeWith({ [guest]: ledger }) : ledger.create()
     const [runner] = runnerOf(machine).diskRunners().values()
+    let isAbandoned = false
     const openFiles = (own: LedgerFiles): void => {
       const port = own.port({
         schedule: (delayMs, callback) => process.after(delayMs, callback),
         added: (serial, version) => this.#added(server, own, serial, version),
         restored: () => marks.hit('files on disk installed from a snapshot'),
       })
-      runner?.open(port, own.stored)
+      const sync: typeof port.sync = (index, done) =>
+        port.sync(index, (ended) => done(isAbandoned ? { value: undefined } : ended))
+      isAbandoned = false
+      runner?.open({ ...port, sync }, own.stored)
     }
     openFiles(files)
     const snapshotIndex = parts.data.snapshots.latest?.lastIndex ?? 0
     if (files.stored.index > snapshotIndex) marks.hit('results on disk replayed')
-    const machineFiles = this.#machineFiles(server, process, (own) => {
-      runnerOf(machine).reset()
-      openFiles(own)
-    })
+    const machineFiles: MachineFiles = {
+      ...this.#machineFiles(server, process, (own) => {
+        runnerOf(machine).reset()
+        openFiles(own)
+      }),
+      abandon: () => {
+        isAbandoned = true
+      },
+    }
     return { ...parts, plan: { ...parts.plan, machine }, data: { ...parts.data, machineFiles } }
   }
 
@@ -107,10 +116,11 @@ export class Ledger implements Workload {
     server: WorldServer,
     process: ClusterProcess,
     reopen: (files: LedgerFiles) => void,
-  ): MachineFiles {
+  ): Omit<MachineFiles, 'abandon'> {
     let opened = this.filesOf(server)
     return {
       damage: null,
+      removeSetAside: () => {},
       check: () => {
         if (opened !== this.filesOf(server)) throw lostFiles('were deleted')
       },
