@@ -13,7 +13,6 @@ import {
   type CommittedEntry,
   clusterCopyName,
   committedName,
-  committedProof,
   copySegments,
   countStart,
   decodeIdentity,
@@ -434,7 +433,7 @@ export class DataDirectory {
     try {
       return this.#open()
     } catch (error) {
-      if (!isDamage(error) || !error.message.includes(committedProof)) throw error
+      if (!isDamage(error) || !error.lacksLastWrites) throw error
       if (!mayBeLiveCopy(this.#disk, error.file ?? '', this.#parts.checksum)) throw error
       this.#disk.remove(committedName)
       this.committed = null
@@ -498,7 +497,7 @@ export class DataDirectory {
 }
 
 function withoutOthers(error: StorageError): StorageError {
-  const lastResort = error.message.includes(committedProof)
+  const lastResort = error.lacksLastWrites
     ? `; to start without the last writes, delete the file ${committedName}`
     : ''
   const remedy =

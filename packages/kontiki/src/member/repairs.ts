@@ -254,7 +254,7 @@ export class Repairs {
   replicaStopped(error: Error): void {
     const isSuperseded = reportsFiles(error, 'superseded')
     const keepsLog = !isLogDamage(error) && !reportsFiles(error, 'foreign') && !this.isWaiting
-    const problem = problemOf(error).replace(/^server .* has stopped, because /, '')
+    const problem = error instanceof DivergenceError ? error.problem : problemOf(error)
     const isNews = this.#machineDamage === null
     if (error instanceof DivergenceError) {
       // A fetched snapshot brings the leader's digest, so a restart could not find this again.

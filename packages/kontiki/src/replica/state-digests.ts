@@ -45,17 +45,22 @@ export class DivergenceError extends KontikiError<'DIVERGED'> {
   override readonly name = 'DivergenceError'
   declare readonly code: 'DIVERGED'
   readonly index: LogIndex
+  /** @internal The part of the message that also describes a server that continues. */
+  readonly problem: string
 
   constructor(id: ServerId, index: LogIndex, own: string, others: string) {
+    const problem =
+      `its state differs from that of the majority: after entry ${index} its digest is ${own}, ` +
+      `not ${others}`
     super(
       'DIVERGED',
       'unknown',
-      `server ${id} has stopped, because its state differs from that of the majority: after ` +
-        `entry ${index} its digest is ${own}, not ${others}; the state machine is not ` +
+      `server ${id} has stopped, because ${problem}; the state machine is not ` +
         'deterministic, a new version gives old commands other results, or the hardware damages ' +
         'data; keep the directory aside, and let the server join again as a new one',
     )
     this.index = index
+    this.problem = problem
   }
 }
 

@@ -32,9 +32,6 @@ interface Progress extends CommittedEntry, DurableFrames {
 
 export const committedName = 'committed'
 
-/** Part of the error for a log that ends before the recorded frames, and shows no other damage. */
-export const committedProof = 'the file committed shows that it was durable'
-
 /** The file has three records. Each has two numbers, followed by their checksum. */
 const [entryAt, framesAt, writerAt] = [0, 20, 40]
 const checkedBytes = 16

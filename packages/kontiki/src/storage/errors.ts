@@ -34,16 +34,22 @@ export class StorageError extends KontikiError<StorageErrorCode> {
   readonly offset: number | null
   /** Whether the option `rebuild` of `openServer` repairs the damage, with the other servers. */
   readonly isRebuildable: boolean
+  /** @internal The log ends before the writes that `committed` records, and has no other damage. */
+  readonly lacksLastWrites: boolean
 
   constructor(
     code: StorageErrorCode,
     message: string,
     file: string | null = null,
     offset: number | null = null,
-    options: ErrorOptions & { readonly isRebuildable?: boolean } = {},
+    options: ErrorOptions & {
+      readonly isRebuildable?: boolean
+      readonly lacksLastWrites?: boolean
+    } = {},
   ) {
     super(code, 'unknown', message, options.cause)
     this.isRebuildable = options.isRebuildable ?? false
+    this.lacksLastWrites = options.lacksLastWrites ?? false
     this.file = file
     this.offset = offset
   }

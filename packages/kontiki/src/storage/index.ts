@@ -2,7 +2,6 @@
 export type { CommittedEntry } from './committed.ts'
 export {
   committedName,
-  committedProof,
   copySegments,
   mayBeLiveCopy,
   readCommitted,

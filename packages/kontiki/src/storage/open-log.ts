@@ -347,7 +347,7 @@ function withRemedy(error: StorageError): StorageError {
   const remedy =
     'or start it with the option rebuild, which is the default: it sets its log aside, copies ' +
     'that of the other servers, and does not vote until then'
-  const { code, message, file, offset } = error
-  const options = { cause: error, isRebuildable: true }
+  const { code, message, file, offset, lacksLastWrites } = error
+  const options = { cause: error, isRebuildable: true, lacksLastWrites }
   return new StorageError(code, `${message}; ${remedy}`, file, offset, options)
 }

@@ -9,7 +9,7 @@ import { assert } from '../base/assert.ts'
 import type { Checksum } from '../base/crc32.ts'
 import type { ReadableDisk, Recovered } from '../ports/index.ts'
 import type { Entry, LogIndex, Snapshot, Term } from '../raft/index.ts'
-import { committedProof, readDurableFrames } from './committed.ts'
+import { readDurableFrames } from './committed.ts'
 import { corrupt, StorageError } from './errors.ts'
 import {
   contentHolds,
@@ -94,7 +94,7 @@ export function recoverLog(
   // The record of a log that a rebuild has replaced has another salt.
   const isOfThisLog = [segment, next].some((one) => one?.header.salt === durable?.salt)
   if (durable !== null && isOfThisLog && sequence < durable.sequence) {
-    throw damaged({ path: disk.path, segment, position, sequence, checksum }, committedProof)
+    throw lostLastWrites({ path: disk.path, segment, position, sequence, checksum })
   }
   return {
     isSealed: tail.sealed,
@@ -383,6 +383,14 @@ function isPartOfSeal({ segment, position, sequence, checksum }: Break, cutTo: n
 function damaged({ path, segment, position, sequence }: Break, proof: string): StorageError {
   const what = `frame ${sequence} is damaged or missing, yet ${proof}`
   return corrupt(path, segment.name, position, what)
+}
+
+function lostLastWrites(at: Break): StorageError {
+  const { code, message, file, offset } = damaged(
+    at,
+    'the file committed shows that it was durable',
+  )
+  return new StorageError(code, message, file, offset, { lacksLastWrites: true })
 }
 
 function lostContinuation({ path, segment, position, sequence }: Break): StorageError {
