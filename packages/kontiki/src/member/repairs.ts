@@ -42,6 +42,7 @@ import { decodeFromReplica, MessageEncoder } from '../wire/index.ts'
 import type { DamagedLog, DataDirectory, NewLog } from './directory.ts'
 import { LeaderProbe } from './leader-probe.ts'
 import type { MemberParts } from './parts.ts'
+import { type Damage, planRepair, type RepairFacts, type RepairPlan } from './repair-plan.ts'
 
 /** What the repairs do to their member. */
 interface RepairedMember {
@@ -57,9 +58,9 @@ interface RepairedMember {
   readonly rejoin: (start: StartRecord, rebuildTerm: Term) => void
 }
 
-/** Why a member waits for a leader. An older copy keeps its log, which is whole. */
+/** Why a member waits for a leader. */
 interface Waiting {
-  readonly isOlderCopy: boolean
+  readonly plan: RepairPlan
   readonly problem: string
   /** Null while files are being closed or opened. */
   probe: LeaderProbe | null
@@ -146,7 +147,7 @@ export class Repairs {
     this.#hasDiverged = directory.divergedAt === 'pending'
     if (damage !== null) {
       this.#machineDamage = damageAtStart
-      this.#wait(problemOf(damage), false).probe = this.#newProbe()
+      this.#foundUnusableLog(damage)
     } else if (damageAtStart !== null) this.#member.replica()?.fail(damageAtStart)
     this.#checkLater(directory)
   }
@@ -215,8 +216,8 @@ export class Repairs {
     if (data.directory === undefined) return false
     if (this.#waiting !== null) return true
     if (plan.rebuild) data.directory.noteOlderCopy()
-    if (this.#isOnlyVoter) {
-      // It commits without the others, so neither its log nor its state can be kept.
+    const repair = this.#plan({ kind: 'staleDirectory', problem })
+    if (repair === 'stop') {
       const remedy = plan.rebuild
         ? 'start it again, and it gets its data from the others'
         : 'let it join again with an empty directory'
@@ -224,37 +225,61 @@ export class Repairs {
       this.#parts.failed(new StorageError('LOST', text))
       return true
     }
-    if (!plan.rebuild) return false
-    this.#wait(problem, true).probe = this.#newProbe()
+    if (repair === 'stayRefused') return false
+    this.#wait(problem, repair).probe = this.#newProbe()
     this.#member.withdraw(false)
     return true
   }
 
-  /**
-   * Whether the member continues after its replica has stopped with this error: its log has lost an
-   * entry that was not applied yet, or a state machine on disk is damaged. State machines are
-   * replaced only once by a process, because a fault that returns is probably one of the program.
-   * After a divergence that also holds across restarts, for a day.
-   */
+  /** Whether the member continues after its replica has stopped with this error. */
   survives(error: Error): boolean {
-    const { plan, data } = this.#parts
-    const state = this.#member.replica()?.state
-    if (!plan.rebuild || data.directory === undefined || state === undefined) return false
-    if (reportsFiles(error, 'superseded')) return data.machineFiles !== undefined
-    // A log that is being rebuilt may not list the other members yet.
-    const hasOthers = votersOf(state.configuration).some((id) => id !== plan.id)
-    if (!hasOthers && !isRebuilding(state)) return false
-    if (isLogDamage(error) || error === this.#machineDamage) return true
-    if (data.machineFiles === undefined || this.#hasReplacedMachines) return false
-    if (!(error instanceof DivergenceError)) return isDamage(error)
-    return !(this.#parts.clock.now() - Number(data.directory.divergedAt) < divergenceMemoryMs)
+    const damage = this.#damageOf(error)
+    if (damage === null || this.#parts.data.directory === undefined) return false
+    return this.#member.replica() !== null && this.#plan(damage) !== 'stop'
+  }
+
+  #damageOf(error: Error): Damage | null {
+    if (error instanceof DivergenceError) return { kind: 'diverged', problem: error.problem }
+    const problem = problemOf(error)
+    if (reportsFiles(error, 'superseded')) return { kind: 'supersededState', problem }
+    if (isLogDamage(error)) return { kind: 'log', problem }
+    if (reportsFiles(error, 'foreign')) {
+      return { kind: error === this.#machineDamage ? 'unfetchableState' : 'foreignState', problem }
+    }
+    return isDamage(error) ? { kind: 'state', problem } : null
+  }
+
+  #plan(damage: Damage, known: Partial<RepairFacts> = {}): RepairPlan {
+    const { plan, data, clock } = this.#parts
+    const state = this.#machineDamage === null ? 'intact' : 'damaged'
+    // Other damage may have made the directory unreadable.
+    const divergedAt = damage.kind === 'diverged' ? data.directory?.divergedAt : undefined
+    return planRepair(damage, {
+      rebuild: plan.rebuild,
+      voters: this.#voters,
+      state: data.machineFiles === undefined ? 'none' : state,
+      isStale: this.#waiting?.plan === 'rejoin',
+      hasReplacedState: this.#hasReplacedMachines,
+      hasDivergedRecently: clock.now() - Number(divergedAt) < divergenceMemoryMs,
+      ...known,
+    })
+  }
+
+  /** The directory returns such an error only if it has a record of other members. */
+  #foundUnusableLog(error: StorageError): void {
+    const problem = problemOf(error)
+    const isStale = this.#parts.data.directory?.isOlderCopy === true
+    const repair = this.#plan({ kind: 'log', problem }, { voters: 'others', isStale })
+    this.#wait(problem, repair).probe = this.#newProbe()
   }
 
   /** Handles an error for which {@link survives} is true. */
   replicaStopped(error: Error): void {
-    const isSuperseded = reportsFiles(error, 'superseded')
-    const keepsLog = !isLogDamage(error) && !reportsFiles(error, 'foreign') && !this.isWaiting
-    const problem = error instanceof DivergenceError ? error.problem : problemOf(error)
+    const damage = this.#damageOf(error) as Damage
+    const { problem } = damage
+    const repair = this.#plan(damage)
+    const isSuperseded = damage.kind === 'supersededState'
+    const keepsLog = repair === 'fetchState' || repair === 'swapFiles'
     const isNews = this.#machineDamage === null
     if (error instanceof DivergenceError) {
       // A fetched snapshot brings the leader's digest, so a restart could not find this again.
@@ -263,7 +288,7 @@ export class Repairs {
     }
     if (!isLogDamage(error)) this.#machineDamage ??= error
     this.#hasReplacedMachines ||= !isLogDamage(error) && !isSuperseded
-    const waiting = keepsLog ? this.#pause(problem, false) : this.#wait(problem, false)
+    const waiting = keepsLog ? this.#pause(problem, repair) : this.#wait(problem, repair)
     if (keepsLog && isNews) this.#report('REBUILD', problem, this.#fetchingLine)
     // Not during the call in which the replica has failed, which may still use the state machine.
     this.#parts.clock.soon(() => {
@@ -282,7 +307,7 @@ export class Repairs {
   #reopen(hasFiles: boolean): void {
     const directory = this.#parts.data.directory as DataDirectory
     const opened = this.#with<NewLog | DamagedLog>((log) => {
-      if ('damage' in log) this.#wait(problemOf(log.damage), false).probe = this.#newProbe()
+      if ('damage' in log) this.#foundUnusableLog(log.damage)
       else if (hasFiles) this.#replaceMachines(() => this.#restart(log))
       else this.#restart(log)
     })
@@ -333,7 +358,7 @@ export class Repairs {
     // The member may have voted for a candidate of whose term the leader has not heard.
     const termMin = leaderTerm + termMargin
     const directory = data.directory as DataDirectory
-    if (waiting.isOlderCopy) this.#then(() => this.#rejoin(directory, waiting, termMin))(null)
+    if (waiting.plan === 'rejoin') this.#then(() => this.#rejoin(directory, waiting, termMin))(null)
     else this.#then(() => this.#rebuild(directory, waiting, termMin))(null)
   }
 
@@ -345,23 +370,17 @@ export class Repairs {
     this.#parts.data.directory?.recordProgress(entry)
   }
 
-  /** A rebuilding founder may be the only voter of its log so far, but it does not campaign. */
-  get #isOnlyVoter(): boolean {
+  get #voters(): RepairFacts['voters'] {
     const state = this.#member.replica()?.state
-    if (state === undefined || isRebuilding(state)) return false
-    return votersOf(state.configuration).join() === this.#parts.plan.id
+    const voters = state === undefined ? [] : votersOf(state.configuration)
+    // A log that is being rebuilt may not list the other members yet.
+    if (this.#isRebuilding || voters.some((id) => id !== this.#parts.plan.id)) return 'others'
+    return voters.length === 0 ? 'none' : 'onlySelf'
   }
 
   get #isRebuilding(): boolean {
     const replica = this.#member.replica()
     return replica !== null && isRebuilding(replica.state)
-  }
-
-  /** Whether a rebuild of the log leaves the files of the machines on disk as they are. */
-  get #keepsFiles(): boolean {
-    const { directory, machineFiles } = this.#parts.data
-    if (machineFiles === undefined) return true
-    return this.#machineDamage === null && directory?.isOlderCopy === false
   }
 
   get #fetchingLine(): string {
@@ -372,14 +391,14 @@ export class Repairs {
     )
   }
 
-  #pause(problem: string, isOlderCopy: boolean): Waiting {
+  #pause(problem: string, plan: RepairPlan): Waiting {
     this.#rewriting = null
-    this.#waiting = { isOlderCopy, problem, probe: null }
+    this.#waiting = { plan, problem, probe: null }
     return this.#waiting
   }
 
-  #wait(problem: string, isOlderCopy: boolean): Waiting {
-    const waiting = this.#pause(problem, isOlderCopy)
+  #wait(problem: string, plan: RepairPlan): Waiting {
+    const waiting = this.#pause(problem, plan)
     this.#report('REBUILD', problem, this.waitingLine as string)
     return waiting
   }
@@ -387,7 +406,7 @@ export class Repairs {
   #newProbe(): LeaderProbe {
     const { plan, random } = this.#parts
     const { encode } = new MessageEncoder()
-    const needsState = this.#waiting?.isOlderCopy === false && !this.#keepsFiles
+    const needsState = this.#waiting?.plan === 'rebuildAll'
     return new LeaderProbe({
       id: plan.id,
       requestId: (needsState ? needsStateReadIdMin : damagedReadIdMin) + random.uint32(),
@@ -412,7 +431,7 @@ export class Repairs {
     waiting.probe = null
     const restart = (log: NewLog): void => this.#restart(log)
     if (machineFiles === undefined) directory.rebuild(termMin, this.#with(restart))
-    else if (this.#keepsFiles) {
+    else if (waiting.plan === 'rebuildLog') {
       directory.rebuild(
         termMin,
         this.#with((log) => this.#restartWithFiles(log)),

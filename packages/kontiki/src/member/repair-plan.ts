@@ -1,0 +1,85 @@
+/**
+ * Decides how a member repairs damage, and so which of its data it discards. The table in
+ * docs/operations/data-directories.md shows the same decisions to operators. Decisions 0010 and
+ * 0048 in docs/decisions explain why they are safe.
+ */
+
+/** In the kinds, `state` means the files of the member's on-disk state machines. */
+export type DamageKind =
+  /** A file is damaged, and the member's memory or its other files have the content. */
+  | 'file'
+  /** The log or its snapshot lacks entries. */
+  | 'log'
+  /** Another member reports that the data directory lacks what this member has acknowledged. */
+  | 'staleDirectory'
+  /** The state is damaged or lost, or belongs to another cluster. */
+  | 'state'
+  /** The state differs from that of the majority. */
+  | 'diverged'
+  /** The state has entries that the log lacks. Either of the two may be wrong. */
+  | 'foreignState'
+  /** The state is damaged, and the leader's release sends a state only together with a log. */
+  | 'unfetchableState'
+  /** The latest snapshot is durable, and has a complete state that must replace the current one. */
+  | 'supersededState'
+
+export interface Damage {
+  readonly kind: DamageKind
+  /** Describes the damage in warnings and in the status. */
+  readonly problem: string
+}
+
+export interface RepairFacts {
+  /** The option `rebuild`: the member may get its data from the other members. */
+  readonly rebuild: boolean
+  /** The voters in the member's log. A member that waits to be added knows `none`. */
+  readonly voters: 'others' | 'onlySelf' | 'none'
+  /** What was known about the state before this damage; `none` without an on-disk state machine. */
+  readonly state: 'none' | 'intact' | 'damaged'
+  /** Whether the data directory was known to be stale before this damage. */
+  readonly isStale: boolean
+  /** Whether this process has given up a damaged state before. */
+  readonly hasReplacedState: boolean
+  /** Whether a diverged state was replaced within the last day, by any process. */
+  readonly hasDivergedRecently: boolean
+}
+
+/** Each comment says what the plan discards. Discarded files are quarantined, not deleted. */
+export type RepairPlan =
+  /** Nothing. The member writes the file again, and keeps serving. */
+  | 'rewrite'
+  /** Nothing. Once a leader answers, the member continues, and votes when its log is current. */
+  | 'rejoin'
+  /** Nothing yet. The member keeps its log and its vote, and fetches the leader's snapshot. */
+  | 'fetchState'
+  /** The state. The member restores it from its own durable snapshot. */
+  | 'swapFiles'
+  /** The log, once a leader has proved that it has a majority without this member. */
+  | 'rebuildLog'
+  /** The log, the snapshot and the state, once such a leader has its own state too. */
+  | 'rebuildAll'
+  /** Nothing. The member runs, and the other members refuse it. */
+  | 'stayRefused'
+  /** Nothing. The member stops with an error. */
+  | 'stop'
+
+export function planRepair({ kind }: Damage, facts: RepairFacts): RepairPlan {
+  const { rebuild, voters, state, isStale } = facts
+  if (kind === 'file') return 'rewrite'
+  if (kind === 'staleDirectory') {
+    // The only voter commits without the others, so neither its log nor its state can be kept.
+    if (voters === 'onlySelf') return 'stop'
+    return rebuild ? 'rejoin' : 'stayRefused'
+  }
+  if (!rebuild || (kind !== 'log' && state === 'none')) return 'stop'
+  if (kind === 'supersededState') return isStale ? 'rebuildAll' : 'swapFiles'
+  // All remaining plans need the data of another member.
+  if (voters !== 'others') return 'stop'
+  if (kind === 'log') {
+    return state === 'none' || (state === 'intact' && !isStale) ? 'rebuildLog' : 'rebuildAll'
+  }
+  if (kind === 'unfetchableState') return 'rebuildAll'
+  // Damage that returns is probably a fault of the program, which no repair removes.
+  if (facts.hasReplacedState || (kind === 'diverged' && facts.hasDivergedRecently)) return 'stop'
+  return kind === 'foreignState' || isStale ? 'rebuildAll' : 'fetchState'
+}

@@ -1,0 +1,104 @@
+/** The plans of repairs agree with the manual, and discard data only if another copy exists. */
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import {
+  type DamageKind,
+  planRepair,
+  type RepairFacts,
+  type RepairPlan,
+} from '../../src/member/repair-plan.ts'
+
+/** A member with a database, in a cluster of three. */
+const usual: RepairFacts = {
+  rebuild: true,
+  voters: 'others',
+  state: 'intact',
+  isStale: false,
+  hasReplacedState: false,
+  hasDivergedRecently: false,
+}
+
+const planOf = (kind: DamageKind, facts: Partial<RepairFacts> = {}): RepairPlan =>
+  planRepair({ kind, problem: '' }, { ...usual, ...facts })
+
+type Case = readonly [plan: RepairPlan, kind: DamageKind, facts?: Partial<RepairFacts>]
+
+/**
+ * The cases of each row, by the beginning of its first cell. A member cannot tell whether the others
+ * are damaged too, so it has the same plan then, and waits for a leader that can supply the data.
+ */
+const rows: Readonly<Record<string, readonly Case[]>> = {
+  'the log, the snapshot or a small file of a running member': [
+    ['rewrite', 'file'],
+    ['rewrite', 'file', { voters: 'onlySelf' }],
+  ],
+  'a member starts with damage in a small file': [['rewrite', 'file']],
+  'a crash has interrupted the last write': [['rewrite', 'file', { rebuild: false }]],
+  'a minority starts with a damaged log or snapshot': [
+    ['rebuildLog', 'log'],
+    ['rebuildLog', 'log', { state: 'none' }],
+    ['rebuildAll', 'log', { state: 'damaged' }],
+    ['rejoin', 'staleDirectory'],
+  ],
+  'databases or other state machines on disk are damaged': [
+    ['fetchState', 'state'],
+    ['swapFiles', 'supersededState', { state: 'damaged', hasReplacedState: true }],
+  ],
+  "one member's database differs": [['fetchState', 'diverged']],
+  'a member needs a copy, and the other two databases differ': [['fetchState', 'state']],
+  // No member reports a divergence. The operator moves the wrong files away.
+  'databases differ, and those of the majority were copied': [['fetchState', 'state']],
+  'fewer than a majority have an intact log': [['rebuildLog', 'log']],
+  'an entry is damaged on all members': [['rebuildLog', 'log']],
+  'the database is damaged or lost on all members': [['fetchState', 'state']],
+  'a cluster of one has the database of another cluster': [
+    ['stop', 'state', { voters: 'onlySelf' }],
+    ['stop', 'foreignState', { voters: 'onlySelf' }],
+  ],
+  'the log of a cluster of one has lost its last writes': [['stop', 'log', { voters: 'onlySelf' }]],
+}
+
+const manual = new URL('../../../../docs/operations/data-directories.md', import.meta.url)
+const [, table = ''] =
+  /^\| damage \|.*\n.*\n((?:\|.*\n)+)/m.exec(readFileSync(manual, 'utf8')) ?? []
+const lines = table.split('\n').slice(0, -1)
+const cells = lines.map((line) => line.slice(2).split(' | ') as [string, string, string])
+const keyOf = (damage: string) => Object.keys(rows).find((key) => damage.startsWith(key))
+
+test('each row of the table of damage has cases, and each case has a row', () => {
+  expect(cells.map(([damage]) => keyOf(damage) ?? damage).sort()).toEqual(Object.keys(rows).sort())
+})
+
+test.each(cells)('%s', (damage, remedy, effect) => {
+  const cases = rows[keyOf(damage) ?? ''] ?? expect.fail('the row has no case')
+  for (const [plan, kind, facts] of cases) {
+    expect(planOf(kind, facts)).toBe(plan)
+    expect(plan === 'stop').toBe(/the member (stops|refuses to start)/.test(effect))
+    expect(plan === 'rewrite').toBe(remedy === 'automatic' && !effect.includes('`REBUILD`'))
+    if (effect.includes('keeps its log')) expect(plan).not.toMatch(/^rebuild/)
+  }
+})
+
+test.each<Case>([
+  ['stop', 'state', { hasReplacedState: true }],
+  ['stop', 'foreignState', { hasReplacedState: true }],
+  ['stop', 'diverged', { hasDivergedRecently: true }],
+  ['stop', 'diverged', { state: 'none' }],
+  ['stop', 'staleDirectory', { voters: 'onlySelf' }],
+  ['rejoin', 'staleDirectory', { voters: 'none' }],
+  ['stayRefused', 'staleDirectory', { rebuild: false }],
+  ['rebuildAll', 'foreignState', {}],
+  ['rebuildAll', 'unfetchableState', { hasReplacedState: true }],
+  ['rebuildAll', 'log', { isStale: true }],
+  ['rebuildAll', 'state', { isStale: true }],
+  ['rebuildAll', 'supersededState', { isStale: true }],
+])('the plan is %s for the rare damage %s with %o', (plan, kind, facts) => {
+  expect(planOf(kind, facts)).toBe(plan)
+})
+
+test('a member gives up no data without the option rebuild, or without other voters', () => {
+  const kinds = ['log', 'state', 'diverged', 'foreignState', 'unfetchableState'] as const
+  for (const facts of [{ rebuild: false }, { voters: 'onlySelf' }, { voters: 'none' }] as const) {
+    for (const kind of kinds) expect(planOf(kind, facts)).toBe('stop')
+  }
+})
