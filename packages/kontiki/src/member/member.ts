@@ -308,10 +308,7 @@ export class ClusterMember {
       transport: this.#replicaTransport(),
       committed: data === null ? null : (this.#parts.data.directory?.committed ?? null),
       lacksState,
-      successor: {
-        takesOver: (error) => !this.#phase.isClosed && this.#repairs.survives(error),
-        begin: (error) => this.#repairs.replicaStopped(error),
-      },
+      repairFor: (error) => this.#repairs.repairFor(error),
       random: this.#parts.random.fork('replica'),
       raft: plan.raft,
       service: plan.service,

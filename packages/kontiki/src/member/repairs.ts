@@ -22,14 +22,7 @@ import {
   needsStateReadIdMin,
   type Replica,
 } from '../replica/index.ts'
-import {
-  foreignFiles,
-  isDamage,
-  lostFiles,
-  reportsFiles,
-  runnerOf,
-  supersededFiles,
-} from '../state-machine/index.ts'
+import { isDamage, lostFiles, runnerOf, UnusableFiles } from '../state-machine/index.ts'
 import {
   isLogDamage,
   problemOf,
@@ -89,8 +82,8 @@ export class Repairs {
   #count = 0
   #latest: string | null = null
   #hasReplacedMachines = false
-  /** Why the files of the machines on disk have to be replaced; null if they are whole. */
-  #machineDamage: Error | null = null
+  /** Whether the files of the machines on disk have to be replaced. */
+  #isStateDamaged = false
   #hasDiverged = false
   #cancelCheck = (): void => {}
   #isClosed = false
@@ -146,7 +139,7 @@ export class Repairs {
     const { damageAtStart } = this
     this.#hasDiverged = directory.divergedAt === 'pending'
     if (damage !== null) {
-      this.#machineDamage = damageAtStart
+      this.#isStateDamaged = damageAtStart !== null
       this.#foundUnusableLog(damage)
     } else if (damageAtStart !== null) this.#member.replica()?.fail(damageAtStart)
     this.#checkLater(directory)
@@ -169,7 +162,7 @@ export class Repairs {
         if (!this.#isClosed) {
           if (attemptsLeft === closingAttemptsMax) directory?.repair?.checkAllHeaders()
           this.#checkFiles(directory as DataDirectory)
-          if (this.#machineDamage === null) data.machineFiles?.check()
+          if (!this.#isStateDamaged) data.machineFiles?.check()
         }
       } catch (failure) {
         giveUp(problemOf(failure as Error))
@@ -231,27 +224,18 @@ export class Repairs {
     return true
   }
 
-  /** Whether the member continues after its replica has stopped with this error. */
-  survives(error: Error): boolean {
-    const damage = this.#damageOf(error)
-    if (damage === null || this.#parts.data.directory === undefined) return false
-    return this.#member.replica() !== null && this.#plan(damage) !== 'stop'
-  }
-
-  #damageOf(error: Error): Damage | null {
-    if (error instanceof DivergenceError) return { kind: 'diverged', problem: error.problem }
-    const problem = problemOf(error)
-    if (reportsFiles(error, 'superseded')) return { kind: 'supersededState', problem }
-    if (isLogDamage(error)) return { kind: 'log', problem }
-    if (reportsFiles(error, 'foreign')) {
-      return { kind: error === this.#machineDamage ? 'unfetchableState' : 'foreignState', problem }
-    }
-    return isDamage(error) ? { kind: 'state', problem } : null
+  /** Returns the function that begins the repair after a replica's error; null if none helps. */
+  repairFor(error: Error): (() => void) | null {
+    const damage = damageOf(error)
+    if (damage === null || this.#isClosed || this.#parts.data.directory === undefined) return null
+    if (this.#member.replica() === null) return null
+    const plan = this.#plan(damage)
+    return plan === 'stop' ? null : () => this.#replaceReplica(damage, plan, error)
   }
 
   #plan(damage: Damage, known: Partial<RepairFacts> = {}): RepairPlan {
     const { plan, data, clock } = this.#parts
-    const state = this.#machineDamage === null ? 'intact' : 'damaged'
+    const state = this.#isStateDamaged ? 'damaged' : 'intact'
     // Other damage may have made the directory unreadable.
     const divergedAt = damage.kind === 'diverged' ? data.directory?.divergedAt : undefined
     return planRepair(damage, {
@@ -273,32 +257,28 @@ export class Repairs {
     this.#wait(problem, repair).probe = this.#newProbe()
   }
 
-  /** Handles an error for which {@link survives} is true. */
-  replicaStopped(error: Error): void {
-    const damage = this.#damageOf(error) as Damage
-    const { problem } = damage
-    const repair = this.#plan(damage)
-    const isSuperseded = damage.kind === 'supersededState'
+  /** Begins a repair after the replica has retired. `cause` is its error, if it has failed. */
+  #replaceReplica({ kind, problem }: Damage, repair: RepairPlan, cause?: Error): void {
     const keepsLog = repair === 'fetchState' || repair === 'swapFiles'
-    const isNews = this.#machineDamage === null
-    if (error instanceof DivergenceError) {
+    const isNews = !this.#isStateDamaged
+    if (kind === 'diverged') {
       // A fetched snapshot brings the leader's digest, so a restart could not find this again.
       this.#parts.data.directory?.noteDivergence('pending')
       this.#hasDiverged = true
     }
-    if (!isLogDamage(error)) this.#machineDamage ??= error
-    this.#hasReplacedMachines ||= !isLogDamage(error) && !isSuperseded
+    this.#isStateDamaged ||= kind !== 'log'
+    this.#hasReplacedMachines ||= kind !== 'log' && kind !== 'supersededState'
     const waiting = keepsLog ? this.#pause(problem, repair) : this.#wait(problem, repair)
     if (keepsLog && isNews) this.#report('REBUILD', problem, this.#fetchingLine)
     // Not during the call in which the replica has failed, which may still use the state machine.
     this.#parts.clock.soon(() => {
       if (this.#isClosed) return
       const next = this.#then(() => {
-        if (keepsLog) this.#reopen(isSuperseded)
+        if (keepsLog) this.#reopen(repair === 'swapFiles')
         else waiting.probe = this.#newProbe()
       })
       // If a state machine cannot be reset, the server stops, and its next start is rebuilt.
-      this.#resetMachines((failure) => next(failure && error))
+      this.#resetMachines((failure) => next(failure && (cause ?? failure)))
     })
     this.#member.withdraw(true)
   }
@@ -319,7 +299,7 @@ export class Repairs {
     const replaced = this.#then(() => {
       if (this.#hasDiverged) directory?.noteDivergence(Math.floor(this.#parts.clock.now()))
       this.#hasDiverged = false
-      this.#machineDamage = null
+      this.#isStateDamaged = false
       then()
     })
     machineFiles?.replace(replaced)
@@ -329,7 +309,7 @@ export class Repairs {
     assert(this.#waiting !== null, 'only a member that takes no part gets a new replica')
     this.#rebuiltFor = this.#waiting.problem
     this.#waiting = null
-    this.#member.restart(log, this.#machineDamage !== null)
+    this.#member.restart(log, this.#isStateDamaged)
   }
 
   #resetMachines(done: (error: Error | null) => void): void {
@@ -448,7 +428,7 @@ export class Repairs {
   #restartWithFiles(log: NewLog): void {
     const { machineFiles } = this.#parts.data
     const resumed = this.#then(() => {
-      this.#machineDamage = machineFiles?.damage ?? null
+      this.#isStateDamaged = machineFiles?.damage != null
       this.#restart(log)
     })
     machineFiles?.resume(resumed)
@@ -515,10 +495,10 @@ export class Repairs {
     try {
       const progress = replica?.fetch?.tick()
       if (progress === undefined) machineFiles?.check()
-      else if (progress === 'fetched') throw supersededFiles(new Error(this.#rebuiltFor ?? ''))
+      else if (progress === 'fetched') this.#useFetchedState(replica as Replica)
       else if (progress === 'unsupported') {
-        this.#machineDamage = foreignFiles('are damaged, and the leader sends them only with a log')
-        throw this.#machineDamage
+        const lost = lostFiles('are damaged, and the leader sends them only with a log')
+        replica?.fail(new UnusableFiles('unfetchableState', lost))
       }
     } catch (error) {
       if (this.#awaitsLog(error as Error)) machineFiles?.abandon()
@@ -526,10 +506,15 @@ export class Repairs {
     }
   }
 
+  #useFetchedState(replica: Replica): void {
+    const damage: Damage = { kind: 'supersededState', problem: this.#rebuiltFor ?? '' }
+    if (!replica.isStopped) replica.retire(() => this.#replaceReplica(damage, this.#plan(damage)))
+  }
+
   /** The repair of a machine opens the log again, so the log is first written from memory. */
   #awaitsLog(damage: Error): boolean {
     const isRewriting = this.#rewriting !== null && this.#rewriting.checks <= eagerChecks
-    return isRewriting && this.#machineDamage === null && this.survives(damage)
+    return isRewriting && !this.#isStateDamaged && this.repairFor(damage) !== null
   }
 
   /** Causes the save and the snapshot that a repair from memory needs. */
@@ -558,4 +543,13 @@ export class Repairs {
       if (!this.#isClosed) this.#parts.warn(code, text)
     })
   }
+}
+
+/** Returns the damage that the error of a replica shows; null if it shows none. */
+function damageOf(error: Error): Damage | null {
+  if (error instanceof DivergenceError) return { kind: 'diverged', problem: error.problem }
+  const problem = problemOf(error)
+  if (error instanceof UnusableFiles) return { kind: error.kind, problem }
+  if (isLogDamage(error)) return { kind: 'log', problem }
+  return isDamage(error) ? { kind: 'state', problem } : null
 }

@@ -353,6 +353,18 @@ export class Replica {
     if (!wasStopped) this.#roleChanged('stopped', this.state.currentTerm, null, 'it was closed')
   }
 
+  /**
+   * Stops the replica for good, while its server continues. Waiting requests are answered, so that
+   * their clients try again. `beginRepair` must lead to a new replica.
+   */
+  retire(beginRepair: () => void): void {
+    this.#server.close()
+    this.#administration.close()
+    this.#service.close()
+    beginRepair()
+    this.#roleChanged('follower', this.state.currentTerm, null, 'its data is being replaced')
+  }
+
   #nextId(): number {
     this.#lastId += 1
     return this.#lastId
@@ -399,13 +411,9 @@ export class Replica {
   }
 
   #failed(error: Error): void {
-    const { successor } = this.#parts
-    if (successor?.takesOver(error) === true) {
-      // The server continues, so the waiting requests are answered, and their clients try again.
-      this.#administration.close()
-      this.#service.close()
-      successor.begin(error)
-      this.#roleChanged('follower', this.state.currentTerm, null, 'its data is being replaced')
+    const beginRepair = this.#parts.repairFor?.(error) ?? null
+    if (beginRepair !== null) {
+      this.retire(beginRepair)
       return
     }
     this.#administration.forget()
@@ -610,8 +618,8 @@ export interface ReplicaParts {
   readonly committed?: { readonly index: LogIndex; readonly term: Term } | null
   /** The machines on disk are lost. The replica applies nothing, and fetches a full snapshot. */
   readonly lacksState?: boolean
-  /** Can replace a replica that has failed by a new one. The event `stopped` is then left out. */
-  readonly successor?: { takesOver(error: Error): boolean; begin(error: Error): void }
+  /** Returns the argument for `retire` after a failure; null if the server must stop. */
+  readonly repairFor?: (error: Error) => (() => void) | null
 }
 
 /** Storage and options for snapshots, both this server's own and those received from a leader. */

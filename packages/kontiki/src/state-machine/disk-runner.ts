@@ -365,9 +365,10 @@ export class DiskRunner extends Runner {
     const done = this.#blocking<StoredCommands>((ended) => {
       if ('value' in ended) this.#found(ended.value)
       else if (this.copy === copy) {
-        this.#failure = failure('to restore a snapshot', ended.error)
+        const failed = failure('to restore a snapshot', ended.error)
         // The snapshot is durable, so the old files may give their space to the new ones.
-        if (lacksSpace(ended.error) && this.#storedIndex > 0) supersededFiles(this.#failure)
+        const isInTheWay = lacksSpace(ended.error) && this.#storedIndex > 0
+        this.#failure = isInTheWay ? new UnusableFiles('supersededState', failed) : failed
       }
     })
     this.copy = copy
@@ -433,19 +434,22 @@ export function lostFiles(problem: string): LocalFailure {
   return Object.assign(error, { code: 'CORRUPT' })
 }
 
+/** Files that cannot stay for another reason than their damage. `DamageKind` explains the kinds. */
+export class UnusableFiles extends LocalFailure {
+  static override readonly brand: string = 'kontiki.UnusableFiles'
+  declare readonly code: string
+  readonly kind: 'foreignState' | 'unfetchableState' | 'supersededState'
+
+  constructor(kind: UnusableFiles['kind'], { message, cause, code }: LocalFailure) {
+    super(message, { cause })
+    this.code = code
+    this.kind = kind
+  }
+}
+
 /** Returns the error for files with entries that the log lacks. Either of the two may be wrong. */
 export function foreignFiles(problem: string): LocalFailure {
-  return Object.assign(lostFiles(problem), { files: 'foreign' })
-}
-
-/** Adds to an error that the latest snapshot is durable, and can replace the files. */
-export function supersededFiles(error: Error): Error {
-  return Object.assign(error, { files: 'superseded' })
-}
-
-/** Whether an error, or one of its causes, was made by one of the two functions above. */
-export function reportsFiles(error: unknown, kind: 'foreign' | 'superseded'): boolean {
-  return causesOf(error).some(({ files }) => files === kind)
+  return new UnusableFiles('foreignState', lostFiles(problem))
 }
 
 /** Whether an error, or one of its causes, reports damaged files of a machine on disk. */

@@ -34,8 +34,7 @@ export {
   isDamage,
   lacksSpace,
   lostFiles,
-  reportsFiles,
-  supersededFiles,
+  UnusableFiles,
 } from './disk-runner.ts'
 export type {
   Activation,
