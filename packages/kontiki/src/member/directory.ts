@@ -52,6 +52,7 @@ import {
   termBoundName,
   writeCommitted,
 } from '../storage/index.ts'
+import { planRepair, usualFacts } from './repair-plan.ts'
 
 /** The options that determine how the log is opened. */
 export interface DirectoryPlan {
@@ -174,9 +175,12 @@ export class DataDirectory {
       return rebuild ? this.#openMending(open) : open()
     } catch (error) {
       const isOfMarks = isDamage(error) && [termBoundName, olderCopyName].includes(error.file ?? '')
-      if (!rebuild || !(isOfMarks || isUnusableLog(error))) throw error
-      if (hasOthers) return { damage: error as StorageError, logId }
-      throw withoutOthers(error as StorageError)
+      if (!isOfMarks && !isUnusableLog(error)) throw error
+      const damage = error as StorageError
+      const facts = { ...usualFacts, rebuild, voters: hasOthers ? 'others' : 'onlySelf' } as const
+      const plan = planRepair({ kind: 'log', problem: problemOf(damage) }, facts)
+      if (plan !== 'stop') return { damage, logId }
+      throw rebuild ? withoutOthers(damage) : damage
     }
   }
 

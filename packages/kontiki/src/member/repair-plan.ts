@@ -44,6 +44,16 @@ export interface RepairFacts {
   readonly hasDivergedRecently: boolean
 }
 
+/** The facts about a member of a larger cluster that has had no damage before. */
+export const usualFacts: RepairFacts = {
+  rebuild: true,
+  voters: 'others',
+  state: 'intact',
+  isStale: false,
+  hasReplacedState: false,
+  hasDivergedRecently: false,
+}
+
 /** Each comment says what the plan discards. Discarded files are quarantined, not deleted. */
 export type RepairPlan =
   /** Nothing. The member writes the file again, and keeps serving. */

@@ -1,11 +1,8 @@
 /**
- * Makes a member whole again without an operator, and reports each repair. While the member runs,
- * its files are checked in the background and written again from memory. If its memory is of no
- * help, a member with a damaged log goes silent, waits for a leader, and is then rebuilt from the
- * other servers. A member with a damaged machine on disk keeps its log and its vote, and fetches
- * only the state. Decisions 0010 and 0048 in docs/decisions explain why that is safe.
+ * Finds a member's damage, carries out the plans of repair-plan.ts, and reports each repair. The
+ * files are checked in the background. In this file, the state means the files of the on-disk state
+ * machines.
  */
-import { assert } from '../base/assert.ts'
 import { isError } from '../base/realms.ts'
 import {
   damagedReadIdMin,
@@ -35,7 +32,8 @@ import { decodeFromReplica, MessageEncoder } from '../wire/index.ts'
 import type { DamagedLog, DataDirectory, NewLog } from './directory.ts'
 import { LeaderProbe } from './leader-probe.ts'
 import type { MemberParts } from './parts.ts'
-import { type Damage, planRepair, type RepairFacts, type RepairPlan } from './repair-plan.ts'
+import { type Damage, planRepair, type RepairFacts } from './repair-plan.ts'
+import { type Repair, RepairProgress } from './repair-progress.ts'
 
 /** What the repairs do to their member. */
 interface RepairedMember {
@@ -43,20 +41,12 @@ interface RepairedMember {
   readonly send: (to: string, bytes: Uint8Array) => void
   /** Called with each background check. */
   readonly checked: () => void
-  /** The member stops taking part. `isStopped`: its replica has stopped, and will be replaced. */
+  /** The member stops participating. `isStopped`: its replica has retired. */
   readonly withdraw: (isStopped: boolean) => void
-  /** The member takes part again, with a new replica. `lacksState`: that replica fetches it. */
+  /** The member participates again, with a new replica. `lacksState`: that replica fetches it. */
   readonly restart: (log: NewLog, lacksState: boolean) => void
-  /** The member takes part again with its outdated log, from a new rebuild term on. */
+  /** The member participates again with its stale log, from a new rebuild term on. */
   readonly rejoin: (start: StartRecord, rebuildTerm: Term) => void
-}
-
-/** Why a member waits for a leader. */
-interface Waiting {
-  readonly plan: RepairPlan
-  readonly problem: string
-  /** Null while files are being closed or opened. */
-  probe: LeaderProbe | null
 }
 
 const checkEveryMs = 1000
@@ -74,17 +64,12 @@ const lateCheckEvery = 15
 export class Repairs {
   readonly #parts: MemberParts
   readonly #member: RepairedMember
-  #waiting: Waiting | null = null
-  /** The damage for which the log or the state is being fetched; null if both are complete. */
-  #rebuiltFor: string | null = null
-  /** The damage that is being repaired from memory, and the number of checks since it was found. */
-  #rewriting: { readonly problem: string; checks: number } | null = null
+  readonly #progress = new RepairProgress()
+  /** Unless the state is intact, it has to be replaced. */
+  #state: 'intact' | 'damaged' | 'diverged' = 'intact'
+  #hasReplacedState = false
   #count = 0
   #latest: string | null = null
-  #hasReplacedMachines = false
-  /** Whether the files of the machines on disk have to be replaced. */
-  #isStateDamaged = false
-  #hasDiverged = false
   #cancelCheck = (): void => {}
   #isClosed = false
 
@@ -95,16 +80,16 @@ export class Repairs {
 
   /** Whether the member waits for a leader, and must send no message of its replica. */
   get isWaiting(): boolean {
-    return this.#waiting !== null
+    return this.#progress.isWithdrawn
   }
 
   /** Describes what the member waits for before it votes again; null if it does not wait. */
   get waitingLine(): string | null {
     const { id } = this.#parts.plan
-    if (this.#waiting !== null) {
+    if (this.isWaiting) {
       return (
         `server ${id} takes no part until it reaches a leader, from which it gets its data: ` +
-        `${this.#waiting.problem}; if the other members cannot elect a leader, start them, and ` +
+        `${this.#problem}; if the other members cannot elect a leader, start them, and ` +
         'restart those that wait like this one; if that does not help, run kontiki recover with ' +
         'a whole directory, or restore a backup'
       )
@@ -116,12 +101,12 @@ export class Repairs {
 
   /** The part of the cluster's status that describes repairs. */
   get status(): Pick<ClusterStatus, 'repairs'> {
-    const pending = this.#waiting?.problem ?? this.#rebuiltFor ?? this.#rewriting?.problem ?? null
+    const pending = this.#problem
     if (this.#count === 0 && pending === null) return {}
     return { repairs: { count: this.#count, pending, latest: this.#latest } }
   }
 
-  /** Why the start must not use the files of the machines on disk; null if it may. */
+  /** Why the start must not use the state; null if it may. */
   get damageAtStart(): Error | null {
     const { directory, machineFiles } = this.#parts.data
     if (machineFiles === undefined) return null
@@ -135,13 +120,17 @@ export class Repairs {
     if (directory === undefined) return
     for (const line of directory.mended) this.#report('DAMAGE', line, line)
     for (const line of directory.truncated) this.#warn('LOG_TRUNCATED', line)
-    if (this.#isRebuilding) this.#rebuiltFor = 'the log was damaged before this start'
+    if (this.#isRebuilding && this.#progress.repair === null) {
+      const earlier: Damage = { kind: 'log', problem: 'the log was damaged before this start' }
+      this.#progress.enter({ kind: 'catchingUp', repair: { damage: earlier, plan: 'rebuildLog' } })
+    }
     const { damageAtStart } = this
-    this.#hasDiverged = directory.divergedAt === 'pending'
+    const hasDiverged = directory.divergedAt === 'pending'
     if (damage !== null) {
-      this.#isStateDamaged = damageAtStart !== null
+      if (damageAtStart !== null) this.#state = 'damaged'
       this.#foundUnusableLog(damage)
     } else if (damageAtStart !== null) this.#member.replica()?.fail(damageAtStart)
+    if (hasDiverged && this.#state === 'damaged') this.#state = 'diverged'
     this.#checkLater(directory)
   }
 
@@ -162,17 +151,18 @@ export class Repairs {
         if (!this.#isClosed) {
           if (attemptsLeft === closingAttemptsMax) directory?.repair?.checkAllHeaders()
           this.#checkFiles(directory as DataDirectory)
-          if (!this.#isStateDamaged) data.machineFiles?.check()
+          if (this.#state === 'intact') data.machineFiles?.check()
         }
       } catch (failure) {
         giveUp(problemOf(failure as Error))
         return
       }
-      if (this.#isClosed || this.#rewriting === null) done()
-      else if (attemptsLeft === 0) giveUp(this.#rewriting.problem)
+      const { rewrite } = this.#progress
+      if (this.#isClosed || rewrite === null) done()
+      else if (attemptsLeft === 0) giveUp(rewrite.damage.problem)
       else dialer.later(closingPauseMs, () => this.finish(done, attemptsLeft - 1))
     }
-    if (directory === undefined || this.#isClosed || this.#waiting !== null) done()
+    if (directory === undefined || this.#isClosed || this.isWaiting) done()
     else directory.keepLock(check)
   }
 
@@ -203,25 +193,26 @@ export class Repairs {
     )
   }
 
-  /** Handles the report that the directory is an older copy. Returns false if nothing is done. */
+  /** Handles the report that the data directory is stale. Returns false if nothing is done. */
   foundOlderCopy(problem: string): boolean {
-    const { plan, data } = this.#parts
-    if (data.directory === undefined) return false
-    if (this.#waiting !== null) return true
-    if (plan.rebuild) data.directory.noteOlderCopy()
+    const { id, rebuild } = this.#parts.plan
+    const { directory } = this.#parts.data
+    if (directory === undefined) return false
+    if (this.isWaiting) return true
+    if (rebuild) directory.noteOlderCopy()
     const repair = this.#plan({ kind: 'staleDirectory', problem })
-    if (repair === 'stop') {
-      const remedy = plan.rebuild
+    if (repair.plan === 'rejoin') {
+      this.#awaitLeader(repair)
+      this.#reportWait(repair)
+      this.#member.withdraw(false)
+    } else if (repair.plan === 'stop') {
+      const remedy = rebuild
         ? 'start it again, and it gets its data from the others'
         : 'let it join again with an empty directory'
-      const text = `server ${plan.id} stops: ${problem}; it was the only voter then; ${remedy}`
+      const text = `server ${id} stops: ${problem}; it was the only voter then; ${remedy}`
       this.#parts.failed(new StorageError('LOST', text))
-      return true
     }
-    if (repair === 'stayRefused') return false
-    this.#wait(problem, repair).probe = this.#newProbe()
-    this.#member.withdraw(false)
-    return true
+    return repair.plan !== 'stayRefused'
   }
 
   /** Returns the function that begins the repair after a replica's error; null if none helps. */
@@ -229,87 +220,71 @@ export class Repairs {
     const damage = damageOf(error)
     if (damage === null || this.#isClosed || this.#parts.data.directory === undefined) return null
     if (this.#member.replica() === null) return null
-    const plan = this.#plan(damage)
-    return plan === 'stop' ? null : () => this.#replaceReplica(damage, plan, error)
+    const repair = this.#plan(damage)
+    return repair.plan === 'stop' ? null : () => this.#closeFiles(repair, error)
   }
 
-  #plan(damage: Damage, known: Partial<RepairFacts> = {}): RepairPlan {
+  /** Handles a message from another server while the member waits. */
+  receive(bytes: Uint8Array, from: string): void {
+    const { plan, clock } = this.#parts
+    const { step } = this.#progress
+    if (step.kind !== 'awaitingLeader') return
+    const decoded = decodeFromReplica(bytes, from, plan.id)
+    if (decoded.kind !== 'message' || !isBelievable(decoded.message, clock.now())) return
+    const leaderTerm = step.probe.receive(decoded.message, clock.now())
+    if (leaderTerm === null) return
+    // The member may have voted for a candidate of whose term the leader has not heard.
+    const termMin = leaderTerm + termMargin
+    if (step.repair.plan === 'rejoin') this.#then(() => this.#rejoin(step.repair, termMin))(null)
+    else this.#then(() => this.#rebuild(step.repair, termMin))(null)
+  }
+
+  #plan(damage: Damage, known: Partial<RepairFacts> = {}): Repair {
     const { plan, data, clock } = this.#parts
-    const state = this.#isStateDamaged ? 'damaged' : 'intact'
+    const state = this.#state === 'intact' ? 'intact' : 'damaged'
     // Other damage may have made the directory unreadable.
-    const divergedAt = damage.kind === 'diverged' ? data.directory?.divergedAt : undefined
-    return planRepair(damage, {
+    const divergedAt = damage.kind === 'diverged' ? this.#directory.divergedAt : undefined
+    const facts: RepairFacts = {
       rebuild: plan.rebuild,
       voters: this.#voters,
       state: data.machineFiles === undefined ? 'none' : state,
-      isStale: this.#waiting?.plan === 'rejoin',
-      hasReplacedState: this.#hasReplacedMachines,
+      isStale: this.isWaiting && this.#progress.repair?.plan === 'rejoin',
+      hasReplacedState: this.#hasReplacedState,
       hasDivergedRecently: clock.now() - Number(divergedAt) < divergenceMemoryMs,
       ...known,
-    })
+    }
+    return { damage, plan: planRepair(damage, facts) }
   }
 
   /** The directory returns such an error only if it has a record of other members. */
   #foundUnusableLog(error: StorageError): void {
-    const problem = problemOf(error)
-    const isStale = this.#parts.data.directory?.isOlderCopy === true
-    const repair = this.#plan({ kind: 'log', problem }, { voters: 'others', isStale })
-    this.#wait(problem, repair).probe = this.#newProbe()
+    const known = { voters: 'others', isStale: this.#directory.isOlderCopy } as const
+    const repair = this.#plan({ kind: 'log', problem: problemOf(error) }, known)
+    this.#awaitLeader(repair)
+    this.#reportWait(repair)
   }
 
   /** Begins a repair after the replica has retired. `cause` is its error, if it has failed. */
-  #replaceReplica({ kind, problem }: Damage, repair: RepairPlan, cause?: Error): void {
-    const keepsLog = repair === 'fetchState' || repair === 'swapFiles'
-    const isNews = !this.#isStateDamaged
+  #closeFiles(repair: Repair, cause?: Error): void {
+    const { kind, problem } = repair.damage
+    const keepsLog = repair.plan === 'fetchState' || repair.plan === 'swapFiles'
+    this.#progress.enter({ kind: 'closingFiles', repair })
+    if (!keepsLog) this.#reportWait(repair)
+    else if (this.#state === 'intact') this.#report('REBUILD', problem, this.#fetchingLine)
     if (kind === 'diverged') {
       // A fetched snapshot brings the leader's digest, so a restart could not find this again.
-      this.#parts.data.directory?.noteDivergence('pending')
-      this.#hasDiverged = true
-    }
-    this.#isStateDamaged ||= kind !== 'log'
-    this.#hasReplacedMachines ||= kind !== 'log' && kind !== 'supersededState'
-    const waiting = keepsLog ? this.#pause(problem, repair) : this.#wait(problem, repair)
-    if (keepsLog && isNews) this.#report('REBUILD', problem, this.#fetchingLine)
+      this.#directory.noteDivergence('pending')
+      this.#state = 'diverged'
+    } else if (kind !== 'log' && this.#state === 'intact') this.#state = 'damaged'
+    this.#hasReplacedState ||= kind !== 'log' && kind !== 'supersededState'
     // Not during the call in which the replica has failed, which may still use the state machine.
     this.#parts.clock.soon(() => {
       if (this.#isClosed) return
-      const next = this.#then(() => {
-        if (keepsLog) this.#reopen(repair === 'swapFiles')
-        else waiting.probe = this.#newProbe()
-      })
+      const next = this.#then(() => (keepsLog ? this.#reopen(repair) : this.#awaitLeader(repair)))
       // If a state machine cannot be reset, the server stops, and its next start is rebuilt.
       this.#resetMachines((failure) => next(failure && (cause ?? failure)))
     })
     this.#member.withdraw(true)
-  }
-
-  /** Continues with the same log. `hasFiles`: its snapshot has new files for the machines. */
-  #reopen(hasFiles: boolean): void {
-    const directory = this.#parts.data.directory as DataDirectory
-    const opened = this.#with<NewLog | DamagedLog>((log) => {
-      if ('damage' in log) this.#foundUnusableLog(log.damage)
-      else if (hasFiles) this.#replaceMachines(() => this.#restart(log))
-      else this.#restart(log)
-    })
-    directory.keepLock(this.#then(() => directory.reopen(opened)))
-  }
-
-  #replaceMachines(then: () => void): void {
-    const { machineFiles, directory } = this.#parts.data
-    const replaced = this.#then(() => {
-      if (this.#hasDiverged) directory?.noteDivergence(Math.floor(this.#parts.clock.now()))
-      this.#hasDiverged = false
-      this.#isStateDamaged = false
-      then()
-    })
-    machineFiles?.replace(replaced)
-  }
-
-  #restart(log: NewLog): void {
-    assert(this.#waiting !== null, 'only a member that takes no part gets a new replica')
-    this.#rebuiltFor = this.#waiting.problem
-    this.#waiting = null
-    this.#member.restart(log, this.#isStateDamaged)
   }
 
   #resetMachines(done: (error: Error | null) => void): void {
@@ -327,19 +302,80 @@ export class Repairs {
     done(null)
   }
 
-  /** Handles a message from another server while the member waits. */
-  receive(bytes: Uint8Array, from: string): void {
-    const { plan, clock, data } = this.#parts
-    const waiting = this.#waiting
-    const decoded = decodeFromReplica(bytes, from, plan.id)
-    if (decoded.kind !== 'message' || !isBelievable(decoded.message, clock.now())) return
-    const leaderTerm = waiting?.probe?.receive(decoded.message, clock.now()) ?? null
-    if (waiting === null || leaderTerm === null) return
-    // The member may have voted for a candidate of whose term the leader has not heard.
-    const termMin = leaderTerm + termMargin
-    const directory = data.directory as DataDirectory
-    if (waiting.plan === 'rejoin') this.#then(() => this.#rejoin(directory, waiting, termMin))(null)
-    else this.#then(() => this.#rebuild(directory, waiting, termMin))(null)
+  /** Continues with the same log. */
+  #reopen(repair: Repair): void {
+    const opened = this.#with<NewLog | DamagedLog>((log) => {
+      if ('damage' in log) this.#foundUnusableLog(log.damage)
+      else if (repair.plan === 'fetchState') this.#restart(repair, log)
+      else {
+        this.#progress.enter({ kind: 'swappingFiles', repair })
+        this.#replaceMachines(() => this.#restart(repair, log))
+      }
+    })
+    this.#directory.keepLock(this.#then(() => this.#directory.reopen(opened)))
+  }
+
+  #awaitLeader(repair: Repair): void {
+    const { plan, random } = this.#parts
+    const { encode } = new MessageEncoder()
+    const requestIdMin = repair.plan === 'rebuildAll' ? needsStateReadIdMin : damagedReadIdMin
+    const probe = new LeaderProbe({
+      id: plan.id,
+      requestId: requestIdMin + random.uint32(),
+      patienceMs: 2 * raftOptions(plan.raft).electionTimeoutMaxMs,
+      send: (message) => this.#member.send(message.to, encode(message)),
+    })
+    this.#progress.enter({ kind: 'awaitingLeader', repair, probe })
+  }
+
+  #rejoin(repair: Repair, termMin: Term): void {
+    const replica = this.#member.replica() as Replica
+    // The messages of a save would be sent in an old term. The probe asks the leader again.
+    if (replica.isSaving) return
+    const ownMin = Math.max(termMin, replica.state.currentTerm + 1)
+    const { start, rebuildTerm } = this.#directory.markOutdated(ownMin)
+    this.#progress.enter({ kind: 'catchingUp', repair })
+    this.#member.rejoin(start, rebuildTerm)
+  }
+
+  #rebuild(repair: Repair, termMin: Term): void {
+    const directory = this.#directory
+    this.#progress.enter({ kind: 'swappingFiles', repair })
+    const rebuildLog = (then: (log: NewLog) => void) => directory.rebuild(termMin, this.#with(then))
+    if (repair.plan === 'rebuildLog') rebuildLog((log) => this.#restartWithState(repair, log))
+    else {
+      // The mark quarantines the snapshot, which omits the state. After a crash, it also keeps the
+      // old log from being used with the new state.
+      directory.mendSmallFiles()
+      directory.noteOlderCopy()
+      this.#replaceMachines(() => rebuildLog((log) => this.#restart(repair, log)))
+    }
+  }
+
+  #replaceMachines(then: () => void): void {
+    const { data, clock } = this.#parts
+    const replaced = this.#then(() => {
+      if (this.#state === 'diverged') this.#directory.noteDivergence(Math.floor(clock.now()))
+      this.#state = 'intact'
+      then()
+    })
+    data.machineFiles?.replace(replaced)
+  }
+
+  /** Opens the state that was kept. If that turns out to be damaged, the new replica fetches it. */
+  #restartWithState(repair: Repair, log: NewLog): void {
+    const { machineFiles } = this.#parts.data
+    const resumed = this.#then(() => {
+      if (machineFiles?.damage) this.#state = 'damaged'
+      this.#restart(repair, log)
+    })
+    if (machineFiles === undefined) resumed(null)
+    else machineFiles.resume(resumed)
+  }
+
+  #restart(repair: Repair, log: NewLog): void {
+    this.#progress.enter({ kind: 'catchingUp', repair })
+    this.#member.restart(log, this.#state !== 'intact')
   }
 
   #noteCommitted(): void {
@@ -348,6 +384,15 @@ export class Repairs {
     const { commitIndex: index, committedBeforeStart, log } = state
     const entry = index > committedBeforeStart ? { index, term: log.termAt(index) } : null
     this.#parts.data.directory?.recordProgress(entry)
+  }
+
+  /** Only a member with a data directory begins a repair. */
+  get #directory(): DataDirectory {
+    return this.#parts.data.directory as DataDirectory
+  }
+
+  get #problem(): string | null {
+    return (this.#progress.repair ?? this.#progress.rewrite)?.damage.problem ?? null
   }
 
   get #voters(): RepairFacts['voters'] {
@@ -366,72 +411,8 @@ export class Repairs {
   get #fetchingLine(): string {
     return (
       `server ${this.#parts.plan.id} keeps its log, and serves no clients until it has the state ` +
-      `of a leader: ${this.#waiting?.problem ?? this.#rebuiltFor}; if no member has a whole ` +
-      'state, restore a backup'
+      `of a leader: ${this.#problem}; if no member has a whole state, restore a backup`
     )
-  }
-
-  #pause(problem: string, plan: RepairPlan): Waiting {
-    this.#rewriting = null
-    this.#waiting = { plan, problem, probe: null }
-    return this.#waiting
-  }
-
-  #wait(problem: string, plan: RepairPlan): Waiting {
-    const waiting = this.#pause(problem, plan)
-    this.#report('REBUILD', problem, this.waitingLine as string)
-    return waiting
-  }
-
-  #newProbe(): LeaderProbe {
-    const { plan, random } = this.#parts
-    const { encode } = new MessageEncoder()
-    const needsState = this.#waiting?.plan === 'rebuildAll'
-    return new LeaderProbe({
-      id: plan.id,
-      requestId: (needsState ? needsStateReadIdMin : damagedReadIdMin) + random.uint32(),
-      patienceMs: 2 * raftOptions(plan.raft).electionTimeoutMaxMs,
-      send: (message) => this.#member.send(message.to, encode(message)),
-    })
-  }
-
-  #rejoin(directory: DataDirectory, { problem }: Waiting, termMin: Term): void {
-    const replica = this.#member.replica() as Replica
-    // The messages of a save would be sent in an old term. The probe asks the leader again.
-    if (replica.isSaving) return
-    const ownMin = Math.max(termMin, replica.state.currentTerm + 1)
-    const { start, rebuildTerm } = directory.markOutdated(ownMin)
-    this.#waiting = null
-    this.#rebuiltFor = problem
-    this.#member.rejoin(start, rebuildTerm)
-  }
-
-  #rebuild(directory: DataDirectory, waiting: Waiting, termMin: Term): void {
-    const { machineFiles } = this.#parts.data
-    waiting.probe = null
-    const restart = (log: NewLog): void => this.#restart(log)
-    if (machineFiles === undefined) directory.rebuild(termMin, this.#with(restart))
-    else if (waiting.plan === 'rebuildLog') {
-      directory.rebuild(
-        termMin,
-        this.#with((log) => this.#restartWithFiles(log)),
-      )
-    } else {
-      // The mark sets the snapshot aside, which omits the files. After a crash, it also keeps the
-      // old log from being used with the new files.
-      directory.mendSmallFiles()
-      directory.noteOlderCopy()
-      this.#replaceMachines(() => directory.rebuild(termMin, this.#with(restart)))
-    }
-  }
-
-  #restartWithFiles(log: NewLog): void {
-    const { machineFiles } = this.#parts.data
-    const resumed = this.#then(() => {
-      this.#isStateDamaged = machineFiles?.damage != null
-      this.#restart(log)
-    })
-    machineFiles?.resume(resumed)
   }
 
   /** Does the same as `#then` for a step that takes the result of the one before. */
@@ -454,7 +435,7 @@ export class Repairs {
 
   #checkLater(directory: DataDirectory): void {
     const check = this.#then(() => {
-      if (this.#waiting === null) {
+      if (!this.isWaiting) {
         this.#noteCommitted()
         this.#member.checked()
         this.#checkFiles(directory)
@@ -471,20 +452,21 @@ export class Repairs {
     if (first !== undefined) {
       const more = problems.length - 1
       const problem = more === 0 ? first : `${first} (and ${more} more)`
-      this.#rewriting = { problem, checks: 0 }
+      this.#progress.setRewrite(this.#plan({ kind: 'file', problem }))
       this.#report('DAMAGE', problem, `${problem}; the data is written again from memory`)
     }
     if (needs !== null) this.#supply(needs)
-    else if (this.#rewriting !== null) {
-      this.#repaired(this.#rewriting.problem)
-      this.#rewriting = null
+    else if (this.#progress.rewrite !== null) {
+      this.#repaired(this.#progress.rewrite.damage)
+      this.#progress.setRewrite(null)
     }
     const replica = this.#member.replica()
     const hasState =
       replica?.fetch === null && replica.lastApplied >= (replica.state.snapshot?.lastIndex ?? 0)
-    if (this.#rebuiltFor !== null && !this.#isRebuilding && hasState) {
-      this.#repaired(this.#rebuiltFor)
-      this.#rebuiltFor = null
+    const { step } = this.#progress
+    if (step.kind === 'catchingUp' && !this.#isRebuilding && hasState) {
+      this.#repaired(step.repair.damage)
+      this.#progress.enter({ kind: 'none' })
     }
   }
 
@@ -507,28 +489,34 @@ export class Repairs {
   }
 
   #useFetchedState(replica: Replica): void {
-    const damage: Damage = { kind: 'supersededState', problem: this.#rebuiltFor ?? '' }
-    if (!replica.isStopped) replica.retire(() => this.#replaceReplica(damage, this.#plan(damage)))
+    const damage: Damage = { kind: 'supersededState', problem: this.#problem ?? '' }
+    if (!replica.isStopped) replica.retire(() => this.#closeFiles(this.#plan(damage)))
   }
 
-  /** The repair of a machine opens the log again, so the log is first written from memory. */
+  /** The repair of the state opens the log again, so the log is first written from memory. */
   #awaitsLog(damage: Error): boolean {
-    const isRewriting = this.#rewriting !== null && this.#rewriting.checks <= eagerChecks
-    return isRewriting && !this.#isStateDamaged && this.repairFor(damage) !== null
+    const { rewrite } = this.#progress
+    const isRewriting = rewrite !== null && rewrite.checks <= eagerChecks
+    return isRewriting && this.#state === 'intact' && this.repairFor(damage) !== null
   }
 
   /** Causes the save and the snapshot that a repair from memory needs. */
   #supply({ save, snapshotThrough }: RepairNeeds): void {
     const replica = this.#member.replica()
-    const checks = this.#rewriting === null ? 0 : this.#rewriting.checks++
+    const { rewrite } = this.#progress
+    const checks = rewrite === null ? 0 : rewrite.checks++
     if (replica === null || (checks >= eagerChecks && checks % lateCheckEvery !== 0)) return
     const isBehind = replica.lastApplied < snapshotThrough
     if ((save || isBehind) && !replica.appendEntry()) this.#parts.appendEntry?.()
     if (snapshotThrough > 0 && !isBehind) replica.takeSnapshot()
   }
 
-  #repaired(problem: string): void {
+  #repaired({ problem }: Damage): void {
     this.#warn('REPAIRED', `server ${this.#parts.plan.id} is whole again, after: ${problem}`)
+  }
+
+  #reportWait({ damage }: Repair): void {
+    this.#report('REBUILD', damage.problem, this.waitingLine as string)
   }
 
   #report(code: string, problem: string, text: string): void {

@@ -6,20 +6,11 @@ import {
   planRepair,
   type RepairFacts,
   type RepairPlan,
+  usualFacts,
 } from '../../src/member/repair-plan.ts'
 
-/** A member with a database, in a cluster of three. */
-const usual: RepairFacts = {
-  rebuild: true,
-  voters: 'others',
-  state: 'intact',
-  isStale: false,
-  hasReplacedState: false,
-  hasDivergedRecently: false,
-}
-
 const planOf = (kind: DamageKind, facts: Partial<RepairFacts> = {}): RepairPlan =>
-  planRepair({ kind, problem: '' }, { ...usual, ...facts })
+  planRepair({ kind, problem: '' }, { ...usualFacts, ...facts })
 
 type Case = readonly [plan: RepairPlan, kind: DamageKind, facts?: Partial<RepairFacts>]
 
