@@ -22,8 +22,6 @@ const pageBytes = 4096
 export class SimulatedFiles {
   /** Resolves when the files of all ended processes are closed and deleted. */
   closed: Promise<unknown> = Promise.resolve()
-  /** Whether a failed sync counts as a success, until the files are opened again. */
-  isAbandoned = false
   readonly #disk: SimHost['disk']
   /** Null while no process uses the files. They are then in `#written`. */
   #open: { directory: string; states: DiskState[]; ending: AbortController } | null = null
@@ -36,18 +34,18 @@ export class SimulatedFiles {
   }
 
   /** Opens the databases of a state machine. After an exception, call `close`. */
-  open(machine: Runner, runtime: Runtime): void {
+  open(machine: Runner, runtime: Runtime, adapt = (port: DiskPort): DiskPort => port): void {
     const ending = new AbortController()
     const open = { directory: unpack(this.#written), states: [] as DiskState[], ending }
     const process = { runtime, ended: ending.signal, helperMs: () => this.#disk.syncMs() }
     this.#open = open
-    this.isAbandoned = false
     for (const [name, runner] of machine.diskRunners() as Map<string, DefinedRunner>) {
       const directory = join(open.directory, name || 'main')
       mkdirSync(directory, { recursive: true })
       const state = openSimulated(runner, directory, process)
       open.states.push(state)
-      runner.open(this.#portOf(state, runtime, ending.signal), state.stored() as StoredCommands)
+      const port = adapt(this.#portOf(state, runtime, ending.signal))
+      runner.open(port, state.stored() as StoredCommands)
       runner.opened(state)
     }
   }
@@ -98,10 +96,7 @@ export class SimulatedFiles {
       ...port,
       apply: (batch, done) => fails(done) || port.apply(batch, inProcess(done)),
       query: (query, done) => port.query(query, inProcess(done)),
-      sync: (index, done) => {
-        const end: typeof done = (ended) => done(this.isAbandoned ? { value: undefined } : ended)
-        if (!fails(end)) port.sync(index, inProcess(end, true))
-      },
+      sync: (index, done) => fails(done) || port.sync(index, inProcess(done, true)),
       snapshot: (done) => port.snapshot(inProcess(done, true)),
       restore: (chunks, done) => port.restore(chunks, inProcess(done, true)),
       stamp: () => {

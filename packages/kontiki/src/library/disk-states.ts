@@ -1,26 +1,24 @@
-/** Opens the machines on disk of a server, and connects their promises to its callbacks. */
+/** Opens the on-disk state machines of a server, and connects their promises to its callbacks. */
 
-import { existsSync } from 'node:fs'
-import { mkdir, mkdtemp, statfs } from 'node:fs/promises'
+import { existsSync, statfsSync } from 'node:fs'
+import { mkdir, mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { callbackify, promisify } from 'node:util'
 import { assert } from '../base/assert.ts'
 import { removePath, renameDurably, syncPath } from '../disk/index.ts'
 import { realStamp } from '../machines/stamps.ts'
-import type { MachineFiles } from '../member/index.ts'
+import { type FolderPort, MachineFolders } from '../member/index.ts'
 import {
   bytesCodec,
   type DiskPort,
   type Done,
   type Ended,
   isDamage,
-  LocalFailure,
-  lacksSpace,
   type Runner,
   runnerOf,
   type StateStream,
-  textOf,
 } from '../state-machine/index.ts'
 import { inThisContext } from './async-context.ts'
 import type { Data } from './data-directory.ts'
@@ -32,29 +30,20 @@ import {
 } from './disk-machine.ts'
 import type { ServerPlan } from './options.ts'
 
-/** The folder of a data directory in which each machine on disk has its own. */
-export const machinesFolder = 'machines'
+export { machinesFolder } from '../member/index.ts'
 
-/** The folder of the files that the latest repair has set aside. */
-const damagedFolder = `${machinesFolder}.damaged`
-
-/** The folder of the empty files that stand in while a damaged member waits for a leader. */
-const waitingFolder = `${machinesFolder}.waiting`
-
-/** The space that a restore should leave for the log. */
-const spareBytes = 64 * 1024 * 1024
-
-/** Returns the same data, whose `close` also closes the machines. */
+/** Returns the same data, whose `close` also closes the state machines. */
 export async function withDiskStates(data: Data, plan: ServerPlan): Promise<Data> {
-  const { machine, dataDir } = plan
+  const { dataDir } = plan
   const root = dataDir === null ? await mkdtemp(join(tmpdir(), 'kontiki-')) : resolve(dataDir)
-  const machineFiles = new DiskStates(root, runnerOf(machine), data.directory)
+  const machine = runnerOf(plan.machine)
+  const machineFiles = new MachineFolders(foldersIn(root, machine), machine, data.directory)
   const closeStates = async (): Promise<void> => {
-    await machineFiles.close()
+    await new Promise<void>((done) => machineFiles.close(done))
     if (dataDir === null) await removePath(root)
   }
   try {
-    await machineFiles.open(data.damage !== null, plan.rebuild)
+    await promisify(machineFiles.open).call(machineFiles, data.damage !== null, plan.rebuild)
   } catch (error) {
     await closeStates()
     throw error
@@ -62,145 +51,45 @@ export async function withDiskStates(data: Data, plan: ServerPlan): Promise<Data
   return { ...data, machineFiles, close: () => closeStates().finally(data.close) }
 }
 
-class DiskStates implements MachineFiles {
-  damage: Error | null = null
-  readonly #root: string
-  readonly #machine: Runner
-  readonly #directory: Data['directory']
-  #states: DiskState[] = []
-  #isAbandoned = false
-  /** The end of the latest change of the files. It never rejects. */
-  #changed: Promise<void> = Promise.resolve()
-
-  constructor(root: string, machine: Runner, directory: Data['directory']) {
-    this.#directory = directory
-    this.#root = root
-    this.#machine = machine
-  }
-
-  /** `isWaiting`: the log is damaged. `isRepaired`: damaged files need not stop the start. */
-  async open(isWaiting: boolean, isRepaired: boolean): Promise<void> {
-    this.damage = null
-    await this.#remove(waitingFolder)
-    try {
-      await this.#openIn(isWaiting ? waitingFolder : machinesFolder)
-    } catch (error) {
-      if (isWaiting || !isRepaired || !isDamage(error)) throw error
-      const problem = `the files in ${join(this.#root, machinesFolder)} are damaged`
-      const remedy = 'without other members, put exact copies back, or restore a backup'
-      this.damage = new LocalFailure(`${problem}: ${textOf(error)}; ${remedy}`, { cause: error })
-      await this.#closeStates()
-      await this.#openIn(waitingFolder)
-    }
-  }
-
-  check(): void {
-    for (const state of this.#states) state.check?.()
-  }
-
-  abandon(): void {
-    this.#isAbandoned = true
-  }
-
-  suspend(done: (error: Error | null) => void): void {
-    this.#reopen(done, () => this.#openIn(waitingFolder))
-  }
-
-  resume(done: (error: Error | null) => void): void {
-    this.#reopen(done, () => this.open(false, true))
-  }
-
-  removeSetAside(): void {
-    this.#changed = this.#changed.then(() => this.#removeSetAside())
-  }
-
-  replace(done: (error: Error | null) => void): void {
-    this.#reopen(done, async () => {
-      const folder = join(this.#root, machinesFolder)
-      if (existsSync(folder)) {
-        await this.#remove(damagedFolder)
-        await renameDurably(folder, join(this.#root, damagedFolder))
-      }
-      await this.#openIn(machinesFolder)
-    })
-  }
-
-  async close(): Promise<void> {
-    await this.#changed
-    await this.#closeStates()
-    await this.#remove(waitingFolder).catch(() => {})
-  }
-
-  #reopen(done: (error: Error | null) => void, open: () => Promise<void>): void {
-    this.#machine.reset()
-    this.#isAbandoned = false
-    const reopen = async (): Promise<void> => {
-      await this.#closeStates()
-      await this.#remove(waitingFolder)
-      await open()
-    }
-    this.#changed = this.#changed.then(reopen).then(() => done(null), done)
-  }
-
-  async #openIn(folderName: string): Promise<void> {
-    assert(this.#states.length === 0, 'the machines are closed before other files are opened')
-    const folder = join(this.#root, folderName)
-    for (const [name, runner] of this.#machine.diskRunners()) {
+function foldersIn(root: string, machine: Runner): FolderPort {
+  const states: DiskState[] = []
+  const open = async (folder: string, adapt: (port: DiskPort) => DiskPort): Promise<void> => {
+    assert(states.length === 0, 'the state machines are closed before other files are opened')
+    for (const [name, runner] of machine.diskRunners()) {
       if (!(runner instanceof DefinedRunner)) continue
-      const directory = join(folder, name || 'main')
-      await makeDurably(folder)
+      const directory = join(root, folder, name || 'main')
+      await makeDurably(dirname(directory))
       await makeDurably(directory)
       const state = await runner.definition.open(directory)
-      this.#states.push(state)
-      runner.open(this.#withRoom(portOf(state)), await state.stored())
+      states.push(state)
+      runner.open(adapt(portOf(state)), await state.stored())
       runner.opened(state)
     }
   }
-
-  async #closeStates(): Promise<void> {
-    await Promise.allSettled(this.#states.splice(0).map(async (state) => state.close()))
+  return {
+    path: root,
+    exists: (folder) => existsSync(join(root, folder)),
+    lacks: (bytes) => freeBytesIn(root) < bytes,
+    open: callbackify(open),
+    close: callbackify(async () => {
+      await Promise.allSettled(states.splice(0).map(async (state) => state.close()))
+    }),
+    check: () => {
+      for (const state of states) state.check?.()
+    },
+    rename: callbackify((from: string, to: string) =>
+      renameDurably(join(root, from), join(root, to)),
+    ),
+    remove: callbackify((folder: string) => removePath(join(root, folder))),
   }
+}
 
-  /** Returns a port whose writes may take the space of the files that were set aside. */
-  #withRoom(port: DiskPort): DiskPort {
-    return {
-      ...port,
-      sync: (forgetThrough, done) => {
-        // After a crash, the snapshot shows that the files lack entries.
-        port.sync(forgetThrough, (ended) => done(this.#isAbandoned ? { value: undefined } : ended))
-      },
-      apply: (batch, done) => {
-        port.apply(batch, (ended) => {
-          if ('error' in ended && lacksSpace(ended.error)) this.removeSetAside()
-          done(ended)
-        })
-      },
-      restore: (chunks, done) => {
-        this.#changed = this.#changed
-          .then(() => this.#makeRoomForRestore())
-          .then(() => port.restore(chunks, done))
-      },
-    }
-  }
-
-  /** The snapshot that is about to be restored is durable, so no other files are needed. */
-  async #makeRoomForRestore(): Promise<void> {
-    const neededBytes = (this.#directory?.snapshots?.latest?.size ?? 0) + spareBytes
-    const space = await statfs(this.#root).catch(() => null)
-    if (space !== null && space.bavail * space.bsize < neededBytes) await this.#removeSetAside()
-  }
-
-  async #removeSetAside(): Promise<void> {
-    try {
-      this.#directory?.removeSetAside()
-      await this.#remove(damagedFolder)
-    } catch {
-      // The write that needs the space reports its own failure.
-    }
-  }
-
-  #remove(folderName: string): Promise<void> {
-    return removePath(join(this.#root, folderName))
+function freeBytesIn(directory: string): number {
+  try {
+    const { bavail, bsize } = statfsSync(directory)
+    return bavail * bsize
+  } catch {
+    return Number.POSITIVE_INFINITY
   }
 }
 

@@ -22,30 +22,13 @@ import {
   writeClusterRecord,
 } from '../storage/index.ts'
 import { DataDirectory, type DataParts, type DirectoryPlan } from './directory.ts'
+import type { MachineFolders } from './machine-folders.ts'
 
 /**
  * What a server with an empty data directory does. With `discover`, the caller decides later.
  * `alone` is `bootstrap` for a server without a port.
  */
 export type Start = 'bootstrap' | 'join' | 'discover' | 'alone'
-
-/** The files of a member's state machines on disk. */
-export interface MachineFiles {
-  /** The damage that kept the files from being opened; null if there was none. */
-  readonly damage: Error | null
-  /** Throws if a state machine finds that its files are gone. */
-  check(): void
-  /** Lets snapshots succeed without the damaged files, until `suspend`. They will be replaced. */
-  abandon(): void
-  /** Closes the files, and leaves them as they are. The state machines forget all entries. */
-  suspend(done: (error: Error | null) => void): void
-  /** Opens the files again, and sets `damage`. */
-  resume(done: (error: Error | null) => void): void
-  /** Deletes the files that were set aside, in the background. */
-  removeSetAside(): void
-  /** Sets the files aside, and opens empty ones in their place. */
-  replace(done: (error: Error | null) => void): void
-}
 
 /** The stored data of a server, and the functions to store more. */
 export interface MemberData {
@@ -63,7 +46,7 @@ export interface MemberData {
   /** Omitted if nothing is stored on disk. */
   readonly directory?: DataDirectory
   /** Omitted if the member has no state machine on disk. */
-  readonly machineFiles?: MachineFiles
+  readonly machineFiles?: MachineFolders
   /** Set by {@link withStorage}. */
   readonly wrapStorage?: (storage: Storage) => Storage
   /** Closes the storage that is open now, which a repair may have replaced. */

@@ -6,9 +6,11 @@
 export { metClusterName } from '../storage/index.ts'
 export { clusterIdOf } from './cluster-identity.ts'
 export { continuationOf, revisionIn, snapshotAfter, withRevision } from './continuation.ts'
-export type { DataPlan, MachineFiles, MemberData, Start } from './data.ts'
+export type { DataPlan, MemberData, Start } from './data.ts'
 export { openData, withStorage } from './data.ts'
 export type { DataParts } from './directory.ts'
+export type { FolderPort } from './machine-folders.ts'
+export { MachineFolders, machinesFolder } from './machine-folders.ts'
 export { ClusterMember } from './member.ts'
 export type { MemberParts, MemberPlan, Migration } from './parts.ts'
 export type {

@@ -473,7 +473,7 @@ export class Repairs {
   #checkMachines(directory: DataDirectory): void {
     const { machineFiles } = this.#parts.data
     const replica = this.#member.replica()
-    if (directory.isFull || replica?.fetch?.lacksSpace === true) machineFiles?.removeSetAside()
+    if (directory.isFull || replica?.fetch?.lacksSpace === true) machineFiles?.removeQuarantined()
     try {
       const progress = replica?.fetch?.tick()
       if (progress === undefined) machineFiles?.check()

@@ -1,8 +1,8 @@
 /** Three simulated servers with a machine on disk, whose files a test can change or delete. */
 import { expect } from 'vitest'
+import { SimFolders } from '../../../testing/src/sim/disk/folders.ts'
 import { bytesOfNumber, LedgerFiles } from '../../../testing/src/sim/workloads/ledger-files.ts'
 import { defineDiskMachine } from '../../src/index.ts'
-import type { MachineFiles } from '../../src/member/index.ts'
 import { lostFiles } from '../../src/state-machine/index.ts'
 import { Cluster } from './simulated.ts'
 
@@ -10,11 +10,11 @@ export class Ledgers {
   readonly cluster: Cluster
   /** Each has the server, the code and the text. */
   readonly warnings: string[] = []
-  /** The servers whose files were set aside, in that order. */
+  /** The servers whose files were quarantined, in that order. */
   readonly replaced: string[] = []
   /** What the files of all servers return from `comparedIndex`. */
   comparedIndex: number | null = null
-  readonly #files = new Map<string, LedgerFiles>()
+  readonly #folders = new Map<string, SimFolders<LedgerFiles>>()
 
   private constructor(cluster: Cluster) {
     this.cluster = cluster
@@ -22,31 +22,19 @@ export class Ledgers {
       const { id } = parts.plan
       const machine = defineDiskMachine({ version: 1, open: () => expect.fail() }).create()
       const opener = { schedule: process.after.bind(process), added() {}, restored() {} }
-      let opened = this.filesOf(id)
-      const open = (files: LedgerFiles, done = (_: null): void => {}): void => {
-        opened = files
-        machine.reset()
-        machine.open(
-          { ...files.port(opener), comparedIndex: () => this.comparedIndex },
-          files.stored,
-        )
-        process.after(1, () => done(null))
-      }
-      open(opened)
-      const machineFiles: MachineFiles = {
-        damage: null,
-        check: () => {
-          if (opened !== this.filesOf(id)) throw lostFiles('were deleted')
+      const machineFiles = this.#foldersOf(id).open({
+        machine,
+        data: parts.data,
+        schedule: opener.schedule,
+        open: (files, adapt) => {
+          const port = { ...files.port(opener), comparedIndex: () => this.comparedIndex }
+          machine.open(adapt(port), files.stored)
         },
-        abandon: () => {},
-        removeSetAside: () => {},
-        suspend: (done) => open(new LedgerFiles(cluster.diskOf(id)), done),
-        resume: (done) => open(this.filesOf(id), done),
-        replace: (done) => {
-          this.replaced.push(id)
-          open(this.loseFiles(id), done)
+        check: (_, isDeleted) => {
+          if (isDeleted) throw lostFiles('were deleted')
         },
-      }
+        quarantining: () => this.replaced.push(id),
+      })
       return { ...parts, plan: { ...parts.plan, machine }, data: { ...parts.data, machineFiles } }
     }
   }
@@ -83,13 +71,18 @@ export class Ledgers {
   }
 
   filesOf(id: string): LedgerFiles {
-    return this.#files.get(id) ?? this.loseFiles(id)
+    return this.#foldersOf(id).own
   }
 
-  loseFiles(id: string): LedgerFiles {
-    const files = new LedgerFiles(this.cluster.diskOf(id))
-    this.#files.set(id, files)
-    return files
+  loseFiles(id: string): void {
+    this.#foldersOf(id).lose()
+  }
+
+  #foldersOf(id: string): SimFolders<LedgerFiles> {
+    const disk = this.cluster.diskOf(id)
+    const folders = this.#folders.get(id) ?? new SimFolders(disk, () => new LedgerFiles(disk))
+    this.#folders.set(id, folders)
+    return folders
   }
 
   /** Waits until all running servers have so many lines, and no repair is pending. */

@@ -1,15 +1,15 @@
 /** Gives each server the files of its SQLite database, damages them, and lets it replace them. */
 import { readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { basename } from 'node:path'
-import type { MachineFiles } from 'kontiki/internal/member'
 import { isDamage, runnerOf } from 'kontiki/internal/state-machine'
-import type {
-  ClusterProcess,
-  CrashKind,
-  FileDamage,
-  GivenParts,
-  Workload,
-  WorldServer,
+import {
+  type ClusterProcess,
+  type CrashKind,
+  type FileDamage,
+  type GivenParts,
+  SimFolders,
+  type Workload,
+  type WorldServer,
 } from '../sim/index.ts'
 import { SimulatedFiles } from '../simulated-files.ts'
 import { background, ProcessRuntime } from '../simulated-program.ts'
@@ -19,70 +19,47 @@ const pageBytes = 4096
 
 export class Databases implements Workload {
   readonly #stage: Stage
-  /** For each server: its files, and the empty ones that stand in while it waits for a leader. */
-  readonly #files: readonly { readonly own: SimulatedFiles; readonly standIn: SimulatedFiles }[]
+  readonly #folders: readonly SimFolders<SimulatedFiles>[]
+  /** The files of all folders, including the deleted ones. */
+  readonly #created: SimulatedFiles[] = []
   /** For each server: the number of the last process that has given up its files. */
   readonly #suspendedIn = new Map<WorldServer, number>()
 
   constructor(stage: Stage) {
     this.#stage = stage
-    this.#files = stage.world.servers.map(({ disk }) => {
-      return { own: new SimulatedFiles(disk), standIn: new SimulatedFiles(disk) }
+    this.#folders = stage.world.servers.map(({ disk }) => {
+      return new SimFolders(disk, () => {
+        const files = new SimulatedFiles(disk)
+        this.#created.push(files)
+        return files
+      })
     })
   }
 
   parts(server: WorldServer, parts: GivenParts, process: ClusterProcess): GivenParts {
-    const { world, marks } = this.#stage
-    const { own, standIn } = this.#filesOf(server)
     const machine = runnerOf(parts.plan.machine)
-    const runtime = new ProcessRuntime(world, background, process)
-    const open = (files: SimulatedFiles, isEmptied: boolean): void => {
-      this.ended(server, 'kill')
-      if (isEmptied) files.change(deleteAll)
-      files.open(machine, runtime)
-    }
-    const reopen = (files: SimulatedFiles, done: (error: null) => void): void => {
-      this.#suspendedIn.set(server, server.lives)
-      if (files === own) marks.hit('damaged database replaced')
-      machine.reset()
-      open(files, true)
-      if (files === own) this.#discarded(server)
-      process.after(server.disk.syncMs(), () => done(null))
-    }
-    const openOwn = (): Error | null => {
-      try {
-        open(own, false)
-        return null
-      } catch (error) {
-        if (!isDamage(error)) throw error
-        open(standIn, true)
-        return error as Error
-      }
-    }
-    if (parts.data.damage !== null) open(standIn, true)
-    let damage = parts.data.damage === null ? openOwn() : null
-    const machineFiles: MachineFiles = {
-      get damage() {
-        return damage
+    const runtime = new ProcessRuntime(this.#stage.world, background, process)
+    const suspended = (): void => void this.#suspendedIn.set(server, server.lives)
+    this.ended(server, 'kill')
+    const machineFiles = this.#filesOf(server).open({
+      machine,
+      data: parts.data,
+      schedule: (delayMs, callback) => process.after(delayMs, callback),
+      open: (files, adapt) => files.open(machine, runtime, adapt),
+      close: (files) => files.close('kill'),
+      check: (files) => files.check(),
+      suspended,
+      quarantining: () => {
+        suspended()
+        this.#stage.marks.hit('damaged database replaced')
+        this.#discarded(server)
       },
-      check: () => own.check(),
-      abandon: () => {
-        own.isAbandoned = true
-      },
-      removeSetAside: () => {},
-      suspend: (done) => reopen(standIn, done),
-      replace: (done) => reopen(own, done),
-      resume: (done) => {
-        machine.reset()
-        damage = openOwn()
-        process.after(server.disk.syncMs(), () => done(null))
-      },
-    }
+    })
     return { ...parts, data: { ...parts.data, machineFiles } }
   }
 
   ended(server: WorldServer, kind: CrashKind): void {
-    for (const files of Object.values(this.#filesOf(server))) files.close(kind)
+    for (const files of this.#filesOf(server).all) files.close(kind)
   }
 
   /** A process replaces its files only once. */
@@ -126,15 +103,15 @@ export class Databases implements Workload {
   /** Deletes the files of all servers, at the end of a run. */
   async close(): Promise<void> {
     for (const server of this.#stage.world.servers) this.ended(server, 'kill')
-    for (const { own, standIn } of this.#files) await Promise.all([own.closed, standIn.closed])
+    await Promise.all(this.#created.map(({ closed }) => closed))
   }
 
   #discarded(server: WorldServer): void {
     server.databaseDamagedUntil = Math.min(server.databaseDamagedUntil, this.#stage.now)
   }
 
-  #filesOf({ place }: WorldServer) {
-    return this.#files[place] as { own: SimulatedFiles; standIn: SimulatedFiles }
+  #filesOf({ place }: WorldServer): SimFolders<SimulatedFiles> {
+    return this.#folders[place] as SimFolders<SimulatedFiles>
   }
 }
 

@@ -1,5 +1,6 @@
 /** The simulator; see docs/internals/simulation.md. `simulation.ts` publishes a part of it. */
 
+export { SimFolders } from './disk/folders.ts'
 export { Damage } from './faults/damage.ts'
 export { SelfRepair } from './faults/damage-repair.ts'
 export { faultNamed, faultNames, isFaultKind } from './faults/faults.ts'

@@ -8,10 +8,10 @@ import { concatBytes, noBytes } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore, RequestResult } from 'kontiki/internal/client'
 import { defineDiskMachine } from 'kontiki/internal/library'
-import type { MachineFiles } from 'kontiki/internal/member'
 import { featuresOfGuest, isDamage, lostFiles, runnerOf } from 'kontiki/internal/state-machine'
 import { guestPrefix, storeWith } from 'kontiki/internal/store-api'
 import type { CrashKind } from '../disk/disk.ts'
+import { SimFolders } from '../disk/folders.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'
 import type { Script, Workload } from '../hosts/workload.ts'
@@ -46,7 +46,7 @@ const versions = new WeakMap<object, number>()
 export class Ledger implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
-  readonly #files: LedgerFiles[]
+  readonly #folders: readonly SimFolders<LedgerFiles>[]
   /** For each server: the number of the last process that has replaced its files. */
   readonly #replacedIn = new Map<WorldServer, number>()
   /** The bytes before each request. */
@@ -63,88 +63,57 @@ export class Ledger implements Workload {
     this.#world = world
     this.#random = world.random.fork('ledger')
     this.#awaitsNewVersion = world.options.hasUpgrade
-    this.#files = world.servers.map(({ disk }) => new LedgerFiles(disk))
+    this.#folders = world.servers.map(
+      ({ disk }) => new SimFolders(disk, () => new LedgerFiles(disk)),
+    )
     this.#prefix = world.options.hasStore ? guestPrefix(guest) : noBytes
   }
 
   parts(server: WorldServer, parts: GivenParts, process: ClusterProcess): GivenParts {
     const { marks, options } = this.#world
-    const files = this.filesOf(server)
     const open = (): never => broken('the simulator opens the files itself')
     const ledger = defineDiskMachine({ version: server.version, open })
     const machine = options.hasStore ? storeWith({ [guest]: ledger }) : ledger.create()
     const [runner] = runnerOf(machine).diskRunners().values()
-    let isAbandoned = false
-    const openFiles = (own: LedgerFiles): void => {
-      const port = own.port({
-        schedule: (delayMs, callback) => process.after(delayMs, callback),
-        added: (serial, version) => this.#added(server, own, serial, version),
-        restored: () => marks.hit('files on disk installed from a snapshot'),
-      })
-      const sync: typeof port.sync = (index, done) =>
-        port.sync(index, (ended) => done(isAbandoned ? { value: undefined } : ended))
-      isAbandoned = false
-      runner?.open({ ...port, sync }, own.stored)
-    }
-    openFiles(files)
+    const schedule = (delayMs: number, callback: () => void) => process.after(delayMs, callback)
     const snapshotIndex = parts.data.snapshots.latest?.lastIndex ?? 0
-    if (files.stored.index > snapshotIndex) marks.hit('results on disk replayed')
-    const machineFiles: MachineFiles = {
-      ...this.#machineFiles(server, process, (own) => {
-        runnerOf(machine).reset()
-        openFiles(own)
-      }),
-      abandon: () => {
-        isAbandoned = true
+    if (this.filesOf(server).stored.index > snapshotIndex) marks.hit('results on disk replayed')
+    const machineFiles = this.#foldersOf(server).open({
+      machine: runnerOf(machine),
+      data: parts.data,
+      schedule,
+      open: (files, adapt) => {
+        const port = files.port({
+          schedule,
+          added: (serial, version) => this.#added(server, files, serial, version),
+          restored: () => marks.hit('files on disk installed from a snapshot'),
+        })
+        runner?.open(adapt(port), files.stored)
       },
-    }
+      check: (_, isDeleted) => {
+        if (isDeleted) throw lostFiles('were deleted')
+      },
+      suspended: () => {
+        this.#replacedIn.set(server, server.lives)
+        marks.hit('files on disk replaced after damage')
+      },
+      quarantining: () => {
+        this.#requireOtherCopy(server)
+        server.isDamaged = true
+      },
+    })
     return { ...parts, plan: { ...parts.plan, machine }, data: { ...parts.data, machineFiles } }
   }
 
   /** Deletes a server's files. A running process still has them open. */
   loseFiles(server: WorldServer): void {
     server.isDamaged = true
-    this.#files[server.place] = new LedgerFiles(server.disk)
+    this.#foldersOf(server).lose()
   }
 
   /** A process replaces its files only once. */
   excuses(server: WorldServer, error: Error): boolean {
     return isDamage(error) && this.#replacedIn.get(server) === server.lives
-  }
-
-  #machineFiles(
-    server: WorldServer,
-    process: ClusterProcess,
-    reopen: (files: LedgerFiles) => void,
-  ): Omit<MachineFiles, 'abandon'> {
-    let opened = this.filesOf(server)
-    return {
-      damage: null,
-      removeSetAside: () => {},
-      check: () => {
-        if (opened !== this.filesOf(server)) throw lostFiles('were deleted')
-      },
-      suspend: (done) => {
-        this.#replacedIn.set(server, server.lives)
-        this.#world.marks.hit('files on disk replaced after damage')
-        reopen(new LedgerFiles(server.disk))
-        process.after(server.disk.syncMs(), () => done(null))
-      },
-      resume: (done) => {
-        opened = this.filesOf(server)
-        reopen(opened)
-        process.after(server.disk.syncMs(), () => done(null))
-      },
-      replace: (done) => {
-        process.after(server.disk.syncMs(), () => {
-          this.#requireOtherCopy(server)
-          this.loseFiles(server)
-          opened = this.filesOf(server)
-          reopen(opened)
-          done(null)
-        })
-      },
-    }
   }
 
   ended(server: WorldServer, kind: CrashKind): void {
@@ -217,8 +186,12 @@ export class Ledger implements Workload {
     yield* this.#world.waitUntil(() => (isAnswered ? null : 'a command is unanswered'))
   }
 
-  filesOf({ place }: WorldServer): LedgerFiles {
-    return this.#files[place] as LedgerFiles
+  filesOf(server: WorldServer): LedgerFiles {
+    return this.#foldersOf(server).own
+  }
+
+  #foldersOf({ place }: WorldServer): SimFolders<LedgerFiles> {
+    return this.#folders[place] as SimFolders<LedgerFiles>
   }
 
   /** Fails the run if the server is about to discard the only files without damage. */
@@ -229,7 +202,7 @@ export class Ledger implements Workload {
       .filter(({ id }) => voters.includes(id))
       .map((voter) => this.filesOf(voter))
       .filter(({ flaw, lines }) => flaw === null && lines.length > 0)
-    const hasFlawed = this.#files.some(({ flaw }) => flaw !== null)
+    const hasFlawed = this.#folders.some(({ own }) => own.flaw !== null)
     if (!hasFlawed || whole.length !== 1 || whole[0] !== this.filesOf(server)) return
     this.#world.fail('last whole copy is kept', `${server.id} discards the last whole ledger`)
   }

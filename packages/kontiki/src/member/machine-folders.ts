@@ -1,0 +1,199 @@
+/**
+ * Swaps the folders of a member's on-disk state machines during a repair. The changes run one after
+ * another, and a crash between any two of their operations loses no folder that a start needs.
+ */
+import {
+  type DiskPort,
+  isDamage,
+  LocalFailure,
+  lacksSpace,
+  textOf,
+} from '../state-machine/index.ts'
+import type { DataDirectory } from './directory.ts'
+
+/** The folder of a data directory in which each on-disk state machine has its own. */
+export const machinesFolder = 'machines'
+
+/** The folder of the files that the latest repair has quarantined. */
+const damagedFolder = `${machinesFolder}.damaged`
+
+/** The folder of the empty files that stand in while a damaged member waits for a leader. */
+const waitingFolder = `${machinesFolder}.waiting`
+
+/** The space that a restore should leave for the log. */
+const spareBytes = 64 * 1024 * 1024
+
+type Done = (error: Error | null) => void
+
+/** The folders of one data directory. A function may call `done` at once, and does not throw. */
+export interface FolderPort {
+  readonly path: string
+  exists(folder: string): boolean
+  /** Whether the disk is known to have less free space than this. */
+  lacks(bytes: number): boolean
+  /** Opens all state machines in a folder, which is created if needed. Each uses `adapt(port)`. */
+  open(folder: string, adapt: (port: DiskPort) => DiskPort, done: Done): void
+  close(done: Done): void
+  /** Unlike the others, throws if an open state machine finds that its files are gone. */
+  check(): void
+  /** The new name is durable when `done` is called. */
+  rename(from: string, to: string, done: Done): void
+  /** Succeeds if the folder does not exist. */
+  remove(folder: string, done: Done): void
+}
+
+type Operation = (done: Done) => void
+
+/** A sequence of operations of the port. The error of an operation is thrown at its `yield`. */
+type Change = Generator<Operation, void, void>
+
+interface Queued {
+  readonly change: Change
+  readonly done: Done
+}
+
+export class MachineFolders {
+  /** The damage that kept the files from being opened; null if there was none. */
+  damage: Error | null = null
+  readonly #port: FolderPort
+  readonly #machine: { reset(): void }
+  readonly #directory: DataDirectory | undefined
+  /** The first change is in progress. */
+  readonly #changes: Queued[] = []
+  #isAbandoned = false
+
+  constructor(port: FolderPort, machine: { reset(): void }, directory: DataDirectory | undefined) {
+    this.#port = port
+    this.#machine = machine
+    this.#directory = directory
+  }
+
+  /** Opens the files at the start. With `rebuild`, damaged files do not stop the start. */
+  open(isLogDamaged: boolean, rebuild: boolean, done: Done): void {
+    this.#enqueue(this.#opening(isLogDamaged ? waitingFolder : machinesFolder, rebuild), done)
+  }
+
+  /** Throws if a state machine finds that its files are gone. */
+  check(): void {
+    this.#port.check()
+  }
+
+  /** Lets snapshots succeed without the damaged files, until `suspend`. They will be replaced. */
+  abandon(): void {
+    this.#isAbandoned = true
+  }
+
+  /** Closes the files, and leaves them as they are. The state machines forget all entries. */
+  suspend(done: Done): void {
+    this.#reopen(this.#opening(waitingFolder, false), done)
+  }
+
+  /** Opens the files again, and sets `damage`. */
+  resume(done: Done): void {
+    this.#reopen(this.#opening(machinesFolder, true), done)
+  }
+
+  /** Quarantines the files, and opens empty ones in their place. */
+  replace(done: Done): void {
+    this.#reopen(this.#replacing(), done)
+  }
+
+  /** Deletes all quarantined files of the data directory, in the background. */
+  removeQuarantined(): void {
+    this.#enqueue(this.#makingRoom(null), () => {})
+  }
+
+  /** Closes the files after the changes in progress. */
+  close(done: () => void): void {
+    this.#enqueue(this.#closing(), () => done())
+  }
+
+  #reopen(opening: Change, done: Done): void {
+    this.#machine.reset()
+    this.#isAbandoned = false
+    this.#enqueue(opening, done)
+  }
+
+  *#closing(): Change {
+    yield (done) => this.#port.close(done)
+    yield (done) => this.#port.remove(waitingFolder, done)
+  }
+
+  *#opening(folder: string, toleratesDamage: boolean): Change {
+    yield* this.#closing()
+    if (toleratesDamage) this.damage = null
+    try {
+      yield (done) => this.#port.open(folder, (port) => this.#adapted(port), done)
+    } catch (error) {
+      if (folder === waitingFolder || !toleratesDamage || !isDamage(error)) throw error
+      const problem = `the files in ${this.#port.path}/${folder} are damaged: ${textOf(error)}`
+      const remedy = 'without other members, put exact copies back, or restore a backup'
+      this.damage = new LocalFailure(`${problem}; ${remedy}`, { cause: error })
+      yield* this.#opening(waitingFolder, false)
+    }
+  }
+
+  *#replacing(): Change {
+    yield* this.#closing()
+    if (this.#port.exists(machinesFolder)) {
+      yield (done) => this.#port.remove(damagedFolder, done)
+      yield (done) => this.#port.rename(machinesFolder, damagedFolder, done)
+    }
+    yield* this.#opening(machinesFolder, false)
+  }
+
+  /** Deletes the quarantined files, unless `neededBytes` are free. */
+  *#makingRoom(neededBytes: number | null): Change {
+    if (neededBytes !== null && !this.#port.lacks(neededBytes)) return
+    this.#directory?.removeSetAside()
+    yield (done) => this.#port.remove(damagedFolder, done)
+  }
+
+  /** Returns a port whose writes may take the space of the quarantined files. */
+  #adapted(port: DiskPort): DiskPort {
+    return {
+      ...port,
+      sync: (forgetThrough, done) => {
+        // After a crash, the snapshot shows that the files lack entries.
+        port.sync(forgetThrough, (ended) => done(this.#isAbandoned ? { value: undefined } : ended))
+      },
+      apply: (batch, done) => {
+        port.apply(batch, (ended) => {
+          if ('error' in ended && lacksSpace(ended.error)) this.removeQuarantined()
+          done(ended)
+        })
+      },
+      restore: (chunks, done) => {
+        // The snapshot that is about to be restored is durable, so no other files are needed.
+        const neededBytes = (this.#directory?.snapshots?.latest?.size ?? 0) + spareBytes
+        // If there is still no space, the restore reports its own failure.
+        this.#enqueue(this.#makingRoom(neededBytes), () => port.restore(chunks, done))
+      },
+    }
+  }
+
+  #enqueue(change: Change, done: Done): void {
+    if (this.#changes.push({ change, done }) === 1) this.#advance(null)
+  }
+
+  /** Continues the first change with the result of its last operation. */
+  #advance(error: Error | null): void {
+    const { change, done } = this.#changes[0] as Queued
+    let operation: Operation | undefined
+    let failure: Error | null = null
+    try {
+      operation = (error === null ? change.next() : change.throw(error)).value ?? undefined
+    } catch (thrown) {
+      failure = thrown as Error
+    }
+    if (operation !== undefined) {
+      operation((result) => this.#advance(result))
+      return
+    }
+    this.#changes.shift()
+    // A change that `done` adds to an empty queue begins by itself.
+    const hasNext = this.#changes.length > 0
+    done(failure)
+    if (hasNext) this.#advance(null)
+  }
+}

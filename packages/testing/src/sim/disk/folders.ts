@@ -1,0 +1,108 @@
+/** The folders of a server's on-disk state machines. The product's own code swaps them. */
+import { MachineFolders, type MemberData, machinesFolder } from 'kontiki/internal/member'
+import type { DiskPort, Runner } from 'kontiki/internal/state-machine'
+import type { Schedule, SimDisk } from './disk.ts'
+
+/** What one process does with the content of a folder. */
+export interface FolderUser<Files> {
+  readonly machine: Runner
+  readonly data: MemberData
+  readonly schedule: Schedule
+  open(files: Files, adapt: (port: DiskPort) => DiskPort): void
+  close?(files: Files): void
+  check(files: Files, isDeleted: boolean): void
+  /** Called when the running process has closed its own files for a repair. */
+  suspended?(): void
+  /** Called just before the process quarantines its own files. */
+  quarantining(): void
+}
+
+/** The folders outlive the processes. */
+export class SimFolders<Files> {
+  readonly #disk: SimDisk
+  readonly #create: () => Files
+  readonly #folders = new Map<string, Files>()
+
+  constructor(disk: SimDisk, create: () => Files) {
+    this.#disk = disk
+    this.#create = create
+  }
+
+  /** The files with which the next process starts. */
+  get own(): Files {
+    return this.#filesIn(machinesFolder)
+  }
+
+  get all(): Files[] {
+    return [...this.#folders.values()]
+  }
+
+  /** Deletes the own files. A running process still has them open. */
+  lose(): void {
+    this.#folders.set(machinesFolder, this.#create())
+  }
+
+  /** Opens the files at once. Later operations take time, so a crash can come between any two. */
+  open(user: FolderUser<Files>): MachineFolders {
+    let isRunning = false
+    let opened: { readonly folder: string; readonly files: Files } | null = null
+    const perform = (done: (error: Error | null) => void, action: () => void): void => {
+      const finish = (): void => done(errorOf(action))
+      if (isRunning) user.schedule(this.#disk.syncMs(), finish)
+      else finish()
+    }
+    const folders = new MachineFolders(
+      {
+        path: this.#disk.path,
+        exists: (folder) => this.#folders.has(folder),
+        lacks: (bytes) => this.#disk.lacks(bytes),
+        open: (folder, adapt, done) =>
+          perform(done, () => {
+            if (isRunning && folder !== machinesFolder) user.suspended?.()
+            opened = { folder, files: this.#filesIn(folder) }
+            user.open(opened.files, adapt)
+          }),
+        close: (done) => {
+          if (opened !== null) user.close?.(opened.files)
+          opened = null
+          done(null)
+        },
+        check: () => {
+          if (opened) user.check(opened.files, opened.files !== this.#folders.get(opened.folder))
+        },
+        rename: (from, to, done) => {
+          const rename = (): void => {
+            if (from === machinesFolder) user.quarantining()
+            this.#folders.set(to, this.#filesIn(from)).delete(from)
+          }
+          perform(done, rename)
+        },
+        remove: (folder, done) => {
+          if (this.#folders.has(folder)) perform(done, () => this.#folders.delete(folder))
+          else done(null)
+        },
+      },
+      user.machine,
+      user.data.directory,
+    )
+    folders.open(user.data.damage !== null, true, (error) => {
+      if (error !== null) throw error
+    })
+    isRunning = true
+    return folders
+  }
+
+  #filesIn(folder: string): Files {
+    if (!this.#folders.has(folder)) this.#folders.set(folder, this.#create())
+    return this.#folders.get(folder) as Files
+  }
+}
+
+function errorOf(action: () => void): Error | null {
+  try {
+    action()
+    return null
+  } catch (error) {
+    return error as Error
+  }
+}
