@@ -189,6 +189,8 @@ export const processWarnings: Advice = {
     that runs the member. Do not await the call in workers.`,
   KONTIKI_HELPER_DELAYED: `The system lacks descriptors, processes or memory for a helper process of
     the database. Long statements wait. If that lasts, raise the limit that the message names.`,
+  KONTIKI_DIRECTORY_LOCKED: `The start waits for a process on another host that has
+    [locked the data directory](../operations/data-directories.md#network-volumes).`,
   KONTIKI_OLD_RUNTIME: 'Some features fail on this version of Bun. Upgrade it.',
   KONTIKI_LONG_WRITE: 'A write to the database has run for 30 seconds, and delays later writes.',
   KONTIKI_WRITE_OUTSIDE_TRANSACTION: `The callback of a transaction has written on db. That write
@@ -247,8 +249,8 @@ export const serverWarnings: Advice = {
   CERTIFICATE: `A TLS handshake has failed, a [certificate](../operations/tls.md) expires soon, or
     new certificate files cannot be used.`,
   COMMAND_FAILED: 'A command of your state machine threw an exception. The text says where.',
-  SNAPSHOT_FAILED: `The state cannot be saved, so the log keeps growing. The text names the value
-    or the exception.`,
+  SNAPSHOT_FAILED: `A snapshot cannot be stored, so the log keeps growing, or a backup or another
+    member gets no copy. The text names the value, the exception, or the disk space that is needed.`,
   DIVERGED: `Two members have different states after the same log entry. Look for a command that
     is not deterministic.`,
   OTHER_MACHINE: `The leader runs

@@ -25,6 +25,8 @@ interface DirectoryLockOptions {
   readonly isShared?: boolean
   /** Aborts the wait for a holder on another host. */
   readonly signal?: AbortSignal | undefined
+  /** Called with a description when that wait begins. */
+  readonly onWait?: (text: string) => void
   readonly times?: LockTimes
 }
 
@@ -160,7 +162,13 @@ export class DirectoryLock {
 
   /** Resolves when the lock of another host is released or revoked. Throws if its holder runs. */
   async #outlast({ path, pid, host }: OtherLock): Promise<void> {
-    const found = this.#state === 'new' ? await observeHolder(path, this.#waiting) : 'running'
+    if (this.#state !== 'new') throw lockedElsewhere(this.#given, pid, host)
+    const seconds = Math.ceil((this.#waiting.silenceMs + 2 * this.#waiting.leaseMs) / 1000)
+    this.#options.onWait?.(
+      `the data directory ${this.#given} is locked by process ${pid} on ${host}; if that process ` +
+        `does not answer, this one takes over after about ${seconds} s`,
+    )
+    const found = await observeHolder(path, this.#waiting)
     if (found === 'running') throw lockedElsewhere(this.#given, pid, host)
     if (found === 'silent') revoke(path)
   }

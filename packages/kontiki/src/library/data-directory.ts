@@ -16,7 +16,7 @@ import {
 } from '../disk/index.ts'
 import { type DataParts, type MemberData, openData } from '../member/index.ts'
 import type { Clock, Disk } from '../ports/index.ts'
-import { crc32 } from '../settings/index.ts'
+import { crc32, warnOnce } from '../settings/index.ts'
 import {
   copyNames,
   incarnationOfLog,
@@ -147,8 +147,10 @@ async function takeDirectory(
   } catch (error) {
     throw directoryProblem(path, error)
   }
+  // No server exists yet that could emit a warning.
+  const onWait = (text: string): void => warnOnce('KONTIKI_DIRECTORY_LOCKED', text)
   try {
-    return { disk, lock: await lockDirectory(path, { isShared, signal }) }
+    return { disk, lock: await lockDirectory(path, { isShared, signal, onWait }) }
   } catch (error) {
     // Another process may be about to lock the new directory.
     if ((error as DirectoryError).code !== 'LOCKED') disk.unmake()

@@ -57,6 +57,18 @@ test('without sockets, a holder whose record names no network namespace is asked
   await expect(lockDirectory(directory, { socket: 'abstract', times })).rejects.toThrow('process 7')
 })
 
+test('a server warns while it waits for the lock of another host', async () => {
+  const { directory } = heldFromAfar()
+  const stop = new AbortController()
+  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => stop.abort())
+  onTestFinished(() => warn.mockRestore())
+  await expect(openStore({ dataDir: directory, signal: stop.signal })).rejects.toThrow()
+  expect(warn).toHaveBeenCalledWith(
+    expect.stringMatching(/locked by process 7 on far; .* takes over after about 12 s$/),
+    expect.objectContaining({ code: 'KONTIKI_DIRECTORY_LOCKED' }),
+  )
+})
+
 test('a silent holder is replaced, and learns that after its successor has ended', async () => {
   const { directory, record } = heldFromAfar()
   expect(record.problem()).toBeNull()
