@@ -87,6 +87,8 @@ async function pairWithDamage(damaged: string[]): Promise<[DatabaseMember, Datab
 
 test('members that all have a damaged page keep serving the other pages', async () => {
   const pair = await pairWithDamage(['a', 'b'])
+  const warnings: string[] = []
+  pair[0].server.on('warning', ({ code, text }) => warnings.push(`${code} ${text}`))
   const asking = "SELECT DISTINCT member FROM _kontiki_reports WHERE run = 'pages'"
   await waitFor('both know', async () => (await pair[0].all(asking)).length === 2, 30_000)
   for (const member of pair) {
@@ -94,6 +96,8 @@ test('members that all have a damaged page keep serving the other pages', async 
     expect(await member.get('SELECT x FROM t WHERE rowid = 1')).toEqual({ x: 'row 1.' })
     expect(member.server.status().cluster?.repairs).toBeUndefined()
   }
+  const warning = /^DAMAGE server a has found no intact copy .*1\.sqlite is damaged.*a backup$/s
+  await waitFor('the warning', () => warnings.some((one) => warning.test(one)), 60_000)
 }, 120_000)
 
 test('a damaged file is replaced when another voter has a whole one', async () => {

@@ -309,6 +309,7 @@ export class Host {
     const leaderId = replica === null ? null : leaderIdOf(replica.state)
     this.date.check()
     this.#warnings.checkLeader(this.member, leaderId !== null)
+    this.#warnings.checkPages(this.member)
     if (leaderId !== null) this.#compareWith(leaderId)
     if (this.#parts.migration?.isPending !== true) this.#activate()
     else if (replica !== null && !this.leadsWithOldState) proposeMigration(replica)

@@ -1,4 +1,6 @@
 /** The decisions of one server, over ports. `openServer` and the simulator both run them. */
+
+export { damagedPagesIn } from './damaged-pages.ts'
 export type { ServerEvents } from './events.ts'
 export { Host } from './host.ts'
 export { LocalChannel } from './local-channel.ts'

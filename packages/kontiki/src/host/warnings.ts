@@ -2,6 +2,7 @@
 import { KontikiError } from '../base/errors.ts'
 import type { ClusterMember } from '../member/index.ts'
 import type { LogIndex, Milliseconds, Notice } from '../raft/index.ts'
+import { damagedPagesIn } from './damaged-pages.ts'
 import { noticeWarning } from './notices.ts'
 import type { HostParts } from './parts.ts'
 
@@ -11,12 +12,18 @@ const repeatMs = 10_000
 /** A server warns when it has had no leader for this time. */
 const leaderlessMs = 10_000
 
+/** Within this time, a member with damaged pages usually finds another one with an intact copy. */
+const pagesCheckMs = 5000
+
 export class Warnings {
   readonly #parts: HostParts
   /** For each code: the time before which it is not repeated. */
   readonly #quietUntil = new Map<string, Milliseconds>()
   /** When to warn that there is no leader. Infinity after the warning, until there is a leader. */
   #leaderExpectedBy: Milliseconds
+  #pagesCheckAt: Milliseconds = 0
+  /** The number of successive checks that have found damaged pages. */
+  #damagedChecks = 0
 
   constructor(parts: HostParts) {
     this.#parts = parts
@@ -65,6 +72,16 @@ export class Warnings {
         cluster?.waiting ?? `a majority of ${members.join(', ')} must run and reach each other`
       this.#warn('NO_LEADER', `server ${member.id} has no leader, so all calls wait: ${why}`)
     }
+  }
+
+  /** Warns once about damaged pages that the member keeps, because no repair has begun. */
+  checkPages(member: ClusterMember): void {
+    const now = this.#parts.clock.now()
+    if (now < this.#pagesCheckAt) return
+    this.#pagesCheckAt = now + pagesCheckMs
+    const damage = damagedPagesIn(member.status().machine)
+    this.#damagedChecks = damage === null ? 0 : this.#damagedChecks + 1
+    if (this.#damagedChecks === 2) this.#warn('DAMAGE', `server ${member.id} ${damage}`)
   }
 
   #isDue(code: string): boolean {

@@ -6,6 +6,7 @@
 
 import type { ServerStatus } from 'kontiki'
 import { counted } from 'kontiki/internal/base/counted.js'
+import { damagedPagesIn } from 'kontiki/internal/host'
 import { majorityOf } from 'kontiki/internal/raft'
 import {
   answering,
@@ -60,6 +61,7 @@ function serverFindings(
   return [
     ...standing(status),
     ...repairs(status),
+    ...damagedPages(status),
     ...membership(status),
     ...diskFindings(status, view),
     ...standstill(status),
@@ -92,6 +94,11 @@ function repairs({ id, cluster }: ServerStatus): Finding[] {
   return [
     note(id, `has made ${counted(count, 'repair')} since its start, last: ${latest}${advice}`),
   ]
+}
+
+function damagedPages({ id, machine }: ServerStatus): Finding[] {
+  const damage = damagedPagesIn(machine)
+  return damage === null ? [] : [fault(id, damage)]
 }
 
 function membership({ id, part, cluster, voters }: ServerStatus): Finding[] {

@@ -12,6 +12,7 @@ import { type FileHandle, open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type DiskBatch, type DiskState, KontikiError } from 'kontiki'
 import { assert } from 'kontiki/internal/base/assert.js'
+import { isOutOfSpace, noSpaceText } from 'kontiki/internal/base/space.js'
 import {
   removeFileSync,
   removePath,
@@ -325,15 +326,20 @@ export class DatabaseFile implements DiskState {
     try {
       await this.#current.helpers.run(['backup', partial], signal)
       await renameDurably(partial, path)
+    } catch (error) {
+      if (!isOutOfSpace(withSystemCode(error))) throw error
+      const message = noSpaceText(path, 'the backup', sizeOf(this.#current.path))
+      throw Object.assign(error as Error, { message })
     } finally {
       for (const ending of ['', '-journal']) await removePath(partial + ending)
     }
   }
 
   describe(): Record<string, string | number> {
-    const { path } = this.#current
+    const { path, health } = this.#current
     const [fileBytes, walBytes] = [sizeOf(path), sizeOf(`${path}-wal`)]
-    return { sqlite: this.version, fileBytes, walBytes, migrations: this.#migrationCount }
+    const stats = { sqlite: this.version, fileBytes, walBytes, migrations: this.#migrationCount }
+    return health.damage === null ? stats : { ...stats, damagedPages: health.damage.message }
   }
 
   /** SQLite itself continues with a deleted or emptied file while its cache has the pages. */

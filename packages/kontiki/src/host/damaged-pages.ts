@@ -1,0 +1,10 @@
+/** Describes a database with damaged pages, which a member keeps until it finds an intact copy. */
+import type { MachineStats } from '../state-machine/index.ts'
+
+/** Returns the damage and the remedy, to follow the member's name; null if there is no damage. */
+export function damagedPagesIn(stats: MachineStats): string | null {
+  const key = Object.keys(stats).find((name) => /(^|\.)damagedPages$/.test(name))
+  if (key === undefined) return null
+  const remedy = 'start a voter with an intact copy, or restore a backup'
+  return `has found no intact copy of its damaged database: ${stats[key]}; ${remedy}`
+}
