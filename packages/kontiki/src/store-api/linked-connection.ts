@@ -3,29 +3,17 @@
  * The program is a client of that member: it encodes the values, and renews its own leases.
  */
 import { OptionError } from '../base/options.ts'
-import { Pace } from '../base/steps.ts'
 import { MemberThread, onAbort, type RemoteServer, warnOnce } from '../library/index.ts'
 import type { LogIndex } from '../raft/index.ts'
-import {
-  type ChangesRequest,
-  clusterMember,
-  encodeInSteps,
-  type ListedResult,
-  type StoreQuery,
-} from '../store/index.ts'
+import type { ChangesRequest, ListedResult } from '../store/index.ts'
 import { RemoteConnection, withMemberRights } from './connect-store.ts'
 import { resultOf, type StoreRuntime } from './connection.ts'
+import { callsOf, type StoreCall } from './member-calls.ts'
 import type { RunningStore } from './open-store.ts'
 import { isTooLarge } from './pages.ts'
-import type { StoreCall } from './thread-main.ts'
 
 /** A member that this process has started. */
 export type OwnStore = RunningStore | { readonly server: MemberThread<StoreCall> }
-
-/** Answers a query from a member's own store, without a limit for the size of the answer. */
-export async function readEncoded(member: RunningStore, query: StoreQuery): Promise<Uint8Array> {
-  return member.inTurns(encodeInSteps(await member.read(query, clusterMember), new Pace()))
-}
 
 export class LinkedConnection extends RemoteConnection {
   readonly name: string
@@ -65,12 +53,11 @@ export class LinkedConnection extends RemoteConnection {
       const text = 'another process runs the member; the console starts if this one takes over'
       warnOnce('KONTIKI_CONSOLE_WAITS', `${text}, so do not await serveConsole in workers`)
     }
-    const own = await new Promise<OwnStore>((resolve, reject) => {
+    await new Promise((resolve, reject) => {
       onAbort(this.closed, () => reject(this.closed.reason))
       this.server.whenOwn(resolve)
     })
-    if ('extend' in own) return own.extend(moduleUrl, settings)
-    return own.server.call('extend', undefined, moduleUrl, settings)
+    return this.#call('extend', undefined, moduleUrl, settings)
   }
 
   protected override soon(send: () => void): void {
@@ -78,19 +65,23 @@ export class LinkedConnection extends RemoteConnection {
   }
 
   protected override async largeResult(index: LogIndex): Promise<ListedResult> {
-    const { own } = this.server
-    if (own === null) return super.largeResult(index)
-    if ('largeResult' in own) return own.largeResult(index)
-    return resultOf(await own.server.call('largeResult', undefined, index), 'applied')
+    if (this.server.own === null) return super.largeResult(index)
+    return resultOf(await this.#call('largeResult', undefined, index), 'applied')
   }
 
   /** A value that is too large for a message comes directly from the member of this process. */
   protected override nextChanges(query: ChangesRequest, signal: AbortSignal): Promise<Uint8Array> {
     return super.nextChanges(query, signal).catch((error) => {
-      const { own } = this.server
-      if (own === null || !isTooLarge(error)) throw error
-      return 'read' in own ? readEncoded(own, query) : own.server.call('read', signal, query)
+      if (this.server.own === null || !isTooLarge(error)) throw error
+      return this.#call('read', signal, query)
     })
+  }
+
+  /** Calls the member that this process runs. */
+  async #call<Result>(name: StoreCall, signal?: AbortSignal, ...given: unknown[]): Promise<Result> {
+    if (this.#thread !== null) return this.#thread.call(name, signal, ...given)
+    const call = callsOf(this.server.own as RunningStore)[name]
+    return call(signal ?? this.closed, ...(given as never[])) as Result
   }
 
   get #thread(): MemberThread<StoreCall> | null {
