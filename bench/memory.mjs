@@ -2,9 +2,9 @@
  * Benchmark of memory: a leader under load with a trimmed log, an entry of a log that is not
  * trimmed, and an idle client with its connection and session.
  */
+import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { openClient } from 'kontiki'
-import { watchMemory } from './growth.mjs'
 import { Group } from './load/group.mjs'
 
 const program = fileURLToPath(new URL('./propose/server.mjs', import.meta.url))
@@ -46,6 +46,29 @@ function residentUnderLoad({ warmUpMs, measureMs, ...settings }) {
     await group.ask(leader, 'run', { inFlight: 1000, warmUpMs, measureMs })
     return { ...(await watch.end()), entries: await group.ask(leader, 'applied') }
   })
+}
+
+/** Measures the resident memory of a process once per second. */
+function watchMemory(group, number) {
+  let [mostBytes, isOver] = [0, false]
+  const look = async () => {
+    const { rss } = await group.ask(number, 'memory')
+    mostBytes = Math.max(mostBytes, rss)
+  }
+  const watching = (async () => {
+    while (!isOver) {
+      await look()
+      await delay(1000)
+    }
+  })()
+  return {
+    end: async () => {
+      isOver = true
+      await watching
+      await look()
+      return { mostBytes }
+    },
+  }
 }
 
 function bytesOfEntry(settings) {

@@ -4,6 +4,7 @@ import { Group } from './load/group.mjs'
 import { warming } from './load/loops.mjs'
 
 const program = fileURLToPath(new URL('./propose/server.mjs', import.meta.url))
+const servers = 3
 
 export const about =
   'openServer().propose() inside the leader: three processes on one host, TCP, real disk, synced ' +
@@ -14,7 +15,7 @@ function cpuOf(group) {
   return Promise.all(group.members.map((_, number) => group.ask(number, 'cpu')))
 }
 
-export async function run({ levels, payloadBytes, warmUpMs, measureMs, servers = 3 }) {
+export async function run({ levels, payloadBytes, warmUpMs, measureMs }) {
   const group = await Group.start(program, { payloadBytes }, servers)
   try {
     const leader = await group.find('leads')

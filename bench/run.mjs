@@ -16,15 +16,12 @@ import { MissingPeer } from './peers/line-process.mjs'
 
 /** The benchmarks, in the order in which they run. */
 const benchmarks = {
-  floor: './floor.mjs',
   propose: './propose.mjs',
   hashicorp: './peers/hashicorp.mjs',
   kv: './kv.mjs',
   etcd: './dist/etcd.js',
   redis: './dist/redis.js',
   course: './course.mjs',
-  open: './open.mjs',
-  growth: './growth.mjs',
   store: './store.mjs',
   counts: './counts.mjs',
   size: './dist/size.js',
@@ -33,7 +30,6 @@ const benchmarks = {
   follower: './dist/follower.js',
   console: './dist/console.js',
   sqlite: './dist/sqlite.js',
-  wire: './wire.mjs',
   grpc: './grpc.mjs',
   failover: './failover.mjs',
   recovery: './recovery.mjs',
@@ -42,10 +38,9 @@ const benchmarks = {
 
 const usage = `usage: npm run bench -- [${Object.keys(benchmarks).join('|')}]... [options]
   --in-flight LIST     concurrent operations in closed loops (1,32,256,1000)
-  --rates LIST         operations per second in open loops (1000,5000,20000)
   --payload BYTES      size of a command (256)
   --rounds N           runs of each benchmark, in turn, whose medians are printed (3);
-                       failover, growth, size and stalls run once
+                       failover, size and stalls run once
   --seconds S          duration of each measurement (3, after a second of warm-up;
                        etcd: 2; redis: 1.5)
   --kinds LIST         requests of stalls, workloads of etcd and redis, or steps of size
@@ -73,7 +68,6 @@ function numberOf(name, text, most) {
 function readArguments() {
   const options = {
     'in-flight': { type: 'string', default: '1,32,256,1000' },
-    rates: { type: 'string', default: '1000,5000,20000' },
     payload: { type: 'string', default: '256' },
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string' },
@@ -118,7 +112,6 @@ for (const name of positionals) if (!(name in benchmarks)) fail(`there is no ben
 const names = positionals.length > 0 ? positionals : Object.keys(benchmarks)
 const settings = {
   levels: values['in-flight'].split(',').map((text) => numberOf('in-flight', text, 100_000)),
-  rates: values.rates.split(',').map((text) => numberOf('rates', text, 1_000_000)),
   payloadBytes: numberOf('payload', values.payload, 1024 * 1024),
   kinds: values.kinds?.split(','),
   sizesGiB: values.sizes.split(',').map((text) => numberOf('sizes', text, 16)),

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { bytesCodec, connectStore, openStore } from 'kontiki'
 import { answerParent } from '../load/group.mjs'
-import { closedLoop, openLoop } from '../load/loops.mjs'
+import { closedLoop } from '../load/loops.mjs'
 
 const given = JSON.parse(process.argv[2])
 const { number, ports, directory, payloadBytes, options, clients = 1 } = given
@@ -48,5 +48,4 @@ answerParent({
   },
   memory: () => process.memoryUsage(),
   run: ({ kind, ...settings }) => closedLoop({ ...settings, operation: operations[kind] }),
-  runOpen: ({ kind, ...settings }) => openLoop({ ...settings, operation: operations[kind] }),
 })

@@ -1,13 +1,9 @@
-/**
- * The ratio of our results to those of another system or the floor, for each number of concurrent
- * operations.
- */
+/** The ratio of our results to those of another system, by operations in flight. */
 import { columns, figure } from './table.mjs'
 
 /** Our benchmark, and the one to compare it with. */
 const pairs = [
   ['propose', 'hashicorp'],
-  ['propose', 'floor'],
   ['sqlite insert, follower', 'postgres insert'],
   ['sqlite insert, leader', 'postgres insert'],
   ['sqlite transaction, follower', 'postgres transaction'],

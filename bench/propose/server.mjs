@@ -4,7 +4,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { openServer } from 'kontiki'
 import { answerParent } from '../load/group.mjs'
-import { closedLoop, openLoop } from '../load/loops.mjs'
+import { closedLoop } from '../load/loops.mjs'
 
 const { number, ports, directory, payloadBytes, ...more } = JSON.parse(process.argv[2])
 const bytesCodec = { encode: (bytes) => bytes, decode: (bytes) => bytes }
@@ -36,13 +36,13 @@ async function start() {
 }
 
 /** Runs a load on the server object in the leader's process, with its session. */
-function load(loop, settings) {
+function load(settings) {
   const payload = new Uint8Array(payloadBytes).fill(120)
   const query = new Uint8Array(8)
   const operation = settings.read
     ? () => server.query(query, { consistency: settings.read })
     : () => server.propose(payload)
-  return loop({ ...settings, operation })
+  return closedLoop({ ...settings, operation })
 }
 
 function collectGarbage() {
@@ -53,8 +53,7 @@ function collectGarbage() {
 answerParent({
   start,
   leads: () => server.status().role === 'leader',
-  run: (settings) => load(closedLoop, settings),
-  runOpen: (settings) => load(openLoop, settings),
+  run: load,
   applied: () => applied,
   cpu: () => {
     const { user, system } = process.cpuUsage()

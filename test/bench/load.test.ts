@@ -1,7 +1,4 @@
-/**
- * The basis of the benchmarks' results: percentiles, comparisons, and loops that do not hide
- * pauses.
- */
+/** The basis of the benchmarks' results: percentiles, comparisons, and the loop of operations. */
 import { describe, expect, test } from 'vitest'
 
 interface Summary {
@@ -26,13 +23,6 @@ interface Figure {
   readonly p99Ms?: number | null
 }
 
-interface OpenSettings {
-  readonly perSecond: number
-  readonly warmUpMs: number
-  readonly measureMs: number
-  readonly operation: () => Promise<void>
-}
-
 interface ClosedSettings {
   readonly inFlight: number
   readonly warmUpMs: number
@@ -45,9 +35,8 @@ async function load<Exported>(name: string): Promise<Exported> {
   return (await import(new URL(`../../bench/load/${name}.mjs`, import.meta.url).href)) as Exported
 }
 
-const { closedLoop, openLoop } = await load<{
+const { closedLoop } = await load<{
   closedLoop: (settings: ClosedSettings) => Promise<Loop>
-  openLoop: (settings: OpenSettings) => Promise<Loop>
 }>('loops')
 const { summaryOf } = await load<{ summaryOf: (latenciesMs: readonly number[]) => Summary }>(
   'histogram',
@@ -62,32 +51,6 @@ test('percentiles are at most one per cent off', () => {
   expect([count, maxMs]).toEqual([10_000, 100])
   expect(Math.abs(p50Ms - 50)).toBeLessThanOrEqual(0.51)
   expect(Math.abs(p99Ms - 99)).toBeLessThanOrEqual(1)
-})
-
-function block(ms: number): void {
-  for (const until = performance.now() + ms; performance.now() < until; );
-}
-
-describe('an open loop', () => {
-  test('counts a pause for every operation that was due in it', async () => {
-    let started = 0
-    const operation = async () => {
-      started += 1
-      if (started === 1) block(100)
-    }
-    const { latency } = await openLoop({ perSecond: 100, warmUpMs: 0, measureMs: 105, operation })
-    // Due after 0, 10, 20, ... 100 ms. All but the first could begin only after 100 ms.
-    expect([latency.count, started]).toEqual([11, 11])
-    expect(latency.maxMs).toBeGreaterThanOrEqual(100)
-    expect(latency.p50Ms).toBeGreaterThanOrEqual(49)
-  })
-
-  test('reports failed operations, and does not count them as answers', async () => {
-    const operation = () => Promise.reject(new Error('no'))
-    const result = await openLoop({ perSecond: 1000, warmUpMs: 0, measureMs: 10, operation })
-    expect(result).toMatchObject({ perSecond: 0, failed: 10, problem: 'no' })
-    expect(result.latency.count).toBe(0)
-  })
 })
 
 test('a closed loop has exactly the requested number of operations under way', async () => {

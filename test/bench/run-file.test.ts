@@ -45,5 +45,5 @@ test('an existing file is not changed before there is a result to write', async 
 
 function run(...args: readonly string[]) {
   const few = ['--rounds', '1', '--seconds', '0.1']
-  return spawnSync(process.execPath, [program, 'wire', ...few, ...args], { encoding: 'utf8' })
+  return spawnSync(process.execPath, [program, 'store', ...few, ...args], { encoding: 'utf8' })
 }
