@@ -34,7 +34,9 @@ metadata:
 spec:
   serviceName: app-members
   replicas: 3
-  # An instance alone never becomes ready. Updates still restart one instance at a time.
+  # An instance alone never becomes ready, so OrderedReady would never start the second pod.
+  # Before an update, read "Rolling updates" in docs/guide/deploying.md: without the feature gate
+  # MaxUnavailableStatefulSet, Kubernetes stops a pod even while another pod is down.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app: app }

@@ -30,7 +30,9 @@ spec:
   serviceName: kontiki
   # Any number from 3. Three pods vote, and the others are ready to take their seats.
   replicas: 3
-  # A server alone never becomes ready. Updates still restart one server at a time.
+  # A server alone never becomes ready, so OrderedReady would never start the second pod.
+  # Before an update, read "Rolling updates" in docs/guide/deploying.md: without the feature gate
+  # MaxUnavailableStatefulSet, Kubernetes stops a pod even while another pod is down.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app.kubernetes.io/name: kontiki }

@@ -46,7 +46,9 @@ spec:
   serviceName: kontiki
   # Changing this number does not change the members of the cluster.
   replicas: 3
-  # A server alone never becomes ready. Updates still restart one server at a time.
+  # A server alone never becomes ready, so OrderedReady would never start the second pod.
+  # Before an update, read "Rolling updates" in docs/guide/deploying.md: without the feature gate
+  # MaxUnavailableStatefulSet, Kubernetes stops a pod even while another pod is down.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
