@@ -102,7 +102,7 @@ function hasPrograms(seed: number, overrides: Overrides): boolean {
   return isPlain && members !== true && discovery !== true && seed % programsEverySeeds === 0
 }
 
-function createWorkloads(stage: Stage): [Deployment, ...Workload[]] {
+export function createWorkloads(stage: Stage): [Deployment, ...Workload[]] {
   const { world, options } = stage
   const hasDiscovery = options.kind === 'discovery'
   const checks = new Checks(stage)
@@ -127,7 +127,7 @@ function createWorkloads(stage: Stage): [Deployment, ...Workload[]] {
   return [deployment, ...rows.filter(([isUsed]) => isUsed).map(([, workload]) => workload)]
 }
 
-function play(world: HostWorld, hasFiles: boolean): Promise<void> {
+export function play(world: HostWorld, hasFiles: boolean): Promise<void> {
   const script = world.script()
   let hasEnded = false
   const resume = (): void => {

@@ -31,7 +31,7 @@ export class SharedHost {
   #endsAlone = false
   /** Whether this workload has ended a holder, so that no other one will restart the server. */
   #isOrphaned = false
-  /** Whether the last holder has closed without an attempt to hand over its seat. */
+  /** Whether a holder has kept its seat for a successor that has not taken over yet. */
   #hasKeptSeat = false
   /** Called when all processes have ended after `stopAll`; null at other times. */
   #stopped: (() => void) | null = null
@@ -71,6 +71,7 @@ export class SharedHost {
         served.close()
       },
     }
+    this.#hasKeptSeat = false
     this.#served = served
     this.#socket = { process, accept: served.accept }
     this.#sharing = { identity }
