@@ -8,6 +8,7 @@
 export { OptionError } from './base/options.ts'
 export { Random } from './base/random.ts'
 export * from './deprecated/raft.ts'
+export { Raft } from './deprecated/raft.ts'
 export type {
   Answer,
   AppendEntriesRequest,
@@ -48,6 +49,8 @@ export {
   defaultOptions,
   describeMessage,
   describeNotice,
+  emptyConfiguration,
   entry,
+  leaderIdOf,
   saved,
 } from './raft/index.ts'
