@@ -73,7 +73,12 @@ function membersOf(checker: ts.TypeChecker, type: ts.Type, depth: number): strin
 function isOurs(declaration: ts.Declaration): boolean {
   const isHidden =
     ts.getCombinedModifierFlags(declaration) & ts.ModifierFlags.NonPublicAccessibilityModifier
-  return !isHidden && !declaration.getSourceFile().fileName.includes('/node_modules/')
+  const { fileName } = declaration.getSourceFile()
+  // The core keeps its later fields in fields with this tag, which programs must not use.
+  const isInternal =
+    fileName.includes('/src/raft/') &&
+    ts.getJSDocTags(declaration).some(({ tagName }) => tagName.text === 'internal')
+  return !isHidden && !isInternal && !fileName.includes('/node_modules/')
 }
 
 export async function commandNames(): Promise<Names> {

@@ -129,6 +129,14 @@ export type TransferRefusal =
   | 'timedOut'
   | 'otherLeader'
 
+/**
+ * Why a transfer has not begun within an election timeout. The leader has accepted proposals.
+ * - `unreachable`: the successor does not answer.
+ * - `behind`: the successor lacks committed entries.
+ * - `failedRecently`: a transfer to the successor has just failed.
+ */
+export type TransferObstacle = 'unreachable' | 'behind' | 'failedRecently'
+
 /** The result of a leadership transfer. */
 export type TransferAnswer =
   | {
@@ -142,6 +150,8 @@ export type TransferAnswer =
       readonly kind: 'transferRefused'
       readonly transferId: TransferId
       readonly refusal: TransferRefusal
+      /** Only with `timedOut`, if the transfer has not begun. */
+      readonly obstacle?: TransferObstacle
       readonly leaderId: ServerId | null
     }
 

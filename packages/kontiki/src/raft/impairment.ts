@@ -95,7 +95,8 @@ export function withCondition(
   response: AppendEntriesResponse,
 ): AppendEntriesResponse {
   if (request.entries.length > 0 || !raft.options.tolerateSlowDisks) return response
-  return { ...response, condition: { lastApplied: raft.lastApplied, isImpaired: isImpaired(raft) } }
+  const { lastApplied, durableIndex } = raft
+  return { ...response, condition: { lastApplied, isImpaired: isImpaired(raft) }, durableIndex }
 }
 
 /** Stores the condition that a follower has reported, on the leader. */

@@ -97,6 +97,11 @@ export function quorumContactAt(raft: RaftState, leader: Leader): Milliseconds {
   return contactAt(raft, leader, raft.now)
 }
 
+/** Whether the peer has answered within an election timeout, and has not disconnected since. */
+export function isInContact({ now, options }: RaftState, peer: Peer): boolean {
+  return peer.contactAt > peer.disconnectedAt && now < peer.contactAt + options.electionTimeoutMaxMs
+}
+
 /** Measures the answer to a request sent at `sentAt`, unless a quorum has answered faster. */
 export function noteRoundTrip(raft: RaftState, from: ServerId, sentAt: Milliseconds): void {
   const { role, now, configuration } = raft

@@ -100,6 +100,8 @@ export interface AppendEntriesResponse {
   readonly diskIsFull: boolean
   /** Only in answers to heartbeats, with `tolerateSlowDisks`. Earlier releases omit it. */
   readonly condition?: FollowerCondition
+  /** The last entry on the follower's disk: see offers.ts. Only sent together with `condition`. */
+  readonly durableIndex?: LogIndex
 }
 
 /** How well a follower could serve as leader: see impairment.ts. */

@@ -4,15 +4,17 @@
  * waits, the leader offers that entry. The follower commits it when its own disk has it too.
  * docs/decisions/0060-followers-answer-their-own-calls.md has the argument for safety.
  */
+import { isVoter } from './configuration.ts'
 import type { ProposalOrigin } from './input.ts'
+import { isInContact } from './leadership.ts'
 import { isSettled } from './membership.ts'
-import { appendEntriesRequest } from './message.ts'
+import { type AppendEntriesResponse, appendEntriesRequest } from './message.ts'
 import { sendNow } from './outbox.ts'
 import type { Peer } from './peer.ts'
 import { isQuorumOfTwo } from './quorum.ts'
 import type { Leader } from './role.ts'
 import type { RaftState } from './state.ts'
-import type { LogIndex } from './types.ts'
+import type { LogIndex, RequestId, ServerId } from './types.ts'
 
 /** Records on the leader that a follower waits for the entry at `index`. */
 export function noteOrigin(leader: Leader, { id, ticket }: ProposalOrigin, index: LogIndex): void {
@@ -29,6 +31,7 @@ export function offerCommits(raft: RaftState, leader: Leader): void {
     const isNews = index > Math.max(peer.offeredIndex, peer.sentCommit, raft.log.baseIndex)
     if (isNews && mayOffer(raft, leader, peer)) {
       leader.offeredIndex = Math.max(leader.offeredIndex, index)
+      leader.internal.offeredTo.add(peer)
       offer(raft, peer, index)
     }
     // The leader's own answers to these proposals are on their way.
@@ -40,9 +43,28 @@ export function offerCommits(raft: RaftState, leader: Leader): void {
  * Whether the peer's disk would complete a quorum. A settled leader has committed an entry of its
  * own term, so no offer commits an entry of an earlier term (§3.6.2).
  */
-export function mayOffer(raft: RaftState, leader: Leader, peer: Peer): boolean {
-  if (peer.awaitedIndex === 0 || !peer.streaming || peer.echoes !== true) return false
+function mayOffer(raft: RaftState, leader: Leader, peer: Peer): boolean {
+  if (!raft.options.offerCommits || !takesOffers(peer) || !votersCanSave(raft, leader)) return false
   return isSettled(raft, leader) && isQuorumOfTwo(raft.configuration, raft.id, peer.id)
+}
+
+/** Whether the peer has forwarded a command, and its log is known to match the leader's. */
+export function takesOffers(peer: Peer): boolean {
+  return peer.awaitedIndex > 0 && peer.streaming && peer.echoes === true
+}
+
+/**
+ * Whether each other voter answers, has room, and acknowledges entries within an election timeout.
+ * Reads may have to wait for an offered entry, so either follower must be able to commit it.
+ */
+function votersCanSave(raft: RaftState, leader: Leader): boolean {
+  for (const peer of leader.peers.values()) {
+    if (!isVoter(raft.configuration, peer.id)) continue
+    if (!isInContact(raft, peer) || peer.diskIsFull || peer.install !== null) return false
+    const unsavedSince = peer.sentAtOf(peer.matchIndex + 1) ?? raft.now
+    if (raft.now >= unsavedSince + raft.options.electionTimeoutMaxMs) return false
+  }
+  return true
 }
 
 /** The offer replaces the announcement of the commit. The next heartbeat repairs its loss. */
@@ -79,4 +101,32 @@ export function commitOffered(raft: RaftState): void {
 /** Returns the last entry that any server may have applied, as far as this leader's term goes. */
 export function readIndexOf({ commitIndex }: RaftState, leader: Leader): LogIndex {
   return Math.max(commitIndex, leader.offeredIndex)
+}
+
+/** Stores how far a follower's disk has come, on the leader. */
+export function noteDurableIndex({ role }: RaftState, response: AppendEntriesResponse): void {
+  const { from, requestId, durableIndex } = response
+  const peer = role.kind === 'leader' ? role.peers.get(from) : undefined
+  if (peer === undefined || durableIndex === undefined) return
+  if (requestId <= peer.internal.durableAsOf || requestId >= peer.nextRequestId) return
+  peer.internal.durableIndex = durableIndex
+  peer.internal.durableAsOf = requestId
+}
+
+/**
+ * Whether no follower had applied more than the leader's commitIndex when the requests in `after`
+ * were the latest. A follower applies only offered entries that are on its disk. So it is enough
+ * that each follower with an open offer has answered a later request, and had not saved more.
+ */
+export function offersWereUnused(
+  { commitIndex }: RaftState,
+  leader: Leader,
+  after: ReadonlyMap<ServerId, RequestId>,
+): boolean {
+  for (const { id, offeredIndex, forgetful, internal } of leader.internal.offeredTo) {
+    if (offeredIndex <= commitIndex) continue
+    if (internal.durableAsOf <= (after.get(id) ?? Number.POSITIVE_INFINITY)) return false
+    if (internal.durableIndex > commitIndex || forgetful) return false
+  }
+  return true
 }

@@ -75,6 +75,12 @@ export interface RaftOptions {
   /** How long the news of several commits waits for entries that would carry it. */
   readonly announceDelayMs: Milliseconds
   /**
+   * As the leader of three voters, let a follower commit the commands that it has forwarded, which
+   * saves a round trip. If that follower fails during such a write, reads wait until the third
+   * voter has saved the write.
+   */
+  readonly offerCommits: boolean
+  /**
    * Keep the leader, and complete elections, while saves or messages take longer than an election
    * timeout. A leader whose disk or state machine stalls hands over to a server that does better.
    * Turn it on together with `preVote`.
@@ -113,6 +119,7 @@ export const defaultOptions: RaftOptions = {
   preVote: false,
   announceCommits: false,
   announceDelayMs: 2,
+  offerCommits: true,
   tolerateSlowDisks: false,
   leaseClockDriftMax: null,
   diskStallTimeoutMs: null,
@@ -128,6 +135,7 @@ export function raftOptions(given: Partial<RaftOptions> = {}): RaftOptions {
   checkSwitch('preVote', options.preVote)
   checkSwitch('campaignsEarly', options.campaignsEarly)
   checkSwitch('announceCommits', options.announceCommits)
+  checkSwitch('offerCommits', options.offerCommits)
   checkSwitch('tolerateSlowDisks', options.tolerateSlowDisks)
   checkSwitch('verify', options.verify)
   checkNumber('electionTimeoutMinMs', options.electionTimeoutMinMs, 1)

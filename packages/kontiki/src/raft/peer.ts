@@ -22,6 +22,16 @@ export interface Inflight {
   readonly leaderCommit: LogIndex
 }
 
+/** The part of a peer that is not public. New fields go here. */
+interface PeerInternals {
+  /** The last entry on the peer's disk when it answered the request `durableAsOf`: see offers.ts. */
+  durableIndex: LogIndex
+  /** 0 until the peer has reported its `durableIndex`. */
+  durableAsOf: RequestId
+  /** Earliest time of the next requested transfer to the peer: see transfer.ts. */
+  transferFrom: Milliseconds
+}
+
 export class Peer {
   readonly id: ServerId
   /** As in Figure 3.1. `nextIndex` is a guess and may decrease; `matchIndex` never does. */
@@ -113,6 +123,8 @@ export class Peer {
   incarnation: number | null
   /** When a removed server is sent nothing more, at the latest; null for members. */
   departsAt: Milliseconds | null
+  /** @internal */
+  readonly internal: PeerInternals
 
   constructor(id: ServerId, nextIndex: LogIndex, now: Milliseconds, firstRequestId: RequestId) {
     this.id = id
@@ -153,6 +165,7 @@ export class Peer {
     this.installedAt = null
     this.installBytes = 0
     this.credit = new LegacyCredit()
+    this.internal = { durableIndex: 0, durableAsOf: 0, transferFrom: Number.NEGATIVE_INFINITY }
     this.#inflight = []
     this.#inflightBytes = 0
     this.#inflightLoads = 0

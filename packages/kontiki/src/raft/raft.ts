@@ -34,7 +34,7 @@ import { considerLeaving, dropLease, quorumDeadline } from './leadership.ts'
 import { handleDisconnected } from './lost-leader.ts'
 import { changeMembership, continueChange } from './membership.ts'
 import { isAnswer, type Message } from './message.ts'
-import { offerCommits } from './offers.ts'
+import { noteDurableIndex, offerCommits } from './offers.ts'
 import { takeOutbox } from './outbox.ts'
 import {
   askForProof,
@@ -67,6 +67,7 @@ import {
   handleTimeoutNowRequest,
   handleTransfer,
   losePeer,
+  reviewWaitingTransfers,
 } from './transfer.ts'
 import { trimLog } from './trimming.ts'
 import type { LogIndex, Milliseconds } from './types.ts'
@@ -277,6 +278,7 @@ function handle(raft: RaftState, message: Message): void {
       if (isStale) break
       noteDelayedAnswer(raft, message)
       noteCondition(raft, message)
+      noteDurableIndex(raft, message)
       handleAppendEntriesResponse(raft, message)
       break
     case 'installSnapshotRequest':
@@ -339,6 +341,7 @@ function lead(raft: RaftState): void {
   offerCommits(raft, role)
   announceCommit(raft, role)
   timeSuccessors(raft, role)
+  reviewWaitingTransfers(raft, role)
   considerLeaving(raft, role, 'batch')
   advanceTransfer(raft)
 }

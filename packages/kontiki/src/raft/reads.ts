@@ -13,7 +13,7 @@ import {
   readIndexRequest,
   readIndexResponse,
 } from './message.ts'
-import { mayOffer, readIndexOf } from './offers.ts'
+import { offersWereUnused, readIndexOf, takesOffers } from './offers.ts'
 import { type Outbox, sendAfterSave, sendNow } from './outbox.ts'
 import { isQuorumOfTwo, reachedByQuorum } from './quorum.ts'
 import { announce, pulse } from './replication.ts'
@@ -32,12 +32,10 @@ export function handleRead(raft: RaftState, { readId, consistency, origin }: Rea
   if (role.kind === 'leader') {
     const reader = { from: null, id: readId }
     if (consistency === 'lease' && knowsCommitted(raft, role) && now < leaseDeadline(raft, role)) {
-      grant(raft, reader, readIndexOf(raft, role))
-      return
+      if (acceptProven(raft, role, reader)) return
     }
     if (origin?.term === raft.currentTerm && isOwnProof(raft, role, origin.id)) {
-      grant(raft, reader, readIndexOf(raft, role))
-      return
+      if (acceptProven(raft, role, reader)) return
     }
     if (role.reads.count < options.readsMax) {
       role.reads.add(reader)
@@ -70,12 +68,16 @@ export function beginReadRound(raft: RaftState): ReadRound | null {
   const { role } = raft
   if (role.kind !== 'leader' || role.reads.waiting.length === 0) return null
   if (role.reads.rounds.length >= roundsMax || !knowsCommitted(raft, role)) return null
-  const after = new Map<ServerId, RequestId>()
-  for (const peer of role.peers.values()) after.set(peer.id, peer.nextRequestId - 1)
-  const round: ReadRound = { index: readIndexOf(raft, role), readers: role.reads.waiting, after }
+  const round = roundOf(raft, role, role.reads.waiting)
   role.reads.waiting = []
   role.reads.rounds.push(round)
   return round
+}
+
+function roundOf(raft: RaftState, leader: Leader, readers: readonly Reader[]): ReadRound {
+  const after = new Map<ServerId, RequestId>()
+  for (const peer of leader.peers.values()) after.set(peer.id, peer.nextRequestId - 1)
+  return { index: readIndexOf(raft, leader), readers, after }
 }
 
 /** Sends an empty request to each peer that has been sent nothing since the round began. */
@@ -93,11 +95,18 @@ export function askForProof(raft: RaftState, round: ReadRound): void {
 export function settleReads(raft: RaftState): void {
   const { role } = raft
   if (role.kind !== 'leader') return
+  endProvenRounds(raft, role)
+  releaseHeldReads(raft, role)
+}
+
+function endProvenRounds(raft: RaftState, role: Leader): void {
   const { rounds } = role.reads
   for (;;) {
     const oldest = rounds[0]
     if (oldest === undefined || !isProven(raft, role, oldest)) return
-    settleOldest(raft, role.reads)
+    rounds.shift()
+    if (oldest.index <= raft.commitIndex) settle(raft, role, oldest)
+    else role.internal.heldReads.push(oldest)
   }
 }
 
@@ -120,8 +129,8 @@ interface Reader {
 }
 
 /** One round of heartbeats, and the reads that it serves. */
-interface ReadRound {
-  /** The leader's read index when the round began, at which its reads are served. */
+export interface ReadRound {
+  /** The last entry that any server may have applied when the round began. */
   readonly index: LogIndex
   readonly readers: readonly Reader[]
   /**
@@ -137,7 +146,7 @@ export class PendingReads {
   waiting: Reader[] = []
   /** Rounds under way, oldest first. The proof of one is also a proof of those before it. */
   readonly rounds: ReadRound[] = []
-  /** The number of reads, with and without a round. */
+  /** The number of reads: without a round, in a round, and held. */
   count = 0
 
   add(reader: Reader): void {
@@ -152,12 +161,37 @@ export class PendingReads {
   }
 }
 
-/** Answers the reads of the oldest round, which has been confirmed. */
-function settleOldest(raft: RaftState, reads: PendingReads): void {
-  const round = reads.rounds.shift()
-  if (round === undefined) return
-  reads.count -= round.readers.length
-  for (const reader of round.readers) grant(raft, reader, round.index)
+/*
+ * A follower may have answered a write that the leader has only offered (offers.ts). The leader
+ * holds a proven read until that entry is committed, or until the follower reports that it has not
+ * saved the entry. So a read is granted only at a committed index, and waits for no slow disk.
+ */
+
+/** Grants or holds a read that needs no round. Returns false if too many reads wait. */
+function acceptProven(raft: RaftState, leader: Leader, reader: Reader): boolean {
+  if (readIndexOf(raft, leader) === raft.commitIndex) {
+    grant(raft, reader, raft.commitIndex)
+    return true
+  }
+  if (leader.reads.count >= raft.options.readsMax) return false
+  leader.reads.count += 1
+  leader.internal.heldReads.push(roundOf(raft, leader, [reader]))
+  return true
+}
+
+function releaseHeldReads(raft: RaftState, leader: Leader): void {
+  const { heldReads } = leader.internal
+  for (let held = heldReads.first; held !== undefined; held = heldReads.first) {
+    if (held.index > raft.commitIndex && !offersWereUnused(raft, leader, held.after)) return
+    heldReads.shift()
+    for (const { from } of held.readers) if (from !== null) tellOfCommit(raft, leader, from)
+    settle(raft, leader, held)
+  }
+}
+
+function settle(raft: RaftState, { reads }: Leader, { readers, index }: ReadRound): void {
+  reads.count -= readers.length
+  for (const reader of readers) grant(raft, reader, Math.min(index, raft.commitIndex))
 }
 
 /** Answers the reader: it may read the state machine once that has applied the entry at `index`. */
@@ -167,11 +201,9 @@ function grant(raft: RaftState, { from, id }: Reader, index: LogIndex): void {
 }
 
 /** Refuses all waiting reads, because this server no longer leads. */
-export function abandonReads(
-  raft: RaftState,
-  reads: PendingReads,
-  leaderId: ServerId | null,
-): void {
+export function abandonReads(raft: RaftState, leader: Leader, leaderId: ServerId | null): void {
+  const { reads, internal } = leader
+  for (const { readers } of internal.heldReads.takeAll()) refuseAll(raft, readers, leaderId)
   for (const { readers } of reads.rounds) refuseAll(raft, readers, leaderId)
   refuseAll(raft, reads.waiting, leaderId)
   reads.rounds.length = 0
@@ -263,11 +295,8 @@ export function handleReadIndexRequest(raft: RaftState, request: ReadIndexReques
   if (role.kind === 'leader' && term === currentTerm) {
     if (role.reads.isAwaited(from, requestId)) return
     if (requestId < damagedReadIdMin && isOwnProof(raft, role, from)) {
-      const index = readIndexOf(raft, role)
-      if (tellOfCommit(raft, role, from, index)) {
-        grant(raft, { from, id: requestId }, index)
-        return
-      }
+      const reader = { from, id: requestId }
+      if (tellOfCommit(raft, role, from) && acceptProven(raft, role, reader)) return
     }
     if (role.reads.count < options.readsMax) {
       role.reads.add({ from, id: requestId })
@@ -287,16 +316,15 @@ function isOwnProof(raft: RaftState, leader: Leader, from: ServerId): boolean {
 }
 
 /**
- * Arranges that a follower can apply the log through its read index. Returns false if the follower
- * has to learn the commit index from a round.
+ * Sends a follower the commit index, if it lacks it. Returns false if the follower has to learn
+ * the commit index from a round.
  */
-function tellOfCommit(raft: RaftState, leader: Leader, from: ServerId, index: LogIndex): boolean {
+function tellOfCommit(raft: RaftState, leader: Leader, from: ServerId): boolean {
   const peer = leader.peers.get(from)
   if (peer === undefined) return false
   const isTold = peer.toldCommit >= raft.commitIndex
-  if (!mayOffer(raft, leader, peer) || peer.nextIndex <= raft.commitIndex) return isTold
+  if (!takesOffers(peer) || peer.nextIndex <= raft.commitIndex) return isTold
   if (!isTold) announce(raft, peer)
-  peer.awaitedIndex = Math.max(peer.awaitedIndex, index)
   return true
 }
 

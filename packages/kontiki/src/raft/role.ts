@@ -6,6 +6,7 @@
 
 import { assert } from '../base/assert.ts'
 import { noBytes } from '../base/bytes.ts'
+import { Fifo } from '../base/fifo.ts'
 import { noteMatches } from './acknowledged.ts'
 import type { RoleChangeReason } from './effects.ts'
 import { resetElectionTimer } from './election-timer.ts'
@@ -13,9 +14,9 @@ import { beginPeers } from './membership.ts'
 import { notice } from './outbox.ts'
 import type { Peer } from './peer.ts'
 import { hasQuorum } from './quorum.ts'
-import { abandonReads, PendingReads, RelayedReads } from './reads.ts'
+import { abandonReads, PendingReads, type ReadRound, RelayedReads } from './reads.ts'
 import type { RaftState } from './state.ts'
-import { leaderIsKnown } from './transfer.ts'
+import { abandonWaitingTransfers, leaderIsKnown, type WaitingTransfer } from './transfer.ts'
 import {
   entry,
   type LogIndex,
@@ -77,6 +78,18 @@ export interface Leader {
   leaseFrom: Milliseconds
   /** Earliest time of the next transfer attempt while the leader cannot serve. */
   handOverFrom: Milliseconds
+  /** @internal */
+  readonly internal: LeaderInternals
+}
+
+/** The part of a leader's state that is not public. New fields go here. */
+interface LeaderInternals {
+  /** The peers that have received an offer in this term, also those that were dropped since. */
+  readonly offeredTo: Set<Peer>
+  /** Proven reads that wait for an offered entry, oldest first: see reads.ts. */
+  readonly heldReads: Fifo<ReadRound>
+  /** Requests for transfers whose successors are not ready: see transfer.ts. */
+  readonly waitingTransfers: WaitingTransfer[]
 }
 
 export type Role = Follower | PreCandidate | Candidate | Leader
@@ -107,6 +120,7 @@ export function becomeFollower(
   if (role.kind === 'leader') {
     resetElectionTimer(raft)
     noteMatches(raft, role)
+    abandonWaitingTransfers(raft, role, leaderId)
   }
   leaveRole(raft, leaderId)
   raft.role = { kind: 'follower', leaderId, reads: new RelayedReads(), offeredIndex: 0 }
@@ -117,7 +131,7 @@ export function becomeFollower(
 /** Refuses the waiting reads, which the next role cannot answer. */
 function leaveRole(raft: RaftState, leaderId: ServerId | null): void {
   const { role, outbox } = raft
-  if (role.kind === 'leader') abandonReads(raft, role.reads, leaderId)
+  if (role.kind === 'leader') abandonReads(raft, role, leaderId)
   else if (role.kind === 'follower') role.reads.abandon(outbox, leaderId)
 }
 
@@ -178,6 +192,7 @@ export function becomeLeader(raft: RaftState): void {
     reads: new PendingReads(),
     leaseFrom: Number.NEGATIVE_INFINITY,
     handOverFrom: Number.NEGATIVE_INFINITY,
+    internal: { offeredTo: new Set(), heldReads: new Fifo(), waitingTransfers: [] },
   }
   beginPeers(raft, leader)
   raft.role = leader

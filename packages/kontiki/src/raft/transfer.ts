@@ -2,38 +2,107 @@
  * Leadership transfer (§3.10). The leader stops accepting proposals, completes the successor's log,
  * and sends it a TimeoutNow, so that it starts an election at once. After an election timeout the
  * leader gives up and continues, though the successor may still take over.
+ *
+ * A requested transfer stops proposals only once its successor answers and holds the committed
+ * entries. After a failure, the same successor has to wait. So no request can starve the clients.
  */
 
 import { assert } from '../base/assert.ts'
 import { isVoter, votersOf } from './configuration.ts'
 import { diskIsStalled } from './disk.ts'
-import type { TransferRefusal } from './effects.ts'
+import type { TransferObstacle, TransferRefusal } from './effects.ts'
 import { campaign, isRebuilding } from './election.ts'
 import type { Transfer, TransferId } from './input.ts'
-import { renounceLeases } from './leadership.ts'
+import { isInContact, renounceLeases } from './leadership.ts'
 import { type TimeoutNowRequest, timeoutNowRequest } from './message.ts'
 import { sendNow } from './outbox.ts'
 import type { Peer } from './peer.ts'
 import { hasQuorum } from './quorum.ts'
 import { type Leader, leaderIdOf } from './role.ts'
 import type { RaftState } from './state.ts'
-import type { Milliseconds, ServerId, Term } from './types.ts'
+import type { LogIndex, Milliseconds, ServerId, Term } from './types.ts'
 
-/** Begins a transfer, for an operator or for a leader that is about to stop. */
+/** A request for a transfer whose successor is not ready yet. */
+export interface WaitingTransfer extends Pick<Transfer, 'transferId' | 'to'> {
+  /** The commitIndex at the time of the request, which the successor must reach first. */
+  readonly goalIndex: LogIndex
+  readonly deadline: Milliseconds
+}
+
+/** Further requests are refused as `transferring`. */
+const waitingTransfersMax = 64
+
+/** Failed transfers to one server block proposals for at most this share of the time. */
+const blockedShareMax = 1 / 5
+
+/** Takes a request for a transfer, from an operator or from a leader that is about to stop. */
 export function handleTransfer(raft: RaftState, { transferId, to }: Transfer): void {
   const { role, outbox, now, currentTerm, options } = raft
-  if (role.kind === 'leader' && to === raft.id && raft.transfer === null) {
+  if (role.kind !== 'leader') {
+    refuse(raft, transferId, 'notLeader')
+  } else if (to === raft.id && raft.transfer === null) {
     outbox.answers.push({ kind: 'transferred', transferId, leaderId: raft.id, term: currentTerm })
-    return
+  } else {
+    const deadline = now + options.electionTimeoutMaxMs
+    beginOrWait(raft, role, { transferId, to, goalIndex: raft.commitIndex, deadline })
   }
-  const successor = role.kind === 'leader' ? successorFor(raft, role, to) : 'notLeader'
+}
+
+/** Begins the transfer if its successor is ready. Otherwise the request waits, or is refused. */
+function beginOrWait(raft: RaftState, leader: Leader, request: WaitingTransfer): void {
+  const { now, currentTerm } = raft
+  const { transferId, goalIndex, deadline } = request
+  const { waitingTransfers } = leader.internal
+  const successor = successorFor(raft, leader, request.to)
   if (typeof successor === 'string') {
-    const leaderId = leaderIdOf(raft)
-    outbox.answers.push({ kind: 'transferRefused', transferId, refusal: successor, leaderId })
+    refuse(raft, transferId, successor)
     return
   }
-  const deadline = now + options.electionTimeoutMaxMs
-  raft.transfer = { transferId, to: successor.id, term: currentTerm, deadline, askedAt: null }
+  const obstacle = obstacleOf(raft, successor, goalIndex)
+  if (now >= deadline) {
+    refuse(raft, transferId, 'timedOut', obstacle ?? 'behind')
+  } else if (obstacle === null) {
+    successor.internal.transferFrom = now + (deadline - now) / blockedShareMax
+    raft.transfer = { transferId, to: successor.id, term: currentTerm, deadline, askedAt: null }
+  } else if (waitingTransfers.length < waitingTransfersMax) {
+    waitingTransfers.push(request)
+  } else {
+    refuse(raft, transferId, 'transferring')
+  }
+}
+
+function obstacleOf(raft: RaftState, peer: Peer, goalIndex: LogIndex): TransferObstacle | null {
+  if (!isInContact(raft, peer)) return 'unreachable'
+  if (peer.heldIndex < goalIndex) return 'behind'
+  return raft.now < peer.internal.transferFrom ? 'failedRecently' : null
+}
+
+/** Checks the waiting requests again. Called once per batch. */
+export function reviewWaitingTransfers(raft: RaftState, leader: Leader): void {
+  const { waitingTransfers } = leader.internal
+  if (waitingTransfers.length === 0) return
+  for (const request of waitingTransfers.splice(0)) beginOrWait(raft, leader, request)
+}
+
+/** Refuses the waiting requests, because this server no longer leads. */
+export function abandonWaitingTransfers(
+  { outbox }: RaftState,
+  leader: Leader,
+  leaderId: ServerId | null,
+): void {
+  for (const { transferId } of leader.internal.waitingTransfers.splice(0)) {
+    outbox.answers.push({ kind: 'transferRefused', transferId, refusal: 'notLeader', leaderId })
+  }
+}
+
+function refuse(
+  raft: RaftState,
+  transferId: TransferId,
+  refusal: TransferRefusal,
+  obstacle?: TransferObstacle,
+): void {
+  const details = { leaderId: leaderIdOf(raft), ...(obstacle && { obstacle }) }
+  raft.outbox.answers.push({ kind: 'transferRefused', transferId, refusal, ...details })
 }
 
 /**
@@ -54,23 +123,24 @@ function successorFor(
   raft: RaftState,
   leader: Leader,
   to: ServerId | null,
-): { readonly id: ServerId } | TransferRefusal {
+): Peer | TransferRefusal {
   if (raft.transfer !== null) return 'transferring'
   const id = to ?? bestSuccessor(raft, leader)
   if (id === null || id === raft.id) return 'notVoter'
-  if (!isVoter(raft.configuration, id) || !leader.peers.has(id)) return 'notVoter'
+  const peer = leader.peers.get(id)
+  if (!isVoter(raft.configuration, id) || peer === undefined) return 'notVoter'
   // A successor with a full disk would pass the leadership on at once. It is refused if it was
   // named, but accepted if no voter has room.
-  return to !== null && leader.peers.get(id)?.diskIsFull === true ? 'diskFull' : { id }
+  return to !== null && peer.diskIsFull ? 'diskFull' : peer
 }
 
 /** Chooses among the connected voters. Returns null if they are too few for an election. */
 function bestSuccessor(raft: RaftState, leader: Leader): ServerId | null {
-  const isConnected = ({ contactAt, disconnectedAt }: Peer): boolean =>
-    contactAt > disconnectedAt && raft.now < contactAt + raft.options.electionTimeoutMaxMs
+  const isConnected = (peer: Peer): boolean => isInContact(raft, peer)
   const connected = [...leader.peers.values()].filter(isConnected).map(({ id }) => id)
   if (!hasQuorum(raft.configuration, new Set([raft.id, ...connected]))) return null
-  const hasRoom = (peer: Peer): boolean => isConnected(peer) && !peer.diskIsFull
+  const isAllowed = (peer: Peer): boolean => raft.now >= peer.internal.transferFrom
+  const hasRoom = (peer: Peer): boolean => isConnected(peer) && isAllowed(peer) && !peer.diskIsFull
   return (
     mostUpToDate(raft, leader, (peer) => hasRoom(peer) && peer.condition?.isImpaired !== true) ??
     mostUpToDate(raft, leader, hasRoom) ??

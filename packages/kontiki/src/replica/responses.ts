@@ -244,6 +244,12 @@ export function changeRefusalText(refusal: ChangeRefusal, servers: readonly Serv
   return texts[refusal]
 }
 
+const obstacleTexts = {
+  unreachable: 'does not answer the leader',
+  behind: 'has not caught up with the log; its disk or its network may be slow',
+  failedRecently: 'was not elected in the last attempt, although it answers the leader',
+} as const
+
 export function transferRefusalText(
   answer: Extract<TransferAnswer, { readonly kind: 'transferRefused' }>,
   to: ServerId | null,
@@ -258,6 +264,7 @@ export function transferRefusalText(
     case 'transferring':
       return 'the leader is handing over already'
     case 'timedOut':
+      if (answer.obstacle) return `${to ?? 'the successor'} ${obstacleTexts[answer.obstacle]}`
       return 'the successor was not elected within an election timeout; it may still be elected'
     case 'otherLeader':
       return `another server was elected; the leader is ${answer.leaderId ?? 'unknown'}`

@@ -255,6 +255,7 @@ function toAppendEntriesResponse(
     Condition: condition
       ? { LastApplied: condition.lastApplied, Impaired: condition.isImpaired }
       : null,
+    DurableIndex: message.durableIndex ?? 0,
   }
 }
 
@@ -355,7 +356,8 @@ function fromResponse(
   if (!echoes || !response.Condition) return message
   const { LastApplied, Impaired } = response.Condition
   const condition = { lastApplied: numberOf(LastApplied), isImpaired: Impaired ?? false }
-  return Object.assign(message, { condition })
+  const durableIndex = numberOf(response.DurableIndex)
+  return Object.assign(message, durableIndex === 0 ? { condition } : { condition, durableIndex })
 }
 
 function invalid(reason: InvalidReason): Decoded {

@@ -49,6 +49,20 @@ describe('leadership', () => {
     expect((await admin.transferLeadership(null)).leaderId).not.toBe(other)
   })
 
+  test('to a server that is down fails with the reason, and delays no write', async () => {
+    const three = await Cluster.start(3)
+    const leader = await three.leader()
+    const down = ['a', 'b', 'c'].find((id) => id !== leader.id) as string
+    await three.close(down)
+    let hasEnded = false
+    const transfer = three.admin().transferLeadership(down, { stallTimeoutMs: 2000 })
+    const failure = failureOf(transfer).finally(() => {
+      hasEnded = true
+    })
+    while (!hasEnded) await leader.propose({ add: 1 }, { timeoutMs: 100 })
+    expect((await failure).message).toContain(`${down} does not answer the leader`)
+  })
+
   test('passes on without an election timeout when the leader is closed', async () => {
     const three = await Cluster.start(3)
     const client = three.client()

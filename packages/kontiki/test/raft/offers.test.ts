@@ -5,9 +5,18 @@ import { ledCluster, type TimedCluster, type TimedServer } from './timed-cluster
 
 const latencyMs = 20
 
+const faults = {
+  down: (server: TimedServer) => Object.assign(server, { pausedUntil: Infinity }),
+  stalled: (server: TimedServer) => Object.assign(server, { saveMs: 10_000 }),
+  full: (server: TimedServer) => server.step({ kind: 'diskSpace', isFull: true, roomBytes: 0 }),
+}
+
+const grantedBy = ({ answers }: TimedServer) =>
+  answers.flatMap((one) => (one.kind === 'readGranted' ? [one.index] : []))
+
 /** Returns a cluster whose leader has just received the entry at index 2 from `follower`. */
-function forwarded(voters = 3, prepare = (_: TimedCluster): void => {}) {
-  const cluster = ledCluster(voters, 1, { heartbeatIntervalMs: 150 })
+function forwarded(voters = 3, prepare = (_: TimedCluster): void => {}, options = {}) {
+  const cluster = ledCluster(voters, 1, { heartbeatIntervalMs: 150, ...options })
   cluster.latencyMs = latencyMs
   const { leader } = cluster
   const [follower, other] = cluster.followers as [TimedServer, TimedServer]
@@ -72,19 +81,119 @@ describe('an offer', () => {
     cluster.run(latencyMs + 5)
     expect(offers()).toEqual([])
   })
+
+  it('is not made with `offerCommits: false`', () => {
+    const { cluster, follower, offers } = forwarded(3, undefined, { offerCommits: false })
+    cluster.run(4 * latencyMs)
+    expect([follower.state.commitIndex, offers()]).toEqual([2, []])
+  })
+
+  it.each(['down', 'stalled', 'full'] as const)(
+    'is not made beside a voter that is %s',
+    (fault) => {
+      const { cluster, follower, offers } = forwarded(3, (cluster) => {
+        faults[fault](cluster.followers[1] as TimedServer)
+        const command = Uint8Array.of(0)
+        cluster.leader.step({ kind: 'propose', proposalId: 0, entryKind: 'command', command })
+        cluster.run(500)
+      })
+      cluster.run(4 * latencyMs)
+      expect([follower.state.commitIndex, offers()]).toEqual([3, []])
+    },
+  )
 })
 
 describe('a read that a follower forwards', () => {
   it.each([
-    ['is granted at once, at the highest offer', 3, 0, [2]],
+    ['is granted at once', 3, 0, [2]],
     ['needs a round if the follower was in another term', 3, 1, []],
     ['needs a round among five voters', 5, 0, []],
   ])('%s', (_, voters, termsAhead, indexes) => {
     const { cluster, leader, other } = forwarded(voters)
-    cluster.run(5)
+    cluster.run(4 * latencyMs)
     const origin = { id: other.id, term: leader.state.currentTerm + termsAhead }
     leader.step({ kind: 'read', readId: 9, consistency: 'linearizable', origin })
-    const granted = leader.answers.flatMap((one) => (one.kind === 'readGranted' ? [one.index] : []))
-    expect(granted).toEqual(indexes)
+    expect(grantedBy(leader)).toEqual(indexes)
   })
+})
+
+describe.each(['round', 'lease', 'forwarded', 'follower'] as const)('a read (%s)', (route) => {
+  /** Returns a cluster in which the entry at index 2 is offered to `follower`. */
+  function offered(ofFollower: keyof typeof faults | null, ofOther: keyof typeof faults | null) {
+    const made = forwarded(3, undefined, { leaseClockDriftMax: 0.01, heartbeatIntervalMs: 50 })
+    const { cluster, leader, follower, other, offers } = made
+    if (ofFollower !== null) faults[ofFollower](follower)
+    if (ofOther !== null) faults[ofOther](other)
+    cluster.run(5)
+    expect(offers()).toHaveLength(1)
+    const reader = route === 'follower' ? follower : leader
+    const read = (): void => {
+      const consistency = route === 'lease' ? 'lease' : 'linearizable'
+      const origin = { id: follower.id, term: cluster.term }
+      reader.step({
+        kind: 'read',
+        readId: 9,
+        consistency,
+        ...(route === 'forwarded' && { origin }),
+      })
+    }
+    return { ...made, reader, read }
+  }
+
+  it('includes an offered entry that the follower has committed', () => {
+    const { cluster, leader, follower, reader, read } = offered(null, 'stalled')
+    cluster.run(latencyMs)
+    expect([follower.state.commitIndex, leader.state.commitIndex]).toEqual([2, 1])
+    read()
+    cluster.run(3 * latencyMs)
+    expect(grantedBy(reader)).toEqual([2])
+  })
+
+  it.each([
+    ['stalled', 'down'],
+    ['stalled', 'stalled'],
+    ['stalled', 'full'],
+    ['full', 'down'],
+    ['full', 'stalled'],
+    ['full', 'full'],
+  ] as const)('does not wait if the origin is %s, and the third voter %s', (origin, third) => {
+    const { cluster, reader, read } = offered(origin, third)
+    read()
+    cluster.run(50 + 5 * latencyMs)
+    expect(grantedBy(reader)).toEqual([1])
+  })
+
+  it('waits for the third voter if the origin fails, whatever the origin reported before', () => {
+    const { cluster, follower, other, reader, read } = forwardedThenSilent()
+    expect(follower.state.commitIndex).toBe(2)
+    read()
+    cluster.run(200)
+    expect(grantedBy(reader)).toEqual([])
+    other.save(other.saves.length)
+    cluster.run(4 * latencyMs)
+    expect(grantedBy(reader)).toEqual([2])
+  })
+
+  /** The origin reports a stalled disk, then commits the entry, but its acknowledgement is lost. */
+  function forwardedThenSilent() {
+    const made = offered('stalled', 'stalled')
+    const { cluster, follower, other, leader } = made
+    cluster.run(200)
+    faults.down(follower)
+    follower.save(follower.saves.length)
+    cluster.servers = [leader, other]
+    if (route !== 'follower') return made
+    const read = () => other.step({ kind: 'read', readId: 9, consistency: 'linearizable' })
+    return { ...made, reader: other, read }
+  }
+})
+
+it('a held read is refused when the leader steps down', () => {
+  const { cluster, leader, follower, other } = forwarded()
+  const origin = { id: other.id, term: cluster.term }
+  for (const server of [follower, other]) faults.down(server)
+  cluster.run(5)
+  leader.step({ kind: 'read', readId: 9, consistency: 'linearizable', origin })
+  cluster.run(500)
+  expect(leader.answers.at(-1)).toMatchObject({ kind: 'readRefused', refusal: 'leaderLost' })
 })

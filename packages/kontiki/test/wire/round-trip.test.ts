@@ -2,7 +2,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { AssertionError } from '../../src/base/assert.ts'
-import { appendEntriesRequest, entry } from '../../src/raft/index.ts'
+import { appendEntriesAccepted, appendEntriesRequest, entry } from '../../src/raft/index.ts'
 import {
   appendEntriesOverheadMax,
   commandNameBytesMax,
@@ -26,6 +26,15 @@ describe('round trip', () => {
       }),
       { numRuns: 200 },
     )
+  })
+
+  test("returns a follower's condition and durable index, which earlier releases omit", () => {
+    const accepted = appendEntriesAccepted({ from: peer, to: us, requestId: 7 }, 2, 0)
+    const earlier = { ...accepted, condition: { lastApplied: 3, isImpaired: false } }
+    for (const message of [earlier, { ...earlier, durableIndex: 5 }]) {
+      const decoded = decodeDatagram(encodeMessage(message), us, peer)
+      expect(decoded).toEqual({ kind: 'message', message })
+    }
   })
 
   test('returns any command that is text unchanged', () => {

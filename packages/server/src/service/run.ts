@@ -113,24 +113,30 @@ function locationOf(settings: ServeSettings, log: ServerLog): Partial<StoreMembe
   return { ...discovery, servers: Object.fromEntries(servers.map((one) => [one.id, one.address])) }
 }
 
+export function raftOptionsOf(settings: ServeSettings): NonNullable<StoreMemberSettings['raft']> {
+  const { electionTimeoutMs, heartbeatMs, leaseClockDrift } = settings
+  return {
+    preVote: true,
+    electionTimeoutMinMs: electionTimeoutMs,
+    electionTimeoutMaxMs: 2 * electionTimeoutMs,
+    adaptiveTimeoutMaxMs: settings.adaptsTimeout === true ? adaptiveTimeoutMaxMs : null,
+    campaignsEarly: settings.campaignsEarly === true,
+    heartbeatIntervalMs: heartbeatMs,
+    leaseClockDriftMax: leaseClockDrift ?? null,
+    offerCommits: settings.disableCommitOffers !== true,
+    diskStallTimeoutMs: settings.diskStallTimeoutMs ?? null,
+    ...trailing(settings.snapshotLogBytes),
+  }
+}
+
 async function open(settings: ServeSettings, log: ServerLog): Promise<RunningStore> {
-  const { id, dataDir, electionTimeoutMs, heartbeatMs, leaseClockDrift } = settings
+  const { id, dataDir } = settings
   return openStoreMember(
     {
       id,
       ...locationOf(settings, log),
       dataDir,
-      raft: {
-        preVote: true,
-        electionTimeoutMinMs: electionTimeoutMs,
-        electionTimeoutMaxMs: 2 * electionTimeoutMs,
-        adaptiveTimeoutMaxMs: settings.adaptsTimeout === true ? adaptiveTimeoutMaxMs : null,
-        campaignsEarly: settings.campaignsEarly === true,
-        heartbeatIntervalMs: heartbeatMs,
-        leaseClockDriftMax: leaseClockDrift ?? null,
-        diskStallTimeoutMs: settings.diskStallTimeoutMs ?? null,
-        ...trailing(settings.snapshotLogBytes),
-      },
+      raft: raftOptionsOf(settings),
       ...given('bootstrap', settings.bootstrap),
       ...given('snapshots', snapshotBounds(settings.snapshotLogBytes)),
       ...given('join', settings.join),

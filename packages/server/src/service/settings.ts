@@ -289,6 +289,14 @@ const rows = {
       servers`,
     details: '0.01 is one per cent (§6.4.1).',
   },
+  disableCommitOffers: {
+    flag: '--disable-commit-offers',
+    group: 'Timing',
+    type: 'switch',
+    help: `writes at followers take a second round trip, and reads never wait for a follower that
+      fails during a write; the same on all servers`,
+    see: 'docs/decisions/0060-followers-answer-their-own-calls.md',
+  },
   diskStallTimeoutMs: {
     flag: '--disk-stall-timeout <time>',
     alias: '--disk-silence',

@@ -130,6 +130,7 @@ export class FakeCluster {
       reads: new PendingReads(),
       leaseFrom: 0,
       handOverFrom: 0,
+      internal: null as never,
     }
     this.server(place).append(term)
   }
