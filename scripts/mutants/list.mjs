@@ -36,30 +36,28 @@ import { mutantsOfWorkers } from './workers.mjs'
  * @property {string[]} [tests] test files or folders that catch it if the simulator cannot
  */
 
-/** In the order of scripts/mutants/README.md. */
-export const chapters = [
-  { title: 'Elections, the log, and the disk under it:', mutants: mutantsOfTheCore },
-  { title: 'Who takes part:', mutants: mutantsOfMembership },
-  { title: 'Instances that find each other:', mutants: mutantsOfDiscovery },
-  { title: 'Who leads, and how long:', mutants: mutantsOfLeadership },
-  { title: 'Certificates:', mutants: mutantsOfTls },
-  { title: 'Snapshots:', mutants: mutantsOfSnapshots },
-  { title: 'Machines on disk:', mutants: mutantsOfMachinesOnDisk },
-  { title: "SQLite's transactions:", mutants: mutantsOfTransactions },
-  { title: 'Disks that are full or silent:', mutants: mutantsOfDisks },
-  { title: 'Logs that are damaged, and filled again:', mutants: mutantsOfRebuild },
-  { title: 'Sessions and the service:', mutants: mutantsOfSessions },
-  { title: 'Reads, leases and the client:', mutants: mutantsOfReads },
-  { title: 'The store, its watches and leases:', mutants: mutantsOfTheStore },
-  { title: 'What programs see of the library:', mutants: mutantsOfPrograms },
-  { title: 'Rolling deploys, the quota and backups:', mutants: mutantsOfOperation },
-  { title: 'Users and permissions:', mutants: mutantsOfAccess },
-  { title: 'Servers whose states have parted:', mutants: mutantsOfDigests },
-  { title: 'In place of etcd:', mutants: mutantsOfEtcd },
-  { title: 'Workers that share a member:', mutants: mutantsOfWorkers },
-  { title: 'Slow links, and leaders that give way:', mutants: mutantsOfSlowness },
-  { title: 'Members that repair themselves:', mutants: mutantsOfRepair },
-  { title: 'The log on disk, and the memory of a store:', mutants: mutantsOfLogOnDisk },
+/** In the order of results.tsv. */
+export const mutants = [
+  ...mutantsOfTheCore,
+  ...mutantsOfMembership,
+  ...mutantsOfDiscovery,
+  ...mutantsOfLeadership,
+  ...mutantsOfTls,
+  ...mutantsOfSnapshots,
+  ...mutantsOfMachinesOnDisk,
+  ...mutantsOfTransactions,
+  ...mutantsOfDisks,
+  ...mutantsOfRebuild,
+  ...mutantsOfSessions,
+  ...mutantsOfReads,
+  ...mutantsOfTheStore,
+  ...mutantsOfPrograms,
+  ...mutantsOfOperation,
+  ...mutantsOfAccess,
+  ...mutantsOfDigests,
+  ...mutantsOfEtcd,
+  ...mutantsOfWorkers,
+  ...mutantsOfSlowness,
+  ...mutantsOfRepair,
+  ...mutantsOfLogOnDisk,
 ]
-
-export const mutants = chapters.flatMap((chapter) => chapter.mutants)

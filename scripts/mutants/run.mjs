@@ -5,9 +5,9 @@
 //   npm run mutants                       all of them
 //   npm run mutants -- --only NAME        one (or several, separated by commas)
 //   npm run mutants -- --only NAME --keep keeps the copy; prints the story and the shrunk scenario
-//   npm run mutants -- --write            records the results in scripts/mutants/README.md
+//   npm run mutants -- --write            records the results in scripts/mutants/results.tsv
 //
-// The seeds in scripts/mutants/README.md are tried first. They are only hints: a change of the
+// The seeds in scripts/mutants/results.tsv are tried first. They are only hints: a change of the
 // code can change the result of a seed. Then the search starts from seed 1.
 import { spawnSync } from 'node:child_process'
 import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -19,7 +19,7 @@ import { Program } from '@kontiki/testing/internal/process'
 import ts from 'typescript'
 import { copyRepository } from '../copy.mjs'
 import { helpIfAsked } from '../help.mjs'
-import { chapters, mutants } from './list.mjs'
+import { mutants } from './list.mjs'
 import { readTable, writeTable } from './table.mjs'
 
 helpIfAsked(import.meta.url)
@@ -247,8 +247,8 @@ for (const mutant of lost) {
 }
 if (lost.length > 0) process.exit(1)
 
-const documentation = join(root, 'scripts/mutants/README.md')
-const known = readTable(documentation)
+const table = join(root, 'scripts/mutants/results.tsv')
+const known = readTable(table)
 console.log(['mutant'.padEnd(38), 'caught by'.padEnd(38), ' seed', ' seconds'].join(''))
 const waiting = [...chosen]
 const results = new Map()
@@ -264,7 +264,7 @@ async function worker() {
     else missed.push(mutant.name)
     console.log(row(verdict))
     // Written after each mutant, so that an interrupted run keeps its results.
-    if (values.write) writeTable(documentation, chapters, results)
+    if (values.write) writeTable(table, mutants, results)
     if (values.keep && found !== null) folder = null
     else uproot(mutant, folder)
   }
