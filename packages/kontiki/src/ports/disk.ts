@@ -71,8 +71,10 @@ export interface ReadableDisk {
 }
 
 export interface Disk extends ReadableDisk {
-  /** Returns two values that a copy of a file does not keep. Throws on failure. */
-  stat?(name: string): { readonly ino: number; readonly ctimeMs: number } | undefined
+  /** Returns values that tell a file from its copies. Throws on failure. */
+  stat?(
+    name: string,
+  ): Readonly<Record<'ino' | 'ctimeMs' | 'mtimeMs' | 'birthtimeMs', number>> | undefined
   /** Opens an existing file. Throws on failure. */
   open(name: string): DiskFile
   /**

@@ -32,8 +32,8 @@ interface Progress extends CommittedEntry, DurableFrames {
 
 export const committedName = 'committed'
 
-/** The file has three records. Each has two numbers, followed by their checksum. */
-const [entryAt, framesAt, writerAt] = [0, 20, 40]
+/** The file has four records. Each has two numbers, followed by their checksum. */
+const [entryAt, framesAt, writerAt, filesAt] = [0, 20, 40, 60]
 const checkedBytes = 16
 
 /** Returns the entry that the file names; null if it names none. */
@@ -50,21 +50,27 @@ export function readDurableFrames(disk: ReadableDisk, checksum: Checksum): Durab
 
 /** Whether the directory may have been copied while its server wrote to this segment. */
 export function mayBeLiveCopy(disk: Disk, segment: string, checksum: Checksum): boolean {
-  const [closed, fingerprint] = readRecord(disk, writerAt, checksum) ?? [0, 0]
+  const [closed, unchanged] = readRecord(disk, writerAt, checksum) ?? [0, 0]
   if (closed === 1) return false
-  return fingerprint === 0 || fingerprint !== fingerprintOf(disk, segment, checksum)
+  // Releases up to 0.3.0 write and read only the first fingerprint.
+  const recorded = [unchanged, readRecord(disk, filesAt, checksum)?.[0]]
+  const found = fingerprintsOf(disk, segment, checksum)
+  return !found.some((fingerprint, at) => fingerprint !== 0 && fingerprint === recorded[at])
 }
 
 /**
- * Tells files from their copies; 0 if that is not possible. A copy has a new inode, unless it was
- * written over the original. That changes the ctime of a file that the server never changes.
+ * Returns two numbers that tell files from their copies; zeros if that is not possible. A copy has
+ * a new inode, unless it was written over the original. That changes the times of a file that the
+ * server never changes. A new owner or mode changes only the first number, which has the ctime.
  */
-function fingerprintOf(disk: Disk, segment: string, checksum: Checksum): number {
+function fingerprintsOf(disk: Disk, segment: string, checksum: Checksum): [number, number] {
   try {
-    const values = [disk.stat?.(segment)?.ino, disk.stat?.(identityName)?.ctimeMs]
-    return values.includes(undefined) ? 0 : checksum(utf8Encode(values.join()), 0)
+    const [ino, identity] = [disk.stat?.(segment)?.ino, disk.stat?.(identityName)]
+    if (ino === undefined || identity === undefined) return [0, 0]
+    const sumOf = (...times: number[]): number => checksum(utf8Encode([ino, ...times].join()), 0)
+    return [sumOf(identity.ctimeMs), sumOf(identity.mtimeMs, identity.birthtimeMs)]
   } catch {
-    return 0
+    return [0, 0]
   }
 }
 
@@ -97,7 +103,9 @@ export function writeCommitted(
   }
   putRecord(entryAt, index, term)
   putRecord(framesAt, sequence, salt)
-  putRecord(writerAt, Number(isClosed), fingerprintOf(disk, segmentName(segment), checksum))
+  const [unchanged, unwritten] = fingerprintsOf(disk, segmentName(segment), checksum)
+  putRecord(writerAt, Number(isClosed), unchanged)
+  putRecord(filesAt, unwritten, 0)
   try {
     const file = disk.open(committedName)
     file.write([bytes], 0, done)

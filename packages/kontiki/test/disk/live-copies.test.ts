@@ -1,5 +1,14 @@
 /** The file `committed` tells the directory of a killed server from a copy of a running one. */
-import { cpSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  chmodSync,
+  cpSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
@@ -27,6 +36,26 @@ test('damage in place does not look like a copy', async () => {
   const [original, copy] = await written(false)
   writeFileSync(join(original, segment), 'damage')
   expect([isLive(original), isLive(copy)]).toEqual([false, true])
+})
+
+test('a new owner or mode does not look like a copy', async () => {
+  const [original] = await written(false)
+  const identity = join(original, 'identity.json')
+  const { ctimeMs } = statSync(identity)
+  const changeMode = (): number => {
+    for (const name of [segment, 'identity.json']) chmodSync(join(original, name), 0o660)
+    return statSync(identity).ctimeMs
+  }
+  await expect.poll(changeMode, { timeout: 10_000 }).not.toBe(ctimeMs)
+  expect(isLive(original)).toBe(false)
+})
+
+test('a file committed with only three records still tells the original from a copy', async () => {
+  const paths = await written(false)
+  for (const path of paths) {
+    writeFileSync(join(path, 'committed'), readFileSync(join(path, 'committed')).fill(0, 60))
+  }
+  expect(paths.map(isLive)).toEqual([false, true])
 })
 
 test('the copy of a closed server is no live copy', async () => {
