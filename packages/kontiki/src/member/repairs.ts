@@ -4,6 +4,7 @@
  * machines.
  */
 import { isError } from '../base/realms.ts'
+import { isOutOfSpace, noSpaceText } from '../base/space.ts'
 import {
   damagedReadIdMin,
   isRebuilding,
@@ -19,7 +20,7 @@ import {
   needsStateReadIdMin,
   type Replica,
 } from '../replica/index.ts'
-import { isDamage, lostFiles, runnerOf, UnusableFiles } from '../state-machine/index.ts'
+import { isDamage, lostFiles, runnerOf, textOf, UnusableFiles } from '../state-machine/index.ts'
 import {
   isLogDamage,
   problemOf,
@@ -68,6 +69,8 @@ export class Repairs {
   /** Unless the state is intact, it has to be replaced. */
   #state: 'intact' | 'damaged' | 'diverged' = 'intact'
   #hasReplacedState = false
+  /** The code of the warning about a fetch that still fails. */
+  #fetchWarning: string | null = null
   #count = 0
   #latest: string | null = null
   #cancelCheck = (): void => {}
@@ -408,10 +411,22 @@ export class Repairs {
     return replica !== null && isRebuilding(replica.state)
   }
 
+  /** Describes why the leader's state cannot be stored, with the remedy; null if it can. */
+  get #fetchFailure(): { readonly code: string; readonly text: string } | null {
+    const { id } = this.#parts.plan
+    const failure = this.#member.replica()?.fetch?.failure
+    if (failure == null) return null
+    const purpose = "a copy of the leader's state"
+    return isOutOfSpace(failure.error)
+      ? { code: 'DISK_FULL', text: noSpaceText(id, purpose, failure.neededBytes) }
+      : { code: 'SNAPSHOT_FAILED', text: `${id} cannot store ${purpose}: ${textOf(failure.error)}` }
+  }
+
   get #fetchingLine(): string {
+    const remedy = this.#fetchFailure?.text ?? 'if no member has a whole state, restore a backup'
     return (
       `server ${this.#parts.plan.id} keeps its log, and serves no clients until it has the state ` +
-      `of a leader: ${this.#problem}; if no member has a whole state, restore a backup`
+      `of a leader: ${this.#problem}; ${remedy}`
     )
   }
 
@@ -473,7 +488,11 @@ export class Repairs {
   #checkMachines(directory: DataDirectory): void {
     const { machineFiles } = this.#parts.data
     const replica = this.#member.replica()
-    if (directory.isFull || replica?.fetch?.lacksSpace === true) machineFiles?.removeQuarantined()
+    const failure = this.#fetchFailure
+    if (failure !== null && failure.code !== this.#fetchWarning)
+      this.#warn(failure.code, failure.text)
+    this.#fetchWarning = failure?.code ?? null
+    if (directory.isFull || failure?.code === 'DISK_FULL') machineFiles?.removeQuarantined()
     try {
       const progress = replica?.fetch?.tick()
       if (progress === undefined) machineFiles?.check()

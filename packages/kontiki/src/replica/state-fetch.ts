@@ -41,6 +41,14 @@ interface Transfer {
   idleTicks: number
 }
 
+export interface FetchFailure {
+  readonly error: unknown
+  /** The space for the snapshot and for the files that are restored from it. */
+  readonly neededBytes: number
+  /** The offset in the snapshot at which the furthest attempt has failed. */
+  readonly offset: number
+}
+
 /** Answers a member's request. Only the leader begins a transfer. */
 export function answerStateRequest(
   { driver, transport, hasState }: { driver: RaftDriver; transport: Transport; hasState: boolean },
@@ -64,8 +72,8 @@ export function answerStateRequest(
 }
 
 export class StateFetch {
-  /** Whether a part could not be stored, most likely for lack of space. */
-  lacksSpace = false
+  /** Why the snapshot cannot be stored. It stays set until a new attempt gets further. */
+  failure: FetchFailure | null = null
   readonly #driver: RaftDriver
   readonly #transport: Transport
   readonly #store: SnapshotStore
@@ -126,8 +134,8 @@ export class StateFetch {
     try {
       const writer = this.#store.begin('own', snapshot)
       return { from, snapshot, writer, step: 'asking', idleTicks: 0 }
-    } catch {
-      this.lacksSpace = true
+    } catch (error) {
+      this.#failed(error, snapshot, 0)
       return null
     }
   }
@@ -136,6 +144,7 @@ export class StateFetch {
     const { writer, snapshot, from } = transfer
     transfer.step = 'asking'
     transfer.idleTicks = 0
+    if (writer.size > (this.failure?.offset ?? 0)) this.failure = null
     if (writer.size < snapshot.size) this.#ask(from, snapshot.lastIndex, writer.size)
     else if (writer.checksum !== snapshot.checksum) this.#abandon()
     else writer.finish(this.#writing(transfer, () => this.#publish(transfer)))
@@ -166,10 +175,15 @@ export class StateFetch {
     transfer.step = 'writing'
     return (error) => {
       if (this.#driver.isStopped) return
-      this.lacksSpace = error !== null
       if (error === null) then()
-      else this.#abandon()
+      else this.#failed(error, transfer.snapshot, transfer.writer.size)
     }
+  }
+
+  #failed(error: unknown, { size }: Snapshot, offset: number): void {
+    const furthest = Math.max(offset, this.failure?.offset ?? 0)
+    this.failure = { error, neededBytes: 2 * size, offset: furthest }
+    this.#abandon()
   }
 
   #abandon(): void {

@@ -1,6 +1,7 @@
 /** Repairs of machines on disk, in simulated time. */
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { SectorFile } from '../../../testing/src/sim/disk/files.ts'
+import { DiskSession } from '../../../testing/src/sim/disk/session.ts'
 import { Replica } from '../../src/replica/index.ts'
 import { termMargin } from '../../src/storage/index.ts'
 import { decodeFromReplica } from '../../src/wire/index.ts'
@@ -156,6 +157,45 @@ test('old files give their space to those of a durable snapshot', async () => {
   await ledgers.reach(5)
   expect([await hasRebuiltLog(ledgers), ledgers.replaced]).toEqual([false, ['c']])
 })
+
+test.each([
+  ['ENOSPC', 'DISK_FULL', /disk of c has no space .* needs about \d+ .*; free some space/],
+  ['EIO', 'SNAPSHOT_FAILED', /c cannot store .*EIO/],
+] as const)(
+  'a fetch that fails with %s names that cause until it ends',
+  async (cause, code, text) => {
+    const ledgers = await Ledgers.start()
+    const { cluster } = ledgers
+    const disk = cluster.diskOf('c')
+    const { createAside } = DiskSession.prototype
+    const spy = vi.spyOn(DiskSession.prototype, 'createAside')
+    onTestFinished(() => spy.mockRestore())
+    let attempts = 0
+    // Each attempt stores all parts, and then fails.
+    spy.mockImplementation(function (this: DiskSession, name) {
+      const file = createAside.call(this, name)
+      if (this.path !== disk.path) return file
+      file.sync = (done) => {
+        attempts += 1
+        done(disk.error(cause, 'syncing'))
+      }
+      return file
+    })
+    ledgers.loseFiles('c')
+    await cluster.waitFor('the first attempt', () => attempts > 0)
+    const lines = new Set<string | null | undefined>()
+    await cluster.waitFor('three more attempts', () => {
+      lines.add(cluster.running.get('c')?.status().cluster?.waiting)
+      return attempts > 3
+    })
+    for (const line of lines) expect(line).toMatch(text)
+    expect([...lines].join()).not.toContain('backup')
+    const warnings = ledgers.warnings.filter((line) => text.test(line))
+    expect(warnings).toEqual([expect.stringContaining(`c ${code} `)])
+    spy.mockRestore()
+    await ledgers.reach(3)
+  },
+)
 
 test('the log is rebuilt too if the leader does not know requests for its state', async () => {
   const ledgers = await Ledgers.start()
