@@ -1,8 +1,10 @@
 /** Databases in a deploy: readiness, health, and the way back to the earlier program. */
-import { connectStore, defineMachine, type MemberStore, openStore } from 'kontiki'
+import { readdirSync, writeFileSync } from 'node:fs'
+import { connectStore, defineMachine, type MemberStore, openAdmin, openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { Instances } from '../../../test/harness/instances.ts'
+import { waitFor } from '../../../test/harness/waiting.ts'
 import { loadRelease } from '../../../test/releases/libraries.ts'
 import { typedResultMark } from '../src/engine/sql-text.ts'
 import { type Database, defineDatabase, openDatabase, type Transaction } from '../src/index.ts'
@@ -36,6 +38,34 @@ test('the first instance with a new database tries its migrations by itself', as
   await instances.close(bad)
   const [again] = await instances.ready('a', program(first))
   expect(again?.server.status().features?.active?.names).not.toContain('machines.db@1')
+})
+
+test('a leader that has started without its database keeps the rollback possible', async () => {
+  const instances = new Instances()
+  const stores = await instances.ready('abc', program(first))
+  const admin = openAdmin({ servers: stores.map(({ server }) => server.address) })
+  onTestFinished(() => admin.close())
+  const [a, ...others] = stores as [MemberStore, ...MemberStore[]]
+  await (a.machines as { db: Database }).db.get('SELECT count(*) FROM users')
+  await admin.takeSnapshot(a.server.address)
+  await instances.close(a)
+  const names = readdirSync(instances.path('a'), { recursive: true, encoding: 'utf8' })
+  const database = names.find((name) => name.endsWith('.sqlite')) as string
+  writeFileSync(instances.path(`a/${database}`), Buffer.alloc(4096), { flag: 'r+' })
+  const added = defineMachine({ version: 1, state: () => 0, commands: {} })
+  const next = { machines: { added, ...program(first).machines } }
+  const { server } = await instances.open('a', { ...next, listen: a.server.address })
+  await instances.hears(/^REPAIRED/)
+  await admin.transferLeadership(server.status().id)
+  for (const [at, store] of others.entries()) {
+    await instances.close(store)
+    await instances.ready('bc'[at] as string, next)
+  }
+  const features = await waitFor('the activation', () => {
+    const { features } = server.status()
+    return features?.active?.names.includes('machines.added@1') ? features : undefined
+  })
+  expect(features.unused).toContain('machines.added@1')
 })
 
 test('a version with a failing migration of a state machine leaves the schema alone', async () => {

@@ -68,11 +68,9 @@ export class Activator {
     this.#parts = parts
   }
 
-  /** Must be called after the member's `start`, in which a lone server adds its first entry. */
   start(): void {
-    const { backup, damage } = this.#parts.data
-    const lastIndex = this.#member.replica?.state.log.lastIndex ?? 0
-    this.#hasStartedEmpty = backup === null && damage === null && lastIndex <= 1
+    const { backup, record } = this.#parts.data
+    this.#hasStartedEmpty = backup === null && record === null
   }
 
   /** Asks all members for their features, and activates those that all have. */
