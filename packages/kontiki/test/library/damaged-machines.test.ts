@@ -2,6 +2,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { SectorFile } from '../../../testing/src/sim/disk/files.ts'
 import { DiskSession } from '../../../testing/src/sim/disk/session.ts'
+import { LedgerFiles } from '../../../testing/src/sim/workloads/ledger-files.ts'
 import { Replica } from '../../src/replica/index.ts'
 import { termMargin } from '../../src/storage/index.ts'
 import { decodeFromReplica } from '../../src/wire/index.ts'
@@ -156,6 +157,25 @@ test('old files give their space to those of a durable snapshot', async () => {
   await ledgers.open('c')
   await ledgers.reach(5)
   expect([await hasRebuiltLog(ledgers), ledgers.replaced]).toEqual([false, ['c']])
+})
+
+test('a server without space for the fetched state stops with the size of that state', async () => {
+  const ledgers = await Ledgers.start()
+  const { cluster } = ledgers
+  const { port } = LedgerFiles.prototype
+  const spy = vi.spyOn(LedgerFiles.prototype, 'port')
+  onTestFinished(() => spy.mockRestore())
+  const error = cluster.diskOf('c').error('ENOSPC', 'restoring')
+  spy.mockImplementation(function (this: LedgerFiles, opener) {
+    return { ...port.call(this, opener), restore: (_, done) => done({ error }) }
+  })
+  const errors: Error[] = []
+  cluster.running.get('c')?.on('error', (failure) => errors.push(failure))
+  ledgers.loseFiles('c')
+  await cluster.waitFor('the failure', () => errors.length > 0)
+  expect(errors[0]?.message).toMatch(
+    /disk of c has no space .* needs about \d+ .*; free some space/,
+  )
 })
 
 test.each([
