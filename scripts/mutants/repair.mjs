@@ -73,7 +73,7 @@ export const mutantsOfRepair = [
   {
     name: 'new-files-beside-an-old-snapshot',
     file: 'packages/kontiki/src/member/repairs.ts',
-    replace: '      directory.noteOlderCopy()\n      this.#replaceMachines',
+    replace: '      directory.markStale()\n      this.#replaceMachines',
     by: '      this.#replaceMachines',
     bug: 'the empty files of a state machine are continued from a snapshot that omits them',
     tests: ['packages/kontiki/test/library/damaged-machines.test.ts'],

@@ -78,8 +78,8 @@ export class Activator {
     if (this.#pause !== null && this.#lasts(this.#pause)) return
     const { features } = this.#parts.plan.machine
     if (features === undefined || this.#leader === null || this.#host.leadsWithOldState) return
-    // A new cluster has no release to go back to. At a first use, one of its members may be down.
-    if (this.#leader.state.configuration.addresses.size > 1 && this.#hasFounded) {
+    // A new cluster has no release for a rollback. At a first use, one of its members may be down.
+    if (this.#leader.state.configuration.addresses.size > 1 && this.#hasBootstrapped) {
       for (const name of features.use?.onDemand ?? []) features.want(name)
     }
     const hasNew = featuresToActivate(features.offered, []) !== null
@@ -132,8 +132,8 @@ export class Activator {
     return leads && this.#parts.migration?.isPending !== true ? replica : null
   }
 
-  /** Whether this process is among those that have founded the cluster, without any data. */
-  get #hasFounded(): boolean {
+  /** Whether this process is among those that have bootstrapped the cluster, without any data. */
+  get #hasBootstrapped(): boolean {
     const { founders, incarnation } = this.#member.presence
     return this.#hasStartedEmpty && (founders ?? []).some((one) => one.incarnation === incarnation)
   }
@@ -153,7 +153,7 @@ export class Activator {
     if (lacked.some((name) => features.isUnwanted(name))) return true
     // An entry that this leader has not applied yet can mark the feature as unused.
     const term = this.#leader?.state.currentTerm
-    return term !== undefined && term !== this.#settledIn && !this.#hasFounded
+    return term !== undefined && term !== this.#settledIn && !this.#hasBootstrapped
   }
 
   /** Lets the leader see a query that this follower refuses, and that its client will repeat. */
@@ -242,7 +242,7 @@ export class Activator {
   #propose(replica: Replica, all: Answers, agreed: Activation | null, used: string[]): boolean {
     const { features } = this.#parts.plan.machine
     const answers = all.filter((one) => one !== null)
-    const isFirstProgram = this.#hasFounded
+    const isFirstProgram = this.#hasBootstrapped
     const activation = features && activationOf(features, { answers, agreed, used, isFirstProgram })
     if (!activation) return false
     this.#settledIn = null

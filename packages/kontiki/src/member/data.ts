@@ -1,7 +1,7 @@
 /**
  * Opens a server's data directory at its start: the log, the record of its cluster, and the number
  * of starts. A server with data continues with it. A server without data must be started either to
- * found a cluster or to join one.
+ * bootstrap a cluster or to join one.
  */
 import { noBytes } from '../base/bytes.ts'
 import type { Checksum } from '../base/crc32.ts'
@@ -45,7 +45,7 @@ export interface MemberData {
   readonly damage: StorageError | null
   /** Omitted if nothing is stored on disk. */
   readonly directory?: DataDirectory
-  /** Omitted if the member has no state machine on disk. */
+  /** Omitted if the member has no on-disk state machine. */
   readonly machineFiles?: MachineFolders
   /** Set by {@link withStorage}. */
   readonly wrapStorage?: (storage: Storage) => Storage
@@ -53,7 +53,7 @@ export interface MemberData {
   closeStorage(done: (error: Error | null) => void): void
   /** The cluster to which the server belongs; null if there is none yet. */
   readonly record: ClusterRecord | null
-  /** The backup with which the server founds a new cluster; null if there is none. */
+  /** The backup with which the server bootstraps a new cluster; null if there is none. */
   readonly backup: string | null
   /** Stores the record of the cluster. It is durable when this returns. */
   settle(record: ClusterRecord): void

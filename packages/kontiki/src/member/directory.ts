@@ -120,7 +120,7 @@ export class DataDirectory {
   #limit: TermLimit | null = null
   #isClosed = false
   /** The file with the same meaning may have found no space. */
-  #isNotedOlder = false
+  #isMarkedStale = false
   /** The changes of the directory that are in progress beside the log, and what waits for them. */
   #underWay = 0
   readonly #whenQuiet: (() => void)[] = []
@@ -194,13 +194,13 @@ export class DataDirectory {
     else this.#parts.keepLock(done)
   }
 
-  /** Stores that the directory is an older copy, so that a restart does not forget that. */
-  noteOlderCopy(): void {
-    this.#isNotedOlder = true
+  /** Stores that the directory is stale, so that a restart does not forget that. */
+  markStale(): void {
+    this.#isMarkedStale = true
     try {
       this.#disk.create(olderCopyName, noBytes, 0)
     } catch {
-      // This process still takes no part, and the next one is probably refused again.
+      // This process still does not participate, and the next one is probably refused again.
     }
   }
 
@@ -233,7 +233,7 @@ export class DataDirectory {
   }
 
   /**
-   * Sets the log aside, and opens an empty one with a rebuild term of at least `termMin`. `done`
+   * Quarantines the log, and opens an empty one with a rebuild term of at least `termMin`. `done`
    * may be called at once. It is not called if the directory is closed meanwhile.
    */
   rebuild(termMin: Term, done: (result: NewLog | Error) => void): void {
@@ -243,9 +243,9 @@ export class DataDirectory {
       const saved = before === null ? this.#readableLog()?.currentTerm : 0
       const bound = boundOfRebuild(before, Math.max(termMin, (saved ?? 0) + 1))
       giveUpLog(this.#disk, this.#logId, bound, this.#parts.checksum)
-      // An older copy that was the only voter may have a snapshot of entries of its own.
-      if (this.isOlderCopy) setSnapshotsAside(this.#disk)
-      this.#forgetOlderCopy()
+      // A stale directory of the only voter may have a snapshot of entries of its own.
+      if (this.isStale) setSnapshotsAside(this.#disk)
+      this.#unmarkStale()
       const log = this.#open()
       return { storage: log, snapshots: log.snapshots, start: this.#beginAt(log, bound) }
     })
@@ -265,21 +265,21 @@ export class DataDirectory {
     return this.#log?.space.isFull === true
   }
 
-  /** Deletes the segments and snapshots that a repair has set aside. */
-  removeSetAside(): void {
+  /** Deletes the segments and snapshots that a repair has quarantined. */
+  removeQuarantined(): void {
     removeSetAside(this.#disk)
   }
 
   /**
-   * Records that the open log is whole, but lacks what was saved after a copy was made. No save may
-   * be in progress. Returns the new rebuild term, which is at least `termMin`.
+   * Records that the open log is intact, but lacks what was saved after a copy was made. No save
+   * may be in progress. Returns the new rebuild term, which is at least `termMin`.
    */
   markOutdated(termMin: Term): { readonly rebuildTerm: Term; readonly start: StartRecord } {
     this.mendSmallFiles()
     const limit = this.#limit as TermLimit
     const bound = boundOfRebuild(limit.bound, termMin)
     limit.replace(bound)
-    this.#forgetOlderCopy()
+    this.#unmarkStale()
     const start = this.#beginAt(this.#log as SegmentedLog, bound)
     return { rebuildTerm: bound.rebuildTerm, start }
   }
@@ -370,8 +370,8 @@ export class DataDirectory {
   }
 
   /**
-   * The other servers refuse a count of starts that they have seen. An older copy does not show how
-   * far the count had come, so the count skips to the rebuild term, which only grows.
+   * The other servers refuse a count of starts that they have seen. A stale directory does not show
+   * how far the count had come, so the count skips to the rebuild term, which only grows.
    */
   #beginAt(log: SegmentedLog, { rebuildTerm }: TermBound): StartRecord {
     if (log !== this.#log) return this.begin(log, rebuildTerm)
@@ -386,7 +386,7 @@ export class DataDirectory {
     mendSmallFiles(this.#disk, this.#parts.checksum)
   }
 
-  /** Returns an error if whole files show that the directory is not this process's; or null. */
+  /** Returns an error if intact files show that the directory is not this process's; or null. */
   #foreignDirectory(): StorageError | null {
     const { path } = this.#disk
     try {
@@ -413,17 +413,17 @@ export class DataDirectory {
     return inspectDirectory(this.#disk, this.#parts.checksum).log.value
   }
 
-  get isOlderCopy(): boolean {
-    return this.#isNotedOlder || this.#disk.list().includes(olderCopyName)
+  get isStale(): boolean {
+    return this.#isMarkedStale || this.#disk.list().includes(olderCopyName)
   }
 
-  #forgetOlderCopy(): void {
-    this.#isNotedOlder = false
-    if (this.isOlderCopy) this.#disk.remove(olderCopyName)
+  #unmarkStale(): void {
+    this.#isMarkedStale = false
+    if (this.isStale) this.#disk.remove(olderCopyName)
   }
 
   #requireCurrent(): void {
-    if (!this.isOlderCopy) return
+    if (!this.isStale) return
     const problem = `${this.#disk.path}/${olderCopyName} marks the directory as an older copy`
     throw new StorageError('LOST', `${problem}; ${rebuildRemedy}`, olderCopyName)
   }
@@ -461,9 +461,9 @@ export class DataDirectory {
     }
   }
 
-  /** A server that founded its cluster alone leaves a mark when it first has other members. */
+  /** A server that bootstrapped its cluster alone leaves a mark when it first has other members. */
   #hasOthers({ founders }: ClusterRecord): boolean {
-    return founders?.length !== 1 || this.isOlderCopy || this.#disk.list().includes(metClusterName)
+    return founders?.length !== 1 || this.isStale || this.#disk.list().includes(metClusterName)
   }
 
   /** Returns the content of `terms.json`; null if the file is damaged or missing. */

@@ -145,7 +145,7 @@ export class MachineFolders {
   /** Deletes the quarantined files, unless `neededBytes` are free. */
   *#makingRoom(neededBytes: number | null): Change {
     if (neededBytes !== null && !this.#port.lacks(neededBytes)) return
-    this.#directory?.removeSetAside()
+    this.#directory?.removeQuarantined()
     yield (done) => this.#port.remove(damagedFolder, done)
   }
 

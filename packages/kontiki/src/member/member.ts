@@ -44,7 +44,7 @@ import { Skip } from './skip.ts'
 interface Presence extends Founder, ClusterRecord {
   readonly hasMetCluster: boolean
   readonly isMigrated: boolean
-  /** Its data directory is an older copy, so it takes no part. */
+  /** Its data directory is stale, so it does not participate. */
   readonly isOld: boolean
   /** The number and id of this start; null if nothing is stored on disk. */
   readonly start: StartRecord | null
@@ -113,7 +113,7 @@ export class ClusterMember {
     return this.#phase.replica
   }
 
-  /** Connects to the other servers, and takes part in the cluster as soon as possible. */
+  /** Connects to the other servers, and participates in the cluster as soon as possible. */
   start(): void {
     const { record, damage } = this.#parts.data
     // The configuration must be loaded before the first connection, to check the identity of the
@@ -125,7 +125,7 @@ export class ClusterMember {
     if (!this.#isHeld) this.resume()
   }
 
-  /** Makes `start` only load the log. The server then takes no part until `resume`. */
+  /** Makes `start` only load the log. The server then does not participate until `resume`. */
   hold(): void {
     this.#isHeld = true
   }
@@ -135,7 +135,7 @@ export class ClusterMember {
     const { record } = this.#parts.data
     this.#isHeld = false
     // Peers remember the data with which this server started. If the first hello did not contain
-    // it, a later hello would look like an older copy.
+    // it, a later hello would look like a stale data directory.
     this.transport.become(this.#identity.own)
     this.transport.start((source, bytes) => {
       if (source.kind !== 'server') return
@@ -174,7 +174,7 @@ export class ClusterMember {
     return this.#shown.status()
   }
 
-  /** Whether the member's votes and acknowledgements count. Those of an older copy do not. */
+  /** Whether the member's votes and acknowledgements count. With a stale directory, they do not. */
   get takesPart(): boolean {
     return this.#phase.takesPart
   }
@@ -217,7 +217,7 @@ export class ClusterMember {
     this.#parts.failed(error)
   }
 
-  /** Founds or joins the cluster that discovery has selected. */
+  /** Bootstraps or joins the cluster that discovery has selected. */
   enter(record: ClusterRecord, isMigrated: boolean): void {
     this.#settle(record, isMigrated)
   }
@@ -333,7 +333,7 @@ export class ClusterMember {
     })
   }
 
-  /** Returns the replica's transport, which drops its messages unless the member takes part. */
+  /** Returns the replica's transport, which drops its messages unless the member participates. */
   #replicaTransport(): Transport {
     return {
       send: (to, bytes, lane) => {
@@ -373,7 +373,7 @@ export class ClusterMember {
     return this.#identity.standing === 'member' ? this.#identity.clusterId : null
   }
 
-  /** Whether this server waits for the other founders of a new cluster. */
+  /** Whether this server waits for the other initial members of a new cluster. */
   get isFounding(): boolean {
     return this.#identity.standing === 'founding'
   }
@@ -392,7 +392,7 @@ export class ClusterMember {
     const { serverId: id } = peer
     this.#gate.accepted(id, by)
     const isKnown = this.#parts.servers.has(id) || this.#gate.placeOf(peer).isMember
-    // Founders stay at their listed addresses. A hello cannot change them until the cluster exists.
+    // Initial members stay at their listed addresses until the cluster exists.
     const isBelieved = isKnown && this.#identity.standing !== 'founding'
     if (hostAndPort(address) !== null) this.#addresses.declared(id, address, isBelieved)
     if (isBelieved && by === 'us') this.#peers.checkMoveLater(id)
@@ -403,7 +403,7 @@ export class ClusterMember {
   #settle(record: ClusterRecord, isMigrated = false): void {
     if (this.#phase.isClosed) return
     if (this.#skip.isDue) {
-      // Each new replica takes over the machines on disk, so none may be made during the skip.
+      // Each new replica takes over the on-disk state machines, so the skip must make none.
       if (this.#parts.data.machineFiles !== undefined) this.#placeholder()
       this.#skip.run(record, (error) => (error ? this.#parts.failed(error) : this.#settle(record)))
       return
@@ -518,7 +518,7 @@ function isAboutServer(request: ClientRequestMessage): boolean {
   return typeof question !== 'string' && question.kind === 'observe'
 }
 
-/** Returns the members until the log holds a configuration. Without founders there are none yet. */
+/** Returns the members until the log holds a configuration. A joining server has none yet. */
 function firstConfiguration(founders: readonly Founder[] | null): Configuration {
   if (founders === null) return emptyConfiguration
   return makeConfiguration(

@@ -83,7 +83,7 @@ export class PeerGate {
     const { by, peer, code } = refusal
     // An operator still has to add the server. The server that waits logs this itself.
     if (code === 'NOT_ADDED' || (this.#discovers && passingWithDiscovery.includes(code))) return
-    if (this.#repairsOlderCopy(refusal)) return
+    if (this.#repairsStaleDirectory(refusal)) return
     const members = serversOf(this.#phase.configuration)
     const isStranger = by === 'us' && !this.#parts.servers.has(peer) && !members.includes(peer)
     const text = this.refusals.refused(refusal, isStranger, this.#parts.clock.now())
@@ -94,11 +94,11 @@ export class PeerGate {
   }
 
   /**
-   * Begins a repair if a refusal shows that the data directory is an older copy. A peer that has
+   * Begins a repair if a refusal shows that the data directory is stale. A peer that has
    * accepted this process before refuses it only because a second copy has started since. That copy
    * runs, so it must not be displaced in turn.
    */
-  #repairsOlderCopy({ by, peer, code, text }: RefusedServer): boolean {
+  #repairsStaleDirectory({ by, peer, code, text }: RefusedServer): boolean {
     const isFirstContact = !this.#acceptedBy.has(peer) && !this.#member.repairs.isWaiting
     const isOlder = code === 'DATA_OLD' || (code === 'OTHER_COPY' && isFirstContact)
     const problem = `its data directory is an older copy, as server ${peer} reports: ${text}`
@@ -106,7 +106,7 @@ export class PeerGate {
       by === 'peer' &&
       isOlder &&
       !this.#phase.isClosed &&
-      this.#member.repairs.foundOlderCopy(problem)
+      this.#member.repairs.foundStaleDirectory(problem)
     )
   }
 

@@ -197,12 +197,12 @@ export class Repairs {
   }
 
   /** Handles the report that the data directory is stale. Returns false if nothing is done. */
-  foundOlderCopy(problem: string): boolean {
+  foundStaleDirectory(problem: string): boolean {
     const { id, rebuild } = this.#parts.plan
     const { directory } = this.#parts.data
     if (directory === undefined) return false
     if (this.isWaiting) return true
-    if (rebuild) directory.noteOlderCopy()
+    if (rebuild) directory.markStale()
     const repair = this.#plan({ kind: 'staleDirectory', problem })
     if (repair.plan === 'rejoin') {
       this.#awaitLeader(repair)
@@ -261,7 +261,7 @@ export class Repairs {
 
   /** The directory returns such an error only if it has a record of other members. */
   #foundUnusableLog(error: StorageError): void {
-    const known = { voters: 'others', isStale: this.#directory.isOlderCopy } as const
+    const known = { voters: 'others', isStale: this.#directory.isStale } as const
     const repair = this.#plan({ kind: 'log', problem: problemOf(error) }, known)
     this.#awaitLeader(repair)
     this.#reportWait(repair)
@@ -350,7 +350,7 @@ export class Repairs {
       // The mark quarantines the snapshot, which omits the state. After a crash, it also keeps the
       // old log from being used with the new state.
       directory.mendSmallFiles()
-      directory.noteOlderCopy()
+      directory.markStale()
       this.#replaceMachines(() => rebuildLog((log) => this.#restart(repair, log)))
     }
   }

@@ -1,5 +1,5 @@
 /**
- * What a server does for its machines on disk (§5.2): it gives them batches of commands, lets steps
+ * Serves the on-disk state machines of a server (§5.2): gives them batches of commands, lets steps
  * wait for their files, and decides which snapshots contain those files.
  *
  * Only such a full snapshot can be sent to a follower or become a backup, so one is taken on
@@ -75,7 +75,7 @@ export class DiskMachines implements DiskHost {
   #replaced: Snapshot | null = null
   /** The snapshot that is being restored. */
   #restoring: Snapshot | null = null
-  /** Until this time, somebody waits for a full snapshot. */
+  /** Until this time, a member or a backup waits for a full snapshot. */
   #wantedUntil: Milliseconds = 0
   /** Until this time, a member is among those that wait. */
   #memberWaitsUntil: Milliseconds = 0
@@ -151,7 +151,7 @@ export class DiskMachines implements DiskHost {
    */
   guarded(storage: Storage, soon: (callback: () => void) => void): Storage {
     const dropsStored = ({ snapshot, truncateFrom }: SaveBatch): boolean => {
-      // Whole files are ahead of a log that is being rebuilt.
+      // Intact files are ahead of a log that is being rebuilt.
       if (snapshot != null && snapshot.lastTerm < this.#parts.state().rebuildTerm) return false
       return (snapshot?.lastIndex ?? truncateFrom ?? Infinity) <= this.storedIndex
     }

@@ -1,7 +1,7 @@
 /**
- * Fetches the state for a server that has a whole log, and has lost its machines on disk. The
- * server follows Raft as usual meanwhile, but applies nothing. It stores a full snapshot of the
- * leader as if it had taken that snapshot itself, so the core knows nothing of the transfer.
+ * Fetches the state for a server that has an intact log, and has lost its on-disk state machines.
+ * The server follows Raft as usual meanwhile, but applies nothing. It stores a full snapshot of
+ * the leader as if it had taken that snapshot itself, so the core knows nothing of the transfer.
  * docs/decisions/0048-log-and-state-are-repaired-separately.md explains why that is safe.
  */
 import type { SnapshotStore, SnapshotWriter, Transport } from '../ports/index.ts'
@@ -26,7 +26,7 @@ import type { RaftDriver } from './driver.ts'
  */
 export const needsStateReadIdMin: number = 2 * damagedReadIdMin
 
-/** A leader that ignores so many requests runs a release that does not know them. */
+/** A leader that ignores this many requests runs a release that does not know them. */
 const ignoredRequestsMax = 10
 
 /** A part is requested again after these numbers of ticks. After the last, the transfer ends. */
@@ -80,7 +80,7 @@ export class StateFetch {
   /** Any other snapshot comes from a leader, by this class or by the core, and so has the files. */
   readonly #ownSnapshot: Snapshot | null
   #transfer: Transfer | null = null
-  /** The number of requests in a row that the present leader has not answered. */
+  /** The number of requests in a row that the current leader has not answered. */
   #ignored = 0
   /** The leader of this term has answered, so its later silence says nothing about its release. */
   #answeredTerm: Term | null = null

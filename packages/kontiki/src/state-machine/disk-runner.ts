@@ -1,8 +1,8 @@
 /**
- * Lets a machine on disk (§5.2) look like one in memory. Its files store the results of commands
- * together with their effects, and `applyInSteps` only returns stored results. If the files lack
- * one, they first execute a batch of the next commands. After a restart they have the results since
- * the snapshot, so the sessions are rebuilt, and no command is executed again.
+ * Lets an on-disk state machine (§5.2) look like one in memory. Its files store the results of
+ * commands together with their effects, and `applyInSteps` only returns stored results. If the
+ * files lack one, they first execute a batch of the next commands. After a restart they have the
+ * results since the snapshot, so the sessions are rebuilt, and no command is executed again.
  *
  * A snapshot is only a mark that the files are durable, unless another server or a backup needs it.
  * docs/decisions/0034-machines-on-disk.md has the reasons.
@@ -35,7 +35,7 @@ import {
   type MachineStats,
 } from './state-machine.ts'
 
-/** The feature of every machine on disk. Its own features follow this name and a dot. */
+/** The feature of each on-disk state machine. Its own features follow this name and a dot. */
 export const diskFeature = 'disk'
 
 const seedBytes = 16
@@ -43,7 +43,7 @@ const seedBytes = 16
 /** A leader appends the time of day, a double, and the seed to each command. */
 const stampBytes = 8 + seedBytes
 
-/** So many bytes of a seed tell the commands of two clusters apart. */
+/** This many bytes of a seed tell the commands of two clusters apart. */
 export const comparedSeedBytes = 6
 
 /** Memory of its own would cost more than the rest of a short command's stamping. */
@@ -84,7 +84,7 @@ export class DiskRunner extends Runner {
   copy: { bytes: number; readonly total: number } | null = null
   /** The size of the results since the last snapshot. */
   resultBytes = 0
-  /** Whether the last restored snapshot had files, and the present ones made them needless. */
+  /** Whether the last restored snapshot had files, and the current ones made them needless. */
   hasKeptFiles = false
   #port!: DiskPort
   /** The last command that the files contain. */
@@ -311,7 +311,7 @@ export class DiskRunner extends Runner {
       if ('error' in ended && !lacksSpace(ended.error))
         this.host.fail(failure('to sync', ended.error))
     })
-    // A restart begins with the present snapshot until the new one is durable.
+    // A restart begins with the current snapshot until the new one is durable.
     this.#port.sync(this.host.snapshotIndex, done)
   }
 
@@ -455,7 +455,7 @@ export function foreignFiles(problem: string): LocalFailure {
   return new UnusableFiles('foreignState', lostFiles(problem))
 }
 
-/** Whether an error, or one of its causes, reports damaged files of a machine on disk. */
+/** Whether an error, or one of its causes, reports damaged files of a state machine. */
 export function isDamage(error: unknown): boolean {
   return causesOf(error).some(({ code }) =>
     /^(CORRUPT$|SQLITE_CORRUPT|SQLITE_NOTADB$)/.test(String(code)),
