@@ -45,8 +45,8 @@ test('a leader that has started without its database keeps the rollback possible
   const stores = await instances.ready('abc', program(first))
   const admin = openAdmin({ servers: stores.map(({ server }) => server.address) })
   onTestFinished(() => admin.close())
-  const [a, ...others] = stores as [MemberStore, ...MemberStore[]]
-  await (a.machines as { db: Database }).db.get('SELECT count(*) FROM users')
+  const [a, ...others] = stores as [MemberStore & { machines: { db: Database } }, ...MemberStore[]]
+  await a.machines.db.get('SELECT count(*) FROM users')
   await admin.takeSnapshot(a.server.address)
   await instances.close(a)
   const names = readdirSync(instances.path('a'), { recursive: true, encoding: 'utf8' })

@@ -70,7 +70,7 @@ test.each(cells)('%s', (damage, remedy, effect) => {
   }
 })
 
-test.each<Case>([
+test.each<[RepairPlan, DamageKind, Partial<RepairFacts>]>([
   ['stop', 'state', { hasReplacedState: true }],
   ['stop', 'foreignState', { hasReplacedState: true }],
   ['stop', 'diverged', { hasDivergedRecently: true }],
