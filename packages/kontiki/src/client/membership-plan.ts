@@ -32,12 +32,25 @@ export type MembershipGoal =
 /** The next step towards a goal. */
 export type MembershipStep =
   | { readonly kind: 'done' }
-  /** Wait, then read the members again. `why` changes as long as there is progress. */
-  | { readonly kind: 'wait'; readonly why: string; readonly hint: string }
+  | WaitStep
   | { readonly kind: 'change'; readonly what: string; readonly question: ChangeQuestion }
   | { readonly kind: 'transfer'; readonly what: string; readonly to: ServerId | null }
   /** The goal cannot be reached in the current state. */
   | { readonly kind: 'refuse'; readonly why: string }
+
+/** Wait, then read the members again. */
+interface WaitStep {
+  readonly kind: 'wait'
+  readonly why: string
+  readonly hint: string
+  /**
+   * How far a stage has come. Only a new highest amount is progress, because a copy can begin
+   * again. Without this field, each change of `why` is progress.
+   */
+  readonly progress?: { readonly stage: string; readonly amount: number }
+  /** Whether `why` describes a disk that is too small for the snapshot. */
+  readonly lacksSpace?: boolean
+}
 
 /**
  * Returns the next step towards the goal. With `force`, a change is made even if too few of the new
@@ -182,28 +195,35 @@ class Plan {
    * Waits until the learner has caught up, so that its vote does not delay commits. Returns null
    * once it has.
    */
-  #awaitCaughtUp({ id, address, matchIndex, silentMs, catchUp }: Member): MembershipStep | null {
+  #awaitCaughtUp(member: Member): WaitStep | null {
+    const { id, address, matchIndex, silentMs, catchUp, copyFailure } = member
     if (catchUp?.isCaughtUp === true) return null
-    const { preparedBytes } = this.#view
-    if (preparedBytes !== undefined && silentMs !== null) {
-      return {
-        kind: 'wait',
-        why: `the leader has copied ${preparedBytes} bytes of its files for ${id}`,
-        hint: 'the disk of the leader may hang',
-      }
+    const { preparedBytes, lastLogIndex, term } = this.#view
+    const again = `run this command again to continue; until then ${id} stays a learner`
+    const wait = (stage: string, amount: number, why: string, hint: string): WaitStep => {
+      // A new leader begins with its own snapshot.
+      return { kind: 'wait', why, hint, progress: { stage: `${stage} in term ${term}`, amount } }
     }
-    const { lastLogIndex } = this.#view
-    const snapshot = catchUp?.snapshot ?? null
-    const what =
-      silentMs === null
-        ? `${id} has not answered yet at ${address}`
-        : snapshot !== null
-          ? `${id} has ${snapshot.sentBytes} of ${snapshot.totalBytes} bytes of the snapshot`
-          : `${id} has ${matchIndex} of ${lastLogIndex} entries, in round ${catchUp?.round ?? 1}`
-    const hint =
-      `start ${id} there with --join, and run this command again to continue; until then ${id} ` +
-      'stays a learner, which does no harm'
-    return { kind: 'wait', why: what, hint }
+    if (silentMs === null) {
+      const hint = `start ${id} there with --join, and ${again}, which does no harm`
+      return wait('contact', 0, `${id} has not answered yet at ${address}`, hint)
+    }
+    if (copyFailure !== undefined) {
+      const { text, lacksSpace } = copyFailure
+      return { ...wait('failure', 0, text, again), lacksSpace }
+    }
+    if (preparedBytes !== undefined) {
+      const why = `the leader has copied ${preparedBytes} bytes of its files for ${id}`
+      return wait('preparation', preparedBytes, why, 'the disk of the leader may hang')
+    }
+    const hint = `check the log of ${id}, or start it if it has stopped, and ${again}`
+    if (catchUp?.snapshot == null) {
+      const why = `${id} has ${matchIndex} of ${lastLogIndex} entries`
+      return wait('log', matchIndex, `${why}, in round ${catchUp?.round ?? 1}`, hint)
+    }
+    const { sentBytes, totalBytes } = catchUp.snapshot
+    const why = `${id} has ${sentBytes} of ${totalBytes} bytes of the snapshot`
+    return wait('snapshot', sentBytes, why, hint)
   }
 
   /**

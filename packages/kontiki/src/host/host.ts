@@ -280,6 +280,7 @@ export class Host {
         if (notice.kind === 'removed' || notice.kind === 'added') emit(notice.kind, notice)
         warnings.noticed(notice)
       },
+      snapshotNotStored: (text) => warnings.snapshotNotStored(text),
       machineLacksSpace: () => warnings.machineLacksSpace(),
       statesDiffer: (text) => this.warn('DIVERGED', text),
       warned: this.warn,

@@ -52,6 +52,10 @@ export class Warnings {
     this.#warn('SNAPSHOT_FAILED', `${problem}: ${this.#describe(error)}`)
   }
 
+  snapshotNotStored(text: string): void {
+    if (this.#isDue('SNAPSHOT_FAILED')) this.#warn('SNAPSHOT_FAILED', text)
+  }
+
   machineLacksSpace(): void {
     if (!this.#isDue('DISK_FULL')) return
     const { id } = this.#parts.plan

@@ -452,7 +452,10 @@ export async function ask<Kind extends AdminAnswer['kind']>(
 export interface GuideSettings {
   /** Timeout of the whole operation. Default: none, as long as there is progress. */
   readonly timeoutMs?: number | undefined
-  /** Fails the operation after this time without progress. Default: 30 s. */
+  /**
+   * Fails the operation after this time without progress. Default: 30 s, but a disk that is too
+   * small for a snapshot then fails the operation at once, with `DISK_FULL`.
+   */
   readonly stallTimeoutMs?: number
   /**
    * Stops before the next step when the signal is aborted. The servers complete a step that has
@@ -484,6 +487,8 @@ const stallTimeoutDefaultMs = 30_000
 /** Returns the next step for the members that the leader reported. */
 export type NextStep = (view: MembersAnswer) => MembershipStep | Promise<MembershipStep>
 
+type WaitStep = Extract<MembershipStep, { readonly kind: 'wait' }>
+
 /** Takes steps until the goal is reached, and returns the resulting members. */
 class Guide {
   readonly #core: ClientCore
@@ -491,8 +496,14 @@ class Guide {
   readonly #next: NextStep
   readonly #settings: GuideSettings
   readonly #deadline: Deadline
-  /** The last line of progress. A different line counts as progress. */
+  /** The last line that was reported. */
   #line = ''
+  /** The highest amount of each stage of a catch-up. */
+  readonly #reached = new Map<string, number>()
+  /** Whether the last step was a wait for disk space; null before the first step. */
+  #lackedSpace: boolean | null = null
+  /** The lack of space since the last progress. Attempts to copy hide it for a while. */
+  #spaceProblem: string | null = null
   #progressAt: number
   #hasAsked = false
 
@@ -524,8 +535,9 @@ class Guide {
       case 'refuse':
         throw this.#failure('REFUSED', step.why)
       case 'wait':
-        this.#tell(step.why)
-        this.#checkTime(`${step.why}; ${step.hint}`)
+        this.#tell(step.why, step.progress)
+        this.#checkSpace(step)
+        this.#checkTime(this.#spaceProblem ?? `${step.why}; ${step.hint}`)
         return
       case 'transfer':
         this.#tell(step.what)
@@ -537,9 +549,22 @@ class Guide {
     }
   }
 
+  /** Throws if a copy runs out of space. An earlier failure is ignored: space may be free now. */
+  #checkSpace(step: WaitStep): void {
+    const lacksSpace = step.lacksSpace === true
+    const isNew = lacksSpace && this.#lackedSpace === false
+    this.#lackedSpace = lacksSpace
+    if (!lacksSpace) return
+    this.#spaceProblem = `${step.why}; ${step.hint}`
+    if (isNew && this.#settings.stallTimeoutMs === undefined) {
+      throw this.#failure('DISK_FULL', this.#spaceProblem)
+    }
+  }
+
   async #request(question: Parameters<typeof ask>[1], what: string): Promise<void> {
     this.#checkTime(what)
     this.#hasAsked = true
+    this.#lackedSpace = false
     const answer = await this.#ask(question, ['changed', 'transferred', 'refused'])
     if (answer.kind !== 'refused') {
       this.#progressAt = this.#clock.now()
@@ -569,10 +594,14 @@ class Guide {
     this.#checkTime(error.message)
   }
 
-  #tell(line: string): void {
+  #tell(line: string, progress?: WaitStep['progress']): void {
     if (line === this.#line) return
     this.#line = line
-    this.#progressAt = this.#clock.now()
+    if (progress === undefined || progress.amount > (this.#reached.get(progress.stage) ?? -1)) {
+      this.#progressAt = this.#clock.now()
+      this.#spaceProblem = null
+      if (progress !== undefined) this.#reached.set(progress.stage, progress.amount)
+    }
     this.#settings.onProgress?.(line)
   }
 
@@ -586,7 +615,7 @@ class Guide {
     throw this.#failure('TIMEOUT', `no progress for ${stallTimeoutMs} ms: ${why}`)
   }
 
-  #failure(code: 'REFUSED' | 'TIMEOUT', problem: string): KontikiError {
+  #failure(code: 'REFUSED' | 'TIMEOUT' | 'DISK_FULL', problem: string): KontikiError {
     return new KontikiError(code, this.#hasAsked ? 'unknown' : 'notApplied', problem, gaveUp)
   }
 }

@@ -53,6 +53,12 @@ export const backupHashBytes = 32
 /** Time after which the snapshot of a server is checked again. */
 const lookIntervalMs = 20
 
+/** The codes with which a server reports that its copy has failed. */
+const copyFailureCodes: readonly string[] = ['DISK_FULL', 'REFUSED']
+
+/** A server begins a copy within this time: it pauses for up to 20 s after a failed one. */
+const copyStartMsMax = 25_000
+
 type BackupAdmin = Pick<Admin, 'members' | 'takeSnapshot'>
 
 /** Takes a backup; see `Admin.backup`. */
@@ -147,18 +153,18 @@ async function withFiles<Part>(
   settings: OperationSettings,
   begin: () => Promise<Part>,
 ): Promise<Part> {
-  for (let mayRepeat = true; ; ) {
+  for (let activeAt = performance.now(); ; ) {
     await newEntry(core, settings)
     try {
       const part = await begin()
       await newEntry(core, settings)
       return part
     } catch (error) {
+      if (error instanceof KontikiError && copyFailureCodes.includes(error.code)) throw error
       const { json } = await call(core, 'status', {}, { ...settings, address })
       const isCopying = (JSON.parse(json) as ServerStatus).machine.copying === 'preparing'
-      // The copy may have ended just now.
-      if (!isCopying && !mayRepeat) throw error
-      mayRepeat = isCopying
+      if (isCopying) activeAt = performance.now()
+      else if (performance.now() > activeAt + copyStartMsMax) throw error
     }
   }
 }

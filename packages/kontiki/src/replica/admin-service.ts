@@ -29,6 +29,7 @@ import {
   type RequestOf,
   responseTo,
 } from '../wire/index.ts'
+import type { DiskMachines } from './disk-machines.ts'
 import type { RaftDriver } from './driver.ts'
 import type { Observations } from './observer.ts'
 import {
@@ -42,6 +43,7 @@ import {
   type Reply,
   transferRefusalText,
 } from './responses.ts'
+import { noSpaceError } from './snapshot-failures.ts'
 
 /** The requests of operators. */
 export type OperatorRequest = RequestOf<'admin' | 'readSnapshot'>
@@ -50,15 +52,22 @@ export interface AdministrationParts {
   /** The driver. The owner of this object passes the driver's answers to `answer`. */
   readonly server: Pick<
     RaftDriver,
-    'changeMembership' | 'transfer' | 'takeSnapshot' | 'readSnapshot' | 'snapshotFailure' | 'state'
+    | 'changeMembership'
+    | 'transfer'
+    | 'takeSnapshot'
+    | 'readSnapshot'
+    | 'snapshotFailure'
+    | 'snapshotFailures'
+    | 'fullSnapshotBytes'
+    | 'state'
   >
   readonly observations: Pick<Observations, 'take'>
   readonly nextId: () => number
   readonly addressOf: (id: ServerId) => string
   /** The address in the list of the members, at which the server may not answer yet. */
   readonly listedAddressOf: (id: ServerId) => string
-  /** See {@link MembersAnswer.preparedBytes}. */
-  readonly preparedBytes?: () => number | undefined
+  /** Null if all state machines are in memory. */
+  readonly disks: Pick<DiskMachines, 'preparedBytes'> | null
 }
 
 interface TransferAsked {
@@ -174,10 +183,7 @@ export class Administration {
     }
     switch (question.kind) {
       case 'members':
-        say(caller, {
-          ...membersView(server.state, this.#parts.listedAddressOf),
-          preparedBytes: this.#parts.preparedBytes?.(),
-        })
+        say(caller, this.#members())
         break
       case 'change':
         this.#change(question, caller)
@@ -193,8 +199,31 @@ export class Administration {
     }
   }
 
+  #members(): MembersAnswer {
+    const { server, listedAddressOf, disks } = this.#parts
+    const view = membersView(server.state, listedAddressOf)
+    const members = view.members.map((one) => ({ ...one, copyFailure: this.#copyFailure(one.id) }))
+    return { ...view, members, preparedBytes: disks?.preparedBytes }
+  }
+
+  #copyFailure(id: ServerId): Member['copyFailure'] {
+    const { server, disks } = this.#parts
+    const { role } = server.state
+    const peer = role.kind === 'leader' ? role.peers.get(id) : undefined
+    if (peer?.install == null) return undefined
+    // The files of on-disk state machines are unpacked beside the snapshot.
+    const neededBytes = disks === null ? peer.install.snapshot.size : 2 * server.fullSnapshotBytes
+    const error = peer.diskIsFull
+      ? noSpaceError(id, 'received', neededBytes)
+      : server.snapshotFailures.of('full')
+    if (error === null) return undefined
+    return { text: error.message, lacksSpace: error.code === 'DISK_FULL' }
+  }
+
   #takeSnapshot(caller: Caller, to: LogIndex | null): void {
     const { server } = this.#parts
+    // Each backup begins with this question, and must not fail because of an earlier attempt.
+    if (to === null) server.snapshotFailures.clear('full')
     // With `to`, the client repeats its question until the snapshot exists. A failed attempt is
     // then the answer, and not a reason for a new attempt.
     if (to === null || server.snapshotFailure === null) {
@@ -219,7 +248,18 @@ export class Administration {
         caller.reply(responseTo(caller, { lastIndex, lastTerm, size, ...part.chunk }))
       }
     })
-    if (!isAccepted) fail([caller], failure('overloaded', 'too many snapshot parts are being read'))
+    if (!isAccepted) this.#awaitCopy(caller, lastIndex)
+  }
+
+  /** Lets a backup wait for a full snapshot, or fails it if that snapshot has failed. */
+  #awaitCopy(caller: Caller, lastIndex: LogIndex): void {
+    const { server } = this.#parts
+    const error = lastIndex === 0 ? server.snapshotFailures.of('full') : null
+    if (error !== null) {
+      fail([caller], failure(error.code === 'DISK_FULL' ? 'diskFull' : 'badRequest', error.message))
+      return
+    }
+    fail([caller], failure('overloaded', 'too many snapshot parts are being read'))
   }
 
   #change(question: ChangeQuestion, caller: Caller): void {

@@ -32,6 +32,7 @@ import {
   type TransferId,
 } from '../raft/index.ts'
 import { DiskWatch } from './disk-watch.ts'
+import { SnapshotFailures } from './snapshot-failures.ts'
 import { type PartRead, type SnapshotParts, Snapshots } from './snapshots.ts'
 
 /** Time for applying entries in one turn, well below a heartbeat interval. */
@@ -41,6 +42,10 @@ const applyingMs = 10
 const lookEveryEntries = 16
 
 export class RaftDriver {
+  readonly snapshotFailures: SnapshotFailures = new SnapshotFailures(
+    () => this.state,
+    (text) => this.#parts.snapshots?.notStored?.(text),
+  )
   readonly #parts: RaftDriverParts
   readonly #saver: Saver
   readonly #snapshots: Snapshots | null
@@ -122,6 +127,11 @@ export class RaftDriver {
   /** Why the last attempt to take a snapshot failed; null if it did not fail. */
   get snapshotFailure(): string | null {
     return this.#snapshots?.failure ?? null
+  }
+
+  /** The size of the last snapshot with the files of on-disk state machines; 0 without one. */
+  get fullSnapshotBytes(): number {
+    return this.#snapshots?.fullBytes ?? 0
   }
 
   /** Number of saves that are not durable yet. */
@@ -345,6 +355,7 @@ export class RaftDriver {
       soon: (callback) => this.soon(callback),
       step: (input) => this.#accept(input),
       failed: (error) => this.#stop(error),
+      failures: this.snapshotFailures,
     })
   }
 

@@ -134,7 +134,7 @@ export class Replica {
     this.#administration = new Administration({
       ...common,
       listedAddressOf: (id) => this.#addressOf(id),
-      preparedBytes: () => this.#disks?.preparedBytes,
+      disks: this.#disks,
       observations: this.#observations,
     })
     this.#service = new ClientService({
@@ -253,6 +253,7 @@ export class Replica {
     const { isStopped } = this
     const leaderId = isStopped ? null : leaderIdOf(this.state)
     const { addresses } = this.state.configuration
+    const snapshotFailure = this.#server.snapshotFailures.text
     const status = statusOf(this.state, {
       isStopped,
       lastApplied: this.#applier.lastApplied,
@@ -273,6 +274,7 @@ export class Replica {
       recent: this.#recent.list(this.#parts.clock.now()),
       now: this.#parts.clock.now(),
       eventLoop: this.#parts.eventLoop?.() ?? null,
+      ...(snapshotFailure !== undefined && { snapshotFailure }),
     })
     const reached = [...addresses].map(([id, address]) => [id, this.#addressOf(id) || address])
     const own = addresses.get(status.id)
@@ -495,6 +497,7 @@ export class Replica {
     const { snapshotFailed: threw } = this.#events
     return {
       ...(threw === undefined ? {} : { threw }),
+      notStored: (text) => this.#events.snapshotNotStored?.(text),
       store: snapshots.store,
       options: snapshotOptions(snapshots.options),
       disks: this.#disks,
@@ -644,6 +647,8 @@ export interface ReplicaEvents {
   commandFailed(error: unknown, index: LogIndex): void
   /** The state machine threw `error` when asked for a snapshot. No snapshot was taken. */
   snapshotFailed(error: unknown): void
+  /** The disk has failed to store a snapshot, as `text` describes. */
+  snapshotNotStored(text: string): void
   /** A machine on disk has no space for a batch, which it will repeat. */
   machineLacksSpace(): void
   /** The state of another server differs from that of this one, as `text` describes. */

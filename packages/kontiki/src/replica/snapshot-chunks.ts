@@ -32,16 +32,22 @@ export class SnapshotChunks {
    */
   readonly #readers = new Map<ServerId, SnapshotReader>()
   readonly #offer: (peer: ServerId) => boolean
+  readonly #notStored: (snapshot: Snapshot, error: unknown) => void
   #receiving: Receiving | null = null
   #isClosed = false
 
-  /** `offer` returns whether the latest snapshot can be sent to a follower. */
+  /**
+   * `offer` returns whether the latest snapshot can be sent to a follower. `notStored` is called if
+   * the disk fails to store a received snapshot.
+   */
   constructor(
     store: SnapshotStore,
     step: (input: Input) => void,
     failed: (error: Error) => void,
     offer: (peer: ServerId) => boolean = () => true,
+    notStored: (snapshot: Snapshot, error: unknown) => void = () => {},
   ) {
+    this.#notStored = notStored
     this.#offer = offer
     this.#store = store
     this.#step = step
@@ -152,7 +158,7 @@ export class SnapshotChunks {
       return
     }
     writer.append(data, (error) => {
-      if (error !== null) this.#startAgain(receiving, stored)
+      if (error !== null) this.#startAgain(receiving, stored, error)
       else if (writer.size < snapshot.size) stored(writer.size, false)
       else this.#finish(receiving, stored)
     })
@@ -163,8 +169,9 @@ export class SnapshotChunks {
     this.#receiving = null
     try {
       this.#receiving = { snapshot, writer: this.#store.begin('received', snapshot) }
-    } catch {
+    } catch (error) {
       // The disk is full. The core is informed that nothing is stored, and requests it again later.
+      this.#notStored(snapshot, error)
     }
   }
 
@@ -175,12 +182,17 @@ export class SnapshotChunks {
       return
     }
     writer.finish((error) => {
-      if (error !== null) this.#startAgain(receiving, stored)
+      if (error !== null) this.#startAgain(receiving, stored, error)
       else stored(writer.size, true)
     })
   }
 
-  #startAgain(receiving: Receiving, stored: (bytesStored: number, isWhole: boolean) => void): void {
+  #startAgain(
+    receiving: Receiving,
+    stored: (bytesStored: number, isWhole: boolean) => void,
+    error?: Error,
+  ): void {
+    if (error !== undefined) this.#notStored(receiving.snapshot, error)
     receiving.writer.abandon()
     if (this.#receiving === receiving) this.#receiving = null
     stored(0, false)

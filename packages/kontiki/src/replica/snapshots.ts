@@ -6,6 +6,7 @@
 import { assert } from '../base/assert.ts'
 import { noBytes } from '../base/bytes.ts'
 import { checkNames, checkNumber } from '../base/options.ts'
+import { isOutOfSpace, noSpaceText } from '../base/space.ts'
 import { StepQueue, type Steps } from '../base/steps.ts'
 import type {
   SnapshotChunk,
@@ -23,9 +24,10 @@ import type {
   Snapshot,
   SnapshotPoint,
 } from '../raft/index.ts'
-import { snapshotPause, textOf } from '../state-machine/index.ts'
+import { LocalFailure, snapshotPause, textOf, UnusableFiles } from '../state-machine/index.ts'
 import type { DiskMachines } from './disk-machines.ts'
 import { SnapshotChunks } from './snapshot-chunks.ts'
+import type { SnapshotFailures, SnapshotKind } from './snapshot-failures.ts'
 
 /** The state machine's functions for snapshots. */
 export interface SnapshotSource {
@@ -54,6 +56,8 @@ export interface SnapshotParts {
   readonly options: SnapshotOptions
   /** Called if the state machine throws while a snapshot is taken. If absent, the server fails. */
   readonly threw?: (error: unknown) => void
+  /** Called with a description if the disk fails to store a snapshot. */
+  readonly notStored?: ((text: string) => void) | undefined
   /** The machines on disk, if there are any. */
   readonly disks?: DiskMachines | null
 }
@@ -64,6 +68,7 @@ interface SnapshotDriver {
   readonly soon: (callback: () => void) => void
   readonly step: (input: Input) => void
   readonly failed: (error: Error) => void
+  readonly failures: SnapshotFailures
 }
 
 export class Snapshots {
@@ -80,7 +85,7 @@ export class Snapshots {
   readonly #waiting: (() => void)[] = []
 
   constructor(parts: SnapshotParts, driver: SnapshotDriver) {
-    const { step, failed } = driver
+    const { step, failed, failures } = driver
     const soon = (callback: () => void): void => {
       if (parts.disks?.takeWaiting() === true) this.#waiting.push(callback)
       else driver.soon(callback)
@@ -88,7 +93,7 @@ export class Snapshots {
     this.#parts = parts
     this.#driver = driver
     this.#restoring = new StepQueue(soon)
-    this.#taker = new SnapshotTaker(parts, soon, (snapshot) => {
+    this.#taker = new SnapshotTaker(parts, failures, soon, (snapshot) => {
       step({ kind: 'snapshotTaken', snapshot })
     })
     this.#chunks = new SnapshotChunks(
@@ -96,6 +101,10 @@ export class Snapshots {
       step,
       failed,
       (peer) => parts.disks?.offer(peer) ?? true,
+      ({ size }, error) => {
+        // The files of on-disk state machines are unpacked beside the snapshot.
+        failures.report('received', error, parts.disks == null ? size : 2 * size)
+      },
     )
     this.#downloads = new SnapshotDownloads(parts.store, () => driver.raft.state.now)
   }
@@ -119,6 +128,7 @@ export class Snapshots {
    */
   restore({ restore }: Effects): void {
     if (restore === null) return
+    this.#driver.failures.clear('received')
     this.#taker.restored()
     this.#restoring.clear()
     const steps = this.#installing(this.#chunks.takeReceived()[Symbol.iterator](), restore)
@@ -136,6 +146,15 @@ export class Snapshots {
   *#installing(chunks: Iterator<Uint8Array>, snapshot: Snapshot): Steps<void> {
     try {
       yield* this.#parts.source.restore({ [Symbol.iterator]: () => chunks }, snapshot) ?? []
+    } catch (error) {
+      // After `UnusableFiles`, a repair frees the space of the old files, and tries again.
+      if (error instanceof UnusableFiles || !isOutOfSpace(error)) throw error
+      const text = noSpaceText(
+        this.#driver.raft.state.id,
+        'the files in its snapshot',
+        snapshot.size,
+      )
+      throw new LocalFailure(`${text}, and start the server again`, { cause: error })
     } finally {
       chunks.return?.()
     }
@@ -161,6 +180,10 @@ export class Snapshots {
   /** Why the last attempt to take a snapshot failed; null if it did not fail. */
   get failure(): string | null {
     return this.#taker.failure
+  }
+
+  get fullBytes(): number {
+    return this.#taker.fullBytes
   }
 
   /**
@@ -335,7 +358,10 @@ interface Taking {
 }
 
 class SnapshotTaker {
+  /** The size of the last full snapshot; 0 if there was none. */
+  fullBytes = 0
   readonly #parts: SnapshotParts
+  readonly #failures: SnapshotFailures
   readonly #soon: (callback: () => void) => void
   readonly #taken: (snapshot: Snapshot) => void
   #taking: Taking | null = null
@@ -345,13 +371,17 @@ class SnapshotTaker {
   /** The largest estimate of the state's size since the last snapshot was begun. */
   #estimateMax = 0
   #failure: string | null = null
+  /** The kind of the snapshot that was begun last. */
+  #kind: SnapshotKind = 'own'
 
   constructor(
     parts: SnapshotParts,
+    failures: SnapshotFailures,
     soon: (callback: () => void) => void,
     taken: (snapshot: Snapshot) => void,
   ) {
     this.#parts = parts
+    this.#failures = failures
     this.#soon = soon
     this.#taken = taken
   }
@@ -396,7 +426,7 @@ class SnapshotTaker {
   take(point: SnapshotPoint): void {
     assert(this.#taking === null, 'one snapshot is taken at a time')
     assert(point.lastIndex >= this.#coveredIndex, 'a snapshot covers what the one before did')
-    const { store, source } = this.#parts
+    const { store, source, disks } = this.#parts
     // Reset even if the attempt fails, for example on a full disk. The log is then kept, and the
     // next attempt follows after the same growth. So attempts never cost more than the log, and
     // never stop.
@@ -404,14 +434,20 @@ class SnapshotTaker {
     this.#entries = 0
     this.#estimateMax = 0
     this.#failure = null
+    this.#kind = 'own'
+    this.#failures.clear('own')
     let writer: SnapshotWriter
     try {
       writer = store.begin('own', point)
     } catch (error) {
-      this.#failure = textOf(error)
+      this.#failure = this.#failures.report(this.#kind, error, this.#neededBytes)
       return
     }
-    this.#parts.disks?.beginSnapshot(point.lastIndex)
+    disks?.beginSnapshot(point.lastIndex)
+    if (disks?.wantsFiles === true) {
+      this.#kind = 'full'
+      this.#failures.clear('full')
+    }
     this.#pulling(writer, () => {
       const taking: Taking = { writer, pieces: source.take()[Symbol.iterator](), rest: noBytes }
       this.#taking = taking
@@ -430,9 +466,15 @@ class SnapshotTaker {
       pull()
     } catch (error) {
       if (threw === undefined) throw error
+      const neededBytes = this.#neededBytes
       this.#end()
-      this.#failure = `the state machine threw: ${textOf(error)}`
       writer.abandon()
+      if (isOutOfSpace(error)) {
+        this.#failure = this.#failures.report(this.#kind, error, neededBytes)
+        return
+      }
+      this.#failure = `the state machine threw: ${textOf(error)}`
+      this.#failures.record(this.#kind, error, neededBytes)
       threw(error)
     }
   }
@@ -456,8 +498,16 @@ class SnapshotTaker {
   }
 
   #fail(error: Error | null): void {
-    this.#failure = textOf(error)
+    this.#failure = this.#failures.report(this.#kind, error, this.#neededBytes)
     this.abandon()
+  }
+
+  /** Estimates the size of the snapshot in progress. */
+  get #neededBytes(): number {
+    const { source, store, disks } = this.#parts
+    const inMemory = source.nextBytes?.() || (store.latest?.size ?? 0)
+    const onDisk = this.#kind === 'full' ? Number(disks?.describe().copyBytes ?? 0) : 0
+    return Math.max(inMemory + onDisk, this.#taking?.writer.size ?? 0)
   }
 
   get #coveredIndex(): LogIndex {
@@ -500,6 +550,7 @@ class SnapshotTaker {
         this.#fail(failure)
         return
       }
+      if (this.#kind === 'full') this.fullBytes = snapshot.size
       this.#end()
       this.#taken(snapshot)
     })

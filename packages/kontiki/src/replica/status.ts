@@ -47,6 +47,8 @@ export interface ServerStatus {
   readonly snapshotIndex: LogIndex
   /** Size of the snapshot's content. */
   readonly snapshotBytes: number
+  /** Why the server could not store its latest snapshot, or a recent copy of its state. */
+  readonly snapshotFailure?: string | undefined
   readonly voters: readonly ServerId[]
   /** The old voters of a joint configuration; null in any other configuration. */
   readonly votersOld: readonly ServerId[] | null
@@ -205,6 +207,7 @@ export type DriverStatus = Pick<
   | 'features'
   | 'cluster'
   | 'eventLoop'
+  | 'snapshotFailure'
   | 'recent'
 > & { readonly now: Milliseconds; readonly isStopped: boolean }
 

@@ -132,6 +132,8 @@ export interface Member {
     /** The progress of a snapshot that is being sent to the server. */
     readonly snapshot: { readonly sentBytes: number; readonly totalBytes: number } | null
   } | null
+  /** Why the snapshot that the server needs cannot be copied; absent if no copy has failed. */
+  readonly copyFailure?: { readonly text: string; readonly lacksSpace: boolean } | undefined
 }
 
 /** Parses a request. Returns the problem in one line if the request is invalid. */

@@ -1,6 +1,9 @@
 /** Adding, removing and replacing servers, in simulated time. */
 import { describe, expect, test } from 'vitest'
 import { value } from '../../../../test/harness/machines.ts'
+import { nextMembershipStep } from '../../src/client/index.ts'
+import type { ClusterAdmin } from '../../src/library/admin.ts'
+import type { Member, MembersAnswer } from '../../src/wire/index.ts'
 import { failureOf, parts } from './administration.ts'
 import type { CounterServer } from './servers.ts'
 import { Cluster } from './simulated.ts'
@@ -87,6 +90,39 @@ describe('a server that joins', () => {
     await join(three, 'd')
     expect(parts(await admin.addServer('d', address))).toContain('d voter')
     expect(parts(await admin.removeServer('d'))).toEqual(['a voter', 'b voter', 'c voter'])
+  })
+})
+
+describe('a catch-up', () => {
+  /** Promotes a learner whose state in each answer of the leader is replaced by `changeAt`. */
+  async function promote(changeAt: (look: number) => Partial<Member>): Promise<MembersAnswer> {
+    const three = await Cluster.start(4, {}, 3)
+    await join(three, 'd')
+    const admin = three.admin() as ClusterAdmin
+    await admin.addServer('d', three.addresses.d as string, { votes: false })
+    let look = 0
+    const next = (view: MembersAnswer) => {
+      const change = changeAt(look++)
+      const members = view.members.map((one) => (one.id === 'd' ? { ...one, ...change } : one))
+      return nextMembershipStep({ kind: 'promote', id: 'd' }, { ...view, members }, false)
+    }
+    return admin.guide(next, { stallTimeoutMs: 1000, timeoutMs: 60_000 })
+  }
+
+  const sent = (sentBytes: number): Partial<Member> => {
+    return { catchUp: { round: 1, isCaughtUp: false, snapshot: { sentBytes, totalBytes: 100 } } }
+  }
+
+  test('may take longer than the stall timeout while it advances', async () => {
+    expect(parts(await promote((look) => (look < 100 ? sent(look) : {})))).toContain('d voter')
+  })
+
+  test('that begins again and again makes no progress, and names its failure', async () => {
+    const copyFailure = { text: 'the disk of d has no space', lacksSpace: true }
+    const error = await failureOf(
+      promote((look) => ({ ...sent(look % 7), ...(look % 7 === 6 && { copyFailure }) })),
+    )
+    expect(error.message).toMatch(/^no progress for 1000 ms: the disk of d has no space; run this/)
   })
 })
 

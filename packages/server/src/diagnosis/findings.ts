@@ -64,6 +64,7 @@ function serverFindings(
     ...damagedPages(status),
     ...membership(status),
     ...diskFindings(status, view),
+    ...snapshots(status),
     ...standstill(status),
     ...behind(status, view),
     ...unheard(status, view),
@@ -125,6 +126,12 @@ function membership({ id, part, cluster, voters }: ServerStatus): Finding[] {
 function heard(voters: readonly string[]): string {
   if (voters.length === 0) return 'no server has contacted it'
   return `it is not a member of the cluster of ${voters.join(', ')}; run kontiki member add`
+}
+
+function snapshots({ id, snapshotFailure }: ServerStatus): Finding[] {
+  return snapshotFailure === undefined
+    ? []
+    : [fault(id, `a snapshot has failed: ${snapshotFailure}`)]
 }
 
 /** Reports a server whose disk is slow to store its entries. */
