@@ -452,10 +452,7 @@ export async function ask<Kind extends AdminAnswer['kind']>(
 export interface GuideSettings {
   /** Timeout of the whole operation. Default: none, as long as there is progress. */
   readonly timeoutMs?: number | undefined
-  /**
-   * Fails the operation after this time without progress. Default: 30 s, but a disk that is too
-   * small for a snapshot then fails the operation at once, with `DISK_FULL`.
-   */
+  /** Fails the operation after this time without progress. Default: 30 s. */
   readonly stallTimeoutMs?: number
   /**
    * Stops before the next step when the signal is aborted. The servers complete a step that has

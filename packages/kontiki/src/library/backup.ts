@@ -56,9 +56,6 @@ const lookIntervalMs = 20
 /** The codes with which a server reports that its copy has failed. */
 const copyFailureCodes: readonly string[] = ['DISK_FULL', 'REFUSED']
 
-/** A server begins a copy within this time: it pauses for up to 20 s after a failed one. */
-const copyStartMsMax = 25_000
-
 type BackupAdmin = Pick<Admin, 'members' | 'takeSnapshot'>
 
 /** Takes a backup; see `Admin.backup`. */
@@ -153,7 +150,7 @@ async function withFiles<Part>(
   settings: OperationSettings,
   begin: () => Promise<Part>,
 ): Promise<Part> {
-  for (let activeAt = performance.now(); ; ) {
+  for (let mayRepeat = true; ; ) {
     await newEntry(core, settings)
     try {
       const part = await begin()
@@ -163,8 +160,9 @@ async function withFiles<Part>(
       if (error instanceof KontikiError && copyFailureCodes.includes(error.code)) throw error
       const { json } = await call(core, 'status', {}, { ...settings, address })
       const isCopying = (JSON.parse(json) as ServerStatus).machine.copying === 'preparing'
-      if (isCopying) activeAt = performance.now()
-      else if (performance.now() > activeAt + copyStartMsMax) throw error
+      // The copy may have ended just now.
+      if (!isCopying && !mayRepeat) throw error
+      mayRepeat = isCopying
     }
   }
 }

@@ -58,7 +58,6 @@ export interface AdministrationParts {
     | 'readSnapshot'
     | 'snapshotFailure'
     | 'snapshotFailures'
-    | 'fullSnapshotBytes'
     | 'state'
   >
   readonly observations: Pick<Observations, 'take'>
@@ -67,7 +66,7 @@ export interface AdministrationParts {
   /** The address in the list of the members, at which the server may not answer yet. */
   readonly listedAddressOf: (id: ServerId) => string
   /** Null if all state machines are in memory. */
-  readonly disks: Pick<DiskMachines, 'preparedBytes'> | null
+  readonly disks: Pick<DiskMachines, 'preparedBytes' | 'fullBytes' | 'endPause'> | null
 }
 
 interface TransferAsked {
@@ -212,7 +211,7 @@ export class Administration {
     const peer = role.kind === 'leader' ? role.peers.get(id) : undefined
     if (peer?.install == null) return undefined
     // The files of on-disk state machines are unpacked beside the snapshot.
-    const neededBytes = disks === null ? peer.install.snapshot.size : 2 * server.fullSnapshotBytes
+    const neededBytes = disks === null ? peer.install.snapshot.size : 2 * disks.fullBytes
     const error = peer.diskIsFull
       ? noSpaceError(id, 'received', neededBytes)
       : server.snapshotFailures.of('full')
@@ -253,12 +252,13 @@ export class Administration {
 
   /** Lets a backup wait for a full snapshot, or fails it if that snapshot has failed. */
   #awaitCopy(caller: Caller, lastIndex: LogIndex): void {
-    const { server } = this.#parts
+    const { server, disks } = this.#parts
     const error = lastIndex === 0 ? server.snapshotFailures.of('full') : null
     if (error !== null) {
       fail([caller], failure(error.code === 'DISK_FULL' ? 'diskFull' : 'badRequest', error.message))
       return
     }
+    if (lastIndex === 0) disks?.endPause()
     fail([caller], failure('overloaded', 'too many snapshot parts are being read'))
   }
 

@@ -66,6 +66,8 @@ export class DiskMachines implements DiskHost {
   readonly lacksSpace: () => void
   readonly fail: (error: Error) => void
   wantsFiles = false
+  /** The size of the last full snapshot that this server has taken; 0 if there was none. */
+  fullBytes = 0
   readonly #parts: DiskParts
   readonly #runners: readonly DiskRunner[]
   #isWaiting = false
@@ -209,6 +211,11 @@ export class DiskMachines implements DiskHost {
     return false
   }
 
+  /** Ends the pause after a failed copy, because an operator has begun a new backup. */
+  endPause(): void {
+    this.#fullFrom = 0
+  }
+
   noteWaitingMember(): void {
     this.#memberWaitsUntil = this.now() + this.#patienceMs
   }
@@ -279,7 +286,8 @@ export class DiskMachines implements DiskHost {
       this.#wantedUntil = 0
       this.#keptUntil = this.now() + this.#patienceMs
       const pauseMs = Math.min(4 * this.#patienceMs, failurePauseMsMax)
-      if (!this.#isFull) this.#fullFrom = this.now() + pauseMs
+      if (this.#isFull) this.fullBytes = this.#parts.store?.latest?.size ?? 0
+      else this.#fullFrom = this.now() + pauseMs
     }
     this.#isTaking = false
   }

@@ -129,11 +129,6 @@ export class RaftDriver {
     return this.#snapshots?.failure ?? null
   }
 
-  /** The size of the last snapshot with the files of on-disk state machines; 0 without one. */
-  get fullSnapshotBytes(): number {
-    return this.#snapshots?.fullBytes ?? 0
-  }
-
   /** Number of saves that are not durable yet. */
   get pendingSaves(): number {
     return this.#saver.pending

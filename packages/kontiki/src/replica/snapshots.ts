@@ -182,10 +182,6 @@ export class Snapshots {
     return this.#taker.failure
   }
 
-  get fullBytes(): number {
-    return this.#taker.fullBytes
-  }
-
   /**
    * Takes a snapshot now, unless one is in progress, or the last one covers `to` or all applied
    * entries.
@@ -358,8 +354,6 @@ interface Taking {
 }
 
 class SnapshotTaker {
-  /** The size of the last full snapshot; 0 if there was none. */
-  fullBytes = 0
   readonly #parts: SnapshotParts
   readonly #failures: SnapshotFailures
   readonly #soon: (callback: () => void) => void
@@ -550,7 +544,6 @@ class SnapshotTaker {
         this.#fail(failure)
         return
       }
-      if (this.#kind === 'full') this.fullBytes = snapshot.size
       this.#end()
       this.#taken(snapshot)
     })
