@@ -14,6 +14,8 @@ import {
   Operations,
   type ProposeSettings,
   type QuerySettings,
+  realClock,
+  sleep,
 } from 'kontiki/internal/library'
 import {
   RemoteConnection,
@@ -40,6 +42,9 @@ export interface ProgramWorld {
   readonly connections: SimConnections
 }
 
+/** After this many calls at one simulated time, further results wait for a millisecond. */
+const callsPerTurn = 1000
+
 /** The clocks and random numbers of a process. Simulated time passes while it waits for a timer. */
 export class ProcessRuntime implements StoreRuntime, Runtime {
   readonly isSimulated = true
@@ -52,6 +57,7 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
   readonly #time: Waits
   readonly #random: Random
   readonly #waits = new Set<() => boolean>()
+  #turn = { at: -1, calls: 0, next: null as Promise<void> | null }
 
   constructor(world: ProgramWorld, time: Waits, process: ClusterProcess) {
     this.process = process
@@ -102,9 +108,19 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
     this.after(0, action)
   }
 
+  /** Counts calls instead of real time. A loop of calls then lets simulated time pass. */
+  readonly pace = (): Promise<void> | null => {
+    if (this.process.isGone) return realClock.pace?.() ?? null
+    const now = this.now()
+    if (this.#turn.at !== now) this.#turn = { at: now, calls: 0, next: null }
+    if (++this.#turn.calls <= callsPerTurn) return null
+    this.#turn.next ??= sleep(this, 1)
+    return this.#turn.next
+  }
+
   /** Returns the clock and the default timeout for the calls of a state machine. */
   timeOfCalls(timeoutMs: number): CallClock & { readonly timeoutMs: number } {
-    return { timeoutMs, now: () => this.now(), after: this.after.bind(this) }
+    return { timeoutMs, now: () => this.now(), after: this.after.bind(this), pace: this.pace }
   }
 
   /** Adds the calls of state machines and databases to a store of this process. */

@@ -10,6 +10,8 @@ export interface CallClock {
    * keep the process alive.
    */
   after(ms: number, action: () => void, isBackground?: boolean): () => void
+  /** Returns a promise for the next turn of the event loop if this turn is long; otherwise null. */
+  readonly pace?: () => Promise<void> | null
 }
 
 /** Resolves after some time, or rejects with the reason of the signal. */

@@ -27,6 +27,7 @@ import type { StateMachine } from '../state-machine/index.ts'
 import { type CallClock, realClock } from './clock.ts'
 import { Deadline } from './deadline.ts'
 import type { OperationSettings, ProposeSettings, QuerySettings } from './operations.ts'
+import { createPacer } from './pacing.ts'
 
 export type { CommandContext, MachineDefinition, QueryContext }
 
@@ -147,6 +148,7 @@ export class Machine<Commands, Queries> {
   /** Returns the commands and queries as functions that call a server or a client. */
   callsOf(target: Target, time: Time): MachineCalls<Commands, Queries> {
     const calls = { commands: {}, queries: {} } as Record<string, Record<string, unknown>>
+    const [clock, paced] = [clockOf(time), createPacer()]
     for (const kind of ['commands', 'queries'] as const) {
       const send = kind === 'commands' ? target.propose : target.query
       const known = [
@@ -157,7 +159,7 @@ export class Machine<Commands, Queries> {
       const callers = calls[kind] as Record<string, unknown>
       for (const name of Object.keys(this.#definition[kind] ?? {}).sort()) {
         const path = `${kind}.${name}`
-        callers[name] = async (input: unknown, given?: ProposeSettings & QuerySettings) => {
+        const run = async (input: unknown, given?: ProposeSettings & QuerySettings) => {
           const settings = given === undefined ? given : knownOptions(path, given, known)
           const call: Call = input === undefined ? [name] : [name, input]
           const what = kind === 'commands' ? 'the command' : 'the query'
@@ -167,6 +169,7 @@ export class Machine<Commands, Queries> {
             throw withSubject(error, path)
           }
         }
+        callers[name] = (input: unknown, given?: QuerySettings) => paced(clock, run(input, given))
       }
     }
     return calls as unknown as MachineCalls<Commands, Queries>

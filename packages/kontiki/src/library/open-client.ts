@@ -47,6 +47,7 @@ import {
   type ProposeSettings,
   type QuerySettings,
 } from './operations.ts'
+import { paceMethods } from './pacing.ts'
 import { onAbort } from './signals.ts'
 import { checkTelemetry, reportOperations, type Telemetry } from './telemetry.ts'
 
@@ -197,6 +198,10 @@ export class TcpClient<Command, Query, Result, Answer>
   readonly #cluster: LocatedCluster
   #closed: Promise<void> | null = null
   readonly #forgetSignal: () => void = () => {}
+
+  static {
+    paceMethods(TcpClient.prototype, () => realClock)
+  }
 
   constructor(settings: ClientSettings<Command, Query, Result, Answer>) {
     checkTelemetry(settings.telemetry)

@@ -44,6 +44,7 @@ import {
   type ServerSettings,
   serverPlan,
 } from './options.ts'
+import { paceMethods } from './pacing.ts'
 import { migrationsTried } from './readiness.ts'
 import { openOrAttach, RemoteServer } from './remote-server.ts'
 import { discoveryOf } from './server-discovery.ts'
@@ -288,6 +289,10 @@ class TcpServer<Command, Query, Result, Answer>
   readonly #threadPool = new ThreadPoolWatch((text) => this.warn('THREAD_POOL', text))
   readonly #operations: Operations<Command, Query, Result, Answer>
   #closed: Promise<void> | null = null
+
+  static {
+    paceMethods(TcpServer.prototype, () => realClock)
+  }
 
   constructor(
     plan: ServerPlan,

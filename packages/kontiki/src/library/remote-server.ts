@@ -41,6 +41,7 @@ import {
   type QuerySettings,
 } from './operations.ts'
 import { makeRandom, ownClientOptions } from './options.ts'
+import { paceMethods } from './pacing.ts'
 import { migrationsTried } from './readiness.ts'
 import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
 import { differenceOf, identityOf, thisProcess } from './shared-identity.ts'
@@ -154,6 +155,10 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   /** Ends the wait of `begin`. */
   #began: (error: Error | null) => void = () => {}
   #closed: Promise<void> | null = null
+
+  static {
+    paceMethods(RemoteServer.prototype, (self) => self.#parts.clock)
+  }
 
   constructor(settings: SharedSettings<Value>, parts: RemoteParts = realParts) {
     super()

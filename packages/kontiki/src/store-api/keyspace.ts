@@ -1,4 +1,5 @@
 /** The keys of a store, as programs use them: reads, writes, transactions and watches. */
+
 import { KontikiError, withSubject } from '../base/errors.ts'
 import { checkNames, checkSwitch, OptionError } from '../base/options.ts'
 import {
@@ -6,6 +7,7 @@ import {
   checkSignal,
   knownOptions,
   type ProposeSettings,
+  paceMethods,
   pick,
   proposeOptions,
   type QuerySettings,
@@ -223,6 +225,10 @@ export class Keyspace<Value = unknown> {
   readonly #prefix: string
   readonly #values: Codec<Value>
   readonly #writers: Writers
+
+  static {
+    paceMethods(Keyspace.prototype, (self) => self.#connection.runtime)
+  }
 
   /** Use `openStore` or `connectStore`, and `typed` for keys with a prefix. */
   constructor(

@@ -2,11 +2,13 @@
  * `store.lock` and `store.election`. Both wait in a {@link LockQueue} with a lease.
  * The value of a lock's key describes its process. In an election, it is the candidate's name.
  */
+
 import { utf8Encode } from '../base/bytes.ts'
 import { copyError, withSubject } from '../base/errors.ts'
 import { OptionError } from '../base/options.ts'
 import {
   knownOptions,
+  paceMethods,
   type QuerySettings,
   queryOptions,
   quoted,
@@ -179,6 +181,10 @@ export interface ElectedLeader {
 export class Election {
   readonly #connection: StoreConnection
   readonly #name: string
+
+  static {
+    paceMethods(Election.prototype, (self) => self.#connection.runtime)
+  }
 
   /** Use `store.election`. */
   constructor(connection: StoreConnection, name: string) {

@@ -10,6 +10,7 @@ import {
   knownOptions,
   type OperationSettings,
   operationOptions,
+  paceMethods,
   preparationsOf,
   type QuerySettings,
   queryOptions,
@@ -32,6 +33,10 @@ export const trials: WeakMap<object, (deadline: Deadline) => Promise<void>> = ne
 /** A replicated store, returned by `openStore` and `connectStore`. */
 export class Store<Value = unknown> extends Keyspace<Value> {
   readonly #connection: StoreConnection
+
+  static {
+    paceMethods(Store.prototype, (self) => self.#connection.runtime)
+  }
 
   /** Use `openStore` or `connectStore`. */
   constructor(connection: StoreConnection, values: Codec<Value>) {

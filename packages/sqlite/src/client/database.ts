@@ -4,10 +4,13 @@ import { randomUUID } from 'node:crypto'
 import { createReadStream, statSync } from 'node:fs'
 import { resolve as absolute } from 'node:path'
 import type { DiskCalls, OperationSettings, QuerySettings } from 'kontiki'
+import { checkTime } from 'kontiki/internal/client'
 import {
+  checkSignal,
   Deadline,
   knownOptions,
   operationOptions,
+  paceMethods,
   preparations,
   queryOptions,
 } from 'kontiki/internal/library'
@@ -87,9 +90,13 @@ export class Database extends Statements {
   #failure: string | null = null
   #migrating: Promise<void> | null = null
 
+  static {
+    paceMethods(Database.prototype, (self) => self.#route.runtime, ['execute', 'executeBatch'])
+  }
+
   /** @internal */
   constructor(route: Route, migrations: readonly string[]) {
-    super()
+    super(route.runtime)
     this.#route = route
     this.#turns = new TurnTaker(route)
     this.#writer = new Writer(route, this.#turns)
@@ -254,7 +261,10 @@ export class Database extends Statements {
       const tables = this.#write(['batch', [sql, params, null]], others) as Promise<[PackedTable]>
       return tables.then(([table]) => table)
     }
-    const { timeoutMs, signal } = startDeadline(this.#route, settings)
+    // A deadline would read the clock, which is a large part of the time of a stale read.
+    const { timeoutMs = this.#route.timeoutMs, signal } = settings
+    checkTime('timeoutMs', timeoutMs)
+    checkSignal(signal)
     const query: Query = [sql, params, isFirstOnly, Math.ceil(Math.min(timeoutMs, 2 ** 31))]
     const { copy } = this.#route
     const isDirect = settings.consistency === 'stale' && this.#isMigrated && signal === undefined

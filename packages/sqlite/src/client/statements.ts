@@ -1,6 +1,11 @@
 /** The calls that a database and its transactions have in common. */
 import type { OperationSettings, QuerySettings } from 'kontiki'
-import { knownOptions, operationOptions } from 'kontiki/internal/library'
+import {
+  type CallClock,
+  knownOptions,
+  operationOptions,
+  paceMethods,
+} from 'kontiki/internal/library'
 import type { Step } from '../engine/commands.ts'
 import { SqlError } from '../engine/errors.ts'
 import {
@@ -26,6 +31,17 @@ export const noParams: Params = []
 
 /** The calls that run SQL, on a database or in one of its transactions. */
 export abstract class Statements {
+  readonly #clock: CallClock
+
+  static {
+    paceMethods(Statements.prototype, (self) => self.#clock, ['present'])
+  }
+
+  /** @internal */
+  constructor(clock: CallClock) {
+    this.#clock = clock
+  }
+
   /** Runs one statement. Resolves with the number of changed rows, and those of `RETURNING`. */
   async run<Shape = Row>(
     sql: string,

@@ -12,6 +12,7 @@ import {
   knownOptions,
   onAbort,
   operationOptions,
+  paceMethods,
   queryOptions,
   warnOnce,
 } from 'kontiki/internal/library'
@@ -122,9 +123,17 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   /** The error that has ended the transaction, if any; null while the transaction is open. */
   #end: Error | 'ended' | null = null
 
+  static {
+    paceMethods(OpenTransaction.prototype, (self) => self.#route.runtime, [
+      'execute',
+      'executeBatch',
+      'present',
+    ])
+  }
+
   /** @internal */
   constructor(route: Route, turn: Turn, outerWrites: OuterWrites, settings: OperationSettings) {
-    super()
+    super(route.runtime)
     this.#route = route
     this.#turn = turn
     this.#outerWrites = outerWrites
@@ -284,8 +293,8 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
 
   #enqueue<Result>(work: () => Promise<Result>): Promise<Result> {
     const run = (): Promise<Result> => {
-      if (this.#end === null) return work()
-      return Promise.reject(this.#end === 'ended' ? ended() : this.#end)
+      this.#checkOpen()
+      return work()
     }
     const done = (): void => {
       this.#calls -= 1
@@ -326,6 +335,8 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
 
   async #record({ call, bytes }: CopiedCall, settings: OperationSettings): Promise<PackedTable> {
     const [sql, , rows] = call
+    // A batch, or calls that are not awaited one by one, form a loop too.
+    await this.#route.runtime.pace?.()
     const { timeoutMs = this.#settings.timeoutMs, signal = this.#settings.signal } = settings
     const deadline = startDeadline(this.#route, { timeoutMs, signal })
     const isWrite = parseSavepoint(sql) === null && !isRead(sql)
@@ -385,6 +396,10 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     const outdated = this.#correct(answer[0] === 'result' ? answer[3] : answer[4])
     if (outdated !== undefined) throw conflict(outdated)
     return answer
+  }
+
+  #checkOpen(): void {
+    if (this.#end !== null) throw this.#end === 'ended' ? ended() : this.#end
   }
 
   #finish(end: Error | 'ended'): void {

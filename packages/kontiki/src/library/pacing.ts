@@ -1,0 +1,62 @@
+/**
+ * Keeps a loop of awaited calls from blocking the event loop. A call that is answered or rejected
+ * without I/O settles in a microtask, so such a loop would let no timer run, and no heartbeat be
+ * sent. Therefore, once a turn has lasted for some time, calls settle only in the next turn.
+ * They still begin at once, and the calls of one method keep the order of their results.
+ */
+import type { CallClock } from '../calls/index.ts'
+
+type Paced = <Value>(clock: CallClock, promise: Promise<Value>) => Promise<Value>
+
+/** Returns the function through which the promises of one method pass. */
+export function createPacer(): Paced {
+  // A second promise settles one microtask later. While one is pending, later calls need one too.
+  const pending = new WeakMap<CallClock, { count: number }>()
+  return (clock, promise) => {
+    if (!clock.pace?.() && !pending.get(clock)?.count) return promise
+    const calls = pending.get(clock) ?? { count: 0 }
+    pending.set(clock, calls)
+    calls.count += 1
+    const settle = () => {
+      calls.count -= 1
+      return clock.pace?.()?.then(() => promise)
+    }
+    return promise.then(
+      (value) => settle() ?? value,
+      (error) => settle() ?? Promise.reject(error),
+    )
+  }
+}
+
+/**
+ * Paces the promises and async generators that the methods of a class return. Each class whose
+ * methods programs await calls this once.
+ */
+export function paceMethods<Self extends object>(
+  prototype: Self,
+  clockOf: (self: Self) => CallClock,
+  except: readonly string[] = [],
+): void {
+  const descriptors = Object.entries(Object.getOwnPropertyDescriptors(prototype))
+  for (const [name, { value: method }] of descriptors) {
+    if (typeof method !== 'function' || name === 'constructor' || except.includes(name)) continue
+    const paced = createPacer()
+    function call(this: Self, ...given: unknown[]): unknown {
+      const result = Reflect.apply(method as () => unknown, this, given)
+      // A method that was called without its object has already failed.
+      if (!(this instanceof prototype.constructor)) return result
+      if (result instanceof Promise) return paced(clockOf(this), result)
+      if (isAsyncGenerator(result)) {
+        const [clock, next] = [clockOf(this), result.next.bind(result)]
+        result.next = (...values) => paced(clock, next(...values))
+      }
+      return result
+    }
+    Object.defineProperties(call, { name: { value: name }, length: { value: method.length } })
+    Object.defineProperty(prototype, name, { value: call })
+  }
+}
+
+function isAsyncGenerator(value: unknown): value is AsyncGenerator {
+  return (value as Partial<AsyncGenerator> | undefined)?.[Symbol.asyncIterator] !== undefined
+}

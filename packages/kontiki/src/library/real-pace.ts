@@ -1,0 +1,31 @@
+/** Measures the length of the current turn of this thread's event loop; see pacing.ts. */
+// The fake timers of a test runner replace only the globals.
+import { performance } from 'node:perf_hooks'
+import { setImmediate } from 'node:timers'
+
+/** Well below a heartbeat interval. */
+const turnMs = 10
+
+/** Null until the first call of a turn has ended. */
+let turnEndsAt: number | null = null
+let nextTurn: Promise<void> | null = null
+let resume = (): void => {}
+
+function endTurn(): void {
+  turnEndsAt = nextTurn = null
+  resume()
+}
+
+/** The `pace` of the real clock. All stores and databases of a thread share the time of a turn. */
+export function realPace(): Promise<void> | null {
+  const now = performance.now()
+  if (turnEndsAt === null) {
+    turnEndsAt = now + turnMs
+    setImmediate(endTurn)
+  }
+  if (now < turnEndsAt) return null
+  nextTurn ??= new Promise((resolve) => {
+    resume = resolve
+  })
+  return nextTurn
+}
