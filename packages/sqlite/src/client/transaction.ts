@@ -57,8 +57,8 @@ import type { Turn, TurnSettings } from './turn.ts'
 export interface TransactionSettings extends OperationSettings {
   /**
    * How long the transaction keeps its turn while none of its statements runs. It can still commit
-   * after that, unless another write has changed one of its results. Default: 2000, or 600,000
-   * with `exclusive`.
+   * after that, unless another write has changed one of its results. Its next statement takes the
+   * turn again. Default: 2000, or 600,000 with `exclusive`.
    */
   readonly holdMs?: number | undefined
   /**
@@ -339,6 +339,8 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     await this.#route.runtime.pace?.()
     const { timeoutMs = this.#settings.timeoutMs, signal = this.#settings.signal } = settings
     const deadline = startDeadline(this.#route, { timeoutMs, signal })
+    if (this.#turn.hasLapsed) await this.#turn.regain(deadline)
+    this.#checkOpen()
     const isWrite = parseSavepoint(sql) === null && !isRead(sql)
     this.#recordedBytes += bytes + digestAndFrameBytes
     const answer = await this.#try(call, deadline).catch((error) => {

@@ -102,7 +102,9 @@ export class TurnTaker {
         throw deadline.error(`${problem}: keep transactions short, or raise timeoutMs`)
       },
     )
-    const turn = new Turn(route, ticket, dateMs, settings)
+    const turn = new Turn(route, ticket, dateMs, settings, (time) =>
+      queue(route, request, time, onWait),
+    )
     try {
       await reach(route, index, deadline)
       return turn

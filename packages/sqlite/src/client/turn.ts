@@ -1,10 +1,12 @@
 /** A turn that a transaction or a migration has received, and the renewal of its lease. */
+
 import { KontikiError, type OperationSettings } from 'kontiki'
+import type { Deadline } from 'kontiki/internal/library'
 import type { KeepAnswer, Ticket } from '../engine/requests.ts'
 import { repeat } from '../engine/runtime.ts'
 import { leaseMs, renewEveryMs } from '../engine/turns.ts'
 import { decodeResponse, encode } from '../engine/values.ts'
-import { ask, type Route } from './route.ts'
+import { ask, type Route, startDeadline } from './route.ts'
 
 export interface TurnSettings {
   /** The name of an exclusive transaction; otherwise ''. */
@@ -19,35 +21,68 @@ export class Turn {
   readonly dateMs: number
   /** Returns for how long the transaction has had no call in progress. */
   idleMs: () => number = () => 0
+  /** Whether the turn was given up because the transaction was idle. */
+  hasLapsed = false
   readonly #route: Route
-  readonly #stopRenewing: () => void
+  readonly #settings: TurnSettings
+  readonly #queue: (deadline: Deadline) => Promise<unknown>
+  #stopRenewing = (): void => {}
   /** Undefined after the end of the turn. */
   #claim: string | undefined
   #renewal: Promise<void> | null = null
 
-  constructor(route: Route, ticket: Ticket, dateMs: number, { claim, holdMs }: TurnSettings) {
+  /** `queue` waits until the ticket has the turn again. */
+  constructor(
+    route: Route,
+    ticket: Ticket,
+    dateMs: number,
+    settings: TurnSettings,
+    queue: (deadline: Deadline) => Promise<unknown>,
+  ) {
     this.ticket = ticket
     this.dateMs = dateMs
     this.#route = route
-    this.#claim = claim
-    const renewed = (): void => {
-      this.#renewal = null
-    }
-    this.#stopRenewing = repeat(route.runtime, renewEveryMs, () => {
-      if (this.idleMs() >= holdMs) this.leave()
-      else this.#renewal ??= this.#renew().then(renewed, renewed)
-    })
+    this.#settings = settings
+    this.#queue = queue
+    this.#keepRenewing()
+  }
+
+  /**
+   * Takes a lapsed turn again, because without it each other write makes all statements run again.
+   * The holder may wait for this transaction, so the wait is short. Later renewals keep trying.
+   */
+  async regain({ leftMs, signal }: Deadline): Promise<void> {
+    const timeoutMs = Math.max(1, Math.min(leaseMs, leftMs / 2))
+    await this.#queue(startDeadline(this.#route, { timeoutMs, signal })).catch(() => {})
+    // The transaction can have ended during the wait.
+    if (this.hasLapsed) this.#keepRenewing()
+    else this.leave()
   }
 
   /** Gives up the turn and ends the trial. */
   leave(): void {
     const claim = this.#claim
     this.#claim = undefined
+    this.hasLapsed = false
     this.#stopRenewing()
     const leave = (): void => leaveTurn(this.#route, this.ticket, claim)
     // A renewal that arrived later would take the turn again.
     if (this.#renewal === null) leave()
     else void this.#renewal.then(leave)
+  }
+
+  #keepRenewing(): void {
+    this.hasLapsed = false
+    this.#claim = this.#settings.claim
+    const renewed = (): void => {
+      this.#renewal = null
+    }
+    this.#stopRenewing = repeat(this.#route.runtime, renewEveryMs, () => {
+      if (this.idleMs() >= this.#settings.holdMs) {
+        this.leave()
+        this.hasLapsed = true
+      } else this.#renewal ??= this.#renew().then(renewed, renewed)
+    })
   }
 
   async #renew(): Promise<void> {
