@@ -2,9 +2,11 @@
  * SQLite ignores `PRAGMA foreign_keys` inside a transaction, so a transaction that turns the keys
  * off runs all of its statements without them. It fails if that would lose a cascade.
  */
+
 import { quotedName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
 import { tokensOf } from '../engine/sql-text.ts'
+import { tablesIn } from '../engine/table-names.ts'
 import type { PackedTable } from '../engine/values.ts'
 
 export const readsForeignKeys: RegExp = /^\s*pragma\s+(main\.)?foreign_keys[\s;]*$/i
@@ -13,19 +15,42 @@ export const mayCascade: RegExp = /\b(delete\s+from|replace)\b/i
 export const cascadingTables = `SELECT name FROM sqlite_schema
   WHERE type = 'table' AND instr(lower(sql), 'cascade') ORDER BY name`
 
+type Run = (sql: string) => Promise<PackedTable>
+
+/** For each table: the text of its triggers, and the tables whose keys act when it loses a row. */
+const dependents = `SELECT tbl_name, sql, NULL FROM sqlite_schema WHERE type = 'trigger'
+  UNION SELECT key."table", NULL, child.name
+    FROM sqlite_schema child, pragma_foreign_key_list(child.name) key
+    WHERE child.type = 'table' AND key.on_delete NOT IN ('NO ACTION', 'RESTRICT')
+  ORDER BY 1, 2, 3`
+
+/** Returns the tables in which statements, or the triggers that they fire, can need a cascade. */
+export async function findChildren(statements: readonly string[], run: Run): Promise<string[]> {
+  const [, rows] = await run(dependents)
+  const reached = new Set(statements.flatMap((sql) => tablesIn(tokensOf(sql))))
+  const children = new Set<string>()
+  for (const table of reached) {
+    for (const [parent, trigger, child] of rows) {
+      if (String(parent).toLowerCase() !== table) continue
+      if (trigger === null) children.add(String(child))
+      else for (const next of tablesIn(tokensOf(String(trigger)))) reached.add(next)
+    }
+  }
+  return [...children]
+}
+
 /** Counts the rows without a parent which an action of their key would have deleted or changed. */
-export async function countMissedActions(
-  run: (sql: string) => Promise<PackedTable>,
-): Promise<number> {
-  const [, orphans] = await run('PRAGMA foreign_key_check')
+export async function countMissedActions(tables: readonly string[], run: Run): Promise<number> {
   let count = 0
-  for (const table of new Set(orphans.map(([name]) => name))) {
+  for (const table of tables) {
+    const [, orphans] = await run(`PRAGMA foreign_key_check(${quotedName(table)})`)
+    if (orphans.length === 0) continue
     const [columns, keys] = await run(`PRAGMA foreign_key_list(${quotedName(table)})`)
     const acting = keys.filter((key) =>
       /^(CASCADE|SET)/.test(`${key[columns.indexOf('on_delete')]}`),
     )
     const ids = acting.map(([id]) => id)
-    count += orphans.filter(([name, , , id = null]) => name === table && ids.includes(id)).length
+    count += orphans.filter(([, , , id = null]) => ids.includes(id)).length
   }
   return count
 }

@@ -35,6 +35,7 @@ import { decode, decodeResponse, encode, type PackedTable, type Params } from '.
 import {
   cascadingTables,
   countMissedActions,
+  findChildren,
   lostCascade,
   mayCascade,
   parseForeignKeys,
@@ -105,6 +106,8 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   readonly #recorded: RecordedStatement[] = []
   /** The statement of each result that has counters. */
   readonly #writes = new WeakMap<PackedTable, RecordedStatement>()
+  /** The temporary definitions, whose triggers the schema does not show. */
+  readonly #temporary: string[] = []
   readonly #stopListening: () => void
   #start: Start
   #recordedBytes = 0
@@ -308,6 +311,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
 
   async #run(copied: CopiedCall, settings: OperationSettings): Promise<PackedTable> {
     const [sql] = copied.call
+    if (isTemporaryDefinition(sql)) this.#temporary.push(sql)
     const keys = parseForeignKeys(sql)
     const hasKeys = this.#start[2]
     if (keys !== null) {
@@ -320,8 +324,10 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     if (hasKeys || !this.#expectsKeys || !mayCascade.test(sql))
       return this.#record(copied, settings)
     // The check at the commit would miss orphans whose parent's rowid is used again.
+    const query = (check: string) => this.#record(copyCall(check, [], 'all'), settings)
+    const children = await findChildren([sql, ...this.#temporary], query)
     const missed = (): Promise<number> =>
-      countMissedActions((check) => this.#record(copyCall(check, [], 'all'), settings)).catch(
+      countMissedActions(children, query).catch(
         // The orphans exceed one result, or a key fits no index of its parent.
         (error) => (this.#end === null ? Infinity : Promise.reject(error)),
       )

@@ -9,7 +9,7 @@ import { createHash } from 'node:crypto'
 import { type Driver, type DriverName, openDriver } from './driver.ts'
 import { refusal, SqlError } from './errors.ts'
 import { type Token, tokensOf } from './sql-text.ts'
-import { findTableNames } from './table-names.ts'
+import { tablesIn } from './table-names.ts'
 import { encode } from './values.ts'
 
 interface Trait {
@@ -143,21 +143,20 @@ export function checkWrite(sql: string, schema: readonly Definition[], differenc
   const verb = tokensOf(sql)[0]?.text
   // The way to remove a definition that is in the way.
   if (verb === 'drop') return
-  const reached = new Set(tablesIn(sql))
+  const reached = new Set(tablesOf(sql))
   if (verb === 'reindex') for (const [, , table] of schema) reached.add(table)
   for (const one of reached) {
     for (const [type, name, table, text] of schema) {
       if (table === one) checkPortable(text, differences, `the ${type} ${name}`)
-      if (table === one && type !== 'table') for (const next of tablesIn(text)) reached.add(next)
+      if (table === one && type !== 'table') for (const next of tablesOf(text)) reached.add(next)
       const hasActions = type === 'table' && /\b(cascade|set)\b/i.test(text)
-      if (hasActions && !reached.has(table) && tablesIn(text).includes(one)) reached.add(table)
+      if (hasActions && !reached.has(table) && tablesOf(text).includes(one)) reached.add(table)
     }
   }
 }
 
-function tablesIn(sql: string): string[] {
-  const tokens = tokensOf(sql)
-  return findTableNames(tokens.map(({ text }) => text)).map((at) => (tokens[at] as Token).name)
+function tablesOf(sql: string): string[] {
+  return tablesIn(tokensOf(sql))
 }
 
 /** The errors of constraints have the same texts in all supported versions, and so have these. */

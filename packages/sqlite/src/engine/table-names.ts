@@ -40,3 +40,8 @@ export function findTableNames(texts: readonly string[]): number[] {
   }
   return positions
 }
+
+/** Returns those names, in lower case. */
+export function tablesIn(tokens: readonly { text: string; name: string }[]): string[] {
+  return findTableNames(tokens.map(({ text }) => text)).map((at) => tokens[at]?.name ?? '')
+}
