@@ -12,6 +12,30 @@ const retriedWrite =
 /** @type {import('./list.mjs').Mutant[]} */
 export const mutantsOfDisks = [
   {
+    name: 'read-waits-for-an-unsaved-offer',
+    file: 'packages/kontiki/src/raft/reads.ts',
+    replace: ' && !offersWereUnused(raft, leader, held.after)',
+    by: '',
+    bug: 'after an offer, no read is answered while the disks of the followers hang',
+    tests: ['packages/testing/test/sim/answered-reads.test.ts'],
+  },
+  {
+    name: 'earlier-report-releases-a-read',
+    file: 'packages/kontiki/src/raft/offers.ts',
+    replace: 'internal.durableAsOf <= (after.get(id) ?? Number.POSITIVE_INFINITY)',
+    by: 'internal.durableAsOf === 0',
+    bug: 'a read misses an offered entry that the follower has saved since its last report',
+    tests: ['packages/kontiki/test/raft/offers.test.ts'],
+  },
+  {
+    name: 'offer-beside-a-failed-voter',
+    file: 'packages/kontiki/src/raft/offers.ts',
+    replace: ' || !votersCanSave(raft, leader)',
+    by: '',
+    bug: 'a leader offers an entry that the third voter cannot help to commit',
+    tests: ['packages/kontiki/test/raft/offers.test.ts'],
+  },
+  {
     name: 'hung-disk-keeps-leadership',
     file: 'packages/kontiki/src/raft/leadership.ts',
     replace: '  let since = diskBusySince(raft)\n',

@@ -23,6 +23,7 @@ import type { SimConnections } from '../network/connections.ts'
 import { ShortRequests, SimNetwork } from '../network/messages.ts'
 import { Marks } from '../trace/coverage.ts'
 import { Trace, type TraceEvent } from '../trace/trace.ts'
+import { AnsweredReads } from './answered-reads.ts'
 import { Clients, connectionsOf } from './clients.ts'
 import { DamagePolicy } from './damage-policy.ts'
 import { CheckedSimulation, failureOf } from './failure.ts'
@@ -54,6 +55,7 @@ export class World extends CheckedSimulation {
   director: Director | null = null
   /** The server that most recently became leader. */
   leader: SimServer | null = null
+  readonly #answeredReads = new AnsweredReads(this)
   readonly #founding: Configuration
   readonly #mayEmptyDisks: boolean
   readonly #places: ReadonlyMap<ServerId, number>
@@ -175,6 +177,7 @@ export class World extends CheckedSimulation {
     if (owner.life !== null) this.checkers.snapshotDurable(owner.id, owner.life.coveredIndex)
     this.checkers.afterEvent(owner.id)
     this.observer.afterEvent(owner)
+    if (this.clients !== null) this.#answeredReads.afterEvent(owner)
   }
 
   #logCut(id: ServerId, from: LogIndex): void {
