@@ -59,18 +59,12 @@ export class Activator {
   /** A term in which this leader has applied every activation of its log. */
   #settledIn: Term | null = null
   #isPassingQuery = false
-  #hasStartedEmpty = false
 
   constructor(host: ActivatingHost, trials: MigrationTrials, parts: HostParts) {
     this.#host = host
     this.#member = host.member
     this.#trials = trials
     this.#parts = parts
-  }
-
-  start(): void {
-    const { backup, record } = this.#parts.data
-    this.#hasStartedEmpty = backup === null && record === null
   }
 
   /** Asks all members for their features, and activates those that all have. */
@@ -135,7 +129,9 @@ export class Activator {
   /** Whether this process is among those that have bootstrapped the cluster, without any data. */
   get #hasBootstrapped(): boolean {
     const { founders, incarnation } = this.#member.presence
-    return this.#hasStartedEmpty && (founders ?? []).some((one) => one.incarnation === incarnation)
+    const { backup, record } = this.#parts.data
+    const hasStartedEmpty = backup === null && record === null
+    return hasStartedEmpty && (founders ?? []).some((one) => one.incarnation === incarnation)
   }
 
   #lackedBy(request: ClientRequestMessage): readonly string[] {

@@ -137,7 +137,6 @@ export class Host {
     this.discovery?.start()
     if (this.#failure !== null) return
     this.#trials.start()
-    this.#activator.start()
     this.#state = 'running'
     const everyMs = this.#parts.plan.checkEveryMs ?? checkEveryMs
     this.#stopChecks = this.#parts.repeat(everyMs, () => this.#check())
