@@ -19,11 +19,19 @@ interface EventLoopOptions {
   readonly windowMs: number
 }
 
+export interface RecentPause {
+  /** The length of a pause. Present only until the server has caught up with that pause. */
+  readonly recentPauseMs?: number
+}
+
 /** The window is divided into this number of parts. The oldest part is dropped as a whole. */
 const parts = 6
 
 /** A pause that is this many times as long as the last reported one is reported at once. */
 const muchWorse = 2
+
+/** After a pause, the server has read the messages that arrived meanwhile within this time. */
+const recentMs = 500
 
 /** Measures the delays of the event loop with a regular timer. */
 export class EventLoopWatch {
@@ -37,6 +45,7 @@ export class EventLoopWatch {
   #pausesReported = 0
   #reportedAt = Number.NEGATIVE_INFINITY
   #reportedMs = 0
+  #latestPause = { ms: 0, endedAt: Number.NEGATIVE_INFINITY }
 
   constructor(options: EventLoopOptions, warn: (text: string) => void) {
     this.#options = options
@@ -53,8 +62,14 @@ export class EventLoopWatch {
     this.#timer = null
   }
 
-  get status(): EventLoopStatus {
-    return { longestDelayMs: Math.round(Math.max(...this.#longest)), pauses: this.#pauses }
+  get status(): EventLoopStatus & RecentPause {
+    const status = { longestDelayMs: Math.round(Math.max(...this.#longest)), pauses: this.#pauses }
+    const now = performance.now()
+    // The timer has not run yet if the caller itself has blocked the loop.
+    const overdueMs = this.#timer === null ? 0 : now - this.#expectedAt
+    const ended = now - this.#latestPause.endedAt < recentMs ? this.#latestPause.ms : 0
+    const ms = Math.max(overdueMs, ended)
+    return ms > this.#options.pauseMs ? { ...status, recentPauseMs: Math.round(ms) } : status
   }
 
   #set(): void {
@@ -79,6 +94,7 @@ export class EventLoopWatch {
   #paused(delayMs: number, now: number): void {
     const { quietMs, pauseMs } = this.#options
     this.#pauses += 1
+    this.#latestPause = { ms: delayMs, endedAt: now }
     const isMuchWorse = delayMs >= muchWorse * this.#reportedMs
     if (now < this.#reportedAt + quietMs && !isMuchWorse) return
     const unreported = this.#pauses - this.#pausesReported - 1

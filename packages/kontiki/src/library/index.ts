@@ -114,13 +114,14 @@ export { packageFile } from './package-file.ts'
 export {
   type Health,
   migrationsTried,
+  type Preparation,
   preparations,
-  preparationsOf,
   whyUnhealthy,
 } from './readiness.ts'
 export type { Listener, ServerEvents } from './server-events.ts'
 export { ServerEmitter } from './server-events.ts'
 export * from './sharing.ts'
 export { onAbort, withFirstOf } from './signals.ts'
+export { Silence } from './silence.ts'
 export type { Telemetry } from './telemetry.ts'
 export { checkTelemetry, OperationReporter, reportServer } from './telemetry.ts'

@@ -5,8 +5,11 @@ import { KontikiError } from '../client/index.ts'
 import type { HostLink, Sharing } from '../link/index.ts'
 import type { Connection, ConnectionEvents } from '../ports/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
+import { realClock } from './clock.ts'
+import { whyUnhealthy } from './readiness.ts'
 import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
 import { onAbort } from './signals.ts'
+import { Silence } from './silence.ts'
 import {
   type CallAnswer,
   decodeError,
@@ -59,6 +62,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
   readonly #closed: Promise<void>
   /** The last status that was received. */
   #status!: ServerStatus
+  readonly #silence = new Silence(realClock)
   #failure: Error | null = null
   #isClosed = false
 
@@ -71,6 +75,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
     })
     const receive = ([name, event]: FromThread): void => {
       if (name === 'processWarning') process.emitWarning(decodeError(event as ErrorData))
+      else if (name === 'status') this.#heard(event as ServerStatus)
       else if (name === 'error') this.emit(name, decodeError(event as ErrorData))
       else if (name !== 'closed') this.emit(name, event as never)
       else {
@@ -83,6 +88,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
     // After the exit, the thread's port and data directory are free.
     this.#closed = new Promise((exited) => this.#worker.on('exit', exited)).then((code) => {
       const hasCrashed = !this.#isClosed
+      this.#silence.stop()
       this.#isClosed = true
       this.#status = { ...this.#status, role: 'stopped', leaderId: null }
       if (hasCrashed) this.#failure ??= new Error(`its thread ended with ${code}`)
@@ -92,12 +98,9 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
   }
 
   async open(settings: object, sharing: Sharing): Promise<void> {
-    ;[this.address, this.#status] = await this.call<[string, ServerStatus]>(
-      'open',
-      undefined,
-      settings,
-      sharing,
-    )
+    const opened = await this.call<[string, ServerStatus]>('open', undefined, settings, sharing)
+    this.address = opened[0]
+    this.#heard(opened[1])
   }
 
   connect(events: ConnectionEvents): Connection {
@@ -137,8 +140,15 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
   }
 
   status(): ServerStatus {
-    this.#status = this.callNow('status') ?? this.#status
+    const status = this.callNow<ServerStatus>('status')
+    if (status !== null) this.#heard(status)
     return this.#status
+  }
+
+  /** Returns why the member cannot serve; null if it can. Unlike `status`, it never blocks. */
+  problem(): string | null {
+    if (!this.#silence.isSilent) return whyUnhealthy(this.#status)
+    return `the thread of server ${this.#status.id} does not answer`
   }
 
   override on<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
@@ -154,6 +164,12 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
   close(): Promise<void> {
     this.#tell('close')
     return this.#closed
+  }
+
+  #heard(status: ServerStatus): void {
+    if (this.#isClosed) return
+    this.#status = status
+    this.#silence.heard()
   }
 
   #tell(name: string, ...given: unknown[]): void {

@@ -2,6 +2,7 @@
 import { KontikiError } from '../client/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import type { Deadline } from './deadline.ts'
+import type { RecentPause } from './event-loop.ts'
 
 /** The result of `store.health()`. */
 export interface Health {
@@ -11,25 +12,16 @@ export interface Health {
   readonly reason: string | null
 }
 
-/** Work that the calls of a state machine wait for, such as the migrations of a database. */
+/** A step of `store.ready()`, such as the migrations of a database. */
 export interface Preparation {
   /** Does the work, unless the state machine waits for other members. Rejects with its error. */
   finish(deadline: Deadline): Promise<void>
-  /** Returns why the work has failed for good; null if it has not. */
+  /** Returns why calls cannot succeed; null if this step does not prevent them. */
   problem(): string | null
 }
 
 /** The preparations, by the objects in `store.machines`. */
 export const preparations: WeakMap<object, Preparation> = new WeakMap()
-
-/** Returns the preparations of the state machines beside a store, with their names. */
-export function preparationsOf(store: object): [string, Preparation][] {
-  const { machines = {} } = store as { readonly machines?: Record<string, object> }
-  return Object.entries(machines).flatMap(([name, calls]) => {
-    const preparation = preparations.get(calls)
-    return preparation === undefined ? [] : [[name, preparation]]
-  })
-}
 
 const lookEveryMs = 20
 
@@ -56,17 +48,30 @@ const electionMs = 2000
 export function whyUnhealthy(status: ServerStatus): string | null {
   const { id, role, part, cluster, leaderContactMs, electionTimeoutMs } = status
   if (role === 'stopped') return `server ${id} has stopped`
-  if (role === 'leader') return null
+  // After a pause of the member, the messages and saves of that time have yet to be processed.
+  const pausedMs = (status.eventLoop as RecentPause | null)?.recentPauseMs ?? 0
+  const disk = status.disk === 'silent' && pausedMs > 0 ? 'well' : status.disk
+  if (role === 'leader') return whyNoWrites({ ...status, disk })
   if (cluster?.waiting) return cluster.waiting
   if (cluster?.repairs?.pending) return `server ${id} is being repaired: ${cluster.repairs.pending}`
   if (part === 'joining' || part === 'removed') return `server ${id} is not a member`
   // Other calls go to the leader, but the queries of a database wait for this member's copy.
-  const { disk, machine } = status
+  const { machine } = status
   if (machine.onDisk === true && (disk !== 'well' || machine.copying === 'receiving')) {
     const why = { full: 'its disk is full', silent: 'its disk hangs', well: 'it receives a copy' }
     return `the files of server ${id} are out of date: ${why[disk]}`
   }
-  if ((leaderContactMs ?? Infinity) <= Math.max(electionMs, 2 * electionTimeoutMs[1])) return null
+  const silentMs = (leaderContactMs ?? Infinity) - pausedMs
+  if (silentMs <= Math.max(electionMs, 2 * electionTimeoutMs[1])) return null
   const voters = status.voters.join(', ')
   return `server ${id} has no leader: a majority of ${voters} must run and reach each other`
+}
+
+/** A leader steps down without a majority, but stays if no other member has a working disk. */
+function whyNoWrites({ id, disk, voters, peers }: ServerStatus): string | null {
+  if (disk === 'full') return `the disk of server ${id}, the leader, is full`
+  if (disk === 'silent' && peers?.length === 0) return `the disk of server ${id} hangs`
+  const full = (peers ?? []).filter((peer) => peer.diskIsFull && voters.includes(peer.id))
+  if (2 * full.length < voters.length) return null
+  return `the disks of ${full.map((peer) => peer.id).join(', ')} are full`
 }

@@ -42,10 +42,11 @@ import {
 } from './operations.ts'
 import { makeRandom, ownClientOptions } from './options.ts'
 import { paceMethods } from './pacing.ts'
-import { migrationsTried } from './readiness.ts'
+import { migrationsTried, whyUnhealthy } from './readiness.ts'
 import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
 import { differenceOf, identityOf, thisProcess } from './shared-identity.ts'
 import { onAbort } from './signals.ts'
+import { Silence } from './silence.ts'
 import { type TriedMachine, tryMigrations } from './worker-trials.ts'
 
 interface SharedSettings<Value> {
@@ -146,6 +147,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   #link!: HostLink
   /** The latest report of another holder. */
   #report!: WorkerReport
+  readonly #silence: Silence
   /** Settles when the latest attempt to start the member has ended. */
   #starting: Promise<unknown> = Promise.resolve()
   readonly #whenOwn: ((own: Opened) => void)[] = []
@@ -164,6 +166,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     super()
     this.#parts = parts
     this.#settings = settings
+    this.#silence = new Silence(parts.clock)
   }
 
   /** Resolves when the handle has a server: that of a thread, or that of a directory. */
@@ -248,6 +251,13 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     return { ...status, role: 'stopped', leaderId: null }
   }
 
+  /** Returns why the member cannot serve this handle; null if it can. It never blocks. */
+  problem(): string | null {
+    if (this.own?.server instanceof MemberThread) return this.own.server.problem()
+    if (this.own !== null || !this.#silence.isSilent) return whyUnhealthy(this.status())
+    return `process ${this.#link.pid}, which runs server ${this.id}, does not answer`
+  }
+
   override on<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
     super.on(name, listener)
     if (name === 'error' || name === 'closed' || this.#forwarders.has(name)) return
@@ -298,6 +308,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
       },
       reported: (report, holder) => {
         this.#report = report
+        this.#silence.heard()
         this.#use(holder, report.status)
       },
       failed: (error) => this.#fail(error),
@@ -372,6 +383,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
 
   async #end(reason: KontikiError): Promise<void> {
     this.#attachment?.close()
+    this.#silence.stop()
     this.#ending.abort(reason)
     await this.#starting
     await this.own?.server.close()

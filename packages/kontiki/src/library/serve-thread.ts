@@ -26,6 +26,9 @@ type Open<Settings, Call extends string> = (
 
 const rareEvents = ['role', 'term', 'leader', 'removed', 'added', 'decision', 'warning'] as const
 
+/** The program answers `health` from the latest status, and notices a thread that sends none. */
+const statusEveryMs = 1000
+
 /** Makes this thread the member of the program that has started it. */
 export function serveThread<Settings, Call extends string>(open: Open<Settings, Call>): void {
   const program = parentPort as MessagePort
@@ -49,6 +52,9 @@ export function serveThread<Settings, Call extends string>(open: Open<Settings, 
       for (const name of rareEvents) forward(_, name, true)
       server.on('error', (error) => post('error', encodeError(error)))
       server.on('closed', closed)
+      const report = (): void => post('status', member.server.status())
+      setInterval(report, statusEveryMs).unref()
+      server.on('leader', () => queueMicrotask(report))
       return [server.address, server.status()]
     },
     forward,

@@ -38,8 +38,11 @@ export function onlyMarked<Message>(
 
 export type CallAnswer = { readonly value: unknown } | { readonly error: ErrorData }
 
-/** An event of the server, or a warning of the thread's `process`. */
-export type FromThread = readonly [name: keyof ServerEvents | 'processWarning', event: unknown]
+/** An event of the server, its status, or a warning of the thread's `process`. */
+export type FromThread = readonly [
+  name: keyof ServerEvents | 'status' | 'processWarning',
+  event: unknown,
+]
 
 /** These events occur for each entry, so the thread sends them only while they have a listener. */
 export const frequentEvents: readonly (keyof ServerEvents)[] = ['commit', 'saved']

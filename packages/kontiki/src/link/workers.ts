@@ -170,8 +170,10 @@ export class Workers {
     }
     if (request.kind === 'ready') {
       const waiting = this.#host.ready(Infinity, ({ error }) => {
-        if (error === null) connection.send(encodeFrame(true))
-        else connection.close()
+        if (error !== null) return connection.close()
+        // The health of a worker that is ready must not depend on an earlier status.
+        this.report()
+        connection.send(encodeFrame(true))
       })
       return { closed: () => waiting.cancel() }
     }

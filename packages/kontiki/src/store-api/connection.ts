@@ -83,6 +83,8 @@ export abstract class StoreConnection {
   #givenTimeoutMs: number | null = null
   /** Reports a request that another call has sent for this one too. Null without telemetry. */
   reportShared: ((kind: string, sent: Promise<unknown>) => void) | null = null
+  /** When a leader has last answered a call of the store. */
+  confirmedAtMs: number = Number.NEGATIVE_INFINITY
   /** Null unless the store's member runs in this thread. */
   #localReads: LocalReads | null = null
   readonly #client: ByteClient
@@ -91,6 +93,7 @@ export abstract class StoreConnection {
     soon: (send) => this.soon(send),
     propose: async (command, settings) => {
       const result = resultOf(await this.#client.propose(command, settings), 'unknown')
+      this.confirmedAtMs = this.runtime.now()
       return result.kind === 'batch' ? result.outcomes : unexpected(result)
     },
     answer: (caller, outcome) => {
@@ -242,6 +245,7 @@ export abstract class StoreConnection {
     const answered = proposed.then<StoreResult | Large>((response) => {
       const result = resultOf(response, 'unknown')
       this.answered(result.revision)
+      this.confirmedAtMs = this.runtime.now()
       this.ownDeletions.note(command, result)
       return result.kind === 'large' ? this.largeResult(result.index).then(ofLarge) : result
     })
@@ -268,6 +272,7 @@ export abstract class StoreConnection {
       const response = await this.#client.query(encoded(query, this.operationsMax), left)
       result = resultOf(response, 'notApplied')
     }
+    if (settings?.consistency !== 'stale') this.confirmedAtMs = this.runtime.now()
     // A member takes its first answer for the present revision, which a stale one may not be.
     if (settings?.consistency !== 'stale' || this.#seenRevision > 0) this.answered(result.revision)
     return result

@@ -13,6 +13,9 @@ import {
   encodeValue,
   Machine,
   type MachineCalls,
+  migrationsTried,
+  type Preparation,
+  preparations,
   RemoteServer,
   realTime,
 } from '../library/index.ts'
@@ -22,6 +25,7 @@ import { resultOf, unexpected } from './connection.ts'
 import { StoreError } from './errors.ts'
 import type { Member } from './open-store.ts'
 import { withStateSize } from './state-size.ts'
+import { Store } from './store.ts'
 import { guestMark, guestPrefix, StoreRouter } from './store-router.ts'
 
 /** Machines beside a store, by their names. */
@@ -93,12 +97,40 @@ export function withMachines<Target extends object>(
   time: ReturnType<typeof realTime> = realTime(timeoutMs),
 ): Target {
   if (machines === undefined) return store
+  const prepare = (one: Preparation) => store instanceof Store && store.addPreparation(one)
+  // A trial changes nothing, so it comes before the migrations of databases.
+  if (member !== undefined) prepare(trialsOf(member))
   const calls = Object.entries(machines).map(([name, machine]) => {
     const codecs = machine instanceof DiskMachine ? diskCodecs : codecsOf()
     const own = member && diskMemberOf(member, name)
-    return [name, machine.callsOf(targetOf(name, client, codecs), time, own)]
+    const made = machine.callsOf(targetOf(name, client, codecs), time, own)
+    const work = preparations.get(made as object)
+    if (work) prepare(named(work, `machines.${name}`))
+    return [name, made]
   })
   return Object.assign(store, { machines: Object.fromEntries(calls) })
+}
+
+function named({ finish, problem }: Preparation, name: string): Preparation {
+  return { finish, problem: () => problem()?.replace(/^/, `${name}: `) ?? null }
+}
+
+/** Waits until the member has tried the migrations of its state machines. */
+function trialsOf({ server }: Member): Preparation {
+  // Set only by `ready`. A trial that fails later must not remove instances that serve well.
+  let failure: string | null = null
+  return {
+    async finish(deadline) {
+      const isRemote = server instanceof RemoteServer
+      const tried = isRemote ? server.migrationsTried(deadline) : migrationsTried(server, deadline)
+      await tried.catch((error) => {
+        if (error.code === 'MIGRATION_FAILED') failure = error.message
+        throw error
+      })
+      failure = null
+    },
+    problem: () => failure,
+  }
 }
 
 function diskMemberOf(member: Member, name: string): DiskMember {

@@ -10,13 +10,10 @@ import {
   bytesCodecs,
   checkTelemetry,
   Deadline,
-  type Health,
-  migrationsTried,
   openGuardedServer,
   openOrAttach,
   openThread,
   packageFile,
-  preparationsOf,
   RemoteServer,
   reportServer,
   tlsOf,
@@ -46,7 +43,7 @@ import {
   withMachines,
 } from './machines.ts'
 import { containerBytes, defaultQuotaBytes, memoryProblem, quarterOf } from './memory.ts'
-import { Store, trials } from './store.ts'
+import { Store } from './store.ts'
 import { StoreRouter } from './store-router.ts'
 import { reportStore } from './telemetry.ts'
 
@@ -162,24 +159,12 @@ export class MemberStore<Value = unknown> extends Store<Value> {
   /** The server of this member, with its status and its events. */
   readonly server: ByteServer
   readonly #member: Member
-  /** Set only by `ready`. A trial that fails later must not remove instances that serve well. */
-  #failedMigration: string | null = null
 
   /** Use {@link openStore}. */
   constructor(member: Member, values: Codec<Value>) {
     super(member, values)
     this.server = member.server
     this.#member = member
-    const { server } = member
-    trials.set(this, async (deadline) => {
-      const isRemote = server instanceof RemoteServer
-      const tried = isRemote ? server.migrationsTried(deadline) : migrationsTried(server, deadline)
-      await tried.catch((error) => {
-        if (error.code === 'MIGRATION_FAILED') this.#failedMigration = error.message
-        throw error
-      })
-      this.#failedMigration = null
-    })
     members.set(this, member)
   }
 
@@ -197,18 +182,10 @@ export class MemberStore<Value = unknown> extends Store<Value> {
     await this.server.ready(deadline.settings)
   }
 
-  /**
-   * Returns whether this instance can serve requests now, and why not. It sends nothing to other
-   * members, so a readiness probe can call it often.
-   */
-  health(): Health {
-    if (this.#member.closed.aborted) return { ok: false, reason: 'the store is closed' }
-    for (const [name, preparation] of preparationsOf(this)) {
-      const problem = preparation.problem()
-      if (problem !== null) return { ok: false, reason: `machines.${name}: ${problem}` }
-    }
-    const reason = this.#failedMigration ?? whyUnhealthy(this.server.status())
-    return { ok: reason === null, reason }
+  /** @internal */
+  protected override whyUnavailable(): string | null {
+    const { server } = this
+    return server instanceof RemoteServer ? server.problem() : whyUnhealthy(server.status())
   }
 }
 

@@ -7,17 +7,19 @@ import {
   checkFunction,
   checkSignal,
   Deadline,
+  type Health,
   knownOptions,
   type OperationSettings,
   operationOptions,
+  type Preparation,
   paceMethods,
-  preparationsOf,
   type QuerySettings,
   queryOptions,
   warnOfIgnored,
   withFirstOf,
 } from '../library/index.ts'
 import type { Codec } from '../state-machine/index.ts'
+import { ClusterProbe } from './cluster-probe.ts'
 import type { StoreConnection } from './connection.ts'
 import { type EverySettings, PeriodicTask } from './every.ts'
 import { Keyspace, optional } from './keyspace.ts'
@@ -27,12 +29,11 @@ import { patiently } from './retry.ts'
 import { scheduleOf } from './schedule.ts'
 import type { Slot } from './task-runner.ts'
 
-/** For the store of each member: waits until the migrations of its state machines were tried. */
-export const trials: WeakMap<object, (deadline: Deadline) => Promise<void>> = new WeakMap()
-
 /** A replicated store, returned by `openStore` and `connectStore`. */
 export class Store<Value = unknown> extends Keyspace<Value> {
   readonly #connection: StoreConnection
+  readonly #preparations: Preparation[] = []
+  #probe: ClusterProbe | null = null
 
   static {
     paceMethods(Store.prototype, (self) => self.#connection.runtime)
@@ -54,17 +55,37 @@ export class Store<Value = unknown> extends Keyspace<Value> {
    * ```
    */
   ready(settings: QuerySettings = {}): Promise<void> {
-    const known = knownOptions('ready', settings, queryOptions)
-    const isPlain = !Object.hasOwn(this, 'machines') || known.consistency === 'stale'
-    return isPlain ? this.#connection.ready(known) : this.#prepare(known)
+    return this.#prepare(knownOptions('ready', settings, queryOptions))
   }
 
   async #prepare(settings: QuerySettings): Promise<void> {
     const deadline = Deadline.startLeniently(settings, this.#connection.runtime, Infinity)
     await this.#connection.ready(settings)
-    // A trial changes nothing, so it comes before the migrations of databases.
-    await trials.get(this)?.(deadline)
-    for (const [, preparation] of preparationsOf(this)) await preparation.finish(deadline)
+    if (settings.consistency === 'stale') return
+    for (const one of this.#preparations) await one.finish(deadline)
+  }
+
+  /**
+   * Returns at once whether this instance can serve requests, and why not, so a readiness probe can
+   * call it often. A client of `connectStore` queries the cluster once a second from its first call
+   * on. A member sends nothing.
+   */
+  health(): Health {
+    if (this.#connection.closed.aborted) return { ok: false, reason: 'the store is closed' }
+    const problems = this.#preparations.map((one) => one.problem())
+    const reason = problems.find((problem) => problem !== null) ?? this.whyUnavailable()
+    return { ok: reason === null, reason }
+  }
+
+  /** @internal Adds a step to `ready`, and its problems to `health`. */
+  addPreparation(one: Preparation): void {
+    this.#preparations.push(one)
+  }
+
+  /** @internal */
+  protected whyUnavailable(): string | null {
+    this.#probe ??= new ClusterProbe(this.#connection)
+    return this.#probe.problem()
   }
 
   /**

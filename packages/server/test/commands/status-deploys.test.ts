@@ -1,5 +1,7 @@
 /** What operators see of a deploy and of a restore. */
+
 import { whyUnhealthy } from 'kontiki/internal/library'
+import type { PeerStatus } from 'kontiki/internal/replica'
 import { expect, test } from 'vitest'
 import { noPaint } from '../../src/cli/output.ts'
 import { statusLines } from '../../src/commands/status.ts'
@@ -35,6 +37,25 @@ test('a follower with a database is unhealthy while its disk is full or hangs', 
   }
   expect([why('well'), why('full', false)]).toEqual([null, null])
   expect(`${why('full')} ${why('silent')}`).toMatch(/disk is full .*disk hangs/)
+})
+
+test('a leader is unhealthy while the disks accept no writes', () => {
+  const peer = (id: string, diskIsFull: boolean) => ({ id, diskIsFull }) as PeerStatus
+  const why = (disk: 'well' | 'full' | 'silent', ...peers: PeerStatus[]) => {
+    return whyUnhealthy({ ...leads('a'), disk, peers, voters: ['a', ...peers.map(({ id }) => id)] })
+  }
+  expect(why('well')).toBeNull()
+  expect(why('silent', peer('b', true), peer('c', false))).toBeNull()
+  expect(why('full')).toBe('the disk of server a, the leader, is full')
+  expect(why('silent')).toBe('the disk of server a hangs')
+  expect(why('well', peer('b', true), peer('c', true))).toBe('the disks of b, c are full')
+})
+
+test('a pause of a follower excuses only a silence of that length', () => {
+  const eventLoop = { longestDelayMs: 9000, pauses: 1, recentPauseMs: 9000 }
+  const paused = { eventLoop, disk: 'silent', machine: { onDisk: true } } as const
+  expect(whyUnhealthy(status('b', { ...paused, leaderContactMs: 9100 }))).toBeNull()
+  expect(whyUnhealthy(status('b', { ...paused, leaderContactMs: 20_000 }))).toContain('no leader')
 })
 
 test('the jump of the revision after a restore is not plotted as writes', () => {

@@ -1,0 +1,41 @@
+/** Notices that the regular answers of a process, a thread or a cluster have stopped. */
+import type { CallClock } from '../calls/index.ts'
+
+/** Answers come once a second. Calls time out after five seconds by default. */
+const silenceMs = 2500
+
+/** After a pause of this thread, the answers that have arrived meanwhile are read in this time. */
+const readingMs = 500
+
+export class Silence {
+  readonly #clock: CallClock
+  #isSilent = false
+  #cancel = (): void => {}
+
+  constructor(clock: CallClock) {
+    this.#clock = clock
+  }
+
+  /** Whether no answer has come for three seconds, and not because this thread was paused. */
+  get isSilent(): boolean {
+    return this.#isSilent
+  }
+
+  /** Call it with each answer. */
+  heard(): void {
+    const confirm = (): void => {
+      this.#isSilent = true
+    }
+    this.stop()
+    this.#isSilent = false
+    this.#after(silenceMs, () => this.#after(readingMs, confirm))
+  }
+
+  stop(): void {
+    this.#cancel()
+  }
+
+  #after(ms: number, action: () => void): void {
+    this.#cancel = this.#clock.after(ms, action, true)
+  }
+}
