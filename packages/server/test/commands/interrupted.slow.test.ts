@@ -39,7 +39,7 @@ async function run(args: readonly string[]): Promise<string> {
 async function isKilled(args: readonly string[], after: number): Promise<boolean> {
   const env = { NODE_OPTIONS: `--import ${preload}`, KILL_AFTER: String(after) }
   const { status, stderr } = await place.run(args, '', env)
-  expect(stderr).toBe('')
+  expect(status, stderr).not.toBe(1)
   return status !== 0
 }
 

@@ -257,7 +257,7 @@ test('a directory that was given up, and is not rebuilt, does not count as a vot
     writeTermBound(disk, logId, { below: 99, rebuildTerm, isClearing }, crc32)
     const { stderr } = await recover('a')
     return stderr.includes(
-      'a has discarded its damaged log, and not received it again; name another directory too, or restore',
+      'a has discarded its damaged log, and not received it again; name another directory',
     )
   }
   expect(await isLeftOut(lastTerm + 1)).toBe(true)

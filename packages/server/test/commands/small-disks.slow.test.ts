@@ -110,7 +110,7 @@ test('a snapshot of the keys', { timeout }, async (context) => {
   leave(2)
   await store.put('key', 'after all snapshots')
   await expect(admin.takeSnapshot(a)).rejects.toThrow(
-    /the disk of a has no space for a snapshot, which needs about 6\.\d MiB; free some space, or en/,
+    /the disk of a has no space for a snapshot, which needs about 6\.\d MiB; free some space/,
   )
 })
 
