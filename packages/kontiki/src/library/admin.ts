@@ -42,6 +42,7 @@ import {
   type OperationSettings,
   operationOptions,
 } from './operations.ts'
+import { paceMethods } from './pacing.ts'
 import { onAbort } from './signals.ts'
 
 /** The settings of `openAdmin`. */
@@ -207,6 +208,10 @@ export class ClusterAdmin implements Admin {
   readonly #timeoutMs = defaultClientOptions.timeoutMs
   #closed: Promise<void> | null = null
   readonly #forgetSignal: () => void = () => {}
+
+  static {
+    paceMethods(ClusterAdmin.prototype, (self) => self.#clock)
+  }
 
   constructor(core: ClientCore, clock: CallClock, signal?: AbortSignal) {
     this.#core = core
