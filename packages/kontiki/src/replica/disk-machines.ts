@@ -5,7 +5,6 @@
  * Only such a full snapshot can be sent to a follower or become a backup, so one is taken on
  * demand. It is soon replaced by a small one, because a server reads its snapshot at each start.
  */
-import { noSpaceText } from '../base/space.ts'
 import type { SaveBatch, SnapshotStore, Storage } from '../ports/index.ts'
 import type { Entry, LogIndex, Milliseconds, RaftState, ServerId, Snapshot } from '../raft/index.ts'
 import {
@@ -187,11 +186,6 @@ export class DiskMachines implements DiskHost {
   restoring(snapshot: Snapshot | null): void {
     this.#restoring = snapshot
     if (snapshot === null) this.wake()
-  }
-
-  describeLackOfSpace(): string {
-    const { id } = this.#parts.state()
-    return noSpaceText(id, 'the state in its snapshot', this.#restoring?.size ?? 0)
   }
 
   foundFiles(): void {

@@ -82,8 +82,6 @@ export interface DiskHost {
   readonly isRestoredDurable: boolean
   /** Reports that this snapshot contains the files. */
   foundFiles(): void
-  /** Describes the space that the current restore lacks, with the remedy. */
-  describeLackOfSpace?(): string
   /** Reports a batch that has found no space. */
   lacksSpace(): void
   /** Stops the server in its next turn. */

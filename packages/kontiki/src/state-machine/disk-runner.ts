@@ -366,11 +366,8 @@ export class DiskRunner extends Runner {
       if ('value' in ended) this.#found(ended.value)
       else if (this.copy === copy) {
         const failed = failure('to restore a snapshot', ended.error)
-        const isFull = lacksSpace(ended.error)
-        const lack = isFull ? this.host.describeLackOfSpace?.() : undefined
-        if (lack !== undefined) failed.message += `; ${lack}`
         // The snapshot is durable, so the old files may give their space to the new ones.
-        const isInTheWay = isFull && this.#storedIndex > 0
+        const isInTheWay = lacksSpace(ended.error) && this.#storedIndex > 0
         this.#failure = isInTheWay ? new UnusableFiles('supersededState', failed) : failed
       }
     })

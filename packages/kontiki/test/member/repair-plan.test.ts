@@ -15,8 +15,8 @@ const planOf = (kind: DamageKind, facts: Partial<RepairFacts> = {}): RepairPlan 
 type Case = readonly [plan: RepairPlan, kind: DamageKind, facts?: Partial<RepairFacts>]
 
 /**
- * The cases of each row, by the beginning of its first cell. A member cannot tell whether the others
- * are damaged too, so it has the same plan then, and waits for a leader that can supply the data.
+ * The cases of each row, by the beginning of its first cell. A member cannot tell whether the
+ * others are damaged too, so it has the same plan then, and waits for a leader with the data.
  */
 const rows: Readonly<Record<string, readonly Case[]>> = {
   'the log, the snapshot or a small file of a running member': [
