@@ -12,13 +12,16 @@ type Paced = <Value>(clock: CallClock, promise: Promise<Value>) => Promise<Value
 export function createPacer(): Paced {
   // A second promise settles one microtask later. While one is pending, later calls need one too.
   const pending = new WeakMap<CallClock, { count: number }>()
+  let total = 0
   return (clock, promise) => {
-    if (!clock.pace?.() && !pending.get(clock)?.count) return promise
+    if (!clock.pace?.() && (total === 0 || !pending.get(clock)?.count)) return promise
     const calls = pending.get(clock) ?? { count: 0 }
     pending.set(clock, calls)
     calls.count += 1
+    total += 1
     const settle = () => {
       calls.count -= 1
+      total -= 1
       return clock.pace?.()?.then(() => promise)
     }
     return promise.then(
@@ -44,7 +47,7 @@ export function paceMethods<Self extends object>(
     function call(this: Self, ...given: unknown[]): unknown {
       const result = Reflect.apply(method as () => unknown, this, given)
       // A method that was called without its object has already failed.
-      if (!(this instanceof prototype.constructor)) return result
+      if (this === undefined) return result
       if (result instanceof Promise) return paced(clockOf(this), result)
       if (isAsyncGenerator(result)) {
         const [clock, next] = [clockOf(this), result.next.bind(result)]

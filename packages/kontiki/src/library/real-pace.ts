@@ -6,9 +6,13 @@ import { setImmediate } from 'node:timers'
 /** Well below a heartbeat interval. */
 const turnMs = 10
 
+/** Reading the clock for each call would slow a stale read down by a tenth. */
+const callsPerReading = 4
+
 /** Null until the first call of a turn has ended. */
 let turnEndsAt: number | null = null
 let nextTurn: Promise<void> | null = null
+let calls = 0
 let resume = (): void => {}
 
 function endTurn(): void {
@@ -18,13 +22,15 @@ function endTurn(): void {
 
 /** The `pace` of the real clock. All stores and databases of a thread share the time of a turn. */
 export function realPace(): Promise<void> | null {
+  if (nextTurn !== null) return nextTurn
+  if (turnEndsAt !== null && ++calls % callsPerReading !== 0) return null
   const now = performance.now()
   if (turnEndsAt === null) {
     turnEndsAt = now + turnMs
     setImmediate(endTurn)
   }
   if (now < turnEndsAt) return null
-  nextTurn ??= new Promise((resolve) => {
+  nextTurn = new Promise((resolve) => {
     resume = resolve
   })
   return nextTurn
