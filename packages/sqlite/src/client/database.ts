@@ -36,6 +36,12 @@ import {
 import type { WriteCommand } from './estimator.ts'
 import { OuterWrites, type Written } from './outer-writes.ts'
 import { activateRevision3, catchUp, type Route, startDeadline } from './route.ts'
+import {
+  checkDefinitions,
+  checkMigrations,
+  definitionsOfFile,
+  readDefinitions,
+} from './schema-check.ts'
 import { noParams, Statements } from './statements.ts'
 import {
   type InteractiveTransaction,
@@ -232,6 +238,7 @@ export class Database extends Statements {
       if (!statSync(log, { throwIfNoEntry: false })?.size) continue
       throw new SqlError('REFUSED', `${log} has changes: open and close the file with SQLite first`)
     }
+    checkDefinitions([], definitionsOfFile(path))
     // The file takes over the record of the migrations that have run. Others run after the import.
     if (!this.#isMigrated && collideWith(path, this.#migrations, this.#route.runtime)) {
       await this.#migrated(settings)
@@ -323,7 +330,10 @@ export class Database extends Statements {
         await this.#migrated(deadline.settings)
       } catch (error) {
         const { code } = error as { readonly code?: unknown }
-        if (code === 'NOT_ACTIVE') return rehearse(this.#migrations, this.#route.runtime)
+        if (code === 'NOT_ACTIVE') {
+          await checkMigrations(this.#migrations, 0, async () => [])
+          return rehearse(this.#migrations, this.#route.runtime)
+        }
         if (code === 'permissionDenied') return
         if (code !== 'TIMEOUT' || error instanceof SqlError || deadline.isOver) throw error
       }
@@ -341,12 +351,16 @@ export class Database extends Statements {
   async #migrate(): Promise<void> {
     const sql = 'SELECT hash FROM _kontiki_migrations ORDER BY number'
     let done = 0
-    let hasRead = false
+    let [hasRead, hasBegun] = [false, false]
     this.#failure = null
     try {
       const [, rows] = await this.#query(encode([sql, [], false, 2 ** 31]), endless)
       hasRead = true
-      for (done = this.#countRun(rows.flat()); done < this.#migrations.length; done++) {
+      done = this.#countRun(rows.flat())
+      const read = () => readDefinitions(this.#route, startDeadline(this.#route, endless))
+      await checkMigrations(this.#migrations, done, read)
+      hasBegun = true
+      for (; done < this.#migrations.length; done++) {
         const command = ['migrate', done + 1, this.#migrations[done] ?? ''] as const
         await this.#writer.write(command, encode(command), endless)
       }
@@ -357,7 +371,7 @@ export class Database extends Statements {
       // A migration that has failed would fail again. Other errors can pass.
       const isOfMigration = hasRead && error instanceof SqlError
       if (!isOfMigration || passingCodes.test(error.code)) this.#migrating = null
-      if (isOfMigration && error.code !== 'MIGRATION_CHANGED') {
+      if (isOfMigration && hasBegun && error.code !== 'MIGRATION_CHANGED') {
         throw new SqlError(error.code, `migration ${done + 1}: ${error.message}`, error.statement)
       }
       throw error

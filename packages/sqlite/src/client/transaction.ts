@@ -51,6 +51,13 @@ import {
   runTrial,
   startDeadline,
 } from './route.ts'
+import {
+  checkDefinitions,
+  definitionsOf,
+  needsCheck,
+  readDefinitions,
+  schemaQuery,
+} from './schema-check.ts'
 import { noParams, Statements } from './statements.ts'
 import type { Turn, TurnSettings } from './turn.ts'
 
@@ -169,6 +176,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       try {
         // The last statement ran on one state together with all earlier ones, so reads are done.
         if (!this.#hasWritten) return
+        if (this.#recorded.some(({ call: [sql] }) => needsCheck(sql))) await this.#checkSchema()
         await this.#outerWrites.once(Buffer.from(this.#turn.ticket), () => this.#commit())
       } catch (error) {
         this.#finish(error as Error)
@@ -260,6 +268,14 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
         })
       }
     }
+  }
+
+  /** Compares the schemas without and with the transaction. Neither can cause a conflict. */
+  async #checkSchema(): Promise<void> {
+    const deadline = startDeadline(this.#route, this.#settings)
+    const before = await readDefinitions(this.#route, deadline)
+    const answer = await this.#try([schemaQuery, [], 'all'], deadline)
+    if (answer[0] === 'result') checkDefinitions(before, definitionsOf(answer[2]))
   }
 
   async #send(statements: readonly Recorded[]): Promise<void> {

@@ -3,14 +3,17 @@
  * it can fail by a time limit before it enters the log. A write that meets an open transaction
  * waits for a turn, also before the log.
  */
+
 import type { OperationSettings } from 'kontiki'
 import type { Deadline } from 'kontiki/internal/library'
+import type { Step } from '../engine/commands.ts'
 import { encodeEarly } from '../engine/early-write.ts'
 import { uncertainMs } from '../engine/needs-trial.ts'
 import { checkWriteSize, pieceBytes } from '../engine/pieces.ts'
 import { decodeResponse, encodeCommand } from '../engine/values.ts'
 import { type Estimate, Estimator, memoryMs, type WriteCommand } from './estimator.ts'
 import { isUnknownToServer, type Route, startDeadline } from './route.ts'
+import { checkStatements, needsCheck } from './schema-check.ts'
 import type { TurnTaker, WaitingWrite } from './turn-taker.ts'
 import { WriteOrder } from './write-order.ts'
 import { type Applied, WriteTrial } from './write-trial.ts'
@@ -53,12 +56,14 @@ export class Writer {
   ): Promise<unknown> {
     const deadline = startDeadline(this.#route, settings)
     checkWriteSize('a write', bytes.length)
+    const checked = this.#checkSchema(command, deadline)
     const isKnownInactive = deadline.clock.now() < this.#inactiveUntil
     if (!isKnownInactive) {
       try {
         const patienceMs = deadline.timeoutMs / 2
         const write = { number: ++this.#count, command, bytes, deadline, patienceMs }
-        const estimate = this.#estimator.estimate(command, bytes.length, settings)
+        const own = this.#estimator.estimate(command, bytes.length, settings)
+        const estimate = checked ? Promise.all([own, checked]).then(() => own) : own
         const isSmall = 'ms' in estimate && estimate.ms <= briefMs && bytes.length <= pieceBytes
         if (isSmall && this.#order.isEmpty) return (await this.#send(write))?.[0]
         return (await this.#sendInOrder(write, estimate, settings))?.[0]
@@ -66,9 +71,17 @@ export class Writer {
         if (!isUnknownToServer(error)) throw error
       }
     }
+    if (checked) await checked
     const result = decodeResponse(await this.#route.propose(bytes, settings))
     if (!isKnownInactive) this.#inactiveUntil = deadline.clock.now() + memoryMs
     return result
+  }
+
+  /** Returns null if there is nothing to check. Migrations are checked together, beforehand. */
+  #checkSchema(command: WriteCommand, deadline: Deadline): Promise<void> | null {
+    if (command[0] !== 'batch') return null
+    const statements = (command.slice(1) as Step[]).map(([sql]) => sql)
+    return statements.some(needsCheck) ? checkStatements(this.#route, statements, deadline) : null
   }
 
   /** Sends a write after the earlier ones, and after its trial if it needs one. */

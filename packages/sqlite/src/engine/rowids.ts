@@ -11,7 +11,7 @@ export const largestRowid: bigint = 2n ** 63n - 1n
 /** Ignored rows raise the counter of AUTOINCREMENT too, and can exhaust it from here on. */
 export const nearLargestRowid: bigint = largestRowid - 2n ** 32n
 
-const rowidNames = ['_rowid_', 'rowid', 'oid']
+export const rowidNames: readonly string[] = ['_rowid_', 'rowid', 'oid']
 const marker = '_kontiki_rowid'
 
 /** A flag of the step Delete: it only calls a hook, which some builds have. */

@@ -1,0 +1,193 @@
+/** A definition works, or is refused when it is created, or causes a warning then. */
+import { randomUUID } from 'node:crypto'
+import { join } from 'node:path'
+import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { provideDriver } from '../../../scripts/sqlite/driver.ts'
+import { Database } from '../src/client/database.ts'
+import { openDriver } from '../src/engine/driver.ts'
+import { Engine, ownTables } from '../src/engine/engine.ts'
+import { databaseFeatures } from '../src/engine/features.ts'
+import { statementsOf } from '../src/engine/sql-text.ts'
+import { decodeResponse, encode } from '../src/engine/values.ts'
+import { Copy, newFolder } from './copy.ts'
+
+beforeAll(async () => void (await provideDriver()), 900_000)
+
+const table = 'CREATE TABLE t (id INTEGER PRIMARY KEY, x, at)'
+const local = "datetime('now', 'localtime')"
+const counting = 'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 3)'
+const insert = "INSERT INTO t (x) VALUES ('2001-02-03')"
+const trigger = (value: string, event = 'INSERT') =>
+  `CREATE TRIGGER touch AFTER ${event} ON t BEGIN UPDATE t SET at = ${value}; END`
+const touch = trigger(local)
+
+/** With each of these, the engine refuses `insert`. */
+const unusable = [
+  touch,
+  trigger("strftime('%H', new.x, '+1 day', ('UTC'))"),
+  trigger(`(${counting} SELECT max(i) FROM n)`),
+  `CREATE TRIGGER IF NOT EXISTS main."a b" INSERT ON t WHEN time(new.x, 'utc') BEGIN SELECT 1; END`,
+  `CREATE VIEW v AS ${counting} SELECT i FROM n; ${trigger('(SELECT max(i) FROM v)')}`,
+  `${trigger('(SELECT d FROM w)')}; CREATE VIEW v AS SELECT ${local} d;
+    CREATE VIEW w AS SELECT * FROM v`,
+  `${trigger("date('now')")}; CREATE INDEX day ON t (date(x))`,
+  "CREATE UNIQUE INDEX day ON t (date(x, 'localtime'))",
+  "CREATE INDEX recent ON t (x) WHERE x < date('now')",
+  'ALTER TABLE t ADD COLUMN y CHECK (x < date())',
+  "ALTER TABLE t ADD age AS (timediff('now', x))",
+  "DROP TABLE t; CREATE TABLE t (x, CONSTRAINT past CHECK (x < strftime('%F')))",
+  "DROP TABLE t; CREATE TABLE t (x, day GENERATED ALWAYS AS (date(x, 'utc')) STORED)",
+  'DROP TABLE t; CREATE TABLE t (x, rowid, _rowid_, oid)',
+]
+
+/** With each of these, `insert` works, but the engine refuses the other statement. */
+const restricted = [
+  [`CREATE VIEW v AS SELECT ${local}`, 'INSERT INTO t (x) SELECT * FROM v'],
+  [`CREATE VIEW v AS ${counting} SELECT i FROM n`, 'INSERT INTO t (x) SELECT * FROM v'],
+  [`DROP TABLE t; CREATE TABLE t (x DEFAULT (${local}))`, 'INSERT INTO t DEFAULT VALUES'],
+  [
+    "DROP TABLE t; CREATE TABLE t (x DEFAULT (date('now')) CHECK (x IS date(x)))",
+    'INSERT INTO t DEFAULT VALUES',
+  ],
+  [
+    `CREATE INDEX day ON t (date(x)); ${trigger("date('now')", 'UPDATE OF x')}`,
+    'UPDATE t SET x = 1',
+  ],
+  [
+    `CREATE VIEW v AS SELECT 1 AS one, ${local} AS d; ${trigger('(SELECT one FROM v)')}`,
+    'UPDATE t SET x = (SELECT d FROM v)',
+  ],
+] as const
+
+const usable = [
+  trigger("datetime('now')"),
+  trigger("iif(new.x IN ('localtime', 'utc'), 1, 0) /* date(x, 'localtime') */"),
+  trigger('(WITH n AS (SELECT 1 AS n UNION SELECT 2 AS n) SELECT max(n) FROM n)'),
+  `${touch}; DROP TRIGGER touch`,
+  `${touch}; ALTER TABLE t RENAME TO old; DROP TABLE old; ${table}`,
+  "ALTER TABLE t ADD y CHECK (x < date('now')); ALTER TABLE t DROP COLUMN y",
+  'CREATE INDEX day ON t (date(x)); CREATE TABLE time (at CHECK (at < CURRENT_TIMESTAMP))',
+  "DROP TABLE t; CREATE TABLE t (x, at DATETIME(3) DEFAULT (datetime('now')) CHECK (at > ''))",
+  'DROP TABLE t; CREATE TABLE t (x PRIMARY KEY, rowid, _rowid_, oid) WITHOUT ROWID',
+]
+
+const refused = { code: 'REFUSED', outcome: 'notApplied' }
+const stepsOf = (script: string) => statementsOf(script).map((sql) => ({ sql }))
+
+function watchWarnings(): () => unknown[] {
+  const spy = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
+  onTestFinished(() => spy.mockRestore())
+  return () => spy.mock.calls.map(([, options]) => (options as { code?: string })?.code)
+}
+
+/** Applies statements as entries of the log, which no client has checked. */
+function applyUnchecked(statements: readonly string[]): void {
+  const engine = new Engine(':memory:', { role: 'helper' })
+  onTestFinished(() => engine.connection.close())
+  engine.connection.driver.exec(ownTables)
+  for (const [i, sql] of statements.entries()) {
+    const command = encode(['batch', [sql, [], null]])
+    const commands = [{ index: i + 1, dateMs: 1e12, seed: new Uint8Array(16), command }]
+    for (const result of engine.apply({ commands, features: databaseFeatures({}) })) {
+      decodeResponse(result)
+    }
+  }
+}
+
+function fileWith(script: string): string {
+  const path = join(newFolder(), 'app.sqlite')
+  const file = openDriver(path)
+  file.exec(script)
+  file.close()
+  return path
+}
+
+test('the log accepts each unusable definition, and refuses the write that uses it', () => {
+  for (const script of unusable) {
+    const definitions = [table, ...statementsOf(script)]
+    applyUnchecked(definitions)
+    expect(() => applyUnchecked([...definitions, insert]), script).toThrow('is refused')
+  }
+})
+
+const routes: Record<string, (copy: Copy, script: string) => Promise<unknown>> = {
+  batch: ({ db }, script) => db.batch(stepsOf(script)),
+  transaction: ({ db }, script) => db.transaction((tx) => tx.batch(stepsOf(script))),
+  migration: ({ route }, script) => new Database(route, [script]).ready(),
+  import: ({ db }, script) => db.import(fileWith(`${table}; ${script}`)),
+}
+
+test.each(Object.keys(routes))('each unusable definition is refused by %s', async (route) => {
+  const copy = new Copy()
+  await copy.write(table)
+  for (const script of unusable) {
+    await expect(routes[route]?.(copy, script), script).rejects.toMatchObject(refused)
+  }
+  await copy.db.run(insert)
+})
+
+test('a definition that works in some uses causes a warning, and others cause none', async () => {
+  const warnings = watchWarnings()
+  const { db } = new Copy()
+  const clear = stepsOf(`DROP TABLE IF EXISTS t; ${table}`)
+  for (const [script, failing] of [...restricted, ...usable.map((one) => [one, null] as const)]) {
+    // Each warning is emitted only once in a process.
+    const id = randomUUID().slice(0, 8)
+    const own = (sql: string) => sql.replace(/\b(t|v|touch)\b/g, `$1_${id}`)
+    const before = warnings().length
+    await db.batch([...clear, ...stepsOf(script)].map(({ sql }) => ({ sql: own(sql) })))
+    const codes = [...new Set(warnings().slice(before))]
+    expect(codes, script).toEqual(failing === null ? [] : ['KONTIKI_RESTRICTED_DEFINITION'])
+    await db.run(own(insert))
+    if (failing !== null) await expect(db.run(own(failing)), script).rejects.toMatchObject(refused)
+    await db.run(own('DROP TABLE t'))
+  }
+})
+
+test('a view that only queries read works on a new database', async () => {
+  const { db } = new Copy({ migrations: [`CREATE VIEW v AS SELECT ${local} > '2020' AS late`] })
+  expect(await db.get('SELECT * FROM v')).toEqual({ late: 1 })
+})
+
+test('a definition is judged together with those that the database has', async () => {
+  const { db } = new Copy({ migrations: [table, `CREATE VIEW v AS SELECT ${local} AS d`] })
+  const reading = trigger('(SELECT d FROM v)')
+  await expect(db.run(reading)).rejects.toThrow("'localtime' of the view v in the trigger touch")
+  await db.run(trigger("date('now')"))
+  await expect(db.run('CREATE INDEX day ON t (date(x))')).rejects.toMatchObject(refused)
+})
+
+test('the error names the migration, unless a later migration drops the definition', async () => {
+  const copy = new Copy()
+  const migrations = [table, `SELECT 1; ${touch}`, 'CREATE VIEW v AS SELECT 1']
+  await expect(new Database(copy.route, migrations).ready()).rejects.toMatchObject({
+    message: expect.stringMatching(/^migration 2: 'localtime' in the trigger touch is refused/),
+    statement: 1,
+  })
+  await new Database(copy.route, [...migrations, 'DROP TRIGGER touch']).run(insert)
+})
+
+test('a database that has an unusable definition can keep it, and can drop it', async () => {
+  const copy = new Copy()
+  await copy.propose(['migrate', 1, `${table}; ${touch}`])
+  const db = new Database(copy.route, [`${table}; ${touch}`, 'CREATE VIEW v AS SELECT 1'])
+  await db.run(touch.replace('TRIGGER', 'TRIGGER IF NOT EXISTS'))
+  await db.transaction((tx) => tx.batch(stepsOf(`DROP TABLE t; ${table}; ${touch}`)))
+  await expect(db.run(insert)).rejects.toMatchObject(refused)
+  await db.run('DROP TRIGGER touch')
+  await db.run(insert)
+})
+
+test('a transaction is judged by its end', async () => {
+  const { db } = new Copy({ migrations: [table] })
+  await db.transaction(async (tx) => {
+    for (const sql of ['SAVEPOINT s', touch, 'ROLLBACK TO s', insert]) await tx.exec(sql)
+  })
+})
+
+test('writes that are not awaited keep their order behind a checked one', async () => {
+  const { db } = new Copy({ migrations: [table] })
+  await db.run(insert)
+  await Promise.all([db.run(trigger("'touched'")), db.run(insert)])
+  expect(await db.all('SELECT at FROM t')).toEqual([{ at: 'touched' }, { at: 'touched' }])
+})
