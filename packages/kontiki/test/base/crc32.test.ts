@@ -17,7 +17,7 @@ test('is unchanged by no bytes', () => {
 test('equals that of zlib, from any start', () => {
   const start = fc.integer({ min: 0, max: 0xffff_ffff })
   fc.assert(
-    fc.property(fc.uint8Array({ maxLength: 300 }), start, (bytes, previous) => {
+    fc.property(fc.uint8Array({ maxLength: 1000, size: 'max' }), start, (bytes, previous) => {
       expect(crc32(bytes, previous)).toBe(zlibCrc32(bytes, previous))
     }),
     { numRuns: 200 },
