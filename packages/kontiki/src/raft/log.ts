@@ -124,6 +124,12 @@ export class Log {
     const { lastIndex, lastTerm } = this
     if (entry.index !== lastIndex + 1) broken(`entry ${entry.index} follows ${lastIndex}`)
     if (entry.term < lastTerm) broken(`an entry of term ${entry.term} follows one of ${lastTerm}`)
+    // JSON turns a Uint8Array into an object with numbered fields, and without a length.
+    if (entry.command.length === undefined && typeof entry.command[0] === 'number') {
+      broken(
+        `the command of entry ${entry.index} is still a Uint8Array; JSON does not preserve one`,
+      )
+    }
     this.#entries.push(entry)
     this.#bytes += entry.command.length
   }
