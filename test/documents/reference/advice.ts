@@ -99,8 +99,10 @@ const sqlError: Advice = {
 const storageError: Advice = {
   'CORRUPT LOST': `A file is damaged or missing; \`file\` and \`offset\` say where. A member of a
     cluster [repairs itself](../operations/data-directories.md#damage-repairs-itself), unless
-    \`rebuild\` is false. The message says what to do if that is impossible.`,
-  IDENTITY_MISMATCH: 'The directory belongs to another server. Check `dataDir` and `id`.',
+    \`rebuild\` is false or it runs on \`openReplica\`. The message says what to do if that is
+    impossible.`,
+  IDENTITY_MISMATCH:
+    'The directory belongs to another server. Check `dataDir` or `storage`, and `id`.',
   OTHER_MACHINE: `The directory has the data of
     [another kind of state machine](identity.md#another-state-machine).`,
   FORMAT_UNKNOWN: 'A later release of Kontiki wrote the directory. Start that release.',
@@ -150,6 +152,9 @@ export const errorAdvice: Readonly<Record<string, Advice>> = {
   },
   LocalFailure: { LOCAL_FAILURE: '' },
   LockBusyError: { LOCK_BUSY: 'Try again later, or allow a longer `wait`.' },
+  StorageCheckError: {
+    STORAGE_CHECK: 'Correct [the storage](../guide/raft.md#your-storage).',
+  },
   LockLostError: {
     LOCK_LOST: `Check what the action has changed. To prevent the loss, use a longer \`ttl\`, or
       do not block the event loop.`,
@@ -204,7 +209,7 @@ export const processWarnings: Advice = {
 export const serverWarnings: Advice = {
   WAITING: `The server waits for the other initial members, for its discovery, or to be added.
     With \`discover\`, it may also have lost its majority. The text says what is missing.`,
-  NO_LEADER: `The server has had no leader for 10 seconds.
+  NO_LEADER: `The server has had no leader for 10 seconds, or for 4 with \`openReplica\`.
     [\`kontiki explain\`](../operations/troubleshooting.md) shows why.`,
   'DISK_FULL DISK_SPACE': `[The disk is full](../operations/troubleshooting.md#a-full-disk), or
     has space again.`,
@@ -250,7 +255,8 @@ export const serverWarnings: Advice = {
     new certificate files cannot be used.`,
   COMMAND_FAILED: 'A command of your state machine threw an exception. The text says where.',
   SNAPSHOT_FAILED: `A snapshot cannot be stored, so the log keeps growing, or a backup or another
-    member gets no copy. The text names the value, the exception, or the disk space that is needed.`,
+    member gets no copy. The text names the value, the exception, or the disk space that is
+    needed.`,
   DIVERGED: `Two members have different states after the same log entry. Look for a command that
     is not deterministic.`,
   OTHER_MACHINE: `The leader runs
@@ -269,4 +275,6 @@ export const serverWarnings: Advice = {
   'NAME_TAKEN OTHER_CLUSTER NOT_MEMBER OTHER_VERSION': `The members
     [refuse a server](identity.md#refused-servers) for its name, cluster or
     protocol.`,
+  'SEND_FAILED INVALID_MESSAGE': `The [transport](../guide/raft.md#your-transport) of
+    \`openReplica\` has failed to send a message, or has delivered data that is no message.`,
 }

@@ -32,6 +32,8 @@ const sectionsOfFunctions: Readonly<Record<string, readonly string[]>> = {
   connectStore: ['ConnectedStoreSettings'],
   openServer: ['MachineServerSettings', 'ServerSettings', 'DiskServerSettings'],
   openClient: ['MachineClientSettings', 'ClientSettings', 'DiskClientSettings'],
+  openReplica: ['ReplicaSettings'],
+  checkStorage: ['CheckStorageSettings'],
   openAdmin: ['AdminSettings'],
   openDatabase: ['DatabaseSettings', 'DatabaseDefinition'],
   connectDatabase: ['DatabaseClientSettings'],

@@ -218,7 +218,11 @@ export function changeProblem(
     }
     if (!Object.hasOwn(addresses, id)) return `the address of ${id} is missing`
   }
+  // The members of `openReplica` have their names as their addresses.
+  const known = [...current.addresses]
+  const isByName = known.length > 0 && known.every(([id, address]) => id === address)
   for (const [id, address] of Object.entries(addresses)) {
+    if (isByName && address === id) continue
     if (current.addresses.get(id) === address || hostAndPort(address) !== null) continue
     const rule = 'an address is host:port, with a port from 1 to 65535'
     return `${quoted(address)} cannot be the address of ${quoted(id)}: ${rule}`

@@ -38,6 +38,8 @@ export interface Page {
 
 export interface Browser {
   newPage(options: object): Promise<Page>
+  /** The pages of one context are tabs that share their storage. */
+  newContext(options: object): Promise<{ newPage(): Promise<Page> }>
   close(): Promise<void>
 }
 

@@ -1,0 +1,184 @@
+/**
+ * The bytes that a member gives to its storage and its transport. The state and each record end
+ * with a CRC-32 of their content. The checksum of a snapshot is in the state.
+ */
+import { ByteReader } from '../base/byte-reader.ts'
+import { ByteWriter } from '../base/byte-writer.ts'
+import { concatBytes, noBytes } from '../base/bytes.ts'
+import { crc32 } from '../base/crc32.ts'
+import type { Incarnate } from '../base/incarnation.ts'
+import { type Entry, type EntryKind, entry, type Snapshot, snapshot } from '../raft/index.ts'
+import { StorageError } from '../storage/index.ts'
+
+const version = 1
+
+/** A new writer would grow, and copy its bytes, for each record. */
+const writer = new ByteWriter()
+
+/** An exception must not leave bytes behind for the next value. */
+function begin(): ByteWriter {
+  return writer.useAndClear(() => writer)
+}
+
+/** All that a member stores beside its log and the content of its snapshot. */
+export interface StoredState {
+  readonly id: string
+  readonly clusterId: string
+  /** A random number that identifies this storage. */
+  readonly incarnation: number
+  /** How often the storage was opened. */
+  readonly starts: number
+  /** Identifies the cluster. 0 until the member has bootstrapped or joined one. */
+  readonly cluster: number
+  /** The encoded configuration of the initial members. Empty unless this member is one of them. */
+  readonly initial: Uint8Array
+  readonly currentTerm: number
+  readonly votedFor: string | null
+  /** The records from this index on are invalid, and are being deleted. 0 if there are none. */
+  readonly deletingFrom: number
+  /** Which of two sets of keys has the snapshot: 0 or 1. The next snapshot goes to the other. */
+  readonly slot: number
+  readonly snapshot: Snapshot | null
+}
+
+export function encodeState(state: StoredState): Uint8Array {
+  begin().byte(version).text(state.id).text(state.clusterId)
+  writer.number(state.incarnation).number(state.starts).number(state.cluster).bytes(state.initial)
+  writer.number(state.currentTerm).text(state.votedFor ?? '')
+  writer.number(state.deletingFrom).byte(state.slot)
+  const last = state.snapshot ?? snapshot(0, 0, noBytes, 0, 0)
+  writer.number(last.lastIndex).number(last.lastTerm).bytes(last.configuration)
+  writer.number(last.size).number(last.checksum)
+  return sealed()
+}
+
+export function decodeState(bytes: Uint8Array): StoredState {
+  const reader = unsealed(bytes, "the value of 'state'")
+  const state = {
+    id: reader.text(),
+    clusterId: reader.text(),
+    incarnation: reader.number(),
+    starts: reader.number(),
+    cluster: reader.number(),
+    initial: reader.bytes(),
+    currentTerm: reader.number(),
+    votedFor: reader.text() || null,
+    deletingFrom: reader.number(),
+    slot: reader.byte(),
+  }
+  const [lastIndex, lastTerm] = [reader.number(), reader.number()]
+  const last = snapshot(lastIndex, lastTerm, reader.bytes(), reader.number(), reader.number())
+  return { ...state, snapshot: lastIndex === 0 ? null : last }
+}
+
+const entryKinds: readonly EntryKind[] = ['noop', 'command', 'session', 'configuration']
+
+/** Encodes consecutive entries. */
+export function encodeRecord(entries: readonly Entry[]): Uint8Array {
+  begin()
+    .byte(version)
+    .number(entries[0]?.index ?? 0)
+  for (const { term, kind, command } of entries) {
+    writer.number(term).byte(entryKinds.indexOf(kind)).bytes(command)
+  }
+  return sealed()
+}
+
+export function decodeRecord(index: number, bytes: Uint8Array): Entry[] {
+  const reader = unsealed(bytes, `record ${index}`)
+  if (reader.number() !== index) throw damaged(`record ${index} was stored under another index`)
+  const entries: Entry[] = []
+  while (reader.remaining > 0) {
+    const [term, kind] = [reader.number(), entryKinds[reader.byte()] as EntryKind]
+    entries.push(entry(index + entries.length, term, kind, reader.bytes()))
+  }
+  return entries
+}
+
+export function damaged(problem: string): StorageError {
+  const remedy = 'test the storage with checkStorage, and replace this member'
+  return new StorageError('CORRUPT', `the storage is damaged: ${problem}; ${remedy}`)
+}
+
+/**
+ * Returns what was written and a tail, in a buffer of just that size: IndexedDB and `postMessage`
+ * copy the whole buffer of an array.
+ */
+function written(tail: Uint8Array): Uint8Array {
+  return writer.useAndClear((memory, length) => concatBytes([memory.subarray(0, length), tail]))
+}
+
+function sealed(): Uint8Array {
+  const bytes = written(new Uint8Array(4))
+  new DataView(bytes.buffer).setUint32(bytes.length - 4, crc32(bytes, 0, bytes.length - 4))
+  return bytes
+}
+
+function unsealed(bytes: Uint8Array, what: string): ByteReader {
+  const content = bytes.subarray(0, -4)
+  if (content.length === 0 || new ByteReader(bytes.subarray(-4)).uint(4) !== crc32(content, 0)) {
+    throw damaged(`${what} has a wrong checksum`)
+  }
+  const reader = new ByteReader(content)
+  if (reader.byte() === version) return reader
+  throw new StorageError('FORMAT_UNKNOWN', `${what} was written by a later release of Kontiki`)
+}
+
+/* Messages. Each has a complete header, because a transport need not have connections. */
+
+/**
+ * `hello` asks for a `welcome`, and both carry the sender's initial configuration. `superseded`
+ * reports that the receiver's storage was opened again.
+ */
+const kinds = ['raft', 'request', 'response', 'hello', 'welcome', 'superseded'] as const
+
+export interface Envelope extends Incarnate, Pick<StoredState, 'clusterId' | 'cluster' | 'starts'> {
+  readonly kind: (typeof kinds)[number]
+  readonly from: string
+  readonly to: string
+  /** The receiver's incarnation in the sender's configuration; 0 if there is none. */
+  readonly expected: number
+  /** The run of the receiver for which the message is meant; 0 for any. See {@link runOf}. */
+  readonly run: number
+  readonly payload: Uint8Array
+}
+
+/** Identifies the time from one start of a member to its end. */
+export function runOf(member: Pick<StoredState, 'incarnation' | 'starts'>): number {
+  return member.incarnation + member.starts
+}
+
+/** The first byte is invalid in UTF-8, so a transport that handles messages as text changes it. */
+const magic = 0xfb
+
+export function encodeEnvelope(message: Envelope): Uint8Array {
+  begin().byte(magic).byte(version)
+  writer.byte(kinds.indexOf(message.kind)).text(message.from).text(message.to)
+  writer.text(message.clusterId).number(message.cluster)
+  writer.number(message.incarnation).number(message.starts)
+  writer.number(message.committedConfigurationIndex).byte(Number(message.isCurrentMember))
+  writer.number(message.expected).number(message.run).number(message.payload.length)
+  return written(message.payload)
+}
+
+/** Returns null unless the bytes are exactly one message. */
+export function decodeEnvelope(bytes: Uint8Array): Envelope | null {
+  const reader = new ByteReader(bytes)
+  const kind = reader.byte() === magic && reader.byte() === version && kinds[reader.byte()]
+  if (!kind) return null
+  const message = {
+    kind,
+    from: reader.text(),
+    to: reader.text(),
+    clusterId: reader.text(),
+    cluster: reader.number(),
+    incarnation: reader.number(),
+    starts: reader.number(),
+    committedConfigurationIndex: reader.number(),
+    isCurrentMember: reader.byte() === 1,
+    expected: reader.number(),
+    run: reader.number(),
+    payload: reader.bytes(),
+  }
+  return reader.isComplete && Number.isSafeInteger(runOf(message)) ? message : null
+}

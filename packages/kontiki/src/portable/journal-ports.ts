@@ -1,0 +1,108 @@
+/**
+ * The ports for the log and for snapshots, over a journal. The latest snapshot also stays in
+ * memory, from where a leader sends it.
+ */
+import type {
+  Recovered,
+  SaveBatch,
+  SnapshotReader,
+  SnapshotStore,
+  SnapshotWriter,
+  Storage,
+} from '../ports/index.ts'
+import { type Entry, type Snapshot, type SnapshotPoint, snapshot } from '../raft/index.ts'
+import { MemorySnapshots } from '../storage/index.ts'
+import type { Journal } from './journal.ts'
+
+interface JournalParts {
+  readonly journal: Journal
+  readonly soon: (callback: () => void) => void
+  /** The last entry of the core's log that is durable. */
+  readonly durableIndex: () => number
+  readonly failed: (error: Error) => void
+}
+
+export class JournalPorts implements Storage, SnapshotStore {
+  readonly #parts: JournalParts
+  readonly #memory: MemorySnapshots
+  #entries: readonly Entry[]
+  #received: SnapshotWriter | null = null
+  /** Tries again to store an own snapshot that is ahead of the stored log. */
+  #afterSave: (() => void) | null = null
+
+  constructor(parts: JournalParts, loaded: Awaited<ReturnType<Journal['open']>>) {
+    this.#parts = parts
+    this.#entries = loaded.entries
+    this.#memory = new MemorySnapshots(parts.soon)
+    const stored = parts.journal.state.snapshot
+    if (stored === null) return
+    this.#memory.begin('received', stored).append(loaded.content, () => {})
+    this.#memory.putInForce(stored)
+  }
+
+  recover(): Recovered {
+    const { currentTerm, votedFor, snapshot } = this.#parts.journal.state
+    const entries = this.#entries
+    this.#entries = []
+    return { currentTerm, votedFor, snapshot, entries }
+  }
+
+  save(batches: readonly SaveBatch[], done: (error: Error | null) => void): void {
+    const { journal, failed } = this.#parts
+    const saved = (): void => {
+      for (const { snapshot } of batches) if (snapshot) this.#memory.putInForce(snapshot)
+      done(null)
+      this.#afterSave?.()
+    }
+    journal
+      .save(batches, this.#received?.read() ?? [])
+      .then(saved, done)
+      .catch(failed)
+  }
+
+  /** The owner of the journal closes it. */
+  close(): void {}
+
+  get latest(): Snapshot | null {
+    return this.#memory.latest
+  }
+
+  open(): SnapshotReader {
+    return this.#memory.open()
+  }
+
+  /** The journal has deleted these entries when it stored the snapshot. */
+  discardPrefix(): void {}
+
+  begin(purpose: 'own' | 'received', point: SnapshotPoint): SnapshotWriter {
+    const writer = this.#memory.begin(purpose, point)
+    if (purpose === 'received') this.#received = writer
+    else this.#storeBeforePublishing(writer, point)
+    return writer
+  }
+
+  /**
+   * A member applies committed entries before its own save of them is durable. A snapshot of them
+   * waits for that save: otherwise a crash could leave the snapshot with a log that contradicts it.
+   */
+  #storeBeforePublishing(writer: SnapshotWriter, point: SnapshotPoint): void {
+    const { journal, durableIndex, failed } = this.#parts
+    const { lastIndex, lastTerm, configuration } = point
+    const [publish, abandon] = [writer.publish.bind(writer), writer.abandon.bind(writer)]
+    let isAbandoned = false
+    writer.abandon = () => {
+      isAbandoned = true
+      abandon()
+    }
+    writer.publish = (done) => {
+      this.#afterSave = () => {
+        if (!isAbandoned && durableIndex() < lastIndex) return
+        this.#afterSave = null
+        const taken = snapshot(lastIndex, lastTerm, configuration, writer.size, writer.checksum)
+        const saved = journal.saveSnapshot(taken, writer.read(), 'own', () => isAbandoned)
+        saved.then(() => publish(done), failed)
+      }
+      this.#afterSave()
+    }
+  }
+}

@@ -1,0 +1,282 @@
+/**
+ * Keeps a member's state, log and snapshot in a program's storage, so that a crash between or
+ * during any calls is safe. Each change of several calls takes effect with one write of the state:
+ *
+ * - A new term is written before the entries of that term.
+ * - A snapshot is written to unused keys. The state then refers to it, and old data is deleted.
+ * - Before records are deleted from the end of the log, the state declares them invalid.
+ */
+import { concatBytes, noBytes } from '../base/bytes.ts'
+import { crc32 } from '../base/crc32.ts'
+import { plainText } from '../base/options.ts'
+import { isBytes } from '../base/realms.ts'
+import type { SaveBatch } from '../ports/index.ts'
+import type { Entry, Snapshot } from '../raft/index.ts'
+import { textOf } from '../state-machine/index.ts'
+import { StorageError } from '../storage/index.ts'
+import {
+  damaged,
+  decodeRecord,
+  decodeState,
+  encodeRecord,
+  encodeState,
+  type StoredState,
+} from './formats.ts'
+import type { ReplicaStorage } from './interfaces.ts'
+
+/** The size of the parts of a snapshot, and the most for a record with several entries. */
+export const valueBytesMax: number = 256 * 1024
+
+/** Runs asynchronous tasks one after the other. After a failure, all further ones fail too. */
+class Serial {
+  last: Promise<unknown> = Promise.resolve()
+
+  run<Result>(task: () => Result | Promise<Result>): Promise<Result> {
+    const result = this.last.then(task)
+    this.last = result
+    return result
+  }
+}
+
+export class Journal {
+  /** Changes when a write of the state is queued. */
+  state: StoredState
+  readonly #storage: ReplicaStorage
+  /** Single calls are queued, so that saves continue while a snapshot is written. */
+  readonly #calls = new Serial()
+  readonly #snapshots = new Serial()
+  /** The indexes of the stored records, ascending. */
+  #records: number[] = []
+  #isClosed = false
+
+  /** `identity` applies if the storage is empty. */
+  constructor(
+    storage: ReplicaStorage,
+    identity: Pick<StoredState, 'id' | 'clusterId' | 'incarnation'>,
+  ) {
+    this.#storage = storage
+    const nothing = { currentTerm: 0, votedFor: null, deletingFrom: 0, slot: 0, snapshot: null }
+    this.state = { ...identity, ...nothing, starts: 0, cluster: 0, initial: noBytes }
+  }
+
+  /** Returns the snapshot's content and the entries after it, and counts the start. */
+  async open(): Promise<{ content: Uint8Array; entries: Entry[] }> {
+    const { id, clusterId } = this.state
+    const stored = await this.#get('state')
+    if (stored !== null) this.state = decodeState(stored)
+    if (this.state.id !== id || this.state.clusterId !== clusterId) {
+      const owner = `member ${this.state.id} with the clusterId '${this.state.clusterId}'`
+      const problem = `the storage belongs to ${owner}, not to ${id} with '${clusterId}'`
+      throw new StorageError('IDENTITY_MISMATCH', problem)
+    }
+    const entries = await this.#readLog()
+    if ((entries.at(-1)?.term ?? 0) > this.state.currentTerm) {
+      throw damaged("the value of 'state' is missing, or older than the log")
+    }
+    const content = await this.#readSnapshot()
+    this.state = { ...this.state, starts: this.state.starts + 1 }
+    await this.#call('set', (storage) => storage.set('state', encodeState(this.state)))
+    await this.#finishDeleting()
+    return { content, entries }
+  }
+
+  /** Writes the state with these changes. */
+  async update(changes: Partial<StoredState>): Promise<void> {
+    this.state = { ...this.state, ...changes }
+    const stored = await this.#get('state')
+    if (stored === null) throw damaged("the value of 'state' has disappeared")
+    const { incarnation, starts } = decodeState(stored)
+    if (incarnation !== this.state.incarnation || starts !== this.state.starts) {
+      throw openedAgain(this.state.id)
+    }
+    await this.#call('set', (storage) => storage.set('state', encodeState(this.state)))
+  }
+
+  /** Makes the batches durable. `received` is the content of a snapshot among them. */
+  async save(batches: readonly SaveBatch[], received: Iterable<Uint8Array>): Promise<void> {
+    let entries: Entry[] = []
+    for (const batch of batches) {
+      const { currentTerm, votedFor, snapshot = null, truncateFrom } = batch
+      if (currentTerm !== this.state.currentTerm || votedFor !== this.state.votedFor) {
+        await this.update({ currentTerm, votedFor })
+      }
+      if (snapshot !== null) {
+        entries = []
+        await this.saveSnapshot(snapshot, received, 'received', () => false)
+      }
+      if (truncateFrom !== null) {
+        entries = entries.filter(({ index }) => index < truncateFrom)
+        await this.update({ deletingFrom: truncateFrom })
+        await this.#finishDeleting()
+      }
+      for (const entry of batch.entries) entries.push(entry)
+    }
+    for (const group of groupsOf(entries)) {
+      const { index } = group[0] as Entry
+      await this.#call('appendLog', (storage) => storage.appendLog(index, encodeRecord(group)))
+      this.#records.push(index)
+    }
+  }
+
+  /** A received snapshot replaces the log. An own one must end with an entry of the stored log. */
+  saveSnapshot(
+    snapshot: Snapshot,
+    pieces: Iterable<Uint8Array>,
+    origin: 'own' | 'received',
+    isAbandoned: () => boolean,
+  ): Promise<void> {
+    return this.#snapshots.run(async () => {
+      const former = this.state
+      const slot = 1 - former.slot
+      const content = concatBytes([...pieces])
+      for (let part = 0; part < partsOf(snapshot) && !isAbandoned(); part++) {
+        const bytes = content.slice(part * valueBytesMax, (part + 1) * valueBytesMax)
+        await this.#call('set', (storage) => storage.set(partKey(slot, part), bytes))
+      }
+      if (isAbandoned()) return
+      await this.update({ slot, snapshot, ...(origin === 'received' && { deletingFrom: 1 }) })
+      if (origin === 'received') await this.#finishDeleting()
+      // The record with the snapshot's last entry stays, because later entries may be in it.
+      else await this.#deleteRecords(0, this.#recordOf(snapshot.lastIndex))
+      await this.#deleteParts(slot, partsOf(snapshot), partsOf(snapshot))
+      await this.#deleteParts(former.slot, 0, partsOf(former.snapshot))
+    })
+  }
+
+  /** Waits for the call in progress, and closes the storage. Further calls fail. */
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await this.#calls.last.catch(() => {})
+    await this.#storage.close?.()
+  }
+
+  #call<Result>(
+    method: string,
+    call: (storage: ReplicaStorage) => Result | Promise<Result>,
+  ): Promise<Result> {
+    return this.#calls.run(async () => {
+      if (this.#isClosed) throw new StorageError('IO', 'the storage is closed')
+      try {
+        return await call(this.#storage)
+      } catch (cause) {
+        const problem = `${method} of the storage has failed: ${textOf(cause)}`
+        throw new StorageError('IO', problem, null, null, { cause })
+      }
+    })
+  }
+
+  #get(key: string): Promise<Uint8Array | null> {
+    return this.#call('get', async (storage) => {
+      const value = await storage.get(key)
+      return value == null ? null : copyOf(value)
+    })
+  }
+
+  async #readLog(): Promise<Entry[]> {
+    const records: Entry[][] = []
+    for (let isOver = false; !isOver; ) {
+      const page = await this.#call('readLog', async (storage) => {
+        const found = await storage.readLog((this.#records.at(-1) ?? 0) + 1)
+        return found.map(({ index, bytes }) => ({ index, bytes: copyOf(bytes) }))
+      })
+      for (const { index, bytes } of page) {
+        if (!Number.isSafeInteger(index) || index <= (this.#records.at(-1) ?? 0)) {
+          throw damaged(`readLog has returned ${plainText(index)} out of order, or as no number`)
+        }
+        this.#records.push(index)
+        records.push(decodeRecord(index, bytes))
+      }
+      isOver = page.length === 0
+    }
+    const covered = this.state.snapshot?.lastIndex ?? 0
+    const end = this.state.deletingFrom || Infinity
+    const entries: Entry[] = []
+    // A record replaces the entries of earlier records from its own index on.
+    for (const entry of records.slice(this.#recordOf(covered)).flat()) {
+      const { index } = entry
+      if (index <= covered || index >= end) continue
+      const next = covered + entries.length + 1
+      if (index > next) throw damaged(`the log lacks the entries ${next} to ${index - 1}`)
+      entries.length = index - covered - 1
+      entries.push(entry)
+    }
+    return entries
+  }
+
+  async #readSnapshot(): Promise<Uint8Array> {
+    const { slot, snapshot } = this.state
+    const parts: Uint8Array[] = []
+    for (let part = 0; part < partsOf(snapshot); part++) {
+      parts.push((await this.#get(partKey(slot, part))) ?? noBytes)
+    }
+    const content = concatBytes(parts)
+    if (snapshot === null || crc32(content, 0) === snapshot.checksum) return content
+    throw damaged('the snapshot is incomplete, or has a wrong checksum')
+  }
+
+  /** Returns the position of the last record that begins at `index` or before; otherwise 0. */
+  #recordOf(index: number): number {
+    const position = this.#records.findLastIndex((first) => first <= index)
+    return Math.max(0, position)
+  }
+
+  async #finishDeleting(): Promise<void> {
+    const { deletingFrom } = this.state
+    if (deletingFrom === 0) return
+    const start = this.#records.findLastIndex((index) => index < deletingFrom) + 1
+    await this.#deleteRecords(start, this.#records.length)
+    await this.update({ deletingFrom: 0 })
+  }
+
+  async #deleteRecords(start: number, end: number): Promise<void> {
+    const deleted = this.#records.splice(start, end - start)
+    const [first, last] = [deleted[0], deleted.at(-1)]
+    if (first === undefined || last === undefined) return
+    await this.#call('deleteLog', (storage) => storage.deleteLog(first, last))
+  }
+
+  /**
+   * Deletes the parts from `first` on. A crash may have left more than the `known` number. The last
+   * part is deleted first, so that the remaining ones can always be found by counting.
+   */
+  async #deleteParts(slot: number, first: number, known: number): Promise<void> {
+    let end = known
+    while ((await this.#get(partKey(slot, end))) !== null) end += 1
+    for (let part = end - 1; part >= first; part--) {
+      await this.#call('delete', (storage) => storage.delete(partKey(slot, part)))
+    }
+  }
+}
+
+export function openedAgain(id: string): StorageError {
+  const problem = `the storage of ${id} was opened a second time, or this one is a stale copy`
+  return new StorageError('IDENTITY_MISMATCH', `${problem}; give each member a storage of its own`)
+}
+
+function partKey(slot: number, part: number): string {
+  return `snapshot-${slot}-${part}`
+}
+
+function partsOf(snapshot: Snapshot | null): number {
+  return Math.ceil((snapshot?.size ?? 0) / valueBytesMax)
+}
+
+/** A storage may reuse the memory of the bytes that it returns. */
+function copyOf(bytes: unknown): Uint8Array {
+  if (isBytes(bytes)) return new Uint8Array(bytes)
+  throw new TypeError('it has returned a value that is no Uint8Array')
+}
+
+/** Divides entries into records. 32 bytes are more than a record needs around each command. */
+function* groupsOf(entries: readonly Entry[]): Generator<readonly Entry[]> {
+  let [start, bytes] = [0, 0]
+  for (const [at, { command }] of entries.entries()) {
+    if (at > start && bytes + command.length + 32 > valueBytesMax) {
+      yield entries.slice(start, at)
+      start = at
+      bytes = 0
+    }
+    bytes += command.length + 32
+  }
+  if (start < entries.length) yield entries.slice(start)
+}

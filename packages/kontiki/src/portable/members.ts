@@ -1,0 +1,82 @@
+/** Changes the members or the leader in steps, each planned from the leader's current view. */
+import { checkNames } from '../base/options.ts'
+import { type CallClock, call, Deadline, type OperationSettings } from '../calls/index.ts'
+import {
+  type ClientCore,
+  KontikiError,
+  type MembershipStep,
+  nextMembershipStep,
+} from '../client/index.ts'
+import type { AdminAnswer, AdminQuestion, MembersAnswer } from '../wire/index.ts'
+
+export type NextStep = (view: MembersAnswer) => MembershipStep
+
+export function adding(id: string, votes: boolean): NextStep {
+  return (view) => nextMembershipStep({ kind: 'add', id, address: id, votes }, view, false)
+}
+
+export function removing(id: string): NextStep {
+  return (view) => nextMembershipStep({ kind: 'remove', id }, view, false)
+}
+
+export function transferring(to: string | null): NextStep {
+  let first: string | null = null
+  return ({ leaderId }) => {
+    first ??= leaderId
+    if (to === null ? leaderId !== first : leaderId === to) return { kind: 'done' }
+    return { kind: 'transfer', what: `moves the leadership to ${to ?? 'another voter'}`, to }
+  }
+}
+
+const timeoutDefaultMs = 30_000
+const lookEveryMs = 50
+
+/** A request that changes something is not sent again, so a lost one shows only by its timeout. */
+const askTimeoutMs = 2000
+
+/** The leader refuses commands during a transfer, so a failed one is not repeated at once. */
+const afterRefusalMs = 1000
+
+export async function takeSteps(
+  client: ClientCore,
+  clock: CallClock,
+  next: NextStep,
+  settings: OperationSettings,
+): Promise<MembersAnswer> {
+  checkNames('a change of the cluster', settings, ['timeoutMs', 'signal'])
+  const deadline = Deadline.start(settings, clock, timeoutDefaultMs)
+  let outcome: 'notApplied' | 'unknown' = 'notApplied'
+  let why = 'no leader has answered'
+  const ask = async (question: AdminQuestion): Promise<AdminAnswer | null> => {
+    const timeoutMs = Math.min(deadline.settings.timeoutMs, askTimeoutMs)
+    try {
+      const limits = { timeoutMs, signal: deadline.signal }
+      return JSON.parse(
+        (await call(client, 'admin', { json: JSON.stringify(question) }, limits)).json,
+      )
+    } catch (error) {
+      const { code, message } = error as KontikiError
+      if (code === 'TIMEOUT' || code === 'ANSWER_LOST') return null
+      throw new KontikiError(code, outcome, message, error)
+    }
+  }
+  for (; !deadline.isOver; await deadline.pause(lookEveryMs)) {
+    const view = await ask({ kind: 'members' })
+    if (view?.kind !== 'members') continue
+    const step = next(view)
+    if (step.kind === 'done') return view
+    why = 'why' in step ? step.why : step.what
+    if (step.kind === 'refuse') throw new KontikiError('REFUSED', outcome, why)
+    if (step.kind === 'wait') continue
+    const before: typeof outcome = outcome
+    outcome = 'unknown'
+    const answer = await ask(
+      step.kind === 'change' ? step.question : { kind: 'transfer', to: step.to },
+    )
+    if (answer?.kind !== 'refused') continue
+    why = `${why}: ${answer.message}`
+    if (!answer.isTransient) throw new KontikiError('REFUSED', before, why)
+    await deadline.pause(afterRefusalMs)
+  }
+  throw deadline.error(`the change was not completed: ${why}`, outcome)
+}

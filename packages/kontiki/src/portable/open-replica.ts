@@ -1,0 +1,328 @@
+/** `openReplica`: runs a `Replica` and its client over the storage and transport of a program. */
+import { checkNames, checkSwitch, OptionError } from '../base/options.ts'
+import { printable } from '../base/printable.ts'
+import {
+  call,
+  codecsOf,
+  Deadline,
+  type OperationSettings,
+  operationOptions,
+  PortableEmitter,
+  PortableOperations,
+  type ProposeSettings,
+  type QuerySettings,
+} from '../calls/index.ts'
+import { ClientCore } from '../client/index.ts'
+import { LocalChannel, noticeWarning } from '../host/index.ts'
+import { decodeConfiguration, emptyConfiguration } from '../raft/index.ts'
+import {
+  type ClusterStatus,
+  Replica,
+  type ReplicaEvents,
+  type ServerStatus,
+} from '../replica/index.ts'
+import { type ByteMachine, textOf, withCodecs } from '../state-machine/index.ts'
+import type { MembersAnswer } from '../wire/index.ts'
+import { runOf } from './formats.ts'
+import type { KontikiReplica, ReplicaStorage, ReplicaTransport } from './interfaces.ts'
+import { Journal } from './journal.ts'
+import { JournalPorts } from './journal-ports.ts'
+import { adding, type NextStep, removing, takeSteps, transferring } from './members.ts'
+import { Peers } from './peers.ts'
+import { Requests } from './requests.ts'
+import { AlarmClock, type Runtime, realRuntime } from './runtime.ts'
+import { checkId, type Plan, planOf, type ReplicaSettings } from './settings.ts'
+
+/**
+ * Starts a member of a cluster over your own storage and transport. Resolves when the storage is
+ * read, which may be before a leader is elected: `propose` and `query` wait for one.
+ *
+ * Rejects with an `OptionError` if a setting is invalid. Otherwise the member closes the storage
+ * and the transport, also if it rejects with a `StorageError`.
+ *
+ * @example
+ * ```ts
+ * const storage = memoryStorage()
+ * const transport = memoryNetwork().transport('a')
+ * const replica = await openReplica({ id: 'a', voters: ['a'], stateMachine, storage, transport })
+ * await replica.propose({ add: 1 })
+ * await replica.close()
+ * ```
+ */
+export function openReplica<Command = unknown, Query = unknown, Result = unknown, Answer = Result>(
+  settings: ReplicaSettings<Command, Query, Result, Answer>,
+): Promise<KontikiReplica<Command, Query, Result, Answer>> {
+  const opened = openReplicaOn(realRuntime(), settings as ReplicaSettings)
+  return opened as Promise<KontikiReplica<Command, Query, Result, Answer>>
+}
+
+const inUse = new WeakSet<ReplicaStorage>()
+
+export async function openReplicaOn(
+  runtime: Runtime,
+  settings: ReplicaSettings,
+): Promise<KontikiReplica> {
+  const plan = planOf(settings)
+  const { storage, transport } = settings
+  const codecs = codecsOf(settings.codecs)
+  const machine = withCodecs(settings.stateMachine, codecs)
+  if (inUse.has(storage)) throw new OptionError('storage', 'is in use by a member that is open')
+  inUse.add(storage)
+  const incarnation = runtime.random.uint32() * 2 ** 16 + runtime.random.integer(1, 2 ** 16)
+  const journal = new Journal(storage, { id: plan.id, clusterId: plan.clusterId, incarnation })
+  const release = async (): Promise<void> => {
+    // Their errors no longer matter: no call waits for a message or a write.
+    await Promise.allSettled([(async () => transport.close?.())(), journal.close()])
+    inUse.delete(storage)
+  }
+  let member: Member | null = null
+  try {
+    const parts = { plan, runtime, transport, journal, machine, codecs, release }
+    member = new Member(parts, await journal.open())
+    await member.start()
+    return member
+  } catch (error) {
+    await (member?.close() ?? release())
+    throw error
+  }
+}
+
+interface MemberParts {
+  readonly plan: Plan
+  readonly runtime: Runtime
+  readonly transport: ReplicaTransport
+  readonly journal: Journal
+  readonly machine: ByteMachine
+  readonly codecs: ReturnType<typeof codecsOf>
+  readonly release: () => Promise<void>
+}
+
+/** A warning that each message or command can cause is repeated at most this often. */
+const repeatMs = 10_000
+
+/** Shorter than the default timeout of a call, so that the warning precedes that failure. */
+const leaderlessMs = 4000
+
+class Member extends PortableEmitter implements KontikiReplica {
+  readonly id: string
+  readonly #parts: MemberParts
+  readonly #ports: JournalPorts
+  readonly #peers: Peers
+  readonly #client: ClientCore
+  readonly #operations: PortableOperations<unknown, unknown, unknown, unknown>
+  readonly #quietUntil = new Map<string, number>()
+  /** Has no configuration while the member bootstraps, and is replaced after that. */
+  #replica: Replica
+  #term = 0
+  #isStarted = false
+  #failure: Error | null = null
+  #closed: Promise<void> | null = null
+  #stopWaiting = (): void => {}
+
+  constructor(parts: MemberParts, loaded: Awaited<ReturnType<Journal['open']>>) {
+    super()
+    const { plan, runtime, journal } = parts
+    const { soon } = runtime
+    const failed = (error: Error): void => this.#fail(error)
+    const raft = () => this.#replica.state
+    const handleClient: Replica['handleClient'] = (...given) => this.#replica.handleClient(...given)
+    this.id = plan.id
+    this.#parts = parts
+    const durableIndex = () => raft().durableIndex
+    this.#ports = new JournalPorts({ journal, soon, durableIndex, failed }, loaded)
+    this.#peers = new Peers({
+      ...parts,
+      raft,
+      failed,
+      warn: (code, text) => this.#warn(code, text),
+      accepted: (message) => {
+        if (message.kind === 'raft') this.#replica.receive(message.payload, message.from)
+        requests.received(message)
+      },
+      bootstrapped: () => {
+        const former = this.#replica
+        this.#replica = this.#newReplica()
+        former.close()
+        this.#replica.start()
+      },
+    })
+    const send = this.#peers.send.bind(this.#peers)
+    const requests = new Requests({ send, soon, handleClient, ownRun: runOf(journal.state) })
+    this.#client = new ClientCore({
+      // Local responses come in a later turn, so that a loop of calls cannot block the event loop.
+      openChannel: (id, events) =>
+        id === this.id
+          ? new LocalChannel({ handleClient }, events, soon)
+          : requests.open(id, events),
+      clock: new AlarmClock(runtime),
+      random: runtime.random.fork('client'),
+      servers: [{ id: this.id, address: this.id }],
+      preferred: this.id,
+      options: plan.client,
+    })
+    this.#operations = new PortableOperations(this.#client, parts.codecs, true)
+    this.#replica = this.#newReplica()
+  }
+
+  async start(): Promise<void> {
+    await this.#parts.transport.listen(this.#peers.receive)
+    this.#replica.start()
+    if (this.#failure !== null) throw this.#failure
+    this.#isStarted = true
+    this.#expectLeader()
+    // The caller can add listeners only after `openReplica` has resolved.
+    this.#parts.runtime.soon(() => this.#closed ?? this.#peers.start())
+  }
+
+  propose(command: unknown, settings?: ProposeSettings): Promise<unknown> {
+    return this.#operations.propose(command, settings)
+  }
+
+  query(query: unknown, settings?: QuerySettings): Promise<unknown> {
+    return this.#operations.query(query, settings)
+  }
+
+  async ready(settings: OperationSettings = {}): Promise<void> {
+    checkNames('ready', settings, operationOptions)
+    const deadline = Deadline.start(settings, this.#parts.runtime)
+    const { clientId } = await call(this.#client, 'register', {}, deadline.settings)
+    await call(this.#client, 'closeSession', { clientId }, deadline.settings)
+  }
+
+  async addServer(
+    id: string,
+    { votes = true, ...settings }: OperationSettings & { readonly votes?: boolean } = {},
+  ): Promise<MembersAnswer> {
+    checkSwitch('votes', votes)
+    return this.#change(adding(checkId('id', id), votes), settings)
+  }
+
+  async removeServer(id: string, settings?: OperationSettings): Promise<MembersAnswer> {
+    return this.#change(removing(checkId('id', id)), settings)
+  }
+
+  async transferLeadership(to: string | null, given?: OperationSettings): Promise<MembersAnswer> {
+    return this.#change(transferring(to === null ? null : checkId('to', to)), given)
+  }
+
+  status(): ServerStatus {
+    return this.#replica.status()
+  }
+
+  close(): Promise<void> {
+    this.#closed ??= this.#withdraw()
+    return this.#closed
+  }
+
+  #change(next: NextStep, settings: OperationSettings = {}): Promise<MembersAnswer> {
+    return takeSteps(this.#client, this.#parts.runtime, next, settings)
+  }
+
+  async #withdraw(): Promise<void> {
+    // The client closes first, because closing its session needs a running member.
+    await new Promise<void>((done) => this.#client.close(done, `member ${this.id} was closed`))
+    await new Promise<void>((done) => this.#replica.handOver(done))
+    this.#replica.close()
+    this.#peers.close()
+    this.#stopWaiting()
+    await this.#parts.release()
+    this.emit('closed', undefined)
+  }
+
+  #fail(error: Error): void {
+    if (this.#failure !== null) return
+    this.#failure = error
+    this.#peers.close()
+    this.#client.fail('SERVER_FAILED', `member ${this.id} has failed: ${error.message}`)
+    this.#replica.fail(error)
+    const wasRunning = this.#isStarted && this.#closed === null
+    void this.close()
+    if (wasRunning) this.emit('error', error)
+  }
+
+  #newReplica(): Replica {
+    const { plan, runtime, journal, machine } = this.#parts
+    const { id, initial, incarnation } = journal.state
+    const replica: Replica = new Replica({
+      id,
+      configuration: decodeConfiguration(initial) ?? emptyConfiguration,
+      machine,
+      clock: new AlarmClock(runtime),
+      storage: this.#ports,
+      transport: { send: (to, bytes) => this.#peers.send(to, 'raft', bytes) },
+      random: runtime.random.fork('server'),
+      raft: plan.raft,
+      service: plan.service,
+      snapshots: { store: this.#ports, options: plan.snapshots },
+      addressOf: (member) => member,
+      incarnationOf: (member) => (member === id ? incarnation : this.#peers.incarnationOf(member)),
+      cluster: () => this.#cluster(),
+      events: this.#events(() => replica === this.#replica),
+    })
+    return replica
+  }
+
+  #events(isCurrent: () => boolean): Partial<ReplicaEvents> {
+    return {
+      roleChanged: (role, term, why) => {
+        if (!isCurrent()) return
+        if (term !== this.#term) this.emit('term', { term })
+        this.#term = term
+        this.emit('role', { role, term, why })
+      },
+      leaderChanged: (id, term) => {
+        this.#stopWaiting()
+        if (id === null) this.#expectLeader()
+        // The client may send a command, which must not reach the core during one of its steps.
+        else this.#parts.runtime.soon(() => this.#client.follow({ id, address: id }))
+        this.emit('leader', { leaderId: id, term })
+      },
+      applied: ({ index, term }) => this.has('commit') && this.emit('commit', { index, term }),
+      noticed: (notice) => {
+        if (notice.kind === 'removed' || notice.kind === 'added') this.emit(notice.kind, notice)
+        const warning = noticeWarning(this.id, notice)
+        if (warning !== null) this.#warn(warning.code, warning.text)
+      },
+      commandFailed: (error, index) => {
+        this.#warn('COMMAND_FAILED', `the state machine threw at entry ${index}: ${textOf(error)}`)
+      },
+      snapshotFailed: (error) => {
+        this.#warn('SNAPSHOT_FAILED', `the state machine threw at snapshot(): ${textOf(error)}`)
+      },
+      statesDiffer: (text) => this.#warn('DIVERGED', text),
+      stopped: (error) => this.#fail(error),
+    }
+  }
+
+  #cluster(): ClusterStatus {
+    const { plan, journal } = this.#parts
+    const { cluster, incarnation } = journal.state
+    const isJoining = plan.voters.length === 0
+    const missing = this.#peers.missing.join(', ')
+    const waiting = isJoining
+      ? `waits until a member calls addServer('${this.id}')`
+      : `a new cluster needs all its voters once, and has not reached ${missing}`
+    return {
+      clusterId: cluster === 0 ? null : plan.clusterId || cluster.toString(16),
+      incarnation: incarnation.toString(16),
+      standing: cluster !== 0 ? 'member' : isJoining ? 'joining' : 'founding',
+      waiting: cluster === 0 ? waiting : null,
+      refusals: [],
+    }
+  }
+
+  /** Without this warning, a program that waits in `ready` would hang and print nothing. */
+  #expectLeader(): void {
+    this.#stopWaiting = this.#parts.runtime.after(leaderlessMs, () => {
+      const why = this.#cluster().waiting ?? 'a majority must run and reach each other'
+      this.#warn('NO_LEADER', `member ${this.id} has no leader, so all calls wait: ${why}`)
+    })
+  }
+
+  #warn(code: string, text: string): void {
+    const now = this.#parts.runtime.now()
+    if (now < (this.#quietUntil.get(code) ?? now)) return
+    this.#quietUntil.set(code, now + repeatMs)
+    this.emit('warning', { code, text: printable(text) })
+  }
+}

@@ -1,0 +1,255 @@
+/**
+ * Decides which messages a member accepts, and bootstraps its cluster. The rules are those of
+ * connections over TCP (docs/decisions/0006-a-new-cluster-needs-all-its-servers.md and
+ * docs/decisions/0007-the-newer-configuration-decides.md), applied to each message.
+ */
+import { noBytes } from '../base/bytes.ts'
+import { crc32 } from '../base/crc32.ts'
+import { type Incarnate, isAccepted, knowsBetter } from '../base/incarnation.ts'
+import { isBytes } from '../base/realms.ts'
+import {
+  type Configuration,
+  decodeConfiguration,
+  encodeConfiguration,
+  incarnationOf,
+  isMember,
+  makeConfiguration,
+  type RaftState,
+} from '../raft/index.ts'
+import { textOf } from '../state-machine/index.ts'
+import { StorageError } from '../storage/index.ts'
+import { decodeEnvelope, type Envelope, encodeEnvelope, runOf } from './formats.ts'
+import type { ReplicaTransport } from './interfaces.ts'
+import { type Journal, openedAgain } from './journal.ts'
+import type { Runtime } from './runtime.ts'
+import type { Plan } from './settings.ts'
+
+interface PeersParts {
+  readonly plan: Plan
+  readonly runtime: Runtime
+  readonly transport: ReplicaTransport
+  readonly journal: Journal
+  readonly raft: () => RaftState
+  /** Receives each accepted message. */
+  readonly accepted: (message: Envelope) => void
+  readonly bootstrapped: () => void
+  readonly warn: (code: string, text: string) => void
+  readonly failed: (error: Error) => void
+}
+
+const helloEveryMs = 100
+
+export class Peers {
+  readonly #parts: PeersParts
+  /** The incarnation in the last accepted message of each member. */
+  readonly #incarnations = new Map<string, number>()
+  /** The highest count of starts of each incarnation. */
+  readonly #starts = new Map<number, number>()
+  readonly #inbox: Envelope[] = []
+  #isSending = false
+  #isReceiving = false
+  #isOpen = false
+  #stopHellos = (): void => {}
+
+  constructor(parts: PeersParts) {
+    this.#parts = parts
+    this.#incarnations.set(parts.plan.id, parts.journal.state.incarnation)
+  }
+
+  /** The initial members that have not answered yet. Empty unless this member is bootstrapping. */
+  get missing(): string[] {
+    const { plan, journal } = this.#parts
+    if (journal.state.cluster !== 0) return []
+    return plan.voters.filter((id) => !this.#incarnations.has(id))
+  }
+
+  /** A member that was removed has none, because it may be added again with another storage. */
+  incarnationOf(id: string): number | null {
+    return isMember(this.#parts.raft().configuration, id)
+      ? (this.#incarnations.get(id) ?? null)
+      : null
+  }
+
+  start(): void {
+    this.#isOpen = true
+    this.#bootstrap()
+  }
+
+  close(): void {
+    this.#isOpen = false
+    this.#stopHellos()
+  }
+
+  /**
+   * Passes a message of Raft on at once, which decodes and copies it. Any other message can end a
+   * call, so it waits for a later turn, as does one that arrives during a `send`.
+   */
+  readonly receive = (data: unknown): void => {
+    if (!this.#isOpen) return
+    const isBuffer = Object.prototype.toString.call(data) === '[object ArrayBuffer]'
+    const bytes = isBuffer ? new Uint8Array(data as ArrayBuffer) : data
+    const message = isBytes(bytes) ? decodeEnvelope(bytes) : null
+    if (message === null) {
+      const rule = 'pass each message to receive whole and unchanged, as Uint8Array or ArrayBuffer'
+      this.#parts.warn('INVALID_MESSAGE', `dropped data that is no message of Kontiki; ${rule}`)
+    } else if (message.kind === 'raft' && !this.#isSending) {
+      this.#isReceiving = true
+      try {
+        this.#handle(message)
+      } finally {
+        this.#isReceiving = false
+      }
+    } else if (this.#inbox.push({ ...message, payload: message.payload.slice() }) === 1) {
+      this.#parts.runtime.soon(() => {
+        for (const one of this.#inbox.splice(0)) if (this.#isOpen) this.#handle(one)
+      })
+    }
+  }
+
+  send(to: string, kind: Envelope['kind'], payload: Uint8Array, run = 0): void {
+    if (!this.#isOpen) return
+    // A transport need not expect a `send` during its call of `receive`.
+    if (this.#isReceiving) {
+      this.#parts.runtime.soon(() => this.send(to, kind, payload, run))
+      return
+    }
+    const { plan, transport, journal, raft, warn } = this.#parts
+    const { id: from, clusterId, cluster, starts } = journal.state
+    const expected = incarnationOf(raft().configuration, to) ?? 0
+    const header = { kind, from, to, clusterId, cluster, starts, expected, run }
+    const bytes = encodeEnvelope({ ...header, ...this.#own(), payload })
+    const lost = (error: unknown): void => {
+      warn('SEND_FAILED', `a message to ${to} was not sent: ${textOf(error)}`)
+    }
+    this.#isSending = true
+    try {
+      if (bytes.length > plan.messageBytesMax) lost(`${bytes.length} bytes exceed messageBytesMax`)
+      else (transport.send(to, bytes) as Partial<Promise<unknown>> | null)?.then?.(null, lost)
+    } catch (error) {
+      lost(error)
+    }
+    this.#isSending = false
+  }
+
+  #own(): Incarnate {
+    const { id, incarnation } = this.#parts.journal.state
+    const { configuration, configurations, commitIndex } = this.#parts.raft()
+    return {
+      incarnation,
+      committedConfigurationIndex: configurations.committedIndex(commitIndex),
+      isCurrentMember: incarnationOf(configuration, id) === incarnation,
+    }
+  }
+
+  #handle(message: Envelope): void {
+    const { plan, journal, warn } = this.#parts
+    const { from, to, kind, cluster, clusterId } = message
+    // A transport may deliver each message to all members.
+    if (to !== plan.id || from === to) return
+    const own = journal.state.cluster
+    if (clusterId !== plan.clusterId || (cluster !== own && cluster !== 0 && own !== 0)) {
+      warn('OTHER_CLUSTER', `dropped a message from ${from}, which belongs to another cluster`)
+    } else if (own === 0 && plan.voters.length > 0) this.#heardWhileBootstrapping(message)
+    else if (cluster === 0) {
+      // The welcome completes the sender's bootstrap, or shows that the cluster exists without it.
+      if (kind !== 'hello' || own === 0) return
+      this.#isAdmitted(message)
+      this.send(from, 'welcome', journal.state.initial, runOf(message))
+    } else if (this.#isAdmitted(message)) this.#accept(message)
+  }
+
+  /** Returns whether the messages of this sender count, and warns if they do not. */
+  #isAdmitted(peer: Envelope): boolean {
+    const { plan, raft, warn } = this.#parts
+    const { configuration, configurations } = raft()
+    const own = this.#own()
+    const listing = [configuration, configurations.previous].find((one) => {
+      return one !== null && isMember(one, peer.from)
+    })
+    // A member that joins does not know the others yet, and one that was away may be out of date.
+    if (!listing && configuration.voters.length > 0 && !knowsBetter(peer, own)) {
+      warn('NOT_MEMBER', `dropped a message from ${peer.from}, which is not a member`)
+      return false
+    }
+    const expected = (listing && incarnationOf(listing, peer.from)) ?? 0
+    const isPeerIntact = isAccepted(own, expected, peer)
+    if (isPeerIntact && isAccepted(peer, peer.expected, own)) return true
+    const lost = lostStorage(isPeerIntact ? plan.id : peer.from)
+    warn('OTHER_INCARNATION', `dropped a message from ${peer.from}: ${lost}`)
+    return false
+  }
+
+  #accept(message: Envelope): void {
+    const { journal, accepted, failed } = this.#parts
+    const { from, kind, incarnation, starts, cluster } = message
+    if (starts < (this.#starts.get(incarnation) ?? 0)) {
+      // Usually the message was only delayed, and its run has ended.
+      if (kind !== 'superseded') this.send(from, 'superseded', noBytes, runOf(message))
+      return
+    }
+    this.#starts.set(incarnation, starts)
+    this.#incarnations.set(from, incarnation)
+    // Each later write of the state includes the cluster, so no promise is stored without it.
+    if (journal.state.cluster === 0) journal.update({ cluster }).catch(failed)
+    if (kind === 'hello') this.send(from, 'welcome', noBytes, runOf(message))
+    if (kind !== 'superseded') accepted(message)
+    else if (message.run === runOf(journal.state)) failed(openedAgain(journal.state.id))
+  }
+
+  /* Bootstrapping. The initial configuration has the incarnations of all initial members. */
+
+  #bootstrap(): void {
+    const { plan, journal, runtime } = this.#parts
+    this.#stopHellos()
+    if (journal.state.cluster !== 0 || plan.voters.length === 0) return
+    const { missing } = this
+    if (missing.length === 0) this.#begin(this.#initial())
+    else {
+      for (const id of missing) this.send(id, 'hello', noBytes)
+      this.#stopHellos = runtime.after(helloEveryMs, () => this.#bootstrap())
+    }
+  }
+
+  #heardWhileBootstrapping(message: Envelope): void {
+    const { plan, journal, warn, failed } = this.#parts
+    const { from, kind, run, cluster, incarnation, payload } = message
+    if (kind === 'hello' && cluster === 0) {
+      this.send(from, 'welcome', encodeConfiguration(this.#initial()), runOf(message))
+    }
+    // Only an answer to this run counts. An older one may be from before the cluster began.
+    const theirs =
+      kind === 'welcome' && run === runOf(journal.state) && decodeConfiguration(payload)
+    if (!theirs) return
+    if (cluster !== 0) {
+      if (incarnationOf(theirs, plan.id) === journal.state.incarnation) this.#begin(theirs)
+      else
+        failed(new StorageError('LOST', `${from} has a cluster already: ${lostStorage(plan.id)}`))
+    } else if (theirs.voters.join() !== plan.voters.join()) {
+      const lists = `${theirs.voters.join(', ')}, but ${plan.id} has ${plan.voters.join(', ')}`
+      warn('OTHER_CLUSTER', `the setting voters must be identical: ${from} has ${lists}`)
+    } else if (plan.voters.includes(from)) {
+      this.#incarnations.set(from, incarnation)
+      if (this.missing.length === 0) this.#bootstrap()
+    }
+  }
+
+  /** The address of a member is its id. */
+  #initial(): Configuration {
+    const { voters } = this.#parts.plan
+    const known = [...this.#incarnations].sort(([a], [b]) => (a < b ? -1 : 1))
+    const addresses = new Map(voters.map((id) => [id, id]))
+    return makeConfiguration(voters, null, [], addresses, new Map(known))
+  }
+
+  #begin(configuration: Configuration): void {
+    const { journal, failed, bootstrapped } = this.#parts
+    const initial = encodeConfiguration(configuration)
+    journal.update({ initial, cluster: crc32(initial, 0) + 1 }).catch(failed)
+    bootstrapped()
+  }
+}
+
+function lostStorage(id: string): string {
+  const remedy = `call removeServer, open it with join and an empty storage, and call addServer`
+  return `${id} does not have the storage with which it became a member; ${remedy}`
+}

@@ -1,0 +1,91 @@
+/**
+ * Carries the requests of a member's client to other members, and their responses back. The client
+ * assumes connections: if an attempt is refused, no copy of it may be executed later. So a request
+ * names the run of its receiver, and each run executes it at most once.
+ */
+import { noBytes } from '../base/bytes.ts'
+import type { Channel, ChannelEvents } from '../client/index.ts'
+import type { Replica } from '../replica/index.ts'
+import { decodeEnvelope, decodeFromClient, encodeClientMessage } from '../wire/index.ts'
+import { type Envelope, runOf } from './formats.ts'
+import type { Peers } from './peers.ts'
+
+interface RequestsParts {
+  readonly send: Peers['send']
+  readonly soon: (callback: () => void) => void
+  readonly handleClient: Replica['handleClient']
+  readonly ownRun: number
+}
+
+/** A request counts as lost if it is overtaken by one that is a multiple of this number later. */
+const windowSize = 4096
+
+export class Requests {
+  readonly #parts: RequestsParts
+  /** The channel to each member. `run` is 0 until that member has answered. */
+  readonly #channels = new Map<string, { run: number; readonly events: ChannelEvents }>()
+  /** For each incarnation: the latest request ids of its run, each at `id % windowSize`. */
+  readonly #seen = new Map<number, { readonly run: number; readonly ids: Float64Array }>()
+
+  constructor(parts: RequestsParts) {
+    this.#parts = parts
+  }
+
+  open(to: string, events: ChannelEvents): Channel {
+    const { send, soon } = this.#parts
+    const channel = { run: 0, events }
+    this.#channels.set(to, channel)
+    send(to, 'hello', noBytes)
+    return {
+      send: (request) => {
+        send(to, 'request', encodeClientMessage(request), channel.run)
+        return true
+      },
+      close: () => {
+        if (this.#channels.get(to) !== channel) return
+        this.#channels.delete(to)
+        soon(() => events.closed(null))
+      },
+    }
+  }
+
+  /** Must see every accepted message, because each shows whether its sender has restarted. */
+  received(message: Envelope): void {
+    const { from, kind, run, payload } = message
+    const channel = this.#channels.get(from)
+    if (channel?.run === 0) {
+      channel.run = runOf(message)
+      channel.events.opened()
+    } else if (channel !== undefined && channel.run !== runOf(message)) {
+      this.#channels.delete(from)
+      channel.events.closed(new Error(`${from} has restarted`))
+    } else if (kind === 'response' && run === this.#parts.ownRun) {
+      const decoded = decodeEnvelope(payload, null, '')
+      if (decoded.kind === 'clientMessage' && 'status' in decoded.message) {
+        channel?.events.message(decoded.message)
+      }
+    }
+    if (kind === 'request') this.#serve(message)
+  }
+
+  #serve(message: Envelope): void {
+    const { send, handleClient, ownRun } = this.#parts
+    const { from, incarnation } = message
+    const run = runOf(message)
+    if (message.run !== ownRun) {
+      send(from, 'welcome', noBytes, run)
+      return
+    }
+    let seen = this.#seen.get(incarnation)
+    if (seen?.run !== run) {
+      seen = { run, ids: new Float64Array(windowSize) }
+      this.#seen.set(incarnation, seen)
+    }
+    const request = decodeFromClient(message.payload)
+    if (request === null || request.requestId <= (seen.ids[request.requestId % windowSize] ?? 0)) {
+      return
+    }
+    seen.ids[request.requestId % windowSize] = request.requestId
+    handleClient(request, (response) => send(from, 'response', encodeClientMessage(response), run))
+  }
+}

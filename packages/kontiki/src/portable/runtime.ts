@@ -1,0 +1,96 @@
+/** Time and randomness, from the globals that all JavaScript runtimes have. */
+import { Random } from '../base/random.ts'
+import type { CallClock } from '../calls/index.ts'
+import type { Clock } from '../ports/index.ts'
+
+/** What a member needs from its runtime. A simulation passes its own. */
+export interface Runtime extends CallClock {
+  /** Calls `callback` in a later turn of the event loop, in the order of the calls. */
+  soon(callback: () => void): void
+  readonly random: Random
+}
+
+// Read once, because a member would hang with the fake timers that a test installs later.
+const { setTimeout: startTimer, clearTimeout: stopTimer, performance: monotonic } = globalThis
+const immediately: ((callback: () => void) => unknown) | undefined = globalThis.setImmediate
+
+/** Runtimes fire a longer timer at once. */
+const timerMsMax = 2 ** 31 - 1
+
+export function realRuntime(): Runtime {
+  const { timeOrigin } = monotonic
+  return {
+    now: () => timeOrigin + monotonic.now(),
+    after: (ms, action) => {
+      const timer = startTimer(action, Math.min(Math.ceil(ms), timerMsMax))
+      return () => stopTimer(timer)
+    },
+    soon: (callback) => void (immediately ?? afterMessage)(callback),
+    random: new Random(crypto.getRandomValues(new Uint32Array(4)).join()),
+  }
+}
+
+const waiting: (() => void)[] = []
+let channel: InstanceType<typeof MessageChannel> | null = null
+
+/** A browser delays timers by up to a minute in a hidden tab, but it does not delay messages. */
+function afterMessage(callback: () => void): void {
+  if (channel === null) {
+    channel = new MessageChannel()
+    Object.assign(channel.port1, { onmessage: () => waiting.shift()?.() })
+  }
+  waiting.push(callback)
+  channel.port2.postMessage(null)
+}
+
+/** Implements the port with its single alarm. */
+export class AlarmClock implements Clock {
+  readonly #runtime: Runtime
+  #alarm: { readonly deadline: number; readonly wake: () => void } | null = null
+  #timer: { readonly at: number; readonly cancel: () => void } | null = null
+
+  constructor(runtime: Runtime) {
+    this.#runtime = runtime
+  }
+
+  now(): number {
+    return this.#runtime.now()
+  }
+
+  soon(callback: () => void): void {
+    this.#runtime.soon(callback)
+  }
+
+  wakeAt(deadline: number, wake: () => void): void {
+    this.#alarm = { deadline, wake }
+    const leftMs = deadline - this.now()
+    // An overdue alarm does not wait for its timer, which a browser may delay further.
+    if (leftMs <= 0) this.soon(() => this.#ring())
+    // Most messages postpone the alarm. The timer is not reset for that.
+    else if (deadline < (this.#timer?.at ?? Infinity)) {
+      this.#timer?.cancel()
+      const cancel = this.#runtime.after(leftMs, () => {
+        this.#timer = null
+        // After a pause, messages that have arrived are handled first.
+        this.soon(() => this.soon(() => this.#ring()))
+      })
+      this.#timer = { at: deadline, cancel }
+    }
+  }
+
+  cancel(): void {
+    this.#timer?.cancel()
+    this.#timer = null
+    this.#alarm = null
+  }
+
+  #ring(): void {
+    if (this.#alarm === null) return
+    const { deadline, wake } = this.#alarm
+    if (deadline > this.now()) this.wakeAt(deadline, wake)
+    else {
+      this.#alarm = null
+      wake()
+    }
+  }
+}

@@ -1,0 +1,148 @@
+/** The settings of `openReplica`, their checks, and the limits that follow from them. */
+import { checkNames, checkNumber, checkSwitch, OptionError, shown } from '../base/options.ts'
+import { printable } from '../base/printable.ts'
+import { isServerName, nameBytesMax } from '../base/server-address.ts'
+import {
+  type CodecsForBytes,
+  checkMethods,
+  type GivenCodecs,
+  ownClientOptions,
+  replicaOptions,
+  type Synchronous,
+  stateMachineMethods,
+} from '../calls/index.ts'
+import type { ClientOptions } from '../client/index.ts'
+import { type RaftOptions, raftOptions } from '../raft/index.ts'
+import type { GivenSnapshotOptions } from '../replica/index.ts'
+import type { StateMachine } from '../state-machine/index.ts'
+import type { ReplicaStorage, ReplicaTransport } from './interfaces.ts'
+
+/** The settings of `openReplica`. `codecs` is required if the state machine uses `Uint8Array`. */
+export type ReplicaSettings<
+  Command = unknown,
+  Query = unknown,
+  Result = unknown,
+  Answer = Result,
+> = UncheckedSettings<Command, Query, Result, Answer> &
+  CodecsForBytes<Command, Query, Result, Answer> &
+  Synchronous<Result, Answer>
+
+interface UncheckedSettings<Command, Query, Result, Answer> {
+  /** The name of this member, which the transports of the others get as `to`. It can be a URL. */
+  readonly id: string
+  /**
+   * The initial members of a new cluster, including this one, identical on each. The cluster starts
+   * when all of them have been reachable once. After that, the setting has no effect.
+   */
+  readonly voters?: readonly string[] | undefined
+  /** Instead of `voters`: waits until a running cluster adds this member with `addServer`. */
+  readonly join?: boolean | undefined
+  /** The state machine. It must be empty: the member restores it from its snapshot and log. */
+  readonly stateMachine: StateMachine<Command, Query, Result, Answer>
+  /** The durable data of this member. No other member may use it. */
+  readonly storage: ReplicaStorage
+  /** Carries messages to the other members and from them. */
+  readonly transport: ReplicaTransport
+  /** Converts commands, queries, results and answers to bytes and back. Default: JSON. */
+  readonly codecs?: GivenCodecs<Command, Query, Result, Answer>
+  /** A name that is identical on all members. Set it if several clusters share a transport. */
+  readonly clusterId?: string | undefined
+  /**
+   * The longest message that the transport carries, identical on all members. Commands, queries and
+   * their responses must be 2 KiB shorter. Default: 1,000,000, which is also the most.
+   */
+  readonly messageBytesMax?: number | undefined
+  /** Timeout of `propose` and `query` calls that set none themselves. Default: 5000. */
+  readonly timeoutMs?: number | undefined
+  /** Options of the Raft algorithm, such as the election timeout. Leases are not available. */
+  readonly raft?: Partial<Omit<RaftOptions, 'sizeOfEntry' | 'leaseClockDriftMax'>>
+  /** When this member takes a snapshot of the state machine and trims its log. */
+  readonly snapshots?: GivenSnapshotOptions
+}
+
+const names: readonly (keyof ReplicaSettings)[] = [
+  ...(['id', 'voters', 'join', 'stateMachine', 'storage', 'transport', 'codecs'] as const),
+  ...(['clusterId', 'messageBytesMax', 'timeoutMs', 'raft', 'snapshots'] as const),
+]
+
+export const storageMethods: readonly string[] = [
+  ...['get', 'set', 'delete', 'readLog', 'appendLog', 'deleteLog'],
+]
+
+/** Room in each message for its header, and for the configuration beside a part of a snapshot. */
+const overheadBytes = 2048
+
+/** Below the default limits of NATS and Kafka, which are about 1 MiB. */
+const messageBytesMost = 1_000_000
+
+/** The checked settings, with defaults filled in. */
+export interface Plan extends ReturnType<typeof replicaOptions> {
+  readonly id: string
+  /** Sorted. Empty if the member joins. */
+  readonly voters: readonly string[]
+  readonly clusterId: string
+  readonly messageBytesMax: number
+  readonly client: ClientOptions
+}
+
+/** Throws an {@link OptionError} if a setting is invalid. */
+export function planOf(settings: UncheckedSettings<unknown, unknown, unknown, unknown>): Plan {
+  checkNames('openReplica', settings, names)
+  const id = checkId('id', settings.id)
+  checkMethods('stateMachine', settings.stateMachine, stateMachineMethods)
+  checkMethods('storage', settings.storage, storageMethods)
+  checkMethods('transport', settings.transport, ['send', 'listen'])
+  const { clusterId, timeoutMs, messageBytesMax = messageBytesMost } = settings
+  checkNumber('messageBytesMax', messageBytesMax, 2 * overheadBytes)
+  if (messageBytesMax > messageBytesMost) {
+    throw new OptionError('messageBytesMax', `must be ${messageBytesMost} at most`)
+  }
+  const bytesMax = Math.floor(messageBytesMax) - overheadBytes
+  const partBytes = Math.min(bytesMax, 64 * 1024)
+  const sizes = {
+    commandBytesMax: bytesMax,
+    appendEntriesBytesMax: partBytes,
+    snapshotChunkBytesMax: partBytes,
+  }
+  const service = { queryBytesMax: bytesMax, responseBytesMax: bytesMax }
+  const options = replicaOptions({ ...settings, service }, { raft: sizes })
+  const raft = raftOptions(options.raft)
+  for (const name of Object.keys(sizes) as (keyof typeof sizes)[]) {
+    if (raft[name] <= bytesMax) continue
+    throw new OptionError(name, `must be ${bytesMax} at most, which fits into messageBytesMax`)
+  }
+  if (raft.leaseClockDriftMax !== null) {
+    const why = 'openReplica cannot detect that its clock has stopped, so it has no leases'
+    throw new OptionError('leaseClockDriftMax', `must be left out: ${why}`)
+  }
+  const time = timeoutMs === undefined ? {} : { timeoutMs }
+  return {
+    ...options,
+    id,
+    voters: checkVoters(id, settings.voters, settings.join),
+    clusterId: clusterId === undefined ? '' : checkId('clusterId', clusterId),
+    messageBytesMax,
+    client: ownClientOptions({ requestBytesMax: bytesMax, ...time }),
+  }
+}
+
+export function checkId(option: string, id: unknown): string {
+  if (typeof id === 'string' && isServerName(id)) return id
+  const rule = `a name of 1 to ${nameBytesMax} bytes without spaces, commas and '='`
+  throw new OptionError(option, `must be ${rule}; it is ${printable(shown(id))}`)
+}
+
+function checkVoters(id: string, voters: unknown, join: unknown): string[] {
+  checkSwitch('join', join)
+  if (join === true) {
+    if (voters === undefined) return []
+    throw new OptionError('join', 'must not be set together with voters')
+  }
+  if (!Array.isArray(voters)) {
+    throw new OptionError('voters', 'must be an array of the initial members, unless join is set')
+  }
+  const ids = voters.map((voter) => checkId('each of voters', voter)).sort()
+  if (new Set(ids).size < ids.length) throw new OptionError('voters', 'must not repeat a name')
+  if (ids.includes(id)) return ids
+  throw new OptionError('id', `must be one of the voters (${ids.join(', ')}); it is ${id}`)
+}

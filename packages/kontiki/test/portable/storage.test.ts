@@ -1,0 +1,74 @@
+/** What `openReplica` does if its storage fails, is lost, is damaged or is opened twice. */
+import { describe, expect, test } from 'vitest'
+import { until } from '../../../../test/harness/waiting.ts'
+import { memoryNetwork, memoryStorage, type ReplicaStorage } from '../../src/replica.ts'
+import { Cluster, failureOf } from './cluster.ts'
+
+const alone = { voters: ['a'] }
+
+describe('a storage', () => {
+  test('that rejects stops its member, and the others continue', async () => {
+    const cluster = new Cluster()
+    const [a, b] = await cluster.start()
+    const cause = new Error('disk full')
+    Object.assign(cluster.storages.get('a') as object, { appendLog: () => Promise.reject(cause) })
+    const failure = failureOf(a)
+    await b.propose('x')
+    const message = 'appendLog of the storage has failed: disk full'
+    expect(await failure).toMatchObject({ name: 'StorageError', code: 'IO', message, cause })
+    await expect(a.propose('y')).rejects.toMatchObject({ code: 'SERVER_FAILED' })
+    expect(await b.propose('z')).toBe(2)
+  })
+
+  test('that comes back empty is refused until its member is replaced', async () => {
+    const cluster = new Cluster()
+    const [a, , c] = await cluster.start()
+    await a.propose('x')
+    await c.close()
+    const empty = await cluster.open('c', { storage: memoryStorage() })
+    expect(await failureOf(empty)).toMatchObject({ code: 'LOST' })
+    await empty.close()
+    const joining = await cluster.open('c', { join: true, storage: memoryStorage() })
+    await until('c warns', () => cluster.hasWarned(/^c OTHER_INCARNATION .* c does not have/))
+    expect(joining.status()).toMatchObject({ term: 0, lastLogIndex: 0 })
+    await a.removeServer('c')
+    await a.addServer('c')
+    expect(await joining.query(null)).toEqual(['x'])
+  })
+
+  test('belongs to one member at a time', async () => {
+    const cluster = new Cluster()
+    const [a] = await cluster.start()
+    await expect(cluster.open('a')).rejects.toThrow('storage is in use by a member that is open')
+    const storage = { ...(cluster.storages.get('a') as ReplicaStorage) }
+    const mismatch = { code: 'IDENTITY_MISMATCH' }
+    const elsewhere = { storage, transport: memoryNetwork().transport('b') }
+    await expect(new Cluster().open('b', elsewhere)).rejects.toMatchObject(mismatch)
+    // The second member only sends, so that the first one still gets its messages.
+    const transport = { send: cluster.network.transport('a').send, listen: () => {} }
+    const failure = failureOf(a)
+    const second = await new Cluster().open('a', { storage, transport })
+    second.on('error', () => {})
+    a.propose('x').catch(() => {})
+    expect(await failure).toMatchObject(mismatch)
+  })
+
+  test.each<[string, (storage: ReplicaStorage, indexes: number[]) => unknown, RegExp]>([
+    ['its state', (storage) => storage.delete('state'), /'state' is missing/],
+    ['a record', (storage, [, at = 0]) => storage.deleteLog(at, at), /lacks the entries/],
+    ['a bit', async (storage) => (await storage.get('state'))?.fill(9, 3, 4), /wrong checksum/],
+  ])('that has lost %s is rejected, and closed', async (_, damage, message) => {
+    const cluster = new Cluster()
+    let closings = 0
+    const storage = { ...memoryStorage(), close: () => void closings++ }
+    const a = await cluster.open('a', { ...alone, storage })
+    await a.propose('x')
+    await a.close()
+    await damage(
+      storage,
+      (await storage.readLog(1)).map(({ index }) => index),
+    )
+    await expect(cluster.open('a', alone)).rejects.toThrow(message)
+    expect(closings).toBe(2)
+  })
+})

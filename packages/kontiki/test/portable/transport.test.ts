@@ -1,0 +1,73 @@
+/** What the transport of `openReplica` may do, and what happens if it does more. */
+import { describe, expect, test } from 'vitest'
+import { until } from '../../../../test/harness/waiting.ts'
+import type { ReplicaTransport } from '../../src/replica.ts'
+import { Cluster, type Settings } from './cluster.ts'
+
+describe('a transport', () => {
+  test('may throw, reject, deliver to all, and reuse its buffer', async () => {
+    const cluster = new Cluster()
+    const receivers: ((message: Uint8Array) => void)[] = []
+    const buffer = Buffer.alloc(65_536)
+    let count = 0
+    const transport: ReplicaTransport = {
+      listen: (receive) => receivers.push(receive),
+      send: (_, message) => {
+        count += 1
+        if (count === 1) throw new Error('not connected')
+        if (count <= 4) return Promise.reject(new Error('not connected'))
+        buffer.set(message)
+        for (const receive of receivers) receive(buffer.subarray(0, message.length))
+        return buffer.fill(0)
+      },
+    }
+    const [a, b] = await cluster.start(() => ({ transport }))
+    await a.propose('x')
+    expect(await b.query(null)).toEqual(['x'])
+    expect(cluster.hasWarned(/SEND_FAILED a message to . was not sent: not connected/)).toBe(true)
+    expect(cluster.hasWarned(/INVALID_MESSAGE/)).toBe(false)
+  })
+
+  test.each<[string, (message: Uint8Array) => unknown]>([
+    ['as text', (message) => Buffer.from(Buffer.from(message).toString())],
+    ['as JSON', (message) => JSON.parse(JSON.stringify(message))],
+    ['cut', (message) => message.subarray(0, -1)],
+    ['joined', (message) => Buffer.concat([message, message])],
+  ])('that delivers messages %s is reported', async (_, change) => {
+    const cluster = new Cluster()
+    const { send, listen } = cluster.network.transport('a')
+    await cluster.open('b')
+    await cluster.open('a', {
+      transport: { listen, send: (to, message) => send(to, change(message) as Uint8Array) },
+    })
+    await until('b warns', () => cluster.hasWarned(/^b INVALID_MESSAGE/))
+  })
+
+  test.each<[string, Settings, RegExp]>([
+    ['c', { clusterId: 'staging' }, /^a OTHER_CLUSTER dropped a message from c/],
+    ['z', { voters: ['a', 'z'] }, /^a NOT_MEMBER dropped a message from z/],
+  ])('may bring messages of %s with %j, which are dropped', async (id, settings, warning) => {
+    const cluster = new Cluster()
+    const [a] = await cluster.start()
+    const transport = { send: cluster.network.transport(id).send, listen: () => {} }
+    await new Cluster().open(id, { ...settings, transport })
+    await until('a warns', () => cluster.hasWarned(warning))
+    expect(await a.propose('x')).toBe(1)
+  })
+
+  test('may bring messages of a running cluster with the same names', async () => {
+    const [ours, theirs] = [new Cluster(), new Cluster()]
+    const [a] = await ours.start()
+    const [other] = await theirs.start((id) => {
+      const own = theirs.network.transport(id)
+      const send: ReplicaTransport['send'] = (to, message) => {
+        ours.network.transport(id).send(to, message)
+        own.send(to, message)
+      }
+      return { transport: { ...own, send } }
+    })
+    await other.propose('theirs')
+    expect(await a.query(null)).toEqual([])
+    expect(ours.hasWarned(/OTHER_CLUSTER/)).toBe(true)
+  })
+})
