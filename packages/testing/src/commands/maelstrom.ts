@@ -3,24 +3,10 @@
  * exchanges messages with each one over standard input and output. Diagnostics go to standard
  * error.
  */
-import { randomBytes } from 'node:crypto'
 import { wholeNumber } from '@kontiki/server/internal/cli/arguments.js'
 import { complain } from '@kontiki/server/internal/cli/errors.js'
 import { Command } from 'commander'
 import { utf8Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
-import { Random } from 'kontiki/internal/base/random.js'
-import {
-  type Channel,
-  type ChannelEvents,
-  ClientCore,
-  clientOptions,
-  KontikiError,
-  type RequestResult,
-} from 'kontiki/internal/client'
-import type { Clock } from 'kontiki/internal/ports'
-import { makeConfiguration } from 'kontiki/internal/raft'
-import { Replica } from 'kontiki/internal/replica'
-import { MemoryStorage } from 'kontiki/internal/storage'
 import {
   type Condition,
   decodeStoreResult,
@@ -28,13 +14,13 @@ import {
   StoreMachine,
   wholeRange,
 } from 'kontiki/internal/store'
-import { NodeClock } from 'kontiki/internal/transport'
 import {
-  type ClientRequestMessage,
-  type ClientResponseMessage,
-  decodeEnvelope,
-  encodeClientMessage,
-} from 'kontiki/internal/wire'
+  bytesCodecs,
+  type KontikiError,
+  type KontikiReplica,
+  memoryStorage,
+  openReplica,
+} from 'kontiki/replica'
 import { linesOf } from '../process/index.ts'
 
 interface MaelstromFlags {
@@ -78,139 +64,72 @@ async function runMaelstrom(given: MaelstromFlags): Promise<void> {
   for await (const line of linesOf(process.stdin)) {
     const message = readMessage(line)
     if (typeof message === 'string') say(`ignored an invalid line: ${message}`)
-    else node.receive(message)
+    else await node.receive(message)
   }
   // Maelstrom stops a node by closing its input.
   process.exit(0)
 }
 
 /*
- * The node: a complete server with its state machine in memory, and a client of the cluster. All
- * operations go through that client, so any node can serve them. Maelstrom carries the messages
- * between the nodes, and loses, delays and blocks them.
+ * The node: a member with the store as its state machine. Maelstrom carries the messages between
+ * the nodes, and loses, delays and blocks them.
  */
 
-interface Running {
-  readonly id: string
-  readonly nodeIds: readonly string[]
-  readonly replica: Replica
-  readonly client: ClientCore
-  readonly channels: NodeChannels
-}
+type Member = KontikiReplica<Uint8Array, Uint8Array, Uint8Array>
 
 class MaelstromNode {
   readonly #given: MaelstromFlags
-  #running: Running | null = null
+  #member: Member | null = null
+  #deliver: (message: Uint8Array) => void = () => {}
   #lastId = 0
 
   constructor(given: MaelstromFlags) {
     this.#given = given
   }
 
-  receive(message: MaelstromMessage): void {
-    const { src, body } = message
-    const running = this.#running
-    if (running === null) {
-      if (body.type === 'init') this.#init(message)
-      else
-        this.#reply(
-          message,
-          refused('temporarilyUnavailable', 'this node has not received init yet'),
-        )
-    } else if (body.type === 'init') this.#reply(message, { type: 'init_ok' })
-    else if (running.nodeIds.includes(src)) this.#receiveFromNode(running, message)
-    else this.#serve(running, message)
+  async receive(message: MaelstromMessage): Promise<void> {
+    const { type, data } = message.body
+    if (type === 'init') this.#reply(message, await this.#init(message.body))
+    else if (this.#member === null) {
+      this.#reply(message, refused('temporarilyUnavailable', 'this node has not received init yet'))
+    } else if (type === 'raft') this.#deliver(Buffer.from(String(data), 'base64'))
+    else void serve(this.#member, message.body).then((reply) => this.#reply(message, reply))
   }
 
-  #init(message: MaelstromMessage): void {
-    const { node_id: id, node_ids: nodeIds } = message.body
-    if (typeof id !== 'string' || !isTexts(nodeIds) || !nodeIds.includes(id)) {
-      this.#reply(
-        message,
-        refused('malformedRequest', 'init needs node_id, and node_ids that contain it'),
-      )
-      return
-    }
-    this.#running = this.#start(id, nodeIds)
-    say(`node ${id} of ${nodeIds.join(', ')}`)
-    this.#reply(message, { type: 'init_ok' })
-  }
-
-  #start(id: string, nodeIds: readonly string[]): Running {
+  async #init({ node_id: id, node_ids: voters }: Body): Promise<Body> {
+    if (this.#member !== null) return { type: 'init_ok' }
     const { electionTimeoutMs, timeoutMs } = this.#given
-    const random = new Random(randomBytes(16).toString('hex'))
-    // A clock has one alarm, so the server and the client need one each.
-    const clock = new NodeClock()
-    // The address of a node is its name.
-    const addresses = new Map(nodeIds.map((node) => [node, node]))
-    const replica = new Replica({
-      id,
-      configuration: makeConfiguration(nodeIds, null, [], addresses),
-      machine: new StoreMachine(),
-      clock,
-      // Maelstrom's lin-kv workload kills no process, so memory is as good as a disk.
-      storage: new MemoryStorage((callback) => clock.soon(callback)),
-      transport: {
-        send: (to, bytes) => this.#send(to, { type: 'raft', data: toBase64(bytes) }),
-      },
-      random: random.fork('server'),
-      raft: {
-        electionTimeoutMinMs: electionTimeoutMs,
-        electionTimeoutMaxMs: 2 * electionTimeoutMs,
-        heartbeatIntervalMs: electionTimeoutMs / 5,
-      },
-      events: { stopped: fatal },
-    })
-    const clientClock = new NodeClock()
-    const channels = new NodeChannels({
-      ownId: id,
-      nodeIds,
-      clock: clientClock,
-      replica,
-      send: (to, bytes) => this.#send(to, { type: 'client', data: toBase64(bytes) }),
-    })
-    const client = new ClientCore({
-      openChannel: (address, events) => channels.open(address, events),
-      clock: clientClock,
-      random: random.fork('client'),
-      servers: nodeIds.map((node) => ({ id: node, address: node })),
-      options: clientOptions({ timeoutMs }),
-      preferred: id,
-    })
-    replica.start()
-    return { id, nodeIds, replica, client, channels }
-  }
-
-  #receiveFromNode({ replica, channels }: Running, { src, body }: MaelstromMessage): void {
-    const bytes = fromBase64(body.data)
-    if (bytes === null) return
-    switch (body.type) {
-      case 'raft':
-        replica.receive(bytes, src)
-        break
-      case 'client': {
-        const decoded = decodeEnvelope(bytes, null, '')
-        if (decoded.kind !== 'clientMessage' || 'status' in decoded.message) return
-        replica.handleClient(decoded.message, (response) => {
-          this.#send(src, { type: 'answer', data: toBase64(encodeClientMessage(response)) })
-        })
-        break
-      }
-      case 'answer':
-        channels.answered(src, bytes)
-        break
-      default:
-        say(`${src} says something unknown: ${body.type}`)
+    try {
+      this.#member = await openReplica<Uint8Array, Uint8Array, Uint8Array>({
+        id: id as string,
+        voters: voters as string[],
+        stateMachine: new StoreMachine(),
+        codecs: bytesCodecs,
+        // Maelstrom's lin-kv workload kills no process, so memory is as good as a disk.
+        storage: memoryStorage(),
+        transport: {
+          send: (to, bytes) => {
+            this.#send(to, { type: 'raft', data: Buffer.from(bytes).toString('base64') })
+          },
+          listen: (receive) => {
+            this.#deliver = receive
+          },
+        },
+        timeoutMs,
+        raft: {
+          electionTimeoutMinMs: electionTimeoutMs,
+          electionTimeoutMaxMs: 2 * electionTimeoutMs,
+          heartbeatIntervalMs: electionTimeoutMs / 5,
+        },
+      })
+    } catch (error) {
+      const problem = 'init needs node_id, and node_ids that contain it'
+      return refused('malformedRequest', `${problem}: ${(error as Error).message}`)
     }
-  }
-
-  #serve({ client }: Running, message: MaelstromMessage): void {
-    const request = readRequest(message.body)
-    const answer = (asked: LinKvRequest) => (result: RequestResult) =>
-      this.#reply(message, replyTo(asked, result))
-    if (request.type === 'error') this.#reply(message, request)
-    else if (request.kind === 'query') client.query(request.bytes, {}, answer(request))
-    else client.request(request.bytes, {}, answer(request))
+    this.#member.on('error', fatal)
+    this.#member.on('warning', ({ text }) => say(text))
+    say(`node ${id} of ${(voters as string[]).join(', ')}`)
+    return { type: 'init_ok' }
   }
 
   /** Replies to a message. A message without a number expects no reply. */
@@ -220,90 +139,21 @@ class MaelstromNode {
 
   #send(dest: string, body: Body): void {
     this.#lastId += 1
-    const src = this.#running?.id ?? dest
+    const src = this.#member?.id ?? dest
     console.log(JSON.stringify({ src, dest, body: { ...body, msg_id: this.#lastId } }))
   }
 }
 
-function isTexts(value: unknown): value is readonly string[] {
-  return Array.isArray(value) && value.every((item) => typeof item === 'string')
-}
-
-/*
- * The connections of a node's own client: direct calls to the server in the same process, and
- * messages to the others. Maelstrom has no connections, so a channel is open from the start, and
- * the only possible failure is silence.
- */
-
-/** The parts of the node that the channels need. */
-interface ChannelParts {
-  readonly ownId: string
-  readonly nodeIds: readonly string[]
-  readonly clock: Clock
-  readonly replica: Replica
-  /** Sends the bytes of a client's request to the server on another node. */
-  readonly send: (to: string, bytes: Uint8Array) => void
-}
-
-class NodeChannels {
-  readonly #parts: ChannelParts
-  readonly #open = new Map<string, ChannelEvents>()
-
-  constructor(parts: ChannelParts) {
-    this.#parts = parts
-  }
-
-  /** Opens a channel. The address is the name of a node. */
-  open(address: string, events: ChannelEvents): Channel {
-    const { ownId, nodeIds, clock } = this.#parts
-    let isOpen = true
-    const close = (error: Error | null): void => {
-      if (!isOpen) return
-      isOpen = false
-      if (this.#open.get(address) === events) this.#open.delete(address)
-      clock.soon(() => events.closed(error))
-    }
-    if (!nodeIds.includes(address)) {
-      const text = `there is no node ${address}`
-      close(new KontikiError('UNREACHABLE', 'notApplied', text))
-    } else {
-      this.#open.set(address, events)
-      clock.soon(() => {
-        if (isOpen) events.opened()
-      })
-    }
-    return {
-      send: (message) => {
-        if (!isOpen) return false
-        if (address === ownId) this.#ask(message, events, () => isOpen)
-        else this.#parts.send(address, encodeClientMessage(message))
-        return true
-      },
-      close: () => close(null),
-    }
-  }
-
-  /** Handles the answer of a server on another node. */
-  answered(from: string, bytes: Uint8Array): void {
-    const decoded = decodeEnvelope(bytes, null, '')
-    if (decoded.kind !== 'clientMessage' || !('status' in decoded.message)) return
-    this.#open.get(from)?.message(decoded.message)
-  }
-
-  /**
-   * Sends a request to the own server in the next turn of the event loop: a channel must not report
-   * events during a call.
-   */
-  #ask(message: ClientRequestMessage, events: ChannelEvents, isOpen: () => boolean): void {
-    const { clock, replica } = this.#parts
-    clock.soon(() => {
-      replica.handleClient(message, (response: ClientResponseMessage) => {
-        clock.soon(() => {
-          if (isOpen()) events.message(response)
-        })
-      })
-    })
-  }
+async function serve(member: Member, body: Body): Promise<Body> {
+  const request = readRequest(body)
+  if (request.type === 'error') return request
+  const { kind, bytes } = request
+  return (kind === 'query' ? member.query(bytes) : member.propose(bytes)).then(
+    (response) => replyTo(request, response),
+    ({ outcome, message }: KontikiError) => {
+      return refused(outcome === 'notApplied' ? 'temporarilyUnavailable' : 'timeout', message)
+    },
+  )
 }
 
 /*
@@ -359,15 +209,6 @@ function isObject(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
-function toBase64(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('base64')
-}
-
-/** Decodes the bytes of a field. Returns null if the field is not a string. */
-function fromBase64(field: unknown): Uint8Array | null {
-  return typeof field === 'string' ? Uint8Array.from(Buffer.from(field, 'base64')) : null
-}
-
 /*
  * Translation of lin-kv operations into those of the store. Keys and values are arbitrary
  * JSON. Two of them are equal if JSON.stringify returns the same text for both.
@@ -404,12 +245,8 @@ export function readRequest(body: Body): LinKvRequest | Refused {
 }
 
 /** Translates the cluster's answer into Maelstrom's reply. */
-function replyTo({ type, key }: LinKvRequest, answer: RequestResult): Body {
-  if (answer.error !== null) {
-    const { outcome, message } = answer.error
-    return refused(outcome === 'notApplied' ? 'temporarilyUnavailable' : 'timeout', message)
-  }
-  const result = decodeStoreResult(answer.response)
+function replyTo({ type, key }: LinKvRequest, response: Uint8Array): Body {
+  const result = decodeStoreResult(response)
   if (result?.kind === 'transaction' && result.succeeded) return { type: `${type}_ok` }
   const found = result?.kind === 'transaction' ? result.results[0] : result
   if (found?.kind !== 'range') return refused('malformedRequest', `the answer is ${found?.kind}`)
