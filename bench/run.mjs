@@ -17,6 +17,7 @@ import { MissingPeer } from './peers/line-process.mjs'
 /** The benchmarks, in the order in which they run. */
 const benchmarks = {
   propose: './propose.mjs',
+  replica: './dist/replica.js',
   hashicorp: './peers/hashicorp.mjs',
   kv: './kv.mjs',
   etcd: './dist/etcd.js',
