@@ -25,7 +25,7 @@ import { resultOf, unexpected } from './connection.ts'
 import { StoreError } from './errors.ts'
 import type { Member } from './open-store.ts'
 import { withStateSize } from './state-size.ts'
-import { Store } from './store.ts'
+import { addPreparation } from './store.ts'
 import { guestMark, guestPrefix, StoreRouter } from './store-router.ts'
 
 /** Machines beside a store, by their names. */
@@ -97,15 +97,14 @@ export function withMachines<Target extends object>(
   time: ReturnType<typeof realTime> = realTime(timeoutMs),
 ): Target {
   if (machines === undefined) return store
-  const prepare = (one: Preparation) => store instanceof Store && store.addPreparation(one)
   // A trial changes nothing, so it comes before the migrations of databases.
-  if (member !== undefined) prepare(trialsOf(member))
+  if (member !== undefined) addPreparation(store, trialsOf(member))
   const calls = Object.entries(machines).map(([name, machine]) => {
     const codecs = machine instanceof DiskMachine ? diskCodecs : codecsOf()
     const own = member && diskMemberOf(member, name)
     const made = machine.callsOf(targetOf(name, client, codecs), time, own)
     const work = preparations.get(made as object)
-    if (work) prepare(named(work, `machines.${name}`))
+    if (work) addPreparation(store, named(work, `machines.${name}`))
     return [name, made]
   })
   return Object.assign(store, { machines: Object.fromEntries(calls) })

@@ -29,11 +29,20 @@ import { patiently } from './retry.ts'
 import { scheduleOf } from './schedule.ts'
 import type { Slot } from './task-runner.ts'
 
+/** Adds a step to `ready` of a store, and its problems to `health`. Ignores other objects. */
+export let addPreparation: (store: object, one: Preparation) => void
+
 /** A replicated store, returned by `openStore` and `connectStore`. */
 export class Store<Value = unknown> extends Keyspace<Value> {
   readonly #connection: StoreConnection
   readonly #preparations: Preparation[] = []
   #probe: ClusterProbe | null = null
+
+  static {
+    addPreparation = (store, one) => {
+      if (#preparations in store) store.#preparations.push(one)
+    }
+  }
 
   static {
     paceMethods(Store.prototype, (self) => self.#connection.runtime)
@@ -75,11 +84,6 @@ export class Store<Value = unknown> extends Keyspace<Value> {
     const problems = this.#preparations.map((one) => one.problem())
     const reason = problems.find((problem) => problem !== null) ?? this.whyUnavailable()
     return { ok: reason === null, reason }
-  }
-
-  /** @internal Adds a step to `ready`, and its problems to `health`. */
-  addPreparation(one: Preparation): void {
-    this.#preparations.push(one)
   }
 
   /** @internal */
