@@ -307,6 +307,15 @@ const faults: readonly Fault[] = [
       redial(nemesis, server, forMs),
   },
   {
+    name: 'lags',
+    description:
+      "a follower's messages to its leader are late, and another follower's disk is slow",
+    mayHappen: ({ foreign }) => foreign === 0,
+    isHarmless: true,
+    isDrawnLast: true,
+    strike: lag,
+  },
+  {
     name: 'restarts',
     description: 'a server closes in order, and starts again',
     everyMsOnHosts: { members: 8000, discovery: 15_000, onDisk: 8000 },
@@ -384,6 +393,28 @@ function redial(nemesis: RaftNemesis, server: SimServer, forMs: Milliseconds): v
     server.loseConnection(other)
     nemesis.later(forMs, () => network.unclog(links))
   }
+}
+
+/**
+ * Lets one follower know more than its leader and another follower. The delays are too short to
+ * cause an election.
+ */
+function lag(nemesis: RaftNemesis, forMs: Milliseconds): void {
+  const { leader, servers, network, options } = nemesis.world
+  const [ahead, behind] = nemesis.random.shuffle(servers.filter((server) => server !== leader))
+  if (leader === null || ahead === undefined) return
+  const lagMs = nemesis.random.between(0.05, 0.3) * (options.raft.electionTimeoutMinMs ?? 0)
+  const link = { from: ahead.place, to: leader.place }
+  nemesis.note('lags', ahead.place, `reaches ${leader.id} ${lagMs.toFixed(0)} ms later`)
+  network.lag(link, lagMs)
+  nemesis.later(forMs, () => network.lag(link, 0))
+  if (behind?.disk.slowness !== 1) return
+  const { disk, place } = behind
+  disk.slowness = 1 + lagMs / (options.disk.syncMinMs + options.disk.syncMeanMs) / 2
+  nemesis.world.trace.add('fault', place, `its disk is ${disk.slowness.toFixed(1)} times slower`)
+  nemesis.later(forMs, () => {
+    disk.slowness = 1
+  })
 }
 
 /** Selects a server whose disk may lose data, and records that it does; null if there is none. */

@@ -63,6 +63,8 @@ export class SimNetwork<M = Message> {
   readonly #cuts: Uint16Array
   readonly #clogs: Uint16Array
   readonly #held: M[][]
+  /** The additional delay of each link. */
+  readonly #lagsMs: Float64Array
   /** Links that work without faults for the rest of the run. */
   readonly #calm: Uint8Array
   /**
@@ -88,6 +90,7 @@ export class SimNetwork<M = Message> {
     const links = servers * servers
     this.#cuts = new Uint16Array(links)
     this.#clogs = new Uint16Array(links)
+    this.#lagsMs = new Float64Array(links)
     this.#calm = new Uint8Array(links)
     this.#firstForeign = firstForeign
     this.#held = Array.from({ length: links }, () => [])
@@ -107,7 +110,7 @@ export class SimNetwork<M = Message> {
       this.#held[link]?.push(message)
       return 'held'
     }
-    this.#deliver(to, message, this.#delay())
+    this.#deliver(to, message, this.#delay() + (this.#lagsMs[link] as number))
     const mayRepeat = from < this.#firstForeign && to < this.#firstForeign
     if (repeatChance > 0 && mayRepeat && random.chance(repeatChance)) {
       this.repeated += 1
@@ -130,6 +133,11 @@ export class SimNetwork<M = Message> {
 
   mend(links: readonly Link[]): void {
     for (const link of links) this.#add(this.#cuts, link, -1)
+  }
+
+  /** Delays the messages of a link by this much more than usual. */
+  lag({ from, to }: Link, ms: Milliseconds): void {
+    this.#lagsMs[from * this.#servers + to] = ms
   }
 
   clog(links: readonly Link[]): void {

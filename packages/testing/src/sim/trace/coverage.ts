@@ -64,6 +64,7 @@ export const markNames = [
   'read answered by the leader',
   'read answered by a lease',
   'read answered by a follower',
+  'read everywhere after a follower answered first',
   'read waited for the no-op',
   'waiting read cancelled',
   'stale read was fresh',

@@ -1,7 +1,8 @@
 /**
  * Records the servers' responses to clients and the outcomes of client entries for the coverage
  * marks. It changes nothing. It checks two rules itself: the index of a server's answers to queries
- * never decreases, and a linearizable query sees every entry that any server had applied before.
+ * never decreases, and each query except a stale one sees every entry that any server had applied
+ * before. That includes lease reads: in their runs, no clock jumps or exceeds the bound on drift.
  */
 import type { ClientEvent, RequestResult } from 'kontiki/internal/client'
 import type { Entry, LogIndex, Milliseconds, RaftState } from 'kontiki/internal/raft'
@@ -99,7 +100,7 @@ export class ServiceObserver {
     const { role, commitIndex } = serving.state
     const askedAt = this.#world.now
     const { answeredTo } = serving
-    const leastIndex = request.consistency === 'linearizable' ? this.#appliedTo : 0
+    const leastIndex = request.consistency === 'stale' ? 0 : this.#appliedTo
     const isEarly = role.kind === 'leader' && commitIndex < role.firstIndexOfTerm
     return (response) => {
       if (response.kind === 'clientQueryResponse') {

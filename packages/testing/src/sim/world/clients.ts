@@ -39,6 +39,7 @@ import {
 import { HistoryRecorder, ServiceObserver, type Serving } from './client-observers.ts'
 import type { SimServer } from './machine.ts'
 import type { ServerProcess } from './process.ts'
+import { PromptReads } from './prompt-reads.ts'
 import { addressOf, SimClient } from './sim-client.ts'
 import { RemoteWatcher, SimWatcher, type StoreHost } from './watchers.ts'
 import type { ProposalStatus } from './workload.ts'
@@ -64,7 +65,8 @@ export class Clients {
   readonly #history = new HistoryRecorder()
   readonly observer: ServiceObserver
   /** The running servers, by their ids. */
-  readonly #hosts = new Map<string, StoreHost>()
+  readonly #hosts = new Map<string, StoreHost & Serving>()
+  readonly #promptReads: PromptReads | null
   #prober: ClientCore | null = null
   #probes = 0
 
@@ -79,6 +81,16 @@ export class Clients {
     this.leases = new LeaseTimes(now, rateMax, (what) => world.fail('leases last', what))
     this.oracle = new SerialOracle(this.leases, complain)
     this.observer = new ServiceObserver(world)
+    // The heartbeats of these reads repair lost messages, which could hide other mistakes.
+    const hasPromptReads = faults.includes('lags') || world.options.raft.leaseClockDriftMax != null
+    const ask = ({ id }: SimServer, request: ClientRequestMessage): void => {
+      const host = this.#hosts.get(id) as StoreHost & Serving
+      host.life.replica.handleClient(
+        request,
+        this.observer.asked(host, request, () => {}),
+      )
+    }
+    this.#promptReads = hasPromptReads ? new PromptReads(world, ask) : null
   }
 
   /** Number of operations so far. */
@@ -117,10 +129,9 @@ export class Clients {
     process: SimProcess,
   ): void {
     const { id } = owner
-    const host: StoreHost = { owner, life, process, machine }
+    const host = { owner, life, process, machine, state: life.state, answeredTo: 0 }
     this.#hosts.set(id, host)
     this.#startUpkeep(host)
-    const serving: Serving = { owner, state: life.state, answeredTo: 0 }
     const listener = clientListener(() => ({
       id,
       connectionEnded: (reply) => life.replica.connectionEnded(reply),
@@ -130,7 +141,7 @@ export class Clients {
           return
         }
         const takes = request.kind === 'clientRequest' && life.state.role.kind === 'leader'
-        const observed = this.observer.asked(serving, request, reply)
+        const observed = this.observer.asked(host, request, reply)
         life.replica.handleClient(this.#asForwarded(owner, request), observed)
         if (takes) this.#world.director?.accepted(owner)
       },
@@ -149,7 +160,10 @@ export class Clients {
   }
 
   applied(owner: SimServer, entry: Entry, outcome: Outcome): void {
-    if (this.#outcomes.isFirst(entry)) this.observer.applied(entry, outcome)
+    if (this.#outcomes.isFirst(entry)) {
+      this.observer.applied(entry, outcome)
+      this.#promptReads?.applied(owner, entry)
+    }
     const wrong = this.#outcomes.applied(owner.id, entry, outcome)
     if (wrong !== null) this.#world.fail('one outcome on all servers', wrong)
   }

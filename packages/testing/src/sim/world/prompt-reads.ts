@@ -1,0 +1,53 @@
+/**
+ * Reads on every server, by every route, at the moment at which a write can first be answered. The
+ * other servers learn of that write a moment later, and clients rarely read within that moment.
+ */
+import type { Entry, Milliseconds, Term } from 'kontiki/internal/raft'
+import { readBarrier } from 'kontiki/internal/replica'
+import { type ClientRequestMessage, clientQueryRequest } from 'kontiki/internal/wire'
+import type { SimServer } from './machine.ts'
+import type { World } from './world.ts'
+
+/** Passes a request to a running server, and checks its response. */
+type Ask = (server: SimServer, request: ClientRequestMessage) => void
+
+/** More frequent reads would make a run slower. */
+const pauseMs: Milliseconds = 200
+
+export class PromptReads {
+  readonly #world: World
+  readonly #ask: Ask
+  #term: Term = 0
+  #readAt: Milliseconds = -Infinity
+
+  constructor(world: World, ask: Ask) {
+    this.#world = world
+    this.#ask = ask
+  }
+
+  /**
+   * Called for the first server that applies an entry. Two cases matter: a follower is ahead of its
+   * leader, or a new leader is ahead of the old one.
+   */
+  applied(first: SimServer, { term }: Entry): void {
+    const { now, options, servers, marks } = this.#world
+    const isAhead = first.state?.role.kind === 'follower' && now >= this.#readAt + pauseMs
+    if (now >= options.safetyMs || (!isAhead && term === this.#term)) return
+    this.#term = term
+    this.#readAt = now
+    if (isAhead) marks.hit('read everywhere after a follower answered first')
+    for (const server of servers) server.at(now, { kind: 'input', take: () => this.#read(server) })
+  }
+
+  #read(server: SimServer): void {
+    // A paused server gets here late.
+    if (this.#world.now >= this.#world.options.safetyMs) return
+    this.#ask(server, clientQueryRequest(1, 'lease', readBarrier))
+    if (server.state?.role.kind !== 'leader') return
+    this.#ask(server, clientQueryRequest(1, 'linearizable', readBarrier))
+    for (const { id, state } of this.#world.servers) {
+      if (state?.role.kind !== 'follower' || state.role.leaderId === null) continue
+      this.#ask(server, clientQueryRequest(1, 'linearizable', readBarrier, id, state.currentTerm))
+    }
+  }
+}
