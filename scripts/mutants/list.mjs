@@ -14,7 +14,7 @@ import { mutantsOfLogOnDisk } from './log-on-disk.mjs'
 import { mutantsOfMembership } from './members.mjs'
 import { mutantsOfMachinesOnDisk, mutantsOfTransactions } from './on-disk.mjs'
 import { mutantsOfOperation } from './operation.mjs'
-import { mutantsOfReads } from './reads.mjs'
+import { mutantsOfEarlyAnswers, mutantsOfReads } from './reads.mjs'
 import { mutantsOfRebuild } from './rebuild.mjs'
 import { mutantsOfRepair } from './repair.mjs'
 import { mutantsOfSessions } from './sessions.mjs'
@@ -50,6 +50,7 @@ export const mutants = [
   ...mutantsOfRebuild,
   ...mutantsOfSessions,
   ...mutantsOfReads,
+  ...mutantsOfEarlyAnswers,
   ...mutantsOfTheStore,
   ...mutantsOfPrograms,
   ...mutantsOfOperation,

@@ -277,3 +277,68 @@ export const mutantsOfReads = all.map((mutant) => ({
   ...mutant,
   overrides: { workload: 'sessions', ...mutant.overrides },
 }))
+
+const library = 'packages/kontiki/src'
+const narrowWindows = ['packages/testing/test/sim/narrow-windows.test.ts']
+const roundTrips = ['packages/testing/test/round-trips.test.ts']
+
+// The paths that save a round trip, by acting before the leader has answered.
+/** @type {import('./list.mjs').Mutant[]} */
+export const mutantsOfEarlyAnswers = [
+  {
+    name: 'follower-read-ignores-offers',
+    file: reads,
+    replace: 'if (tellOfCommit(raft, role, from) && acceptProven(raft, role, reader)) return',
+    by: 'if (tellOfCommit(raft, role, from)) return grant(raft, reader, raft.commitIndex)',
+    bug: "a follower's read misses a write that another follower has answered",
+    tests: narrowWindows,
+  },
+  {
+    name: 'lease-read-ignores-offers',
+    file: reads,
+    replace: 'now < leaseDeadline(raft, role)) {\n',
+    by: 'now < leaseDeadline(raft, role)) {\n      return grant(raft, reader, raft.commitIndex)\n',
+    bug: 'a lease read misses a write that a follower has answered',
+    tests: narrowWindows,
+  },
+  {
+    name: 'receipt-of-another-term',
+    file: `${library}/host/forwarding.ts`,
+    replace: ' || term !== this.#term) continue',
+    by: ') continue',
+    bug: "a call gets the result of the entry with which a new leader has replaced the call's",
+    tests: ['packages/kontiki/test/host/forwarding.test.ts'],
+  },
+  {
+    name: 'update-trusts-a-missing-key',
+    file: `${library}/store-api/updates.ts`,
+    replace: "attempt.kind !== 'unchanged' || (await isCurrent())",
+    by: "attempt.kind !== 'unchanged' || entry === undefined || (await isCurrent())",
+    bug: 'an update changes nothing, because the old copy of its member lacks the key',
+    tests: roundTrips,
+  },
+  {
+    name: 'failed-grant-not-revoked',
+    file: `${library}/store-api/leases.ts`,
+    replace: '        this.#revoke(grant).catch(() => {}),\n      )\n      throw error',
+    by: '        Promise.resolve(),\n      )\n      throw error',
+    bug: 'the key of an aborted lock holds up the next holder until its lease expires',
+    tests: roundTrips,
+  },
+  {
+    name: 'old-copy-fails-a-write',
+    file: 'packages/sqlite/src/client/write-trial.ts',
+    replace: 'if (index <= triedAt && failure !== undefined) throw failure',
+    by: 'if (failure !== undefined) throw failure',
+    bug: 'a valid write fails, because its trial has run on a copy that lacks an earlier write',
+    tests: ['packages/sqlite/test/write-trial.test.ts'],
+  },
+  {
+    name: 'any-origin-admitted',
+    file: `${library}/member/member.ts`,
+    replace: 'isAdmitted: (id) => this.transport.hasAdmitted(id)',
+    by: 'isAdmitted: () => true',
+    bug: 'a server that the leader has not admitted, such as a stale data directory, proves a read',
+    tests: roundTrips,
+  },
+]

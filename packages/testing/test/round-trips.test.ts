@@ -1,64 +1,8 @@
 /** Counts the round trips of a member's calls, in simulated time, with a delay between members. */
-import { defineMachine } from 'kontiki'
-import { jsonCodec } from 'kontiki/internal/state-machine'
-import { firstQuotaBytes, type StoreMachine } from 'kontiki/internal/store'
-import { Store } from 'kontiki/internal/store-api'
-import { expect, onTestFinished, test } from 'vitest'
-import { Cluster } from '../src/cluster.ts'
-import type { RunningHost } from '../src/sim/index.ts'
-import { EmbeddedServer, SimulatedMember } from '../src/simulated-member.ts'
-import { StoreSimulation } from '../src/store-cluster.ts'
-
-const delayMs = 50
-const limits = { historyMs: 60_000, historyRevisions: 0, quotaBytes: firstQuotaBytes }
-const raft = { electionTimeoutMinMs: 3000, electionTimeoutMaxMs: 6000, heartbeatIntervalMs: 500 }
-const tally = defineMachine({
-  version: 1,
-  state: () => ({ count: 0 }),
-  commands: { add: (state) => ++state.count },
-  queries: { count: (state) => state.count },
-})
-
-/** Returns the stores of three members. Each has its session, and all features are active. */
-async function openMembers() {
-  const simulation = new StoreSimulation({ store: true, seed: 1, raft, machines: { tally } })
-  const cluster = new Cluster(3, simulation.clusterSettings)
-  onTestFinished(() => cluster.close())
-  cluster.supply(simulation.stamps)
-  const stores = cluster.extend(
-    (world, time) => {
-      Object.assign(world.connections.options, { delayMs: () => delayMs })
-      return world.servers.map((server) => {
-        const program = new EmbeddedServer(world, time, server.running as RunningHost)
-        const machine = cluster.machine(server.id) as unknown as StoreMachine
-        const member = new SimulatedMember(program, machine, limits)
-        server.program = program
-        const store = Object.assign(new Store(member, jsonCodec<number>()), { id: server.id })
-        return program.addMachines(store, member.bytes, { tally }, 60_000, member)
-      })
-    },
-    () => {},
-  )
-  /** Lets time pass until a call has ended. */
-  const finish = async <Result>(call: Promise<Result>): Promise<Result> => {
-    let hasEnded = false
-    void Promise.allSettled([call]).then(() => {
-      hasEnded = true
-    })
-    while (!hasEnded) await cluster.run(20)
-    return call
-  }
-  await cluster.until(() => cluster.leader !== null)
-  for (const store of stores) {
-    await finish(
-      Promise.all([store.increment('n', 1, { ttl: '1h' }), store.machines.tally.commands.add()]),
-    )
-  }
-  type Member = (typeof stores)[number]
-  const leader = stores.find(({ id }) => id === cluster.leader) as Member
-  const [follower, other] = stores.filter((one) => one !== leader) as [Member, Member]
-  return { cluster, finish, leader, follower, other }
-}
+import { readBarrier } from 'kontiki/internal/replica'
+import { clientQueryRequest } from 'kontiki/internal/wire'
+import { expect, test } from 'vitest'
+import { delayMs, openMembers } from './distant-members.ts'
 
 test.each(['leader', 'follower'] as const)(
   'each call takes one round trip at the %s',
@@ -110,4 +54,73 @@ test.each(['a value', 'an error'])('%s from an old copy does not end an update',
   await cluster.run(1)
   cluster.heal()
   expect([await finish(updated), seen]).toEqual([11, [1, 10]])
+})
+
+test('an update has the same result on each old copy as on a current one', async () => {
+  const { cluster, finish, leader, follower, other } = await openMembers()
+  const changes = [
+    (n = 0) => n + 1,
+    (n?: number) => n,
+    (n?: number) => (n === undefined ? undefined : n + 1),
+    (n?: number) => (n === 1 ? undefined : 5),
+    (n?: number) => n ?? expect.fail(),
+  ]
+  const histories = [
+    [undefined, 10],
+    [1, undefined],
+    [1, 10],
+  ]
+  for (const [at, change] of changes.entries()) {
+    for (const [old, current] of histories) {
+      const [key, twin] = [`${at} ${old} ${current}`, `twin ${at} ${old} ${current}`]
+      const set = (store: typeof leader, value?: number) => {
+        const write = (name: string) => (value ? store.put(name, value) : store.delete(name))
+        return finish(Promise.all([key, twin].map(write)))
+      }
+      const update = async (store: typeof leader, name: string) => {
+        const result = await store.update(name, change as () => number).catch(() => 'error')
+        return [result, (await store.get(name))?.value]
+      }
+      await set(follower, old)
+      await cluster.run(4 * delayMs)
+      cluster.partition([leader.id, other.id], [follower.id])
+      await set(leader, current)
+      const updated = update(follower, key)
+      await cluster.run(1)
+      cluster.heal()
+      expect(await finish(updated), key).toEqual(await finish(update(leader, twin)))
+    }
+  }
+})
+
+test('a lock that is aborted at any moment does not hold up the next holder', async () => {
+  const { cluster, finish, follower, other } = await openMembers()
+  for (let afterMs = 1; afterMs < 4 * delayMs; afterMs += delayMs / 2) {
+    const abort = new AbortController()
+    // A time to live that no earlier lock had needs a new lease.
+    const settings = { ttl: 60 + afterMs, signal: abort.signal }
+    const ended = Promise.allSettled([follower.lock('l', () => {}, settings)])
+    await cluster.run(afterMs)
+    abort.abort()
+    await finish(ended)
+    await cluster.run(4 * delayMs)
+    const next = other.lock('l', () => 'acquired', { wait: '2s' })
+    expect(await finish(next), `after ${afterMs} ms`).toBe('acquired')
+  }
+})
+
+test('only a connected member spares the leader its round of heartbeats', async () => {
+  const { cluster, leader, follower, other } = await openMembers()
+  const term = cluster.status(leader.id)?.term
+  const answersTo = async (origin: string): Promise<string[]> => {
+    const statuses: string[] = []
+    const request = clientQueryRequest(1, 'linearizable', readBarrier, origin, term)
+    leader.member.handleClient(request, ({ status }) => statuses.push(status))
+    await cluster.run(delayMs)
+    return [...statuses]
+  }
+  expect(await answersTo(follower.id)).toEqual(['ok'])
+  cluster.crash(follower.id, 'kill')
+  await cluster.run(4 * delayMs)
+  expect([await answersTo(follower.id), await answersTo(other.id)]).toEqual([[], ['ok']])
 })
