@@ -7,25 +7,35 @@
 //   npm run mutants -- --only NAME --keep keeps the copy; prints the story and the shrunk scenario
 //   npm run mutants -- --write            records the results in scripts/mutants/results.tsv
 //
+// With --random or --changed, it generates mutants instead:
+//
+//   npm run mutants -- --random N --seed S  N mutants of the code that carries a guarantee
+//   npm run mutants -- --changed BASE       those of the lines that differ from a commit
+//   npm run mutants -- --random N --folder F   continues in F, with the code that was copied there
+//
 // The seeds in scripts/mutants/results.tsv are tried first. They are only hints: a change of the
 // code can change the result of a seed. Then the search starts from seed 1.
-import { spawnSync } from 'node:child_process'
-import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { execFileSync, spawnSync } from 'node:child_process'
+import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { availableParallelism, tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
-import { fileURLToPath } from 'node:url'
+import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { Program } from '@kontiki/testing/internal/process'
-import ts from 'typescript'
-import { copyRepository } from '../copy.mjs'
 import { helpIfAsked } from '../help.mjs'
 import { mutants } from './list.mjs'
 import { readTable, writeTable } from './table.mjs'
 
 helpIfAsked(import.meta.url)
 
-const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
 const values = readOptions()
+
+// Node 20 cannot load TypeScript, so the other modules are compiled first.
+const compile = ['node_modules/typescript-native/bin/tsc', '-p', 'scripts']
+execFileSync(process.execPath, compile, {
+  cwd: new URL('../..', import.meta.url),
+  stdio: 'inherit',
+})
+const { compiledPath, copyInto, root, writeSource } = await import('../dist/mutants/workspace.js')
 
 function readOptions() {
   try {
@@ -36,13 +46,39 @@ function readOptions() {
         seeds: { type: 'string', default: '1000' },
         jobs: { type: 'string', default: String(availableParallelism()) },
         write: { type: 'boolean', default: false },
+        random: { type: 'string' },
+        seed: { type: 'string' },
+        changed: { type: 'string' },
+        folder: { type: 'string' },
       },
     }).values
   } catch (error) {
-    console.error(`mutants: ${error.message.split('. ')[0]}`)
-    return process.exit(2)
+    return refuse(error.message.split('. ')[0])
   }
 }
+
+function refuse(problem) {
+  console.error(`mutants: ${problem}`)
+  return process.exit(2)
+}
+
+function wholeNumber(name, usual) {
+  if (values[name] === undefined) return usual
+  if (!/^[1-9]\d{0,8}$/.test(values[name])) refuse(`--${name} must be a whole number from 1`)
+  return Number(values[name])
+}
+
+if ((values.random ?? values.changed) !== undefined) {
+  const { changed, folder, only, keep, write } = values
+  if (only !== undefined || keep || write) refuse('--only, --keep and --write need listed mutants')
+  if (changed !== undefined && folder !== undefined)
+    refuse('--changed cannot be used with --folder')
+  const [count, seed] = [wholeNumber('random', Infinity), wholeNumber('seed', 1)]
+  const { runRandom } = await import('../dist/mutants/random/main.js')
+  const run = runRandom({ count, seed, changed, folder })
+  process.exit((await run.catch((error) => refuse(error.message))) ? 0 : 1)
+}
+if ((values.seed ?? values.folder) !== undefined) refuse('--seed and --folder need --random')
 
 const seeds = Number(values.seeds)
 const chosen = values.only === undefined ? mutants : values.only.split(',').map(named)
@@ -57,13 +93,6 @@ function named(name) {
 /** Errors that are caused by an invalid mutant, and do not count as caught. */
 const brokenPlant = /TypeError|ReferenceError|SyntaxError|RangeError/
 
-const compilerOptions = {
-  target: ts.ScriptTarget.ES2023,
-  module: ts.ModuleKind.ESNext,
-  verbatimModuleSyntax: true,
-  rewriteRelativeImportExtensions: true,
-}
-
 function editsOf({ file, replace, by, edits }) {
   return edits ?? [{ file, replace, by }]
 }
@@ -75,42 +104,26 @@ function lostEdit(mutant) {
   })
 }
 
-const copied = ['packages', 'course', 'bin', 'test', 'package.json']
-copied.push('vitest.config.ts', 'tsconfig.json', 'tsconfig.base.json')
-
-/**
- * Copies the build, the sources and the tests. Several mutants use the same copy, one after
- * another.
- */
-function makeCopy() {
+/** Several mutants use the same copy, one after another. */
+async function makeCopy() {
   const folder = mkdtempSync(join(tmpdir(), 'kontiki-mutants-'))
-  copyRepository(folder, copied)
-  // SQLite's tests use the driver that the original has compiled.
-  for (const path of ['scripts', join('packages/sqlite', 'node_modules')]) {
-    symlinkSync(join(root, path), join(folder, path), 'dir')
-  }
+  await copyInto(folder)
   return folder
-}
-
-function compiled(file) {
-  return file.replace('/src/', '/dist/').replace(/\.ts$/, '.js')
 }
 
 function plant(mutant, folder) {
   for (const { file, replace, by } of editsOf(mutant)) {
     const source = readFileSync(join(folder, file), 'utf8')
     const wrong = source.replace(replace, () => by)
-    const { outputText } = ts.transpileModule(wrong, { compilerOptions, fileName: file })
-    writeFileSync(join(folder, compiled(file)), outputText)
-    writeFileSync(join(folder, file), wrong)
+    writeSource(folder, file, wrong)
   }
 }
 
 function uproot(mutant, folder) {
   for (const { file } of editsOf(mutant)) {
-    const original = compiled(file).replace('kontiki/dist', 'kontiki/compiled')
+    const original = compiledPath(file).replace('kontiki/dist', 'kontiki/compiled')
     cpSync(join(root, file), join(folder, file))
-    cpSync(join(root, original), join(folder, compiled(file)))
+    cpSync(join(root, original), join(folder, compiledPath(file)))
   }
 }
 
@@ -257,7 +270,7 @@ const missed = []
 async function worker() {
   let folder = null
   for (let mutant = waiting.shift(); mutant !== undefined; mutant = waiting.shift()) {
-    folder ??= makeCopy()
+    folder ??= await makeCopy()
     const verdict = await judge(mutant, folder)
     const { found, caught } = verdict
     if (caught) results.set(mutant.name, { by: found.broken, seeds: seedOf(found) })
