@@ -6,24 +6,27 @@ import { setImmediate } from 'node:timers'
 /** Well below a heartbeat interval. */
 const turnMs = 10
 
-/** Reading the clock for each call would slow a stale read down by a tenth. */
-const callsPerReading = 4
+const callsPerReadingMax = 16
 
 /** Null until the first call of a turn has ended. */
 let turnEndsAt: number | null = null
 let nextTurn: Promise<void> | null = null
 let calls = 0
+let nextReading = 0
 let resume = (): void => {}
 
 function endTurn(): void {
   turnEndsAt = nextTurn = null
+  calls = nextReading = 0
   resume()
 }
 
 /** The `pace` of the real clock. All stores and databases of a thread share the time of a turn. */
 export function realPace(): Promise<void> | null {
   if (nextTurn !== null) return nextTurn
-  if (turnEndsAt !== null && ++calls % callsPerReading !== 0) return null
+  if (++calls < nextReading) return null
+  // Reading the clock is slow. The more calls have fit into this turn, the more can skip it.
+  nextReading = calls + Math.min(calls / 8, callsPerReadingMax)
   const now = performance.now()
   if (turnEndsAt === null) {
     turnEndsAt = now + turnMs
