@@ -36,12 +36,7 @@ import {
 import type { WriteCommand } from './estimator.ts'
 import { OuterWrites, type Written } from './outer-writes.ts'
 import { activateRevision3, catchUp, type Route, startDeadline } from './route.ts'
-import {
-  checkDefinitions,
-  checkMigrations,
-  definitionsOfFile,
-  readDefinitions,
-} from './schema-check.ts'
+import { checkMigrations, checkSchema, currentSchema, schemaOfFile } from './schema-check.ts'
 import { noParams, Statements } from './statements.ts'
 import {
   type InteractiveTransaction,
@@ -238,7 +233,7 @@ export class Database extends Statements {
       if (!statSync(log, { throwIfNoEntry: false })?.size) continue
       throw new SqlError('REFUSED', `${log} has changes: open and close the file with SQLite first`)
     }
-    checkDefinitions([], definitionsOfFile(path))
+    checkSchema(new Map(), schemaOfFile(path))
     // The file takes over the record of the migrations that have run. Others run after the import.
     if (!this.#isMigrated && collideWith(path, this.#migrations, this.#route.runtime)) {
       await this.#migrated(settings)
@@ -331,7 +326,7 @@ export class Database extends Statements {
       } catch (error) {
         const { code } = error as { readonly code?: unknown }
         if (code === 'NOT_ACTIVE') {
-          await checkMigrations(this.#migrations, 0, async () => [])
+          await checkMigrations(this.#migrations, 0, async () => new Map())
           return rehearse(this.#migrations, this.#route.runtime)
         }
         if (code === 'permissionDenied') return
@@ -357,7 +352,7 @@ export class Database extends Statements {
       const [, rows] = await this.#query(encode([sql, [], false, 2 ** 31]), endless)
       hasRead = true
       done = this.#countRun(rows.flat())
-      const read = () => readDefinitions(this.#route, startDeadline(this.#route, endless))
+      const read = () => currentSchema(this.#route, startDeadline(this.#route, endless))
       await checkMigrations(this.#migrations, done, read)
       hasBegun = true
       for (; done < this.#migrations.length; done++) {

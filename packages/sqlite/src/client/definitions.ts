@@ -12,71 +12,93 @@ export interface Definition {
   readonly table: string
   /** Its text after the name, or the whole text of a table's part. */
   readonly tokens: readonly Token[]
-  /** The position of the statement that has created it. */
-  readonly position: number
+  /** The position of the statement that has created it; null if it was read from a database. */
+  readonly position: number | null
 }
 
-/** Returns the definitions after the statements have run. Temporary objects are left out. */
-export function definitionsAfter(
-  statements: readonly string[],
-  before: readonly Definition[] = [],
-): readonly Definition[] {
-  return statements.reduce(applyStatement, before)
+/** The definitions of each object, by its type and name, such as `table users`. */
+export type Schema = Map<string, readonly Definition[]>
+
+/**
+ * Returns the schema after the statements have run. Temporary objects are left out. `before` is
+ * null for the stored statements of a database.
+ */
+export function schemaAfter(statements: readonly string[], before: Schema | null): Schema {
+  const schema = new Map(before)
+  for (const [position, sql] of statements.entries()) {
+    if (/^\s*(insert|replace|update|delete)\b/i.test(sql)) continue
+    apply(schema, tokensOf(sql), before && position)
+  }
+  return schema
 }
 
 const head = /^(create|drop|alter) (unique )?(table|view|index|trigger) (if (?:not )?exists )?/
 
-function applyStatement(
-  all: readonly Definition[],
-  sql: string,
-  position: number,
-): readonly Definition[] {
-  if (/^\s*(insert|replace|update|delete)\b/i.test(sql)) return all
-  const whole = tokensOf(sql)
+function apply(schema: Schema, whole: readonly Token[], position: number | null): void {
   const [words, verb, , type = ''] = head.exec(textOf(whole.slice(0, 7))) ?? []
-  if (words === undefined) return all
+  if (words === undefined) return
   const rest = whole.slice(words.split(' ').length - 1)
+  if (rest[0]?.name === 'temp' && rest[1]?.text === '.') return
   const [name, tokens] = splitName(rest)
-  const isIt = (one: Definition): boolean => one.type === type && one.name === name
-  if (verb === 'alter') return alterTable(all, name, tokens, position)
-  if (verb === 'drop') {
-    const ownsOthers = type === 'table' || type === 'view'
-    return all.filter((one) => !isIt(one) && !(ownsOthers && one.table === name))
-  }
-  if (all.some(isIt) || (rest[0]?.name === 'temp' && rest[1]?.text === '.')) return all
-  if (type === 'table') {
-    const options = tokens.filter(({ depth }) => depth === 0)
-    const parts = tokens[0]?.text === '(' ? [...listAt(tokens, 0), options] : []
-    return all.concat(parts.map((part) => ({ type, name, table: name, tokens: part, position })))
-  }
-  const afterOn = tokens.slice(tokens.findIndex(({ text }) => text === 'on') + 1)
-  const [table] = type === 'view' ? [name] : splitName(afterOn)
-  return [...all, { type, name, table, tokens, position }]
+  const key = `${type} ${name}`
+  const created = { type, name, table: name, tokens, position }
+  if (verb === 'alter') alterTable(schema, created)
+  else if (verb === 'drop') {
+    if (type === 'table' || type === 'view') removeTable(schema, name)
+    else schema.delete(key)
+  } else if (!schema.has(key)) schema.set(key, partsOf(created))
 }
 
-function alterTable(
-  all: readonly Definition[],
-  table: string,
-  tokens: readonly Token[],
-  position: number,
-): readonly Definition[] {
+function partsOf(whole: Definition): Definition[] {
+  const { type, tokens } = whole
+  if (type === 'view') return [whole]
+  if (type !== 'table') {
+    const [table] = splitName(tokens.slice(tokens.findIndex(({ text }) => text === 'on') + 1))
+    return [{ ...whole, table }]
+  }
+  if (tokens[0]?.text !== '(') return []
+  const options = tokens.filter(({ depth }) => depth === 0)
+  return [...listAt(tokens, 0), options].map((part) => ({ ...whole, tokens: part }))
+}
+
+/** Removes a table or view with its indexes and triggers, and returns their definitions. */
+function removeTable(schema: Schema, table: string): (readonly Definition[])[] {
+  const removed = [...schema.values()].filter(([first]) => first?.table === table)
+  for (const [first] of removed) schema.delete(`${first?.type} ${first?.name}`)
+  schema.delete(`table ${table}`)
+  return removed
+}
+
+function alterTable(schema: Schema, change: Definition): void {
+  const { table, tokens } = change
   const action = tokens[0]?.text
   const rest = tokens.slice(/^(column|to)$/.test(tokens[1]?.text ?? '') ? 2 : 1)
   const name = rest[0]?.name ?? ''
-  if (action === 'add')
-    return [...all, { type: 'table', name: table, table, tokens: rest, position }]
   if (action === 'rename' && tokens[1]?.text === 'to') {
-    return all.map((one) => {
-      if (one.table !== table) return one
-      return { ...one, table: name, name: one.type === 'table' ? name : one.name }
-    })
+    for (const parts of removeTable(schema, table)) {
+      const { type, name: own } = parts[0] as Definition
+      const names = { table: name, name: type === 'table' ? name : own }
+      schema.set(
+        `${type} ${names.name}`,
+        parts.map((one) => ({ ...one, ...names })),
+      )
+    }
+    return
   }
-  if (action !== 'drop') return all
-  return all.filter(({ type, table: own, tokens: part }) => {
-    if (type !== 'table' || own !== table) return true
-    if (rest[0]?.text !== 'constraint') return part[0]?.name !== name
-    return !part.some((one, i) => part[i - 1]?.text === 'constraint' && one.name === rest[1]?.name)
-  })
+  const key = `table ${table}`
+  const parts = schema.get(key) ?? []
+  const isDropped = ({ tokens: part }: Definition): boolean => {
+    if (rest[0]?.text !== 'constraint') return part[0]?.name === name
+    return part.some((one, i) => part[i - 1]?.text === 'constraint' && one.name === rest[1]?.name)
+  }
+  if (action === 'add') schema.set(key, [...parts, { ...change, tokens: rest }])
+  // A renamed column keeps its old name too, because the triggers here still have that name.
+  if (action === 'rename') schema.set(key, [...parts, { ...change, tokens: rest.slice(2) }])
+  if (action === 'drop')
+    schema.set(
+      key,
+      parts.filter((part) => !isDropped(part)),
+    )
 }
 
 /** Returns the name at the start of the tokens, without its schema, and the tokens after it. */

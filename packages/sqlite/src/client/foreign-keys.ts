@@ -2,20 +2,17 @@
  * SQLite ignores `PRAGMA foreign_keys` inside a transaction, so a transaction that turns the keys
  * off runs all of its statements without them. It fails if that would lose a cascade.
  */
-
 import { quotedName } from '../engine/driver.ts'
 import { SqlError } from '../engine/errors.ts'
 import { tokensOf } from '../engine/sql-text.ts'
 import { tablesIn } from '../engine/table-names.ts'
-import type { PackedTable } from '../engine/values.ts'
+import { allRows, type Run } from './all-rows.ts'
 
 export const readsForeignKeys: RegExp = /^\s*pragma\s+(main\.)?foreign_keys[\s;]*$/i
 export const mayCascade: RegExp = /\b(delete\s+from|replace)\b/i
 
 export const cascadingTables = `SELECT name FROM sqlite_schema
   WHERE type = 'table' AND instr(lower(sql), 'cascade') ORDER BY name`
-
-type Run = (sql: string) => Promise<PackedTable>
 
 /** For each table: the text of its triggers, and the tables whose keys act when it loses a row. */
 const dependents = `SELECT tbl_name, sql, NULL FROM sqlite_schema WHERE type = 'trigger'
@@ -26,7 +23,7 @@ const dependents = `SELECT tbl_name, sql, NULL FROM sqlite_schema WHERE type = '
 
 /** Returns the tables in which statements, or the triggers that they fire, can need a cascade. */
 export async function findChildren(statements: readonly string[], run: Run): Promise<string[]> {
-  const [, rows] = await run(dependents)
+  const rows = await allRows(dependents, run)
   const reached = new Set(statements.flatMap((sql) => tablesIn(tokensOf(sql))))
   const children = new Set<string>()
   for (const table of reached) {

@@ -51,13 +51,7 @@ import {
   runTrial,
   startDeadline,
 } from './route.ts'
-import {
-  checkDefinitions,
-  definitionsOf,
-  needsCheck,
-  readDefinitions,
-  schemaQuery,
-} from './schema-check.ts'
+import { checkSchema, currentSchema, needsCheck, readSchema } from './schema-check.ts'
 import { noParams, Statements } from './statements.ts'
 import type { Turn, TurnSettings } from './turn.ts'
 
@@ -270,12 +264,13 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     }
   }
 
-  /** Compares the schemas without and with the transaction. Neither can cause a conflict. */
+  /** Compares the schemas without and with the transaction. Neither is a condition of the commit. */
   async #checkSchema(): Promise<void> {
-    const deadline = startDeadline(this.#route, this.#settings)
-    const before = await readDefinitions(this.#route, deadline)
-    const answer = await this.#try([schemaQuery, [], 'all'], deadline)
-    if (answer[0] === 'result') checkDefinitions(before, definitionsOf(answer[2]))
+    const before = await currentSchema(this.#route, startDeadline(this.#route, this.#settings))
+    const [count, bytes] = [this.#recorded.length, this.#recordedBytes]
+    checkSchema(before, await readSchema((sql) => this.#record(copyCall(sql, [], 'all'), {})))
+    this.#recorded.length = count
+    this.#recordedBytes = bytes
   }
 
   async #send(statements: readonly Recorded[]): Promise<void> {

@@ -3,7 +3,6 @@
  * it can fail by a time limit before it enters the log. A write that meets an open transaction
  * waits for a turn, also before the log.
  */
-
 import type { OperationSettings } from 'kontiki'
 import type { Deadline } from 'kontiki/internal/library'
 import type { Step } from '../engine/commands.ts'
@@ -11,9 +10,10 @@ import { encodeEarly } from '../engine/early-write.ts'
 import { uncertainMs } from '../engine/needs-trial.ts'
 import { checkWriteSize, pieceBytes } from '../engine/pieces.ts'
 import { decodeResponse, encodeCommand } from '../engine/values.ts'
+import { schemaAfter } from './definitions.ts'
 import { type Estimate, Estimator, memoryMs, type WriteCommand } from './estimator.ts'
 import { isUnknownToServer, type Route, startDeadline } from './route.ts'
-import { checkStatements, needsCheck } from './schema-check.ts'
+import { checkSchema, currentSchema, needsCheck } from './schema-check.ts'
 import type { TurnTaker, WaitingWrite } from './turn-taker.ts'
 import { WriteOrder } from './write-order.ts'
 import { type Applied, WriteTrial } from './write-trial.ts'
@@ -56,44 +56,45 @@ export class Writer {
   ): Promise<unknown> {
     const deadline = startDeadline(this.#route, settings)
     checkWriteSize('a write', bytes.length)
-    const checked = this.#checkSchema(command, deadline)
+    const isChecked = statementsOf(command).some(needsCheck)
     const isKnownInactive = deadline.clock.now() < this.#inactiveUntil
     if (!isKnownInactive) {
       try {
         const patienceMs = deadline.timeoutMs / 2
         const write = { number: ++this.#count, command, bytes, deadline, patienceMs }
-        const own = this.#estimator.estimate(command, bytes.length, settings)
-        const estimate = checked ? Promise.all([own, checked]).then(() => own) : own
+        const estimate = this.#estimator.estimate(command, bytes.length, settings)
         const isSmall = 'ms' in estimate && estimate.ms <= briefMs && bytes.length <= pieceBytes
-        if (isSmall && this.#order.isEmpty) return (await this.#send(write))?.[0]
-        return (await this.#sendInOrder(write, estimate, settings))?.[0]
+        if (isSmall && !isChecked && this.#order.isEmpty) return (await this.#send(write))?.[0]
+        return (await this.#sendInOrder(write, estimate, isChecked, settings))?.[0]
       } catch (error) {
         if (!isUnknownToServer(error)) throw error
       }
     }
-    if (checked) await checked
+    if (isChecked) await this.#checkSchema(command, deadline)
     const result = decodeResponse(await this.#route.propose(bytes, settings))
     if (!isKnownInactive) this.#inactiveUntil = deadline.clock.now() + memoryMs
     return result
   }
 
-  /** Returns null if there is nothing to check. Migrations are checked together, beforehand. */
-  #checkSchema(command: WriteCommand, deadline: Deadline): Promise<void> | null {
-    if (command[0] !== 'batch') return null
-    const statements = (command.slice(1) as Step[]).map(([sql]) => sql)
-    return statements.some(needsCheck) ? checkStatements(this.#route, statements, deadline) : null
+  async #checkSchema(command: WriteCommand, deadline: Deadline): Promise<void> {
+    // The previous write can add a column or a view that this one uses.
+    await after(this.#lastSent, deadline)
+    const before = await currentSchema(this.#route, deadline)
+    checkSchema(before, schemaAfter(statementsOf(command), before))
   }
 
   /** Sends a write after the earlier ones, and after its trial if it needs one. */
   async #sendInOrder(
     write: Write,
     estimate: Estimate | Promise<Estimate>,
+    isChecked: boolean,
     settings: OperationSettings,
   ): Promise<Applied> {
     const { command, deadline } = write
     const place = this.#order.join(write)
     try {
       const [{ ms, isHeld }] = await Promise.all([estimate, place.reached])
+      if (isChecked) await this.#checkSchema(command, deadline)
       write.patienceMs = deadline.leftMs / 2
       if (ms === Infinity) place.mark('mayBeOvertaken')
       const isLong = ms >= Math.min(Math.max(deadline.timeoutMs, smallMs), uncertainMs)
@@ -173,6 +174,11 @@ export class Writer {
     this.#lastSent = sent
     return decodeResponse(await sent) as Applied
   }
+}
+
+/** Returns none for a migration, because all new migrations are checked together beforehand. */
+function statementsOf(command: WriteCommand): string[] {
+  return command[0] === 'batch' ? (command.slice(1) as Step[]).map(([sql]) => sql) : []
 }
 
 /** Waits for a step of an earlier write, whether that step succeeds or not. */

@@ -1,0 +1,224 @@
+/** Finds the definitions of a schema that fail when a statement uses them, from their text. */
+import { timePositions } from '../engine/functions.ts'
+import { rowidNames } from '../engine/rowids.ts'
+import type { Token } from '../engine/sql-text.ts'
+import { tablesIn } from '../engine/table-names.ts'
+import { type Definition, listAt, type Schema, textOf } from './definitions.ts'
+
+export interface Fault {
+  readonly definition: Definition
+  readonly what: string
+  readonly reason: string
+  /** The uses that fail if others work, so that a warning is enough. Without it, none works. */
+  readonly failsIn?: string | undefined
+}
+
+const zones = "the servers can have different time zones; store UTC, and use 'localtime' in queries"
+const endless = 'it could be endless; write the WITH in the statement itself'
+const noColumn = 'there is no such column; write strings in single quotes'
+const notStorable = 'an index, a CHECK or a generated column must not depend on the time'
+
+export function findFaults(schema: Schema): Fault[] {
+  const all = [...schema.values()].flat()
+  const stored = all.flatMap((one) => storedCalls(one).map(({ name }) => `${name} ${one.table}`))
+  const computed = new Set(stored)
+  const hiding = [...schema.values()].filter((parts) => {
+    if (!rowidNames.every((name) => parts.some((one) => one.tokens[0]?.name === name))) return false
+    return !parts.some((one) => textOf(one.tokens).includes('without rowid'))
+  })
+  return [
+    ...all.flatMap((definition) => faultsOf(definition, schema, computed)),
+    ...hiding.map((parts) => {
+      const reason = `one of the names ${rowidNames.join(', ')} must remain for it`
+      return { definition: parts.at(-1) as Definition, what: 'hiding the rowid', reason }
+    }),
+  ]
+}
+
+/** `computed` has `date users` if an index, a CHECK or a column of that table calls `date`. */
+function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<string>): Fault[] {
+  const { type, table, tokens } = definition
+  const faults: Fault[] = []
+  const add = (what: string, reason: string, failsIn?: string): void =>
+    void faults.push({ definition, what, reason, failsIn })
+  if (type === 'view') {
+    for (const { what, reason } of refusedInWrites(tokens)) add(what, reason, 'writes')
+    const call = tokens.find(({ text }, i) => ofLastWrite.test(text) && tokens[i + 1]?.text === '(')
+    if (call !== undefined) add(`${call.text}()`, 'a query follows no write', 'queries')
+    return faults
+  }
+  for (const { name, zone, usesNow, branch } of storedCalls(definition)) {
+    if (zone !== undefined) add(zone, zones, branch)
+    if (usesNow) add(`${name}('now')`, notStorable, branch)
+  }
+  if (type === 'index') return faults
+  const evaluated = type === 'trigger' ? tokens : clausesOf(tokens, /^default$/)
+  const uses = type === 'trigger' ? undefined : 'inserts that use the default'
+  for (const one of refusedInWrites(evaluated)) add(one.what, one.reason, uses ?? one.branch)
+  const tables = type === 'trigger' ? [table, ...tablesIn(tokens)] : [table]
+  for (const { name, usesNow, branch } of timeCalls(evaluated)) {
+    if (!usesNow || !tables.some((one) => computed.has(`${name} ${one}`))) continue
+    // An insert computes all expressions of its table, and other writes only some of them.
+    const isOnInsert = /^((before|after) )?insert /.test(textOf(tokens.slice(0, 3)))
+    const isCertain = isOnInsert && computed.has(`${name} ${table}`)
+    const reason = `an index, a CHECK or a column also uses ${name}(); use CURRENT_TIMESTAMP`
+    add(`${name}('now')`, reason, uses ?? (isCertain ? branch : 'writes that compute both'))
+  }
+  if (type !== 'trigger') return faults
+  for (const view of viewsOf(definition, schema)) {
+    for (const { what, reason, alias, branch } of refusedInWrites(view.tokens)) {
+      const isRead = alias === undefined || readsColumn(tokens, alias)
+      add(`${what} of the view ${view.name}`, reason, isRead ? branch : `reads of ${alias}`)
+    }
+  }
+  for (const { text } of quotedStrings(tokens, schema)) add(text, noColumn)
+  return faults
+}
+
+const ofLastWrite = /^(changes|last_insert_rowid)$/
+
+type Refused = Pick<Fault, 'what' | 'reason'> & Partial<TimeCall>
+
+/** Returns what no write may evaluate. */
+function refusedInWrites(tokens: readonly Token[]): Refused[] {
+  if (isRecursive(tokens)) return [{ what: 'a recursive WITH', reason: endless }]
+  return timeCalls(tokens).flatMap((one) =>
+    one.zone ? { ...one, what: one.zone, reason: zones } : [],
+  )
+}
+
+/** SQLite evaluates only those columns of a view that a statement reads. */
+function readsColumn(tokens: readonly Token[], column: string): boolean {
+  const isOfRow = (i: number): boolean => /^(new|old) \.$/.test(textOf(tokens.slice(i - 2, i)))
+  if (tokens.some(({ name }, i) => name === column && !isOfRow(i))) return true
+  return /(?<!exists \( )(select|,|\.) \*/.test(textOf(tokens))
+}
+
+const beforeValue = /^([(,=<>|+]|select|when|then|else|like|glob|is|not)$/
+
+/**
+ * Returns the double-quoted values of a trigger that name no column. Each of them makes all
+ * statements fail that fire the trigger. Returns none if the columns of a table are unknown.
+ */
+function quotedStrings(trigger: readonly Token[], schema: Schema): Token[] {
+  const tokens = trigger.slice(trigger.findIndex(({ text }) => text === 'on'))
+  const names = new Set(rowidNames)
+  for (const table of tablesIn(tokens).filter((name) => name !== 'or')) {
+    const parts = schema.get(`table ${table}`) ?? []
+    if (!parts.some((part) => part.tokens[0]?.text === '(')) return []
+    for (const part of parts) names.add(table).add(part.tokens[0]?.name ?? '')
+  }
+  const values: Token[] = []
+  for (const [i, token] of tokens.entries()) {
+    const [before = '', after = ''] = [tokens[i - 1]?.text, tokens[i + 1]?.text]
+    // A later call can add the columns that the trigger sets.
+    const columns = before === 'into' && after === '(' ? listAt(tokens, i + 1).flat() : []
+    for (const { name } of columns) names.add(name)
+    if (after === '.' || after === '(' || /^(insert|update|delete)$/.test(token.text)) continue
+    if (token.text[0] === '"' && beforeValue.test(before) && after !== '=') values.push(token)
+    // Any other word can be an alias.
+    else if (token.text[0] !== "'" || before === 'as') names.add(token.name)
+  }
+  return values.filter(({ name }) => !names.has(name))
+}
+
+/** Returns the views that a trigger reads, directly or through other views. */
+function viewsOf({ table, tokens }: Definition, schema: Schema): Definition[] {
+  // An insert into a view does not evaluate the view.
+  const read = tokens.filter(({ text }) => text !== 'into')
+  const names = new Set(tablesIn(read).filter((name) => name !== table))
+  const views: Definition[] = []
+  for (const name of names) {
+    const view = schema.get(`view ${name}`)?.[0]
+    if (view === undefined) continue
+    views.push(view)
+    for (const next of tablesIn(view.tokens)) names.add(next)
+  }
+  return views
+}
+
+/** Whether a table of a WITH reads itself. */
+function isRecursive(tokens: readonly Token[]): boolean {
+  return tokens.some(({ text, depth }, i) => {
+    if (text !== '(' || !/^(as|materialized)$/.test(tokens[i - 1]?.text ?? '')) return false
+    const table = tokens.slice(0, i).findLast((one) => {
+      return one.depth === depth && !/^(as|not|materialized|\(|\))$/.test(one.text)
+    })
+    const end = tokens.findIndex((one, j) => j > i && one.depth <= depth)
+    const body = tokens.slice(i + 1, end)
+    return body.some((one) => one.text === 'union') && tablesIn(body).includes(table?.name ?? '')
+  })
+}
+
+interface TimeCall {
+  readonly name: string
+  /** The modifier that depends on the time zone, with its quotes. */
+  readonly zone: string | undefined
+  readonly usesNow: boolean
+  /** In a view: the name of the column that contains the call, if any. */
+  readonly alias: string | undefined
+  /** Describes the writes that evaluate the call, if that depends on their values. */
+  readonly branch: string | undefined
+}
+
+/** Returns the calls of date functions, with what their literal arguments show. */
+function timeCalls(tokens: readonly Token[]): TimeCall[] {
+  return tokens.flatMap(({ name }, i) => {
+    if (!Object.hasOwn(timePositions, name) || tokens[i + 1]?.text !== '(') return []
+    // A table can have the name of a function.
+    if (/^(into|on|view|with|recursive)$/.test(tokens[i - 1]?.text ?? '')) return []
+    const positions = timePositions[name] ?? []
+    const values = listAt(tokens, i + 1).map((value) =>
+      textOf(value.filter(({ text }) => text !== '(' && text !== ')')).toLowerCase(),
+    )
+    const modifiers = values.slice((positions.at(-1) ?? 0) + 1)
+    return {
+      name,
+      zone: modifiers.find((value) => /^'(localtime|utc)'$/.test(value)),
+      usesNow: positions.some((at) => /^'(now|subsec|subsecond)'$/.test(values[at] ?? "'now'")),
+      alias: columnAt(tokens, i),
+      branch: isInBranch(tokens, i) ? 'writes that evaluate it' : undefined,
+    }
+  })
+}
+
+/** Whether a token follows an OR, or is in a CASE or in a function that skips arguments. */
+function isInBranch(tokens: readonly Token[], at: number): boolean {
+  let [depth, openCases] = [tokens[at]?.depth ?? 0, 0]
+  for (let i = at - 1; i > 0 && !/^(;|begin)$/.test(tokens[i]?.text ?? ''); i--) {
+    const { text, depth: own } = tokens[i] as Token
+    const before = tokens[i - 1]?.text ?? ''
+    if (own > depth) continue
+    openCases += Number(text === 'case') - Number(text === 'end')
+    if (openCases > 0 || (text === 'or' && !/^(insert|update)$/.test(before))) return true
+    if (own < depth && /^(coalesce|ifnull|iif|if)$/.test(before)) return true
+    depth = own
+  }
+  return false
+}
+
+/** Returns the last word of the item in a view's select list that contains a token. */
+function columnAt(tokens: readonly Token[], at: number): string | undefined {
+  const isOuter = (words: RegExp) => (one: Token) => one.depth === 0 && words.test(one.text)
+  if (tokens.slice(0, at).findLast(isOuter(/^(select|from)$/))?.text !== 'select') return undefined
+  const end = tokens.slice(at).findIndex(isOuter(/^(,|from)$/))
+  return tokens.at(end === -1 ? -1 : at + end - 1)?.name
+}
+
+/** Returns the calls in an index, a CHECK or a generated column. */
+function storedCalls({ type, tokens }: Definition): TimeCall[] {
+  if (type === 'table') return timeCalls(clausesOf(tokens, /^(check|as)$/))
+  return type === 'index'
+    ? timeCalls(tokens.slice(tokens.findIndex(({ text }) => text === '(')))
+    : []
+}
+
+/** Returns the tokens of a column's or constraint's clauses that begin with one of the keywords. */
+function clausesOf(tokens: readonly Token[], keywords: RegExp): Token[] {
+  const depth = tokens[0]?.depth
+  let isInside = false
+  return tokens.filter((token) => {
+    if (token.depth === depth && !'()'.includes(token.text)) isInside = keywords.test(token.text)
+    return isInside
+  })
+}
