@@ -202,6 +202,8 @@ export const processWarnings: Advice = {
     is not rolled back. Run it on tx, or after the transaction.`,
   KONTIKI_READ_DURING_COMMIT: `The program has first read changes or lastInsertRowid during a
     commit, and has received an outdated value. Read it before or after the commit.`,
+  KONTIKI_RESTRICTED_DEFINITION: `Some statements that use a new view, default or trigger will be
+    refused. The message names them. Change the definition, or avoid those statements.`,
   KONTIKI_SQLITE_VERSIONS: `The members have different builds of SQLite. Finish the upgrade, so
     that all have the same.`,
 }
