@@ -87,8 +87,8 @@ export const mutantsOfLeadership = [
   {
     name: 'transfer-never-given-up',
     file: 'packages/kontiki/src/raft/transfer.ts',
-    replace: '    const deadline = now + options.electionTimeoutMaxMs\n    beginOrWait',
-    by: '    const deadline = now + 1000 * options.electionTimeoutMaxMs\n    beginOrWait',
+    replace: 'deadline: endsAt,',
+    by: 'deadline: endsAt + 1_000_000,',
     bug: 'a leader accepts no proposals after its successor has crashed (§3.10)',
     tests,
   },

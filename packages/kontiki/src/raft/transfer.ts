@@ -62,8 +62,11 @@ function beginOrWait(raft: RaftState, leader: Leader, request: WaitingTransfer):
   if (now >= deadline) {
     refuse(raft, transferId, 'timedOut', obstacle ?? 'behind')
   } else if (obstacle === null) {
-    successor.internal.transferFrom = now + (deadline - now) / blockedShareMax
-    raft.transfer = { transferId, to: successor.id, term: currentTerm, deadline, askedAt: null }
+    // A slow successor needs a whole timeout for the newest entries. A closing leader cannot wait.
+    const endsAt = request.to === null ? deadline : now + raft.options.electionTimeoutMaxMs
+    const { id: to, internal } = successor
+    internal.transferFrom = now + (endsAt - now) / blockedShareMax
+    raft.transfer = { transferId, to, term: currentTerm, deadline: endsAt, askedAt: null }
   } else if (waitingTransfers.length < waitingTransfersMax) {
     waitingTransfers.push(request)
   } else {

@@ -67,16 +67,19 @@ describe('repeated requests for a transfer', () => {
   })
 
   it('without a target choose another successor after a failure', () => {
-    const { cluster, leader, target, other } = withTarget('down')
+    const cluster = ledCluster()
+    const { leader } = cluster
+    const [target, other] = cluster.followers as [TimedServer, TimedServer]
     ignoreTimeoutNow(other)
-    leader.step({ kind: 'transfer', transferId: 1, to: null })
-    target.pausedUntil = 0
     target.saveMs = 20
-    cluster.run(450)
-    propose(leader)
-    cluster.run(5)
-    leader.step({ kind: 'transfer', transferId: 2, to: null })
-    expect(cluster.run(200).leader).toBe(target)
+    // Under this load, `other` has the longer log at all times.
+    const write = () => void (cluster.now % 5 === 0 && propose(leader))
+    for (const transferId of [1, 2]) {
+      cluster.run(500, write)
+      leader.step({ kind: 'transfer', transferId, to: null })
+    }
+    expect(transferAnswers(leader)).toMatchObject([{ refusal: 'timedOut' }])
+    expect(cluster.run(200, write).leader).toBe(target)
   })
 })
 
@@ -86,6 +89,18 @@ describe('a transfer that waits for its target', () => {
     leader.step({ kind: 'transfer', transferId: 1, to: target.id })
     target.pausedUntil = cluster.now + 100
     cluster.run(300)
+    expect(transferAnswers(leader)).toMatchObject([{ kind: 'transferred', leaderId: target.id }])
+  })
+
+  it('then has a whole election timeout, which a slow target needs under load', () => {
+    const cluster = ledCluster()
+    const { leader } = cluster
+    const target = cluster.followers[0] as TimedServer
+    target.saveMs = 150
+    const write = () => void (cluster.now % 10 === 0 && propose(leader))
+    cluster.run(500, write)
+    leader.step({ kind: 'transfer', transferId: 1, to: target.id })
+    cluster.run(1000, write)
     expect(transferAnswers(leader)).toMatchObject([{ kind: 'transferred', leaderId: target.id }])
   })
 
