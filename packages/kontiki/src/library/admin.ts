@@ -506,6 +506,8 @@ class Guide {
   #lackedSpace: boolean | null = null
   /** The lack of space since the last progress. Attempts to copy hide it for a while. */
   #spaceProblem: string | null = null
+  /** Why the leader has refused the current step. It explains a timeout of the next attempt. */
+  #refusal: string | null = null
   #progressAt: number
   #hasAsked = false
 
@@ -564,16 +566,18 @@ class Guide {
   }
 
   async #request(question: Parameters<typeof ask>[1], what: string): Promise<void> {
-    this.#checkTime(what)
+    this.#checkTime(this.#refusal ?? what)
     this.#hasAsked = true
     this.#lackedSpace = false
     const answer = await this.#ask(question, ['changed', 'transferred', 'refused'])
     if (answer.kind !== 'refused') {
+      this.#refusal = null
       this.#progressAt = this.#clock.now()
       return
     }
-    if (!answer.isTransient) throw this.#failure('REFUSED', `${what}: ${answer.message}`)
-    this.#checkTime(`${what}: ${answer.message}`)
+    this.#refusal = `${what}: ${answer.message}`
+    if (!answer.isTransient) throw this.#failure('REFUSED', this.#refusal)
+    this.#checkTime(this.#refusal)
   }
 
   #ask<Kind extends 'members' | 'changed' | 'transferred' | 'refused'>(
@@ -592,13 +596,15 @@ class Guide {
     const isPassing =
       error instanceof KontikiError && (error.code === 'TIMEOUT' || error.code === 'ANSWER_LOST')
     if (!isPassing || error.cause === gaveUp) throw error
+    const why = this.#refusal ?? error.message
     this.#tell('waits for a leader')
-    this.#checkTime(error.message)
+    this.#checkTime(why)
   }
 
   #tell(line: string, progress?: WaitStep['progress']): void {
     if (line === this.#line) return
     this.#line = line
+    this.#refusal = null
     if (progress === undefined || progress.amount > (this.#reached.get(progress.stage) ?? -1)) {
       this.#progressAt = this.#clock.now()
       this.#spaceProblem = null

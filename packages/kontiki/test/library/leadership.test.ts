@@ -63,6 +63,20 @@ describe('leadership', () => {
     expect((await failure).message).toContain(`${down} does not answer the leader`)
   })
 
+  test('names the reason wherever its time ends: in an attempt or between two', async () => {
+    const three = await Cluster.start(3)
+    const leader = await three.leader()
+    const down = ['a', 'b', 'c'].find((id) => id !== leader.id) as string
+    await three.close(down)
+    const admin = three.admin()
+    for (let ms = 2000; ms < 2500; ms += 25) {
+      for (const settings of [{ timeoutMs: ms }, { stallTimeoutMs: ms }]) {
+        const { message } = await failureOf(admin.transferLeadership(down, settings))
+        expect(message).toContain(`${down} does not answer the leader`)
+      }
+    }
+  })
+
   test('passes on without an election timeout when the leader is closed', async () => {
     const three = await Cluster.start(3)
     const client = three.client()

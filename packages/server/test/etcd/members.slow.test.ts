@@ -4,6 +4,7 @@ import { openStoreMember } from 'kontiki/internal/store-api'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { EtcdBackend } from '../../src/etcd/services/backend.ts'
+import { idOf } from '../../src/etcd/services/ids.ts'
 import { bytesOf, EtcdClient, type EtcdServer, openMember, textOf } from './client.ts'
 
 interface Member {
@@ -149,6 +150,20 @@ test('the leadership moves to the server that a client names', async () => {
   await expect(move(leader, 1n)).rejects.toMatchObject(unknown)
   await move(leader)
   expect(leads(other)).toBe(true)
+})
+
+test('a move of the leadership to a server that is down fails with the reason', async () => {
+  const started = await startMembers()
+  onTestFinished(() => close(started))
+  await waitFor('a leader', () => started.some(leads))
+  const { client } = started.find(leads) as Member
+  const { server } = (started.find((one) => !leads(one)) as Member).etcd
+  await server.close()
+  const types = ['MoveLeaderRequest', 'MoveLeaderResponse'] as const
+  const request = { targetID: idOf(server.id) }
+  const moved = client.call('Maintenance/MoveLeader', types, request, { 'grpc-timeout': '8S' })
+  const details = expect.stringMatching(/transfer took too long: .* does not answer the leader/)
+  await expect(moved).rejects.toMatchObject({ code: 2, details })
 })
 
 test('a server lists its new URL before it has moved there', async () => {

@@ -1,7 +1,7 @@
 /** The state of the cluster: etcd's service `Maintenance`, and that of gRPC. */
 import { once } from 'node:events'
 import { type Call, GrpcError, type ServerStreamingCall, Status } from '@kontiki/grpc'
-import { openAdmin } from 'kontiki'
+import { KontikiError, openAdmin } from 'kontiki'
 import { decode, encode, type Message } from '../protocol/messages.ts'
 import { alarmsOf, handleAlarm, kindOf } from './alarms.ts'
 import type { EtcdBackend, Methods } from './backend.ts'
@@ -130,22 +130,34 @@ async function requireNewestData(member: EtcdBackend): Promise<void> {
   }
 }
 
+/** A transfer ends after this share of the client's time, so that the client gets the reason. */
+const transferShare = 0.9
+
 /** Resolves when the server with this id is the leader. */
 async function moveLeader(
   { server, guard }: EtcdBackend,
   id: bigint,
-  { signal, remoteAddress: address }: Call,
+  call: Call,
   by: Requester,
 ): Promise<Uint8Array> {
+  const { signal, remoteAddress: address } = call
   const { role, voters } = server.status()
   if (role !== 'leader') throw etcdError(Status.FAILED_PRECONDITION, 'not leader')
   const target = voters.find((name) => idOf(name) === BigInt.asUintN(64, id))
   if (target === undefined) throw etcdError(Status.FAILED_PRECONDITION, 'bad leader transferee')
   const admin = openAdmin({ ...(await by.admin('root')), signal })
   try {
-    await admin.transferLeadership(target)
+    const timeoutMs = Math.max(1, Math.floor(transferShare * call.timeLeftMs))
+    await admin.transferLeadership(target, timeoutMs < 2 ** 31 ? { timeoutMs } : {})
     guard.onMembers('MoveLeader', by.principal, { address, member: target })
     return encode('MoveLeaderResponse', {})
+  } catch (error) {
+    if (!(error instanceof KontikiError)) throw error
+    if (error.code === 'REFUSED') throw etcdError(Status.FAILED_PRECONDITION, error.message)
+    if (error.code !== 'TIMEOUT') throw error
+    // The code and the first words are etcd's. After UNAVAILABLE, its client would try again.
+    const text = `request timed out, leader transfer took too long: ${error.message}`
+    throw etcdError(Status.UNKNOWN, text)
   } finally {
     await admin.close()
   }
