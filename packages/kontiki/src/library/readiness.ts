@@ -55,6 +55,9 @@ export function whyUnhealthy(status: ServerStatus): string | null {
   if (cluster?.waiting) return cluster.waiting
   if (cluster?.repairs?.pending) return `server ${id} is being repaired: ${cluster.repairs.pending}`
   if (part === 'joining' || part === 'removed') return `server ${id} is not a member`
+  if (cluster?.leaderUnreachable) {
+    return `server ${id} cannot connect to its leader: ${cluster.leaderUnreachable}`
+  }
   // Other calls go to the leader, but the queries of a database wait for this member's copy.
   const { machine } = status
   if (machine.onDisk === true && (disk !== 'well' || machine.copying === 'receiving')) {

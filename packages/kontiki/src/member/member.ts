@@ -10,6 +10,7 @@ import {
   type Configuration,
   emptyConfiguration,
   incarnationOf,
+  leaderIdOf,
   makeConfiguration,
   serversOf,
   type Term,
@@ -499,12 +500,15 @@ export class ClusterMember {
 
   #clusterStatus(): ClusterStatus {
     const { clusterId, standing, waiting } = this.#identity
+    const leaderId = this.replica && leaderIdOf(this.replica.state)
+    const leaderUnreachable = leaderId && this.transport.outageOf(leaderId)
     const status = {
       clusterId: clusterId || null,
       incarnation: this.#parts.data.incarnation.toString(16),
       standing,
       waiting: waiting ?? this.#repairs.waitingLine,
       ...this.#repairs.status,
+      ...(leaderUnreachable && { leaderUnreachable }),
       refusals: [...this.#peers.problems, ...this.#gate.refusals.lines(this.#parts.clock.now())],
     }
     return this.#parts.described?.(status) ?? status

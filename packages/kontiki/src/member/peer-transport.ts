@@ -329,6 +329,12 @@ export class PeerTransport implements Transport {
     return this.#peers.get(id)?.links.normal.openAddress ?? null
   }
 
+  /** Returns why connections to a peer fail; null if they work, or have only just failed. */
+  outageOf(id: string): string | null {
+    const error = this.#peers.get(id)?.links.normal.lastError ?? null
+    return error === null || this.#outages.isBrief(id) ? null : error.message
+  }
+
   /** Sends a ping to each connected peer, and calls `answered` for each answer. */
   measureRoundTrips(answered: (id: string, durationMs: number) => void): void {
     for (const [id, { links }] of this.#peers) {
@@ -617,6 +623,11 @@ class Outages {
     })
     const failing = { problem, cancel }
     this.#states.set(id, failing)
+  }
+
+  /** Whether the peer's outage is still too short to be reported. */
+  isBrief(id: string): boolean {
+    return typeof this.#states.get(id) === 'object'
   }
 
   forget(id: string): void {

@@ -142,6 +142,8 @@ export interface ClusterStatus {
   readonly waiting: string | null
   /** Why this server and others reject each other's connections, one line each. */
   readonly refusals: readonly string[]
+  /** Why this server cannot connect to the leader that it follows. Absent if it can. */
+  readonly leaderUnreachable?: string
   /** The repairs of this server's files since its start. Absent if there were none. */
   readonly repairs?: {
     /** The number of repairs that have begun. */

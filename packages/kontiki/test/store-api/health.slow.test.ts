@@ -1,4 +1,5 @@
 /** `health()` in a process, a thread, a worker and a client. */
+import { connect as connectTo, createServer, type Socket } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Program } from '../../../../test/harness/running.ts'
 import { requireLinux } from '../../../../test/harness/systems.ts'
@@ -124,4 +125,40 @@ test('a pause of the caller is no fault, and the loss of the majority is one', a
   await stores[2]?.close()
   await majority.kill()
   for (const store of [...members, stores[3] as Store]) await failsWith(store, /no leader/)
+})
+
+test('a member that hears its leader, but cannot connect to it, is unhealthy', async () => {
+  const [outer, inner, second] = (await freePorts(3)) as [number, number, number]
+  const sockets: Socket[] = []
+  const proxy = createServer((from) => {
+    const to = connectTo(inner, '127.0.0.1')
+    for (const socket of [from, to]) sockets.push(socket.on('error', () => {}))
+    from.pipe(to).pipe(from)
+  }).listen(outer, '127.0.0.1')
+  const cut = (): void => {
+    proxy.close()
+    for (const socket of sockets) socket.destroy()
+  }
+  onTestFinished(cut)
+  const [a, b] = [`127.0.0.1:${outer}`, `127.0.0.1:${second}`]
+  const listen = `127.0.0.1:${inner}`
+  const leader = await open({
+    id: 'a',
+    servers: { a },
+    listen,
+    bootstrap: true,
+    dataDir: directory(),
+  })
+  const learner = await open({ id: 'b', servers: { a, b }, join: true, dataDir: directory() })
+  const admin = kontiki.openAdmin({ servers: listen })
+  onTestFinished(() => admin.close())
+  await admin.addServer('b', b, { votes: false })
+  await learner.ready()
+  await recovers(learner)
+  cut()
+  await failsWith(learner, /b cannot connect to its leader/)
+  await expect(learner.put('key', 1, { timeoutMs: 200 })).rejects.toThrow()
+  expect(leader.health()).toEqual(healthy)
+  proxy.listen(outer, '127.0.0.1')
+  await recovers(learner)
 })
