@@ -197,3 +197,26 @@ it('a held read is refused when the leader steps down', () => {
   cluster.run(500)
   expect(leader.answers.at(-1)).toMatchObject({ kind: 'readRefused', refusal: 'leaderLost' })
 })
+
+it('a read includes the first of two offered entries if the follower has saved only that', () => {
+  const { cluster, leader, follower, other } = forwarded(3, ({ followers }) => {
+    for (const server of followers) faults.stalled(server)
+  })
+  cluster.run(5)
+  const [command, origin] = [Uint8Array.of(2), { id: follower.id, ticket: 8 }]
+  leader.step({ kind: 'propose', proposalId: 2, entryKind: 'command', command, origin })
+  cluster.run(2 * latencyMs)
+  // The acknowledgements are lost, and only the answers to pings arrive.
+  const receive = leader.receive.bind(leader)
+  leader.receive = (...all) =>
+    receive(...all.filter((one) => !('matchIndex' in one && one.matchIndex > 1)))
+  follower.save(follower.saves.findIndex(({ entries }) => entries.length > 0) + 1)
+  expect(follower.state).toMatchObject({ commitIndex: 2, role: { offeredIndex: 3 } })
+  leader.step({ kind: 'read', readId: 9, consistency: 'linearizable' })
+  cluster.run(400)
+  expect([leader.leads, grantedBy(leader)]).toEqual([true, []])
+  leader.receive = receive
+  other.save(other.saves.length)
+  cluster.run(2 * latencyMs)
+  expect(grantedBy(leader)).toEqual([3])
+})

@@ -51,6 +51,11 @@ test('a leader is unhealthy while the disks accept no writes', () => {
   expect(why('well', peer('b', true), peer('c', true))).toBe('the disks of b, c are full')
 })
 
+test('the full disks of learners leave the leader healthy', () => {
+  const peers = [...'bcde'].map((id) => ({ id, diskIsFull: id !== 'b' }) as PeerStatus)
+  expect(whyUnhealthy({ ...leads('a'), disk: 'well', peers, voters: ['a', 'b', 'c'] })).toBeNull()
+})
+
 test('a pause of a follower excuses only a silence of that length', () => {
   const eventLoop = { longestDelayMs: 9000, pauses: 1, recentPauseMs: 9000 }
   const paused = { eventLoop, disk: 'silent', machine: { onDisk: true } } as const
