@@ -201,6 +201,12 @@ export function browserViolations(codes: readonly Code[]): Violation[] {
   return violations
 }
 
+/** Returns the modules that a file loads with `packageFile`, such as that of a thread. */
+function loadedByPath({ path, text }: Code): string[] {
+  const calls = text.matchAll(/packageFile\(import\.meta\.url, '(\.\/[\w-]+)\.js'/g)
+  return [...calls].map(([, name]) => posix.join(posix.dirname(path), `${name}.ts`))
+}
+
 /** Reports source files that no entry reaches. */
 export function deadFileViolations(
   codes: readonly Code[],
@@ -212,7 +218,7 @@ export function deadFileViolations(
     if (!imports.has(path)) violations.push(`package.json:1 names an entry without a file: ${path}`)
   }
   const reached = new Set<string>()
-  const waiting = [...entryPaths]
+  const waiting = [...entryPaths, ...codes.flatMap(loadedByPath)]
   for (let path = waiting.pop(); path !== undefined; path = waiting.pop()) {
     if (reached.has(path)) continue
     reached.add(path)
