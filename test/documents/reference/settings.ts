@@ -58,7 +58,7 @@ const groups: Readonly<Record<string, object>> = {
 
 /** The other options of `raft` are for the developers of Kontiki. */
 const usualRaftOptions =
-  /^(election|adaptive|campaigns|heartbeat|diskStall|lease|command|uncommitted|reads|held)/
+  /^(election|adaptive|campaigns|heartbeat|diskStall|lease|offer|command|uncommitted|reads|held)/
 
 export function isSettings({ name, symbol }: Export): boolean {
   return /(Settings|Definition)$/.test(name) && !(symbol.flags & ts.SymbolFlags.Value)
