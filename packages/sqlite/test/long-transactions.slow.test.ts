@@ -38,6 +38,23 @@ test('a paused transaction goes on while the holder of the turn waits for it', a
   expect(await cluster.db.all('SELECT n FROM t')).toEqual([{ n: 1 }])
 })
 
+test('a transaction that is aborted while it waits for its turn again leaves it', async () => {
+  await using cluster = openCluster(3, { database: { migrations: ['CREATE TABLE t (n)'] } })
+  const { db } = cluster
+  const abort = new AbortController()
+  const paused = await db.begin({ holdMs: 20_000, signal: abort.signal })
+  await cluster.run(21_000)
+  const holder = await db.begin()
+  const waiting = paused.exec('INSERT INTO t VALUES (1)').catch((error) => error)
+  await cluster.run(100)
+  abort.abort()
+  expect(await waiting).toBeInstanceOf(Error)
+  await holder.rollback()
+  await cluster.run(3000)
+  await db.transaction((tx) => tx.exec('INSERT INTO t VALUES (2)'), { timeoutMs: 1000 })
+  expect(await db.all('SELECT n FROM t')).toEqual([{ n: 2 }])
+})
+
 const schema = `CREATE TABLE Parent (id INTEGER PRIMARY KEY);
   CREATE TABLE child (parent REFERENCES PARENT ON DELETE CASCADE);
   CREATE TABLE plain (id INTEGER PRIMARY KEY);

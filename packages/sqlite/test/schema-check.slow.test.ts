@@ -26,6 +26,7 @@ const unusable = [
   touch,
   trigger("strftime('%H', new.x, '+1 day', ('UTC'))"),
   trigger(`(${counting} SELECT max(i) FROM n)`),
+  trigger(`CASE WHEN 1 THEN 1 END || ifnull(1, 2) || ${local}`),
   `CREATE TRIGGER IF NOT EXISTS main."a b" INSERT ON t WHEN time(new.x, 'utc') BEGIN SELECT 1; END`,
   `CREATE VIEW v AS ${counting} SELECT i FROM n; ${trigger('(SELECT max(i) FROM v)')}`,
   `${trigger('(SELECT d FROM w)')}; CREATE VIEW v AS SELECT ${local} d;
@@ -57,9 +58,15 @@ const restricted = [
     `CREATE VIEW v AS SELECT 1 AS one, ${local} AS d; ${trigger('(SELECT one FROM v)')}`,
     'UPDATE t SET x = (SELECT d FROM v)',
   ],
+  [trigger(`coalesce(new.x, ${local})`), 'INSERT INTO t DEFAULT VALUES'],
+  [trigger(`CASE WHEN new.x IS NULL THEN ${local} END`), 'INSERT INTO t DEFAULT VALUES'],
+  ["ALTER TABLE t ADD y CHECK (y IS NULL OR y < date('now'))", 'INSERT INTO t (y) VALUES (1)'],
 ] as const
 
 const usable = [
+  trigger('"X" || "rowid" || new."id" || (SELECT "n" FROM (SELECT count(*) "n" FROM "t"))'),
+  trigger(`(SELECT "value" FROM json_each('[1]'))`),
+  `ALTER TABLE t RENAME id TO k; ALTER TABLE t ADD y; ${trigger('"k" || "y"')}`,
   trigger("datetime('now')"),
   trigger("iif(new.x IN ('localtime', 'utc'), 1, 0) /* date(x, 'localtime') */"),
   trigger('(WITH n AS (SELECT 1 AS n UNION SELECT 2 AS n) SELECT max(n) FROM n)'),
@@ -190,4 +197,37 @@ test('writes that are not awaited keep their order behind a checked one', async 
   await db.run(insert)
   await Promise.all([db.run(trigger("'touched'")), db.run(insert)])
   expect(await db.all('SELECT at FROM t')).toEqual([{ at: 'touched' }, { at: 'touched' }])
+})
+
+test('the check of a write sees the column that an earlier write adds', async () => {
+  const { db } = new Copy({ migrations: [table] })
+  await db.ready()
+  await Promise.all([db.run('ALTER TABLE t ADD y'), db.run(trigger('"y"')), db.run(insert)])
+})
+
+test.each([
+  trigger('"insert"'),
+  trigger('datetime("now")'),
+  'CREATE TRIGGER touch INSERT ON t WHEN new.x = "new" BEGIN SELECT 1; END',
+  'CREATE TRIGGER touch INSERT ON t BEGIN SELECT RAISE(ABORT, "too late") WHERE 0; END',
+  `CREATE VIEW v ("d") AS SELECT "text" FROM t; ${trigger('(SELECT d FROM v)')}`,
+])('a double-quoted string that would stop writes is refused: %s', async (script) => {
+  expect(() => applyUnchecked([table, ...statementsOf(script), insert])).toThrow('no such column')
+  await expect(new Copy({ migrations: [table, script] }).db.ready()).rejects.toThrow(
+    /^migration 2: .* is refused: .* single quotes/,
+  )
+})
+
+test('a schema that exceeds one result is checked to its end', async () => {
+  const large = (n: number) => `CREATE TRIGGER large${n} DELETE ON t BEGIN
+    SELECT '${'x'.repeat(200_000)}'; END`
+  const copy = new Copy()
+  for (const sql of [table, ...[1, 2, 3, 4, 5, 6].map(large)]) await copy.write(sql)
+  const { db } = copy
+  await db.run(`CREATE VIEW v AS SELECT ${local} AS d`)
+  const reading = trigger('(SELECT d FROM v)')
+  await expect(db.run(reading)).rejects.toMatchObject(refused)
+  await expect(db.transaction((tx) => tx.exec(reading))).rejects.toMatchObject(refused)
+  const steps = stepsOf('PRAGMA foreign_keys = OFF; PRAGMA foreign_keys = ON; DELETE FROM t')
+  await db.transaction((tx) => tx.batch([...steps, { sql: trigger("'touched'") }]))
 })

@@ -1,4 +1,5 @@
 /** Calls that wait for the next turn. */
+import { setImmediate } from 'node:timers/promises'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { realClock } from '../../src/library/clock.ts'
 import { createPacer } from '../../src/library/pacing.ts'
@@ -20,6 +21,15 @@ test('a call of a later turn does not overtake one that began in a long turn', a
   expect(order).toEqual(['first', 'second'])
   const third = Promise.resolve()
   expect(paced(clock, third)).toBe(third)
+})
+
+test('a rejection waits for the next turn too', async () => {
+  let hasTurned = false
+  const turn = setImmediate().then(() => {
+    hasTurned = true
+  })
+  const call = createPacer()({ ...realClock, pace: () => turn }, Promise.reject('closed'))
+  expect(await call.catch((error) => [error, hasTurned])).toEqual(['closed', true])
 })
 
 test('a long turn ends, also under fake timers', async () => {

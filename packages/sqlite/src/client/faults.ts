@@ -43,6 +43,7 @@ function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<
     void faults.push({ definition, what, reason, failsIn })
   if (type === 'view') {
     for (const { what, reason } of refusedInWrites(tokens)) add(what, reason, 'writes')
+    for (const { text } of quotedStrings(definition, schema)) add(text, noColumn, 'all its uses')
     const call = tokens.find(({ text }, i) => ofLastWrite.test(text) && tokens[i + 1]?.text === '(')
     if (call !== undefined) add(`${call.text}()`, 'a query follows no write', 'queries')
     return faults
@@ -66,12 +67,14 @@ function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<
   }
   if (type !== 'trigger') return faults
   for (const view of viewsOf(definition, schema)) {
+    for (const { text } of quotedStrings(view, schema))
+      add(`${text} of the view ${view.name}`, noColumn)
     for (const { what, reason, alias, branch } of refusedInWrites(view.tokens)) {
       const isRead = alias === undefined || readsColumn(tokens, alias)
       add(`${what} of the view ${view.name}`, reason, isRead ? branch : `reads of ${alias}`)
     }
   }
-  for (const { text } of quotedStrings(tokens, schema)) add(text, noColumn)
+  for (const { text } of quotedStrings(definition, schema)) add(text, noColumn)
   return faults
 }
 
@@ -97,11 +100,11 @@ function readsColumn(tokens: readonly Token[], column: string): boolean {
 const beforeValue = /^([(,=<>|+]|select|when|then|else|like|glob|is|not)$/
 
 /**
- * Returns the double-quoted values of a trigger that name no column. Each of them makes all
- * statements fail that fire the trigger. Returns none if the columns of a table are unknown.
+ * Returns the double-quoted values of a trigger or view that name no column. SQLite cannot prepare
+ * a statement that uses such a definition. Returns none if the columns of a table are unknown.
  */
-function quotedStrings(trigger: readonly Token[], schema: Schema): Token[] {
-  const tokens = trigger.slice(trigger.findIndex(({ text }) => text === 'on'))
+function quotedStrings({ type, tokens: all }: Definition, schema: Schema): Token[] {
+  const tokens = all.slice(all.findIndex(({ text }) => text === (type === 'view' ? 'as' : 'on')))
   const names = new Set(rowidNames)
   for (const table of tablesIn(tokens).filter((name) => name !== 'or')) {
     const parts = schema.get(`table ${table}`) ?? []
