@@ -127,8 +127,9 @@ function unsealed(bytes: Uint8Array, what: string): ByteReader {
 /* Messages. Each has a complete header, because a transport need not have connections. */
 
 /**
- * `hello` asks for a `welcome`, and both carry the sender's initial configuration. `superseded`
- * reports that the receiver's storage was opened again.
+ * `hello` asks for a `welcome`. During a bootstrap, the welcome carries its sender's initial
+ * configuration; later it echoes the payload of the hello. `superseded` reports that the receiver's
+ * storage was opened again.
  */
 const kinds = ['raft', 'request', 'response', 'hello', 'welcome', 'superseded'] as const
 

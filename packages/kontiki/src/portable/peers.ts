@@ -3,7 +3,7 @@
  * connections over TCP (docs/decisions/0006-a-new-cluster-needs-all-its-servers.md and
  * docs/decisions/0007-the-newer-configuration-decides.md), applied to each message.
  */
-import { noBytes } from '../base/bytes.ts'
+import { noBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
 import { crc32 } from '../base/crc32.ts'
 import { type Incarnate, isAccepted, knowsBetter } from '../base/incarnation.ts'
 import { isBytes } from '../base/realms.ts'
@@ -41,8 +41,10 @@ const helloEveryMs = 100
 
 export class Peers {
   readonly #parts: PeersParts
-  /** The incarnation in the last accepted message of each member. */
+  /** The incarnations of the initial members, while this member bootstraps. */
   readonly #incarnations = new Map<string, number>()
+  /** On a leader: the incarnation with which each new learner has answered a challenge. */
+  readonly #confirmed = new Map<string, { incarnation: number; challenge: string }>()
   /** The highest count of starts of each incarnation. */
   readonly #starts = new Map<number, number>()
   readonly #inbox: Envelope[] = []
@@ -63,11 +65,10 @@ export class Peers {
     return plan.voters.filter((id) => !this.#incarnations.has(id))
   }
 
-  /** A member that was removed has none, because it may be added again with another storage. */
+  /** The incarnation of a new learner, which the next configuration records. */
   incarnationOf(id: string): number | null {
-    return isMember(this.#parts.raft().configuration, id)
-      ? (this.#incarnations.get(id) ?? null)
-      : null
+    const confirmed = this.#confirmed.get(id)
+    return confirmed?.challenge === this.#challenge() ? confirmed.incarnation : null
   }
 
   start(): void {
@@ -155,7 +156,30 @@ export class Peers {
       if (kind !== 'hello' || own === 0) return
       this.#isAdmitted(message)
       this.send(from, 'welcome', journal.state.initial, runOf(message))
-    } else if (this.#isAdmitted(message)) this.#accept(message)
+    } else if (this.#isAdmitted(message) && this.#isConfirmed(message)) this.#accept(message)
+  }
+
+  /**
+   * A delayed message of a removed member must not pass for one of a new learner with the same id.
+   * So a leader accepts a learner only after it has echoed a hello from the time of its membership.
+   */
+  #isConfirmed({ from, kind, incarnation, payload }: Envelope): boolean {
+    const { role, configuration } = this.#parts.raft()
+    if (role.kind !== 'leader' || incarnationOf(configuration, from) !== null) return true
+    if (!isMember(configuration, from)) return true
+    const challenge = this.#challenge()
+    if (kind === 'welcome' && utf8Decode(payload) === challenge) {
+      this.#confirmed.set(from, { incarnation, challenge })
+    }
+    if (this.incarnationOf(from) === incarnation) return true
+    this.send(from, 'hello', utf8Encode(challenge))
+    return false
+  }
+
+  /** Identifies the leader's current configuration. */
+  #challenge(): string {
+    const { currentTerm, configurations } = this.#parts.raft()
+    return `${currentTerm}:${configurations.newestIndex}`
   }
 
   /** Returns whether the messages of this sender count, and warns if they do not. */
@@ -181,17 +205,16 @@ export class Peers {
 
   #accept(message: Envelope): void {
     const { journal, accepted, failed } = this.#parts
-    const { from, kind, incarnation, starts, cluster } = message
+    const { from, kind, incarnation, starts, cluster, payload } = message
     if (starts < (this.#starts.get(incarnation) ?? 0)) {
       // Usually the message was only delayed, and its run has ended.
       if (kind !== 'superseded') this.send(from, 'superseded', noBytes, runOf(message))
       return
     }
     this.#starts.set(incarnation, starts)
-    this.#incarnations.set(from, incarnation)
     // Each later write of the state includes the cluster, so no promise is stored without it.
     if (journal.state.cluster === 0) journal.update({ cluster }).catch(failed)
-    if (kind === 'hello') this.send(from, 'welcome', noBytes, runOf(message))
+    if (kind === 'hello') this.send(from, 'welcome', payload, runOf(message))
     if (kind !== 'superseded') accepted(message)
     else if (message.run === runOf(journal.state)) failed(openedAgain(journal.state.id))
   }

@@ -1,7 +1,7 @@
 /** What the transport of `openReplica` may do, and what happens if it does more. */
 import { describe, expect, test } from 'vitest'
 import { until } from '../../../../test/harness/waiting.ts'
-import type { ReplicaTransport } from '../../src/replica.ts'
+import { memoryStorage, type ReplicaTransport } from '../../src/replica.ts'
 import { Cluster, type Settings } from './cluster.ts'
 
 describe('a transport', () => {
@@ -53,6 +53,31 @@ describe('a transport', () => {
     await new Cluster().open(id, { ...settings, transport })
     await until('a warns', () => cluster.hasWarned(warning))
     expect(await a.propose('x')).toBe(1)
+  })
+
+  test('may deliver messages of a removed member while its successor joins', async () => {
+    const cluster = new Cluster()
+    const delayed = new Map<string, Uint8Array>()
+    const old = cluster.network.transport('c')
+    const record = (to: string, message: Uint8Array) => {
+      delayed.set(to, message.slice())
+      return old.send(to, message)
+    }
+    const [a, , c] = await cluster.start((id) => {
+      return id === 'c' ? { transport: { ...old, send: record } } : {}
+    })
+    for (const leader of ['b', 'a']) await c.transferLeadership(leader)
+    await a.removeServer('c')
+    await c.close()
+    const next = cluster.network.transport('c')
+    const repeat = (to: string, message: Uint8Array) => {
+      for (const one of [message, delayed.get(to)]) if (one) next.send(to, one)
+    }
+    const transport = { ...next, send: repeat }
+    const successor = await cluster.open('c', { join: true, storage: memoryStorage(), transport })
+    await a.addServer('c')
+    await a.propose('x')
+    expect(await successor.query(null, { timeoutMs: 20_000 })).toEqual(['x'])
   })
 
   test('may bring messages of a running cluster with the same names', async () => {
