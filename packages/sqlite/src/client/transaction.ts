@@ -264,7 +264,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     }
   }
 
-  /** Compares the schemas without and with the transaction. Neither is a condition of the commit. */
+  /** Compares the schemas without and with the transaction. The commit does not repeat this. */
   async #checkSchema(): Promise<void> {
     const before = await currentSchema(this.#route, startDeadline(this.#route, this.#settings))
     const [count, bytes] = [this.#recorded.length, this.#recordedBytes]
