@@ -24,7 +24,7 @@ export interface Inflight {
 
 /** The part of a peer that is not public. New fields go here. */
 interface PeerInternals {
-  /** The last entry on the peer's disk when it answered the request `durableAsOf`: see offers.ts. */
+  /** The last entry on the peer's disk when it answered request `durableAsOf`: see offers.ts. */
   durableIndex: LogIndex
   /** 0 until the peer has reported its `durableIndex`. */
   durableAsOf: RequestId
