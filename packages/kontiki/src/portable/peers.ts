@@ -234,25 +234,40 @@ export class Peers {
   }
 
   #heardWhileBootstrapping(message: Envelope): void {
-    const { plan, journal, warn, failed } = this.#parts
+    const { plan, journal, warn } = this.#parts
     const { from, kind, run, cluster, incarnation, payload } = message
     if (kind === 'hello' && cluster === 0) {
       this.send(from, 'welcome', encodeConfiguration(this.#initial()), runOf(message))
+    } else if (kind !== 'welcome') {
+      // The other initial members may have left the cluster, so any member is asked.
+      this.send(from, 'hello', noBytes)
     }
     // Only an answer to this run counts. An older one may be from before the cluster began.
-    const theirs =
-      kind === 'welcome' && run === runOf(journal.state) && decodeConfiguration(payload)
-    if (!theirs) return
-    if (cluster !== 0) {
-      if (incarnationOf(theirs, plan.id) === journal.state.incarnation) this.#begin(theirs)
-      else
-        failed(new StorageError('LOST', `${from} has a cluster already: ${lostStorage(plan.id)}`))
-    } else if (theirs.voters.join() !== plan.voters.join()) {
+    if (kind !== 'welcome' || run !== runOf(journal.state)) return
+    const theirs = decodeConfiguration(payload)
+    if (cluster !== 0) this.#enter(message, theirs)
+    else if (theirs === null) return
+    else if (theirs.voters.join() !== plan.voters.join()) {
       const lists = `${theirs.voters.join(', ')}, but ${plan.id} has ${plan.voters.join(', ')}`
       warn('OTHER_CLUSTER', `the setting voters must be identical: ${from} has ${lists}`)
     } else if (plan.voters.includes(from)) {
       this.#incarnations.set(from, incarnation)
       if (this.missing.length === 0) this.#bootstrap()
+    }
+  }
+
+  /**
+   * Enters a cluster that the other initial members have completed. A sender that has joined later
+   * lacks the initial configuration. This member then learns a newer one from the leader's log.
+   */
+  #enter({ from, cluster, expected }: Envelope, initial: Configuration | null): void {
+    const { plan, journal, failed } = this.#parts
+    const listed = initial === null ? expected : incarnationOf(initial, plan.id)
+    if (listed === journal.state.incarnation) {
+      if (initial === null) journal.update({ cluster }).catch(failed)
+      else this.#begin(initial)
+    } else if (listed !== 0) {
+      failed(new StorageError('LOST', `${from} has a cluster already: ${lostStorage(plan.id)}`))
     }
   }
 

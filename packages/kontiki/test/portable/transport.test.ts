@@ -1,6 +1,7 @@
 /** What the transport of `openReplica` may do, and what happens if it does more. */
 import { describe, expect, test } from 'vitest'
 import { until } from '../../../../test/harness/waiting.ts'
+import { decodeEnvelope } from '../../src/portable/formats.ts'
 import { memoryStorage, type ReplicaTransport } from '../../src/replica.ts'
 import { Cluster, type Settings } from './cluster.ts'
 
@@ -78,6 +79,30 @@ describe('a transport', () => {
     await a.addServer('c')
     await a.propose('x')
     expect(await successor.query(null, { timeoutMs: 20_000 })).toEqual(['x'])
+  })
+
+  test('may keep an initial member out until the others have been replaced', async () => {
+    const cluster = new Cluster()
+    const link = cluster.network.transport('c')
+    let isCut = true
+    // The others learn of c from its answers, so c may hear their hellos, but no welcome.
+    const hearsHellos: ReplicaTransport['listen'] = (receive) =>
+      link.listen((message) => {
+        if (!isCut || decodeEnvelope(message as Uint8Array)?.kind === 'hello') receive(message)
+      })
+    const [a, b] = [await cluster.open('a'), await cluster.open('b')]
+    const c = await cluster.open('c', { transport: { ...link, listen: hearsHellos } })
+    await a.propose('x')
+    const d = await cluster.open('d', { join: true })
+    await cluster.open('e', { join: true })
+    for (const id of ['d', 'e']) await a.addServer(id)
+    for (const member of [a, b]) {
+      await d.removeServer(member.id)
+      await member.close()
+    }
+    expect(c.status().cluster?.standing).toBe('founding')
+    isCut = false
+    expect(await c.query(null, { timeoutMs: 20_000 })).toEqual(['x'])
   })
 
   test('may bring messages of a running cluster with the same names', async () => {
