@@ -8,6 +8,7 @@ export function sqliteStorage(path: string): ReplicaStorage {
     PRAGMA locking_mode = EXCLUSIVE; -- keeps a second process out
     PRAGMA journal_mode = WAL;
     PRAGMA synchronous = FULL; -- syncs each write
+    PRAGMA fullfsync = ON; -- on macOS, a plain sync leaves the data in the cache of the drive
     CREATE TABLE IF NOT EXISTS named (key TEXT PRIMARY KEY, value BLOB NOT NULL);
     CREATE TABLE IF NOT EXISTS log (position INTEGER PRIMARY KEY, bytes BLOB NOT NULL);
   `)
