@@ -3,7 +3,7 @@
  * connections over TCP (docs/decisions/0006-a-new-cluster-needs-all-its-servers.md and
  * docs/decisions/0007-the-newer-configuration-decides.md), applied to each message.
  */
-import { noBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
+import { bytesEqual, noBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
 import { crc32 } from '../base/crc32.ts'
 import { type Incarnate, isAccepted, knowsBetter } from '../base/incarnation.ts'
 import { isBytes } from '../base/realms.ts'
@@ -37,14 +37,21 @@ interface PeersParts {
   readonly failed: (error: Error) => void
 }
 
+interface Challenge {
+  readonly text: string
+  incarnation: number | null
+}
+
 const helloEveryMs = 100
 
 export class Peers {
   readonly #parts: PeersParts
   /** The incarnations of the initial members, while this member bootstraps. */
   readonly #incarnations = new Map<string, number>()
-  /** On a leader: the incarnation with which each new learner has answered a challenge. */
-  readonly #confirmed = new Map<string, { incarnation: number; challenge: string }>()
+  /** The initial members that have answered since `#incarnations` last changed. */
+  readonly #answered = new Set<string>()
+  /** On a leader: the challenge for each new learner, and the incarnation that has echoed it. */
+  readonly #challenges = new WeakMap<object, Challenge>()
   /** The highest count of starts of each incarnation. */
   readonly #starts = new Map<number, number>()
   readonly #inbox: Envelope[] = []
@@ -62,13 +69,14 @@ export class Peers {
   get missing(): string[] {
     const { plan, journal } = this.#parts
     if (journal.state.cluster !== 0) return []
-    return plan.voters.filter((id) => !this.#incarnations.has(id))
+    const unknown = plan.voters.filter((id) => !this.#incarnations.has(id))
+    if (unknown.length > 0) return unknown
+    return plan.voters.filter((id) => id !== plan.id && !this.#answered.has(id))
   }
 
   /** The incarnation of a new learner, which the next configuration records. */
   incarnationOf(id: string): number | null {
-    const confirmed = this.#confirmed.get(id)
-    return confirmed?.challenge === this.#challenge() ? confirmed.incarnation : null
+    return this.#challengeFor(id)?.incarnation ?? null
   }
 
   start(): void {
@@ -164,22 +172,30 @@ export class Peers {
    * So a leader accepts a learner only after it has echoed a hello from the time of its membership.
    */
   #isConfirmed({ from, kind, incarnation, payload }: Envelope): boolean {
-    const { role, configuration } = this.#parts.raft()
-    if (role.kind !== 'leader' || incarnationOf(configuration, from) !== null) return true
-    if (!isMember(configuration, from)) return true
-    const challenge = this.#challenge()
-    if (kind === 'welcome' && utf8Decode(payload) === challenge) {
-      this.#confirmed.set(from, { incarnation, challenge })
+    const challenge = this.#challengeFor(from)
+    if (challenge === null) return true
+    if (kind === 'welcome' && utf8Decode(payload) === challenge.text) {
+      challenge.incarnation = incarnation
     }
-    if (this.incarnationOf(from) === incarnation) return true
-    this.send(from, 'hello', utf8Encode(challenge))
+    if (challenge.incarnation === incarnation) return true
+    this.send(from, 'hello', utf8Encode(challenge.text))
     return false
   }
 
-  /** Identifies the leader's current configuration. */
-  #challenge(): string {
-    const { currentTerm, configurations } = this.#parts.raft()
-    return `${currentTerm}:${configurations.newestIndex}`
+  /**
+   * Returns null unless this member leads, and `id` is a member without a recorded incarnation. A
+   * challenge lasts as long as the leader's record of that learner's progress. So a learner that has
+   * caught up always gets its vote together with an incarnation.
+   */
+  #challengeFor(id: string): Challenge | null {
+    const { role, configuration, configurations, currentTerm } = this.#parts.raft()
+    if (role.kind !== 'leader' || incarnationOf(configuration, id) !== null) return null
+    const progress = role.peers.get(id)
+    if (progress === undefined || !isMember(configuration, id)) return null
+    const text = `${currentTerm}:${configurations.newestIndex}`
+    const challenge = this.#challenges.get(progress) ?? { text, incarnation: null }
+    this.#challenges.set(progress, challenge)
+    return challenge
   }
 
   /** Returns whether the messages of this sender count, and warns if they do not. */
@@ -219,7 +235,11 @@ export class Peers {
     else if (message.run === runOf(journal.state)) failed(openedAgain(journal.state.id))
   }
 
-  /* Bootstrapping. The initial configuration has the incarnations of all initial members. */
+  /*
+   * Bootstrapping. The initial configuration has the incarnations of all initial members. A member
+   * collects them, and then asks each member again whether it still has no cluster. An earlier
+   * answer may be from before that member began a cluster with a storage that is lost by now.
+   */
 
   #bootstrap(): void {
     const { plan, journal, runtime } = this.#parts
@@ -228,30 +248,41 @@ export class Peers {
     const { missing } = this
     if (missing.length === 0) this.#begin(this.#initial())
     else {
-      for (const id of missing) this.send(id, 'hello', noBytes)
+      for (const id of missing) this.send(id, 'hello', encodeConfiguration(this.#initial()))
       this.#stopHellos = runtime.after(helloEveryMs, () => this.#bootstrap())
     }
   }
 
   #heardWhileBootstrapping(message: Envelope): void {
     const { plan, journal, warn } = this.#parts
-    const { from, kind, run, cluster, incarnation, payload } = message
-    if (kind === 'hello' && cluster === 0) {
-      this.send(from, 'welcome', encodeConfiguration(this.#initial()), runOf(message))
-    } else if (kind !== 'welcome') {
+    const { from, kind, run, cluster, payload } = message
+    if (kind === 'welcome') {
+      // Only an answer to this run counts. An older one may be from a former cluster.
+      if (run !== runOf(journal.state)) return
+      if (cluster !== 0) this.#enter(message, decodeConfiguration(payload))
+      else if (plan.voters.includes(from)) this.#count(message)
+    } else if (cluster !== 0) {
       // The other initial members may have left the cluster, so any member is asked.
       this.send(from, 'hello', noBytes)
+    } else if (kind === 'hello') {
+      const theirs = decodeConfiguration(payload)?.voters.join(', ')
+      const ours = plan.voters.join(', ')
+      if (theirs === ours) this.send(from, 'welcome', payload, runOf(message))
+      else if (theirs !== undefined) {
+        const lists = `${from} has ${theirs}, but ${plan.id} has ${ours}`
+        warn('OTHER_CLUSTER', `the setting voters must be identical: ${lists}`)
+      }
     }
-    // Only an answer to this run counts. An older one may be from before the cluster began.
-    if (kind !== 'welcome' || run !== runOf(journal.state)) return
-    const theirs = decodeConfiguration(payload)
-    if (cluster !== 0) this.#enter(message, theirs)
-    else if (theirs === null) return
-    else if (theirs.voters.join() !== plan.voters.join()) {
-      const lists = `${theirs.voters.join(', ')}, but ${plan.id} has ${plan.voters.join(', ')}`
-      warn('OTHER_CLUSTER', `the setting voters must be identical: ${from} has ${lists}`)
-    } else if (plan.voters.includes(from)) {
+  }
+
+  /** Counts the welcome of an initial member that has no cluster yet. */
+  #count({ from, incarnation, payload }: Envelope): void {
+    if (this.#incarnations.get(from) !== incarnation) {
       this.#incarnations.set(from, incarnation)
+      this.#answered.clear()
+      this.#bootstrap()
+    } else if (bytesEqual(payload, encodeConfiguration(this.#initial()))) {
+      this.#answered.add(from)
       if (this.missing.length === 0) this.#bootstrap()
     }
   }

@@ -1,6 +1,6 @@
 /** What the transport of `openReplica` may do, and what happens if it does more. */
 import { describe, expect, test } from 'vitest'
-import { until } from '../../../../test/harness/waiting.ts'
+import { turn, until } from '../../../../test/harness/waiting.ts'
 import { decodeEnvelope } from '../../src/portable/formats.ts'
 import { memoryStorage, type ReplicaTransport } from '../../src/replica.ts'
 import { Cluster, type Settings } from './cluster.ts'
@@ -103,6 +103,28 @@ describe('a transport', () => {
     expect(c.status().cluster?.standing).toBe('founding')
     isCut = false
     expect(await c.query(null, { timeoutMs: 20_000 })).toEqual(['x'])
+  })
+
+  test('may bring the welcomes of a former cluster to a new one', async () => {
+    const [former, cluster] = [new Cluster(), new Cluster()]
+    const link = former.network.transport('c')
+    const kept: Uint8Array[] = []
+    const listen: ReplicaTransport['listen'] = (receive) =>
+      link.listen((message) => {
+        const bytes = message as Uint8Array
+        if (decodeEnvelope(bytes)?.kind === 'welcome') kept.push(bytes)
+        receive(bytes)
+      })
+    const [, , old] = await former.start((id) =>
+      id === 'c' ? { transport: { ...link, listen } } : {},
+    )
+    for (const leader of ['b', 'a']) await old.transferLeadership(leader)
+    const c = await cluster.open('c')
+    c.on('error', () => {})
+    await turn()
+    for (const message of kept) cluster.network.transport('a').send('c', message)
+    for (const id of ['a', 'b']) await cluster.open(id)
+    expect(await c.propose('x')).toBe(1)
   })
 
   test('may bring messages of a running cluster with the same names', async () => {
