@@ -39,6 +39,8 @@ export interface StoredState {
   /** Which of two sets of keys has the snapshot: 0 or 1. The next snapshot goes to the other. */
   readonly slot: number
   readonly snapshot: Snapshot | null
+  /** Whether the log has a record. It shows the loss of a log that is stored apart. */
+  readonly hasLog: boolean
 }
 
 export function encodeState(state: StoredState): Uint8Array {
@@ -48,7 +50,7 @@ export function encodeState(state: StoredState): Uint8Array {
   writer.number(state.deletingFrom).byte(state.slot)
   const last = state.snapshot ?? snapshot(0, 0, noBytes, 0, 0)
   writer.number(last.lastIndex).number(last.lastTerm).bytes(last.configuration)
-  writer.number(last.size).number(last.checksum)
+  writer.number(last.size).number(last.checksum).byte(Number(state.hasLog))
   return sealed()
 }
 
@@ -68,7 +70,7 @@ export function decodeState(bytes: Uint8Array): StoredState {
   }
   const [lastIndex, lastTerm] = [reader.number(), reader.number()]
   const last = snapshot(lastIndex, lastTerm, reader.bytes(), reader.number(), reader.number())
-  return { ...state, snapshot: lastIndex === 0 ? null : last }
+  return { ...state, snapshot: lastIndex === 0 ? null : last, hasLog: reader.byte() === 1 }
 }
 
 const entryKinds: readonly EntryKind[] = ['noop', 'command', 'session', 'configuration']
@@ -127,8 +129,8 @@ function unsealed(bytes: Uint8Array, what: string): ByteReader {
 /* Messages. Each has a complete header, because a transport need not have connections. */
 
 /**
- * `hello` asks for a `welcome`. During a bootstrap, the welcome carries its sender's initial
- * configuration; later it echoes the payload of the hello. `superseded` reports that the receiver's
+ * `hello` asks for a `welcome`, which echoes its payload. A member of a cluster answers one that has
+ * no cluster with the initial configuration instead. `superseded` reports that the receiver's
  * storage was opened again.
  */
 const kinds = ['raft', 'request', 'response', 'hello', 'welcome', 'superseded'] as const

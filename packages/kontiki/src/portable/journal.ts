@@ -41,6 +41,8 @@ class Serial {
 export class Journal {
   /** Changes when a write of the state is queued. */
   state: StoredState
+  /** The call of the storage that is in progress. Each call has its own object. */
+  running: { readonly method: string } | null = null
   readonly #storage: ReplicaStorage
   /** Single calls are queued, so that saves continue while a snapshot is written. */
   readonly #calls = new Serial()
@@ -56,7 +58,7 @@ export class Journal {
   ) {
     this.#storage = storage
     const nothing = { currentTerm: 0, votedFor: null, deletingFrom: 0, slot: 0, snapshot: null }
-    this.state = { ...identity, ...nothing, starts: 0, cluster: 0, initial: noBytes }
+    this.state = { ...identity, ...nothing, starts: 0, cluster: 0, initial: noBytes, hasLog: false }
   }
 
   /** Returns the snapshot's content and the entries after it, and counts the start. */
@@ -72,6 +74,9 @@ export class Journal {
     const entries = await this.#readLog()
     if ((entries.at(-1)?.term ?? 0) > this.state.currentTerm) {
       throw damaged("the value of 'state' is missing, or older than the log")
+    }
+    if (this.state.hasLog && this.state.deletingFrom === 0 && this.#records.length === 0) {
+      throw damaged('readLog returns no records, although some were appended')
     }
     const content = await this.#readSnapshot()
     this.state = { ...this.state, starts: this.state.starts + 1 }
@@ -116,6 +121,7 @@ export class Journal {
       await this.#call('appendLog', (storage) => storage.appendLog(index, encodeRecord(group)))
       this.#records.push(index)
     }
+    if (!this.state.hasLog && this.#records.length > 0) await this.update({ hasLog: true })
   }
 
   /** A received snapshot replaces the log. An own one must end with an entry of the stored log. */
@@ -156,11 +162,14 @@ export class Journal {
   ): Promise<Result> {
     return this.#calls.run(async () => {
       if (this.#isClosed) throw new StorageError('IO', 'the storage is closed')
+      this.running = { method }
       try {
         return await call(this.#storage)
       } catch (cause) {
         const problem = `${method} of the storage has failed: ${textOf(cause)}`
         throw new StorageError('IO', problem, null, null, { cause })
+      } finally {
+        this.running = null
       }
     })
   }
@@ -225,7 +234,7 @@ export class Journal {
     if (deletingFrom === 0) return
     const start = this.#records.findLastIndex((index) => index < deletingFrom) + 1
     await this.#deleteRecords(start, this.#records.length)
-    await this.update({ deletingFrom: 0 })
+    await this.update({ deletingFrom: 0, hasLog: this.#records.length > 0 })
   }
 
   async #deleteRecords(start: number, end: number): Promise<void> {

@@ -11,8 +11,19 @@ import type { AdminAnswer, AdminQuestion, MembersAnswer } from '../wire/index.ts
 
 export type NextStep = (view: MembersAnswer) => MembershipStep
 
-export function adding(id: string, votes: boolean): NextStep {
-  return (view) => nextMembershipStep({ kind: 'add', id, address: id, votes }, view, false)
+/** A member that is listed already must answer, because it may have lost its storage. */
+export function adding(id: string, votes: boolean, clock: CallClock): NextStep {
+  const startedAt = clock.now()
+  let wasListed: boolean | undefined
+  return (view) => {
+    const member = view.members.find((one) => one.id === id)
+    wasListed ??= member !== undefined
+    const step = nextMembershipStep({ kind: 'add', id, address: id, votes }, view, false)
+    const hasAnswered = (member?.silentMs ?? Infinity) <= clock.now() - startedAt
+    if (step.kind !== 'done' || !wasListed || hasAnswered) return step
+    const hint = 'if it has lost its storage, call removeServer first'
+    return { kind: 'wait', why: `${id} is a member already, but does not answer; ${hint}`, hint }
+  }
 }
 
 export function removing(id: string): NextStep {

@@ -100,8 +100,9 @@ interface MemberParts {
 /** A warning that each message or command can cause is repeated at most this often. */
 const repeatMs = 10_000
 
-/** Shorter than the default timeout of a call, so that the warning precedes that failure. */
+/** Shorter than the default timeout of a call, so that a warning precedes that failure. */
 const leaderlessMs = 4000
+const storageLookEveryMs = 2000
 
 class Member extends PortableEmitter implements KontikiReplica {
   readonly id: string
@@ -118,6 +119,7 @@ class Member extends PortableEmitter implements KontikiReplica {
   #failure: Error | null = null
   #closed: Promise<void> | null = null
   #stopWaiting = (): void => {}
+  #stopWatching = (): void => {}
 
   constructor(parts: MemberParts, loaded: Awaited<ReturnType<Journal['open']>>) {
     super()
@@ -170,6 +172,7 @@ class Member extends PortableEmitter implements KontikiReplica {
     if (this.#failure !== null) throw this.#failure
     this.#isStarted = true
     this.#expectLeader()
+    this.#watchStorage()
     // The caller can add listeners only after `openReplica` has resolved.
     this.#parts.runtime.soon(() => this.#closed ?? this.#peers.start())
   }
@@ -194,7 +197,7 @@ class Member extends PortableEmitter implements KontikiReplica {
     { votes = true, ...settings }: OperationSettings & { readonly votes?: boolean } = {},
   ): Promise<MembersAnswer> {
     checkSwitch('votes', votes)
-    return this.#change(adding(checkId('id', id), votes), settings)
+    return this.#change(adding(checkId('id', id), votes, this.#parts.runtime), settings)
   }
 
   async removeServer(id: string, settings?: OperationSettings): Promise<MembersAnswer> {
@@ -226,6 +229,7 @@ class Member extends PortableEmitter implements KontikiReplica {
     this.#peers.close()
     this.#stopWaiting()
     await this.#parts.release()
+    this.#stopWatching()
     this.emit('closed', undefined)
   }
 
@@ -316,6 +320,18 @@ class Member extends PortableEmitter implements KontikiReplica {
     this.#stopWaiting = this.#parts.runtime.after(leaderlessMs, () => {
       const why = this.#cluster().waiting ?? 'a majority must run and reach each other'
       this.#warn('NO_LEADER', `member ${this.id} has no leader, so all calls wait: ${why}`)
+    })
+  }
+
+  /** A call of the storage that never ends blocks all writes, and also `close`. */
+  #watchStorage(): void {
+    const { runtime, journal } = this.#parts
+    const { running } = journal
+    this.#stopWatching = runtime.after(storageLookEveryMs, () => {
+      this.#watchStorage()
+      if (running === null || running !== journal.running) return
+      const problem = `${running.method} of the storage of ${this.id} has not ended for seconds`
+      this.#warn('DISK_HANGS', `${problem}; all writes and close wait for it`)
     })
   }
 

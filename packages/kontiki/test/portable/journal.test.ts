@@ -87,6 +87,17 @@ test('a crash at any write leaves a log from before, within or after that step',
   }
 })
 
+test('a vote is stored, also in a term that is stored already', async () => {
+  const storage = memoryStorage()
+  const journal = new Journal(storage, identity)
+  await journal.open()
+  await journal.save([{ ...batch(1, 1, 0), votedFor: null }], [])
+  await journal.save([batch(1, 1, 0)], [])
+  const reopened = new Journal(storage, identity)
+  await reopened.open()
+  expect(reopened.state).toMatchObject({ currentTerm: 1, votedFor: 'b' })
+})
+
 test('an own snapshot waits until its entries are in the stored log', async () => {
   const journal = new Journal(memoryStorage(), identity)
   let durableIndex = 0

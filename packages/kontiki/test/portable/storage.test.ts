@@ -1,8 +1,17 @@
 /** What `openReplica` does if its storage fails, is lost, is damaged or is opened twice. */
 import { describe, expect, test } from 'vitest'
-import { until } from '../../../../test/harness/waiting.ts'
-import { memoryNetwork, memoryStorage, type ReplicaStorage } from '../../src/replica.ts'
-import { Cluster, failureOf } from './cluster.ts'
+import { turn, until } from '../../../../test/harness/waiting.ts'
+import { decodeEnvelope, type Envelope } from '../../src/portable/formats.ts'
+import { openReplicaOn } from '../../src/portable/open-replica.ts'
+import { type Runtime, realRuntime } from '../../src/portable/runtime.ts'
+import {
+  memoryNetwork,
+  memoryStorage,
+  type ReplicaSettings,
+  type ReplicaStorage,
+  type ReplicaTransport,
+} from '../../src/replica.ts'
+import { Cluster, failureOf, List } from './cluster.ts'
 
 const alone = { voters: ['a'] }
 
@@ -31,9 +40,63 @@ describe('a storage', () => {
     const joining = await cluster.open('c', { join: true, storage: memoryStorage() })
     await until('c warns', () => cluster.hasWarned(/^c OTHER_INCARNATION .* c does not have/))
     expect(joining.status()).toMatchObject({ term: 0, lastLogIndex: 0 })
+    const early = a.addServer('c', { timeoutMs: 300 })
+    await expect(early).rejects.toMatchObject({ code: 'TIMEOUT', outcome: 'notApplied' })
     await a.removeServer('c')
     await a.addServer('c')
     expect(await joining.query(null)).toEqual(['x'])
+  })
+
+  test('that comes back empty begins no second cluster with a late initial member', async () => {
+    const cluster = new Cluster()
+    const link = cluster.network.transport('b')
+    const welcomes = new Set<string>()
+    let hears = ({ from, kind, cluster }: Envelope) =>
+      cluster === 0 && (from === 'a' || kind === 'hello')
+    const listen: ReplicaTransport['listen'] = (receive) =>
+      link.listen((bytes) => {
+        const message = decodeEnvelope(bytes as Uint8Array) as Envelope
+        if (!hears(message)) return
+        receive(bytes)
+        if (message.kind === 'welcome') welcomes.add(message.from)
+      })
+    const a = await cluster.open('a')
+    const b = await cluster.open('b', { transport: { ...link, listen } })
+    await until('a has answered b', () => welcomes.has('a'))
+    const c = await cluster.open('c')
+    await a.propose('x')
+    await c.close()
+    cluster.network.partition(['a'])
+    hears = () => true
+    const failure = failureOf(await cluster.open('c', { storage: memoryStorage() }))
+    await until('c has answered b', () => welcomes.has('c'))
+    await turn()
+    expect(b.status().cluster?.standing).toBe('founding')
+    cluster.network.heal()
+    expect(await failure).toMatchObject({ code: 'LOST' })
+    expect(await b.query(null)).toEqual(['x'])
+  })
+
+  test('that hangs is reported', async () => {
+    const runtime = realRuntime()
+    const after: Runtime['after'] = (ms, action) => runtime.after(ms / 50, action)
+    const [storage, transport] = [memoryStorage(), memoryNetwork().transport('a')]
+    const settings = { id: 'a', ...alone, stateMachine: new List(), storage, transport }
+    const a = await openReplicaOn({ ...runtime, after }, settings as ReplicaSettings)
+    await a.ready()
+    let end = (): void => {}
+    storage.appendLog = () =>
+      new Promise((_, reject) => {
+        end = reject
+      })
+    const warning = new Promise((resolve) => {
+      a.on('warning', ({ code, text }) => code === 'DISK_HANGS' && resolve(text))
+    })
+    a.propose('x').catch(() => {})
+    expect(await warning).toContain('appendLog of the storage of a has not ended')
+    const closed = a.close()
+    end()
+    await closed
   })
 
   test('belongs to one member at a time', async () => {
@@ -56,6 +119,7 @@ describe('a storage', () => {
   test.each<[string, (storage: ReplicaStorage, indexes: number[]) => unknown, RegExp]>([
     ['its state', (storage) => storage.delete('state'), /'state' is missing/],
     ['a record', (storage, [, at = 0]) => storage.deleteLog(at, at), /lacks the entries/],
+    ['its log', (storage) => storage.deleteLog(1, Infinity), /returns no records/],
     ['a bit', async (storage) => (await storage.get('state'))?.fill(9, 3, 4), /wrong checksum/],
   ])('that has lost %s is rejected, and closed', async (_, damage, message) => {
     const cluster = new Cluster()
