@@ -6,7 +6,7 @@ import { incarnationOf, type Milliseconds, type ServerId } from '../raft/index.t
 import type { Replica } from '../replica/index.ts'
 import { type AdminAnswer, type AdminQuestion, requestOf } from '../wire/index.ts'
 import { blockedSteps, nextDecision, readinessFor } from './autopilot.ts'
-import type { AutopilotInput } from './member-health.ts'
+import type { AutopilotInput, MemberHealth } from './member-health.ts'
 import type { InstanceInfo, Readiness } from './messages.ts'
 
 interface AutopilotRunnerParts {
@@ -54,7 +54,7 @@ export class AutopilotRunner {
     }
     this.#reportBlocked(input)
     if (decision === null) return !input.view.isSettled
-    if (successor !== undefined && !this.#parts.hasAsked(successor, this.#next.since)) return true
+    if (successor !== undefined && !this.#isConfirmed(successor, this.#next.since)) return true
     this.#isAsking = true
     ask(leader, decision.question, (answer, problem) => {
       this.#isAsking = false
@@ -71,6 +71,12 @@ export class AutopilotRunner {
   readinessFor(info: InstanceInfo, leader: Replica): Readiness | null {
     const input = this.#inputFor(leader)
     return input && readinessFor(info, input)
+  }
+
+  /** Whether a learner has answered since that time, so that it has neither crashed nor closed. */
+  #isConfirmed({ runsAt, silentMs }: MemberHealth, since: Milliseconds): boolean {
+    const { hasAsked, now } = this.#parts
+    return hasAsked(runsAt, since) && now() - (silentMs ?? Infinity) >= since
   }
 
   #reportBlocked(input: AutopilotInput): void {

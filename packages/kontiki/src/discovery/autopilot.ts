@@ -22,8 +22,8 @@ export interface Decision {
   readonly question: AdminQuestion
   /** The step and its reason, for the log. */
   readonly text: string
-  /** The address of a learner that takes a vote. It may be closing together with the voter. */
-  readonly successor?: string
+  /** A learner that takes a vote. It may have just crashed, or be closing with the voter. */
+  readonly successor?: MemberHealth
 }
 
 /** Returns the next step; null if there is nothing to do now. */
@@ -43,11 +43,12 @@ export function nextDecision(input: AutopilotInput): Decision | null {
   if (successor !== undefined && vacant !== undefined && voters.length <= size) {
     const { id, address } = successor
     const exchange = step(view, { kind: 'replace', old: vacant.id, id, address }, vacant.gone)
-    return exchange && { ...exchange, successor: successor.runsAt }
+    return exchange && { ...exchange, successor }
   }
   if (successor !== undefined && voters.length < size) {
     const why = `it has caught up, and ${voters.length} of ${size} seats are taken`
-    return step(view, { kind: 'promote', id: successor.id }, why)
+    const promotion = step(view, { kind: 'promote', id: successor.id }, why)
+    return promotion && { ...promotion, successor }
   }
   // Otherwise a voter keeps its vote until it has a successor: it may still return.
   const useless = [
