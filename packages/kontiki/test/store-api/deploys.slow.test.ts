@@ -71,6 +71,8 @@ test('a rollback that is too late for the snapshot fails with its reason', async
   await instances.ready('b', { size: 2, ...program() })
   const admin = openAdmin({ servers: [listen] })
   await admin.takeSnapshot(listen).finally(() => admin.close())
+  // If b closed first, a would become the only voter, which reads its snapshot after `open`.
+  await instances.close(a)
   await instances.close(...instances.running)
   await expect(instances.open('a', { listen })).rejects.toMatchObject({ code: 'PROGRAM_OUTDATED' })
 })
