@@ -359,7 +359,9 @@ export function diskFindings(status: ServerStatus, { leader }: ClusterView): Fin
   }
 }
 
-function whatFullMeans({ id, voters }: ServerStatus, leader: ServerStatus | null): string {
+function whatFullMeans({ id }: ServerStatus, leader: ServerStatus | null): string {
+  // A new member may not know the voters yet.
+  const voters = leader?.voters ?? []
   if (leader?.id === id) return 'it leads, rejects commands, and knows no server with free space'
   const full = (leader?.peers ?? []).filter((peer) => peer.diskIsFull && voters.includes(peer.id))
   const most = Math.floor((voters.length - 1) / 2)

@@ -47,6 +47,14 @@ test('a damaged majority is named as the reason why there is no leader', () => {
   )
 })
 
+test('damaged pages without an intact copy are a fault, with the remedy', () => {
+  const damaged = status('b', { machine: { 'db.damagedPages': 'page 7 is damaged' } })
+  expect(findingsOf(answering(leads('a')), answering(damaged), answering(status('c')))).toContain(
+    '! b has found no intact copy of its damaged database: page 7 is damaged; start a voter with ' +
+      'an intact copy, or restore a backup',
+  )
+})
+
 describe('the disks', () => {
   const full = { disk: 'full' } as const
 
@@ -57,6 +65,13 @@ describe('the disks', () => {
       '  a leads in term 5, with 3 of 3 voters',
       '! b disk full: it stores no more commands; free some space',
     ])
+  })
+
+  test('a full disk of a new member does not stop the leader', () => {
+    const joining = status('d', { ...full, part: 'joining', voters: [] })
+    expect(findingsOf(answering(leads('a')), answering(joining))).toContain(
+      '! d disk full: it stores no more commands; free some space',
+    )
   })
 
   test('with too many full disks no command is accepted, and the leader reports it', () => {
