@@ -197,6 +197,8 @@ export const processWarnings: Advice = {
   KONTIKI_DIRECTORY_LOCKED: `The start waits for a process on another host that has
     [locked the data directory](../operations/data-directories.md#network-volumes).`,
   KONTIKI_OLD_RUNTIME: 'Some features fail on this version of Bun. Upgrade it.',
+  KONTIKI_SLOW_IMPORT: `A step of \`db.import\` has taken five seconds. If a member warns with
+    \`DISK_FULL\`, free the space that the message names, and the import continues.`,
   KONTIKI_LONG_WRITE: 'A write to the database has run for 30 seconds, and delays later writes.',
   KONTIKI_WRITE_OUTSIDE_TRANSACTION: `The callback of a transaction has written on db. That write
     is not rolled back. Run it on tx, or after the transaction.`,

@@ -11,15 +11,16 @@ export function isOutOfSpace(error: unknown): boolean {
  * path. `neededBytes` is the free space that the whole copy needs; 0 if that is unknown.
  */
 export function noSpaceText(owner: string, purpose: string, neededBytes: number): string {
-  const need = neededBytes > 0 ? `, which needs about ${sizeText(neededBytes)}` : ''
+  const need = neededBytes > 0 ? `, which needs about ${sizeText(neededBytes, Math.ceil)}` : ''
   const problem = `the disk of ${owner} has no space for ${purpose}${need}`
   return `${problem}; free some space, or enlarge the disk`
 }
 
 /** Formats a size with a suitable unit, such as `1.5 MiB`. */
-export function sizeText(bytes: number): string {
+export function sizeText(bytes: number, round: (size: number) => number = Math.round): string {
   const units = ['bytes', 'KiB', 'MiB', 'GiB', 'TiB']
   const power = bytes < 1024 ? 0 : Math.min(Math.floor(Math.log2(bytes) / 10), units.length - 1)
   const size = bytes / 1024 ** power
-  return `${power > 0 && size < 10 ? size.toFixed(1) : Math.round(size)} ${units[power]}`
+  const number = power > 0 && size < 10 ? (round(10 * size) / 10).toFixed(1) : round(size)
+  return `${number} ${units[power]}`
 }

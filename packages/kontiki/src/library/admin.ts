@@ -18,6 +18,7 @@ import {
   nextMembershipStep,
 } from '../client/index.ts'
 import type { LogIndex, ServerId } from '../raft/index.ts'
+import type { ServerStatus } from '../replica/index.ts'
 import {
   channelsOf,
   checkName,
@@ -29,7 +30,13 @@ import {
   type TlsSetting,
   tlsOf,
 } from '../settings/index.ts'
-import type { AdminAnswer, AdminQuestion, MembersAnswer, SnapshotAnswer } from '../wire/index.ts'
+import type {
+  AdminAnswer,
+  AdminQuestion,
+  Member,
+  MembersAnswer,
+  SnapshotAnswer,
+} from '../wire/index.ts'
 import { type BackupSettings, takeBackup } from './backup.ts'
 import { type CallClock, realClock } from './clock.ts'
 import { Deadline } from './deadline.ts'
@@ -330,7 +337,32 @@ export class ClusterAdmin implements Admin {
 
   #reach(goal: MembershipGoal, settings: ChangeSettings = {}): Promise<MembersAnswer> {
     const { force = false } = settings ?? {}
-    return this.guide((view) => nextMembershipStep(goal, view, force), settings)
+    return this.guide(async (view) => {
+      const step = nextMembershipStep(goal, view, force)
+      const learner = view.members.find(({ id, part }) => id === goal.id && part === 'learner')
+      if (step.kind !== 'change' || learner === undefined) return step
+      return (await this.#awaitRestore(learner)) ?? step
+    }, settings)
+  }
+
+  /**
+   * Returns a wait while a learner unpacks its snapshot, which the leader does not see. Returns
+   * null otherwise, and if this client cannot reach the learner.
+   */
+  async #awaitRestore({ id, address, movedTo }: Member): Promise<WaitStep | null> {
+    const settings = { address: movedTo ?? address, timeoutMs: attemptTimeoutMs / 2 }
+    const status = await call(this.#core, 'status', {}, settings)
+      .then(({ json }) => JSON.parse(json) as Partial<ServerStatus> | null)
+      .catch(() => null)
+    if (status?.id !== id || status.machine?.copying !== 'restoring') return null
+    const { machine, snapshotFailure } = status
+    const amount = Number(machine.copiedBytes)
+    return {
+      kind: 'wait',
+      why: snapshotFailure ?? `${id} has unpacked ${amount} bytes of the snapshot`,
+      hint: `run this command again to continue; until then ${id} stays a learner`,
+      progress: { stage: 'restore', amount },
+    }
   }
 
   /**
@@ -502,8 +534,6 @@ class Guide {
   #line = ''
   /** The highest amount of each stage of a catch-up. */
   readonly #reached = new Map<string, number>()
-  /** Whether the last step was a wait for disk space; null before the first step. */
-  #lackedSpace: boolean | null = null
   /** The lack of space since the last progress. Attempts to copy hide it for a while. */
   #spaceProblem: string | null = null
   /** Why the leader has refused the current step. It explains a timeout of the next attempt. */
@@ -540,7 +570,7 @@ class Guide {
         throw this.#failure('REFUSED', step.why)
       case 'wait':
         this.#tell(step.why, step.progress)
-        this.#checkSpace(step)
+        if (step.lacksSpace === true) this.#spaceProblem = `${step.why}; ${step.hint}`
         this.#checkTime(this.#spaceProblem ?? `${step.why}; ${step.hint}`)
         return
       case 'transfer':
@@ -553,22 +583,9 @@ class Guide {
     }
   }
 
-  /** Throws if a copy runs out of space. An earlier failure is ignored: space may be free now. */
-  #checkSpace(step: WaitStep): void {
-    const lacksSpace = step.lacksSpace === true
-    const isNew = lacksSpace && this.#lackedSpace === false
-    this.#lackedSpace = lacksSpace
-    if (!lacksSpace) return
-    this.#spaceProblem = `${step.why}; ${step.hint}`
-    if (isNew && this.#settings.stallTimeoutMs === undefined) {
-      throw this.#failure('DISK_FULL', this.#spaceProblem)
-    }
-  }
-
   async #request(question: Parameters<typeof ask>[1], what: string): Promise<void> {
     this.#checkTime(this.#refusal ?? what)
     this.#hasAsked = true
-    this.#lackedSpace = false
     const answer = await this.#ask(question, ['changed', 'transferred', 'refused'])
     if (answer.kind !== 'refused') {
       this.#refusal = null
@@ -623,7 +640,7 @@ class Guide {
     throw this.#failure('TIMEOUT', `no progress for ${stallTimeoutMs} ms: ${why}`)
   }
 
-  #failure(code: 'REFUSED' | 'TIMEOUT' | 'DISK_FULL', problem: string): KontikiError {
+  #failure(code: 'REFUSED' | 'TIMEOUT', problem: string): KontikiError {
     return new KontikiError(code, this.#hasAsked ? 'unknown' : 'notApplied', problem, gaveUp)
   }
 }

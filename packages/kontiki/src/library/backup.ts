@@ -53,9 +53,6 @@ export const backupHashBytes = 32
 /** Time after which the snapshot of a server is checked again. */
 const lookIntervalMs = 20
 
-/** The codes with which a server reports that its copy has failed. */
-const copyFailureCodes: readonly string[] = ['DISK_FULL', 'REFUSED']
-
 type BackupAdmin = Pick<Admin, 'members' | 'takeSnapshot'>
 
 /** Takes a backup; see `Admin.backup`. */
@@ -65,14 +62,8 @@ export async function* takeBackup(
   { signal, onProgress = () => {} }: BackupSettings,
 ): AsyncGenerator<Uint8Array, void> {
   const settings = signal === undefined ? {} : { signal }
-  const address = await snapshotOfNow(core, admin, settings)
-  const { json } = await call(core, 'status', {}, { ...settings, address })
-  const { id, cluster, machine, voters, addresses } = JSON.parse(json) as ServerStatus
-  const begin = () =>
-    call(core, 'readSnapshot', { lastIndex: 0, offset: 0 }, { ...settings, address })
-  const first = await (machine.onDisk === true
-    ? withFiles(core, address, settings, begin)
-    : begin())
+  const { address, status, first } = await beginAtAnySource(core, admin, settings)
+  const { id, cluster, machine, voters, addresses } = status
   const { lastIndex, lastTerm, size } = first
   const header: BackupHeader = {
     format: backupFormat,
@@ -112,25 +103,50 @@ export async function* takeBackup(
   yield hash.digest()
 }
 
-/**
- * Lets a server take a snapshot that contains every change that was completed before this call.
- * Returns its address.
- */
-async function snapshotOfNow(
+/** A server with a snapshot that contains every change that was completed before the backup. */
+interface Source {
+  readonly address: string
+  readonly status: ServerStatus
+  /** The first part of that snapshot. */
+  readonly first: Awaited<ReturnType<typeof readFirstPart>>
+}
+
+/** Tries the next follower if the disk of one is too small. */
+async function beginAtAnySource(
   core: ClientCore,
   admin: BackupAdmin,
   settings: OperationSettings,
-): Promise<string> {
+): Promise<Source> {
   const index = await newEntry(core, settings)
-  const { address, movedTo } = sourceOf(await admin.members(settings))
-  const reached = movedTo ?? address
-  for (;;) {
-    const { snapshotIndex } = await admin.takeSnapshot(reached, settings)
-    if (snapshotIndex >= index) return reached
-    // This follower is a little behind.
-    settings.signal?.throwIfAborted()
-    await sleep(lookIntervalMs)
+  let failure: KontikiError | undefined
+  for (const member of sourcesOf(await admin.members(settings))) {
+    const address = member.movedTo ?? member.address
+    try {
+      while ((await admin.takeSnapshot(address, settings)).snapshotIndex < index) {
+        // This follower is a little behind.
+        settings.signal?.throwIfAborted()
+        await sleep(lookIntervalMs)
+      }
+      const { json } = await call(core, 'status', {}, { ...settings, address })
+      const status = JSON.parse(json) as ServerStatus
+      const begin = () => readFirstPart(core, address, settings)
+      const { onDisk } = status.machine
+      const first = await (onDisk === true ? withFiles(core, address, settings, begin) : begin())
+      return { address, status, first }
+    } catch (error) {
+      if (!isCopyFailure(error)) throw error
+      failure ??= error
+    }
   }
+  throw failure
+}
+
+function readFirstPart(core: ClientCore, address: string, settings: OperationSettings) {
+  return call(core, 'readSnapshot', { lastIndex: 0, offset: 0 }, { ...settings, address })
+}
+
+function isCopyFailure(error: unknown): error is KontikiError {
+  return error instanceof KontikiError && (error.code === 'DISK_FULL' || error.code === 'REFUSED')
 }
 
 /** Returns the index of a new entry, which comes after all completed changes. */
@@ -157,7 +173,7 @@ async function withFiles<Part>(
       await newEntry(core, settings)
       return part
     } catch (error) {
-      if (error instanceof KontikiError && copyFailureCodes.includes(error.code)) throw error
+      if (isCopyFailure(error)) throw error
       const { json } = await call(core, 'status', {}, { ...settings, address })
       const isCopying = (JSON.parse(json) as ServerStatus).machine.copying === 'preparing'
       // The copy may have ended just now.
@@ -167,14 +183,14 @@ async function withFiles<Part>(
   }
 }
 
-/** Returns a follower that is up to date, since the leader has more to do. */
-function sourceOf({ members, leaderId }: MembersAnswer): Member {
-  const [best] = members
+/** Returns the followers, the most advanced first. The leader has more to do, so it is spared. */
+function sourcesOf({ members, leaderId }: MembersAnswer): Member[] {
+  const followers = members
     .filter(({ id, part, silentMs }) => {
       return id !== leaderId && part === 'voter' && silentMs !== null && silentMs < 1000
     })
     .sort((a, b) => b.matchIndex - a.matchIndex)
-  return best ?? (members.find(({ id }) => id === leaderId) as Member)
+  return followers.length > 0 ? followers : members.filter(({ id }) => id === leaderId)
 }
 
 function encodeHeader(header: BackupHeader): Uint8Array {

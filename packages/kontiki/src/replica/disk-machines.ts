@@ -308,7 +308,7 @@ export class DiskMachines implements DiskHost {
       return { copying: 'receiving', copiedBytes: bytesStored, copyBytes: snapshot.size }
     }
     const copies = this.#runners.flatMap(({ copy }) => copy ?? [])
-    if (copies.length === 0) return {}
+    if (copies.length === 0 && this.#restoring === null) return {}
     return {
       copying: this.#restoring === null ? 'preparing' : 'restoring',
       copiedBytes: copies.reduce((sum, { bytes }) => sum + bytes, 0),

@@ -6,14 +6,16 @@ import { textOf } from '../state-machine/index.ts'
 
 /**
  * `own`: a snapshot that trims the log. `full`: one with the files of the on-disk state machines,
- * for a backup or another member. `received`: a snapshot from the leader.
+ * for a backup or another member. `received`: a snapshot from the leader. `unpacked`: the files that
+ * are restored from a full snapshot.
  */
-export type SnapshotKind = 'own' | 'full' | 'received'
+export type SnapshotKind = 'own' | 'full' | 'received' | 'unpacked'
 
 const purposes: Readonly<Record<SnapshotKind, string>> = {
   own: 'a snapshot',
   full: 'a copy of its data for a backup or another member',
   received: "the leader's snapshot",
+  unpacked: 'the files in its snapshot',
 }
 
 /** A copy is repeated only while it is needed, so an older failure no longer matters. */
@@ -47,7 +49,8 @@ export class SnapshotFailures {
     const error = isOutOfSpace(cause)
       ? noSpaceError(id, kind, neededBytes)
       : new KontikiError('REFUSED', 'notApplied', other)
-    this.#failures.set(kind, { error, until: kind === 'own' ? Infinity : now + copyFailureKeptMs })
+    const isCopy = kind === 'full' || kind === 'received'
+    this.#failures.set(kind, { error, until: isCopy ? now + copyFailureKeptMs : Infinity })
     return error
   }
 
@@ -62,6 +65,7 @@ export class SnapshotFailures {
 
   /** The failure for the status; undefined if there is none. */
   get text(): string | undefined {
-    return (this.of('received') ?? this.of('full') ?? this.of('own'))?.message
+    return (this.of('unpacked') ?? this.of('received') ?? this.of('full') ?? this.of('own'))
+      ?.message
   }
 }

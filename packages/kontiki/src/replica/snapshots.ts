@@ -6,7 +6,7 @@
 import { assert } from '../base/assert.ts'
 import { noBytes } from '../base/bytes.ts'
 import { checkNames, checkNumber } from '../base/options.ts'
-import { isOutOfSpace, noSpaceText } from '../base/space.ts'
+import { isOutOfSpace } from '../base/space.ts'
 import { StepQueue, type Steps } from '../base/steps.ts'
 import type {
   SnapshotChunk,
@@ -24,7 +24,7 @@ import type {
   Snapshot,
   SnapshotPoint,
 } from '../raft/index.ts'
-import { LocalFailure, snapshotPause, textOf, UnusableFiles } from '../state-machine/index.ts'
+import { fullPauseMs, snapshotPause, textOf, UnusableFiles } from '../state-machine/index.ts'
 import type { DiskMachines } from './disk-machines.ts'
 import { SnapshotChunks } from './snapshot-chunks.ts'
 import type { SnapshotFailures, SnapshotKind } from './snapshot-failures.ts'
@@ -143,20 +143,26 @@ export class Snapshots {
     this.#restoring.add(steps, () => {}, failed)
   }
 
-  *#installing(chunks: Iterator<Uint8Array>, snapshot: Snapshot): Steps<void> {
-    try {
-      yield* this.#parts.source.restore({ [Symbol.iterator]: () => chunks }, snapshot) ?? []
-    } catch (error) {
-      // After `UnusableFiles`, a repair frees the space of the old files, and tries again.
-      if (error instanceof UnusableFiles || !isOutOfSpace(error)) throw error
-      const text = noSpaceText(
-        this.#driver.raft.state.id,
-        'the files in its snapshot',
-        snapshot.size,
-      )
-      throw new LocalFailure(`${text}, and start the server again`, { cause: error })
-    } finally {
-      chunks.return?.()
+  /** An on-disk state machine without space for its files is restored again after a pause. */
+  *#installing(first: Iterator<Uint8Array>, snapshot: Snapshot): Steps<void> {
+    const { source, store, disks } = this.#parts
+    const { raft, failures } = this.#driver
+    for (let chunks = first; ; chunks = contentOf(store.open())) {
+      const startedAt = raft.state.now
+      try {
+        yield* source.restore({ [Symbol.iterator]: () => chunks }, snapshot) ?? []
+        failures.clear('unpacked')
+        return
+      } catch (error) {
+        // After `UnusableFiles`, a repair frees the space of the old files, and tries again.
+        if (disks == null || error instanceof UnusableFiles || !isOutOfSpace(error)) throw error
+        failures.report('unpacked', error, snapshot.size)
+      } finally {
+        chunks.return?.()
+      }
+      // Each attempt fills the disk, so the log gets most of the time.
+      const repeatAt = raft.state.now + fullPauseMs + 4 * (raft.state.now - startedAt)
+      while (raft.state.now < repeatAt) yield disks.wait()
     }
   }
 

@@ -54,8 +54,8 @@ const dateView = new DataView(dateBytes.buffer)
 /** Begins each result and answer. An empty one means that nothing is active yet. */
 const resultMark = Uint8Array.of(1)
 
-/** Pause before a batch is repeated that has found no space. */
-const fullPauseMs = 1000
+/** Pause before a batch or a restore is repeated that has found no space. */
+export const fullPauseMs = 1000
 
 /** The second chunk of a snapshot. The first has the features, and the files may follow. */
 interface Mark {
@@ -243,7 +243,10 @@ export class DiskRunner extends Runner {
     while (this.#calls > 0 || !this.host.isRestoredDurable) yield this.host.wait()
     this.hasKeptFiles = mark.hasFiles && this.#storedIndex >= Math.max(1, mark.index)
     if (mark.hasFiles && this.#storedIndex < mark.index) yield* this.#replaceFiles(rest)
-    if (this.#failure !== null) throw this.#failure
+    // A restore that has found no space is repeated.
+    const failed = this.#failure
+    this.#failure = null
+    if (failed !== null) throw failed
     if (this.#storedIndex < mark.index) {
       throw lostFiles(
         `end at entry ${this.#storedIndex}, but they were durable through ${mark.index}`,

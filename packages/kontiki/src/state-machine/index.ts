@@ -31,6 +31,7 @@ export {
   DiskRunner,
   diskFeature,
   foreignFiles,
+  fullPauseMs,
   isDamage,
   lacksSpace,
   lostFiles,

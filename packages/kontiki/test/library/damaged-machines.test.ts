@@ -36,6 +36,19 @@ test('a copy and its source do not outvote the only other files', async () => {
   ])
 })
 
+test('a copy and its source get the other files after both have lost their own', async () => {
+  const ledgers = await withCopy(null)
+  for (const id of ['a', 'b']) ledgers.filesOf(id).lines.shift()
+  await ledgers.add(8)
+  const right = [...ledgers.filesOf('c').lines]
+  for (const id of ['a', 'b']) await ledgers.cluster.close(id)
+  for (const id of ['a', 'b']) ledgers.loseFiles(id)
+  await ledgers.open('a', 'b')
+  await ledgers.reach(17)
+  for (const id of ['a', 'b', 'c']) expect(ledgers.filesOf(id).lines).toEqual(right)
+  expect(ledgers.replaced).not.toContain('c')
+})
+
 test('a copy is a witness once all of it was compared', async () => {
   const ledgers = await withCopy(1)
   ledgers.filesOf('c').lines.shift()
@@ -159,23 +172,29 @@ test('old files give their space to those of a durable snapshot', async () => {
   expect([await hasRebuiltLog(ledgers), ledgers.replaced]).toEqual([false, ['c']])
 })
 
-test('a server without space for the fetched state stops with the size of that state', async () => {
+test('a server without space for the fetched files names their size, and waits', async () => {
   const ledgers = await Ledgers.start()
   const { cluster } = ledgers
   const { port } = LedgerFiles.prototype
   const spy = vi.spyOn(LedgerFiles.prototype, 'port')
   onTestFinished(() => spy.mockRestore())
   const error = cluster.diskOf('c').error('ENOSPC', 'restoring')
+  let attempts = 0
   spy.mockImplementation(function (this: LedgerFiles, opener) {
-    return { ...port.call(this, opener), restore: (_, done) => done({ error }) }
+    const own = port.call(this, opener)
+    return {
+      ...own,
+      restore: (chunks, done) => (++attempts <= 3 ? done({ error }) : own.restore(chunks, done)),
+    }
   })
-  const errors: Error[] = []
-  cluster.running.get('c')?.on('error', (failure) => errors.push(failure))
+  const failure = () => cluster.running.get('c')?.status().snapshotFailure
   ledgers.loseFiles('c')
-  await cluster.waitFor('the failure', () => errors.length > 0)
-  expect(errors[0]?.message).toMatch(
-    /disk of c has no space .* needs about \d+ .*; free some space/,
-  )
+  await cluster.waitFor('the second attempt', () => attempts === 2)
+  expect(failure()).toMatch(/disk of c has no space .* needs about \d+ .*; free some space/)
+  expect(ledgers.warnings).toContainEqual(expect.stringContaining(`SNAPSHOT_FAILED ${failure()}`))
+  await cluster.waitFor('the last attempt', () => attempts === 4)
+  await ledgers.reach(3)
+  expect(failure()).toBeUndefined()
 })
 
 test.each([

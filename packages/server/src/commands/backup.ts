@@ -9,12 +9,12 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs'
-import { lstat, open, readdir, rm } from 'node:fs/promises'
+import { open, rm, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { Command, Option } from 'commander'
 import { type Admin, openAdmin } from 'kontiki'
 import { isOutOfSpace, noSpaceText, sizeText } from 'kontiki/internal/base/space.js'
-import { renameDurably, syncFile } from 'kontiki/internal/disk'
+import { removeAbandoned, renameDurably, syncFile } from 'kontiki/internal/disk'
 import {
   type BackupHeader,
   backupFormat,
@@ -44,7 +44,7 @@ import { complain, systemReason } from '../cli/errors.ts'
 import { interruption } from '../cli/signals.ts'
 import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt, nameOf } from '../etcd/index.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
-import { createDirectory, emptyLogBytes, saveSnapshot } from './new-directory.ts'
+import { createDirectory, emptyLogBytes, saveSnapshot, spareBytes } from './new-directory.ts'
 import { packedFileBytes } from './recovery-files.ts'
 
 export function backupCommand(): Command {
@@ -79,9 +79,8 @@ const progressMs = 2000
 
 /** Returns the size of the file. It gets its name when everything is on the disk. */
 async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Promise<number> {
-  const existing = await lstat(file).catch(() => null)
-  if (existing?.isDirectory()) throw new Error(`${file} is a directory; name a file in it`)
-  await removeAbandonedParts(file)
+  await requireReplaceable(file)
+  removeAbandonedParts(file)
   // Backups to one name may overlap, so each writes a file of its own.
   const partial = `${file}.${process.pid}.${randomBytes(4).toString('hex')}.part`
   let shownAt = performance.now()
@@ -117,27 +116,23 @@ async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Pro
   return size
 }
 
-/**
- * Removes the partial files of killed backups. A backup on another host looks killed too. It then
- * fails at its rename, and damages nothing.
- */
-async function removeAbandonedParts(file: string): Promise<void> {
-  const [folder, prefix] = [dirname(file), basename(file)]
-  for (const name of await readdir(folder).catch(() => [])) {
-    const ending = name.startsWith(prefix) ? name.slice(prefix.length) : ''
-    const pid = /^\.(\d+)\.[0-9a-f]{8}\.part$/.exec(ending)?.[1]
-    if (pid === undefined || isOtherProcess(Number(pid))) continue
-    await rm(join(folder, name)).catch(() => {})
-  }
+/** The backup replaces the name, so it would destroy a device, a pipe, or a link to one. */
+async function requireReplaceable(file: string): Promise<void> {
+  const existing = await stat(file).catch(() => null)
+  if (existing === null) return
+  if (existing.isDirectory()) throw new Error(`${file} is a directory; name a file in it`)
+  // With a redirection, /dev/stdout is a link to a regular file.
+  if (existing.isFile() && !/^\/dev\/(std(out|err)$|fd\/)/.test(file)) return
+  throw new Error(`${file} is not a regular file; save the backup in one, and copy that`)
 }
 
-function isOtherProcess(pid: number): boolean {
-  try {
-    // In a container, each run has the same id.
-    return pid !== process.pid && process.kill(pid, 0)
-  } catch (error) {
-    return (error as NodeJS.ErrnoException).code === 'EPERM'
-  }
+/** A backup on another host may lose its partial file. It then fails, and damages nothing. */
+function removeAbandonedParts(file: string): void {
+  const prefix = basename(file)
+  removeAbandoned(dirname(file), (name) => {
+    const ending = name.startsWith(prefix) ? name.slice(prefix.length) : ''
+    return /^\.(\d+)\.[0-9a-f]{8}\.part$/.exec(ending)?.[1]
+  })
 }
 
 interface RestoreGiven {
@@ -180,13 +175,12 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
     const fileBytes = isBolt(file) ? 0 : packedFileBytes(found.content())
     const dataBytes = file.size + fileBytes
     const directory = { flag: '--data-dir', path: dataDir, serverId: id, incarnation, dataBytes }
-    await createDirectory(directory, async (log) => {
+    await createDirectory(directory, (log) => {
       writeFormerMembers(dataDir, found.voters)
       if (found.isStore) markStore(dataDir)
-      const record = await write(log)
-      if (fileBytes > 0) requireSpaceToStart(dataDir, fileBytes)
-      return record
+      return write(log)
     })
+    if (fileBytes > 0) warnOfSpaceToStart(dataDir, fileBytes)
     const withList = [
       'With a list of servers, restore the same file for each server. Then start all of them:',
       `  kontiki serve --id ${id} --servers ${id}=<host:port>,... --data-dir ${dataDir}`,
@@ -207,11 +201,12 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
 }
 
 /** The first start unpacks the files of on-disk state machines beside the snapshot. */
-function requireSpaceToStart(dataDir: string, fileBytes: number): void {
+function warnOfSpaceToStart(dataDir: string, fileBytes: number): void {
   const { blocks, bavail, bsize } = statfsSync(dataDir)
   // The segments exist already, but not the reserve. Some file systems report no size.
-  if (blocks === 0 || bavail * bsize >= fileBytes + emptyLogBytes / 2) return
-  throw Object.assign(new Error('the first start would find no space'), { code: 'ENOSPC' })
+  const neededBytes = fileBytes + emptyLogBytes / 2
+  if (blocks === 0 || bavail * bsize >= neededBytes) return
+  complain('kontiki restore', noSpaceText(dataDir, 'the first start', neededBytes + spareBytes))
 }
 
 /** The file of a restored directory with a line `name=host:port` for each voter of its backup. */

@@ -39,6 +39,9 @@ interface NewDirectory {
 /** The log that a server creates on its first start: two segments, and a reserve of two. */
 export const emptyLogBytes: number = 4 * defaultSegmentBytes
 
+/** Added to each size in a message: for small files and the first writes. */
+export const spareBytes: number = defaultSegmentBytes
+
 /**
  * Creates a data directory, which must be missing, empty, or left by an interrupted call. `write`
  * fills the log, and writes all other files. Servers refuse the directory until it is complete. If
@@ -59,7 +62,8 @@ export async function createDirectory(
   } catch (error) {
     disk.unmake()
     if (!isOutOfSpace(error)) throw error
-    throw new Error(noSpaceText(path, 'the new data directory', dataBytes + emptyLogBytes))
+    const neededBytes = dataBytes + emptyLogBytes + spareBytes
+    throw new Error(noSpaceText(path, 'the new data directory', neededBytes))
   }
 }
 

@@ -1,5 +1,15 @@
 /** `kontiki backup` copies a running cluster, and `kontiki restore` creates another one from it. */
-import { existsSync, linkSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+
+import { execFileSync } from 'node:child_process'
+import {
+  existsSync,
+  linkSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { type MemberStore, openAdmin, openStore } from 'kontiki'
 import { afterEach, beforeEach, expect, test } from 'vitest'
@@ -193,6 +203,16 @@ test('a directory is refused as the file of a backup, before any data is read', 
   })
 })
 
+test('a backup replaces neither a pipe nor a link to a directory', async () => {
+  const list = Object.values(await addressesOf('a')).join(',')
+  execFileSync('mkfifo', [join(workplace.folder, 'pipe')])
+  symlinkSync('.', join(workplace.folder, 'link'))
+  const failureOf = async (file: string) =>
+    (await workplace.run(['backup', file, '--servers', list])).stderr
+  expect(await failureOf('pipe')).toContain('pipe is not a regular file')
+  expect(await failureOf('link')).toContain('link is a directory')
+})
+
 test('a restored server creates no cluster with one that has other data', async () => {
   const old = await addressesOf('a')
   await openAll(old, { bootstrap: true })
@@ -248,7 +268,7 @@ test('a full disk leaves neither a part of a backup nor of a directory', async (
     expect(restored).toMatchObject({
       status: 1,
       stderr: expect.stringMatching(
-        /no space for the new data directory, which needs about 32 MiB/,
+        /no space for the new data directory, which needs about 41 MiB/,
       ),
     })
     expect(existsSync(join(workplace.folder, file))).toBe(false)

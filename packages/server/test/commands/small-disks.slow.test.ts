@@ -1,5 +1,5 @@
 /** Each operation that copies the state names the disk that is too small, and the size it needs. */
-import { readdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { defineDatabase } from '@kontiki/sqlite'
 import { openAdmin, openStore } from 'kontiki'
@@ -23,14 +23,16 @@ async function setUp(context: TestContext) {
     place.remove()
   })
   if (!disk.isMounted) context.skip('this user cannot mount a small file system')
-  const [a = '', b = ''] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
+  const [a = '', b = '', c = ''] = (await freePorts(3)).map((port) => `127.0.0.1:${port}`)
   const admin = openAdmin({ servers: { a } })
   onTestFinished(() => admin.close())
   const warnings: string[] = []
-  const open = async (id: 'a' | 'b', folder: string) => {
+  const open = async (id: 'a' | 'b' | 'c', folder: string) => {
     const store = await openStore({
       ...{ id, dataDir: join(place.folder, folder), timeoutMs: 60_000, segmentBytes: 256 * 1024 },
-      ...(id === 'a' ? { servers: { a }, bootstrap: true } : { servers: { b }, join: true }),
+      ...(id === 'a'
+        ? { servers: { a }, bootstrap: true }
+        : { servers: { [id]: { b, c }[id] }, join: true }),
       machines: { db: defineDatabase({ migrations: ['CREATE TABLE files (content)'] }) },
       raft: { trailingEntriesMax: 0 },
     })
@@ -56,7 +58,7 @@ async function setUp(context: TestContext) {
   }
   const expectWarning = (pattern: RegExp) =>
     waitFor(String(pattern), () => warnings.some((one) => pattern.test(one)), 60_000)
-  return { place, a, b, admin, open, openFilled, leave, free, expectWarning }
+  return { place, a, b, c, admin, open, openFilled, leave, free, expectWarning }
 }
 
 const noCopy = /the disk of a has no space for a copy of its data .*, which needs about 8\.\d MiB/
@@ -82,7 +84,7 @@ test('a backup, on the disk of the member', { timeout }, async (context) => {
 })
 
 test('the file of a backup, a restore and a check', { timeout }, async (context) => {
-  const { place, a, openFilled, leave, free } = await setUp(context)
+  const { place, a, openFilled, leave } = await setUp(context)
   const store = await openFilled('a')
   const failureOf = async (args: string[], env = {}) => (await place.run(args, '', env)).stderr
   leave(4)
@@ -94,13 +96,37 @@ test('the file of a backup, a restore and a check', { timeout }, async (context)
   expect(await failureOf(['inspect', 'a'], { TMPDIR: join(place.folder, 'small') })).toMatch(
     /small has no space for a temporary copy of .*, which needs about 8\.\d MiB/,
   )
+  const restore = ['restore', 'saved', '--id', 'a', '--data-dir', 'small/new']
+  expect(await failureOf(restore)).toMatch(/small\/new has no space .* needs about 57 MiB/)
+  expect(readdirSync(join(place.folder, 'small'))).toEqual(['ballast'])
   // The snapshot fits, but the database that the first start unpacks from it does not.
   leave(30)
-  const restore = ['restore', 'saved', '--id', 'a', '--data-dir', 'small/new']
-  expect(await failureOf(restore)).toMatch(/small\/new has no space .* needs about 48 MiB/)
-  expect(readdirSync(join(place.folder, 'small'))).toEqual(['ballast'])
+  expect(await place.run(restore)).toMatchObject({
+    status: 0,
+    stderr: expect.stringMatching(/small\/new has no space for the first start, .* about 33 MiB/),
+  })
+  rmSync(join(place.folder, 'small/new'), { recursive: true })
+  leave(57)
+  expect(await place.run(restore)).toMatchObject({ status: 0, stderr: '' })
+})
+
+test('an import', { timeout }, async (context) => {
+  const { place, open, leave, free } = await setUp(context)
+  const { db } = (await open('a', 'small/a')).machines
+  const file = join(place.folder, 'plain')
+  await db.run('INSERT INTO files VALUES (zeroblob(8 * 1024 * 1024))')
+  await db.backup(file)
+  await db.run('DELETE FROM files')
+  const texts: string[] = []
+  const listener = ({ message }: Error): void => void texts.push(message)
+  process.on('warning', listener)
+  onTestFinished(() => void process.off('warning', listener))
+  leave(1)
+  const importing = db.import(file).catch(listener)
+  const need = /the import of .*plain needs about 33 MiB of free space on each member/
+  await waitFor('the size', () => texts.some((text) => need.test(text)), 60_000)
   free()
-  expect((await place.run(restore)).status).toBe(0)
+  await importing
 })
 
 test('a snapshot of the keys', { timeout }, async (context) => {
@@ -115,29 +141,71 @@ test('a snapshot of the keys', { timeout }, async (context) => {
 })
 
 test.for([
-  { small: 'a', problem: noCopy },
-  { small: 'b', problem: /the disk of b has no space for the leader's snapshot, .* about 16 MiB/ },
+  // The leader pauses for up to 20 s after a failed copy.
+  { small: 'a', problem: noCopy, settings: { stallTimeoutMs: timeout } },
+  { small: 'b', problem: /the disk of b has no space for the leader's snapshot, .* about 17 MiB/ },
 ])('a new member, if the disk of $small is too small', { timeout }, async (given, context) => {
   const { b, admin, open, openFilled, leave, free, expectWarning } = await setUp(context)
   const folderOf = (id: string): string => (id === given.small ? `small/${id}` : id)
   await openFilled(folderOf('a'))
   const joining = await open('b', folderOf('b'))
   leave(4)
-  await expect(admin.addServer('b', b)).rejects.toMatchObject({
-    code: 'DISK_FULL',
-    message: expect.stringMatching(given.problem),
+  const lines: string[] = []
+  const adding = admin.addServer('b', b, {
+    ...given.settings,
+    onProgress: (line) => lines.push(line),
   })
+  await waitFor('the cause', () => lines.some((line) => given.problem.test(line)), 60_000)
   await expectWarning(given.problem)
+  free()
+  await adding
+  expect(await joining.machines.db.get('SELECT count(*) AS n FROM files')).toEqual({ n: 1 })
+})
+
+test('a new member with space for the snapshot, but not for its files', { timeout }, async (t) => {
+  const { b, admin, open, openFilled, leave, free, expectWarning } = await setUp(t)
+  await openFilled('a')
+  const joining = await open('b', 'small/b')
+  leave(12)
+  const problem = /the disk of b has no space for the files in its snapshot, .* 8\.\d MiB/
+  const stop = new AbortController()
+  const onProgress = (line: string): void => void (problem.test(line) && stop.abort())
+  const adding = admin.addServer('b', b, { onProgress, signal: stop.signal })
+  await expect(adding).rejects.toMatchObject({ code: 'ABORTED' })
+  await expectWarning(problem)
+  expect((await admin.members()).members.at(-1)).toMatchObject({ id: 'b', part: 'learner' })
   free()
   await admin.addServer('b', b)
   expect(await joining.machines.db.get('SELECT count(*) AS n FROM files')).toEqual({ n: 1 })
 })
 
-test('a new member with space for the snapshot, but not for its files', { timeout }, async (t) => {
-  const { b, admin, open, openFilled, leave, expectWarning } = await setUp(t)
+test('a backup comes from the follower that has space', { timeout }, async (context) => {
+  const { place, b, c, admin, open, openFilled, leave, expectWarning } = await setUp(context)
   await openFilled('a')
-  await open('b', 'small/b')
-  leave(12)
-  await admin.addServer('b', b, { votes: false })
-  await expectWarning(/the disk of b has no space for the files in its snapshot, .* 8\.\d MiB/)
+  for (const [id, at, folder] of [
+    ['b', b, 'small/b'],
+    ['c', c, 'c'],
+  ] as const) {
+    await open(id, folder)
+    await admin.addServer(id, at)
+  }
+  await admin.transferLeadership('a')
+  // The small member holds the snapshot that it has received until it takes its own.
+  const isSmall = async () => (await admin.takeSnapshot(b)).snapshotBytes < mebi
+  await expect.poll(isSmall, { timeout: 60_000 }).toBe(true)
+  leave(4)
+  const hasFailed = expectWarning(/the disk of b has no space for a copy/).then(() => true)
+  // The follower with the longer log is asked first.
+  do expect(await place.run(['backup', 'saved', '--servers', b])).toMatchObject({ status: 0 })
+  while (!(await Promise.race([hasFailed, false])))
+})
+
+test('a check removes the copies that killed checks have left', { timeout }, async (context) => {
+  const { place, openFilled } = await setUp(context)
+  await (await openFilled('a')).close()
+  const TMPDIR = join(place.folder, 'small')
+  const running = `kontiki-check-${process.pid}-abcdef`
+  for (const name of [running, `kontiki-check-${2 ** 30}-abcdef`]) mkdirSync(join(TMPDIR, name))
+  expect((await place.run(['inspect', 'a'], '', { TMPDIR })).status).toBe(0)
+  expect(readdirSync(TMPDIR)).toEqual([running])
 })

@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto'
 import { createReadStream, statSync } from 'node:fs'
 import { resolve as absolute } from 'node:path'
 import type { DiskCalls, OperationSettings, QuerySettings } from 'kontiki'
+import { sizeText } from 'kontiki/internal/base/space.js'
 import { checkTime } from 'kontiki/internal/client'
 import {
   checkSignal,
@@ -13,6 +14,7 @@ import {
   paceMethods,
   preparations,
   queryOptions,
+  warnOnce,
 } from 'kontiki/internal/library'
 import type { Checksum, Position } from '../engine/checksum.ts'
 import {
@@ -239,12 +241,13 @@ export class Database extends Statements {
       await this.#migrated(settings)
     }
     const id = randomUUID()
+    const send = (command: Command) => proposeImport(this.#route, command, path, settings)
     let offset = 0
     for await (const part of createReadStream(path, { highWaterMark: importPartBytes })) {
-      await propose(this.#route, ['part', id, offset, part], settings)
+      await send(['part', id, offset, part])
       offset += part.length
     }
-    await propose(this.#route, ['import', id, offset], settings)
+    await send(['import', id, offset])
     this.#isMigrated = this.#migrations.length === 0
     this.#migrating = null
   }
@@ -404,4 +407,30 @@ export async function runChecksums(
   for (let at: Position | null = from; at !== null; )
     at = await comparePart(calls, at, run, settings)
   return run
+}
+
+/** A step of an import that takes this long may be waiting for disk space. */
+const slowImportMs = 5000
+
+/** Proposes one step of an import. Names the needed space if the step waits, or a disk is full. */
+async function proposeImport(
+  route: Route,
+  command: Command,
+  path: string,
+  settings: OperationSettings,
+): Promise<void> {
+  const size = sizeText(4 * (statSync(path, { throwIfNoEntry: false })?.size ?? 0), Math.ceil)
+  const need = `the import of ${path} needs about ${size} of free space on each member`
+  const cancelTimer = route.runtime.after(slowImportMs, () => {
+    warnOnce('KONTIKI_SLOW_IMPORT', `a step has taken ${slowImportMs} ms; ${need}`)
+  })
+  try {
+    await propose(route, command, settings)
+  } catch (error) {
+    const failure = error as NodeJS.ErrnoException
+    if (failure.code === 'DISK_FULL') failure.message += `; ${need}`
+    throw error
+  } finally {
+    cancelTimer()
+  }
 }

@@ -3,6 +3,7 @@ import { constants, copyFileSync, mkdtempSync, readdirSync, rmSync, statSync } f
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { isOutOfSpace, noSpaceText } from 'kontiki/internal/base/space.js'
+import { removeAbandoned } from 'kontiki/internal/disk'
 import { isDamage } from 'kontiki/internal/state-machine'
 import { checksumOf } from '../engine/checksum.ts'
 import { Engine, ownTables } from '../engine/engine.ts'
@@ -31,7 +32,9 @@ export function checkStoppedFile(folder: string): DatabaseCheck | null {
   let engine: Engine | undefined
   let damage: 'unusable' | 'damaged' = 'unusable'
   try {
-    temporary = mkdtempSync(join(tmpdir(), 'kontiki-'))
+    // The check is synchronous, so a signal ends the process before it can remove its copy.
+    removeAbandoned(tmpdir(), (one) => /^kontiki-check-(\d+)-\w{6}$/.exec(one)?.[1])
+    temporary = mkdtempSync(join(tmpdir(), `kontiki-check-${process.pid}-`))
     for (const one of names.filter((one) => one === name || one === `${name}-wal`)) {
       copyFileSync(join(folder, one), join(temporary, one), constants.COPYFILE_FICLONE)
     }
