@@ -49,6 +49,18 @@ test('a copy and its source get the other files after both have lost their own',
   expect(ledgers.replaced).not.toContain('c')
 })
 
+test('a second repair replaces the files that the first has quarantined', async () => {
+  const ledgers = await Ledgers.start()
+  for (const _ of [1, 2]) {
+    await ledgers.cluster.close('c')
+    await ledgers.open('c')
+    await ledgers.reach(3)
+    ledgers.loseFiles('c')
+    await ledgers.reach(3)
+  }
+  expect(ledgers.replaced.join()).toBe('c,c')
+})
+
 test('a copy is a witness once all of it was compared', async () => {
   const ledgers = await withCopy(1)
   ledgers.filesOf('c').lines.shift()

@@ -72,6 +72,7 @@ export class SimFolders<Files> {
         },
         rename: (from, to, done) => {
           const rename = (): void => {
+            if (this.#folders.has(to)) throw new Error(`ENOTEMPTY: the folder ${to} exists`)
             if (from === machinesFolder) user.quarantining()
             this.#folders.set(to, this.#filesIn(from)).delete(from)
           }
