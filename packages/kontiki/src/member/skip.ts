@@ -7,6 +7,7 @@
  * - `kontiki recover` cannot apply a log to the state machine of another program.
  */
 import type { Checksum } from '../base/crc32.ts'
+import { isOutOfSpace, noSpaceText } from '../base/space.ts'
 import type { Clock, Recovered, Storage } from '../ports/index.ts'
 import {
   decodeConfiguration,
@@ -84,7 +85,7 @@ export class Skip {
     this.#state = 'running'
     const ended: Done = (error) => {
       if (error === null) this.#state = 'over'
-      if (!this.#parts.isClosed()) done(error && failure(error))
+      if (!this.#parts.isClosed()) done(error && failure(error, this.#parts.data))
     }
     this.#attempt(ended, () => {
       if (this.backup === null) this.#applyLog(ended)
@@ -185,6 +186,9 @@ function isJustRecovered(recovered: Recovered, incarnation: number): boolean {
   return serversOf(configuration).every((id) => incarnationOf(configuration, id) === incarnation)
 }
 
-function failure(cause: Error): Error {
-  return new Error(`cannot skip the log indexes of the old cluster: ${cause.message}`, { cause })
+function failure(cause: Error, { snapshots }: MemberData): Error {
+  const problem = isOutOfSpace(cause)
+    ? noSpaceText('this member', 'a second snapshot', snapshots.latest?.size ?? 0)
+    : cause.message
+  return new Error(`cannot skip the log indexes of the old cluster: ${problem}`, { cause })
 }

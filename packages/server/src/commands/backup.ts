@@ -45,7 +45,6 @@ import { interruption } from '../cli/signals.ts'
 import { bcryptCosts, EtcdSnapshot, isBcrypt, isBolt, nameOf } from '../etcd/index.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
 import { createDirectory, emptyLogBytes, saveSnapshot, spareBytes } from './new-directory.ts'
-import { packedFileBytes } from './recovery-files.ts'
 
 export function backupCommand(): Command {
   return new Command('backup')
@@ -172,15 +171,14 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
       nowMs,
       !isBolt(file),
     )
-    const fileBytes = isBolt(file) ? 0 : packedFileBytes(found.content())
-    const dataBytes = file.size + fileBytes
+    const dataBytes = 2 * file.size
     const directory = { flag: '--data-dir', path: dataDir, serverId: id, incarnation, dataBytes }
     await createDirectory(directory, (log) => {
       writeFormerMembers(dataDir, found.voters)
       if (found.isStore) markStore(dataDir)
       return write(log)
     })
-    if (fileBytes > 0) warnOfSpaceToStart(dataDir, fileBytes)
+    warnOfSpaceToStart(dataDir, file.size)
     const withList = [
       'With a list of servers, restore the same file for each server. Then start all of them:',
       `  kontiki serve --id ${id} --servers ${id}=<host:port>,... --data-dir ${dataDir}`,
@@ -200,13 +198,13 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
   }
 }
 
-/** The first start unpacks the files of on-disk state machines beside the snapshot. */
-function warnOfSpaceToStart(dataDir: string, fileBytes: number): void {
+/** The first start writes the snapshot again, and then unpacks its databases beside it. */
+function warnOfSpaceToStart(dataDir: string, backupBytes: number): void {
   const { blocks, bavail, bsize } = statfsSync(dataDir)
   // The segments exist already, but not the reserve. Some file systems report no size.
-  const neededBytes = fileBytes + emptyLogBytes / 2
-  if (blocks === 0 || bavail * bsize >= neededBytes) return
-  complain('kontiki restore', noSpaceText(dataDir, 'the first start', neededBytes + spareBytes))
+  const neededBytes = backupBytes + emptyLogBytes / 2 + spareBytes
+  if (blocks === 0 || bavail * bsize >= neededBytes - spareBytes / 2) return
+  complain('kontiki restore', noSpaceText(dataDir, 'the first start', neededBytes))
 }
 
 /** The file of a restored directory with a line `name=host:port` for each voter of its backup. */

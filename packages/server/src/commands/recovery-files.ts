@@ -67,47 +67,23 @@ function checkMachines(path: string): StoredFiles['machines'] {
   )
 }
 
-function neededFiles(disk: ReadableDisk, snapshot: Snapshot | null): StoredFiles['needed'] {
-  const sections = diskSections(snapshot === null ? [] : snapshotContent(disk, snapshot, crc32))
-  const omitting = sections.filter(({ mark }) => !mark.hasFiles && mark.index > 0)
-  return new Map(omitting.map(({ name, mark }) => [name, mark]))
-}
-
-/** Returns the size of the files of on-disk state machines that a snapshot contains. */
-export function packedFileBytes(content: Iterable<Uint8Array>): number {
-  return diskSections(content).reduce(
-    (sum, { mark, bytes }) => sum + (mark.hasFiles ? bytes : 0),
-    0,
-  )
-}
-
-interface DiskSection {
-  readonly name: string
-  readonly mark: Mark
-  readonly bytes: number
-}
-
 /** The section of an on-disk state machine begins with its name, its features, and a mark. */
-function diskSections(content: Iterable<Uint8Array>): DiskSection[] {
-  const sections: DiskSection[] = []
-  const reader = new SectionReader(content)
+function neededFiles(disk: ReadableDisk, snapshot: Snapshot | null): StoredFiles['needed'] {
+  const needed = new Map<string, Mark>()
+  const reader = new SectionReader(snapshot === null ? [] : snapshotContent(disk, snapshot, crc32))
   try {
     for (let section = 0; !reader.isAtEnd; section++) {
       const head: Uint8Array[] = []
-      let bytes = 0
-      for (const chunk of reader.section()) {
-        if (head.length < 3) head.push(chunk.slice())
-        bytes += chunk.length
-      }
+      for (const chunk of reader.section()) if (head.length < 3) head.push(chunk.slice())
       const name = section > 1 ? utf8Decode(head.shift() ?? new Uint8Array()) : 'main'
       const mark = markIn(head)
-      if (name !== null && mark !== null) sections.push({ name, mark, bytes })
+      if (name !== null && mark !== null && !mark.hasFiles && mark.index > 0) needed.set(name, mark)
     }
   } catch (error) {
     // A program that drives the core itself has snapshots without sections.
     if (!(error instanceof SnapshotError)) throw error
   }
-  return sections
+  return needed
 }
 
 /** Returns null for any other kind of state machine. */
