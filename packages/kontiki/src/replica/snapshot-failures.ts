@@ -6,8 +6,8 @@ import { textOf } from '../state-machine/index.ts'
 
 /**
  * `own`: a snapshot that trims the log. `full`: one with the files of the on-disk state machines,
- * for a backup or another member. `received`: a snapshot from the leader. `unpacked`: the files that
- * are restored from a full snapshot.
+ * for a backup or another member. `received`: a snapshot from the leader. `unpacked`: the files
+ * that are restored from a full snapshot.
  */
 export type SnapshotKind = 'own' | 'full' | 'received' | 'unpacked'
 
