@@ -32,6 +32,8 @@ const unusable = [
   `${trigger('(SELECT d FROM w)')}; CREATE VIEW v AS SELECT ${local} d;
     CREATE VIEW w AS SELECT * FROM v`,
   `${trigger("date('now')")}; CREATE INDEX day ON t (date(x))`,
+  `CREATE INDEX day ON t (date(x)); CREATE VIEW v AS SELECT date('now') > date(x) d FROM t;
+    ${trigger('(SELECT max(d) FROM v)')}`,
   "CREATE UNIQUE INDEX day ON t (date(x, 'localtime'))",
   "CREATE INDEX recent ON t (x) WHERE x < date('now')",
   'ALTER TABLE t ADD COLUMN y CHECK (x < date())',
@@ -58,6 +60,11 @@ const restricted = [
     `CREATE VIEW v AS SELECT 1 AS one, ${local} AS d; ${trigger('(SELECT one FROM v)')}`,
     'UPDATE t SET x = (SELECT d FROM v)',
   ],
+  [
+    `CREATE INDEX day ON t (date(x)); CREATE VIEW v AS SELECT date('now') d;
+      ${trigger('(SELECT d FROM v)', 'UPDATE OF x')}`,
+    'UPDATE t SET x = 1',
+  ],
   [trigger(`coalesce(new.x, ${local})`), 'INSERT INTO t DEFAULT VALUES'],
   [trigger(`CASE WHEN new.x IS NULL THEN ${local} END`), 'INSERT INTO t DEFAULT VALUES'],
   ["ALTER TABLE t ADD y CHECK (y IS NULL OR y < date('now'))", 'INSERT INTO t (y) VALUES (1)'],
@@ -70,6 +77,7 @@ const usable = [
   trigger("datetime('now')"),
   trigger("iif(new.x IN ('localtime', 'utc'), 1, 0) /* date(x, 'localtime') */"),
   trigger('(WITH n AS (SELECT 1 AS n UNION SELECT 2 AS n) SELECT max(n) FROM n)'),
+  `CREATE VIEW v AS SELECT date('now') d; ${trigger('(SELECT max(d) FROM v)')}`,
   `${touch}; DROP TRIGGER touch`,
   `${touch}; ALTER TABLE t RENAME TO old; DROP TABLE old; ${table}`,
   "ALTER TABLE t ADD y CHECK (x < date('now')); ALTER TABLE t DROP COLUMN y",
@@ -131,6 +139,20 @@ test.each(Object.keys(routes))('each unusable definition is refused by %s', asyn
     await expect(routes[route]?.(copy, script), script).rejects.toMatchObject(refused)
   }
   await copy.db.run(insert)
+})
+
+test('comments and empty statements around a definition do not hide it', async () => {
+  const { db } = new Copy({ migrations: [table] })
+  await db.run(`CREATE VIEW v AS SELECT ${local} d`)
+  for (const empty of [';', ' ;\n; ', '-- a\n;', ';/* a */', `/*${' '.repeat(100_000)}*/`]) {
+    for (const sql of [empty + touch, `${empty}${trigger('(SELECT d FROM v)')};${empty}`]) {
+      await expect(db.run(sql)).rejects.toMatchObject(refused)
+      await expect(db.batch([{ sql }])).rejects.toMatchObject(refused)
+      await expect(db.transaction((tx) => tx.run(sql))).rejects.toMatchObject(refused)
+    }
+  }
+  await db.batch([{ sql: touch }, { sql: '; DROP TRIGGER touch' }])
+  await db.run(insert)
 })
 
 test('a definition that works in some uses causes a warning, and others cause none', async () => {

@@ -2,7 +2,7 @@
  * The definitions of a schema, and the schema that statements would leave. Both come from the text
  * of SQL alone, because a client may have no driver.
  */
-import { type Token, tokensOf } from '../engine/sql-text.ts'
+import { statementsOf, type Token, tokensOf } from '../engine/sql-text.ts'
 
 /** A trigger, a view, an index, or a part of a table: a column, a constraint, or its options. */
 export interface Definition {
@@ -27,7 +27,7 @@ export function schemaAfter(statements: readonly string[], before: Schema | null
   const schema = new Map(before)
   for (const [position, sql] of statements.entries()) {
     if (/^\s*(insert|replace|update|delete)\b/i.test(sql)) continue
-    apply(schema, tokensOf(sql), before && position)
+    apply(schema, tokensOf(statementsOf(sql)[0] ?? ''), before && position)
   }
   return schema
 }

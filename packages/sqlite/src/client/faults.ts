@@ -55,21 +55,25 @@ function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<
   if (type === 'index') return faults
   const evaluated = type === 'trigger' ? tokens : clausesOf(tokens, /^default$/)
   const uses = type === 'trigger' ? undefined : 'inserts that use the default'
-  for (const one of refusedInWrites(evaluated)) add(one.what, one.reason, uses ?? one.branch)
   const tables = type === 'trigger' ? [table, ...tablesIn(tokens)] : [table]
-  for (const { name, usesNow, branch } of timeCalls(evaluated)) {
-    if (!usesNow || !tables.some((one) => computed.has(`${name} ${one}`))) continue
-    // An insert computes all expressions of its table, and other writes only some of them.
-    const isOnInsert = /^((before|after) )?insert /.test(textOf(tokens.slice(0, 3)))
-    const isCertain = isOnInsert && computed.has(`${name} ${table}`)
-    const reason = `an index, a CHECK or a column also uses ${name}(); use CURRENT_TIMESTAMP`
-    add(`${name}('now')`, reason, uses ?? (isCertain ? branch : 'writes that compute both'))
-  }
+  // An insert computes all expressions of its table, and other writes only some of them.
+  const isOnInsert = /^((before|after) )?insert /.test(textOf(tokens.slice(0, 3)))
+  const refusedIn = (used: readonly Token[]): Refused[] => [
+    ...refusedInWrites(used),
+    ...timeCalls(used).flatMap(({ name, usesNow, alias, branch }) => {
+      if (!usesNow || !tables.some((one) => computed.has(`${name} ${one}`))) return []
+      const isCertain = isOnInsert && computed.has(`${name} ${table}`)
+      const reason = `an index, a CHECK or a column also uses ${name}(); use CURRENT_TIMESTAMP`
+      const failsIn = isCertain ? branch : 'writes that compute both'
+      return { what: `${name}('now')`, reason, alias, branch: failsIn }
+    }),
+  ]
+  for (const one of refusedIn(evaluated)) add(one.what, one.reason, uses ?? one.branch)
   if (type !== 'trigger') return faults
   for (const view of viewsOf(definition, schema)) {
     for (const { text } of quotedStrings(view, schema))
       add(`${text} of the view ${view.name}`, noColumn)
-    for (const { what, reason, alias, branch } of refusedInWrites(view.tokens)) {
+    for (const { what, reason, alias, branch } of refusedIn(view.tokens)) {
       const isRead = alias === undefined || readsColumn(tokens, alias)
       add(`${what} of the view ${view.name}`, reason, isRead ? branch : `reads of ${alias}`)
     }

@@ -8,7 +8,6 @@ import { printable } from 'kontiki/internal/base/printable.js'
 import { type Deadline, warnOnce } from 'kontiki/internal/library'
 import { openDriver } from '../engine/driver.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
-import { isOfSchema } from '../engine/needs-trial.ts'
 import { statementsOf } from '../engine/sql-text.ts'
 import { decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { allRows, type Run } from './all-rows.ts'
@@ -24,7 +23,9 @@ const suspects =
 
 /** Whether a statement can create a definition that needs the check. */
 export function needsCheck(sql: string): boolean {
-  return /^\s*(create|alter|--|\/\*)/i.test(sql) && suspects.test(sql) && isOfSchema(sql)
+  // The first test spares a bulk insert the search of its text.
+  if (!/^\s*(create|alter|;|--|\/\*)/i.test(sql) || !suspects.test(sql)) return false
+  return /^(create|alter)\b/i.test(statementsOf(sql)[0] ?? '')
 }
 
 /** Returns the schema that the database has. */
