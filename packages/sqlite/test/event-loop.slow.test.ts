@@ -6,6 +6,7 @@ import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { Trial } from '../src/engine/trial.ts'
 import { defineDatabase, openDatabase } from '../src/index.ts'
+import { type Calls, findBlocking } from './blocking.ts'
 import { newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
@@ -19,30 +20,6 @@ const machine = defineMachine({
   commands: { add: (state) => ++state.n },
   queries: { n: (state) => state.n },
 })
-
-type Calls = Record<string, () => Promise<unknown>>
-
-/** Returns the calls whose loop lets the event loop make no three turns. */
-async function findBlocking(calls: Calls, outcome: 'resolves' | 'rejects'): Promise<string[]> {
-  const blocking: string[] = []
-  for (const [name, call] of Object.entries(calls)) {
-    const settle = () =>
-      call().then(
-        () => 'resolves',
-        () => 'rejects',
-      )
-    expect(await settle(), name).toBe(outcome)
-    let turns = 0
-    const count = (): void => void (++turns < 3 && setImmediate(count))
-    setImmediate(count)
-    // A pause of the process cannot end the loop, because it limits the time of the processor.
-    for (const start = process.cpuUsage(); turns < 3 && process.cpuUsage(start).user < 2e6; ) {
-      await settle()
-    }
-    if (turns < 3) blocking.push(name)
-  }
-  return blocking
-}
 
 test('the calls of a store, and of the state machines beside it', async () => {
   const settings = {

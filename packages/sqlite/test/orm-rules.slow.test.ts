@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { migrate } from '../src/drizzle.ts'
 import { type AdapterSettings, type Database, prismaAdapter } from '../src/index.ts'
+import { type Calls, findBlocking } from './blocking.ts'
 import { newFolder } from './copy.ts'
 import { openInstances } from './instances.ts'
 import { Members } from './members.ts'
@@ -443,4 +444,17 @@ test("Prisma's timeout in the middle of a nested write stores nothing", async ()
     error = await orm.$transaction(write, { timeout }).then(ignore, (thrown: unknown) => thrown)
     expect([error?.code, await posts()]).toEqual(error ? ['P2028', 1] : [undefined, 301])
   }
+})
+
+test.each(names)('%s: a loop of calls that need no I/O lets the event loop turn', async (name) => {
+  const subject = open(name)
+  const ended = (await subject.transaction(async (tx) => tx)) as Subject
+  const calls: Calls = {
+    setPragma: () => subject.all('PRAGMA foreign_keys = ON'),
+    readPragma: () => subject.all('PRAGMA foreign_keys'),
+    commit: () => subject.all('COMMIT').catch(ignore),
+  }
+  // The other ORMs reject such a call themselves, before it reaches the adapter.
+  if (name === 'Drizzle') calls.late = () => ended.all('SELECT 1').catch(ignore)
+  expect(await findBlocking(calls, 'resolves')).toEqual([])
 })

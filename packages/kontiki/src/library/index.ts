@@ -109,7 +109,7 @@ export {
 } from './operations.ts'
 export type { DiskServerSettings, MachineServerSettings, ServerSettings } from './options.ts'
 export { checkMachine, ownClientOptions, replicaOptions } from './options.ts'
-export { paceMethods } from './pacing.ts'
+export { createPacer, paceMethods } from './pacing.ts'
 export { packageFile } from './package-file.ts'
 export {
   type Health,

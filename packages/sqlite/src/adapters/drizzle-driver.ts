@@ -2,6 +2,7 @@
 import type { DrizzleConfig } from 'drizzle-orm'
 import type { BaseSQLiteDatabase } from 'drizzle-orm/sqlite-core'
 import type { drizzle as openProxy, SqliteRemoteDatabase } from 'drizzle-orm/sqlite-proxy'
+import { createPacer } from 'kontiki/internal/library'
 import type { Database } from '../client/database.ts'
 import type { SqlValue, Table } from '../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind, rowObjects } from './binding.ts'
@@ -36,14 +37,21 @@ export function openDrizzle<Schema extends Record<string, unknown>>(
       },
       config,
     )
-  const alone: Execute = async (sql, params) => {
+  const pacer = createPacer()
+  const paced =
+    (execute: Execute): Execute =>
+    (sql, params) =>
+      pacer(session.clock, execute(sql, params))
+  const alone = paced(async (sql, params) => {
     if (transactionControl(sql) !== null) throw sharedConnection(sql)
     return session.table(...bind(sql, params, nativeValues))
-  }
+  })
   const orm = withObjectRows(proxy, open(alone), alone, config)
   // A proxy sends all statements to one callback, so each transaction needs a proxy of its own.
   const runIn = (transaction: DrizzleTransaction): typeof orm.transaction => {
-    const execute: Execute = (sql, params) => transaction.table(...bind(sql, params, nativeValues))
+    const execute = paced(async (sql, params) =>
+      transaction.table(...bind(sql, params, nativeValues)),
+    )
     return (work, options) =>
       open(execute).transaction((tx) => {
         tx.transaction = (inner) => transaction.nest((nested) => runIn(nested)(inner))

@@ -1,6 +1,7 @@
 /** A dialect for Kysely. It does not import Kysely, so it fits the version that a program has. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { OperationSettings } from 'kontiki'
+import { paceMethods } from 'kontiki/internal/library'
 import type { Database } from '../client/database.ts'
 import type { OpenTransaction } from '../client/transaction.ts'
 import { quotedName } from '../engine/driver.ts'
@@ -128,6 +129,10 @@ class Connection implements KyselyConnection {
   #record: MigrationRecord | null = null
   /** The error of a lock that the cluster does not offer yet; null otherwise. */
   #notActive: SqlError | null = null
+
+  static {
+    paceMethods(Connection.prototype, (self) => self.#session.clock)
+  }
 
   constructor(kysely: object, shared: Session, nativeValues: boolean) {
     this.#kysely = kysely

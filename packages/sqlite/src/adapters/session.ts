@@ -1,8 +1,9 @@
 /** What the adapters share. They hold each transaction themselves, until the ORM drops it. */
 import type { OperationSettings } from 'kontiki'
+import { type CallClock, paceMethods } from 'kontiki/internal/library'
 import type { Database } from '../client/database.ts'
 import { parseForeignKeys, readsForeignKeys } from '../client/foreign-keys.ts'
-import type { BatchStatement } from '../client/statements.ts'
+import { type BatchStatement, clockOf } from '../client/statements.ts'
 import type {
   InteractiveTransaction,
   OpenTransaction,
@@ -31,12 +32,18 @@ export const foreignKeysOn = 'PRAGMA foreign_keys = ON'
 export class Session {
   /** The value of `PRAGMA foreign_keys`. Until a statement sets it, foreign keys are on. */
   foreignKeys: boolean | undefined
+  readonly clock: CallClock
   readonly #db: Database
   readonly #settings: TransactionSettings
   #calls = 0
   #hasSetKeys = false
 
+  static {
+    paceMethods(Session.prototype, (self) => self.clock)
+  }
+
   constructor(db: Database, settings: TransactionSettings) {
+    this.clock = clockOf(db)
     this.#db = db
     this.#settings = settings
   }

@@ -5,6 +5,7 @@ import {
   knownOptions,
   operationOptions,
   paceMethods,
+  realClock,
 } from 'kontiki/internal/library'
 import type { Step } from '../engine/commands.ts'
 import { SqlError } from '../engine/errors.ts'
@@ -29,11 +30,16 @@ export interface BatchStatement {
 
 export const noParams: Params = []
 
+/** Returns the clock that paces the calls of a database, for the adapters' own calls. */
+export let clockOf: (db: Statements) => CallClock
+
 /** The calls that run SQL, on a database or in one of its transactions. */
 export abstract class Statements {
   readonly #clock: CallClock
 
   static {
+    // A program can pass a wrapper of its database.
+    clockOf = (db) => (#clock in db ? db.#clock : realClock)
     paceMethods(Statements.prototype, (self) => self.#clock, ['present'])
   }
 
