@@ -113,6 +113,11 @@ export class ClientCore implements OperationOwner {
     return this.#outstanding
   }
 
+  /** @internal The address of the presumed leader; null if it is not connected. */
+  get connectedLeader(): string | null {
+    return this.#sending.isConnected ? this.#sending.presumedLeader.address : null
+  }
+
   /**
    * Sends further operations to a new leader. The former one may be about to stop, and a command
    * that it does not answer has an unknown outcome.

@@ -155,6 +155,10 @@ export class Sending {
     return this.#search.target.isOpen && !this.#search.isPaused
   }
 
+  get presumedLeader(): ServerLink {
+    return this.#search.target
+  }
+
   serverAt(address: string): ServerLink {
     return this.#servers.at(address)
   }

@@ -243,14 +243,24 @@ export class TcpClient<Command, Query, Result, Answer>
     const servers = await this.#cluster.servers()
     const reports = servers.map(async ({ id = null, address }): Promise<ServerReport> => {
       try {
-        const { json } = await call(this.#core, 'status', {}, { ...deadline.settings, address })
-        return { id, address, status: parseStatus(address, json), error: null }
+        return { id, address, status: await this.statusAt(address, deadline.settings), error: null }
       } catch (error) {
         if (!(error instanceof KontikiError)) throw error
         return { id, address, status: null, error }
       }
     })
     return Promise.all(reports)
+  }
+
+  async statusAt(address: string, settings: OperationSettings): Promise<ServerStatus> {
+    const { timeoutMs = this.timeoutMs, signal } = settings
+    const { json } = await call(this.#core, 'status', {}, { timeoutMs, signal, address })
+    return parseStatus(address, json)
+  }
+
+  /** The address of the presumed leader; null if it is not connected. */
+  get connectedLeader(): string | null {
+    return this.#core.connectedLeader
   }
 
   close(): Promise<void> {

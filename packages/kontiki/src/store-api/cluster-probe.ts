@@ -1,23 +1,27 @@
-/** Finds out for a client, which has no member to ask, whether the cluster answers. */
-import { onAbort, Silence } from '../library/index.ts'
+/** Finds out for a client, which has no member to ask, whether the cluster can serve. */
+import { onAbort, Silence, whyUnhealthy } from '../library/index.ts'
 import type { StoreConnection } from './connection.ts'
 
 const probeEveryMs = 1000
 
-/** Until the first probe is answered, an answer of this age to another call counts instead. */
+/**
+ * Until the first probe is answered, an answer to another call counts instead: if it has at most
+ * this age, or if the leader is still connected.
+ */
 const recentMs = 2000
 
-/** Sends a linearizable query once a second, until the store is closed. */
+/** Each second until the store closes, sends a linearizable query and reads the leader's status. */
 export class ClusterProbe {
   readonly #connection: StoreConnection
   readonly #silence: Silence
   #refusal: string | null = null
 
   constructor(connection: StoreConnection) {
-    const { runtime, closed, confirmedAtMs } = connection
+    const { runtime, closed, confirmedAtMs, leaderContact } = connection
     this.#connection = connection
     this.#silence = new Silence(runtime)
-    if (runtime.now() - confirmedAtMs < recentMs) this.#silence.heard()
+    const isIdle = Number.isFinite(confirmedAtMs) && Boolean(leaderContact?.connectedLeader)
+    if (isIdle || runtime.now() - confirmedAtMs < recentMs) this.#silence.heard()
     else this.#refusal = 'the cluster has not answered yet'
     onAbort(closed, () => this.#silence.stop())
     void this.#probe()
@@ -33,12 +37,23 @@ export class ClusterProbe {
     const { runtime, closed: signal } = this.#connection
     if (signal.aborted) return
     // A timeout could also expire because this process was paused.
-    this.#refusal = await this.#connection
+    const refusal = await this.#connection
       .askQuietly({ kind: 'stats' }, { timeoutMs: Infinity, signal })
       .then(() => null)
       .catch((error: Error) => error.message)
     if (signal.aborted) return
     this.#silence.heard()
+    this.#refusal = refusal ?? (await this.#whyNoWrites())
     runtime.after(probeEveryMs, () => void this.#probe(), true)
+  }
+
+  /** Queries also succeed while full disks prevent writes. Only the leader knows of that. */
+  async #whyNoWrites(): Promise<string | null> {
+    const { leaderContact: contact, closed: signal } = this.#connection
+    if (!contact?.connectedLeader) return null
+    return contact
+      .statusAt(contact.connectedLeader, { timeoutMs: probeEveryMs, signal })
+      .then((status) => (status.role === 'leader' ? whyUnhealthy(status) : null))
+      .catch(() => null)
   }
 }

@@ -145,6 +145,7 @@ export class StoreClient extends RemoteConnection {
     const limits = { requestBytesMax, ...withoutUndefined(settings.limits) }
     const client = new TcpClient({ ...settings, limits, codecs: bytesCodecs } as ByteClientSettings)
     super(settings.dataDir === undefined ? client : withMemberRights(client))
+    this.leaderContact = client
     this.closeWith(signal)
   }
 

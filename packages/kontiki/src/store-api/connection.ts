@@ -6,7 +6,7 @@ import { utf8Encode } from '../base/bytes.ts'
 import { OptionError } from '../base/options.ts'
 import { StepQueue, type Steps } from '../base/steps.ts'
 import { defaultClientOptions, KontikiError, type Outcome } from '../client/index.ts'
-import type { ByteClient, ProposeSettings, QuerySettings } from '../library/index.ts'
+import type { ByteClient, ProposeSettings, QuerySettings, TcpClient } from '../library/index.ts'
 import {
   type CallClock,
   onAbort,
@@ -73,6 +73,12 @@ const nodeRuntime: StoreRuntime = {
   instance: { host: hostname(), pid: process.pid },
 }
 
+/** What a client over TCP knows of the leader, and can ask it. */
+export type LeaderContact = Pick<
+  TcpClient<unknown, unknown, unknown, unknown>,
+  'connectedLeader' | 'statusAt'
+>
+
 /** How a store reaches its cluster: through a member in this process, or as a client. */
 export abstract class StoreConnection {
   /** The name of this client in elections, unless it chooses another one. */
@@ -85,6 +91,8 @@ export abstract class StoreConnection {
   reportShared: ((kind: string, sent: Promise<unknown>) => void) | null = null
   /** When a leader has last answered a call of the store. */
   confirmedAtMs: number = Number.NEGATIVE_INFINITY
+  /** Null unless the store is a client over TCP. */
+  leaderContact: LeaderContact | null = null
   /** Null unless the store's member runs in this thread. */
   #localReads: LocalReads | null = null
   readonly #client: ByteClient

@@ -1,4 +1,5 @@
 /** `health()` in a process, a thread, a worker and a client. */
+import { execFileSync } from 'node:child_process'
 import { connect as connectTo, createServer, type Socket } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Program } from '../../../../test/harness/running.ts'
@@ -76,6 +77,44 @@ test('a client is unhealthy before its first answer, and healthy right after a c
   const late = connect(settings.servers)
   await late.put('key', 1)
   expect(late.health()).toEqual(healthy)
+})
+
+test('the first health of an idle client tells whether its leader is still connected', async () => {
+  const settings = (await settingsOf('a'))('a')
+  const holder = await startMembers(settings)
+  const [first, second] = [connect(settings.servers), connect(settings.servers)]
+  for (const client of [first, second]) await client.ready()
+  block(pauseMs)
+  expect(first.health()).toEqual(healthy)
+  await holder.kill()
+  await expect(second.get('key', { timeoutMs: 100 })).rejects.toThrow()
+  expect(second.health().ok).toBe(false)
+})
+
+test('a client is unhealthy while a full disk prevents writes', async (t) => {
+  requireLinux(t, 'prlimit')
+  const settings = (await settingsOf('a'))('a')
+  const { child } = await startMembers(settings)
+  const limitFiles = (bytes: string) =>
+    execFileSync('prlimit', [`--pid=${child.pid}`, `--fsize=${bytes}:unlimited`])
+  const client = connect(settings.servers)
+  await client.ready()
+  await client.put('key', 1)
+  limitFiles('1')
+  await expect(client.put('other', 1, { timeoutMs: 500 })).rejects.toThrow()
+  await failsWith(client, /disk of server a, the leader, is full/)
+  limitFiles('unlimited')
+  await recovers(client)
+})
+
+test('a store at its quota stays healthy, so that requests can delete keys', async () => {
+  const store = await open({ dataDir: directory(), quotaBytes: 2e6 })
+  const fill = async () => {
+    for (let i = 0; i < 100; i++) await store.put(`key${i}`, 'x'.repeat(1e5))
+  }
+  await expect(fill()).rejects.toMatchObject({ code: 'noSpace' })
+  expect(store.health()).toEqual(healthy)
+  await store.delete('key0')
 })
 
 test.each([
